@@ -51,7 +51,7 @@ internal sealed unsafe class Worker : IDisposable
         var memory = new CallerMemory([.. candidates.Select(c => c.Tensor.Info)]);
         Worker worker = Join(Texts.Read(options.Name), Texts.Read(options.Config), memory);
         if (ownBuffers.Count > 0)
-            worker.Connection.Log(log => log.OwnBuffers(NameFilter.List(ownBuffers, most: 5)));
+            worker.Connection.Log.OwnBuffers(NameFilter.List(ownBuffers, most: 5));
         exchanged.Clear();
         foreach ((_, _, int index) in candidates)
             exchanged[index] = 1;

@@ -125,7 +125,7 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
             Connection = join(_parameters);
             _parameters.Log = Connection.Log;
             if (_parameters.OwnBuffers.Count > 0)
-                Connection.Log(log => log.OwnBuffers(NameFilter.List(_parameters.OwnBuffers, most: 5)));
+                Connection.Log.OwnBuffers(NameFilter.List(_parameters.OwnBuffers, most: 5));
         }
         catch
         {

@@ -66,7 +66,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     internal IReadOnlyList<string> OwnBuffers => _selection.OwnBuffers;
 
     /// <summary>Writes warnings. The default is the standard error stream.</summary>
-    internal Action<Action<ILogger>> Log { get; set; } = message => message(StandardError.Log);
+    internal ILogger Log { get; set; } = StandardError.Log;
 
     /// <inheritdoc/>
     public Span<byte> Segment(int index)
@@ -148,6 +148,6 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     {
         string[] news = [.. tensors.Where(_reported.Add)];
         if (news.Length > 0)
-            Log(log => warn(log, NameFilter.List(news, most: 5)));
+            warn(Log, NameFilter.List(news, most: 5));
     }
 }

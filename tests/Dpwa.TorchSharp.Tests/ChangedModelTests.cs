@@ -125,7 +125,7 @@ public sealed class ChangedModelTests : IDisposable
         using SGD optimizer = optim.SGD(_mine.parameters(), 0.1, momentum: 0.9);
         using var set = new ModuleParameterSet(_mine, new DpwaTorchOptions { Optimizer = optimizer });
         using var log = new Lines();
-        set.Log = message => message(log);
+        set.Log = log;
         set.Load();
         _mine.to(ScalarType.Float64);
         set.Load();

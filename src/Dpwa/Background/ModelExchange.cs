@@ -2,7 +2,6 @@ using Dpwa.Averaging;
 using Dpwa.Exchange;
 using Dpwa.Model;
 using Dpwa.Monitoring;
-using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Background;
 
@@ -13,8 +12,7 @@ namespace Dpwa.Background;
 /// <param name="context">What the worker shares with its conversations.</param>
 /// <param name="worker">The worker.</param>
 /// <param name="model">The live model.</param>
-/// <param name="warn">Writes an important warning.</param>
-internal sealed class ModelExchange(WorkerContext context, Worker worker, IParameterSet model, Action<Action<ILogger>> warn) : IDisposable
+internal sealed class ModelExchange(WorkerContext context, Worker worker, IParameterSet model) : IDisposable
 {
     /// <summary>The number of consecutive lost steps that triggers a warning.</summary>
     private const int ManyLostSteps = 20;
@@ -29,7 +27,6 @@ internal sealed class ModelExchange(WorkerContext context, Worker worker, IParam
     private ConstantInfinities? _infinities;
     private bool _isJoining;
     private bool _isMerging;
-    private bool _warnedNotFinite;
     private bool _warnedBatchNorm;
     private int _lostSteps;
 
@@ -41,6 +38,8 @@ internal sealed class ModelExchange(WorkerContext context, Worker worker, IParam
 
     /// <summary>Whether the next <see cref="WaitAsync"/> may read the model.</summary>
     public bool WaitReadsModel => _isPull || _state!.HasNews || worker.ExchangesNext;
+
+    private WorkerLog Log => context.Log.Visible;
 
     /// <summary>Sets the layout of the model, once.</summary>
     /// <param name="layout">The layout.</param>
@@ -139,8 +138,7 @@ internal sealed class ModelExchange(WorkerContext context, Worker worker, IParam
             if (!hasModel)
             {
                 // The caller is about to save the model, so nothing that is wrong with it may throw here.
-                string problem = $"{NotFiniteIn()} contains a NaN or an infinity";
-                warn(log => log.KeepsOwnModel(problem));
+                Log.KeepsOwnModel($"{NotFiniteIn()} contains a NaN or an infinity");
                 return worker.EndMerge();
             }
 
@@ -193,9 +191,9 @@ internal sealed class ModelExchange(WorkerContext context, Worker worker, IParam
     {
         int merged = result.Merged + (result.Missing.Contains(context.Name) ? 0 : 1);
         if (result.Missing.Count > 0)
-            warn(log => log.MergeIsPartial(merged == 1 ? "1 worker" : $"{merged} workers", string.Join(", ", result.Missing)));
+            Log.MergeIsPartial(merged == 1 ? "1 worker" : $"{merged} workers", string.Join(", ", result.Missing));
         else if (context.Options.Members is { } members && members.Workers > merged)
-            warn(log => log.MergeWithoutUnknown(merged, members.Workers, members.ToString()));
+            Log.MergeWithoutUnknown(merged, members.Workers, members.ToString());
     }
 
     /// <summary>Averages the model with a peer's, if there is one.</summary>
@@ -224,7 +222,7 @@ internal sealed class ModelExchange(WorkerContext context, Worker worker, IParam
         {
             _infinities = ConstantInfinities.Find(model, Layout!);
             if (_infinities.Tensor is not null)
-                warn(log => log.HasInfinities(NameOf(_infinities.Tensor)));
+                Log.HasInfinities(NameOf(_infinities.Tensor));
         }
 
         _infinities.Hide(model);
@@ -256,9 +254,8 @@ internal sealed class ModelExchange(WorkerContext context, Worker worker, IParam
         }
 
         DpwaMeter.PublishSkipped(context.Name, _state.WasFinite ? "readers" : "not_finite");
-        if (!_state.WasFinite && !_warnedNotFinite)
-            warn(static log => log.NotPublishedNotFinite());
-        _warnedNotFinite |= !_state.WasFinite;
+        if (!_state.WasFinite)
+            Log.Once("not finite")?.NotPublishedNotFinite();
         return null;
     }
 
@@ -307,16 +304,12 @@ internal sealed class ModelExchange(WorkerContext context, Worker worker, IParam
 
     private void WarnOfLostStep(bool hasState)
     {
-        if (!_warnedNotFinite)
-            warn(log =>
-                log.ModelNotFinite(
-                    hasState
-                        ? "the shared state of the workers has replaced them; reset the optimizer's momentum, which may not be finite "
-                            + "either (UpdateResult.ModelWasReplaced tells when)"
-                        : "nothing is shared until they are finite"));
-        _warnedNotFinite = true;
+        Log.Once("not finite")?.ModelNotFinite(hasState
+            ? "the shared state of the workers has replaced them; reset the optimizer's momentum, which may not be finite either "
+                + "(UpdateResult.ModelWasReplaced tells when)"
+            : "nothing is shared until they are finite");
         if (hasState && ++_lostSteps == ManyLostSteps)
-            warn(static log => log.StepsAreLost(ManyLostSteps));
+            Log.StepsAreLost(ManyLostSteps);
     }
 
     private void WarnOfBatchNorm()
@@ -325,16 +318,12 @@ internal sealed class ModelExchange(WorkerContext context, Worker worker, IParam
             return;
         _warnedBatchNorm = true;
         if (Layout!.Pieces.Any(static piece => piece is { IsMoment: false, Tensor.Kind: TensorKind.Statistic }))
-            warn(static log => log.BatchNormWithOwnData());
+            Log.BatchNormWithOwnData();
     }
 
     private void WarnIfNotTrained()
     {
-        if (_trainingCheck!.Look(model, out long unchanged) is { } found)
-        {
-            // A lambda that captured the variables above would allocate memory in every step.
-            (string tensor, double megabytes) = (found, unchanged / 1e6);
-            warn(log => log.ParametersNeverChange(megabytes, TrainingCheck.Looks, tensor));
-        }
+        if (_trainingCheck!.Look(model, out long unchanged) is { } tensor)
+            Log.ParametersNeverChange(unchanged / 1e6, TrainingCheck.Looks, tensor);
     }
 }

@@ -3,6 +3,7 @@ using Dpwa.Exchange;
 using Dpwa.Exchange.Peers;
 using Dpwa.Model;
 using Dpwa.Protocol;
+using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Dpwa.Background;
 
@@ -42,7 +43,7 @@ internal sealed class NodeQuery : INodeQuery
     public NodeQuery(IHost host, string identity, DpwaNode node, DpwaOptions options)
     {
         _node = node;
-        _self = new WorkerContext(new(identity, "", 0), options, new([node]), new Random(), incarnation: 0, host, static _ => { });
+        _self = new WorkerContext(new(identity, "", 0), options, new([node]), new Random(), incarnation: 0, host, new(NullLogger.Instance));
         _connections = new Connections(_self, new Answers(_self, static _ => new BytesPayload([])));
         _questions = new Questions(_self, _connections);
         _worker = _self.Peers.Record(MessageHeader.IdOf(node.Name))!;

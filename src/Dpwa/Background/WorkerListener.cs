@@ -22,7 +22,7 @@ internal static class WorkerListener
     /// </summary>
     /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
     public static IReadOnlyList<EndPoint> Open(
-        INetwork network, DpwaNode self, DpwaOptions options, NodeLog log, Func<IDuplex, ValueTask> accepted)
+        INetwork network, DpwaNode self, DpwaOptions options, WorkerLog log, Func<IDuplex, ValueTask> accepted)
     {
         TimeProvider time = options.TimeProvider;
         long start = time.GetTimestamp();
@@ -35,7 +35,7 @@ internal static class WorkerListener
             catch (DpwaBindException e) when (MayPass(self, e) && time.GetElapsedTime(start) < Patience)
             {
                 if (isFirst)
-                    log.Warn(logger => logger.WaitingForOwnName(e.Message, Patience.TotalSeconds));
+                    log.Visible.WaitingForOwnName(e.Message, Patience.TotalSeconds);
             }
 
             Task.Delay(Pause, time).GetAwaiter().GetResult();
@@ -55,7 +55,7 @@ internal static class WorkerListener
     {
         bool isOpen = listening is IPEndPoint { Address: var address } && !IPAddress.IsLoopback(address);
         if (isOpen && options is { Tls: null, ClusterKey: null })
-            StandardError.Or(options).OpenToAll(listening.ToString()!);
+            WorkerLog.Of(options).Visible.OpenToAll(listening.ToString()!);
     }
 
     /// <summary>Listens. If another worker uses the port, the message says which.</summary>

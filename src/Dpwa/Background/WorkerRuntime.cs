@@ -28,18 +28,17 @@ internal sealed class WorkerRuntime : IAsyncDisposable
     public WorkerRuntime(DpwaNode self, DpwaOptions options, INetwork network)
     {
         (_self, _options, _network) = (self, options, network);
-        Log = new NodeLog(options.LoggerFactory.CreateLogger("Dpwa"), StandardError.Or(options), self.Name);
         _started = options.TimeProvider.GetUtcNow();
         Random random = options.Seed is { } seed ? new Random(HashSeed(seed, self.Name)) : new Random();
         Context = new WorkerContext(
-            self, options, new Membership(options.Nodes), random, incarnation: (ulong)_started.UtcTicks, network, Log.Write);
+            self, options, new Membership(options.Nodes), random, incarnation: (ulong)_started.UtcTicks, network, WorkerLog.Of(options));
         _sketches = new SketchCache(options.TimeProvider);
         StepHistory = new StepHistory(options.TimeProvider);
         Worker = new Worker(Context, StatusFor);
         Waiter = new StepWaiter(Worker);
         Worker.Changed = Waiter.Changed;
         EndPoints = WorkerListener.Open(network, self, options, Log, Worker.AcceptedAsync);
-        Log.Listening(EndPoints);
+        Log.Listening(self.Name, string.Join(" and ", EndPoints));
         _observed = DpwaMeter.Observe(() => Status(after: ulong.MaxValue));
     }
 
@@ -53,7 +52,7 @@ internal sealed class WorkerRuntime : IAsyncDisposable
     /// <summary>The addresses on which the worker listens.</summary>
     public IReadOnlyList<EndPoint> EndPoints { get; }
 
-    public NodeLog Log { get; }
+    public WorkerLog Log => Context.Log;
 
     /// <summary>The results of the steps.</summary>
     public StepHistory StepHistory { get; }
@@ -147,7 +146,7 @@ internal sealed class WorkerRuntime : IAsyncDisposable
             await Task.Delay(5).ConfigureAwait(false);
         Worker.Close();
         await _network.DisposeAsync().ConfigureAwait(false);
-        Log.Closed();
+        Log.Closed(_self.Name);
     }
 
     /// <summary>

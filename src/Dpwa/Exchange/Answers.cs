@@ -1,6 +1,7 @@
 using System.Text;
 using Dpwa.Exchange.Peers;
 using Dpwa.Model;
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 
 namespace Dpwa.Exchange;
@@ -11,8 +12,6 @@ namespace Dpwa.Exchange;
 internal sealed class Answers(WorkerContext worker, Func<MessageHeader, IPayload> status)
 {
     private static readonly ulong Operator = MessageHeader.IdOf(DpwaNode.Operator);
-
-    private readonly HashSet<string> _apart = [];
 
     /// <summary>The numbers of the snapshots that are being sent, one for each receiver.</summary>
     private readonly List<ulong> _serving = [];
@@ -128,10 +127,7 @@ internal sealed class Answers(WorkerContext worker, Func<MessageHeader, IPayload
     private RefusalReason WhyApart(in MessageHeader question)
     {
         string peer = worker.NameOf(question.Sender);
-        bool isNews;
-        lock (worker.Gate)
-            isNews = _apart.Add(peer);
-        worker.Report(ReportKind.OtherTraining, peer, default, isNews);
+        worker.Log.Visible.Once("other training", peer)?.OtherTraining(peer);
         return question.Training.Number < worker.Training.Number ? RefusalReason.Leaving : RefusalReason.NotReady;
     }
 

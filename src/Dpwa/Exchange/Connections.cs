@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Exchange.Peers;
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 
 namespace Dpwa.Exchange;
@@ -18,7 +19,6 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
     private readonly LinkedList<Link> _mine = [];
     private readonly Admission _admission = new(worker);
     private readonly Dictionary<ulong, Link> _byPeer = [];
-    private readonly HashSet<(FailureKind, IdentityFault)> _rejections = [];
     private Func<Link, ValueTask>? _answer;
 
     /// <summary>Asks a peer. The caller disposes the answer when the conversation is over.</summary>
@@ -282,10 +282,9 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
     /// <summary>Reports a client that misbehaves. Each one is counted, but only the first of its kind is logged.</summary>
     private void Rejected(Link link, in Failure failure)
     {
-        bool isNews;
-        lock (worker.Gate)
-            isNews = _rejections.Add((failure.Kind, failure.Identity));
-        worker.Report(ReportKind.ClientRejected, worker.Peers.Find(link.Peer)?.Name ?? "a client", failure, isNews);
+        DpwaMeter.ClientRejected(worker.Name, failure.Kind.ToString());
+        string client = worker.Peers.Find(link.Peer)?.Name ?? "a client";
+        worker.Log.Once("rejected", $"{failure.Kind} {failure.Identity}")?.ClientRejected(client, failure.Kind, failure.Text);
     }
 
     private void SaidGoodbye(Link link)
@@ -301,7 +300,7 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
         }
 
         if (isNews)
-            worker.Report(ReportKind.PeerLeft, worker.NameOf(link.Peer), default);
+            worker.Log.PeerLeft(worker.NameOf(link.Peer));
     }
 
     private void Forget(Link link)

@@ -3,6 +3,7 @@ using Dpwa.Averaging;
 using Dpwa.Exchange.Peers;
 using Dpwa.Model;
 using Dpwa.Model.Codecs;
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 
 namespace Dpwa.Exchange;
@@ -17,7 +18,6 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
     private readonly MemorySharing _sharing = new(worker, connections);
     private readonly ReceiveBuffers _buffers = new();
     private readonly DifferenceExchange _differing = new(worker);
-    private readonly HashSet<ulong> _tooFar = [];
 
     // The trainer may publish its progress meanwhile, which is added afterwards. 16-bit values would then be rounded twice.
     private readonly bool _averagesOnArrival = worker.Layout!.Tensors.All(tensor => tensor.Type.Size() > 2);
@@ -146,22 +146,13 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
             return failure;
         if (!isWhole)
             return new(FailureKind.Checksum, $"{link.PeerName} could not use the parameters: they were damaged in transit");
-        Report? news;
-        bool isRefused;
-        lock (worker.Writer)
-        {
-            news = Apply(payload, theirs, own, factor, began, isOwn);
-            isRefused = state.TimesTooFar is not null;
-        }
-
+        bool isRefused = Apply(payload, theirs, own, factor, began, isOwn);
         lock (worker.Gate)
         {
             worker.Pace.Exchanged(worker.Now - began, link.Memory is null ? isDifference : null, isOwn);
             _differing.Exchanged(link.Peer, differences, isRefused);
         }
 
-        if (news is { } what)
-            worker.Report(what);
         return default;
     }
 
@@ -186,50 +177,70 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
     }
 
     /// <summary>
-    /// Completes and publishes the next state, with the peer's payload, which may have been averaged while it arrived. Returns what the
-    /// log should say, if anything.
+    /// Completes and publishes the next state, with the peer's payload, which may have been averaged while it arrived. Returns true if the
+    /// peer's model is refused because it is too far away.
     /// </summary>
-    private Report? Apply(IncomingPayload payload, in MessageHeader theirs, Snapshot own, double factor, TimeSpan began, bool isOwn)
+    private bool Apply(IncomingPayload payload, in MessageHeader theirs, Snapshot own, double factor, TimeSpan began, bool isOwn)
     {
-        // This worker has taken over a trained model since it offered its own. The mean with its former one must not change that.
-        if (factor == 0.5 && own.Sequence < _takeover)
-            return null;
-        Snapshot? next = factor == 0 ? null
-            : payload is ArrivingMean mean ? state.Finish(mean, theirs, own)
-            : state.Average(payload, theirs, own, factor);
-        Exchanged?.Invoke(theirs, own, next);
-        if (next is null && factor > 0)
-            return Reject(theirs, isOwn);
-        bool isFar = payload.Differences is null && IsFromOtherWeights(next, own, theirs);
-        lock (worker.Gate)
+        double? timesTooFar = null;
+        bool isApplied, hasOtherWeights;
+        lock (worker.Writer)
         {
-            worker.Training = own.Progress(worker.Incarnation).After(theirs.Progress, factor == 0.5 ? null : factor);
-            results.Averaged(theirs, factor, began, payload.Differences?.ByteLength ?? own.Length, isOwn);
-            HasPeerDrift = theirs is { HasDrift: true, Refuses: false };
-            if (next is not null)
+            // This worker has taken over a trained model since it offered its own. The mean with its former one must not change that.
+            if (factor == 0.5 && own.Sequence < _takeover)
+                return false;
+            Snapshot? next = factor == 0 ? null
+                : payload is ArrivingMean mean ? state.Finish(mean, theirs, own, out timesTooFar)
+                : state.Average(payload, theirs, own, factor, out timesTooFar);
+            Exchanged?.Invoke(theirs, own, next);
+            isApplied = next is not null || factor == 0;
+            hasOtherWeights = payload.Differences is null && IsFromOtherWeights(next, own, theirs);
+            if (isApplied)
             {
-                worker.Clock = factor == 1 ? theirs.Clock : worker.Clock + factor * (theirs.Clock - own.Clock);
-                worker.Publish(next, worker.Newest!.Loss);
-                _takeover = factor == 1 ? next.Sequence : _takeover;
+                lock (worker.Gate)
+                {
+                    results.Averaged(theirs, factor, began, payload.Differences?.ByteLength ?? own.Length, isOwn);
+                    Publish(next, theirs, own, factor);
+                }
             }
         }
 
-        return factor == 1
-            ? new(ReportKind.TookOver, worker.NameOf(theirs.Sender), new(FailureKind.None, $"{theirs.Clock - own.Clock:0}"))
-            : isFar ? new(ReportKind.OtherWeights, worker.NameOf(theirs.Sender), default)
-            : null;
+        if (!isApplied)
+            Reject(theirs, timesTooFar, isOwn);
+        else if (factor == 1)
+            worker.Log.Visible.TookOver(worker.NameOf(theirs.Sender), theirs.Clock - own.Clock);
+        else if (hasOtherWeights)
+            worker.Log.Visible.ModelsFarApart(worker.NameOf(theirs.Sender));
+        return timesTooFar is not null;
     }
 
-    /// <summary>Notes why a state that has arrived whole was not averaged. The peer may have averaged.</summary>
-    private Report Reject(in MessageHeader theirs, bool isOwn)
+    /// <summary>Publishes the next state, with a clock that has moved like it. There is none if the peer takes over this model.</summary>
+    private void Publish(Snapshot? next, in MessageHeader theirs, Snapshot own, double factor)
     {
-        string peer = worker.NameOf(theirs.Sender);
+        worker.Training = own.Progress(worker.Incarnation).After(theirs.Progress, factor == 0.5 ? null : factor);
+        HasPeerDrift = theirs is { HasDrift: true, Refuses: false };
+        if (next is null)
+            return;
+        worker.Clock = factor == 1 ? theirs.Clock : worker.Clock + factor * (theirs.Clock - own.Clock);
+        worker.Publish(next, worker.Newest!.Loss);
+        _takeover = factor == 1 ? next.Sequence : _takeover;
+    }
+
+    /// <summary>Reports why a state that has arrived whole was not averaged. The peer may have averaged.</summary>
+    private void Reject(in MessageHeader theirs, double? timesTooFar, bool isOwn)
+    {
         string reason = "the average could not be written: readers hold every snapshot, or a value was not finite";
-        if (state.TimesTooFar is { } times)
+        if (timesTooFar is { } times)
         {
-            string howFar = times < 1e6 ? $"{times:0} times" : "millions of times";
+            string peer = worker.NameOf(theirs.Sender), howFar = times < 1e6 ? $"{times:0} times" : "millions of times";
             reason = $"the model of {peer} is suddenly {howFar} further away than usual, so it is not averaged. "
                 + "If it does not come back, lower its learning rate or restart it";
+            DpwaMeter.PeerTooFar(worker.Name);
+            worker.Log.Once("too far", peer)?.PeerTooFar(reason);
+        }
+        else
+        {
+            worker.OneSided(theirs.Sender, reason);
         }
 
         if (isOwn)
@@ -237,10 +248,6 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
             lock (worker.Gate)
                 results.Rejected(theirs, reason);
         }
-
-        return state.TimesTooFar is null
-            ? new(ReportKind.OneSidedSwap, peer, new(FailureKind.Busy, reason))
-            : new(ReportKind.PeerTooFar, peer, new(FailureKind.None, reason), IsNews: _tooFar.Add(theirs.Sender));
     }
 
     /// <summary>

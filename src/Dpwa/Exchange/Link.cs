@@ -246,7 +246,7 @@ internal sealed class Link : IDisposable
     public void HasSent(long bytes) => _worker.Sent(Peer, bytes);
 
     /// <summary>Reports that perhaps only the peer has applied what has crossed.</summary>
-    public void IsOneSided(in Failure failure) => _worker.Report(ReportKind.OneSidedSwap, _worker.NameOf(Peer), failure);
+    public void IsOneSided(in Failure failure) => _worker.OneSided(Peer, failure.Text);
 
     /// <summary>Ends the connection. May be called on any thread.</summary>
     public void Abort() => _duplex.Abort();

@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 
 namespace Dpwa.Exchange;
@@ -9,9 +10,6 @@ namespace Dpwa.Exchange;
 /// </summary>
 internal sealed class MixingFactor(WorkerContext worker, DpwaOptions options)
 {
-    private bool _hasFailed;
-    private bool _lossHasFailed;
-
     /// <summary>Whether losses are used, so that invalid ones matter.</summary>
     private bool UsesLoss => options.Interpolation == "loss" || options.DivergenceThreshold > 0;
 
@@ -44,8 +42,7 @@ internal sealed class MixingFactor(WorkerContext worker, DpwaOptions options)
             return null;
         }
 
-        worker.Report(ReportKind.FactorFailed, worker.NameOf(header.Sender), new(FailureKind.BadState, problem), isNews: !_hasFailed);
-        _hasFailed = true;
+        worker.Log.Once("factor")?.FactorFailed(problem);
         return problem;
     }
 
@@ -56,8 +53,7 @@ internal sealed class MixingFactor(WorkerContext worker, DpwaOptions options)
             return null;
         string user = options.Interpolation == "loss" ? "interpolation 'loss'" : "divergence_threshold";
         string problem = $"the loss is {loss}, but {user} needs a finite number of 0 or more: this step has no exchange";
-        worker.Report(ReportKind.FactorFailed, "", new(FailureKind.BadState, problem), isNews: !_lossHasFailed);
-        _lossHasFailed = true;
+        worker.Log.Once("loss")?.FactorFailed(problem);
         return problem;
     }
 

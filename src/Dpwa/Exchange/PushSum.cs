@@ -131,7 +131,7 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
             if (worker.Newest is not { } own)
                 return false;
             double factor = offer.Weight / (Weight + offer.Weight);
-            if (state.Average(gift, offer, own, factor) is not { } next)
+            if (state.Average(gift, offer, own, factor, out _) is not { } next)
                 return false;
             Exchanged?.Invoke(offer, own, next);
             lock (worker.Gate)

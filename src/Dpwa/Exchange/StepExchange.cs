@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Exchange.Peers;
 using Dpwa.Model;
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 
 namespace Dpwa.Exchange;
@@ -36,7 +37,6 @@ internal sealed class StepExchange(
     private readonly HashSet<ulong> _connecting = [];
     private ulong _number;
     private volatile bool _isUnderWay;
-    private bool _ruleHasFailed;
     private bool _connectsAhead;
     private Failure _lastFailure;
 
@@ -189,8 +189,7 @@ internal sealed class StepExchange(
         {
             // An exception of the user's rule fails this exchange, not the worker.
             why = $"the rule {_rule.GetType().Name} failed: {e.Message}; there are no exchanges until it is fixed";
-            worker.Report(ReportKind.FactorFailed, "", new(FailureKind.BadState, why), isNews: !_ruleHasFailed);
-            _ruleHasFailed = true;
+            worker.Log.Once("rule")?.FactorFailed(why);
             return null;
         }
     }
@@ -216,10 +215,12 @@ internal sealed class StepExchange(
                 peer.Pace.TimedOut(worker.Options.Timeout);
         }
 
-        if (isNews)
-            worker.Report(ReportKind.PeerFailed, worker.NameOf(peer.Id), failure);
-        if (hasRecovered)
-            worker.Report(ReportKind.PeerRecovered, worker.NameOf(peer.Id), before);
+        if (isNews && failure.IsNormal)
+            worker.Log.PeerNotAvailable(worker.NameOf(peer.Id), failure.Kind, failure.Sentence);
+        else if (isNews)
+            worker.Log.PeerFailed(worker.NameOf(peer.Id), failure.Kind, failure.Sentence);
+        else if (hasRecovered && !before.IsNormal)
+            worker.Log.PeerRecovered(worker.NameOf(peer.Id));
     }
 
     private void Failed(PeerRecord? peer, in Failure failure)

@@ -1,18 +1,18 @@
 using Dpwa.Averaging;
 using Dpwa.Exchange.Peers;
 using Dpwa.Model;
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 
 namespace Dpwa.Exchange;
 
 /// <summary>The state that all conversations of a worker share: its identity, its newest snapshot and its peers.</summary>
 internal sealed class WorkerContext(
-    DpwaNode self, DpwaOptions options, Membership members, Random random, ulong incarnation, IHost host, Action<Report> report)
+    DpwaNode self, DpwaOptions options, Membership members, Random random, ulong incarnation, IHost host, WorkerLog log)
 {
     private static readonly TimeSpan TwinMemory = TimeSpan.FromMinutes(1);
 
     private readonly long _start = host.Time.GetTimestamp();
-    private readonly HashSet<string> _reportedTwins = [];
     private TimeSpan? _toldOfTwin;
     private ulong _lastRequest;
     private ulong _lastSequence;
@@ -44,6 +44,9 @@ internal sealed class WorkerContext(
     public IHost Host => host;
 
     public Random Random => random;
+
+    /// <summary>The log. Write to it without a lock, because the user's logger may be slow.</summary>
+    public WorkerLog Log => log;
 
     // Whoever has no incarnation is no worker, but may have the certificate of one.
     public PeerTable Peers { get; } = new(members, incarnation == 0 ? 0 : MessageHeader.IdOf(self.Name), random);
@@ -204,12 +207,10 @@ internal sealed class WorkerContext(
                 (_toldOfTwin, twin) = (Now, Name);
             else if (peer?.Troubles.HasTwin(Now) is true)
                 twin = NameOf(message.Sender);
-            if (twin is not null && !_reportedTwins.Add(twin))
-                twin = null;
         }
 
         if (twin is not null)
-            Report(ReportKind.TwoProcesses, twin, default);
+            log.Once("twin", twin)?.TwoProcesses(twin);
     }
 
     /// <summary>Returns the names that two processes use at the same time, as far as this worker knows.</summary>
@@ -221,16 +222,17 @@ internal sealed class WorkerContext(
             return Peers.HasTwin(peer, Now);
     }
 
-    /// <summary>Counts an event, and logs it if it is new. Call it without a lock, because the log may be the user's.</summary>
-    public void Report(in Report what) => report(what);
-
-    /// <inheritdoc cref="Report(in Report)"/>
-    public void Report(ReportKind kind, string peer, in Failure failure, bool isNews = true) => report(new(kind, peer, failure, isNews));
+    /// <summary>Counts and logs that perhaps only the peer has applied an exchange.</summary>
+    public void OneSided(ulong peer, string why)
+    {
+        DpwaMeter.OneSidedSwap(Name);
+        log.OneSidedSwap(NameOf(peer), why);
+    }
 
     /// <summary>Logs an exception that nobody expects, and returns it as a failure.</summary>
     public Failure Unexpected(Exception error)
     {
-        report(new(ReportKind.InternalError, Name, default) { Error = error });
+        log.InternalError(error);
         return new(FailureKind.Closed, $"an internal error ended the exchange: {error.Message}");
     }
 

@@ -32,7 +32,7 @@ internal static class DpwaMeter
     private static readonly Histogram<double> Exchange = Meter.CreateHistogram<double>(
         "dpwa.exchange.duration",
         "s",
-        "The time from the request for a peer's parameters to their last byte; 0 through shared memory.",
+        "The time from the request for a peer's parameters to their last byte.",
         null,
         new() { HistogramBucketBoundaries = Seconds });
     private static readonly Histogram<double> Wait = Meter.CreateHistogram<double>(
@@ -99,15 +99,25 @@ internal static class DpwaMeter
             Staleness.Record(result.Age.TotalSeconds, of);
     }
 
-    public static void PublishSkipped(string node, string reason) => Skipped.Add(1, Of(node), new("dpwa.reason", reason));
+    public static void PublishSkipped(string node, string reason) => Count(Skipped, Of(node), new("dpwa.reason", reason));
 
-    public static void OneSidedSwap(string node) => OneSided.Add(1, Of(node));
+    public static void OneSidedSwap(string node) => Count(OneSided, Of(node));
 
-    public static void PeerTooFar(string node) => TooFar.Add(1, Of(node));
+    public static void PeerTooFar(string node) => Count(TooFar, Of(node));
 
+    public static void ClientRejected(string node, string kind) => Count(Rejected, Of(node), new("error.type", kind));
 
-
-    public static void ClientRejected(string node, string kind) => Rejected.Add(1, Of(node), new("error.type", kind));
+    private static void Count(Counter<long> counter, params ReadOnlySpan<KeyValuePair<string, object?>> tags)
+    {
+        try
+        {
+            counter.Add(1, tags);
+        }
+        catch (Exception)
+        {
+            // The listener is the user's, and must not end a connection.
+        }
+    }
 
     private static void Mixed(in KeyValuePair<string, object?> of, double factor, long bytes)
     {

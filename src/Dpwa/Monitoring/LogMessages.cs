@@ -25,10 +25,10 @@ internal static partial class LogMessages
     public static partial void WaitingForOwnName(this ILogger logger, string why, double seconds);
 
     [LoggerMessage(10, LogLevel.Warning, "{Peer} failed ({Kind}): {Text}")]
-    public static partial void PeerFailed(this ILogger logger, string peer, string kind, string text);
+    public static partial void PeerFailed(this ILogger logger, string peer, FailureKind kind, string text);
 
     [LoggerMessage(40, LogLevel.Information, "no exchange with {Peer} ({Kind}): {Text}")]
-    public static partial void PeerNotAvailable(this ILogger logger, string peer, string kind, string text);
+    public static partial void PeerNotAvailable(this ILogger logger, string peer, FailureKind kind, string text);
 
     [LoggerMessage(11, LogLevel.Information, "{Peer} has recovered")]
     public static partial void PeerRecovered(this ILogger logger, string peer);
@@ -38,7 +38,7 @@ internal static partial class LogMessages
 
     [LoggerMessage(
         13, LogLevel.Warning, "a connection of {Client} was rejected ({Kind}): {Text}; further ones of this kind are not logged")]
-    public static partial void ClientRejected(this ILogger logger, string client, string kind, string text);
+    public static partial void ClientRejected(this ILogger logger, string client, FailureKind kind, string text);
 
     [LoggerMessage(14, LogLevel.Warning, "{Text}; this is logged only once")]
     public static partial void FactorFailed(this ILogger logger, string text);
@@ -62,8 +62,8 @@ internal static partial class LogMessages
         21, LogLevel.Information, "starts from the model of {Peer}, which has trained {Round} steps ({Bytes} bytes, clock {Clock:0.#})")]
     public static partial void Bootstrapped(this ILogger logger, string peer, long round, long bytes, double clock);
 
-    [LoggerMessage(39, LogLevel.Information, "continues from the model of {Peer}, which is {Steps} steps ahead")]
-    public static partial void TookOver(this ILogger logger, string peer, string steps);
+    [LoggerMessage(39, LogLevel.Information, "continues from the model of {Peer}, which is {Steps:0} steps ahead")]
+    public static partial void TookOver(this ILogger logger, string peer, double steps);
 
     [LoggerMessage(22, LogLevel.Warning, "starts from its own parameters: {Why}")]
     public static partial void NotBootstrapped(this ILogger logger, string why);
@@ -155,7 +155,7 @@ internal static partial class LogMessages
     public static partial void OtherTraining(this ILogger logger, string peer);
 
     [LoggerMessage(43, LogLevel.Information, "the final merge waits for {Worker}, which is still training, for up to {Seconds} s")]
-    public static partial void MergeWaits(this ILogger logger, string worker, string seconds);
+    public static partial void MergeWaits(this ILogger logger, string worker, double seconds);
 
     [LoggerMessage(41, LogLevel.Warning, "keeps its own model and is left out of the final merge: {Problem}")]
     public static partial void KeepsOwnModel(this ILogger logger, string problem);

@@ -30,6 +30,7 @@ public class DistanceGuardTests
         (VirtualModel ownModel, VirtualModel peerModel) = (new(layout), new(layout));
         var own = new SharedState(new SnapshotStore(layout), new(meetsFreshWeights: false));
         var peer = new SharedState(new SnapshotStore(layout), new(meetsFreshWeights: false));
+        double? timesTooFar;
         for (int i = 0; i < 10; i++)
         {
             Fill(ownModel);
@@ -41,17 +42,17 @@ public class DistanceGuardTests
 
         peerModel.Segment(0)[Enum.Parse<ElementType>(type).Size() - 1] ^= 0x40;
         Assert.Null(Exchange());
-        Assert.True(own.TimesTooFar > 30, $"{own.TimesTooFar}");
+        Assert.True(timesTooFar > 30, $"{timesTooFar}");
 
         Snapshot? Exchange()
         {
             (Snapshot ours, Snapshot theirs) = (Next(own, ownModel), Next(peer, peerModel));
             if (!arrives)
-                return own.Average(theirs, default, ours);
+                return own.Average(theirs, default, ours, factor: 0.5, out timesTooFar);
             using ArrivingMean mean = own.TryReceive(ours.Lease())!;
             theirs.Segment(0).CopyTo(mean.Next);
             mean.Advance((int)theirs.Length);
-            return own.Finish(mean, default, ours);
+            return own.Finish(mean, default, ours, out timesTooFar);
         }
 
         static Snapshot Next(SharedState state, VirtualModel model)
@@ -101,7 +102,9 @@ public class DistanceGuardTests
             Snapshot? average = state.Average(
                 new BytesPayload(MemoryMarshal.AsBytes<float>([value, value]).ToArray()),
                 new MessageHeader { Sender = 1, Clock = clock },
-                own);
+                own,
+                factor: 0.5,
+                out _);
             if (average is not null)
                 state.Publish(average);
             return average;

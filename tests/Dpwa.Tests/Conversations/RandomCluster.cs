@@ -4,6 +4,7 @@ using Dpwa.Model;
 using Dpwa.Protocol;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Conversations;
 
@@ -14,6 +15,9 @@ namespace Dpwa.Tests.Conversations;
 /// </summary>
 internal sealed class RandomCluster
 {
+    // The ids of log messages.
+    private const int PeerFailed = 10, OneSidedSwap = 15;
+
     private readonly VirtualCluster _cluster;
     private readonly DpwaOptions _options;
     private readonly ParameterLayout _layout;
@@ -51,6 +55,7 @@ internal sealed class RandomCluster
         {
             Nodes = [.. Enumerable.Range(0, workers).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
             Timeout = TimeSpan.FromSeconds(1),
+            LoggerFactory = new RecordingLogs(),
             Bootstrap = BootstrapSource.None,
             Codec = PayloadCodec.Float32,
             ExchangeEvery = _plan.Next(4) == 0 ? _plan.Next(2, 4) : 1,
@@ -73,11 +78,6 @@ internal sealed class RandomCluster
         };
         _hidden = _plan.Next(3) == 0 ? _plan.Next(workers) : -1;
         _cluster.IsBehindFirewall = worker => worker == _hidden;
-        _cluster.Reported = (_, report) =>
-        {
-            _hasLostWeight |= report.Kind == ReportKind.OneSidedSwap;
-            Judge(() => Assert.False(!hasFaults && IsBroken(report), $"without any fault: {report.Failure.Text}"));
-        };
         for (int i = 0; i < workers; i++)
         {
             EqualElements.Write(_cluster.Model(i), [.. _layout.Tensors.Select(_ => (double)_plan.Next(50, 150))]);
@@ -131,10 +131,11 @@ internal sealed class RandomCluster
         if (!_hasFaults)
             Assert.Equal(0, OneSided);
         Merge();
+        if (!_hasFaults)
+            Assert.All(Logged(PeerFailed), line => Assert.Contains($"({FailureKind.Unreachable})", line, StringComparison.Ordinal));
     }
 
-    private static bool IsBroken(Report report) =>
-        report.Kind == ReportKind.PeerFailed && report.Failure.Kind is not (FailureKind.Unreachable or FailureKind.NotReady);
+    private IReadOnlyList<string> Logged(int id) => ((RecordingLogs)_options.LoggerFactory).Of(id);
 
     private double[] Model(int worker) => EqualElements.Of(_cluster.Model(worker));
 
@@ -169,7 +170,7 @@ internal sealed class RandomCluster
     {
         double sum = Enumerable.Range(0, _cluster.Count).Select(_cluster.Node).Where(n => !n.Host.IsDown).Sum(n => n.Context.Weight);
         Assert.True(sum <= _weight + 1e-9, $"the weights add up to {sum}, which is more than {_weight}");
-        Assert.True(!_isOver || _hasLostWeight || sum >= 1 - 1e-9, $"the weights add up to {sum}");
+        Assert.True(!_isOver || _hasLostWeight || Logged(OneSidedSwap).Count > 0 || sum >= 1 - 1e-9, $"the weights add up to {sum}");
     }
 
     private void Begin(int worker)

@@ -44,7 +44,7 @@ internal sealed class NetworkWorker : IAsyncDisposable
         NodeIdentity? identity = encrypts ? Identities.Member(name) : null;
         _host = new SocketHost(options, identity);
         _context = new WorkerContext(
-            self, options, new Membership(options.Nodes), new Random(1), MessageHeader.IdOf(name), _host, Reports.Add);
+            self, options, new Membership(options.Nodes), new Random(1), MessageHeader.IdOf(name), _host, new(new RecordingLogs()));
         _worker = new Worker(_context, static _ => new BytesPayload([]));
         _worker.Bind(Layout, _state);
         if (_worker.Method is Dpwa.Exchange.GossipAveraging swaps)
@@ -54,8 +54,6 @@ internal sealed class NetworkWorker : IAsyncDisposable
     }
 
     public DpwaNode Node { get; }
-
-    public List<Report> Reports { get; } = [];
 
     /// <summary>The weight in a push-sum.</summary>
     public double Weight => _context.Weight;

@@ -8,6 +8,7 @@ using Dpwa.Protocol;
 using Dpwa.Security;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
+using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Dpwa.Tests.Network;
 
@@ -200,7 +201,7 @@ public class RejectionTests
     private static DpwaOptions Options(double timeout) => new() { Timeout = TimeSpan.FromSeconds(timeout) };
 
     private static WorkerContext Worker(string name, DpwaOptions options, SocketHost host) =>
-        new(new DpwaNode(name, "127.0.0.1", 0), options, new Membership([]), new Random(1), incarnation: 1, host, static _ => { });
+        new(new(name, "127.0.0.1", 0), options, new Membership([]), new Random(1), incarnation: 1, host, new(NullLogger.Instance));
 
     /// <summary>The worker w1, which serves one connection.</summary>
     private sealed class Server(SocketHost host, DpwaNode node, Task<Failure> failure) : IAsyncDisposable

@@ -1,5 +1,6 @@
 using Dpwa.Exchange;
 using Dpwa.Simulation;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Simulation;
 
@@ -49,11 +50,13 @@ public class DistantModelTests
 
     private static Result Train(string way, int workers, int seed, PayloadCodec codec = PayloadCodec.Float32)
     {
-        const int steps = 400;
+        const int steps = 400, peerTooFar = 16;
+        using var logs = new RecordingLogs();
         DpwaOptions options = GossipMethods.Options("ad-psgd") with
         {
             Nodes = [.. Enumerable.Range(1, workers).Select(i => new DpwaNode($"w{i}", "virtual", i))],
             Codec = codec,
+            LoggerFactory = logs,
             Bootstrap = way == "with fresh weights" ? BootstrapSource.None : BootstrapSource.Peer,
         };
 
@@ -65,8 +68,6 @@ public class DistantModelTests
             ParameterLayout.Flat(SmallNet.Length),
             seed,
             new() { Latency = (isBad ? 0.04 * Step : TimeSpan.FromMilliseconds(1)).TotalSeconds });
-        int refusals = 0;
-        cluster.Reported = (_, report) => refusals += report.Kind == ReportKind.PeerTooFar ? 1 : 0;
         var data = new SmallData(seed);
         SmallNet[] nets =
         [.. Enumerable.Range(0, workers).Select(worker => new SmallNet(data, new Random(seed * 100 + worker), way == "with Adam"))];
@@ -94,6 +95,7 @@ public class DistantModelTests
         }
 
         cluster.Run(steps * Step);
+        int refusals = logs.Of(peerTooFar).Count;
         return new(refusals, [.. Enumerable.Range(0, workers).Select(worker => data.Accuracy(cluster.Model(worker).Values()))]);
 
         void Begin(int worker, int life)

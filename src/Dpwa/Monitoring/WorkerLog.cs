@@ -1,0 +1,40 @@
+using Microsoft.Extensions.Logging;
+
+namespace Dpwa.Monitoring;
+
+/// <summary>The log of a worker. The logger is the user's, and its exceptions must not end a connection or a training.</summary>
+internal sealed class WorkerLog(ILogger logger, WorkerLog? visible = null) : ILogger
+{
+    private readonly HashSet<(string Topic, string Subject)> _logged = [];
+
+    /// <summary>The log for important messages. If the program has no log, they go to the standard error stream.</summary>
+    public WorkerLog Visible => visible ?? this;
+
+    public static WorkerLog Of(DpwaOptions options) => new(options.LoggerFactory.CreateLogger("Dpwa"), new(StandardError.Or(options)));
+
+    /// <summary>Returns this log the first time for a topic and a subject, such as a peer, and null from then on.</summary>
+    public WorkerLog? Once(string topic, string subject = "")
+    {
+        lock (_logged)
+            return _logged.Add((topic, subject)) ? this : null;
+    }
+
+    public bool IsEnabled(LogLevel logLevel) => true;
+
+    public IDisposable? BeginScope<TState>(TState state)
+        where TState : notnull => null;
+
+    public void Log<TState>(
+        LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
+    {
+        try
+        {
+            if (logger.IsEnabled(logLevel))
+                logger.Log(logLevel, eventId, state, exception, formatter);
+        }
+        catch (Exception)
+        {
+            // The logger itself has failed, so this cannot be logged.
+        }
+    }
+}
