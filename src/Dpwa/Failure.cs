@@ -107,12 +107,10 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.NotReady =>
             "this is normal if it has just started: it publishes with its first UpdateSend; otherwise, check whether its parameters "
                 + "are finite",
-        FailureKind.Busy => "this is normal: it is exchanging at this moment, or has finished its training",
         FailureKind.Leaving => "this is normal if its training has ended; otherwise, restart it, and it is retried automatically",
         FailureKind.ConnectTimedOut =>
             "check that its machine is running and that no firewall drops packets to its port ('dpwa check' tests the connection); it "
                 + "is retried automatically",
-        FailureKind.NothingNewer => "this is normal: this worker is faster than its peers",
         FailureKind.NotShared => "use 'transport: auto' to fall back to TCP where shared memory is unavailable",
         _ => "",
     };

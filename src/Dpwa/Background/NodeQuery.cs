@@ -44,7 +44,7 @@ internal sealed class NodeQuery : INodeQuery
     {
         _node = node;
         _self = new WorkerContext(new(identity, "", 0), options, new([node]), new Random(), incarnation: 0, host, new(NullLogger.Instance));
-        _connections = new Connections(_self, new Answers(_self, static _ => new BytesPayload([])));
+        _connections = new Connections(_self, new Answers(_self, static _ => []));
         _questions = new Questions(_self, _connections);
         _worker = _self.Peers.Record(MessageHeader.IdOf(node.Name))!;
     }

@@ -153,7 +153,7 @@ internal sealed class WorkerRuntime : IAsyncDisposable
     /// Before and after the training there is no sketch: the distance between a model in training and a mean of the final merge says
     /// nothing about either.
     /// </summary>
-    private BytesPayload StatusFor(MessageHeader question)
+    private byte[] StatusFor(MessageHeader question)
     {
         NodeStatus status = Status(after: question.Sequence);
         Snapshot? snapshot = null;
@@ -164,7 +164,7 @@ internal sealed class WorkerRuntime : IAsyncDisposable
         }
 
         using (snapshot)
-            return new((snapshot is null ? status : status with { Sketch = _sketches.Of(snapshot) }).Encode());
+            return (snapshot is null ? status : status with { Sketch = _sketches.Of(snapshot) }).Encode();
     }
 
     /// <summary>Whether another worker runs on the same host, according to the configuration.</summary>

@@ -9,7 +9,7 @@ namespace Dpwa.Exchange;
 /// <summary>Answers the questions of peers and tools. It never waits for training, and training never waits for it.</summary>
 /// <param name="worker">This worker.</param>
 /// <param name="status">Returns the body of the answer to a status question.</param>
-internal sealed class Answers(WorkerContext worker, Func<MessageHeader, IPayload> status)
+internal sealed class Answers(WorkerContext worker, Func<MessageHeader, byte[]> status)
 {
     private static readonly ulong Operator = MessageHeader.IdOf(DpwaNode.Operator);
 
@@ -32,13 +32,11 @@ internal sealed class Answers(WorkerContext worker, Func<MessageHeader, IPayload
             MessageType.Offer => Exchange!.AnswerAsync(link),
             MessageType.Fetch => ServeAsync(link, question),
             MessageType.MapRequest => MemorySharing.AnswerAsync(worker, link),
-            MessageType.Ping => link.AnswerAsync(With(MessageType.Pong, question, new BytesPayload(Encoding.UTF8.GetBytes(worker.Name)))),
-            MessageType.LayoutRequest => link.AnswerAsync(With(MessageType.Layout, question, new BytesPayload(worker.Layout!.Encode()))),
-            MessageType.StatusRequest => link.AnswerAsync(With(MessageType.Status, question, status(question))),
-            MessageType.MergeRequest when Merge?.TryJoin(question, isTraining: !worker.IsFinal) is true =>
-                link.AnswerAsync(Merge.Answer(question)),
-            MessageType.MergeRequest => Refuse(link, RefusalReason.NotReady),
-            _ => Refuse(link, RefusalReason.Unsupported),
+            MessageType.Ping => link.AnswerAsync(worker.Message(MessageType.Pong, link.Peer), Encoding.UTF8.GetBytes(worker.Name)),
+            MessageType.LayoutRequest => link.AnswerAsync(worker.Message(MessageType.Layout, link.Peer), worker.Layout!.Encode()),
+            MessageType.StatusRequest => link.AnswerAsync(worker.Message(MessageType.Status, link.Peer), status(question)),
+            MessageType.MergeRequest when Merge is { } merge && merge.TryJoin(question) => merge.AnswerAsync(link),
+            _ => Refuse(link, RefusalReason.NotReady),
         };
     }
 
@@ -76,38 +74,38 @@ internal sealed class Answers(WorkerContext worker, Func<MessageHeader, IPayload
     /// <summary>Sends the newest parameters, or those that the question names if they are still the newest.</summary>
     private async ValueTask ServeAsync(Link link, MessageHeader question)
     {
-        Snapshot? snapshot;
-        RefusalReason reason = RefusalReason.NotReady;
-        lock (worker.Gate)
+        using Snapshot? snapshot = TryBeginToServe(question, out RefusalReason reason);
+        if (snapshot is null)
         {
-            snapshot = worker.Newest is { } newest && (question.Wanted == 0 || question.Wanted == newest.Sequence) ? newest.Lease() : null;
-            if (snapshot is not null && question.HasSeen(worker.Incarnation, snapshot.Sequence))
-                reason = RefusalReason.NothingNewer;
-            else if (snapshot is not null)
-                reason = MayServe(snapshot.Sequence) ? RefusalReason.None : RefusalReason.Busy;
-            if (reason == RefusalReason.None)
-                _serving.Add(snapshot!.Sequence);
+            link.Refuse(reason);
+            return;
         }
 
-        using (snapshot)
+        try
         {
-            if (reason != RefusalReason.None)
-            {
-                await Refuse(link, reason).ConfigureAwait(false);
-                return;
-            }
+            link.Answer(worker.Message(MessageType.Snapshot, link.Peer, snapshot) with { BodyLength = (ulong)snapshot.Length });
+            await link.Conversation.CopyAsync(snapshot, take: null).ConfigureAwait(false);
+        }
+        finally
+        {
+            lock (worker.Gate)
+                _serving.Remove(snapshot.Sequence);
+        }
+    }
 
-            try
-            {
-                link.Answer(
-                    worker.Message(MessageType.Snapshot, question.Sender, snapshot) with { BodyLength = (ulong)snapshot!.Length });
-                await link.Conversation.CopyAsync(snapshot, take: null).ConfigureAwait(false);
-            }
-            finally
-            {
-                lock (worker.Gate)
-                    _serving.Remove(snapshot!.Sequence);
-            }
+    private Snapshot? TryBeginToServe(in MessageHeader question, out RefusalReason reason)
+    {
+        lock (worker.Gate)
+        {
+            Snapshot? newest = worker.Newest;
+            reason = newest is null || (question.Wanted != 0 && question.Wanted != newest.Sequence) ? RefusalReason.NotReady
+                : question.HasSeen(worker.Incarnation, newest.Sequence) ? RefusalReason.NothingNewer
+                : !MayServe(newest.Sequence) ? RefusalReason.Busy
+                : RefusalReason.None;
+            if (reason != RefusalReason.None)
+                return null;
+            _serving.Add(newest!.Sequence);
+            return newest.Lease();
         }
     }
 
@@ -131,12 +129,9 @@ internal sealed class Answers(WorkerContext worker, Func<MessageHeader, IPayload
         return question.Training.Number < worker.Training.Number ? RefusalReason.Leaving : RefusalReason.NotReady;
     }
 
-    private Message With(MessageType type, in MessageHeader question, IPayload body) =>
-        Message.With(worker.Message(type, question.Sender), body);
-
-    private ValueTask Refuse(Link link, RefusalReason reason)
+    private static ValueTask Refuse(Link link, RefusalReason reason)
     {
-        link.Answer(worker.Message(MessageType.Refusal, link.Theirs.Sender) with { Reason = reason });
+        link.Refuse(reason);
         return default;
     }
 }

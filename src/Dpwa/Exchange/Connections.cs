@@ -13,134 +13,108 @@ namespace Dpwa.Exchange;
 /// <param name="answers">Answers the questions of peers.</param>
 internal sealed class Connections(WorkerContext worker, Answers answers)
 {
-    private const int ManyPeers = 50;
-
     private readonly HashSet<Link> _all = [];
-    private readonly LinkedList<Link> _mine = [];
-    private readonly Admission _admission = new(worker);
+    private readonly ConnectionLimits _limits = new(worker);
     private readonly Dictionary<ulong, Link> _byPeer = [];
     private Func<Link, ValueTask>? _answer;
 
-    /// <summary>Asks a peer. The caller disposes the answer when the conversation is over.</summary>
+    /// <summary>
+    /// Asks a peer, on an open connection or else on a new one. The caller disposes the answer when the conversation is over.
+    /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<Answer> AskAsync(PeerRecord peer, MessageHeader question)
     {
-        try
-        {
-            Link? link = await ReachAsync(peer, question).ConfigureAwait(false);
-            return link is null ? new(null, new(FailureKind.Busy, $"{worker.Describe(peer.Id)} is asking this worker"))
-                : link.Theirs.Type == MessageType.Refusal ? new(link, Refusals.Explain(worker, link.Theirs, peer.Id))
-                : new(link, default);
-        }
-        catch (TransportException e)
-        {
-            return new(null, e.Failure) { Cause = e.InnerException };
-        }
-    }
-
-    /// <summary>
-    /// Asks on an open connection, or else on a new one, and returns it with the answer. Returns null if this worker wants an exchange and
-    /// the peer is asking it at the same moment.
-    /// </summary>
-    /// <exception cref="TransportException">The peer cannot be reached, or has not answered.</exception>
-    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<Link?> ReachAsync(PeerRecord peer, MessageHeader question)
-    {
         TimeSpan patience = peer.Pace.Answer(worker.Options.Timeout), asked = worker.Now;
+        Link? link = Find(peer, isForExchange: question.Type is MessageType.Offer or MessageType.MapRequest);
+        if (link is not null)
+        {
+            TimeSpan idle = asked - link.LastUsed;
+            await link.AskAsync(question, patience).ConfigureAwait(false);
+            if (!WasStale(link, idle) || worker.IsClosing)
+                return AnswerOn(link, peer, question, asked);
+        }
 
-        // Whoever is asked for an exchange takes part in that one instead.
-        bool insists = question.Type != MessageType.Offer;
-        bool isOfExchange = question.Type is MessageType.Offer or MessageType.MapRequest;
-        Link? link = Find(peer, isSwap: isOfExchange && worker.Options.Exchange == ExchangeKind.Swap);
-        bool mayBeForgotten = link is { IsUsed: true } && asked - link.LastUsed >= worker.Options.Timeout;
         try
         {
-            if (link is not null && await link.AskAsync(question, patience, insists).ConfigureAwait(false))
-                return Answered(link, peer, question, asked);
-            if (link is { HasEnded: false })
-                return null;
+            link = await ConnectAsync(peer).ConfigureAwait(false);
         }
         catch (TransportException e)
-            when (!worker.IsClosing
-                && ((link!.IsUsed && e.Failure.Kind is FailureKind.Broken or FailureKind.Closed)
-                    || (mayBeForgotten && e.Failure.Kind == FailureKind.TimedOut)))
         {
-            // The peer was restarted, or a firewall has forgotten the connection while it was idle, and may drop all packets.
-        }
-
-        try
-        {
-            link = await ConnectAsync(peer.Id).ConfigureAwait(false);
-            peer.IsUnreachable = false;
-        }
-        catch (TransportException e) when (e.Failure.Kind is FailureKind.Unreachable or FailureKind.ConnectTimedOut)
-        {
-            peer.IsUnreachable = true;
-            link = Find(peer.Id);
+            // Perhaps only the peer can connect, and has done so.
+            bool isUnreachable = e.Failure.Kind is FailureKind.Unreachable or FailureKind.ConnectTimedOut;
+            peer.IsUnreachable |= isUnreachable;
+            link = isUnreachable ? Find(peer.Id) : null;
             if (link is null)
-                throw;
+                return new(null, e.Failure, e.InnerException);
         }
 
         if (worker.IsClosing)
-            throw new TransportException(new(FailureKind.Leaving, "nobody waits for the answer any more"));
+            return new(null, new(FailureKind.Leaving, "nobody waits for the answer any more"));
         asked = worker.Now;
-        if (await link.AskAsync(question, patience, insists).ConfigureAwait(false))
-            return Answered(link, peer, question, asked);
-        return link.HasEnded
-            ? throw new TransportException(new(FailureKind.Closed, $"{worker.Describe(peer.Id)} closed the connection at once"))
-            : null;
+        await link.AskAsync(question, patience).ConfigureAwait(false);
+        return AnswerOn(link, peer, question, asked);
     }
 
-    /// <exception cref="TransportException">The answer does not fit the question.</exception>
-    private Link Answered(Link link, PeerRecord peer, in MessageHeader question, TimeSpan asked)
+    /// <summary>
+    /// Whether a question has failed because of the connection's age: the peer was restarted, or a firewall has forgotten the connection
+    /// while it was idle, and drops all packets.
+    /// </summary>
+    private bool WasStale(Link link, TimeSpan idle) => link.HasEnded && link.Error?.Failure.Kind switch
     {
-        if (Check(question, link.Theirs, peer.Id) is { Text: not null } fault)
+        null => true,
+        FailureKind.Broken or FailureKind.Closed => link.IsUsed,
+        FailureKind.TimedOut => link.IsUsed && idle >= worker.Options.Timeout,
+        _ => false,
+    };
+
+    /// <summary>Returns the answer that a question has got, or why there is none.</summary>
+    private Answer AnswerOn(Link link, PeerRecord peer, in MessageHeader question, TimeSpan asked)
+    {
+        if (link.HasEnded)
+            return new(null, link.Error?.Failure ?? new(FailureKind.Closed, $"{link.PeerName} closed the connection"));
+        if (!link.HasAnswer)
+            return new(null, link.Busy);
+        if (MessageChecks.OfAnswer(link, question) is { Text: not null } fault)
         {
             link.Abort();
             link.Release();
-            throw new TransportException(fault);
+            return new(null, fault);
         }
 
         worker.Heard(link.Theirs);
         lock (worker.Gate)
         {
             peer.AnsweredAt = worker.Now;
-            peer.Pace.Answered(worker.Now - asked);
+            peer.Pace.Answered(peer.AnsweredAt - asked);
         }
 
-        return link;
-    }
-
-    private Failure Check(in MessageHeader question, in MessageHeader answer, ulong peer)
-    {
-        if (answer.Cluster != question.Cluster)
-            return new(FailureKind.OtherCluster, $"{worker.Describe(peer)} belongs to another cluster");
-        if (question.Receiver != 0 && answer.Sender != peer)
-            return new(FailureKind.OtherNode, $"another worker answers at the address of {worker.Describe(peer)}");
-        return answer.Request == question.Request && answer.Type.Answers(question.Type)
-            ? default
-            : new(FailureKind.Protocol, $"{worker.Describe(peer)} sent an unexpected answer");
+        return new(link, link.Theirs.Type == MessageType.Refusal ? MessageChecks.OfRefusal(link, link.Theirs.Reason) : default);
     }
 
     /// <summary>
     /// Returns an open connection on which to ask a peer, or null. If both ask at the same moment, only one of them is answered, so
     /// each asks on its own connection if it can. Two workers that swap need only one.
     /// </summary>
-    private Link? Find(PeerRecord peer, bool isSwap) =>
-        Find(peer.Id) is { } link && (link.IsMine || peer.IsUnreachable || isSwap) ? link : null;
-
-    /// <summary>Returns an open connection on which to ask a peer for an exchange, or null.</summary>
-    public Link? Find(PeerRecord peer) => Find(peer, isSwap: worker.Options.Exchange == ExchangeKind.Swap);
+    public Link? Find(PeerRecord peer, bool isForExchange = true)
+    {
+        bool isSwap = isForExchange && worker.Options.Exchange == ExchangeKind.Swap;
+        return Find(peer.Id) is { } link && (link.IsMine || peer.IsUnreachable || isSwap) ? link : null;
+    }
 
     /// <summary>Serves a connection that a peer has opened.</summary>
-    public ValueTask AcceptedAsync(IDuplex duplex)
+    public async ValueTask AcceptedAsync(IDuplex duplex)
     {
         var link = new Link(duplex, worker);
         Link? tooMany;
         lock (worker.Gate)
-            tooMany = _admission.Add(link);
+        {
+            _all.Add(link);
+            tooMany = _limits.Accepted(link);
+        }
+
         tooMany?.Abort();
-        return ServeAsync(link);
+        await link.ServeAsync(_answer ??= AnswerAsync).ConfigureAwait(false);
+        Ended(link);
     }
 
     /// <summary>Answers a question. From now on, this worker can ask the peer on the same connection, too.</summary>
@@ -159,13 +133,13 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
             bool isPeer = link.Theirs.Incarnation != 0 && worker.Peers.Find(sender) is not null;
             if (isPeer && _byPeer.GetValueOrDefault(sender) is not { HasEnded: false })
                 _byPeer[sender] = link;
-            tooMany = _admission.Used(link);
+            tooMany = _limits.Used(link);
         }
 
         if (tooMany == link)
             link.Abort();
         else
-            tooMany?.EndIfFree();
+            tooMany?.Retire();
         return answers.AnswerAsync(link);
     }
 
@@ -180,7 +154,7 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
             all = [.. _all];
         bool areClosed = true;
         foreach (Link link in all)
-            areClosed &= link.TrySayGoodbye(worker.Message(MessageType.Goodbye, link.Peer));
+            areClosed &= link.TrySayGoodbye();
         return areClosed;
     }
 
@@ -204,7 +178,8 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
     }
 
     /// <summary>Opens a connection. The caller then continues on its thread.</summary>
-    private Task<Link> ConnectAsync(ulong peer)
+    /// <exception cref="TransportException">The peer cannot be reached.</exception>
+    private ValueTask<Link> ConnectAsync(PeerRecord peer)
     {
         var opened = new TaskCompletionSource<Link>();
         worker.Host.Run(async () =>
@@ -212,67 +187,45 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
             Link link;
             try
             {
-                DpwaNode node = worker.Peers.Find(peer)
+                worker.LetTrainerLeave();
+                DpwaNode node = worker.Peers.Find(peer.Id)
                     ?? throw new TransportException(new(FailureKind.Unreachable, "the peer was removed"));
-                IDuplex duplex = await worker.Host.ConnectAsync(node).ConfigureAwait(false);
-                link = new Link(duplex, worker, peer);
+                link = new Link(await worker.Host.ConnectAsync(node).ConfigureAwait(false), worker, peer.Id);
             }
             catch (Exception e)
             {
                 // Whatever it is, somebody waits for the connection.
-                worker.LetTrainerLeave();
-                opened.SetException(e as TransportException ?? new TransportException(worker.Unexpected(e)));
+                opened.SetException(e as TransportException ?? new(worker.Unexpected(e)));
                 return;
             }
 
-            Link? oldest = Keep(link);
-            oldest?.EndIfFree();
-            worker.LetTrainerLeave();
+            Link? tooMany;
+            lock (worker.Gate)
+            {
+                (peer.HasAccepted, peer.IsUnreachable, _byPeer[peer.Id]) = (true, false, link);
+                _all.Add(link);
+                tooMany = _limits.Opened(link);
+            }
+
+            tooMany?.Retire();
             opened.SetResult(link);
-            await ServeAsync(link).ConfigureAwait(false);
+            await link.ServeAsync(_answer ??= AnswerAsync).ConfigureAwait(false);
+            Ended(link);
         });
-        return opened.Task;
+        return new(opened.Task);
     }
 
-    /// <summary>
-    /// The number of connections that this worker keeps open for the next exchange. In a large cluster, it rarely meets the same random
-    /// peer again, and to connect takes less time than to exchange.
-    /// </summary>
-    private int MostKept => worker.Peers.Count > ManyPeers && worker.Options is { Topology: Topology.Random, Rule: null } ? 1 : 8;
-
-    /// <summary>Keeps a new connection. Returns the one that must end for it, or null.</summary>
-    private Link? Keep(Link link)
+    private void Ended(Link link)
     {
-        lock (worker.Gate)
-        {
-            worker.Peers.Record(link.Peer)?.HasAccepted = true;
-            _byPeer[link.Peer] = link;
-            _mine.AddLast(link);
-
-            // One that has just been opened is about to be used.
-            if (_mine.Count <= MostKept || !_mine.First!.Value.IsUsed)
-                return null;
-            Link oldest = _mine.First.Value;
-            _mine.RemoveFirst();
-            return oldest;
-        }
-    }
-
-    private async ValueTask ServeAsync(Link link)
-    {
-        lock (worker.Gate)
-            _all.Add(link);
-        Failure failure;
-        using (link)
-            failure = await link.ServeAsync(_answer ??= AnswerAsync).ConfigureAwait(false);
+        link.Dispose();
         lock (worker.Gate)
         {
             _all.Remove(link);
-            _mine.Remove(link);
-            _admission.Remove(link);
+            _limits.Remove(link);
             Forget(link);
         }
 
+        Failure failure = link.Error?.Failure ?? default;
         if (!link.IsFailureKnown && (failure.IsBadPayload || failure.Kind is FailureKind.TimedOut or FailureKind.NotAuthenticated))
             Rejected(link, failure);
         if (failure.Kind == FailureKind.Leaving)
@@ -313,11 +266,9 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
 /// <summary>The answer of a peer, on a connection that the two then use for their conversation.</summary>
 /// <param name="Link">The connection; null if there is no answer.</param>
 /// <param name="Failure">Why the peer does not agree, or has not answered; no text if it agrees.</param>
-internal readonly record struct Answer(Link? Link, Failure Failure) : IDisposable
+/// <param name="Cause">The exception of the system behind the failure, if any.</param>
+internal readonly record struct Answer(Link? Link, Failure Failure, Exception? Cause = null) : IDisposable
 {
-    /// <summary>The exception of the system behind the failure, if any.</summary>
-    public Exception? Cause { get; init; }
-
     /// <summary>Ends the conversation.</summary>
     public void Dispose() => Link?.Release();
 }

@@ -1,4 +1,3 @@
-using System.Collections.Concurrent;
 using System.IO.Hashing;
 using System.Runtime.CompilerServices;
 using Dpwa.Model;
@@ -19,7 +18,7 @@ internal sealed class Conversation
     private const int ChecksumSize = MessageHeader.TrailerSize;
 
     // Few connections are in a conversation at a time, so they share these objects.
-    private static readonly ConcurrentBag<Conversation> Free = [];
+    private static readonly Pool<Conversation> Free = new(static () => new());
 
     private readonly XxHash3 _sent = new(), _received = new();
     private readonly byte[] _tails = new byte[4 * ChecksumSize];
@@ -31,23 +30,19 @@ internal sealed class Conversation
     private long _at;
     private long _given;
     private int _tail;
-    private int _receiptSent;
-
-    /// <summary>The memory for what this worker says.</summary>
-    public byte[] Said { get; } = new byte[MessageHeader.Size];
 
     public static Conversation Begin(Link link)
     {
-        if (!Free.TryTake(out Conversation? conversation))
-            conversation = new();
+        Conversation conversation = Free.Rent();
         conversation._link = link;
         return conversation;
     }
 
+    /// <summary>Ends the conversation. The pool outlives the worker, and must not keep its models in memory.</summary>
     public void End()
     {
-        (_give, _take, _differences, _next, _receiptSent) = (null, null, null, default, 0);
-        Free.Add(this);
+        (_link, _give, _take, _differences, _next) = (null!, null, null, null, default);
+        Free.Return(this);
     }
 
     private Memory<byte> Given => _tails.AsMemory(0, ChecksumSize);
@@ -69,7 +64,7 @@ internal sealed class Conversation
         Begin(give, take, differences);
         while (!_next.IsEmpty || NextToReceive() is { IsEmpty: false })
         {
-            Moved moved = await _link.MoveSomeAsync(_next, NextToReceive()).ConfigureAwait(false);
+            Moved moved = _link.Checked(await _link.Duplex.MoveAsync(_next, NextToReceive()).ConfigureAwait(false));
             if (moved.Received > 0)
                 Arrived(moved.Received);
             _next = _next[moved.Sent..];
@@ -78,7 +73,7 @@ internal sealed class Conversation
         }
 
         if (give is Snapshot)
-            _link.HasSent(_given);
+            _link.Worker.Sent(_link.Peer, _given);
         return take is null ? default : Judge(take, IsIntact());
     }
 
@@ -97,7 +92,7 @@ internal sealed class Conversation
         if (_link.Memory is not { } memory)
             return await MoveAsync(give, take).ConfigureAwait(false);
         Failure failure = Read(memory, give, take);
-        await ReceiptsAsync(isGood: failure.Text is null).ConfigureAwait(false);
+        await ConfirmAsync(isGood: failure.Text is null, changesPeer: false).ConfigureAwait(false);
         return failure;
     }
 
@@ -116,9 +111,9 @@ internal sealed class Conversation
 
         if (memory.Snapshot(wanted) is { } theirs)
         {
-            _link.StopTime();
+            _link.Watchdog.Stop();
             take.Read(theirs);
-            _link.StartTime();
+            _link.Watchdog.Restart();
         }
 
         return Judge(take, memory.IsIntact(wanted));
@@ -128,42 +123,34 @@ internal sealed class Conversation
     /// Tells the peer whether its payload has arrived, and returns whether this worker's has. A side without the other's receipt does
     /// not apply what it has taken, but the other one may: nobody can exclude that.
     /// </summary>
+    /// <param name="isGood">Whether this worker can use what it has taken.</param>
+    /// <param name="changesPeer">Whether a model depends on the receipts, so that a missing one is reported.</param>
     /// <exception cref="TransportException">The receipt has not come, or was damaged, so that nobody knows.</exception>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<bool> ConfirmAsync(bool isGood)
+    public async ValueTask<bool> ConfirmAsync(bool isGood, bool changesPeer = true)
     {
+        // Each side repeats the checksum of what it has taken, or the complement if it cannot use that.
+        ulong taken = ReadUInt64LittleEndian(Taken.Span);
+        WriteUInt64LittleEndian(MyReceipt.Span, isGood ? taken : ~taken);
+        Memory<byte> send = _take is null ? default : MyReceipt, receive = _give is null ? default : TheirReceipt;
         try
         {
-            return await ReceiptsAsync(isGood).ConfigureAwait(false);
+            while (!send.IsEmpty || !receive.IsEmpty)
+            {
+                Moved moved = _link.Checked(await _link.Duplex.MoveAsync(send, receive).ConfigureAwait(false));
+                (send, receive) = (send[moved.Sent..], receive[moved.Received..]);
+            }
+
+            ulong given = ReadUInt64LittleEndian(Given.Span), receipt = ReadUInt64LittleEndian(TheirReceipt.Span);
+            if (_give is not null && receipt != given && receipt != ~given)
+                throw new TransportException(new(FailureKind.Checksum, $"{_link.PeerName} sent a receipt that was damaged in transit"));
+            return _give is null || receipt == given;
         }
-        catch (TransportException e) when (isGood && _receiptSent == ChecksumSize)
+        catch (TransportException e) when (changesPeer && isGood && send.IsEmpty)
         {
-            _link.IsOneSided(e.Failure);
+            _link.Worker.OneSided(_link.Peer, e.Failure.Text);
             throw;
         }
-    }
-
-    /// <summary>Each side repeats the checksum of what it has taken, or the complement if it cannot use that.</summary>
-    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<bool> ReceiptsAsync(bool isGood)
-    {
-        ulong checksum = ReadUInt64LittleEndian(Taken.Span);
-        WriteUInt64LittleEndian(MyReceipt.Span, isGood ? checksum : ~checksum);
-        int receiptHeard = _give is null ? ChecksumSize : 0;
-        _receiptSent = _take is null ? ChecksumSize : 0;
-        while (_receiptSent < ChecksumSize || receiptHeard < ChecksumSize)
-        {
-            Moved moved = await _link.MoveSomeAsync(MyReceipt[_receiptSent..], TheirReceipt[receiptHeard..]).ConfigureAwait(false);
-            (_receiptSent, receiptHeard) = (_receiptSent + moved.Sent, receiptHeard + moved.Received);
-        }
-
-        ulong given = ReadUInt64LittleEndian(Given.Span), receipt = ReadUInt64LittleEndian(TheirReceipt.Span);
-        if (_give is null || receipt == given)
-            return true;
-
-        // What is neither a yes nor a no has been damaged: the peer may have applied the payload.
-        return receipt == ~given ? false : throw new TransportException(
-            new(FailureKind.Checksum, $"{_link.Remote} sent a receipt that was damaged in transit"));
     }
 
     private void Begin(IPayload? give, IncomingPayload? take, Differences? differences)

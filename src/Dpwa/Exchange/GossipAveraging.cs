@@ -90,14 +90,14 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
     {
         if (link.Memory is null && worker.Options.Transport == TransportChoice.SharedMemory)
         {
-            link.Answer(worker.Message(MessageType.Refusal, link.Peer) with { Reason = RefusalReason.NotShared });
+            link.Refuse(RefusalReason.NotShared);
             return;
         }
 
         using Snapshot? own = TryBeginToAnswer(link);
         if (own is null)
         {
-            link.Answer(worker.Message(MessageType.Refusal, link.Peer) with { Reason = RefusalReason.Busy });
+            link.Refuse(RefusalReason.Busy);
             return;
         }
 

@@ -14,19 +14,13 @@ internal sealed class Handover(Action? begin = null, IHost? host = null) : IValu
 {
     private Action<object?>? _continue;
     private object? _state;
-    private Exception? _failure;
     private int _hasEnded;
 
     /// <summary>Whether a flow waits.</summary>
     public bool IsAwaited => Volatile.Read(ref _continue) is not null;
 
     /// <summary>Waits for the end. If that has come already, the flow simply goes on.</summary>
-    /// <exception cref="TransportException">The connection has ended instead.</exception>
-    public ValueTask WaitAsync()
-    {
-        _failure = null;
-        return Interlocked.Exchange(ref _hasEnded, 0) == 1 ? default : new(this, token: 0);
-    }
+    public ValueTask WaitAsync() => Interlocked.Exchange(ref _hasEnded, 0) == 1 ? default : new(this, token: 0);
 
     /// <summary>Continues the waiting flow, until it waits again; or the next one that waits, if none does.</summary>
     public void Resume()
@@ -41,11 +35,10 @@ internal sealed class Handover(Action? begin = null, IHost? host = null) : IValu
     }
 
     /// <summary>Continues the waiting flow, until it waits again. Returns false if none waits.</summary>
-    public bool TryResume(Exception? failure = null)
+    public bool TryResume()
     {
         if (Interlocked.Exchange(ref _continue, null) is not { } next)
             return false;
-        _failure = failure;
         if (host is null)
             next(_state);
         else
@@ -66,8 +59,6 @@ internal sealed class Handover(Action? begin = null, IHost? host = null) : IValu
 
     void IValueTaskSource.GetResult(short token)
     {
-        if (_failure is { } failure)
-            throw failure;
     }
 
     ValueTaskSourceStatus IValueTaskSource.GetStatus(short token) => ValueTaskSourceStatus.Pending;

@@ -1,7 +1,6 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Model;
 using Dpwa.Protocol;
-using Dpwa.Security;
 
 namespace Dpwa.Exchange;
 
@@ -20,30 +19,20 @@ namespace Dpwa.Exchange;
 /// </remarks>
 internal sealed class Link : IDisposable
 {
-    private const int Free = 0, Asking = 1, Answering = 2, Ended = 3;
+    private readonly byte[] _heard = new byte[MessageHeader.Size];
+    private readonly Lock _turn = new();
+    private volatile Use _use;
+    private MessageHeader _theirs;
+    private Conversation? _conversation;
+    private string? _busy;
+    private bool _isRetired;
 
-    /// <summary>The fewest bytes that must move within a timeout.</summary>
-    private const int LeastBytes = 64 * 1024;
-
-    private readonly IDuplex _duplex;
-    private readonly ITimer _timer;
-    private readonly WorkerContext _worker;
     // Only for a connection on which this worker asks.
     private Handover? _answer, _release;
-    private readonly byte[] _heard = new byte[MessageHeader.Size];
-    private Conversation? _conversation;
-    private MessageHeader _theirs;
-    private MessageHeader _question;
+    private byte[]? _question;
     private TimeSpan _patienceForAnswer;
-    private TimeSpan _patience;
-    private TimeSpan _end;
-    private readonly Lock _turn = new();
-    private volatile int _use;
-    private int _moved;
-    private bool _isHandedOver;
     private bool _insists;
     private bool _isWaiting;
-    private bool _hasTimedOut;
 
     /// <param name="duplex">The connection.</param>
     /// <param name="worker">This worker.</param>
@@ -51,18 +40,33 @@ internal sealed class Link : IDisposable
     /// says who it is.</param>
     public Link(IDuplex duplex, WorkerContext worker, ulong peer = 0)
     {
-        (_duplex, _worker, Peer, IsMine) = (duplex, worker, peer, peer != 0);
+        (Duplex, Worker, Peer, IsMine) = (duplex, worker, peer, peer != 0);
         Place = new(this);
-        (_patience, _end) = (PatienceOf(isAsking: IsMine), TimeSpan.MaxValue);
-        _timer = worker.Host.Time.CreateTimer(static link => ((Link)link!).TimeOut(), this, _patience, Timeout.InfiniteTimeSpan);
+        Watchdog = new(duplex, worker, isAsking: IsMine);
     }
+
+    private enum Use
+    {
+        Free,
+        Asking,
+        Answering,
+        Ended,
+    }
+
+    public IDuplex Duplex { get; }
+
+    public WorkerContext Worker { get; }
+
+    public Watchdog Watchdog { get; }
 
     public ulong Peer { get; set; }
 
-    public string Remote => _duplex.Remote;
-
     /// <summary>The name and address of the peer, for messages.</summary>
-    public string PeerName => _worker.Describe(Peer);
+    public string PeerName => Worker.Describe(Peer);
+
+    /// <summary>The failure of a question for which the peer has no time. That happens often, so the text is kept.</summary>
+    public Failure Busy => new(
+        FailureKind.Busy, _busy ??= $"{PeerName} is busy; this is normal: it is exchanging at this moment, or has finished its training");
 
     /// <summary>Whether this worker has opened the connection.</summary>
     public bool IsMine { get; }
@@ -73,7 +77,7 @@ internal sealed class Link : IDisposable
     /// <summary>Moves payloads, until the conversation has ended.</summary>
     public Conversation Conversation => _conversation ??= Conversation.Begin(this);
 
-    /// <summary>The place among the connections that others have opened.</summary>
+    /// <summary>The place in a list of <see cref="ConnectionLimits"/>.</summary>
     public LinkedListNode<Link> Place { get; }
 
     public TimeSpan LastUsed { get; set; }
@@ -87,65 +91,88 @@ internal sealed class Link : IDisposable
     /// <summary>Whether a conversation has ended on it. The network may have forgotten such a connection meanwhile.</summary>
     public bool IsUsed { get; private set; }
 
-    /// <summary>
-    /// Whether the peer has asked for an exchange while this worker was asking it for one, so that the peer's takes place instead.
-    /// </summary>
+    /// <summary>Whether the answer to this worker's question is here, until <see cref="Release"/>.</summary>
+    public bool HasAnswer { get; private set; }
+
+    /// <summary>Whether both have asked for an exchange, and the peer's takes place instead of this worker's.</summary>
     public bool IsAskedInstead { get; private set; }
+
+    /// <summary>Why the connection has ended; null until then, and if it was closed between two conversations.</summary>
+    public TransportException? Error { get; private set; }
 
     /// <summary>Whether the connection has ended in a conversation that this worker had begun. It then knows why that has failed.</summary>
     public bool IsFailureKnown { get; private set; }
 
     /// <summary>Whether no conversation is under way.</summary>
-    public bool IsFree => _use == Free;
+    public bool IsFree => _use == Use.Free;
 
-    public bool HasEnded => _use == Ended;
+    public bool HasEnded => _use == Use.Ended;
 
     /// <summary>
-    /// Asks the peer, and returns when the answer is here. From then on, the caller has the connection until it calls
-    /// <see cref="Release"/>. Returns false if the peer is asking this worker, or the connection has ended.
+    /// Asks the peer, and waits. If the link then <see cref="HasAnswer"/>, the caller has it until it calls <see cref="Release"/>.
+    /// Otherwise, the peer is asking this worker, or the connection has ended. Only one flow may ask at a time.
     /// </summary>
     /// <param name="question">The question.</param>
     /// <param name="patience">How long to wait for the answer.</param>
-    /// <param name="insists">true to ask after the peer, if the peer is asking this worker.</param>
-    /// <exception cref="TransportException">The connection has ended before the answer.</exception>
-    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<bool> AskAsync(MessageHeader question, TimeSpan patience, bool insists)
+    public ValueTask AskAsync(in MessageHeader question, TimeSpan patience)
     {
-        (_question, _patienceForAnswer, _insists) = (question, patience, insists);
+        question.Write(_question ??= new byte[MessageHeader.Size]);
+
+        // If both ask, one exchange is enough. Any other question is asked after the peer's.
+        (_patienceForAnswer, _insists) = (patience, question.Type != MessageType.Offer);
 
         // The next message may come in hours. The thread that has ended a conversation must not wait for it.
-        _release ??= new(host: _worker.Host);
+        _release ??= new(host: Worker.Host);
 
-        // As soon as this waits, it calls SendQuestion.
-        _answer ??= new(SendQuestion);
-        await _answer.WaitAsync().ConfigureAwait(false);
-        return _isHandedOver;
+        // The question goes out as soon as the caller waits; otherwise, the answer could come too early.
+        _answer ??= new(begin: SendQuestion);
+        return _answer.WaitAsync();
     }
 
     /// <summary>Ends a conversation that this worker has begun.</summary>
     public void Release()
     {
-        Rest();
-        (_isHandedOver, IsFailureKnown) = (false, _hasTimedOut);
-        TryUse(Asking, Free);
+        (HasAnswer, IsFailureKnown) = (false, Watchdog.HasExpired);
+        EndConversation();
         _release!.Resume();
     }
 
-    /// <summary>Answers the peer's question with a message, and its body if it has one.</summary>
-    public async ValueTask AnswerAsync(Message answer)
+    /// <summary>Serves the connection until it ends.</summary>
+    /// <param name="answer">Answers a question of the peer.</param>
+    public async ValueTask ServeAsync(Func<Link, ValueTask> answer)
     {
-        using IPayload? body = answer.Body;
-        Answer(answer.Header);
-        if (body is { Length: > 0 })
-            await Conversation.MoveAsync(body, take: null).ConfigureAwait(false);
+        try
+        {
+            while (await HearAsync().ConfigureAwait(false))
+            {
+                if (!_theirs.Type.IsQuestion())
+                {
+                    await HandOverAsync().ConfigureAwait(false);
+                }
+                else if (TryBeginToAnswer())
+                {
+                    await answer(this).ConfigureAwait(false);
+                    EndConversation();
+                }
+            }
+        }
+        catch (Exception e)
+        {
+            // Whatever it is, it must end this connection, or the peer would wait.
+            Error = e as TransportException ?? new(Worker.Unexpected(e));
+        }
+
+        lock (_turn)
+            (IsFailureKnown, _use) = (IsFailureKnown || _use == Use.Asking, Use.Ended);
+        if (_answer is { IsAwaited: true })
+            ContinueAsker();
     }
 
     /// <summary>Answers the peer's question.</summary>
     public void Answer(in MessageHeader answer)
     {
-        (answer with { Request = _theirs.Request }).Write(Conversation.Said);
-        Expect(_patience);
-        _duplex.Post(Conversation.Said);
+        Watchdog.Restart();
+        Say(answer with { Request = _theirs.Request });
         if (!IsAskedInstead)
             return;
 
@@ -154,161 +181,127 @@ internal sealed class Link : IDisposable
         ContinueAsker();
     }
 
-    /// <summary>Says that this worker shuts down, and ends the connection. Returns false if it is in use.</summary>
-    public bool TrySayGoodbye(in MessageHeader goodbye)
+    /// <summary>Answers the peer's question with a small body.</summary>
+    public async ValueTask AnswerAsync(MessageHeader answer, byte[] body)
     {
-        if (!TryUse(Free, Ended))
-            return HasEnded;
-        goodbye.Write(Conversation.Said);
-        _duplex.Post(Conversation.Said);
-        _duplex.Abort();
-        return true;
+        Answer(answer with { BodyLength = (ulong)body.Length });
+        if (body.Length > 0)
+            await Conversation.MoveAsync(new BytesPayload(body), take: null).ConfigureAwait(false);
     }
 
-    /// <summary>Ends the connection, unless it is in use.</summary>
-    public void EndIfFree()
-    {
-        if (TryUse(Free, Ended))
-            _duplex.Abort();
-    }
+    public void Refuse(RefusalReason reason) => Answer(Worker.Message(MessageType.Refusal, Peer) with { Reason = reason });
 
-    /// <summary>Serves the connection until it ends.</summary>
-    /// <param name="answer">Answers a question of the peer.</param>
-    /// <returns>Why it has ended; nothing if the peer has closed it between two conversations.</returns>
-    public async ValueTask<Failure> ServeAsync(Func<Link, ValueTask> answer)
+    /// <summary>Notes what a call of the connection has moved, and returns that.</summary>
+    /// <exception cref="TransportException">Nothing has moved: the connection has ended.</exception>
+    public Moved Checked(Moved moved)
     {
-        Failure failure = default;
-        try
-        {
-            while (await HearAsync().ConfigureAwait(false))
-            {
-                Check(_theirs);
-                if (_theirs.Type == MessageType.Goodbye)
-                    throw new TransportException(new(FailureKind.Leaving, $"{_duplex.Remote} has shut down"));
-                if (_theirs.Type.IsQuestion())
-                    await HeardQuestionAsync(answer).ConfigureAwait(false);
-                else
-                    await HeardAnswerAsync().ConfigureAwait(false);
-            }
-        }
-        catch (TransportException e)
-        {
-            failure = e.Failure;
-        }
-        catch (Exception e)
-        {
-            // It must end this connection, or the peer would wait.
-            failure = _worker.Unexpected(e);
-        }
-
-        lock (_turn)
-            (IsFailureKnown, _use) = (IsFailureKnown || _use == Asking, Ended);
-        if (_answer is { IsAwaited: true })
-            ContinueAsker(new(failure.Text is null ? new(FailureKind.Closed, $"{_duplex.Remote} closed the connection") : failure));
-        return failure;
-    }
-
-    /// <summary>Rejects what no worker says.</summary>
-    private void Check(in MessageHeader theirs)
-    {
-        if (theirs.BodyLength > 0 && (theirs.Type == MessageType.Refusal || theirs.Type.IsQuestion()))
-            throw new TransportException(
-                new(FailureKind.Protocol, $"{_duplex.Remote} sent a body of {theirs.BodyLength:N0} bytes where none belongs"));
-        if (!(double.IsFinite(theirs.Clock) && theirs.Clock >= 0))
-            throw new TransportException(
-                new(FailureKind.BadState, $"{_duplex.Remote} has the clock {theirs.Clock}, which is not a finite number ≥ 0"));
-        if (!(double.IsFinite(theirs.Weight) && theirs.Weight > 0))
-            throw new TransportException(
-                new(FailureKind.BadState, $"{_duplex.Remote} has the weight {theirs.Weight}, which is not a finite number > 0"));
-    }
-
-    /// <summary>Sends some of the first and receives some of the second.</summary>
-    /// <exception cref="TransportException">The connection has ended.</exception>
-    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<Moved> MoveSomeAsync(ReadOnlyMemory<byte> send, Memory<byte> receive)
-    {
-        Moved moved = await _duplex.MoveAsync(send, receive).ConfigureAwait(false);
         if (moved == default)
-            throw Broken();
-        _moved += moved.Sent + moved.Received;
-        if (_moved >= LeastBytes)
-            Expect(_patience);
+            throw Broken(isSilent: false);
+        Watchdog.Moved(moved.Sent + moved.Received);
         return moved;
     }
 
-    /// <summary>Stops the peer's time while this worker does something that takes long.</summary>
-    public void StopTime() => Expect(Timeout.InfiniteTimeSpan);
+    /// <summary>Says that this worker shuts down, and ends the connection. Returns false if it is in use.</summary>
+    public bool TrySayGoodbye()
+    {
+        if (!TryUse(Use.Ended))
+            return HasEnded;
+        Say(Worker.Message(MessageType.Goodbye, Peer));
+        Abort();
+        return true;
+    }
 
-    /// <summary>Gives the peer the time for the next 64 KiB.</summary>
-    public void StartTime() => Expect(_patience);
-
-    /// <summary>Notes that a model has been sent.</summary>
-    public void HasSent(long bytes) => _worker.Sent(Peer, bytes);
-
-    /// <summary>Reports that perhaps only the peer has applied what has crossed.</summary>
-    public void IsOneSided(in Failure failure) => _worker.OneSided(Peer, failure.Text);
+    /// <summary>Ends the connection, now or after the conversation that is under way.</summary>
+    public void Retire()
+    {
+        _isRetired = true;
+        if (TryUse(Use.Ended))
+            Abort();
+    }
 
     /// <summary>Ends the connection. May be called on any thread.</summary>
-    public void Abort() => _duplex.Abort();
+    public void Abort() => Duplex.Abort();
 
     public void Dispose()
     {
-        _timer.Dispose();
-        _duplex.Dispose();
+        Watchdog.Dispose();
+        Duplex.Dispose();
         Memory?.Dispose();
     }
 
-    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder))]
-    private async ValueTask HeardQuestionAsync(Func<Link, ValueTask> answer)
+    /// <summary>Waits for the peer's next message, for hours if nobody asks. Returns false if the connection has ended.</summary>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    private async ValueTask<bool> HearAsync()
+    {
+        for (int have = 0; have < MessageHeader.Size;)
+        {
+            await Duplex.WhenReadableAsync().ConfigureAwait(false);
+            int count = (await Duplex.MoveAsync(default, _heard.AsMemory(have)).ConfigureAwait(false)).Received;
+            if (count == 0 && (have > 0 || Watchdog.HasExpired || _use == Use.Asking))
+                throw Broken(isSilent: have == 0);
+            if (count == 0)
+                return false;
+            if (have == 0 && count < MessageHeader.Size)
+                Watchdog.Restart();
+            have += count;
+        }
+
+        _theirs = MessageChecks.Read(_heard, Duplex);
+        if (_theirs.Type == MessageType.Goodbye)
+            throw new TransportException(new(FailureKind.Leaving, $"{Duplex.Remote} has shut down"));
+        return true;
+    }
+
+    /// <summary>Continues the flow that waits for the answer, and waits until that has released the connection.</summary>
+    private ValueTask HandOverAsync()
+    {
+        if (_use != Use.Asking)
+            throw new TransportException(new(FailureKind.Protocol, $"{Duplex.Remote} sent an unexpected message"));
+        Watchdog.BeginConversation(isAsking: true);
+        HasAnswer = true;
+        ContinueAsker();
+        return _release!.WaitAsync();
+    }
+
+    /// <summary>Returns false if the peer's question does not count, because this worker has asked on its own connection.</summary>
+    private bool TryBeginToAnswer()
     {
         lock (_turn)
         {
-            // If both have asked, only the question of the side that has opened the connection counts.
-            bool haveBothAsked = _use == Asking;
+            bool haveBothAsked = _use == Use.Asking;
             if (HasEnded || (haveBothAsked && IsMine))
-                return;
-            // An exchange takes place only once. Any other question is asked afterwards.
+                return false;
             if (haveBothAsked)
-                (_isHandedOver, _isWaiting, IsAskedInstead) = (false, _insists, !_insists);
-            _use = Answering;
+                (_isWaiting, IsAskedInstead) = (_insists, !_insists);
+            _use = Use.Answering;
         }
 
-        Begin(isAsking: false);
-        await answer(this).ConfigureAwait(false);
-        Rest();
+        Watchdog.BeginConversation(isAsking: false);
+        return true;
+    }
+
+    private void EndConversation()
+    {
+        Watchdog.EndConversation();
+        _conversation?.End();
+        (_conversation, IsUsed, LastUsed) = (null, true, Worker.Now);
         lock (_turn)
         {
-            TryUse(Answering, Free);
+            _use = Use.Free;
             if (_isWaiting)
                 TrySendQuestion();
         }
+
+        if (_isRetired)
+            Retire();
     }
 
-    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder))]
-    private async ValueTask HeardAnswerAsync()
+    private void ContinueAsker()
     {
-        if (_use != Asking)
-            throw new TransportException(new(FailureKind.Protocol, $"{_duplex.Remote} sent an unexpected message"));
-
-        // The exchange that waits for the answer continues here, and has the connection.
-        Begin(isAsking: true);
-        _isHandedOver = true;
-        ContinueAsker();
-
-        // It usually has been released by now. But if the answer came before the thread that has asked could leave, the exchange goes on
-        // there.
-        await _release!.WaitAsync().ConfigureAwait(false);
+        Worker.LetTrainerLeave();
+        _answer!.TryResume();
     }
 
-    private void ContinueAsker(TransportException? failure = null)
-    {
-        _worker.LetTrainerLeave();
-        _answer!.TryResume(failure);
-    }
-
-    /// <summary>
-    /// Sends the question, as soon as the caller waits for the answer; otherwise, the answer could come too early.
-    /// </summary>
     private void SendQuestion()
     {
         lock (_turn)
@@ -321,114 +314,41 @@ internal sealed class Link : IDisposable
         _answer!.TryResume();
     }
 
-    /// <summary>Sends the question, unless the connection is in use. Nothing else may be sent meanwhile.</summary>
+    /// <summary>Sends the question, unless the connection is in use. The caller holds the turn, so nothing else is sent.</summary>
     private bool TrySendQuestion()
     {
-        lock (_turn)
-        {
-            if (!TryUse(Free, Asking))
-                return false;
-            (_isWaiting, _patience) = (false, _patienceForAnswer);
-            Expect(_patience);
-            _question.Write(Conversation.Said);
-            _duplex.Post(Conversation.Said);
-            return true;
-        }
+        if (!TryUse(Use.Asking))
+            return false;
+        _isWaiting = false;
+        Watchdog.Start(_patienceForAnswer);
+        Duplex.Post(_question);
+        return true;
     }
 
-    private bool TryUse(int from, int to)
+    private bool TryUse(Use use)
     {
         lock (_turn)
         {
-            if (_use != from)
+            if (!IsFree)
                 return false;
-            _use = to;
+            _use = use;
             return true;
         }
     }
 
-    /// <summary>Waits for the peer's next message, for hours if nobody asks. Returns false if the connection has ended.</summary>
-    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<bool> HearAsync()
+    private void Say(in MessageHeader message)
     {
-        for (int have = 0; have < MessageHeader.Size;)
-        {
-            await _duplex.WhenReadableAsync().ConfigureAwait(false);
-            int count = (await _duplex.MoveAsync(default, _heard.AsMemory(have)).ConfigureAwait(false)).Received;
-            if (count == 0 && (have > 0 || _hasTimedOut || _use == Asking))
-                throw Broken(isSilent: have == 0);
-            if (count == 0)
-                return false;
-            if (have == 0 && count < MessageHeader.Size)
-                Expect(_patience);
-            have += count;
-        }
-
-        return MessageHeader.TryRead(_heard, out _theirs) switch
-        {
-            HeaderFault.None => IsAuthentic(),
-            HeaderFault.Checksum => throw new TransportException(
-                new(FailureKind.Checksum, $"{_duplex.Remote} sent a header that was damaged in transit")),
-            HeaderFault.OtherVersion => throw new TransportException(new(
-                FailureKind.Protocol,
-                $"{_duplex.Remote} uses version {_heard[4]} of the protocol, but this worker version {MessageHeader.CurrentVersion}")),
-            _ => throw new TransportException(new(FailureKind.Protocol, $"{_duplex.Remote} uses another protocol")),
-        };
+        Span<byte> bytes = stackalloc byte[MessageHeader.Size];
+        message.Write(bytes);
+        Duplex.Post(bytes);
     }
 
-    /// <summary>Limits the time of a conversation: a peer that sends 64 KiB now and then must not hold this worker for hours.</summary>
-    private void Begin(bool isAsking)
+    private TransportException Broken(bool isSilent) => new((Watchdog.HasExpired, isSilent) switch
     {
-        _patience = PatienceOf(isAsking);
-        _end = _worker.Now + _worker.Deadline + _patience - _worker.Options.Timeout;
-        Expect(_patience);
-    }
-
-    /// <summary>The side that asks gives up first, and so knows why.</summary>
-    private TimeSpan PatienceOf(bool isAsking) => _worker.Options.Timeout * (isAsking ? 1 : 2);
-
-    /// <summary>Checks that the peer accepts this worker, and sends in the name that it has proved.</summary>
-    private bool IsAuthentic()
-    {
-        if (_theirs is { Type: MessageType.Refusal, Reason: RefusalReason.NotAuthenticated })
-            throw new TransportException(IdentityFailures.Told(_duplex.Remote, (IdentityFault)_theirs.Flags));
-        if (_duplex.Identity is not { } name || _theirs.Sender == MessageHeader.IdOf(name))
-            return true;
-        _duplex.Post(IdentityFailures.Message(IdentityFault.OtherSender));
-        throw new TransportException(IdentityFailures.Found(_duplex.Remote, IdentityFault.OtherSender, name));
-    }
-
-    /// <summary>After a conversation, the peer may be silent for hours.</summary>
-    private void Rest()
-    {
-        _end = TimeSpan.MaxValue;
-        (IsUsed, LastUsed) = (true, _worker.Now);
-        _conversation?.End();
-        _conversation = null;
-        Expect(Timeout.InfiniteTimeSpan);
-    }
-
-    /// <summary>Ends the connection unless 64 KiB have moved after this time.</summary>
-    private void Expect(TimeSpan time)
-    {
-        _moved = 0;
-        TimeSpan left = _end == TimeSpan.MaxValue ? time : _end - _worker.Now;
-        _timer.Change(left < time ? left > TimeSpan.Zero ? left : TimeSpan.Zero : time, Timeout.InfiniteTimeSpan);
-    }
-
-    private void TimeOut()
-    {
-        _hasTimedOut = true;
-        _duplex.Abort();
-    }
-
-    private TimeSpan Allowed => _worker.Now >= _end ? _worker.Deadline : _patience;
-
-    private TransportException Broken(bool isSilent = false) => new(
-        !_hasTimedOut && isSilent ? new(FailureKind.Closed, $"{_duplex.Remote} closed the connection")
-        : !_hasTimedOut ? new(FailureKind.Broken, $"{_duplex.Remote} closed the connection in the middle of an exchange")
-        : !IsMine && !IsUsed && _use == Free ? new(FailureKind.TimedOut, "a client connected but sent no complete request")
-        : new(
-            FailureKind.TimedOut,
-            $"{_duplex.Remote} {(isSilent ? "did not answer" : "was too slow")} within {Allowed.TotalSeconds:0.###} s"));
+        (false, true) => new(FailureKind.Closed, $"{Duplex.Remote} closed the connection"),
+        (false, false) => new(FailureKind.Broken, $"{Duplex.Remote} closed the connection in the middle of an exchange"),
+        _ when !IsMine && !IsUsed && IsFree => new(FailureKind.TimedOut, "a client connected but sent no complete request"),
+        (true, true) => new(FailureKind.TimedOut, $"{Duplex.Remote} did not answer within {Watchdog.Allowed.TotalSeconds:0.###} s"),
+        (true, false) => new(FailureKind.TimedOut, $"{Duplex.Remote} was too slow within {Watchdog.Allowed.TotalSeconds:0.###} s"),
+    });
 }

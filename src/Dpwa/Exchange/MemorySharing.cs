@@ -39,12 +39,11 @@ internal sealed class MemorySharing(WorkerContext worker, Connections connection
     }
 
     /// <summary>Answers a peer that has asked.</summary>
-    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder))]
     public static async ValueTask AnswerAsync(WorkerContext worker, Link link)
     {
         if (worker.Memory is null)
         {
-            link.Answer(worker.Message(MessageType.Refusal, link.Peer) with { Reason = RefusalReason.NotShared });
+            link.Refuse(RefusalReason.NotShared);
             return;
         }
 
@@ -79,7 +78,7 @@ internal sealed class MemorySharing(WorkerContext worker, Connections connection
         // If both have asked, they agree twice. If the connection ends now, this is disposed with it.
         link.Memory?.Dispose();
         link.Memory = opened;
-        bool canPeer = await link.Conversation.ConfirmAsync(opened is not null).ConfigureAwait(false);
+        bool canPeer = await link.Conversation.ConfirmAsync(opened is not null, changesPeer: false).ConfigureAwait(false);
         if (opened is not null && canPeer)
             return;
         opened?.Dispose();

@@ -61,7 +61,7 @@ internal sealed class Pull(WorkerContext worker, Connections connections, Questi
     /// <summary>Refuses: a pull is a fetch, which every worker answers.</summary>
     public ValueTask AnswerAsync(Link link)
     {
-        link.Answer(worker.Message(MessageType.Refusal, link.Peer) with { Reason = RefusalReason.Unsupported });
+        link.Refuse(RefusalReason.Unsupported);
         return default;
     }
 }

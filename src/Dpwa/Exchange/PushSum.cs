@@ -50,7 +50,7 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
         // A worker that is much faster than its peers would otherwise give away all of its weight, and the next gift replace its model.
         // After a while it asks again, because the peer may have given its weight to others.
         if (Weight * MaxShare < peer.Weight && worker.Now < peer.AnsweredAt + worker.Options.Timeout)
-            return new(FailureKind.Busy, $"{worker.Describe(peer.Id)} has much more weight than this worker, so it gives first");
+            return new(FailureKind.Busy, "the peer has much more weight than this worker, so it gives first; this is normal");
         double part = PartFor(peer);
         using Answer answer = await connections.AskAsync(peer, Offer(peer.Id, part)).ConfigureAwait(false);
         if (answer.Link is { } link)

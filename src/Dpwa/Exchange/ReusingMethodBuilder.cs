@@ -59,7 +59,7 @@ internal struct ReusingMethodBuilder<TResult>
     {
         if (_frame is null)
         {
-            var frame = Frame<TMachine>.Rent();
+            Frame<TMachine> frame = Frame<TMachine>.Free.Rent();
             _frame = frame;
             frame.Machine = machine;
         }
@@ -107,26 +107,18 @@ internal struct ReusingMethodBuilder<TResult>
     private sealed class Frame<TMachine> : Frame
         where TMachine : IAsyncStateMachine
     {
-        private static readonly Lock Gate = new();
-        private static readonly Stack<Frame<TMachine>> Free = [];
+        public static readonly Pool<Frame<TMachine>> Free = new(static () => new());
 
         private TMachine _machine = default!;
 
         public ref TMachine Machine => ref _machine;
-
-        public static Frame<TMachine> Rent()
-        {
-            lock (Gate)
-                return Free.TryPop(out Frame<TMachine>? frame) ? frame : new();
-        }
 
         protected override void MoveNext() => _machine.MoveNext();
 
         protected override void Return()
         {
             _machine = default!;
-            lock (Gate)
-                Free.Push(this);
+            Free.Return(this);
         }
     }
 }

@@ -31,7 +31,7 @@ internal sealed class Worker
 
     /// <param name="context">Who this worker is.</param>
     /// <param name="status">Returns the body of the answer to a status question.</param>
-    public Worker(WorkerContext context, Func<MessageHeader, IPayload> status)
+    public Worker(WorkerContext context, Func<MessageHeader, byte[]> status)
     {
         _context = context;
         _answers = new Answers(context, status);

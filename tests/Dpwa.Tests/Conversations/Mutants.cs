@@ -26,7 +26,7 @@ internal static class Mutants
                 Instruction.Create(OpCodes.Pop),
                 Instruction.Create(OpCodes.Ldc_I4_1)),
         ["a receipt is always good"] = module =>
-            Argument(Method(module, typeof(Conversation), "ReceiptsAsync"), "isGood", 1),
+            Argument(Method(module, typeof(Conversation), nameof(Conversation.ConfirmAsync)), "isGood", 1),
         ["a snapshot is written while it is sent"] = module =>
             Returns(Method(module, typeof(Snapshot), "get_" + nameof(Snapshot.IsLeased)), 0),
         ["a snapshot is never free again"] = module => Returns(Method(module, typeof(Snapshot), nameof(Snapshot.Dispose)), null),
@@ -44,13 +44,13 @@ internal static class Mutants
                 Instruction.Create(OpCodes.Ldc_I4_1)),
         ["both answer when both have asked"] = module =>
             After(
-                Flow(module, typeof(Link), "HeardQuestionAsync"),
+                Method(module, typeof(Link), "TryBeginToAnswer"),
                 Calls("get_" + nameof(Link.IsMine)),
                 Instruction.Create(OpCodes.Pop),
                 Instruction.Create(OpCodes.Ldc_I4_0)),
         ["a question that has to wait is forgotten"] = module =>
             After(
-                Flow(module, typeof(Link), "HeardQuestionAsync"),
+                Method(module, typeof(Link), "EndConversation"),
                 Loads("_isWaiting"),
                 Instruction.Create(OpCodes.Pop),
                 Instruction.Create(OpCodes.Ldc_I4_0)),

@@ -45,7 +45,7 @@ internal sealed class NetworkWorker : IAsyncDisposable
         _host = new SocketHost(options, identity);
         _context = new WorkerContext(
             self, options, new Membership(options.Nodes), new Random(1), MessageHeader.IdOf(name), _host, new(new RecordingLogs()));
-        _worker = new Worker(_context, static _ => new BytesPayload([]));
+        _worker = new Worker(_context, static _ => []);
         _worker.Bind(Layout, _state);
         if (_worker.Method is Dpwa.Exchange.GossipAveraging swaps)
             swaps.Exchanged = (_, _, _) => Interlocked.Increment(ref _exchanges);

@@ -187,10 +187,11 @@ public class RejectionTests
         {
             IDuplex duplex = await host.ConnectAsync(peer);
             using var link = new Link(duplex, Worker("w2", options, host), MessageHeader.IdOf(peer.Name));
-            Task asking = link.AskAsync(Frames.Request(MessageType.Ping, "w2"), options.Timeout, insists: false).AsTask();
-            Failure failure = await link.ServeAsync(_ => default);
-            Assert.Equal(failure, (await Assert.ThrowsAsync<TransportException>(() => asking)).Failure);
-            return failure;
+            Task asking = link.AskAsync(Frames.Request(MessageType.Ping, "w2"), options.Timeout).AsTask();
+            await link.ServeAsync(_ => default);
+            await asking;
+            Assert.False(link.HasAnswer);
+            return link.Error!.Failure;
         }
         catch (TransportException e)
         {
@@ -219,7 +220,8 @@ public class RejectionTests
             IReadOnlyList<EndPoint> there = host.Listen(new DpwaNode("w1", "127.0.0.1", 0), async duplex =>
             {
                 using var link = new Link(duplex, Worker("w1", options, host));
-                failure.TrySetResult(await link.ServeAsync(_ => default));
+                await link.ServeAsync(_ => default);
+                failure.TrySetResult(link.Error?.Failure ?? default);
             });
             return new(host, new DpwaNode("w1", "127.0.0.1", DuplexPair.PortOf(there[0])), failure.Task);
         }

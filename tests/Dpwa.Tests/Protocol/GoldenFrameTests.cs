@@ -24,7 +24,7 @@ public class GoldenFrameTests
     public async Task A_message_is_encoded_to_exactly_the_golden_bytes_and_decoded_from_them(string name)
     {
         (_, MessageHeader header, byte[] body) = GoldenFrames.All.Single(f => f.Name == name);
-        byte[] encoded = await Sent(header with { BodyLength = (ulong)body.Length }, BodyOf(header, body));
+        byte[] encoded = await Sent(header with { BodyLength = (ulong)body.Length }, body);
         Assert.Equal(Golden(name, encoded), encoded);
         Assert.Equal(Frames.Of(header, body), encoded);
         Assert.Equal(HeaderFault.None, MessageHeader.TryRead(encoded, out MessageHeader read));
@@ -70,7 +70,7 @@ public class GoldenFrameTests
     }
 
     /// <summary>Returns the bytes that a worker sends: an answer on a connection on which it was asked, or a message of its own.</summary>
-    private static async Task<byte[]> Sent(MessageHeader header, IPayload? body)
+    private static async Task<byte[]> Sent(MessageHeader header, byte[] body)
     {
         var duplex = new RecordingDuplex(Frames.Of(GoldenFrames.All[0].Header));
         if (header.Type.IsQuestion() || header.Type == MessageType.Goodbye || header.Reason == RefusalReason.NotAuthenticated)
@@ -81,18 +81,8 @@ public class GoldenFrameTests
 
         var cluster = new VirtualCluster(new DpwaOptions { Nodes = [new("w2", "virtual", 1)] }, GoldenFrames.Layout, seed: 1);
         using var link = new Link(duplex, cluster.Node(0).Context);
-        await link.ServeAsync(asked => asked.AnswerAsync(new Message(header, body)));
+        await link.ServeAsync(asked => asked.AnswerAsync(header, body));
         return [.. duplex.Sent];
-    }
-
-    /// <summary>Returns a body as the worker has it: a model is encoded while it is sent.</summary>
-    private static IPayload? BodyOf(MessageHeader header, byte[] body)
-    {
-        if (header.Type != MessageType.Snapshot)
-            return body.Length == 0 ? null : new BytesPayload(body);
-        var snapshot = new Snapshot(GoldenFrames.Layout);
-        GoldenFrames.SnapshotBody().CopyTo(snapshot.Segment(0));
-        return snapshot.Lease();
     }
 
     private static byte[] Golden(string name, byte[] encoded)
