@@ -6,7 +6,7 @@ using Dpwa.Protocol;
 namespace Dpwa.Benchmarks;
 
 /// <summary>
-/// Draws a random peer. The cost depends on the number of peers that have failed (16 here), not on the size of the cluster.
+/// Draws a random peer, after half of them have failed. The cost must not grow with their number.
 /// </summary>
 public class PeerDrawBenchmarks
 {
@@ -31,7 +31,7 @@ public class PeerDrawBenchmarks
     {
         var members = new Membership(Enumerable.Range(0, nodes).Select(i => new DpwaNode($"w{i}", "host", 1 + i)));
         var table = new PeerTable(members, MessageHeader.IdOf("w0"), new Random(1));
-        for (int i = 1; i <= 16; i++)
+        for (int i = 1; i <= nodes / 2; i++)
             table.Record(MessageHeader.IdOf($"w{i}"))!.Failed(TimeSpan.Zero, new(FailureKind.Closed, ""), TimeSpan.Zero, table.Random);
         return table;
     }

@@ -105,10 +105,10 @@ internal sealed class ModelExchange(WorkerContext context, Worker worker, IParam
     {
         if (!_isJoining)
             worker.BeginBootstrap(longest, isOptional);
-        _isJoining = !await wait(static worker => !worker.IsJoining, limit).ConfigureAwait(false);
+        _isJoining = !await wait(static worker => worker.Join!.IsOver, limit).ConfigureAwait(false);
         if (_isJoining)
             return null;
-        Reply reply = worker.Joined;
+        Reply reply = worker.Join!.Result;
         if (reply.Body is not { } theirs)
             return new(null, 0, 0, 0, default, reply.Failure.Text);
         Mix(theirs, factor: 1);

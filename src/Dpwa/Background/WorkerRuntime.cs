@@ -36,7 +36,7 @@ internal sealed class WorkerRuntime : IAsyncDisposable
         StepHistory = new StepHistory(options.TimeProvider);
         Worker = new Worker(Context, StatusFor);
         Waiter = new StepWaiter(Worker);
-        Worker.Changed = Waiter.Changed;
+        Context.Changed = Waiter.Changed;
         EndPoints = WorkerListener.Open(network, self, options, Log, Worker.AcceptedAsync);
         Log.Listening(self.Name, string.Join(" and ", EndPoints));
         _observed = DpwaMeter.Observe(() => Status(after: ulong.MaxValue));

@@ -16,12 +16,6 @@ internal sealed class Answers(WorkerContext worker, Func<MessageHeader, byte[]> 
     /// <summary>The numbers of the snapshots that are being sent, one for each receiver.</summary>
     private readonly List<ulong> _serving = [];
 
-    /// <summary>The method of exchanging; null before the model is known.</summary>
-    public IExchange? Exchange { get; set; }
-
-    /// <summary>This worker's final merge; null before the first.</summary>
-    public FinalMerge? Merge { get; set; }
-
     public ValueTask AnswerAsync(Link link)
     {
         MessageHeader question = link.Theirs;
@@ -29,13 +23,13 @@ internal sealed class Answers(WorkerContext worker, Func<MessageHeader, byte[]> 
             return Refuse(link, reason);
         return question.Type switch
         {
-            MessageType.Offer => Exchange!.AnswerAsync(link),
+            MessageType.Offer => worker.Method!.AnswerAsync(link),
             MessageType.Fetch => ServeAsync(link, question),
             MessageType.MapRequest => MemorySharing.AnswerAsync(worker, link),
             MessageType.Ping => link.AnswerAsync(worker.Message(MessageType.Pong, link.Peer), Encoding.UTF8.GetBytes(worker.Name)),
             MessageType.LayoutRequest => link.AnswerAsync(worker.Message(MessageType.Layout, link.Peer), worker.Layout!.Encode()),
             MessageType.StatusRequest => link.AnswerAsync(worker.Message(MessageType.Status, link.Peer), status(question)),
-            MessageType.MergeRequest when Merge is { } merge && merge.TryJoin(question) => merge.AnswerAsync(link),
+            MessageType.MergeRequest when worker.Merge is { } merge && merge.TryJoin(question) => merge.AnswerAsync(link),
             _ => Refuse(link, RefusalReason.NotReady),
         };
     }
@@ -56,7 +50,7 @@ internal sealed class Answers(WorkerContext worker, Func<MessageHeader, byte[]> 
             return RefusalReason.Leaving;
         if (worker.Training.IsApartFrom(question.Training))
             return WhyApart(question);
-        if (worker.Layout is not { } layout || Exchange is null)
+        if (worker.Layout is not { } layout || worker.Method is null)
             return RefusalReason.NotReady;
         if (question.Type == MessageType.LayoutRequest)
             return null;

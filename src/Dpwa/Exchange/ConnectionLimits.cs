@@ -24,6 +24,9 @@ internal sealed class ConnectionLimits(WorkerContext worker)
     /// </summary>
     private int MostKept => worker.Peers.Count > ManyPeers && worker.Options is { Topology: Topology.Random, Rule: null } ? 1 : 8;
 
+    /// <summary>The connection that this worker has opened last; null if none is open.</summary>
+    public Link? Newest => _mine.Last?.Value;
+
     /// <summary>Adds a connection that this worker has opened.</summary>
     /// <returns>The connection that must be closed, or null.</returns>
     public Link? Opened(Link link)

@@ -18,6 +18,9 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
     private readonly Dictionary<ulong, Link> _byPeer = [];
     private Func<Link, ValueTask>? _answer;
 
+    /// <summary>The peer that this worker has connected to last, or null. The caller holds <see cref="WorkerContext.Gate"/>.</summary>
+    public PeerRecord? LastConnected => _limits.Newest is { } link ? worker.Peers.Record(link.Peer) : null;
+
     /// <summary>
     /// Asks a peer, on an open connection or else on a new one. The caller disposes the answer when the conversation is over.
     /// </summary>

@@ -14,11 +14,43 @@ internal sealed class LateJoin(WorkerContext worker, Questions questions)
 
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
 
-    /// <summary>Returns the model as the peer has published it, or the reason why there is none.</summary>
+    private volatile bool _isOver;
+
+    public bool IsOver => _isOver;
+
+    /// <summary>The model of the peer, which the trainer copies and disposes, or why there is none.</summary>
+    public Reply Result { get; private set; }
+
+    /// <summary>Fetches a model, and takes over its clock and round.</summary>
     /// <param name="wait">How long to try.</param>
     /// <param name="isOptional">true to ask each peer only once, and to copy only a model that has been trained much longer: when
     /// all workers start together, none of them waits.</param>
-    public async ValueTask<Reply> RunAsync(TimeSpan wait, bool isOptional)
+    public async Task RunAsync(TimeSpan wait, bool isOptional)
+    {
+        try
+        {
+            Result = await FindModelAsync(wait, isOptional).ConfigureAwait(false);
+        }
+        catch (Exception e)
+        {
+            // The trainer waits for the end.
+            Result = new(worker.Unexpected(e));
+        }
+
+        if (Result is { IsSuccess: true, Header: var header })
+        {
+            lock (worker.Gate)
+            {
+                worker.Training = new Progress(worker.Training, worker.Clock, worker.Incarnation).After(header.Progress, factor: 1);
+                (worker.Clock, worker.Round) = (header.Clock, (long)header.Round);
+            }
+        }
+
+        _isOver = true;
+        worker.Changed?.Invoke();
+    }
+
+    private async ValueTask<Reply> FindModelAsync(TimeSpan wait, bool isOptional)
     {
         TimeSpan end = worker.Now + wait;
         string why = "there is no peer";

@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Exchange.Peers;
+using Dpwa.Model;
 using Dpwa.Protocol;
 
 namespace Dpwa.Exchange;
@@ -8,18 +9,17 @@ namespace Dpwa.Exchange;
 /// The exchange of the original dpwa (arXiv 1611.04581): copies the newest parameters of a peer, which the trainer then averages
 /// with its own. The peer does not change.
 /// </summary>
-internal sealed class Pull(WorkerContext worker, Connections connections, Questions questions, MixingFactor factor) : IExchange
+internal sealed class Pull(WorkerContext worker, Connections connections, Questions questions, MixingFactor factor, StepResults results)
+    : IExchange
 {
     private readonly MemorySharing _sharing = new(worker, connections);
 
-    /// <summary>The peer's parameters, until the trainer takes them; it then disposes the body.</summary>
-    public Reply? Result { get; set; }
-
-    /// <summary>When the last question was asked.</summary>
-    public TimeSpan AskedAt { get; private set; }
+    /// <summary>The peer's parameters, until the trainer takes them.</summary>
+    private Reply? _fetched;
+    private TimeSpan _askedAt;
 
     /// <inheritdoc/>
-    public bool IsFree => Result is null;
+    public bool IsFree => _fetched is null;
 
     /// <inheritdoc/>
     public bool IsAwaited => true;
@@ -31,7 +31,7 @@ internal sealed class Pull(WorkerContext worker, Connections connections, Questi
         Failure failure = await _sharing.AgreeAsync(peer).ConfigureAwait(false);
         if (failure.Text is not null)
             return failure;
-        AskedAt = worker.Now;
+        _askedAt = worker.Now;
 
         // No snapshot is averaged with twice.
         Reply reply = await questions
@@ -52,10 +52,37 @@ internal sealed class Pull(WorkerContext worker, Connections connections, Questi
 
         lock (worker.Gate)
         {
-            (Result, peer.Averaged) = (reply, (reply.Header.Incarnation, reply.Header.Sequence));
+            (_fetched, peer.Averaged) = (reply, (reply.Header.Incarnation, reply.Header.Sequence));
             peer.Received(reply.Body!.Length, worker.Now - peer.AnsweredAt);
             return default;
         }
+    }
+
+    /// <summary>
+    /// Hands the fetched parameters to the trainer, which averages and disposes them. The clock becomes <c>c_i ← a·c_j + (1−a)·c_i</c>,
+    /// with the peer's clock at the time of publishing. The caller holds <see cref="WorkerContext.Gate"/>.
+    /// </summary>
+    public UpdateResult Take(double loss, out IPayload? theirs)
+    {
+        (Reply reply, theirs) = (_fetched!.Value, null);
+        results.Forget();
+        UpdateResult result = results.Of(reply.Header, factor: 0, _askedAt, reply.Body!.Length);
+        if (factor.Compute(reply.Header, result.Age, loss, out double a) is { } unusable)
+        {
+            Discard();
+            return results.Rejection(reply.Header, $"the parameters of {result.Peer} are not averaged: {unusable}");
+        }
+
+        (theirs, _fetched) = (reply.Body, null);
+        worker.Clock = a * reply.Header.Clock + (1 - a) * worker.Clock;
+        return result with { Factor = a };
+    }
+
+    /// <summary>Drops the fetched parameters, if there are any. The caller holds <see cref="WorkerContext.Gate"/>.</summary>
+    public void Discard()
+    {
+        _fetched?.Body!.Dispose();
+        _fetched = null;
     }
 
     /// <summary>Refuses: a pull is a fetch, which every worker answers.</summary>

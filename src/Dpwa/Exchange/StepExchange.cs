@@ -10,13 +10,7 @@ namespace Dpwa.Exchange;
 /// The exchange that a step begins: asks one peer after the other until one takes part. It waits only once for an address at which
 /// nothing answers: from then on, connections are opened in the background.
 /// </summary>
-/// <param name="worker">This worker.</param>
-/// <param name="connections">Its connections.</param>
-/// <param name="questions">Asks peers anything else.</param>
-/// <param name="results">Gets the reason if no peer takes part.</param>
-/// <param name="ended">Called when the exchange has ended.</param>
-internal sealed class StepExchange(
-    WorkerContext worker, Connections connections, Questions questions, StepResults results, Action ended)
+internal sealed class StepExchange(WorkerContext worker, Connections connections, Questions questions, StepResults results)
 {
     /// <summary>
     /// The number of peers without new parameters after which an exchange ends, so that a worker that is much faster than its peers
@@ -40,14 +34,18 @@ internal sealed class StepExchange(
     private bool _connectsAhead;
     private Failure _lastFailure;
 
-    /// <summary>The method of exchanging; null before the model is known.</summary>
-    public IExchange? Method { get; set; }
-
     /// <summary>Whether the exchange of this step, or of an earlier one, has not ended yet.</summary>
     public bool IsUnderWay => _isUnderWay;
 
-    /// <summary>Whether connections are being opened. The caller holds <see cref="WorkerContext.Gate"/>.</summary>
-    public bool IsConnecting => _connecting.Count > 0;
+    /// <summary>Whether nothing is under way that this worker has begun, or a peer with it.</summary>
+    public bool IsIdle
+    {
+        get
+        {
+            lock (worker.Gate)
+                return !_isUnderWay && !worker.Method!.IsAnswering && _connecting.Count == 0;
+        }
+    }
 
     /// <summary>Begins an exchange. Call it only if none is under way.</summary>
     public void Begin()
@@ -68,7 +66,7 @@ internal sealed class StepExchange(
             _number++;
             await ExchangeAsync().ConfigureAwait(false);
             _isUnderWay = false;
-            ended();
+            worker.Changed?.Invoke();
         }
     }
 
@@ -90,32 +88,33 @@ internal sealed class StepExchange(
             Note(peer, greeting.Failure, cost: worker.Now - began);
     }
 
+    /// <summary>Asks one peer after the other. Returns whether one has taken part.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     private async ValueTask<bool> ExchangeAsync()
     {
-        TimeSpan start = worker.Now;
-        bool hasAsked = false;
-        int unchanged = 0;
-        string? whyNone = null;
-        while (worker.Now - start < worker.Deadline && unchanged < MaxUnchanged)
+        TimeSpan end = worker.Now + worker.Deadline;
+        for (int tried = 0, unchanged = 0; worker.Now < end && unchanged < MaxUnchanged; tried++)
         {
             if (Choose(out string? why) is not { } peer)
             {
-                if (!hasAsked && (whyNone ?? why) is { } reason)
-                    Failed(null, new(FailureKind.None, reason));
+                if (tried == 0 && why is not null)
+                    Failed(null, new(FailureKind.None, why));
                 return false;
             }
 
-            if (_connectsAhead && !IsConnected(peer))
+            TimeSpan asked = worker.Now;
+            Failure failure;
+            try
             {
-                _ = ConnectAsync(peer);
-                whyNone = NoneConnected;
-                continue;
+                failure = await worker.Method!.ExchangeAsync(peer).ConfigureAwait(false);
+                if (failure.Kind == FailureKind.OtherModel)
+                    failure = await ExplainAsync(peer, failure).ConfigureAwait(false);
+            }
+            catch (Exception e)
+            {
+                failure = (e as TransportException)?.Failure ?? worker.Unexpected(e);
             }
 
-            hasAsked = true;
-            TimeSpan asked = worker.Now;
-            Failure failure = await AskAsync(peer).ConfigureAwait(false);
             if (worker.IsClosing)
                 return false;
 
@@ -131,24 +130,6 @@ internal sealed class StepExchange(
         }
 
         return false;
-    }
-
-    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<Failure> AskAsync(PeerRecord peer)
-    {
-        try
-        {
-            Failure failure = await Method!.ExchangeAsync(peer).ConfigureAwait(false);
-            return failure.Kind == FailureKind.OtherModel ? await ExplainAsync(peer, failure).ConfigureAwait(false) : failure;
-        }
-        catch (TransportException e)
-        {
-            return e.Failure;
-        }
-        catch (Exception e)
-        {
-            return worker.Unexpected(e);
-        }
     }
 
     /// <summary>Asks a peer that trains another model where the two differ.</summary>
@@ -173,12 +154,39 @@ internal sealed class StepExchange(
     /// <summary>Chooses a peer that this exchange has not tried yet. Returns null, and why, if there is none.</summary>
     private PeerRecord? Choose(out string? why)
     {
+        for (int skipped = 0; skipped < MaxConnecting; skipped++)
+        {
+            PeerRecord? peer = Draw(out why);
+            if (peer is null && skipped > 0)
+                break;
+            if (peer is null || !_connectsAhead || IsConnected(peer))
+                return peer;
+
+            // In a large cluster, a drawn peer is hardly ever connected. So each step takes the one that an earlier step has drawn.
+            PeerRecord? earlier = worker.Options.Rule is null ? TakeLastConnected() : null;
+            _ = ConnectAsync(peer);
+            if (earlier is not null)
+                return earlier;
+        }
+
+        why = NoneConnected;
+        return null;
+    }
+
+    private PeerRecord? TakeLastConnected()
+    {
+        lock (worker.Gate)
+            return connections.LastConnected is { } peer && IsConnected(peer) && worker.Peers.TryTake(peer) ? peer : null;
+    }
+
+    private PeerRecord? Draw(out string? why)
+    {
         why = null;
         try
         {
             lock (worker.Gate)
             {
-                if (worker.IsClosing || worker.IsFinal || Method is not { IsFree: true })
+                if (worker.IsClosing || worker.IsFinal || worker.Method is not { IsFree: true })
                     return null;
                 PeerRecord? peer = worker.Peers.Draw(_rule, worker.Now, _number, worker.Round, out bool choseNone);
                 why = peer is null && !choseNone ? WhyNoPeer() : null;
@@ -208,7 +216,7 @@ internal sealed class StepExchange(
         {
             before = peer.LastFailure;
             if (failure.Kind == FailureKind.None)
-                hasRecovered = peer.Succeeded(worker.Now, hasReceived: worker.Options.Exchange != ExchangeKind.PushSum);
+                hasRecovered = peer.Succeeded(worker.Now);
             else if (failure.Kind is not (FailureKind.Busy or FailureKind.NothingNewer))
                 (isNews, _lastFailure) = (peer.Failed(worker.Now, failure, cost, worker.Random), failure);
             if (failure.Kind == FailureKind.TimedOut)

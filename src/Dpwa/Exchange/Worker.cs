@@ -7,7 +7,7 @@ namespace Dpwa.Exchange;
 
 /// <summary>
 /// A worker: it exchanges with one peer in each step, and answers the others at any time. The trainer's thread calls the methods that
-/// are named after its calls. None of them waits; <see cref="Changed"/> tells when to look again.
+/// are named after its calls. None of them waits; <see cref="WorkerContext.Changed"/> tells when to look again.
 /// </summary>
 internal sealed class Worker
 {
@@ -17,7 +17,6 @@ internal sealed class Worker
     private static readonly TimeSpan LeastWait = TimeSpan.FromMilliseconds(1);
 
     private readonly WorkerContext _context;
-    private readonly Answers _answers;
     private readonly Connections _connections;
     private readonly Questions _questions;
     private readonly StepExchange _exchange;
@@ -26,31 +25,28 @@ internal sealed class Worker
     private double _loss;
     private int _ahead;
     private TimeSpan _aheadSince;
-    private Reply _joined;
-    private volatile bool _isJoining;
 
     /// <param name="context">Who this worker is.</param>
     /// <param name="status">Returns the body of the answer to a status question.</param>
     public Worker(WorkerContext context, Func<MessageHeader, byte[]> status)
     {
         _context = context;
-        _answers = new Answers(context, status);
-        _connections = new Connections(context, _answers);
+        _connections = new Connections(context, new Answers(context, status));
         _questions = new Questions(context, _connections);
         _results = new StepResults(context);
         _factor = new MixingFactor(context, context.Options);
-        _exchange = new StepExchange(context, _connections, _questions, _results, () => Changed?.Invoke());
+        _exchange = new StepExchange(context, _connections, _questions, _results);
         _ = _exchange.RunAsync();
     }
 
-    /// <summary>Called when something has ended for which the trainer may be waiting.</summary>
-    public Action? Changed { get; set; }
-
     /// <summary>The method of exchanging; null before <see cref="Bind"/>.</summary>
-    public IExchange? Method => _exchange.Method;
+    public IExchange? Method => _context.Method;
 
     /// <summary>This worker's final merge; null before the first.</summary>
-    public FinalMerge? Merge => _answers.Merge;
+    public FinalMerge? Merge => _context.Merge;
+
+    /// <summary>This worker's search for the model of a peer; null before the first.</summary>
+    public LateJoin? Join { get; private set; }
 
     /// <summary>true if the next step publishes and may exchange; false if it is local (<c>exchange_every</c>).</summary>
     public bool ExchangesNext => (_context.Round + 1) % _context.Options.ExchangeEvery == 0;
@@ -80,10 +76,10 @@ internal sealed class Worker
         {
             ExchangeKind.Swap => new GossipAveraging(_context, _connections, state, _results),
             ExchangeKind.PushSum => new PushSum(_context, _connections, state, _results),
-            _ => new Pull(_context, _connections, _questions, _factor),
+            _ => new Pull(_context, _connections, _questions, _factor, _results),
         };
         lock (_context.Gate)
-            (_exchange.Method, _answers.Exchange) = (method, method);
+            _context.Method = method;
     }
 
     /// <summary>Serves a connection that a peer has opened.</summary>
@@ -132,7 +128,7 @@ internal sealed class Worker
         if (_factor.ProblemOf(loss) is { } problem)
             return StepResults.Nothing(UpdateOutcome.NotFetching, problem);
         lock (_context.Gate)
-            return Method is Pull { Result: not null } pull ? Average(pull, loss, out theirs) : _results.Take(_exchange.IsUnderWay);
+            return Method is Pull { IsFree: false } pull ? pull.Take(loss, out theirs) : _results.Take(_exchange.IsUnderWay);
     }
 
     /// <summary>
@@ -177,19 +173,10 @@ internal sealed class Worker
     /// <summary>Looks for a peer that is already training, and copies its model; see <see cref="LateJoin.RunAsync"/>.</summary>
     public void BeginBootstrap(TimeSpan wait, bool isOptional)
     {
-        _isJoining = true;
+        Join = new(_context, _questions);
         lock (_context.Trainer)
-            _ = JoinAsync(wait, isOptional);
+            _ = Join.RunAsync(wait, isOptional);
     }
-
-    /// <summary>Whether <see cref="Joined"/> is not known yet.</summary>
-    public bool IsJoining => _isJoining;
-
-    /// <summary>
-    /// The model of the peer, which the trainer copies and disposes, or why there is none. Clock and round of this worker are already the
-    /// peer's.
-    /// </summary>
-    public Reply Joined => _joined;
 
     /// <summary>
     /// Starts the final merge, after the trainer has published its parameters. Until the next <see cref="UpdateSend"/>, this worker neither
@@ -199,21 +186,11 @@ internal sealed class Worker
     /// <param name="hasModel">false if this worker's model cannot be merged, so that the others go on without it.</param>
     public void BeginMerge(TimeSpan wait, bool hasModel)
     {
+        ulong number = (Merge?.Number ?? 0) + 1;
+        lock (_context.Gate)
+            (_context.Merge, _context.IsFinal) = (new(_context, _connections, _questions, _exchange), true);
         lock (_context.Trainer)
-        {
-            // A worker that has said goodbye may have been restarted since, and has learned something that must not be lost.
-            PeerRecord[] left;
-            lock (_context.Gate)
-                left = [.. _context.Peers.Left];
-            foreach (PeerRecord peer in left)
-                _ = _exchange.ConnectAsync(peer);
-
-            ulong number = (Merge?.Number ?? 0) + 1;
-            var merge = new FinalMerge(_context, _questions, IsFree, _connections.AbortBusy, () => Changed?.Invoke());
-            lock (_context.Gate)
-                (_answers.Merge, _context.IsFinal) = (merge, true);
-            merge.Begin(number, wait, hasModel);
-        }
+            _context.Merge.Begin(number, wait, hasModel);
     }
 
     /// <summary>Ends the final merge, which has replaced what earlier exchanges have brought.</summary>
@@ -222,11 +199,7 @@ internal sealed class Worker
         lock (_context.Gate)
         {
             _results.Forget();
-            if (Method is Pull { Result: { } old } pull)
-            {
-                old.Body!.Dispose();
-                pull.Result = null;
-            }
+            (Method as Pull)?.Discard();
         }
 
         return Merge!.Result;
@@ -275,60 +248,6 @@ internal sealed class Worker
         if (!TryClose())
             _connections.AbortBusy();
         Merge?.Leave();
-        Changed?.Invoke();
-    }
-
-    /// <summary>Whether nothing is under way that this worker has begun, or a peer with it.</summary>
-    private bool IsFree()
-    {
-        lock (_context.Gate)
-            return !_exchange.IsUnderWay && !Method!.IsAnswering && !_exchange.IsConnecting;
-    }
-
-    private async Task JoinAsync(TimeSpan wait, bool isOptional)
-    {
-        try
-        {
-            _joined = await new LateJoin(_context, _questions).RunAsync(wait, isOptional).ConfigureAwait(false);
-        }
-        catch (Exception e)
-        {
-            // The trainer waits for the end.
-            _joined = new(_context.Unexpected(e));
-        }
-
-        if (_joined is { Body: not null, Header: var header })
-        {
-            lock (_context.Gate)
-            {
-                var own = new Progress(_context.Training, _context.Clock, _context.Incarnation);
-                _context.Training = own.After(header.Progress, factor: 1);
-                (_context.Clock, _context.Round) = (header.Clock, (long)header.Round);
-            }
-        }
-
-        _isJoining = false;
-        Changed?.Invoke();
-    }
-
-    /// <summary>
-    /// Returns the result of a finished pull. The clock becomes <c>c_i ← a·c_j + (1−a)·c_i</c>, with the peer's clock at the time of
-    /// publishing.
-    /// </summary>
-    private UpdateResult Average(Pull pull, double loss, out IPayload? theirs)
-    {
-        (Reply reply, pull.Result) = (pull.Result!.Value, null);
-        _results.Forget();
-        UpdateResult result = _results.Of(reply.Header, factor: 0, pull.AskedAt, reply.Body!.Length);
-        if (_factor.Compute(reply.Header, result.Age, loss, out double a) is { } unusable)
-        {
-            reply.Body.Dispose();
-            theirs = null;
-            return _results.Rejection(reply.Header, $"the parameters of {result.Peer} are not averaged: {unusable}");
-        }
-
-        theirs = reply.Body;
-        _context.Clock = a * reply.Header.Clock + (1 - a) * _context.Clock;
-        return result with { Factor = a };
+        _context.Changed?.Invoke();
     }
 }

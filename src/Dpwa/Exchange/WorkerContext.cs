@@ -69,6 +69,15 @@ internal sealed class WorkerContext(
     /// <summary>The parameters that peers get; null until the model is known.</summary>
     public SharedState? State { get; set; }
 
+    /// <summary>The method of exchanging; null until the model is known.</summary>
+    public IExchange? Method { get; set; }
+
+    /// <summary>This worker's final merge; null before the first.</summary>
+    public FinalMerge? Merge { get; set; }
+
+    /// <summary>Called when something has ended for which the trainer may be waiting.</summary>
+    public Action? Changed { get; set; }
+
     /// <summary>The state that peers get; null before the first.</summary>
     public Snapshot? Newest => State?.Newest;
 
@@ -111,9 +120,7 @@ internal sealed class WorkerContext(
     /// Returns 1 if this worker should take over the model of a peer that has trained more, 0 if the peer should take over this
     /// worker's, and ½ if they should average.
     /// </summary>
-    public double FactorFor(Snapshot own, in MessageHeader theirs) => options.Bootstrap == BootstrapSource.None
-        ? 0.5
-        : own.Progress(incarnation).FactorFor(theirs.Progress, age: options.ExchangeEvery - 1) ?? 0.5;
+    public double FactorFor(Snapshot own, in MessageHeader theirs) => TakeoverFactor(own.Progress(incarnation), theirs) ?? 0.5;
 
     /// <summary>
     /// Notes that this worker averages its live model with a peer's. Returns 1 or 0 if one of them should take over the other's model
@@ -122,12 +129,13 @@ internal sealed class WorkerContext(
     public double? Meet(in MessageHeader theirs)
     {
         var own = new Progress(Training, Clock, incarnation);
-        double? factor = options.Bootstrap == BootstrapSource.None
-            ? null
-            : own.FactorFor(theirs.Progress, age: options.ExchangeEvery - 1);
+        double? factor = TakeoverFactor(own, theirs);
         Training = own.After(theirs.Progress, factor);
         return factor;
     }
+
+    private double? TakeoverFactor(Progress own, in MessageHeader theirs) =>
+        options.Bootstrap == BootstrapSource.None ? null : own.FactorFor(theirs.Progress, age: options.ExchangeEvery - 1);
 
     /// <summary>Creates a message of this worker.</summary>
     /// <param name="type">The type.</param>

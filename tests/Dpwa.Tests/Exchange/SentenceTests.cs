@@ -202,14 +202,14 @@ public class SentenceTests
     [Fact]
     public void A_peer_that_is_gone_is_news_once_and_what_is_wrong_with_it_when_it_is_back_is_news_too()
     {
-        var peer = new Dpwa.Exchange.Peers.PeerRecord(1, []);
+        var peer = new Dpwa.Exchange.Peers.PeerRecord(1);
         var random = new Random(1);
         bool Fails(FailureKind kind) => peer.Failed(TimeSpan.Zero, new Failure(kind, "w2 failed"), TimeSpan.Zero, random);
         Assert.Equal(
             [true, false, false, false],
             new[] { FailureKind.Closed, FailureKind.Unreachable, FailureKind.ConnectTimedOut, FailureKind.Broken }.Select(Fails));
         Assert.Equal([true, false, false], new[] { FailureKind.OtherModel, FailureKind.OtherModel, FailureKind.Closed }.Select(Fails));
-        Assert.True(peer.Succeeded(TimeSpan.Zero, hasReceived: true));
+        Assert.True(peer.Succeeded(TimeSpan.Zero));
         Assert.True(Fails(FailureKind.Unreachable));
     }
 

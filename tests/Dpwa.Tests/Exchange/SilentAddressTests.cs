@@ -1,5 +1,6 @@
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
+using Dpwa.Tests.Simulation;
 
 namespace Dpwa.Tests.Exchange;
 
@@ -78,6 +79,43 @@ public class SilentAddressTests
             cluster.UpdateWait(0, 1);
         }
     }
+
+    /// <summary>A worker that had met a silent address once drew peers in each step until one was connected: half of the cluster.</summary>
+    [Fact]
+    public void In_a_large_cluster_a_step_connects_to_one_peer_and_meets_a_new_one()
+    {
+        const int nodes = 500, steps = 200;
+        DpwaOptions options = GossipMethods.Options("ad-psgd").Nodes(nodes);
+        var cluster = new VirtualCluster(options, ParameterLayout.Flat(1), seed: 1, new()
+        {
+            Partitions = [new NetworkPartition(First: 0, Last: 0, From: TimeSpan.Zero, To: TimeSpan.FromSeconds(1))],
+        });
+        for (int i = 0; i < nodes; i++)
+            cluster.UpdateSend(i, 1);
+        cluster.Run(TimeSpan.FromSeconds(10));
+
+        int ends = 0;
+        cluster.Faults = _ =>
+        {
+            ends++;
+            return ConnectionFault.None;
+        };
+        var met = new HashSet<string>();
+        for (int step = 0; step < steps; step++)
+        {
+            cluster.UpdateSend(0, 1);
+            cluster.Run(Training);
+            UpdateResult result = cluster.UpdateWait(0, 1);
+            Assert.Equal(UpdateOutcome.Averaged, result.Outcome);
+            met.Add(result.Peer!);
+        }
+
+        Assert.InRange(ends / 2, 1, steps);
+
+        // 200 random draws from 499 peers meet 165 different ones.
+        Assert.InRange(met.Count, 140, steps);
+    }
+
     /// <summary>Two workers, and others that have no power at first.</summary>
     private static VirtualCluster Cluster(string method, int silent, TimeSpan power)
     {

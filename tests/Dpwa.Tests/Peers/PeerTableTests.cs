@@ -5,8 +5,8 @@ using Dpwa.Protocol;
 namespace Dpwa.Tests.Peers;
 
 /// <summary>
-/// Tests the selection of peers. Scores are between 10 and 1000, and the peer with the largest sum of score and a
-/// random number from the same range is selected. Failed peers back off and recover.
+/// Tests the selection of peers. Scores are between 10 and 1000, and a peer with a lower one is drawn less often. Failed peers back off
+/// and recover.
 /// </summary>
 public class PeerTableTests
 {
@@ -41,7 +41,7 @@ public class PeerTableTests
         }
 
         Assert.Equal((FailureKind.Unreachable, 3L), LastFailure());
-        record.Succeeded(TimeSpan.Zero, hasReceived: true);
+        record.Succeeded(TimeSpan.Zero);
         Assert.Equal((FailureKind.None, 0L), LastFailure());
 
         (FailureKind, long) LastFailure() =>
@@ -52,12 +52,11 @@ public class PeerTableTests
     [Fact]
     public void A_record_of_a_peer_that_works_is_small()
     {
-        HashSet<ulong> suspects = [];
         long before = GC.GetAllocatedBytesForCurrentThread();
-        var record = new PeerRecord(1, suspects);
+        var record = new PeerRecord(1);
         record.Heard(TimeSpan.Zero, incarnation: 1);
         record.Pace.Answered(TimeSpan.Zero);
-        record.Succeeded(TimeSpan.Zero, hasReceived: true);
+        record.Succeeded(TimeSpan.Zero);
         Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 1, 160);
     }
 
@@ -112,33 +111,28 @@ public class PeerTableTests
         Assert.True(late.Troubles.IsAvailable(Seconds(31)));
     }
 
-    /// <summary>
-    /// Peers that have not failed are drawn by a closed form of the selection rule. It must select the other peer as often as
-    /// the rule itself.
-    /// </summary>
     [Fact]
-    public void Peers_that_work_are_drawn_as_often_as_the_rule_says()
+    public void A_peer_gets_the_part_of_its_fair_share_that_its_score_says()
     {
-        const int nodes = 6, draws = 60_000;
-        PeerTable table = Table(nodes, seed: 5);
+        const int peers = 5, draws = 60_000;
+        PeerTable table = Table(peers + 1, seed: 5);
         PeerRecord weaker = Record(table, "w1");
         for (int i = 0; i < 3; i++)
-            weaker.Failed(TimeSpan.Zero, new(FailureKind.Busy, "busy"), TimeSpan.Zero, table.Random);
-        TimeSpan now = Seconds(2);
-        double score = weaker.Troubles.Score(now);
-        int byTable = 0, byRule = 0;
-        var random = new Random(6);
-        for (ulong exchange = 1; exchange <= draws; exchange++)
-        {
-            table.Prepare(now, exchange);
-            byTable += table.DrawByScore()?.Name == "w1" ? 1 : 0;
-            double own = score + 10 + 990 * random.NextDouble();
-            double others = Enumerable.Range(0, nodes - 2).Max(_ => 1000 + 10 + 990 * random.NextDouble());
-            byRule += own > others ? 1 : 0;
-        }
+            weaker.Failed(TimeSpan.Zero, new(FailureKind.Closed, "closed"), TimeSpan.Zero, table.Random);
+        table.Prepare(Seconds(2), exchange: 1);
+        double ofWeaker = weaker.Troubles.Score(Seconds(2)) / 1000 * draws / peers, ofOther = (draws - ofWeaker) / (peers - 1);
 
-        double deviation = Math.Sqrt(2.0 * byRule);
-        Assert.InRange(byTable, byRule - 6 * deviation, byRule + 6 * deviation);
-        Assert.True(byRule > 1000, "the test says little: the weaker peer is hardly ever drawn");
+        foreach ((string name, int count) in Enumerable.Range(0, draws).CountBy(_ => table.DrawByScore()!.Name))
+            Assert.Equal(name == "w1" ? ofWeaker : ofOther, count, tolerance: 6 * Math.Sqrt(ofOther));
+    }
+
+    [Fact]
+    public void The_only_available_peer_among_thousands_is_found()
+    {
+        PeerTable table = Table(3000);
+        for (int i = 2; i < 3000; i++)
+            Record(table, $"w{i}").Failed(TimeSpan.Zero, TimedOut, Timeout, table.Random);
+        Assert.Same(Record(table, "w1"), table.Draw(Selector, Seconds(1), exchange: 1, round: 0, out _));
+        Assert.Null(table.Draw(Selector, Seconds(1), exchange: 1, round: 0, out _));
     }
 }

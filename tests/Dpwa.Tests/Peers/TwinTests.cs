@@ -46,7 +46,7 @@ public class TwinTests
     [Fact]
     public void A_worker_that_restarts_is_not_taken_for_two()
     {
-        var peer = new PeerRecord(1, []);
+        var peer = new PeerRecord(1);
         for (ulong life = 1; life < 20; life++)
         {
             foreach (ulong heard in (ulong[])[life, life + 1, life, life + 1])
@@ -58,7 +58,7 @@ public class TwinTests
     [Fact]
     public void Of_two_workers_with_one_name_a_silent_one_is_forgotten()
     {
-        var peer = new PeerRecord(1, []);
+        var peer = new PeerRecord(1);
         for (ulong i = 0; i < 10; i++)
             peer.Heard(TimeSpan.Zero, 1 + i % 2);
         Assert.True(peer.Troubles.HasTwin(TimeSpan.FromSeconds(10)));

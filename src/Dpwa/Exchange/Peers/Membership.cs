@@ -1,4 +1,3 @@
-using System.Collections.Frozen;
 using System.Collections.Immutable;
 using Dpwa.Protocol;
 
@@ -7,7 +6,7 @@ namespace Dpwa.Exchange.Peers;
 /// <summary>The workers of a cluster, as an immutable list that all nodes of a process can share.</summary>
 internal sealed class Membership
 {
-    private readonly FrozenDictionary<ulong, int> _indexById;
+    private readonly Dictionary<ulong, int> _indexById;
     private readonly Lazy<ILookup<string, int>> _byHost;
     private readonly Lazy<ImmutableArray<string>> _names;
 
@@ -17,9 +16,7 @@ internal sealed class Membership
     {
         Nodes = [.. nodes];
         Ids = [.. Nodes.Select(n => MessageHeader.IdOf(n.Name))];
-        if (Ids.Distinct().Count() != Ids.Length)
-            throw new ArgumentException("Two workers have the same name.", nameof(nodes));
-        _indexById = Ids.Select((id, index) => KeyValuePair.Create(id, index)).ToFrozenDictionary();
+        _indexById = Ids.Select((id, index) => KeyValuePair.Create(id, index)).ToDictionary();
         _names = new(() => [.. Nodes.Select(node => node.Name)]);
         _byHost = new(() => Enumerable.Range(0, Nodes.Length).ToLookup(index => Nodes[index].Host, StringComparer.Ordinal));
     }
@@ -32,6 +29,8 @@ internal sealed class Membership
 
     /// <summary>The ids of the workers, at the same indices.</summary>
     public ImmutableArray<ulong> Ids { get; }
+
+    public DpwaNode? Find(ulong id) => _indexById.TryGetValue(id, out int index) ? Nodes[index] : null;
 
     /// <summary>Returns the index of a worker, or −1.</summary>
     public int IndexOf(ulong id) => _indexById.TryGetValue(id, out int index) ? index : -1;

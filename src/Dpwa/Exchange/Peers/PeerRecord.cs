@@ -2,9 +2,9 @@ namespace Dpwa.Exchange.Peers;
 
 /// <summary>
 /// The state of a peer, as this worker sees it. A large simulation has a million of them, so what only a few peers need is in
-/// <see cref="Troubles"/>. When it fails, it adds itself to the suspects, at which a draw must look.
+/// <see cref="Troubles"/>.
 /// </summary>
-internal sealed class PeerRecord(ulong id, HashSet<ulong> suspects)
+internal sealed class PeerRecord(ulong id)
 {
     private static readonly PeerTroubles None = new();
 
@@ -48,7 +48,7 @@ internal sealed class PeerRecord(ulong id, HashSet<ulong> suspects)
     /// </summary>
     public (ulong Incarnation, ulong Sequence) Averaged { get; set; }
 
-    public long BytesReceived { get; set; }
+    public long BytesReceived { get; private set; }
 
     public long BytesSent { get; set; }
 
@@ -57,30 +57,20 @@ internal sealed class PeerRecord(ulong id, HashSet<ulong> suspects)
     /// <summary>Notes that parameters have arrived.</summary>
     public void Received(long bytes, TimeSpan time)
     {
+        Exchanges++;
         BytesReceived += bytes;
         Pace.Moved(bytes, time);
     }
 
     /// <summary>Notes a successful exchange. Returns whether the peer had failed before.</summary>
-    public bool Succeeded(TimeSpan now, bool hasReceived)
-    {
-        Exchanges += hasReceived ? 1 : 0;
-        return _troubles is not null && _troubles.Succeeded(now);
-    }
+    public bool Succeeded(TimeSpan now) => _troubles is not null && _troubles.Succeeded(now);
 
     /// <inheritdoc cref="PeerTroubles.Failed"/>
-    public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, Random random)
-    {
-        suspects.Add(id);
-        return (_troubles ??= new()).Failed(now, failure, cost, random);
-    }
+    public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, Random random) =>
+        (_troubles ??= new()).Failed(now, failure, cost, random);
 
     /// <inheritdoc cref="PeerTroubles.SaidGoodbye"/>
-    public void SaidGoodbye(TimeSpan now, Random random)
-    {
-        suspects.Add(id);
-        (_troubles ??= new()).SaidGoodbye(now, random);
-    }
+    public void SaidGoodbye(TimeSpan now, Random random) => (_troubles ??= new()).SaidGoodbye(now, random);
 
     /// <summary>
     /// Notes a message of the peer. If it was restarted, had shut down or was unreachable, it is asked again at once.

@@ -9,16 +9,9 @@ namespace Dpwa.Exchange.Peers;
 /// </summary>
 internal sealed class PeerTable
 {
-    private static readonly PeerRecord Unknown = new(0, []);
+    private static readonly PeerRecord Unknown = new(0);
 
     private readonly Dictionary<ulong, PeerRecord> _records = [];
-
-    /// <summary>
-    /// The peers that a draw must look at one by one: those that have failed, and those that this exchange has tried. All others
-    /// have the highest score, and a closed formula handles them, however many there are.
-    /// </summary>
-    private readonly HashSet<ulong> _suspects = [];
-
     private readonly ulong _self;
     private readonly PeerChoice _choice;
     private Membership _members;
@@ -68,7 +61,8 @@ internal sealed class PeerTable
         return true;
     }
 
-    public DpwaNode? Find(ulong id) => _members.IndexOf(id) is var index and >= 0 ? _members.Nodes[index] : null;
+    /// <summary>Returns a worker, or null. This needs no lock, because the list is immutable.</summary>
+    public DpwaNode? Find(ulong id) => _members.Find(id);
 
     /// <summary>Returns the record of a worker, creating it if needed; null if the worker is unknown.</summary>
     public PeerRecord? Record(ulong id)
@@ -77,7 +71,7 @@ internal sealed class PeerTable
             return record;
         if (id == _self || _members.IndexOf(id) < 0)
             return null;
-        return _records[id] = new PeerRecord(id, _suspects);
+        return _records[id] = new PeerRecord(id);
     }
 
     /// <summary>
@@ -95,11 +89,16 @@ internal sealed class PeerTable
         PeerRecord peer = Record(MessageHeader.IdOf(name))
             ?? throw new ArgumentException(
                 $"it chose '{name}', which is {(MessageHeader.IdOf(name) == _self ? "this worker itself" : "not a worker")}");
+        return TryTake(peer) ? peer : null;
+    }
+
+    /// <summary>Notes that the exchange of the last draw tries a peer. Returns false if that one is not available for it.</summary>
+    public bool TryTake(PeerRecord peer)
+    {
         if (!IsEligible(peer))
-            return null;
-        peer.TriedIn = exchange;
-        _suspects.Add(peer.Id);
-        return peer;
+            return false;
+        peer.TriedIn = _exchange;
+        return true;
     }
 
     /// <summary>Whether two processes use the name of a peer.</summary>
@@ -118,35 +117,29 @@ internal sealed class PeerTable
         return _records.TryGetValue(id, out PeerRecord? record) ? IsEligible(record) : id != _self && _members.IndexOf(id) >= 0;
     }
 
-    /// <summary>Selects as the original does: the largest sum of the score and a random number in [10, 1000].</summary>
+    /// <summary>
+    /// Draws a score, and then any available peer that reaches it. That takes a few tries, however many peers there are. Only if nearly
+    /// none is available, it has to look at all of them.
+    /// </summary>
     public DpwaNode? DrawByScore()
     {
-        const double low = 10, high = 1000;
-        double best = double.NegativeInfinity;
-        DpwaNode? chosen = null;
-        foreach (ulong id in _suspects)
+        const int mostTries = 64;
+        double least = PeerTroubles.HighestScore * Random.NextDouble();
+        int count = MemberCount, index = 0;
+        for (int tries = 0; tries < mostTries && Count > 0; tries++)
         {
-            PeerRecord? peer = _records.GetValueOrDefault(id);
-            if (peer is not null && !IsEligible(peer))
-                continue;
-            if (peer is null || peer.Troubles.Score(_now) == PeerTroubles.HighestScore)
-            {
-                // It was removed, or is like all others again. An enumeration allows this.
-                _suspects.Remove(id);
-                continue;
-            }
-
-            double value = peer.Troubles.Score(_now) + low + (high - low) * Random.NextDouble();
-            if (value > best)
-                (best, chosen) = (value, Find(id));
+            index = Random.Next(count);
+            if (IsCandidate(index, least))
+                return _members.Nodes[index];
         }
 
-        // The largest of n uniform numbers is distributed as U^(1/n). All others have the same score, so any of them can have it.
-        int others = Count - _suspects.Count;
-        if (others == 0)
-            return chosen;
-        double largest = PeerTroubles.HighestScore + low + (high - low) * Math.Pow(Random.NextDouble(), 1.0 / others);
-        return largest > best ? RandomOther() : chosen;
+        for (int next = index; next < index + count; next++)
+        {
+            if (IsCandidate(next % count, leastScore: 0))
+                return _members.Nodes[next % count];
+        }
+
+        return null;
     }
 
     /// <summary>The ids of all peers.</summary>
@@ -186,15 +179,10 @@ internal sealed class PeerTable
 
     private bool IsEligible(PeerRecord record) => record.TriedIn != _exchange && record.Troubles.IsAvailable(_now);
 
-    private DpwaNode RandomOther()
-    {
-        while (true)
-        {
-            int index = Random.Next(_members.Nodes.Length);
-            if (index != Self && !_suspects.Contains(_members.Ids[index]))
-                return _members.Nodes[index];
-        }
-    }
+    private bool IsCandidate(int index, double leastScore) =>
+        index != Self
+        && (!_records.TryGetValue(_members.Ids[index], out PeerRecord? peer)
+            || (IsEligible(peer) && peer.Troubles.Score(_now) >= leastScore));
 
     /// <summary>Sets the list of workers, and looks up this node's index once instead of in each conversion.</summary>
     [MemberNotNull(nameof(_members))]
