@@ -1,24 +1,26 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
+using System.Runtime.InteropServices;
 
 namespace Dpwa.Simulation;
 
 /// <summary>The virtual time of a cluster, and the events to come. All of them run on one thread.</summary>
 internal sealed class EventQueue
 {
-    // The queue moves its items often, so they are only indices: it takes longer to move references, and to look for them in each garbage
-    // collection.
-    private readonly PriorityQueue<int, (TimeSpan At, long Order)> _queue = new();
+    private const int None = -1, Phases = (int)EventPhase.Send + 1;
+
+    // Thousands of workers do the same at the same instant, so only the instants are sorted. The events of each form a chain.
+    private readonly PriorityQueue<long, long> _instants = new();
+    private readonly Dictionary<long, (int First, int Last)> _chains = [];
     private readonly List<Event> _events = [];
-    private readonly Stack<int> _free = [];
+    private readonly Queue<int> _free = [];
     private int _thread = Environment.CurrentManagedThreadId;
     private ExceptionDispatchInfo? _failure;
-    private long _count;
 
     public TimeSpan Now { get; private set; }
 
     /// <summary>The virtual time of the next event; null if there are no more.</summary>
-    public TimeSpan? Next => _queue.TryPeek(out _, out (TimeSpan At, long Order) key) ? key.At : null;
+    public TimeSpan? Next => _instants.TryPeek(out long instant, out _) ? TimeOf(instant) : null;
 
     /// <summary>Adds an event. Those of the same time and phase run in the order of these calls.</summary>
     public void At(TimeSpan time, EventPhase phase, Action action) => At(time, phase, static (action, _) => ((Action)action)(), action);
@@ -29,48 +31,53 @@ internal sealed class EventQueue
     /// </summary>
     public int At(TimeSpan time, EventPhase phase, Action<object, int> action, object target, int argument = 0)
     {
-        if (!_free.TryPop(out int index))
+        if (!_free.TryDequeue(out int index))
         {
             index = _events.Count;
             _events.Add(default);
         }
 
-        _events[index] = new(action, target, argument);
-        _queue.Enqueue(index, (time, ((long)phase << 56) | _count++));
+        _events[index] = new(action, target, argument, Next: None);
+        long instant = InstantOf(time, phase);
+        if (_chains.TryGetValue(instant, out (int First, int Last) chain))
+        {
+            EventAt(chain.Last).Next = index;
+            _chains[instant] = (chain.First, index);
+        }
+        else
+        {
+            _instants.Enqueue(instant, instant);
+            _chains[instant] = (index, index);
+        }
+
         return index;
     }
 
     /// <summary>Adds to the argument of an event that has not run yet.</summary>
-    public void Extend(int index, int more) => _events[index] = _events[index] with { Argument = _events[index].Argument + more };
+    public void Extend(int index, int more) => EventAt(index).Argument += more;
+
+    /// <summary>Lets an event that has not run yet do nothing.</summary>
+    public void Cancel(int index) => (EventAt(index).Action, EventAt(index).Target) = (static (_, _) => { }, this);
 
     /// <summary>Lets a flow of work continue in an event, on the thread of the simulation.</summary>
     public Moment Until(TimeSpan time, EventPhase phase = EventPhase.Network) => new(this, time, phase);
 
-    /// <summary>Ends the simulation if a flow of work fails. There are many, so this avoids one more async method for each.</summary>
-    public void Watch(ValueTask flow)
-    {
-        Task task = flow.AsTask();
-        if (task.IsCompleted)
-            Check();
-        else
-            task.ConfigureAwait(false).GetAwaiter().UnsafeOnCompleted(Check);
-
-        void Check()
-        {
-            if (task.Exception is { } failure)
-                Fail(failure.InnerException!);
-        }
-    }
+    /// <summary>Ends the simulation if a flow of work fails.</summary>
+    public void Watch(ValueTask flow) => _ = WatchAsync(flow);
 
     /// <summary>Runs the next event. Returns false if there is none.</summary>
     public bool RunNext()
     {
-        if (!_queue.TryDequeue(out int index, out (TimeSpan At, long Order) key))
+        if (!_instants.TryPeek(out long instant, out _))
             return false;
-        Event next = _events[index];
-        _events[index] = default;
-        _free.Push(index);
-        Now = key.At;
+        (int first, int last) = _chains[instant];
+        (Event next, _events[first]) = (_events[first], default);
+        _free.Enqueue(first);
+        if (next.Next == None)
+            _chains.Remove(_instants.Dequeue());
+        else
+            _chains[instant] = (next.Next, last);
+        Now = TimeOf(instant);
         Enter();
         next.Action(next.Target, next.Argument);
         _failure?.Throw();
@@ -102,7 +109,25 @@ internal sealed class EventQueue
             Environment.FailFast("Some work of a simulated worker runs on another thread than the simulation.");
     }
 
-    private readonly record struct Event(Action<object, int> Action, object Target, int Argument);
+    private static long InstantOf(TimeSpan time, EventPhase phase) => checked(time.Ticks * Phases + (int)phase);
+
+    private static TimeSpan TimeOf(long instant) => new(instant / Phases);
+
+    private ref Event EventAt(int index) => ref CollectionsMarshal.AsSpan(_events)[index];
+
+    private async Task WatchAsync(ValueTask flow)
+    {
+        try
+        {
+            await flow.ConfigureAwait(false);
+        }
+        catch (Exception e)
+        {
+            Fail(e);
+        }
+    }
+
+    private record struct Event(Action<object, int> Action, object Target, int Argument, int Next);
 }
 
 /// <summary>A time and phase for which a flow of work can wait.</summary>

@@ -1,4 +1,3 @@
-using System.Buffers;
 using System.Threading.Tasks.Sources;
 using Dpwa.Exchange;
 using Dpwa.Simulation.Network;
@@ -14,8 +13,8 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     /// <summary>Arrives instead of a number of bytes.</summary>
     private const int End = -1;
 
-    /// <summary>A buffer up to this length stays: each of thousands of connections has one, and the pool would drop most of them.</summary>
-    private const int Small = 256;
+    /// <summary>Enough for a header with a tiny model.</summary>
+    private const int LeastBuffer = 256;
 
     private static readonly Action<object, int> Arrived = static (duplex, count) => ((VirtualDuplex)duplex).Receive(count);
     private static readonly Action<object, int> Woken = static (duplex, _) => ((VirtualDuplex)duplex).Wake();
@@ -170,7 +169,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     {
         if (_head + _filled + count <= _bytes.Length)
             return;
-        byte[] larger = _filled + count > _bytes.Length ? ArrayPool<byte>.Shared.Rent(_filled + count) : _bytes;
+        byte[] larger = _filled + count > _bytes.Length ? Cluster.Buffers.Rent(Math.Max(LeastBuffer, _filled + count)) : _bytes;
         Buffer.BlockCopy(_bytes, _head, larger, 0, _filled);
         if (larger != _bytes)
             Return();
@@ -179,11 +178,8 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
 
     private void Return()
     {
-        _head = 0;
-        if (_bytes.Length <= Small)
-            return;
-        ArrayPool<byte>.Shared.Return(_bytes);
-        _bytes = [];
+        Cluster.Buffers.Return(_bytes);
+        (_bytes, _head) = ([], 0);
     }
 
     /// <summary>Lets bytes from the other end, or its end, arrive after their time on the network.</summary>

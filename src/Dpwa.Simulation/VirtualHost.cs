@@ -35,8 +35,12 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
 
     public override DateTimeOffset GetUtcNow() => DateTimeOffset.UnixEpoch + cluster.Now;
 
-    public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period) =>
-        new VirtualTimer(this, callback, state, dueTime);
+    public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
+    {
+        var timer = new VirtualTimer(this, callback, state);
+        timer.Change(dueTime, period);
+        return timer;
+    }
 
     public void Run(Func<ValueTask> work) => cluster.Events.Watch(work());
 
@@ -90,31 +94,27 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
 
     public void Remove(VirtualDuplex connection) => _connections.Remove(connection);
 
-    /// <summary>A timer with at most one useful event in the queue, so that to prolong it costs nothing.</summary>
-    private sealed class VirtualTimer : ITimer
+    /// <summary>A timer with at most one event in the queue, so that to prolong it costs nothing.</summary>
+    private sealed class VirtualTimer(VirtualHost host, TimerCallback callback, object? state) : ITimer
     {
-        private static readonly Action<object, int> Fired = static (timer, _) => ((VirtualTimer)timer).Fire();
+        private static readonly TimeSpan Never = TimeSpan.MaxValue;
 
-        private readonly VirtualHost _host;
-        private TimerCallback? _callback;
-        private object? _state;
-        private TimeSpan _due, _queued = TimeSpan.MaxValue;
-
-        public VirtualTimer(VirtualHost host, TimerCallback callback, object? state, TimeSpan due)
-        {
-            (_host, _callback, _state) = (host, callback, state);
-            Change(due, Timeout.InfiniteTimeSpan);
-        }
+        private TimeSpan _due, _queued = Never;
+        private int _event;
 
         public bool Change(TimeSpan dueTime, TimeSpan period)
         {
-            _due = dueTime == Timeout.InfiniteTimeSpan ? TimeSpan.MaxValue : _host.Cluster.Now + dueTime;
+            _due = dueTime == Timeout.InfiniteTimeSpan ? Never : host.Cluster.Now + dueTime;
             Queue();
             return true;
         }
 
-        /// <summary>Its event may stay in the queue for long. That must not keep a connection in memory.</summary>
-        public void Dispose() => (_due, _callback, _state) = (TimeSpan.MaxValue, null, null);
+        public void Dispose()
+        {
+            if (_queued != Never)
+                host.Cluster.Events.Cancel(_event);
+            _queued = Never;
+        }
 
         public ValueTask DisposeAsync()
         {
@@ -124,23 +124,19 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
 
         private void Queue()
         {
-            if (_due < _queued)
-                _host.Cluster.Events.At(_queued = _due, EventPhase.Network, Fired, this);
+            if (_due >= _queued)
+                return;
+            Dispose();
+            _event = host.Cluster.Events.At(_queued = _due, EventPhase.Network, static (timer, _) => ((VirtualTimer)timer).Fire(), this);
         }
 
         private void Fire()
         {
-            if (_host.Cluster.Now < _queued)
-                return;
-            _queued = TimeSpan.MaxValue;
-            if (_due > _host.Cluster.Now)
-            {
+            _queued = Never;
+            if (_due > host.Cluster.Now)
                 Queue();
-                return;
-            }
-
-            (_due, TimerCallback callback, object? state) = (TimeSpan.MaxValue, _callback!, _state);
-            _host.Deliver(() => callback(state));
+            else
+                host.Deliver(() => callback(state));
         }
     }
 }

@@ -22,6 +22,20 @@ internal sealed class MatchingRule(int seed) : GossipRule
     }
 }
 
+/// <summary>In each step, one random worker asks a random peer.</summary>
+internal sealed class OnePairRule : GossipRule
+{
+    private readonly Random _random = new(1);
+    private (long Step, int Worker) _turn;
+
+    public override string? ChoosePeer(PeerChoice peers)
+    {
+        if (peers.Step != _turn.Step)
+            _turn = (peers.Step, _random.Next(peers.Workers.Count));
+        return peers.Self == _turn.Worker ? peers.Random() : null;
+    }
+}
+
 /// <summary>Asks the available workers in their order.</summary>
 internal sealed class InOrderRule : GossipRule
 {

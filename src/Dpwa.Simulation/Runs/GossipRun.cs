@@ -9,7 +9,6 @@ internal sealed class GossipRun
     private readonly int _seed;
     private readonly IProblem _problem;
     private readonly VirtualCluster _cluster;
-    private readonly OnePairRule _onePair = new();
     private readonly double[] _losses;
     private readonly Ensemble _ensemble;
     private readonly List<RoundFigures> _rounds = [];
@@ -24,7 +23,7 @@ internal sealed class GossipRun
         (_settings, _seed, _downUntil) = (settings, seed, new int?[nodes]);
         _problem = settings.Problem.Create(nodes, seed);
         _cluster = new VirtualCluster(
-            settings.Options with { Seed = seed, Rule = settings.IsOnePair ? _onePair : settings.Options.Rule },
+            settings.Options with { Seed = seed },
             ParameterLayout.Flat(_problem.Dimension),
             seed,
             settings.Network with { Round = settings.StepTime });
@@ -64,7 +63,7 @@ internal sealed class GossipRun
                 return;
             if (_settings.StepsBeforeSend)
                 Train(node);
-            Send(node);
+            _cluster.UpdateSend(node, _losses[node]);
 
             await _cluster.Events.Until(_cluster.Now + stepTime, EventPhase.Wait);
             if (process.IsDown)
@@ -74,15 +73,6 @@ internal sealed class GossipRun
             await _cluster.UpdateWaitAsync(node, _losses[node]).ConfigureAwait(false);
             _steps++;
         }
-    }
-
-    /// <summary>Publishes a worker's parameters, and starts its exchange unless another worker's turn is first.</summary>
-    private void Send(int node)
-    {
-        long round = (long)Math.Round(_cluster.Now / _settings.StepTime);
-        _onePair.IsOpen = _settings.IsOnePair && (int)(NormalStream.Uniform(_seed, -3, round) * _losses.Length) == node;
-        _cluster.UpdateSend(node, _losses[node]);
-        _onePair.IsOpen = false;
     }
 
     /// <exception cref="SimulationDivergedException">The method needs the loss, which is no longer finite.</exception>
@@ -138,13 +128,5 @@ internal sealed class GossipRun
                 Start(node);
             }
         }
-    }
-
-    /// <summary>Lets only one worker start an exchange, while all others only publish.</summary>
-    private sealed class OnePairRule : GossipRule
-    {
-        public bool IsOpen { get; set; }
-
-        public override string? ChoosePeer(PeerChoice peers) => IsOpen ? peers.Random() : null;
     }
 }

@@ -50,12 +50,6 @@ internal sealed record SimulationSettings
     /// </summary>
     public bool StepsBeforeSend { get; init; }
 
-    /// <summary>
-    /// Whether only one random worker starts an exchange in each round. All others only publish, and average with what they are offered.
-    /// This requires the topology random.
-    /// </summary>
-    public bool IsOnePair { get; init; }
-
     /// <summary>The network between the workers. Its round is always <see cref="StepTime"/>.</summary>
     public VirtualNetworkSettings Network { get; init; } = new();
 

@@ -43,8 +43,6 @@ internal static class Simulator
             throw new SimulationException(
                 $"A partition cannot cut off workers {wrong.First + 1} to {wrong.Last + 1} of {nodes} (the first is 1) from "
                     + $"{wrong.From.TotalSeconds} s to {wrong.To.TotalSeconds} s.");
-        if (settings.IsOnePair && settings.Options.Topology != Topology.Random)
-            throw new SimulationException("One random pair per round requires the topology random.");
     }
 
     private static void CheckMemory(int nodes, ProblemSettings problem)

@@ -26,7 +26,6 @@ internal sealed class DistanceGuard(bool meetsFreshWeights)
     private readonly double _far = meetsFreshWeights ? 2 : 0.5;
 
     private readonly double[] _last = new double[16];
-    private readonly double[] _sorted = new double[16];
     private int _count;
 
     /// <summary>
@@ -93,7 +92,7 @@ internal sealed class DistanceGuard(bool meetsFreshWeights)
     /// <summary>Returns the median of the last squared distances.</summary>
     private double Usual()
     {
-        Span<double> known = _sorted.AsSpan(0, Math.Min(_count, _last.Length));
+        Span<double> known = stackalloc double[Math.Min(_count, _last.Length)];
         _last.AsSpan(0, known.Length).CopyTo(known);
         known.Sort();
         return known[known.Length / 2];

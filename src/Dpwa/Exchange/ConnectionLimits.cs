@@ -9,6 +9,9 @@ internal sealed class ConnectionLimits(WorkerContext worker)
 {
     private const int ManyPeers = 50;
 
+    /// <summary>The number of connections that this worker keeps open for the next exchange.</summary>
+    private const int MostKept = 8;
+
     /// <summary>The time that a new connection has for its first question before it may be closed for another one.</summary>
     private static readonly TimeSpan TimeToSpeak = TimeSpan.FromMilliseconds(100);
 
@@ -18,11 +21,13 @@ internal sealed class ConnectionLimits(WorkerContext worker)
     // In the order in which this worker has opened them.
     private readonly LinkedList<Link> _mine = [];
 
-    /// <summary>
-    /// The number of connections that this worker keeps open for the next exchange. In a large cluster, it rarely meets the same random
-    /// peer again, and to connect takes less time than to exchange.
-    /// </summary>
-    private int MostKept => worker.Peers.Count > ManyPeers && worker.Options is { Topology: Topology.Random, Rule: null } ? 1 : 8;
+    // Those that have lost their place, until they have ended.
+    private readonly LinkedList<Link> _ending = [];
+
+    public Link[] All => [.. _mine, .. _members, .. _guests, .. _strangers, .. _ending];
+
+    /// <summary>Whether this worker rarely meets the same peer again, because it draws from a large cluster.</summary>
+    public bool RarelyMeetsAgain => worker.Peers.Count > ManyPeers && worker.Options is { Topology: Topology.Random, Rule: null };
 
     /// <summary>The connection that this worker has opened last; null if none is open.</summary>
     public Link? Newest => _mine.Last?.Value;
@@ -35,10 +40,7 @@ internal sealed class ConnectionLimits(WorkerContext worker)
 
         // One that has just been opened is about to be used.
         Link oldest = _mine.First!.Value;
-        if (_mine.Count <= MostKept || !oldest.IsUsed)
-            return null;
-        Remove(oldest);
-        return oldest;
+        return _mine.Count > MostKept && oldest.IsUsed ? Evict(oldest) : null;
     }
 
     /// <summary>
@@ -49,12 +51,8 @@ internal sealed class ConnectionLimits(WorkerContext worker)
     public Link? Accepted(Link stranger)
     {
         Link? oldest = _strangers.Count < worker.Options.MaxConnections ? null : _strangers.First!.Value;
-        if (oldest is not null && worker.Now - oldest.LastUsed < TimeToSpeak)
-            return stranger;
-        if (oldest is not null)
-            Remove(oldest);
         Place(stranger, _strangers);
-        return oldest;
+        return oldest is null ? null : Evict(worker.Now - oldest.LastUsed < TimeToSpeak ? stranger : oldest);
     }
 
     /// <summary>
@@ -64,29 +62,28 @@ internal sealed class ConnectionLimits(WorkerContext worker)
     /// <returns>The connection that must be closed, or null.</returns>
     public Link? Used(Link link)
     {
-        if (link.IsMine)
+        if (link.IsMine || link.Place.List == _ending)
             return null;
-        bool isMember = worker.Peers.Find(link.Theirs.Sender) is not null, isNew = link.Place.List == _strangers;
-        Remove(link);
-        Link? idlest = null;
-        if (isNew && _guests.Count + _members.Count >= worker.Options.MaxConnections)
-        {
-            idlest = _guests.FirstOrDefault(guest => guest.IsFree)
-                ?? (isMember ? _members.FirstOrDefault(member => member.IsFree) : null)
-                ?? link;
-            if (idlest == link)
-                return link;
-            Remove(idlest);
-        }
-
+        bool isMember = worker.Peers.Find(link.Peer) is not null, isNew = link.Place.List == _strangers;
         Place(link, isMember ? _members : _guests);
-        return idlest;
+        if (!isNew || _guests.Count + _members.Count <= worker.Options.MaxConnections)
+            return null;
+        return Evict(Idlest(_guests) ?? (isMember ? Idlest(_members) : null) ?? link);
     }
 
     public void Remove(Link link) => link.Place.List?.Remove(link.Place);
 
+    private static Link? Idlest(LinkedList<Link> links) => links.FirstOrDefault(link => link.IsFree);
+
+    private Link Evict(Link link)
+    {
+        Place(link, _ending);
+        return link;
+    }
+
     private void Place(Link link, LinkedList<Link> list)
     {
+        Remove(link);
         list.AddLast(link.Place);
         link.LastUsed = worker.Now;
     }

@@ -13,7 +13,6 @@ namespace Dpwa.Exchange;
 /// <param name="answers">Answers the questions of peers.</param>
 internal sealed class Connections(WorkerContext worker, Answers answers)
 {
-    private readonly HashSet<Link> _all = [];
     private readonly ConnectionLimits _limits = new(worker);
     private readonly Dictionary<ulong, Link> _byPeer = [];
     private Func<Link, ValueTask>? _answer;
@@ -84,7 +83,7 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
             return new(null, fault);
         }
 
-        worker.Heard(link.Theirs);
+        link.Record = worker.Heard(link.Theirs);
         lock (worker.Gate)
         {
             peer.AnsweredAt = worker.Now;
@@ -110,11 +109,7 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
         var link = new Link(duplex, worker);
         Link? tooMany;
         lock (worker.Gate)
-        {
-            _all.Add(link);
             tooMany = _limits.Accepted(link);
-        }
-
         tooMany?.Abort();
         await link.ServeAsync(_answer ??= AnswerAsync).ConfigureAwait(false);
         Ended(link);
@@ -123,7 +118,7 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
     /// <summary>Answers a question. From now on, this worker can ask the peer on the same connection, too.</summary>
     private ValueTask AnswerAsync(Link link)
     {
-        worker.Heard(link.Theirs);
+        link.Record = worker.Heard(link.Theirs);
         Link? tooMany;
         lock (worker.Gate)
         {
@@ -131,10 +126,7 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
             if (link.Peer != sender)
                 Forget(link);
             link.Peer = sender;
-
-            // A person may have the certificate of a worker, but no incarnation.
-            bool isPeer = link.Theirs.Incarnation != 0 && worker.Peers.Find(sender) is not null;
-            if (isPeer && _byPeer.GetValueOrDefault(sender) is not { HasEnded: false })
+            if (link.Record is not null && _byPeer.GetValueOrDefault(sender) is not { HasEnded: false })
                 _byPeer[sender] = link;
             tooMany = _limits.Used(link);
         }
@@ -152,11 +144,8 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
     /// </summary>
     public bool TryClose()
     {
-        Link[] all;
-        lock (worker.Gate)
-            all = [.. _all];
         bool areClosed = true;
-        foreach (Link link in all)
+        foreach (Link link in All())
             areClosed &= link.TrySayGoodbye();
         return areClosed;
     }
@@ -164,15 +153,25 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
     /// <summary>Ends the connections on which something is under way.</summary>
     public void AbortBusy()
     {
-        Link[] busy;
-        lock (worker.Gate)
-            busy = [.. _all.Where(link => !link.IsFree)];
-        foreach (Link link in busy)
+        foreach (Link link in All().Where(link => !link.IsFree))
             link.Abort();
+    }
+
+    /// <summary>Ends this worker's connection to a peer after an exchange, if it would only hold a thread on both sides.</summary>
+    public void Finished(PeerRecord peer)
+    {
+        if (_limits.RarelyMeetsAgain && Find(peer.Id) is { IsMine: true } link)
+            link.Retire();
     }
 
     /// <summary>Ends the connection to a peer that has been removed or has moved.</summary>
     public void Drop(ulong peer) => Find(peer)?.Abort();
+
+    public Link[] All()
+    {
+        lock (worker.Gate)
+            return _limits.All;
+    }
 
     private Link? Find(ulong peer)
     {
@@ -206,7 +205,6 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
             lock (worker.Gate)
             {
                 (peer.HasAccepted, peer.IsUnreachable, _byPeer[peer.Id]) = (true, false, link);
-                _all.Add(link);
                 tooMany = _limits.Opened(link);
             }
 
@@ -223,7 +221,6 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
         link.Dispose();
         lock (worker.Gate)
         {
-            _all.Remove(link);
             _limits.Remove(link);
             Forget(link);
         }

@@ -1,4 +1,3 @@
-using System.IO.Hashing;
 using System.Runtime.CompilerServices;
 using Dpwa.Model;
 using Dpwa.Model.Codecs;
@@ -20,8 +19,8 @@ internal sealed class Conversation
     // Few connections are in a conversation at a time, so they share these objects.
     private static readonly Pool<Conversation> Free = new(static () => new());
 
-    private readonly XxHash3 _sent = new(), _received = new();
     private readonly byte[] _tails = new byte[4 * ChecksumSize];
+    private Checksum _sent, _received;
     private Link _link = null!;
     private Differences? _differences;
     private IPayload? _give;
@@ -73,7 +72,7 @@ internal sealed class Conversation
         }
 
         if (give is Snapshot)
-            _link.Worker.Sent(_link.Peer, _given);
+            _link.Worker.Sent(_link.Record, _given);
         return take is null ? default : Judge(take, IsIntact());
     }
 
@@ -176,13 +175,13 @@ internal sealed class Conversation
         _at += piece.Length;
         if (!piece.IsEmpty)
         {
-            _sent.Append(piece.Span);
+            _sent.Append(piece.Span, isWhole: _differences is null && piece.Length == _give.Length);
             _given += piece.Length;
             return piece;
         }
 
         _at = -1;
-        WriteUInt64LittleEndian(Given.Span, _sent.GetCurrentHashAsUInt64());
+        WriteUInt64LittleEndian(Given.Span, _sent.Value);
         return Given;
     }
 
@@ -196,11 +195,11 @@ internal sealed class Conversation
             return;
         }
 
-        _received.Append(piece.Span[..count]);
+        _received.Append(piece.Span[..count], isWhole: _differences is null && count == _take.Length);
         _take.Advance(count);
     }
 
-    private bool IsIntact() => _received.GetCurrentHashAsUInt64() == ReadUInt64LittleEndian(Taken.Span);
+    private bool IsIntact() => _received.Value == ReadUInt64LittleEndian(Taken.Span);
 
     private Failure Judge(IncomingPayload taken, bool isIntact) =>
         !isIntact ? new(FailureKind.Checksum, $"{_link.PeerName} sent something that was damaged in transit")

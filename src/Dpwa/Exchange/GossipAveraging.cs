@@ -85,7 +85,6 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
     }
 
     /// <inheritdoc/>
-    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder))]
     public async ValueTask AnswerAsync(Link link)
     {
         if (link.Memory is null && worker.Options.Transport == TransportChoice.SharedMemory)
@@ -126,9 +125,8 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     private async ValueTask<Failure> AverageAsync(Link link, Snapshot own, MessageHeader mine, TimeSpan began)
     {
-        MessageHeader theirs = link.Theirs;
-        bool isOwn = mine.Type == MessageType.Offer, isDifference = (isOwn ? theirs : mine).Codec == PayloadCodec.Difference;
-        double factor = worker.FactorFor(own, theirs);
+        bool isOwn = mine.Type == MessageType.Offer, isDifference = (isOwn ? link.Theirs : mine).Codec == PayloadCodec.Difference;
+        double factor = worker.FactorFor(own, link.Theirs);
         if (isDifference && (factor != 0.5 || mine.Codec == PayloadCodec.Float32 || link.Memory is not null))
         {
             link.Abort();
@@ -137,7 +135,7 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
 
         using IncomingPayload payload = MemoryFor(own, factor, isInMemory: link.Memory is not null);
         Differences? differences = isDifference
-            ? await _differing.AgreeAsync(link, own, haveDrift: mine.HasDrift || theirs.HasDrift).ConfigureAwait(false)
+            ? await _differing.AgreeAsync(link, own, haveDrift: mine.HasDrift || link.Theirs.HasDrift).ConfigureAwait(false)
             : null;
         payload.Differences = differences;
         Failure failure = await link.Conversation.SwapAsync(own, payload, differences).ConfigureAwait(false);
@@ -146,7 +144,7 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
             return failure;
         if (!isWhole)
             return new(FailureKind.Checksum, $"{link.PeerName} could not use the parameters: they were damaged in transit");
-        bool isRefused = Apply(payload, theirs, own, factor, began, isOwn);
+        bool isRefused = Apply(link, payload, own, factor, began, isOwn);
         lock (worker.Gate)
         {
             worker.Pace.Exchanged(worker.Now - began, link.Memory is null ? isDifference : null, isOwn);
@@ -180,8 +178,9 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
     /// Completes and publishes the next state, with the peer's payload, which may have been averaged while it arrived. Returns true if the
     /// peer's model is refused because it is too far away.
     /// </summary>
-    private bool Apply(IncomingPayload payload, in MessageHeader theirs, Snapshot own, double factor, TimeSpan began, bool isOwn)
+    private bool Apply(Link link, IncomingPayload payload, Snapshot own, double factor, TimeSpan began, bool isOwn)
     {
+        ref readonly MessageHeader theirs = ref link.Theirs;
         double? timesTooFar = null;
         bool isApplied, hasOtherWeights;
         lock (worker.Writer)
@@ -199,7 +198,7 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
             {
                 lock (worker.Gate)
                 {
-                    results.Averaged(theirs, factor, began, payload.Differences?.ByteLength ?? own.Length, isOwn);
+                    results.Averaged(link, factor, began, payload.Differences?.ByteLength ?? own.Length, isOwn);
                     Publish(next, theirs, own, factor);
                 }
             }

@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Dpwa.Exchange.Peers;
 using Dpwa.Model;
 using Dpwa.Protocol;
 
@@ -60,6 +61,9 @@ internal sealed class Link : IDisposable
     public Watchdog Watchdog { get; }
 
     public ulong Peer { get; set; }
+
+    /// <summary>The record of the peer, as of its last message; null for a tool or a stranger.</summary>
+    public PeerRecord? Record { get; set; }
 
     /// <summary>The name and address of the peer, for messages.</summary>
     public string PeerName => Worker.Describe(Peer);

@@ -59,11 +59,9 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
     }
 
     /// <inheritdoc/>
-    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder))]
     public async ValueTask AnswerAsync(Link link)
     {
-        MessageHeader offer = link.Theirs;
-        if (!TryBeginToAnswer(offer))
+        if (!TryBeginToAnswer(link.Theirs))
         {
             link.Answer(worker.Message(MessageType.Refusal, link.Peer) with { Reason = RefusalReason.Busy, Weight = Weight });
             return;
@@ -75,7 +73,7 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
             using IncomingPayload gift = _buffers.Rent(worker.Layout!);
             link.Answer(worker.Message(MessageType.Accepted, link.Peer) with { Weight = Weight });
             Failure failure = await link.Conversation.MoveAsync(give: null, gift).ConfigureAwait(false);
-            bool isGood = failure.Text is null && Take(gift, offer, began);
+            bool isGood = failure.Text is null && Take(link, gift, began);
             await link.Conversation.ConfirmAsync(isGood).ConfigureAwait(false);
         }
         finally
@@ -124,8 +122,9 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
     }
 
     /// <summary>Averages this worker's state with a gift, and takes over its weight.</summary>
-    private bool Take(IncomingPayload gift, in MessageHeader offer, TimeSpan began)
+    private bool Take(Link link, IncomingPayload gift, TimeSpan began)
     {
+        MessageHeader offer = link.Theirs;
         lock (worker.Writer)
         {
             if (worker.Newest is not { } own)
@@ -139,7 +138,7 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
                 Weight += offer.Weight;
                 worker.Clock += factor * (offer.Clock - worker.Clock);
                 worker.Publish(next, own.Loss);
-                results.Averaged(offer, factor, began, gift.Length, isOwn: false);
+                results.Averaged(link, factor, began, gift.Length, isOwn: false);
             }
 
             return true;

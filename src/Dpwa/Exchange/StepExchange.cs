@@ -117,6 +117,8 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
 
             if (worker.IsClosing)
                 return false;
+            if (!_connectsAhead)
+                connections.Finished(peer);
 
             // A peer that has shut down does not listen any more. That is no failure.
             if (peer.Left && failure.IsAway)

@@ -12,14 +12,15 @@ internal sealed class StepResults(WorkerContext worker)
     private (IncomingResult Result, TimeSpan Age)? _incoming;
 
     /// <summary>Notes an exchange that has changed this worker's state.</summary>
-    /// <param name="theirs">The message with which the peer has agreed.</param>
+    /// <param name="link">The connection, with the message with which the peer has agreed.</param>
     /// <param name="factor">The mixing factor.</param>
     /// <param name="began">When this worker has asked, or was asked.</param>
     /// <param name="bytes">How many bytes have arrived.</param>
     /// <param name="isOwn">true if this worker has asked.</param>
-    public void Averaged(in MessageHeader theirs, double factor, TimeSpan began, long bytes, bool isOwn)
+    public void Averaged(Link link, double factor, TimeSpan began, long bytes, bool isOwn)
     {
-        if (worker.Peers.Record(theirs.Sender) is { } peer)
+        ref readonly MessageHeader theirs = ref link.Theirs;
+        if (link.Record is { } peer)
             peer.Received(bytes, worker.Now - (isOwn ? peer.AnsweredAt : began));
         UpdateResult result = Of(theirs, factor, began, bytes);
         if (isOwn)

@@ -162,13 +162,12 @@ internal sealed class WorkerContext(
     };
 
     /// <summary>Notes that a model has been sent to a peer.</summary>
-    public void Sent(ulong peer, long bytes)
+    public void Sent(PeerRecord? peer, long bytes)
     {
         lock (Gate)
         {
             BytesSent += bytes;
-            if (Peers.Record(peer) is { } record)
-                record.BytesSent += bytes;
+            peer?.BytesSent += bytes;
         }
     }
 
@@ -200,15 +199,16 @@ internal sealed class WorkerContext(
 
     /// <summary>
     /// Notes a message: its sender is alive. If two processes use the sender's name or, as the sender says, this worker's, that is
-    /// reported once.
+    /// reported once. Returns the sender's record, if it is a peer.
     /// </summary>
-    public void Heard(in MessageHeader message)
+    public PeerRecord? Heard(in MessageHeader message)
     {
         string? twin = null;
+        PeerRecord? peer;
         lock (Gate)
         {
-            // Tools have no incarnation, and do not count as a worker.
-            PeerRecord? peer = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
+            // Tools may have the certificate of a worker, but no incarnation.
+            peer = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
             peer?.Heard(Now, message.Incarnation);
             peer?.Pace.Reached(message.Round, Now);
             if (message.HasTwin && message.Receiver == Id)
@@ -219,6 +219,7 @@ internal sealed class WorkerContext(
 
         if (twin is not null)
             log.Once("twin", twin)?.TwoProcesses(twin);
+        return peer;
     }
 
     /// <summary>Returns the names that two processes use at the same time, as far as this worker knows.</summary>

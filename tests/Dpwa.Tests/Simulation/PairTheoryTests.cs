@@ -16,7 +16,8 @@ public class PairTheoryTests
     [Fact]
     public void One_random_pair_a_round_contracts_by_one_over_N_minus_1()
     {
-        SimulationSettings settings = Simulations.Of(Swap, N, rounds: 20, dimension: 4) with { IsOnePair = true, Repeat = 100 };
+        DpwaOptions options = Swap with { Rule = new OnePairRule() };
+        SimulationSettings settings = Simulations.Of(options, N, rounds: 20, dimension: 4) with { Repeat = 100 };
         Estimate.AgreesWith(1 - 1.0 / (N - 1), Simulations.Factors(settings), sharpness: 0.03);
     }
 

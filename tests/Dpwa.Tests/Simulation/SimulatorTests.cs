@@ -134,7 +134,7 @@ public class SimulatorTests
     [Fact]
     public void Only_one_node_a_round_exchanges_when_told_so()
     {
-        SimulationResult result = Simulator.Run(Settings with { IsOnePair = true });
+        SimulationResult result = Simulator.Run(Settings with { Options = Settings.Options with { Rule = new OnePairRule() } });
         Assert.Equal(20 * BytesOfPull / 8, result.Rounds[^1].BytesPerNode);
     }
 

@@ -19,21 +19,13 @@ internal static class Inside
         RuntimeOf(connection).Context.State is { } state ? SnapshotsOf(StoreOf(state)).Count(s => s is { IsLeased: true }) : 0;
 
     /// <summary>Returns the number of connections that the worker still serves.</summary>
-    public static int Open(DpwaConnection connection)
-    {
-        WorkerRuntime runtime = RuntimeOf(connection);
-        lock (runtime.Context.Gate)
-            return AllOf(ConnectionsOf(runtime.Worker)).Count;
-    }
+    public static int Open(DpwaConnection connection) => ConnectionsOf(RuntimeOf(connection).Worker).All().Length;
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_runtime")]
     private static extern ref WorkerRuntime RuntimeOf(DpwaConnection connection);
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_connections")]
     private static extern ref Connections ConnectionsOf(Worker worker);
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_all")]
-    private static extern ref HashSet<Link> AllOf(Connections connections);
 
     // The parameter of the constructor.
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<store>P")]
