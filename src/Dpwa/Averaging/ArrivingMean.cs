@@ -39,24 +39,19 @@ internal sealed class ArrivingMean(Snapshot result)
     }
 
     /// <summary>The piece has arrived in the memory of the result, and is averaged there.</summary>
-    private protected override void Use(Piece piece)
-    {
-        Span<byte> values = piece.In(this);
-        Mixing.Average(values, piece.In(_own!), values, own: default, Half(piece), piece.Tensor, pastCaches: false, out double distance);
-        _distances.Add(piece, distance);
-    }
+    private protected override bool Use(Piece piece) => Average(piece, piece.In(this), pastCaches: false);
 
-    /// <summary><c>basis + ½·(theirs − own)</c>, in one pass over memory.</summary>
-    private protected override bool Read(Piece piece, ReadOnlySpan<byte> source)
+    private protected override bool Read(Piece piece, ReadOnlySpan<byte> source) => Average(piece, source, _pastCaches);
+
+    /// <summary><c>basis + ½·(theirs − own)</c>. The same pass shows whether the values are finite, and how far apart.</summary>
+    private bool Average(Piece piece, ReadOnlySpan<byte> theirs, bool pastCaches)
     {
         ReadOnlySpan<byte> own = Basis == _own ? default : piece.In(_own!);
-        bool isFinite = Mixing.Average(
-            piece.In(this), piece.In(Basis!), source, own, Half(piece), piece.Tensor, _pastCaches, out double distance);
+        double half = Mixing.HalfFor(piece.Tensor.Type);
+        bool isFinite = Mixing.Average(piece.In(this), piece.In(Basis!), theirs, own, half, piece.Tensor, pastCaches, out double distance);
         _distances.Add(piece, distance);
         return isFinite;
     }
-
-    private static double Half(Piece piece) => Mixing.HalfFor(piece.Tensor.Type);
 
     private void Release()
     {

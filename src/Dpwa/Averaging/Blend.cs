@@ -9,11 +9,14 @@ namespace Dpwa.Averaging;
 /// </summary>
 internal static unsafe class Blend
 {
+    // Not inlined, so that the speed of a loop does not depend on its caller.
+    private const MethodImplOptions Kernel = MethodImplOptions.AggressiveOptimization | MethodImplOptions.NoInlining;
+
     /// <summary>
     /// <c>to ← newest + a·(theirs − own)</c>. An empty own stands for newest: <c>to ← (1−a)·newest + a·theirs</c>. The result
     /// may replace one of the others. Returns the square of the distance between theirs and own.
     /// </summary>
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    [MethodImpl(Kernel)]
     public static double Average<T>(
         Span<T> result, ReadOnlySpan<T> newestValues, ReadOnlySpan<T> theirValues, ReadOnlySpan<T> ownValues, T a, bool pastCaches = false)
         where T : unmanaged, IFloatingPoint<T>
@@ -51,7 +54,7 @@ internal static unsafe class Blend
     }
 
     /// <summary><c>x ← (1−a)·x + a·peer</c></summary>
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    [MethodImpl(Kernel)]
     public static void Interpolate<T>(Span<T> values, ReadOnlySpan<T> peerValues, T a)
         where T : unmanaged, IFloatingPoint<T>
     {
@@ -71,7 +74,7 @@ internal static unsafe class Blend
     /// <summary>
     /// <c>x ← x + (newest − before); to ← x</c>. If to is empty, only x changes. Returns whether the result is finite.
     /// </summary>
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    [MethodImpl(Kernel)]
     public static bool Add<T>(Span<T> values, ReadOnlySpan<T> newestValues, ReadOnlySpan<T> beforeValues, Span<T> copy, bool pastCaches)
         where T : unmanaged, IFloatingPoint<T>
     {
@@ -108,7 +111,7 @@ internal static unsafe class Blend
     /// <summary>
     /// <c>x ← x + (newest − before)</c>, but at least half of min(x, newest) where that is not negative.
     /// </summary>
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    [MethodImpl(Kernel)]
     public static void AddStatistic<T>(Span<T> x, ReadOnlySpan<T> newest, ReadOnlySpan<T> before)
         where T : unmanaged, IFloatingPoint<T>
     {

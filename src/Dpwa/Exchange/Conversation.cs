@@ -12,8 +12,9 @@ namespace Dpwa.Exchange;
 /// </summary>
 internal sealed class Conversation
 {
-    // Fits into the second-level cache, so that a piece is hashed just before it is sent.
-    private const int Piece = 1024 * 1024;
+    // As much as is received at a time. Both directions then keep in step, and a piece of the own model is still in the cache when the
+    // peer's arrives.
+    private const int Piece = 256 * 1024;
     private const int ChecksumSize = MessageHeader.TrailerSize;
 
     // Few connections are in a conversation at a time, so they share these objects.

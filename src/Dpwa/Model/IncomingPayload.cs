@@ -77,10 +77,8 @@ internal class IncomingPayload : IPayload
         (_received, _scanned, IsFinite, _held) = (0, 0, true, 1);
     }
 
-    /// <summary>Uses a piece that has arrived and is finite, while it is in the cache.</summary>
-    private protected virtual void Use(Piece piece)
-    {
-    }
+    /// <summary>Uses a piece that has arrived, while it is in the cache. Returns whether its values are finite.</summary>
+    private protected virtual bool Use(Piece piece) => FiniteCopy.IsFinite(piece.In(this), piece.Tensor.Type);
 
     /// <summary>Takes a piece from memory. Returns whether its values are finite.</summary>
     /// <param name="piece">The piece.</param>
@@ -96,8 +94,7 @@ internal class IncomingPayload : IPayload
             Piece piece = pieces[_scanned];
             if (Differences is not null && piece.Tensor.IsNeverNegative)
                 DifferenceCodec.Limit(piece.In(this));
-            IsFinite = FiniteCopy.IsFinite(piece.In(this), piece.Tensor.Type);
-            Use(piece);
+            IsFinite = Use(piece);
         }
     }
 }
