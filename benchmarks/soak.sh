@@ -50,6 +50,9 @@ dotnet build -c Release -v quiet --nologo tests/Dpwa.TestWorker >&2
 # A worker allocates so little that garbage collections are minutes apart, and until then, up to 18 MB of garbage add to
 # its memory. A smaller generation 0 (4 MB, in hexadecimal) shows what is really in use.
 export DOTNET_GCgen0size=400000
+# The runtime compiles a method again after 30 calls, which for the code of failures is after minutes. The C library
+# keeps the memory of the compiler, about 2 MB in each of its arenas. Without that, only a leak makes a process grow.
+export DOTNET_TieredCompilation=0
 
 worker=(dotnet tests/Dpwa.TestWorker/bin/Release/net10.0/Dpwa.TestWorker.dll mix "$parameters" "$pause" quiet)
 start control "${worker[@]}"
