@@ -9,7 +9,7 @@ using Dpwa.Tests.Support;
 namespace Dpwa.Tests.Conversations;
 
 /// <summary>
-/// A random cluster with random faults: of any method, model and codec, on connections that break, change a bit or fall silent at any
+/// A random cluster with random faults: of any method and model, on connections that break, change a bit or fall silent at any
 /// byte, with workers that hang, die and come back. Each exchange is compared with the equation of its method, and the models at the
 /// end with the sum of all changes.
 /// </summary>
@@ -30,6 +30,9 @@ internal sealed class RandomCluster
     /// <summary>The model that each worker must have.</summary>
     private readonly double[][] _expected;
     private readonly int[] _exchanges;
+
+    /// <summary>The workers that have taken over the state of a peer. It replaces their model, with what they have learned since.</summary>
+    private readonly HashSet<int> _replaced = [];
 
     /// <summary>All that has been published, by incarnation and number.</summary>
     private readonly Dictionary<(ulong Incarnation, ulong Sequence), double[]> _published = [];
@@ -56,7 +59,7 @@ internal sealed class RandomCluster
             Nodes = [.. Enumerable.Range(0, workers).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
             Timeout = TimeSpan.FromSeconds(1),
             LoggerFactory = new RecordingLogs(),
-            Bootstrap = BootstrapSource.None,
+            Bootstrap = hasFaults && method == "ad-psgd" && _plan.Next(4) > 0 ? BootstrapSource.Peer : BootstrapSource.None,
             Codec = PayloadCodec.Float32,
             ExchangeEvery = _plan.Next(4) == 0 ? _plan.Next(2, 4) : 1,
             ConstantValue = 0.1 + 0.8 * _plan.NextDouble(),
@@ -80,7 +83,8 @@ internal sealed class RandomCluster
         _cluster.IsBehindFirewall = worker => worker == _hidden;
         for (int i = 0; i < workers; i++)
         {
-            EqualElements.Write(_cluster.Model(i), [.. _layout.Tensors.Select(_ => (double)_plan.Next(50, 150))]);
+            // No model is half as large again as another one: peers would be right to refuse that.
+            EqualElements.Write(_cluster.Model(i), [.. _layout.Tensors.Select(_ => (double)_plan.Next(100, 140))]);
             Begin(i);
         }
     }
@@ -143,12 +147,14 @@ internal sealed class RandomCluster
     {
         TensorInfo Tensor(string name, ElementType type, TensorKind kind = TensorKind.Parameter) =>
             new(name, [_plan.Next(1, 80)], type, kind);
-        return _plan.Next(2) == 0 ? ParameterLayout.Flat(_plan.Next(1, 80)) : new(
+
+        // Only a model without 16-bit values is averaged while it arrives.
+        return _plan.Next(3) == 0 ? ParameterLayout.Flat(_plan.Next(1, 80)) : new(
         [
             Tensor("weight", ElementType.Float32),
             Tensor("double", ElementType.Float64),
             Tensor("mean", ElementType.Float32, TensorKind.Statistic),
-            Tensor("half", ElementType.BFloat16),
+            Tensor("last", _plan.Next(2) == 0 ? ElementType.BFloat16 : ElementType.Float32),
         ]);
     }
 
@@ -188,6 +194,7 @@ internal sealed class RandomCluster
 
         node.Context.Published = next => Judge(() => _published[(node.Context.Incarnation, next.Sequence)] = EqualElements.Of(next));
         _expected[worker] = Model(worker);
+        _replaced.Remove(worker);
         _cluster.After(TimeSpan.FromMilliseconds(_plan.Next(1, 100)), () => Train(worker, node));
     }
 
@@ -219,7 +226,8 @@ internal sealed class RandomCluster
     {
         double[] before = Model(worker);
         EqualElements.Write(_cluster.Model(worker), [.. before.Select(value => value + _plan.Next(-8, 9) / 8.0)]);
-        Changed(worker, before, Model(worker));
+        if (!_replaced.Remove(worker))
+            Changed(worker, before, Model(worker));
     }
 
     private void Changed(int worker, double[] from, double[] to)
@@ -274,15 +282,26 @@ internal sealed class RandomCluster
         }
     }
 
-    /// <summary>Both sides of a swap move their state by half of the difference.</summary>
+    /// <summary>Both sides of a swap move their state by half of the difference, unless one takes over the other's.</summary>
     private void JudgeSwap(int worker, MessageHeader theirs, Snapshot own, Snapshot? next)
     {
-        Assert.NotNull(next);
         WorkerContext context = _cluster.Node(worker).Context;
-        double[] newest = EqualElements.Of(context.Newest!), now = EqualElements.Of(next);
-        double[] crossed = _published[(theirs.Incarnation, theirs.Sequence)];
-        Same(Moved(newest, crossed, EqualElements.Of(own), 0.5), now, "a state has not moved half-way");
-        Changed(worker, newest, now);
+        double[] newest = EqualElements.Of(context.Newest!), crossed = _published[(theirs.Incarnation, theirs.Sequence)];
+        double factor = context.FactorFor(own, theirs);
+        Assert.Equal(factor > 0, next is not null);
+        if (factor == 1)
+        {
+            Assert.True(theirs.Clock > own.Clock, "a worker has taken over a model that is behind its own");
+            Same(crossed, EqualElements.Of(next!), "a state that was taken over is not the peer's");
+            _expected[worker] = [.. crossed];
+            _replaced.Add(worker);
+        }
+        else if (factor > 0)
+        {
+            Same(Moved(newest, crossed, EqualElements.Of(own), 0.5), EqualElements.Of(next!), "a state has not moved half-way");
+            Changed(worker, newest, EqualElements.Of(next!));
+        }
+
         _exchanges[worker]++;
         if (!_halves.Remove((theirs.Incarnation, theirs.Sequence, context.Incarnation, own.Sequence)))
             _halves.Add((context.Incarnation, own.Sequence, theirs.Incarnation, theirs.Sequence));
@@ -328,6 +347,16 @@ internal sealed class RandomCluster
     private void Merge()
     {
         double[] mean = [.. _layout.Tensors.Select((_, i) => Enumerable.Range(0, _cluster.Count).Average(worker => Model(worker)[i]))];
+
+        // A worker that was restarted while its only peer hung has never exchanged. The model that is far ahead then counts alone.
+        if (_cluster.Count == 2 && _options.Bootstrap == BootstrapSource.Peer)
+        {
+            WorkerContext first = _cluster.Node(0).Context, second = _cluster.Node(1).Context;
+            bool isOneNew = (first.Training.Origin == 0) != (second.Training.Origin == 0);
+            if (isOneNew && Math.Abs(first.Clock - second.Clock) >= Training.FewSteps + _options.ExchangeEvery - 1)
+                mean = Model(first.Clock > second.Clock ? 0 : 1);
+        }
+
         var results = new MergeResult?[_cluster.Count];
         for (int i = 0; i < results.Length; i++)
         {

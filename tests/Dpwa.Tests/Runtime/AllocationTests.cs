@@ -64,12 +64,12 @@ public class AllocationTests
         };
         await using var mesh = Mesh.Published(2, i => Filled(1000, i), options);
         long[] allocated = await OnAThread(() => [.. Enumerable.Range(0, rounds).Select(_ => Train())]);
-        Assert.InRange(allocated.Min() / steps, 0, IsOptimized ? 50 : 16 * 1024);
+        Assert.InRange(allocated.Min() / steps, 0, IsOptimized ? 20 : 16 * 1024);
 
         long Train()
         {
-            long before = GC.GetTotalAllocatedBytes(precise: true);
             float[] values = new float[1000];
+            long before = GC.GetTotalAllocatedBytes(precise: true);
             for (int step = 0; step < steps; step++)
             {
                 DpwaConnection node = mesh.Nodes[step % 2];
@@ -116,6 +116,25 @@ public class AllocationTests
         // A debug build allocates an object for each call and chunk. One copy of the model would still be sixty times
         // larger.
         Assert.InRange(large, 0, small + (IsOptimized ? 16 * 1024 : 256 * 1024));
+    }
+
+    /// <summary>A program may train one model after the other. A pool of the process once kept the snapshots of earlier ones.</summary>
+    [Fact(Timeout = Limit)]
+    public async Task Nothing_keeps_a_closed_worker_in_memory()
+    {
+        WeakReference state = await Task.Run(async () =>
+        {
+            await using var mesh = Mesh.Published(2, i => Filled(1000, i), Options(TransportChoice.Tcp));
+            Steps(mesh, 1000, () => 0);
+            return new WeakReference(Inside.StateOf(mesh.Nodes[0]));
+        });
+        await Eventually.Is(IsCollected, "the snapshots are collected");
+
+        bool IsCollected()
+        {
+            GC.Collect();
+            return !state.IsAlive;
+        }
     }
 
     private static async Task<long> MedianOfExchanges(int length)

@@ -16,7 +16,9 @@ internal static class Inside
 
     /// <summary>Returns how many of the worker's snapshots are held by readers.</summary>
     public static int Leased(DpwaConnection connection) =>
-        RuntimeOf(connection).Context.State is { } state ? SnapshotsOf(StoreOf(state)).Count(s => s is { IsLeased: true }) : 0;
+        StateOf(connection) is { } state ? SnapshotsOf(StoreOf(state)).Count(s => s is { IsLeased: true }) : 0;
+
+    public static SharedState? StateOf(DpwaConnection connection) => RuntimeOf(connection).Context.State;
 
     /// <summary>Returns the number of connections that the worker still serves.</summary>
     public static int Open(DpwaConnection connection) => ConnectionsOf(RuntimeOf(connection).Worker).All().Length;

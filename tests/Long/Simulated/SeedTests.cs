@@ -10,8 +10,11 @@ public class SeedTests
     private static readonly int First = Number("DPWA_FAULT_FIRST", 1);
 
     [Fact]
-    public void Whatever_goes_wrong_models_are_whole_and_every_exchange_follows_the_equation() =>
-        Assert.Null(Sweep.FirstFailure(First, Seeds, hasFaults: true));
+    public void Whatever_goes_wrong_models_are_whole_and_every_exchange_follows_the_equation()
+    {
+        string? failure = Sweep.FirstFailure(First, Seeds, hasFaults: true);
+        Assert.True(failure is null, failure);
+    }
 
     private static int Number(string name, int otherwise) =>
         int.TryParse(Environment.GetEnvironmentVariable(name), out int number) ? number : otherwise;
