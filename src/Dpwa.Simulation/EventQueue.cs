@@ -79,7 +79,19 @@ internal sealed class EventQueue
             _chains[instant] = (next.Next, last);
         Now = TimeOf(instant);
         Enter();
-        next.Action(next.Target, next.Argument);
+
+        // With a context, such as that of a window, .NET would continue the flows of workers on the thread pool.
+        SynchronizationContext? callers = SynchronizationContext.Current;
+        SynchronizationContext.SetSynchronizationContext(null);
+        try
+        {
+            next.Action(next.Target, next.Argument);
+        }
+        finally
+        {
+            SynchronizationContext.SetSynchronizationContext(callers);
+        }
+
         _failure?.Throw();
         return true;
     }

@@ -1,4 +1,3 @@
-using Dpwa.Exchange;
 using Dpwa.Exchange.Peers;
 
 namespace Dpwa;

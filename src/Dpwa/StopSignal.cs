@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Reflection;
 using System.Runtime.InteropServices;
 using Dpwa.Monitoring;
@@ -71,6 +72,7 @@ public static class StopSignal
         return [Handle(PosixSignal.SIGINT), Handle(PosixSignal.SIGTERM), Handle(PosixSignal.SIGHUP)];
     }
 
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     private static PosixSignalRegistration EndUnlessCancelled(PosixSignal signal, int exitCode) =>
         PosixSignalRegistration.Create(signal, context => _ = Task.Run(async () =>
             {

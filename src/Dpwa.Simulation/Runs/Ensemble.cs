@@ -1,4 +1,3 @@
-using Dpwa.Monitoring;
 using Dpwa.Simulation.Problems;
 
 namespace Dpwa.Simulation.Runs;

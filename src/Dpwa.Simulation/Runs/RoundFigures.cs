@@ -1,5 +1,3 @@
-using Dpwa.Monitoring;
-
 namespace Dpwa.Simulation.Runs;
 
 /// <summary>The figures of a cluster after a round.</summary>

@@ -1,5 +1,3 @@
-using Dpwa.Monitoring;
-
 namespace Dpwa.Simulation.Runs;
 
 /// <summary>The result of one repetition.</summary>

@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Text;
 using Dpwa.Exchange;
 using Dpwa.Exchange.Peers;
@@ -99,6 +100,7 @@ internal sealed class NodeQuery : INodeQuery
         _connections.AbortBusy();
     }
 
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     private async Task<Reply> AskAsync(MessageHeader question, CancellationToken ct)
     {
         // Nobody else waits for the worker, so it has all the time for each answer.

@@ -1,5 +1,4 @@
 using System.IO.Hashing;
-using Dpwa.Model;
 
 namespace Dpwa.Background;
 

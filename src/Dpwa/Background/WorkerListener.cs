@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Net.Sockets;
 using Dpwa.Exchange;
@@ -21,6 +22,7 @@ internal static class WorkerListener
     /// resolve to this machine yet.
     /// </summary>
     /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     public static IReadOnlyList<EndPoint> Open(
         INetwork network, DpwaNode self, DpwaOptions options, WorkerLog log, Func<IDuplex, ValueTask> accepted)
     {

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using Dpwa.Exchange;
 using Dpwa.Exchange.Peers;
@@ -131,6 +132,7 @@ internal sealed class WorkerRuntime : IAsyncDisposable
         }
     }
 
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     public async ValueTask DisposeAsync()
     {
         if (_isClosed)

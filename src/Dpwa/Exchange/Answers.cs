@@ -1,5 +1,4 @@
 using System.Text;
-using Dpwa.Exchange.Peers;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Protocol;

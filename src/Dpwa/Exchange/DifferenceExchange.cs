@@ -1,4 +1,3 @@
-using Dpwa.Exchange.Peers;
 using Dpwa.Model;
 using Dpwa.Model.Codecs;
 

@@ -1,5 +1,4 @@
 using Dpwa.Averaging;
-using Dpwa.Exchange.Peers;
 using Dpwa.Model;
 using Dpwa.Protocol;
 

@@ -1,5 +1,6 @@
 using System.ComponentModel;
 using System.Diagnostics;
+using System.Diagnostics.CodeAnalysis;
 using System.Globalization;
 using System.Net;
 using Dpwa.Configuration;
@@ -163,6 +164,7 @@ internal sealed class MemberCommand(string command) : IMemberList
     /// Returns this worker's entry in the command's output, so that it listens on the port that its peers connect to;
     /// null if it is not listed.
     /// </summary>
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     public static DpwaNode? Find(string command, string name)
     {
         try

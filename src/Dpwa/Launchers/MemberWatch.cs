@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using System.IO.Hashing;
 using System.Numerics;
 using System.Runtime.InteropServices;
@@ -38,6 +39,7 @@ internal sealed class MemberWatch : IAsyncDisposable
     /// <param name="remove">Removes a peer.</param>
     /// <param name="warn">Reports a problem with the list, once until the list works again.</param>
     /// <param name="time">The clock.</param>
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     public MemberWatch(
         IMemberList list, DpwaNode self, int workers, Action<DpwaNode> add, Action<string> remove, Action<string> warn, TimeProvider time)
     {
@@ -78,6 +80,7 @@ internal sealed class MemberWatch : IAsyncDisposable
         * TimeSpan.FromMilliseconds(Math.Clamp(members * 5, Shortest.TotalMilliseconds, Longest.TotalMilliseconds / 2));
 
     /// <summary>Removes this worker from the list. Does not wait for a file server that does not respond.</summary>
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     public async ValueTask DisposeAsync()
     {
         await _stop.CancelAsync().ConfigureAwait(false);
@@ -85,6 +88,7 @@ internal sealed class MemberWatch : IAsyncDisposable
             _stop.Dispose();
     }
 
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     private async Task RunAsync()
     {
         long start = _time.GetTimestamp();

@@ -1,6 +1,5 @@
 using System.Net.Security;
 using System.Security.Cryptography.X509Certificates;
-using Dpwa.Exchange;
 using Dpwa.Security;
 
 namespace Dpwa.Network;

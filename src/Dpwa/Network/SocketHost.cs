@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using Dpwa.Exchange;
 using Dpwa.Security;
@@ -64,6 +65,7 @@ internal sealed class SocketHost(DpwaOptions options, NodeIdentity? identity) : 
     }
 
     /// <summary>Stops listening and connecting, ends all connections, and waits until nobody uses them any more.</summary>
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     public async ValueTask DisposeAsync()
     {
         _listeners.ForEach(listener => listener.Dispose());

@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Net.Sockets;
 using Dpwa.Launchers;
@@ -103,6 +104,7 @@ internal sealed class SocketListener : IDisposable
         }
     }
 
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     private async Task AcceptAsync(Socket socket, Action<Socket> accepted)
     {
         while (!_isDisposed)

@@ -4,7 +4,6 @@ using System.Net.Sockets;
 using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
 using Dpwa.Exchange;
-using Dpwa.Protocol;
 using Dpwa.Security;
 
 namespace Dpwa.Network;

@@ -23,6 +23,27 @@ public sealed class TrainingSimulationTests
         }
     }
 
+    /// <summary>As on the thread of a window. .NET then continued workers on other threads, which ended the process.</summary>
+    [Fact]
+    public void A_simulation_runs_on_a_thread_with_a_synchronization_context()
+    {
+        SynchronizationContext? before = SynchronizationContext.Current, window = new WindowContext();
+        Model[] models = Models(5, i => i), expected = Models(5, i => i);
+        Simulation(new() { Options = Gossip }, expected).Advance(200);
+        SynchronizationContext.SetSynchronizationContext(window);
+        try
+        {
+            Simulation(new() { Options = Gossip }, models).Advance(200);
+            Assert.Same(window, SynchronizationContext.Current);
+        }
+        finally
+        {
+            SynchronizationContext.SetSynchronizationContext(before);
+        }
+
+        Assert.Equal(expected.Select(model => model.Values), models.Select(model => model.Values));
+    }
+
     /// <summary>
     /// After T steps with the learning rate η, the loss ½x² of the mean model is ½·exp(−2ηT·v̄). It depends only on the
     /// mean speed v̄ of the workers.
@@ -86,6 +107,8 @@ public sealed class TrainingSimulationTests
     private static double Loss(double x) => x * x / 2;
 
     /// <summary>A model with the loss ½(x − optimum)², trained without noise.</summary>
+    private sealed class WindowContext : SynchronizationContext;
+
     private sealed class Model(float optimum) : IParameterSet
     {
         public float[] Values { get; } = [1, 1, 1];
