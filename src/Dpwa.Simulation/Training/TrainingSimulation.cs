@@ -96,6 +96,15 @@ public sealed class TrainingSimulation
     /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
     public void Advance(int steps, CancellationToken ct = default)
     {
+        // Within a task of another scheduler, .NET would continue the flows of workers on the thread pool.
+        if (TaskScheduler.Current != TaskScheduler.Default)
+        {
+            var outside = new Task(() => Advance(steps, ct));
+            outside.RunSynchronously(TaskScheduler.Default);
+            outside.GetAwaiter().GetResult();
+            return;
+        }
+
         for (int until = Steps + steps; Steps < until;)
         {
             ct.ThrowIfCancellationRequested();

@@ -27,14 +27,14 @@ internal sealed class ArrivingMean(Snapshot result)
     public SquaredDistances Distances => _distances;
 
     /// <summary>
-    /// Prepares for the next payload. <paramref name="own"/> is this worker's snapshot, which the peer fetches in return; its lease
-    /// ends with the payload.
+    /// Prepares for the next payload. <paramref name="own"/> is this worker's snapshot, which the peer fetches in return. The
+    /// payload leases all three snapshots until it is disposed.
     /// </summary>
     public ArrivingMean Begin(Snapshot own, Snapshot basis)
     {
         Reset();
         result.Lease();
-        (_own, Basis, _distances) = (own, basis.Lease(), default);
+        (_own, Basis, _distances) = (own.Lease(), basis.Lease(), default);
         return this;
     }
 

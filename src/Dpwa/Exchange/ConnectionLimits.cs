@@ -9,9 +9,6 @@ internal sealed class ConnectionLimits(WorkerContext worker)
 {
     private const int ManyPeers = 50;
 
-    /// <summary>The number of connections that this worker keeps open for the next exchange.</summary>
-    private const int MostKept = 8;
-
     /// <summary>The time that a new connection has for its first question before it may be closed for another one.</summary>
     private static readonly TimeSpan TimeToSpeak = TimeSpan.FromMilliseconds(100);
 
@@ -29,8 +26,10 @@ internal sealed class ConnectionLimits(WorkerContext worker)
     /// <summary>Whether this worker rarely meets the same peer again, because it draws from a large cluster.</summary>
     public bool RarelyMeetsAgain => worker.Peers.Count > ManyPeers && worker.Options is { Topology: Topology.Random, Rule: null };
 
-    /// <summary>The connection that this worker has opened last; null if none is open.</summary>
-    public Link? Newest => _mine.Last?.Value;
+    /// <summary>The few connections that this worker has opened and kept, the newest first.</summary>
+    public IEnumerable<Link> Kept => _mine.Reverse();
+
+    private int MostKept => RarelyMeetsAgain ? 1 : 8;
 
     /// <summary>Adds a connection that this worker has opened.</summary>
     /// <returns>The connection that must be closed, or null.</returns>

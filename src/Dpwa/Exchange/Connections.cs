@@ -17,8 +17,8 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
     private readonly Dictionary<ulong, Link> _byPeer = [];
     private Func<Link, ValueTask>? _answer;
 
-    /// <summary>The peer that this worker has connected to last, or null. The caller holds <see cref="WorkerContext.Gate"/>.</summary>
-    public PeerRecord? LastConnected => _limits.Newest is { } link ? worker.Peers.Record(link.Peer) : null;
+    /// <summary>The peers of the kept connections, the newest first. The caller holds <see cref="WorkerContext.Gate"/>.</summary>
+    public IEnumerable<PeerRecord> Kept => _limits.Kept.Select(link => worker.Peers.Record(link.Peer)).OfType<PeerRecord>();
 
     /// <summary>
     /// Asks a peer, on an open connection or else on a new one. The caller disposes the answer when the conversation is over.
@@ -157,10 +157,13 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
             link.Abort();
     }
 
-    /// <summary>Ends this worker's connection to a peer after an exchange, if it would only hold a thread on both sides.</summary>
+    /// <summary>
+    /// Ends this worker's connection to a peer after a swap, if it would only hold a thread on both sides. Other exchanges go one way, so
+    /// the peer may need the connection for the other.
+    /// </summary>
     public void Finished(PeerRecord peer)
     {
-        if (_limits.RarelyMeetsAgain && Find(peer.Id) is { IsMine: true } link)
+        if (worker.Options.Exchange == ExchangeKind.Swap && _limits.RarelyMeetsAgain && Find(peer.Id) is { IsMine: true } link)
             link.Retire();
     }
 

@@ -197,6 +197,8 @@ internal sealed class Conversation
         }
 
         _received.Append(piece.Span[..count], isWhole: _differences is null && count == _take.Length);
+
+        // An ArrivingMean averages here.
         _take.Advance(count);
     }
 

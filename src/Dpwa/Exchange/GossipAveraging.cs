@@ -164,11 +164,9 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
         {
             lock (worker.Writer)
             {
-                if (state.TryReceive(own.Lease(), isInMemory) is { } mean)
+                if (state.TryReceive(own, isInMemory) is { } mean)
                     return mean;
             }
-
-            own.Dispose();
         }
 
         return _buffers.Rent(worker.Layout!);

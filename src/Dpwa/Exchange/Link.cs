@@ -296,7 +296,8 @@ internal sealed class Link : IDisposable
                 TrySendQuestion();
         }
 
-        if (_isRetired)
+        // The two have opened their memory for an exchange that follows at once.
+        if (_isRetired && _theirs.Type != MessageType.Map)
             Retire();
     }
 

@@ -19,8 +19,10 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
     private const int MaxUnchanged = 4;
 
     /// <summary>The maximum number of connections that are opened in the background. Each blocks a thread.</summary>
-    private const int MaxConnecting = 16;
+    public const int MaxConnecting = 16;
 
+    private const string NoPeers =
+        "there are no peers: this worker is the only one in its configuration; add others under 'nodes' or with AddPeer";
     private const string NoneConnected = "no peer is connected yet: connections are being opened in the background";
     private const string NoneAvailable = "no peer is available: all are down or waiting to be retried";
 
@@ -32,7 +34,7 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
     private ulong _number;
     private volatile bool _isUnderWay;
     private bool _connectsAhead;
-    private Failure _lastFailure;
+    private string _whyNoneIsAvailable = NoneAvailable;
 
     /// <summary>Whether the exchange of this step, or of an earlier one, has not ended yet.</summary>
     public bool IsUnderWay => _isUnderWay;
@@ -156,7 +158,9 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
     /// <summary>Chooses a peer that this exchange has not tried yet. Returns null, and why, if there is none.</summary>
     private PeerRecord? Choose(out string? why)
     {
-        for (int skipped = 0; skipped < MaxConnecting; skipped++)
+        // The user's rule alone decides, so it is asked until it names a connected peer or none.
+        bool isUsersRule = worker.Options.Rule is not null;
+        for (int skipped = 0; isUsersRule || skipped < MaxConnecting; skipped++)
         {
             PeerRecord? peer = Draw(out why);
             if (peer is null && skipped > 0)
@@ -165,7 +169,7 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
                 return peer;
 
             // In a large cluster, a drawn peer is hardly ever connected. So each step takes the one that an earlier step has drawn.
-            PeerRecord? earlier = worker.Options.Rule is null ? TakeLastConnected() : null;
+            PeerRecord? earlier = isUsersRule ? null : TakeLastConnected();
             _ = ConnectAsync(peer);
             if (earlier is not null)
                 return earlier;
@@ -178,7 +182,7 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
     private PeerRecord? TakeLastConnected()
     {
         lock (worker.Gate)
-            return connections.LastConnected is { } peer && IsConnected(peer) && worker.Peers.TryTake(peer) ? peer : null;
+            return connections.Kept.Where(IsConnected).FirstOrDefault(worker.Peers.TryTake);
     }
 
     private PeerRecord? Draw(out string? why)
@@ -191,7 +195,8 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
                 if (worker.IsClosing || worker.IsFinal || worker.Method is not { IsFree: true })
                     return null;
                 PeerRecord? peer = worker.Peers.Draw(_rule, worker.Now, _number, worker.Round, out bool choseNone);
-                why = peer is null && !choseNone ? WhyNoPeer() : null;
+                if (peer is null && !choseNone)
+                    why = worker.Peers.Count == 0 ? NoPeers : _whyNoneIsAvailable;
                 return peer;
             }
         }
@@ -204,23 +209,25 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
         }
     }
 
-    private string WhyNoPeer() =>
-        worker.Peers.Count == 0
-            ? "there are no peers: this worker is the only one in its configuration; add others under 'nodes' or with AddPeer"
-        : _lastFailure.Text is null ? NoneAvailable
-        : $"{NoneAvailable}; the last failure: {_lastFailure.Sentence}";
-
     private void Note(PeerRecord peer, in Failure failure, TimeSpan cost)
     {
+        if (failure.Kind is FailureKind.Busy or FailureKind.NothingNewer)
+            return;
         Failure before;
         bool isNews = false, hasRecovered = false;
         lock (worker.Gate)
         {
             before = peer.LastFailure;
             if (failure.Kind == FailureKind.None)
+            {
                 hasRecovered = peer.Succeeded(worker.Now);
-            else if (failure.Kind is not (FailureKind.Busy or FailureKind.NothingNewer))
-                (isNews, _lastFailure) = (peer.Failed(worker.Now, failure, cost, worker.Random), failure);
+            }
+            else
+            {
+                isNews = peer.Failed(worker.Now, failure, cost, worker.Random);
+                _whyNoneIsAvailable = $"{NoneAvailable}; the last failure: {failure.Sentence}";
+            }
+
             if (failure.Kind == FailureKind.TimedOut)
                 peer.Pace.TimedOut(worker.Options.Timeout);
         }

@@ -49,7 +49,7 @@ public class DistanceGuardTests
             (Snapshot ours, Snapshot theirs) = (Next(own, ownModel), Next(peer, peerModel));
             if (!arrives)
                 return own.Average(theirs, default, ours, factor: 0.5, out timesTooFar);
-            using ArrivingMean mean = own.TryReceive(ours.Lease())!;
+            using ArrivingMean mean = own.TryReceive(ours)!;
             theirs.Segment(0).CopyTo(mean.Next);
             mean.Advance((int)theirs.Length);
             return own.Finish(mean, default, ours, out timesTooFar);

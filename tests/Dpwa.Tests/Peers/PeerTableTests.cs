@@ -127,12 +127,12 @@ public class PeerTableTests
     }
 
     [Fact]
-    public void The_only_available_peer_among_thousands_is_found()
+    public void The_few_available_peers_among_a_thousand_are_drawn_equally_often()
     {
-        PeerTable table = Table(3000);
-        for (int i = 2; i < 3000; i++)
+        PeerTable table = Table(1000);
+        for (int i = 5; i < 1000; i++)
             Record(table, $"w{i}").Failed(TimeSpan.Zero, TimedOut, Timeout, table.Random);
-        Assert.Same(Record(table, "w1"), table.Draw(Selector, Seconds(1), exchange: 1, round: 0, out _));
-        Assert.Null(table.Draw(Selector, Seconds(1), exchange: 1, round: 0, out _));
+        table.Prepare(Seconds(1), exchange: 1);
+        Assert.All(Enumerable.Range(0, 2000).CountBy(_ => table.DrawByScore()!.Name), drawn => Assert.InRange(drawn.Value, 400, 600));
     }
 }

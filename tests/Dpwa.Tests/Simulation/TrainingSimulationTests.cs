@@ -44,6 +44,16 @@ public sealed class TrainingSimulationTests
         Assert.Equal(expected.Select(model => model.Values), models.Select(model => model.Values));
     }
 
+    [Fact]
+    public async Task A_simulation_runs_in_a_task_of_another_scheduler()
+    {
+        Model[] models = Models(5, i => i), expected = Models(5, i => i);
+        Simulation(new() { Options = Gossip }, expected).Advance(200);
+        var tasks = new TaskFactory(new ConcurrentExclusiveSchedulerPair().ExclusiveScheduler);
+        await tasks.StartNew(() => Simulation(new() { Options = Gossip }, models).Advance(200));
+        Assert.Equal(expected.Select(model => model.Values), models.Select(model => model.Values));
+    }
+
     /// <summary>
     /// After T steps with the learning rate η, the loss ½x² of the mean model is ½·exp(−2ηT·v̄). It depends only on the
     /// mean speed v̄ of the workers.

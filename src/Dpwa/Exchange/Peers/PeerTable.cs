@@ -125,21 +125,22 @@ internal sealed class PeerTable
     {
         const int mostTries = 64;
         double least = PeerTroubles.HighestScore * Random.NextDouble();
-        int count = MemberCount, index = 0;
         for (int tries = 0; tries < mostTries && Count > 0; tries++)
         {
-            index = Random.Next(count);
+            int index = Random.Next(MemberCount);
             if (IsCandidate(index, least))
                 return _members.Nodes[index];
         }
 
-        for (int next = index; next < index + count; next++)
+        // Reservoir sampling: each has the same chance, wherever it is in the list.
+        DpwaNode? chosen = null;
+        for (int index = 0, seen = 0; index < MemberCount; index++)
         {
-            if (IsCandidate(next % count, leastScore: 0))
-                return _members.Nodes[next % count];
+            if (IsCandidate(index, leastScore: 0) && Random.Next(++seen) == 0)
+                chosen = _members.Nodes[index];
         }
 
-        return null;
+        return chosen;
     }
 
     /// <summary>The ids of all peers.</summary>
