@@ -25,7 +25,8 @@ internal sealed class DistanceGuard(bool meetsFreshWeights)
     /// </summary>
     private readonly double _far = meetsFreshWeights ? 2 : 0.5;
 
-    private readonly double[] _last = new double[16];
+    /// <summary>A diverging model may need ten steps until it is far away. Its distances must not become the usual ones by then.</summary>
+    private readonly double[] _last = new double[64];
     private int _count;
 
     /// <summary>
@@ -48,7 +49,7 @@ internal sealed class DistanceGuard(bool meetsFreshWeights)
     /// </summary>
     public bool IsUsual(double squared, ulong peer)
     {
-        if (_count >= FewestDistances && squared > ManyTimes * ManyTimes * Usual())
+        if (_count >= FewestDistances && IsAboveUsual(squared / (ManyTimes * ManyTimes)))
         {
             HasSeenUnusual = true;
             return false;
@@ -89,13 +90,18 @@ internal sealed class DistanceGuard(bool meetsFreshWeights)
             _last[_count++ % _last.Length] = squared;
     }
 
+    private ReadOnlySpan<double> Known => _last.AsSpan(0, Math.Min(_count, _last.Length));
+
     /// <summary>Returns the median of the last squared distances.</summary>
-    private double Usual()
+    private double Usual() => Known.ToArray().Order().ElementAt(Known.Length / 2);
+
+    /// <summary>Compares with the median without sorting, because each exchange does it.</summary>
+    private bool IsAboveUsual(double squared)
     {
-        Span<double> known = stackalloc double[Math.Min(_count, _last.Length)];
-        _last.AsSpan(0, known.Length).CopyTo(known);
-        known.Sort();
-        return known[known.Length / 2];
+        int smaller = 0;
+        foreach (double known in Known)
+            smaller += known < squared ? 1 : 0;
+        return smaller > Known.Length / 2;
     }
 }
 

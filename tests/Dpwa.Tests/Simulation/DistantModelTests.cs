@@ -41,8 +41,8 @@ public class DistantModelTests
     [InlineData("with a learning rate that becomes wrong", PayloadCodec.Float32)]
     public void A_bad_model_does_not_spoil_the_others(string way, PayloadCodec codec)
     {
-        double without = Enumerable.Range(1, 3).Average(seed => Train("steadily", 3, seed).Accuracies.Min());
-        Result[] with = [.. Enumerable.Range(1, 3).Select(seed => Train(way, 4, seed, codec))];
+        double without = Enumerable.Range(1, 8).Average(seed => Train("steadily", 3, seed).Accuracies.Min());
+        Result[] with = [.. Enumerable.Range(1, 8).Select(seed => Train(way, 4, seed, codec))];
         Assert.All(with, result => Assert.True(result.Refusals > 0, "nobody has refused the bad model"));
         double others = with.Average(result => result.Accuracies[1..].Min());
         Assert.True(others > without - 0.02, $"the others classify {others:0.000} correctly, and {without:0.000} without the bad worker");
