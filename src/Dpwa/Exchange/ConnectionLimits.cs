@@ -29,7 +29,7 @@ internal sealed class ConnectionLimits(WorkerContext worker)
     /// <summary>The few connections that this worker has opened and kept, the newest first.</summary>
     public IEnumerable<Link> Kept => _mine.Reverse();
 
-    private int MostKept => RarelyMeetsAgain ? 1 : 8;
+    private int MostKept => worker.ConnectsAhead ? StepExchange.MaxConnecting : RarelyMeetsAgain ? 1 : 8;
 
     /// <summary>Adds a connection that this worker has opened.</summary>
     /// <returns>The connection that must be closed, or null.</returns>

@@ -12,9 +12,8 @@ namespace Dpwa.Exchange;
 /// </summary>
 internal sealed class Conversation
 {
-    // As much as is received at a time. Both directions then keep in step, and a piece of the own model is still in the cache when the
-    // peer's arrives.
-    private const int Piece = 256 * 1024;
+    // Fits into the second-level cache, so that a piece is hashed just before it is sent.
+    private const int Piece = 1024 * 1024;
     private const int ChecksumSize = MessageHeader.TrailerSize;
 
     // Few connections are in a conversation at a time, so they share these objects.
@@ -169,10 +168,13 @@ internal sealed class Conversation
     {
         if (_give is null || _at < 0)
             return default;
+
+        // If both directions keep in step, a piece of the own model is still in the cache when the peer's arrives.
+        int most = _take is null ? Piece : IncomingPayload.Chunk;
         ReadOnlyMemory<byte> piece =
             _differences is not null ? _differences.Encode()
             : _at == _give.Length ? default
-            : _give.Piece(_at, Math.Min(Piece, _give.Length - _at));
+            : _give.Piece(_at, Math.Min(most, _give.Length - _at));
         _at += piece.Length;
         if (!piece.IsEmpty)
         {

@@ -136,7 +136,7 @@ internal sealed class Link : IDisposable
     /// <summary>Ends a conversation that this worker has begun.</summary>
     public void Release()
     {
-        (HasAnswer, IsFailureKnown) = (false, Watchdog.HasExpired);
+        (HasAnswer, IsFailureKnown) = (false, IsFailureKnown || Watchdog.HasExpired);
         EndConversation();
         _release!.Resume();
     }
@@ -200,7 +200,12 @@ internal sealed class Link : IDisposable
     public Moved Checked(Moved moved)
     {
         if (moved == default)
+        {
+            // ServeAsync may still hear the rest of the payload. That is no fault of the peer.
+            IsFailureKnown = HasAnswer;
             throw Broken(isSilent: false);
+        }
+
         Watchdog.Moved(moved.Sent + moved.Received);
         return moved;
     }

@@ -63,6 +63,9 @@ internal static class MessageChecks
         RefusalReason.OtherModel => new(FailureKind.OtherModel, $"{link.PeerName} runs another model"),
         RefusalReason.OtherCluster => new(FailureKind.OtherCluster, $"{link.PeerName} belongs to another cluster"),
         RefusalReason.OtherNode => new(FailureKind.OtherNode, $"another worker answers at the address of {link.PeerName}"),
+
+        // The connection on which the two had opened their memory has just ended.
+        RefusalReason.NotShared when link is { Worker.Memory: not null, WhyNoMemory: null } => link.Busy,
         RefusalReason.NotShared => new(FailureKind.NotShared, $"{link.PeerName} accepts only shared memory, which the two do not have yet"),
         RefusalReason.Leaving => new(FailureKind.Leaving, $"{link.PeerName} is shutting down"),
         _ => new(FailureKind.Protocol, $"{link.PeerName} does not support this exchange: all workers of a cluster need the same 'method'"),

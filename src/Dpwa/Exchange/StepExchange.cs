@@ -33,7 +33,6 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
     private readonly HashSet<ulong> _connecting = [];
     private ulong _number;
     private volatile bool _isUnderWay;
-    private bool _connectsAhead;
     private string _whyNoneIsAvailable = NoneAvailable;
 
     /// <summary>Whether the exchange of this step, or of an earlier one, has not ended yet.</summary>
@@ -48,6 +47,8 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
                 return !_isUnderWay && !worker.Method!.IsAnswering && _connecting.Count == 0;
         }
     }
+
+    private bool MayAsk => worker is { IsClosing: false, IsFinal: false, Method.IsFree: true };
 
     /// <summary>Begins an exchange. Call it only if none is under way.</summary>
     public void Begin()
@@ -104,6 +105,7 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
                 return false;
             }
 
+            peer.IsDue = false;
             TimeSpan asked = worker.Now;
             Failure failure;
             try
@@ -119,7 +121,7 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
 
             if (worker.IsClosing)
                 return false;
-            if (!_connectsAhead)
+            if (!worker.ConnectsAhead)
                 connections.Finished(peer);
 
             // A peer that has shut down does not listen any more. That is no failure.
@@ -129,7 +131,7 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
             if (failure.Kind == FailureKind.None)
                 return true;
             Failed(peer, failure);
-            _connectsAhead |= failure.Kind == FailureKind.ConnectTimedOut;
+            worker.ConnectsAhead |= failure.Kind == FailureKind.ConnectTimedOut;
             unchanged += failure.Kind == FailureKind.NothingNewer ? 1 : 0;
         }
 
@@ -165,24 +167,24 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
             PeerRecord? peer = Draw(out why);
             if (peer is null && skipped > 0)
                 break;
-            if (peer is null || !_connectsAhead || IsConnected(peer))
+            if (peer is null || !worker.ConnectsAhead || IsConnected(peer))
                 return peer;
 
-            // In a large cluster, a drawn peer is hardly ever connected. So each step takes the one that an earlier step has drawn.
-            PeerRecord? earlier = isUsersRule ? null : TakeLastConnected();
+            // In a large cluster, a drawn peer is hardly ever connected. So each step takes one that an earlier step has drawn.
+            peer.IsDue = true;
             _ = ConnectAsync(peer);
-            if (earlier is not null)
+            if (!isUsersRule && TakeConnected(isDue: true) is { } earlier)
                 return earlier;
         }
 
         why = NoneConnected;
-        return null;
+        return isUsersRule ? null : TakeConnected(isDue: false);
     }
 
-    private PeerRecord? TakeLastConnected()
+    private PeerRecord? TakeConnected(bool isDue)
     {
         lock (worker.Gate)
-            return connections.Kept.Where(IsConnected).FirstOrDefault(worker.Peers.TryTake);
+            return MayAsk ? connections.Kept.Where(p => p.IsDue == isDue && IsConnected(p)).FirstOrDefault(worker.Peers.TryTake) : null;
     }
 
     private PeerRecord? Draw(out string? why)
@@ -192,7 +194,7 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
         {
             lock (worker.Gate)
             {
-                if (worker.IsClosing || worker.IsFinal || worker.Method is not { IsFree: true })
+                if (!MayAsk)
                     return null;
                 PeerRecord? peer = worker.Peers.Draw(_rule, worker.Now, _number, worker.Round, out bool choseNone);
                 if (peer is null && !choseNone)

@@ -99,6 +99,9 @@ internal sealed class WorkerContext(
     /// <summary>Whether this worker is in its final merge, or has finished it, and so neither begins nor accepts exchanges.</summary>
     public bool IsFinal { get; set; }
 
+    /// <summary>Whether an address was silent, so that this worker opens connections before it needs them.</summary>
+    public bool ConnectsAhead { get; set; }
+
     public bool IsClosing { get; set; }
 
     /// <summary>The bytes of models that this worker has sent.</summary>

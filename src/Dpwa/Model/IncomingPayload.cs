@@ -9,7 +9,8 @@ namespace Dpwa.Model;
 /// </summary>
 internal class IncomingPayload : IPayload
 {
-    private const int Chunk = 256 * 1024;
+    /// <summary>The most bytes that are received at a time.</summary>
+    public const int Chunk = 256 * 1024;
 
     private readonly PayloadBuffer _buffer;
     private readonly Action<IncomingPayload>? _return;

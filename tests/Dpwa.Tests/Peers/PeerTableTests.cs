@@ -111,19 +111,34 @@ public class PeerTableTests
         Assert.True(late.Troubles.IsAvailable(Seconds(31)));
     }
 
+    /// <summary>
+    /// Peers that have not failed are drawn by a closed form of the selection rule. It must select the other peer as often as
+    /// the rule itself.
+    /// </summary>
     [Fact]
-    public void A_peer_gets_the_part_of_its_fair_share_that_its_score_says()
+    public void Peers_that_work_are_drawn_as_often_as_the_rule_says()
     {
-        const int peers = 5, draws = 60_000;
-        PeerTable table = Table(peers + 1, seed: 5);
+        const int nodes = 6, draws = 60_000;
+        PeerTable table = Table(nodes, seed: 5);
         PeerRecord weaker = Record(table, "w1");
         for (int i = 0; i < 3; i++)
-            weaker.Failed(TimeSpan.Zero, new(FailureKind.Closed, "closed"), TimeSpan.Zero, table.Random);
-        table.Prepare(Seconds(2), exchange: 1);
-        double ofWeaker = weaker.Troubles.Score(Seconds(2)) / 1000 * draws / peers, ofOther = (draws - ofWeaker) / (peers - 1);
+            weaker.Failed(TimeSpan.Zero, new(FailureKind.Busy, "busy"), TimeSpan.Zero, table.Random);
+        TimeSpan now = Seconds(2);
+        double score = weaker.Troubles.Score(now);
+        int byTable = 0, byRule = 0;
+        var random = new Random(6);
+        for (ulong exchange = 1; exchange <= draws; exchange++)
+        {
+            table.Prepare(now, exchange);
+            byTable += table.DrawByScore()?.Name == "w1" ? 1 : 0;
+            double own = score + 10 + 990 * random.NextDouble();
+            double others = Enumerable.Range(0, nodes - 2).Max(_ => 1000 + 10 + 990 * random.NextDouble());
+            byRule += own > others ? 1 : 0;
+        }
 
-        foreach ((string name, int count) in Enumerable.Range(0, draws).CountBy(_ => table.DrawByScore()!.Name))
-            Assert.Equal(name == "w1" ? ofWeaker : ofOther, count, tolerance: 6 * Math.Sqrt(ofOther));
+        double deviation = Math.Sqrt(2.0 * byRule);
+        Assert.InRange(byTable, byRule - 6 * deviation, byRule + 6 * deviation);
+        Assert.True(byRule > 1000, "the test says little: the weaker peer is hardly ever drawn");
     }
 
     [Fact]

@@ -36,6 +36,9 @@ internal sealed class PeerRecord(ulong id)
     /// <summary>Whether this worker has ever connected to the peer. If not, perhaps only the peer can connect.</summary>
     public bool HasAccepted { get; set; }
 
+    /// <summary>Whether the peer was drawn while it was not connected, and has not had its exchange since.</summary>
+    public bool IsDue { get; set; }
+
     /// <summary>The peer's push-sum weight in its last answer; 0 if unknown.</summary>
     public double Weight { get; set; }
 

@@ -118,26 +118,29 @@ internal sealed class PeerTable
     }
 
     /// <summary>
-    /// Draws a score, and then any available peer that reaches it. That takes a few tries, however many peers there are. Only if nearly
-    /// none is available, it has to look at all of them.
+    /// Selects like the original, where the largest sum of the score and a random number in [10, 1000] wins. That takes a few tries,
+    /// however many peers there are. Only if nearly all have failed, it has to look at each.
     /// </summary>
     public DpwaNode? DrawByScore()
     {
         const int mostTries = 64;
-        double least = PeerTroubles.HighestScore * Random.NextDouble();
+        const double low = 10, high = PeerTroubles.HighestScore;
+
+        // The largest of n uniform numbers is distributed as U^(1/n). A peer reaches that as often as it would win against flawless ones.
+        double least = low + (high - low) * Math.Pow(Random.NextDouble(), 1.0 / Count);
         for (int tries = 0; tries < mostTries && Count > 0; tries++)
         {
             int index = Random.Next(MemberCount);
-            if (IsCandidate(index, least))
+            if (ScoreOf(index) >= least)
                 return _members.Nodes[index];
         }
 
-        // Reservoir sampling: each has the same chance, wherever it is in the list.
-        DpwaNode? chosen = null;
-        for (int index = 0, seen = 0; index < MemberCount; index++)
+        (double best, DpwaNode? chosen) = (0, null);
+        for (int index = 0; index < MemberCount; index++)
         {
-            if (IsCandidate(index, leastScore: 0) && Random.Next(++seen) == 0)
-                chosen = _members.Nodes[index];
+            double? sum = ScoreOf(index) + (high - low) * Random.NextDouble();
+            if (sum > best)
+                (best, chosen) = (sum.Value, _members.Nodes[index]);
         }
 
         return chosen;
@@ -180,10 +183,12 @@ internal sealed class PeerTable
 
     private bool IsEligible(PeerRecord record) => record.TriedIn != _exchange && record.Troubles.IsAvailable(_now);
 
-    private bool IsCandidate(int index, double leastScore) =>
-        index != Self
-        && (!_records.TryGetValue(_members.Ids[index], out PeerRecord? peer)
-            || (IsEligible(peer) && peer.Troubles.Score(_now) >= leastScore));
+    /// <summary>Returns the score of a worker; null if this exchange cannot ask it.</summary>
+    private double? ScoreOf(int index) =>
+        index == Self ? null
+        : !_records.TryGetValue(_members.Ids[index], out PeerRecord? peer) ? PeerTroubles.HighestScore
+        : IsEligible(peer) ? peer.Troubles.Score(_now)
+        : null;
 
     /// <summary>Sets the list of workers, and looks up this node's index once instead of in each conversion.</summary>
     [MemberNotNull(nameof(_members))]
