@@ -93,7 +93,13 @@ internal sealed class DistanceGuard(bool meetsFreshWeights)
     private ReadOnlySpan<double> Known => _last.AsSpan(0, Math.Min(_count, _last.Length));
 
     /// <summary>Returns the median of the last squared distances.</summary>
-    private double Usual() => Known.ToArray().Order().ElementAt(Known.Length / 2);
+    private double Usual()
+    {
+        Span<double> sorted = stackalloc double[Known.Length];
+        Known.CopyTo(sorted);
+        sorted.Sort();
+        return sorted[sorted.Length / 2];
+    }
 
     /// <summary>Compares with the median without sorting, because each exchange does it.</summary>
     private bool IsAboveUsual(double squared)

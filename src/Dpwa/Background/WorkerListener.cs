@@ -53,11 +53,11 @@ internal static class WorkerListener
     /// Warns if other machines can connect without encryption: in the log, or on the standard error stream if there is
     /// none.
     /// </summary>
-    public static void WarnIfOpen(DpwaOptions options, EndPoint listening)
+    public static void WarnIfOpen(DpwaOptions options, EndPoint listening, WorkerLog log)
     {
         bool isOpen = listening is IPEndPoint { Address: var address } && !IPAddress.IsLoopback(address);
         if (isOpen && options is { Tls: null, ClusterKey: null })
-            WorkerLog.Of(options).Visible.OpenToAll(listening.ToString()!);
+            log.Visible.OpenToAll(listening.ToString()!);
     }
 
     /// <summary>Listens. If another worker uses the port, the message says which.</summary>

@@ -64,7 +64,7 @@ public class AllocationTests
         };
         await using var mesh = Mesh.Published(2, i => Filled(1000, i), options);
         long[] allocated = await OnAThread(() => [.. Enumerable.Range(0, rounds).Select(_ => Train())]);
-        Assert.InRange(allocated.Min() / steps, 0, IsOptimized ? 20 : 16 * 1024);
+        Assert.InRange(allocated.Min() / steps, 0, IsOptimized ? 10 : 16 * 1024);
 
         long Train()
         {
