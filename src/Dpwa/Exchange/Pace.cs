@@ -9,12 +9,17 @@ internal sealed class Pace
     /// <summary>One of so many exchanges is of the other kind, because the network may have changed.</summary>
     private const int TriesEvery = 20;
 
+    /// <summary>A core encodes and decodes at least so many bytes of a model in a second; usually three times as many.</summary>
+    private const double SlowestCoding = 200e6;
+
     /// <summary>An exchange that is shorter costs little, even if another kind would take much less.</summary>
     private static readonly TimeSpan Long = TimeSpan.FromMilliseconds(500);
 
     private TimeSpan? _lastStep;
     private TimeSpan _step, _sample, _exchange, _whole, _difference;
-    private int _batch, _lastBatch, _exchanges;
+    private int _batch, _lastBatch, _exchanges, _wholeExchanges;
+
+    public long ModelBytes { get; set; }
 
     /// <summary>5 % of a step.</summary>
     public TimeSpan Short => ShortPart * _step;
@@ -37,11 +42,17 @@ internal sealed class Pace
             if (2 * _difference >= _whole)
                 return isTime && _whole > Long ? PayloadCodec.Difference : PayloadCodec.Auto;
 
-            // The first time soon, because the first exchange takes long in any case. Seldom and late where whole models take very long.
-            bool triesWhole = 5 * _difference < _whole && _whole > Long ? _exchanges % (10 * TriesEvery) == 0 : isTime;
+            bool triesWhole = IsNetworkVerySlow ? _exchanges % (10 * TriesEvery) == 0 : isTime;
             return triesWhole ? PayloadCodec.Float32 : PayloadCodec.Difference;
         }
     }
+
+    /// <summary>
+    /// Whether trying a whole model would cost much. The first exchange alone does not show that, because it also waits for fresh memory
+    /// and for the compiler. It counts only if differences, too, take longer than their coding explains.
+    /// </summary>
+    private bool IsNetworkVerySlow =>
+        _whole > Long && _whole > 5 * _difference && (_wholeExchanges > 1 || _difference.TotalSeconds > ModelBytes / SlowestCoding);
 
     public void Stepped(TimeSpan now)
     {
@@ -82,6 +93,7 @@ internal sealed class Pace
         if (isDifference is null)
             return;
         _exchanges++;
+        _wholeExchanges += isDifference.Value ? 0 : 1;
 
         // How long it takes if nothing else delays it.
         ref TimeSpan ofKind = ref isDifference.Value ? ref _difference : ref _whole;

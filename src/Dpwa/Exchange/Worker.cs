@@ -71,6 +71,7 @@ internal sealed class Worker
     public void Bind(ParameterLayout layout, SharedState state)
     {
         (_context.Layout, _context.State) = (layout, state);
+        _context.Pace.ModelBytes = layout.PayloadLength;
         IExchange method = _context.Options.Exchange switch
         {
             ExchangeKind.Swap => new GossipAveraging(_context, _connections, state, _results),

@@ -17,13 +17,24 @@ public class PaceTests
     }
 
     /// <summary>It opens a connection, and the code has not been compiled yet.</summary>
-    [Fact]
-    public void A_slow_first_exchange_does_not_decide_how_models_cross()
+    [Theory]
+    [InlineData(1, 95, 1, 4)]
+    [InlineData(45, 670, 35, 75)]
+    [InlineData(1000, 15_000, 800, 1700)]
+    public void A_slow_first_exchange_does_not_decide_how_models_cross(int megabytes, double first, double whole, double difference)
     {
-        Pace pace = Trained();
-        pace.Exchanged(TimeSpan.FromMilliseconds(95), isDifference: false, isOwn: true);
-        Assert.InRange(Differences(pace, 100, whole: 1, difference: 4), 0, 3);
+        Pace pace = Trained(megabytes);
+        pace.Exchanged(TimeSpan.FromMilliseconds(first), isDifference: false, isOwn: true);
+        Assert.InRange(Differences(pace, 20, whole, difference), 0, 2);
+        Assert.InRange(Differences(pace, 100, whole, difference), 0, whole < 500 ? 0 : 5);
     }
+
+    /// <summary>At 100 and 500 Mbit/s.</summary>
+    [Theory]
+    [InlineData(3600, 460, 1)]
+    [InlineData(720, 95, 2)]
+    public void Whole_models_hardly_cross_a_slow_network(double whole, double difference, int expected) =>
+        Assert.Equal(expected, 150 - Differences(Trained(), 150, whole, difference));
 
     [Fact]
     public void However_long_a_congestion_takes_differences_cross_a_slow_network_again()
@@ -79,9 +90,9 @@ public class PaceTests
     }
 
     /// <summary>Returns the pace of a worker that has trained for a second.</summary>
-    private static Pace Trained()
+    private static Pace Trained(int megabytes = 45)
     {
-        var pace = new Pace();
+        var pace = new Pace { ModelBytes = megabytes * 1_000_000L };
         for (int step = 0; step < 10; step++)
             pace.Stepped(step * Step);
         return pace;
