@@ -51,7 +51,7 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
         if (cluster.Network.IsSeparated(index, to, cluster.Now))
         {
             // There is no answer, not even a refusal.
-            await cluster.Events.Until(cluster.Now + cluster.Timeout);
+            await cluster.Events.Until(cluster.Now + cluster.Patience);
             throw new TransportException(new(FailureKind.ConnectTimedOut, $"{peer} did not accept a connection"));
         }
 

@@ -12,9 +12,10 @@ internal sealed class ArrivingMean(Snapshot result)
 {
     private readonly bool _pastCaches = ModelUpdate.PastCaches(result.Layout);
     private Snapshot? _own;
+    private double _factor;
     private SquaredDistances _distances;
 
-    /// <summary><c>½·(own + theirs)</c>, once the whole payload has arrived.</summary>
+    /// <summary>The mean, once the whole payload has arrived.</summary>
     public Snapshot Result => result;
 
     /// <summary>
@@ -27,14 +28,14 @@ internal sealed class ArrivingMean(Snapshot result)
     public SquaredDistances Distances => _distances;
 
     /// <summary>
-    /// Prepares for the next payload. <paramref name="own"/> is this worker's snapshot, which the peer fetches in return. The
+    /// Prepares for the next payload, with a mixing factor. <paramref name="own"/> is the snapshot that the peer gets in return. The
     /// payload leases all three snapshots until it is disposed.
     /// </summary>
-    public ArrivingMean Begin(Snapshot own, Snapshot basis)
+    public ArrivingMean Begin(Snapshot own, Snapshot basis, double factor)
     {
         Reset();
         result.Lease();
-        (_own, Basis, _distances) = (own.Lease(), basis.Lease(), default);
+        (_own, Basis, _factor, _distances) = (own.Lease(), basis.Lease(), factor, default);
         return this;
     }
 
@@ -43,12 +44,12 @@ internal sealed class ArrivingMean(Snapshot result)
 
     private protected override bool Read(Piece piece, ReadOnlySpan<byte> source) => Average(piece, source, _pastCaches);
 
-    /// <summary><c>basis + ½·(theirs − own)</c>. The same pass shows whether the values are finite, and how far apart.</summary>
+    /// <summary><c>basis + a·(theirs − own)</c>. The same pass shows whether the values are finite, and how far apart.</summary>
     private bool Average(Piece piece, ReadOnlySpan<byte> theirs, bool pastCaches)
     {
         ReadOnlySpan<byte> own = Basis == _own ? default : piece.In(_own!);
-        double half = Mixing.HalfFor(piece.Tensor.Type);
-        bool isFinite = Mixing.Average(piece.In(this), piece.In(Basis!), theirs, own, half, piece.Tensor, pastCaches, out double distance);
+        double a = _factor == 0.5 ? Mixing.HalfFor(piece.Tensor.Type) : _factor;
+        bool isFinite = Mixing.Average(piece.In(this), piece.In(Basis!), theirs, own, a, piece.Tensor, pastCaches, out double distance);
         _distances.Add(piece, distance);
         return isFinite;
     }

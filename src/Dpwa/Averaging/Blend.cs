@@ -53,24 +53,6 @@ internal static unsafe class Blend
         }
     }
 
-    /// <summary><c>x ← (1−a)·x + a·peer</c></summary>
-    [MethodImpl(Kernel)]
-    public static void Interpolate<T>(Span<T> values, ReadOnlySpan<T> peerValues, T a)
-        where T : unmanaged, IFloatingPoint<T>
-    {
-        int length = values.Length;
-        T rest = T.One - a;
-        fixed (T* x = values, peer = peerValues[..length])
-        {
-            Vector<T> take = new(a), keep = new(rest);
-            int i = 0, width = Vector<T>.Count;
-            for (; i + width <= length; i += width)
-                (Vector.Load(x + i) * keep + Vector.Load(peer + i) * take).Store(x + i);
-            for (; i < length; i++)
-                x[i] = x[i] * rest + peer[i] * a;
-        }
-    }
-
     /// <summary>
     /// <c>x ← x + (newest − before); to ← x</c>. If to is empty, only x changes. Returns whether the result is finite.
     /// </summary>

@@ -20,15 +20,8 @@ internal static class Mixing
     /// <summary>
     /// <c>x ← (1−a)·x + a·peer</c>, for a factor in [0, 1]. Finite values stay finite, and non-negative ones non-negative.
     /// </summary>
-    public static void Interpolate(Span<byte> x, ReadOnlySpan<byte> peer, double a, ElementType type)
-    {
-        if (type == ElementType.Float32)
-            Blend.Interpolate(As<float>(x), As<float>(peer), (float)a);
-        else if (type == ElementType.Float64)
-            Blend.Interpolate(As<double>(x), As<double>(peer), a);
-        else
-            AverageWidened(x, x, peer, own: default, (float)a, type);
-    }
+    public static void Interpolate(Span<byte> x, ReadOnlySpan<byte> peer, double a, ElementType type) =>
+        Average(x, x, peer, own: default, a, type);
 
     /// <summary>
     /// <c>x ← x + (newest − before); to ← x</c>. If to is empty, only x changes. For two non-negative values of a running mean

@@ -30,9 +30,7 @@ internal readonly record struct NodeGreeting(string Name, double Clock, ulong Ro
 internal sealed class NodeQuery : INodeQuery
 {
     private readonly DpwaNode _node;
-    private readonly WorkerContext _self;
-    private readonly Connections _connections;
-    private readonly Questions _questions;
+    private readonly Worker _self;
     private readonly PeerRecord _worker;
     private ulong _incarnation;
     private ulong _after;
@@ -44,9 +42,7 @@ internal sealed class NodeQuery : INodeQuery
     public NodeQuery(IHost host, string identity, DpwaNode node, DpwaOptions options)
     {
         _node = node;
-        _self = new WorkerContext(new(identity, "", 0), options, new([node]), new Random(), incarnation: 0, host, new(NullLogger.Instance));
-        _connections = new Connections(_self, new Answers(_self, static _ => []));
-        _questions = new Questions(_self, _connections);
+        _self = new Worker(new(identity, "", 0), options, new([node]), new Random(), incarnation: 0, host, new(NullLogger.Instance));
         _worker = _self.Peers.Record(MessageHeader.IdOf(node.Name))!;
     }
 
@@ -90,14 +86,14 @@ internal sealed class NodeQuery : INodeQuery
     public void Dispose()
     {
         HangUp();
-        _connections.Drop(_worker.Id);
+        _self.Connections.Drop(_worker.Id);
     }
 
     /// <summary>Ends a request, so that it is not sent again on another connection.</summary>
     private void HangUp()
     {
         _self.IsClosing = true;
-        _connections.AbortBusy();
+        _self.Connections.AbortBusy();
     }
 
     [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
@@ -106,7 +102,7 @@ internal sealed class NodeQuery : INodeQuery
         // Nobody else waits for the worker, so it has all the time for each answer.
         (_self.IsClosing, _worker.Pace) = (false, default);
         using CancellationTokenRegistration hangUp = ct.Register(HangUp);
-        Reply reply = await _questions.AskAsync(_worker, question).ConfigureAwait(false);
+        Reply reply = await _self.Questions.AskAsync(_worker, question).ConfigureAwait(false);
 
         // The answer comes on the thread of the connection, which the caller must not use.
         await Task.Yield();

@@ -31,19 +31,19 @@ internal sealed class WorkerRuntime : IAsyncDisposable
         (_self, _options, _network) = (self, options, network);
         _started = options.TimeProvider.GetUtcNow();
         Random random = options.Seed is { } seed ? new Random(HashSeed(seed, self.Name)) : new Random();
-        Context = new WorkerContext(
-            self, options, new Membership(options.Nodes), random, incarnation: (ulong)_started.UtcTicks, network, WorkerLog.Of(options));
+        Worker = new Worker(
+            self, options, new Membership(options.Nodes), random, incarnation: (ulong)_started.UtcTicks, network, WorkerLog.Of(options))
+        {
+            Status = StatusFor,
+        };
         _sketches = new SketchCache(options.TimeProvider);
         StepHistory = new StepHistory(options.TimeProvider);
-        Worker = new Worker(Context, StatusFor);
         Waiter = new StepWaiter(Worker);
-        Context.Changed = Waiter.Changed;
-        EndPoints = WorkerListener.Open(network, self, options, Log, Worker.AcceptedAsync);
+        Worker.Changed = Waiter.Changed;
+        EndPoints = WorkerListener.Open(network, self, options, Log, Worker.Connections.AcceptedAsync);
         Log.Listening(self.Name, string.Join(" and ", EndPoints));
         _observed = DpwaMeter.Observe(() => Status(after: ulong.MaxValue));
     }
-
-    public WorkerContext Context { get; }
 
     public Worker Worker { get; }
 
@@ -53,7 +53,7 @@ internal sealed class WorkerRuntime : IAsyncDisposable
     /// <summary>The addresses on which the worker listens.</summary>
     public IReadOnlyList<EndPoint> EndPoints { get; }
 
-    public WorkerLog Log => Context.Log;
+    public WorkerLog Log => Worker.Log;
 
     /// <summary>The results of the steps.</summary>
     public StepHistory StepHistory { get; }
@@ -62,19 +62,24 @@ internal sealed class WorkerRuntime : IAsyncDisposable
     {
         get
         {
-            lock (Context.Gate)
-                return Context.Peers.Statuses(Context.Now);
+            lock (Worker.Gate)
+                return Worker.Peers.Statuses(Worker.Now);
         }
     }
+
+    private WorkerPhase Phase =>
+        Worker.IsFinal ? Worker.Merge!.IsActive ? WorkerPhase.Merging : WorkerPhase.Merged
+        : Worker.HasTrained ? WorkerPhase.Training
+        : WorkerPhase.Starting;
 
     /// <summary>Throws if it is too late to restore a state.</summary>
     /// <exception cref="InvalidOperationException">Training has started, also if that was in an earlier run or by a peer.
     /// </exception>
     public void ThrowIfBegun()
     {
-        if (Context.Round != 0 || Context.Clock != 0)
+        if (Worker.Round != 0 || Worker.Clock != 0)
             throw new InvalidOperationException(
-                $"Training has already started (round {Context.Round}, clock {Context.Clock:0.###}). Restore a state before the first "
+                $"Training has already started (round {Worker.Round}, clock {Worker.Clock:0.###}). Restore a state before the first "
                     + "UpdateSend of a new connection, and before you copy the model of a peer.");
     }
 
@@ -82,7 +87,7 @@ internal sealed class WorkerRuntime : IAsyncDisposable
     public void FollowEarlierTraining()
     {
         _followsTrainings = true;
-        Context.Training = EarlierTrainings.After(_options, _self);
+        Worker.Training = EarlierTrainings.After(_options, _self);
     }
 
     /// <summary>
@@ -99,33 +104,33 @@ internal sealed class WorkerRuntime : IAsyncDisposable
         SharedSnapshots? memory = Memfd.IsSupported ? SharedSnapshots.TryCreate(layout, out problem) : null;
         if (memory is null && (isRequired || Memfd.IsSupported))
             Log.NotShared(problem);
-        Context.Memory = memory;
+        Worker.Memory = memory;
         return memory;
     }
 
     /// <summary>Returns the status, without a sketch and without the exchanges that the caller already has.</summary>
     public NodeStatus Status(ulong after)
     {
-        lock (Context.Gate)
+        lock (Worker.Gate)
         {
-            Snapshot? newest = Context.Newest;
+            Snapshot? newest = Worker.Newest;
             var status = new NodeStatus
             {
                 Name = _self.Name,
                 Version = DpwaMeter.Version,
-                Incarnation = Context.Incarnation,
+                Incarnation = Worker.Incarnation,
                 Process = Environment.ProcessId,
                 Started = _started,
                 Now = _options.TimeProvider.GetUtcNow(),
-                Phase = Worker.Phase,
-                Clock = Context.Clock,
-                Round = Context.Round,
-                Weight = Context.Weight,
-                Fingerprint = Context.Layout?.Fingerprint ?? 0,
-                Elements = Context.Layout?.Elements ?? 0,
+                Phase = Phase,
+                Clock = Worker.Clock,
+                Round = Worker.Round,
+                Weight = Worker.Weight,
+                Fingerprint = Worker.Layout?.Fingerprint ?? 0,
+                Elements = Worker.Layout?.Elements ?? 0,
                 SnapshotBytes = newest?.Length ?? 0,
                 PublishedRound = (long?)newest?.Round,
-                Twins = [.. Context.Twins()],
+                Twins = [.. Worker.Twins()],
                 Peers = Peers,
             };
             return StepHistory.Complete(status, after);
@@ -139,7 +144,7 @@ internal sealed class WorkerRuntime : IAsyncDisposable
             return;
         _isClosed = true;
         if (_followsTrainings && Worker.HasTrained)
-            EarlierTrainings.Ended(_options, _self, Context.Training);
+            EarlierTrainings.Ended(_options, _self, Worker.Training);
         _observed.Dispose();
 
         // What is under way usually ends in a moment. Peers then know that this worker has left, instead of a failure.
@@ -159,10 +164,10 @@ internal sealed class WorkerRuntime : IAsyncDisposable
     {
         NodeStatus status = Status(after: question.Sequence);
         Snapshot? snapshot = null;
-        if (question.Flags == MessageHeader.WithSketch && Worker.Phase == WorkerPhase.Training)
+        if (question.Flags == MessageHeader.WithSketch && Phase == WorkerPhase.Training)
         {
-            lock (Context.Gate)
-                snapshot = Context.Newest?.Lease();
+            lock (Worker.Gate)
+                snapshot = Worker.Newest?.Lease();
         }
 
         using (snapshot)

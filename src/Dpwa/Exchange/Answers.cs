@@ -6,9 +6,7 @@ using Dpwa.Protocol;
 namespace Dpwa.Exchange;
 
 /// <summary>Answers the questions of peers and tools. It never waits for training, and training never waits for it.</summary>
-/// <param name="worker">This worker.</param>
-/// <param name="status">Returns the body of the answer to a status question.</param>
-internal sealed class Answers(WorkerContext worker, Func<MessageHeader, byte[]> status)
+internal sealed class Answers(Worker worker)
 {
     private static readonly ulong Operator = MessageHeader.IdOf(DpwaNode.Operator);
 
@@ -27,7 +25,7 @@ internal sealed class Answers(WorkerContext worker, Func<MessageHeader, byte[]> 
             MessageType.MapRequest => MemorySharing.AnswerAsync(worker, link),
             MessageType.Ping => link.AnswerAsync(worker.Message(MessageType.Pong, link.Peer), Encoding.UTF8.GetBytes(worker.Name)),
             MessageType.LayoutRequest => link.AnswerAsync(worker.Message(MessageType.Layout, link.Peer), worker.Layout!.Encode()),
-            MessageType.StatusRequest => link.AnswerAsync(worker.Message(MessageType.Status, link.Peer), status(question)),
+            MessageType.StatusRequest => link.AnswerAsync(worker.Message(MessageType.Status, link.Peer), worker.Status(question)),
             MessageType.MergeRequest when worker.Merge is { } merge && merge.TryJoin(question) => merge.AnswerAsync(link),
             _ => Refuse(link, RefusalReason.NotReady),
         };

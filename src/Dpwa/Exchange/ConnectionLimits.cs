@@ -3,9 +3,9 @@ namespace Dpwa.Exchange;
 /// <summary>
 /// Limits the number of connections. One that a client has opened counts as a stranger until its first question. Strangers have a limit of
 /// their own, so that a flood of them never closes a connection on which models are exchanged. The caller of each method holds
-/// <see cref="WorkerContext.Gate"/>.
+/// <see cref="Worker.Gate"/>.
 /// </summary>
-internal sealed class ConnectionLimits(WorkerContext worker)
+internal sealed class ConnectionLimits(Worker worker)
 {
     private const int ManyPeers = 50;
 

@@ -9,15 +9,14 @@ namespace Dpwa.Exchange;
 /// The connections to peers. A peer to which nobody can connect takes full part: the others ask it on the connection that it has
 /// opened.
 /// </summary>
-/// <param name="worker">This worker.</param>
-/// <param name="answers">Answers the questions of peers.</param>
-internal sealed class Connections(WorkerContext worker, Answers answers)
+internal sealed class Connections(Worker worker)
 {
+    private readonly Answers _answers = new(worker);
     private readonly ConnectionLimits _limits = new(worker);
     private readonly Dictionary<ulong, Link> _byPeer = [];
     private Func<Link, ValueTask>? _answer;
 
-    /// <summary>The peers of the kept connections, the newest first. The caller holds <see cref="WorkerContext.Gate"/>.</summary>
+    /// <summary>The peers of the kept connections, the newest first. The caller holds <see cref="Worker.Gate"/>.</summary>
     public IEnumerable<PeerRecord> Kept => _limits.Kept.Select(link => worker.Peers.Record(link.Peer)).OfType<PeerRecord>();
 
     /// <summary>
@@ -135,7 +134,7 @@ internal sealed class Connections(WorkerContext worker, Answers answers)
             link.Abort();
         else
             tooMany?.Retire();
-        return answers.AnswerAsync(link);
+        return _answers.AnswerAsync(link);
     }
 
     /// <summary>

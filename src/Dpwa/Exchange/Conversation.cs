@@ -22,7 +22,6 @@ internal sealed class Conversation
     private readonly byte[] _tails = new byte[4 * ChecksumSize];
     private Checksum _sent, _received;
     private Link _link = null!;
-    private Differences? _differences;
     private IPayload? _give;
     private IncomingPayload? _take;
     private ReadOnlyMemory<byte> _next;
@@ -40,7 +39,7 @@ internal sealed class Conversation
     /// <summary>Ends the conversation. The pool outlives the worker, and must not keep its models in memory.</summary>
     public void End()
     {
-        (_link, _give, _take, _differences, _next) = (null!, null, null, null, default);
+        (_link, _give, _take, _next) = (null!, null, null, default);
         Free.Return(this);
     }
 
@@ -54,13 +53,12 @@ internal sealed class Conversation
 
     /// <summary>Gives one payload and takes another. Returns what is wrong with the one that it has taken, if anything.</summary>
     /// <param name="give">The payload to send; null to send nothing.</param>
-    /// <param name="take">The memory for the other one; null to receive nothing.</param>
-    /// <param name="differences">Encodes and decodes two models of which only the difference crosses; null for whole ones.</param>
+    /// <param name="take">The memory for the other one, or null. If it takes differences, this side gives them, too.</param>
     /// <exception cref="TransportException">The connection has ended before.</exception>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<Failure> MoveAsync(IPayload? give, IncomingPayload? take, Differences? differences = null)
+    public async ValueTask<Failure> MoveAsync(IPayload? give, IncomingPayload? take)
     {
-        Begin(give, take, differences);
+        Begin(give, take);
         while (!_next.IsEmpty || NextToReceive() is { IsEmpty: false })
         {
             Moved moved = _link.Checked(await _link.Duplex.MoveAsync(_next, NextToReceive()).ConfigureAwait(false));
@@ -81,8 +79,8 @@ internal sealed class Conversation
     /// <see cref="ConfirmAsync"/> has ended.
     /// </summary>
     /// <inheritdoc cref="MoveAsync"/>
-    public ValueTask<Failure> SwapAsync(Snapshot give, IncomingPayload take, Differences? differences) =>
-        _link.Memory is { } memory ? new(Read(memory, give, take)) : MoveAsync(give, take, differences);
+    public ValueTask<Failure> SwapAsync(Snapshot give, IncomingPayload take) =>
+        _link.Memory is { } memory ? new(Read(memory, give, take)) : MoveAsync(give, take);
 
     /// <summary>Gives a model, or takes one. The side that gives it from shared memory hears when it has been read.</summary>
     /// <inheritdoc cref="MoveAsync"/>
@@ -152,9 +150,9 @@ internal sealed class Conversation
         }
     }
 
-    private void Begin(IPayload? give, IncomingPayload? take, Differences? differences)
+    private void Begin(IPayload? give, IncomingPayload? take)
     {
-        (_give, _take, _differences, _at, _tail, _next) = (give, take, differences, 0, 0, default);
+        (_give, _take, _at, _tail, _next) = (give, take, 0, 0, default);
         _received.Reset();
         if (give is null)
             return;
@@ -172,13 +170,13 @@ internal sealed class Conversation
         // If both directions keep in step, a piece of the own model is still in the cache when the peer's arrives.
         int most = _take is null ? Piece : IncomingPayload.Chunk;
         ReadOnlyMemory<byte> piece =
-            _differences is not null ? _differences.Encode()
+            _take?.Differences is { } differences ? differences.Encode()
             : _at == _give.Length ? default
             : _give.Piece(_at, Math.Min(most, _give.Length - _at));
         _at += piece.Length;
         if (!piece.IsEmpty)
         {
-            _sent.Append(piece.Span, isWhole: _differences is null && piece.Length == _give.Length);
+            _sent.Append(piece.Span, isWhole: _take?.Differences is null && piece.Length == _give.Length);
             _given += piece.Length;
             return piece;
         }
@@ -198,7 +196,7 @@ internal sealed class Conversation
             return;
         }
 
-        _received.Append(piece.Span[..count], isWhole: _differences is null && count == _take.Length);
+        _received.Append(piece.Span[..count], isWhole: _take.Differences is null && count == _take.Length);
 
         // An ArrivingMean averages here.
         _take.Advance(count);

@@ -1,13 +1,14 @@
 using Dpwa.Model;
 using Dpwa.Model.Codecs;
+using Dpwa.Protocol;
 
 namespace Dpwa.Exchange;
 
 /// <summary>
 /// Decides for each peer whether whole models cross or only their difference, and agrees with it how finely that is rounded. The caller of
-/// each method that does not wait holds <see cref="WorkerContext.Gate"/>.
+/// each method without a link holds <see cref="Worker.Gate"/>.
 /// </summary>
-internal sealed class DifferenceExchange(WorkerContext worker)
+internal sealed class DifferenceExchange(Worker worker)
 {
     /// <summary>The most peers whose scales are remembered: each takes a thousandth of the model's memory.</summary>
     private const int MostPeers = 100;
@@ -34,23 +35,27 @@ internal sealed class DifferenceExchange(WorkerContext worker)
         : worker.Options.Codec == PayloadCodec.Auto ? worker.Pace.Codec
         : worker.Options.Codec;
 
-    /// <summary>Whether only the difference crosses: one of the two wants that, and neither wants whole models.</summary>
-    public static bool Suits(PayloadCodec one, PayloadCodec other) =>
-        one != PayloadCodec.Float32
-        && other != PayloadCodec.Float32
-        && (one == PayloadCodec.Difference || other == PayloadCodec.Difference);
+    /// <summary>Returns the answer to an offer, with the decision: only the difference crosses if one wants that, and both can.</summary>
+    public MessageHeader Decide(Link link, Snapshot own, in MessageHeader answer)
+    {
+        bool isWanted = answer.Codec == PayloadCodec.Difference || link.Theirs.Codec == PayloadCodec.Difference;
+        return answer with { Codec = isWanted && !NeedsWhole(link, own, answer) ? PayloadCodec.Difference : PayloadCodec.Float32 };
+    }
 
     /// <summary>Whether the last model of a peer was refused.</summary>
     public bool HasRefused(ulong peer) => _whole.GetValueOrDefault(peer);
 
     /// <summary>Tells the peer how finely this worker would round each block of its model, and hears the same.</summary>
-    /// <param name="link">The connection.</param>
-    /// <param name="own">This worker's state.</param>
-    /// <param name="haveDrift">
-    /// Whether one of the two notices that the workers' data differ. Only then it helps to average the moments of their optimizers.
-    /// </param>
-    public async ValueTask<Differences> AgreeAsync(Link link, Snapshot own, bool haveDrift)
+    /// <exception cref="TransportException">The connection has ended, or the peer has decided against this worker's offer.</exception>
+    public async ValueTask<Differences> AgreeAsync(Link link, Snapshot own, MessageHeader mine)
     {
+        if (NeedsWhole(link, own, mine))
+        {
+            link.Abort();
+            throw new TransportException(
+                new(FailureKind.Protocol, $"{link.PeerName} sends a difference, but this worker wants whole models"));
+        }
+
         // The last one may still be in use, because a worker can be in two exchanges.
         Differences differences = Interlocked.Exchange(ref _free, null) ?? new(own.Layout);
         lock (worker.Gate)
@@ -62,7 +67,8 @@ internal sealed class DifferenceExchange(WorkerContext worker)
             throw new TransportException(failure);
         }
 
-        differences.Begin(own, (uint)link.Theirs.Request, withMoments: haveDrift);
+        // Averaging the moments of the optimizers helps only if the workers' data differ.
+        differences.Begin(own, (uint)link.Theirs.Request, withMoments: mine.HasDrift || link.Theirs.HasDrift);
         return differences;
     }
 
@@ -87,6 +93,13 @@ internal sealed class DifferenceExchange(WorkerContext worker)
         worker.Pace.Exchanged(time, isDifference: false, isOwn: true);
         _whole.Remove(peer);
     }
+
+    /// <summary>A worker that takes over the other's model needs all of it, and in shared memory nothing crosses.</summary>
+    private bool NeedsWhole(Link link, Snapshot own, in MessageHeader mine) =>
+        mine.Codec == PayloadCodec.Float32
+        || link.Theirs.Codec == PayloadCodec.Float32
+        || link.Memory is not null
+        || worker.FactorFor(own, link.Theirs) != 0.5;
 
     private void Learn(ulong peer, ReadOnlySpan<byte> scales)
     {

@@ -2,7 +2,6 @@ using System.Runtime.CompilerServices;
 using Dpwa.Averaging;
 using Dpwa.Exchange.Peers;
 using Dpwa.Model;
-using Dpwa.Model.Codecs;
 using Dpwa.Monitoring;
 using Dpwa.Protocol;
 
@@ -11,11 +10,11 @@ namespace Dpwa.Exchange;
 /// <summary>
 /// Gossip averaging (AD-PSGD, arXiv 1710.06952). Two workers tell each other their shared states ŝ, and each moves its own
 /// half-way: <c>s_i ← s_i + ½(ŝ_j − ŝ_i)</c> and <c>s_j ← s_j + ½(ŝ_i − ŝ_j)</c>. The trainer waits for that only if the workers'
-/// data differ (<see cref="Worker.TryExchangeAhead"/>).
+/// data differ.
 /// </summary>
-internal sealed class GossipAveraging(WorkerContext worker, Connections connections, SharedState state, StepResults results) : IExchange
+internal sealed class GossipAveraging(Worker worker, SharedState state) : IExchange
 {
-    private readonly MemorySharing _sharing = new(worker, connections);
+    private readonly MemorySharing _sharing = new(worker);
     private readonly ReceiveBuffers _buffers = new();
     private readonly DifferenceExchange _differing = new(worker);
 
@@ -62,7 +61,7 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
         TimeSpan began = worker.Now;
         using Snapshot own = BeginToAsk(peer.Id);
         MessageHeader offer = Offer(peer.Id, own);
-        using Answer answer = await connections.AskAsync(peer, offer).ConfigureAwait(false);
+        using Answer answer = await worker.Connections.AskAsync(peer, offer).ConfigureAwait(false);
         try
         {
             if (answer.Failure.Text is not null)
@@ -102,13 +101,7 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
 
         try
         {
-            MessageHeader answer = Offer(link.Peer, own) with { Type = MessageType.Accepted };
-
-            // A worker that takes over the other's model needs all of it.
-            bool isDifference = link.Memory is null
-                && worker.FactorFor(own, link.Theirs) == 0.5
-                && DifferenceExchange.Suits(answer.Codec, link.Theirs.Codec);
-            answer = answer with { Codec = isDifference ? PayloadCodec.Difference : PayloadCodec.Float32 };
+            MessageHeader answer = _differing.Decide(link, own, Offer(link.Peer, own) with { Type = MessageType.Accepted });
             link.Answer(answer);
             await AverageAsync(link, own, answer, worker.Now).ConfigureAwait(false);
         }
@@ -125,30 +118,25 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     private async ValueTask<Failure> AverageAsync(Link link, Snapshot own, MessageHeader mine, TimeSpan began)
     {
-        bool isOwn = mine.Type == MessageType.Offer, isDifference = (isOwn ? link.Theirs : mine).Codec == PayloadCodec.Difference;
         double factor = worker.FactorFor(own, link.Theirs);
-        if (isDifference && (factor != 0.5 || mine.Codec == PayloadCodec.Float32 || link.Memory is not null))
-        {
-            link.Abort();
-            return new(FailureKind.Protocol, $"{link.PeerName} sends a difference, but this worker wants whole models");
-        }
+        using IncomingPayload theirs = MemoryFor(own, factor, isInMemory: link.Memory is not null);
+        bool isOwn = mine.Type == MessageType.Offer, isDifference = (isOwn ? link.Theirs : mine).Codec == PayloadCodec.Difference;
+        if (isDifference)
+            theirs.Differences = await _differing.AgreeAsync(link, own, mine).ConfigureAwait(false);
 
-        using IncomingPayload payload = MemoryFor(own, factor, isInMemory: link.Memory is not null);
-        Differences? differences = isDifference
-            ? await _differing.AgreeAsync(link, own, haveDrift: mine.HasDrift || link.Theirs.HasDrift).ConfigureAwait(false)
-            : null;
-        payload.Differences = differences;
-        Failure failure = await link.Conversation.SwapAsync(own, payload, differences).ConfigureAwait(false);
-        bool isWhole = await link.Conversation.ConfirmAsync(isGood: failure.Text is null).ConfigureAwait(false);
+        // If the connection breaks or falls silent, these two throw, and the state stays as it was.
+        Failure failure = await link.Conversation.SwapAsync(own, theirs).ConfigureAwait(false);
+        bool isConfirmed = await link.Conversation.ConfirmAsync(isGood: failure.Text is null).ConfigureAwait(false);
         if (failure.Text is not null)
             return failure;
-        if (!isWhole)
+        if (!isConfirmed)
             return new(FailureKind.Checksum, $"{link.PeerName} could not use the parameters: they were damaged in transit");
-        bool isRefused = Apply(link, payload, own, factor, began, isOwn);
+        bool isRefused = Apply(link, theirs, own, factor, began, isOwn);
+
         lock (worker.Gate)
         {
             worker.Pace.Exchanged(worker.Now - began, link.Memory is null ? isDifference : null, isOwn);
-            _differing.Exchanged(link.Peer, differences, isRefused);
+            _differing.Exchanged(link.Peer, theirs.Differences, isRefused);
         }
 
         return default;
@@ -196,7 +184,7 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
             {
                 lock (worker.Gate)
                 {
-                    results.Averaged(link, factor, began, payload.Differences?.ByteLength ?? own.Length, isOwn);
+                    worker.Results.Averaged(link, factor, began, payload.Differences?.ByteLength ?? own.Length, isOwn);
                     Publish(next, theirs, own, factor);
                 }
             }
@@ -243,7 +231,7 @@ internal sealed class GossipAveraging(WorkerContext worker, Connections connecti
         if (isOwn)
         {
             lock (worker.Gate)
-                results.Rejected(theirs, reason);
+                worker.Results.Rejected(theirs, reason);
         }
     }
 

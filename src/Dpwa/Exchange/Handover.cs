@@ -16,9 +16,6 @@ internal sealed class Handover(Action? begin = null, IHost? host = null) : IValu
     private object? _state;
     private int _hasEnded;
 
-    /// <summary>Whether a flow waits.</summary>
-    public bool IsAwaited => Volatile.Read(ref _continue) is not null;
-
     /// <summary>Waits for the end. If that has come already, the flow simply goes on.</summary>
     public ValueTask WaitAsync() => Interlocked.Exchange(ref _hasEnded, 0) == 1 ? default : new(this, token: 0);
 

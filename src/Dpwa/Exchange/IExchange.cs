@@ -2,17 +2,14 @@ using Dpwa.Exchange.Peers;
 
 namespace Dpwa.Exchange;
 
-/// <summary>A method of exchanging with one peer. <see cref="Worker"/> selects the peer, and tries another one if it fails.</summary>
+/// <summary>A method of exchanging with one peer. <see cref="StepExchange"/> selects the peer, and tries another one if it fails.</summary>
 internal interface IExchange
 {
-    /// <summary>Whether this worker may ask now. The caller holds <see cref="WorkerContext.Gate"/>.</summary>
+    /// <summary>Whether this worker may ask now. The caller holds <see cref="Worker.Gate"/>.</summary>
     bool IsFree { get; }
 
     /// <summary>Whether an exchange that a peer has asked for is under way.</summary>
     bool IsAnswering => false;
-
-    /// <summary>Whether <c>UpdateWait</c> needs the result of the exchange that this step has begun.</summary>
-    bool IsAwaited => false;
 
     /// <summary>Asks a peer for an exchange, and carries it out. Returns why there was none.</summary>
     ValueTask<Failure> ExchangeAsync(PeerRecord peer);

@@ -8,7 +8,7 @@ namespace Dpwa.Exchange;
 /// Copies the model of a random peer to a worker that joins late. It ends when the model is here, when no peer has one that has
 /// been trained longer, or after a time.
 /// </summary>
-internal sealed class LateJoin(WorkerContext worker, Questions questions)
+internal sealed class LateJoin(Worker worker)
 {
     private const int MaxFailures = 3;
 
@@ -89,7 +89,7 @@ internal sealed class LateJoin(WorkerContext worker, Questions questions)
     {
         if (isOnlyIfNewer)
         {
-            Reply greeting = await questions.AskAsync(peer, worker.Message(MessageType.Ping, peer.Id)).ConfigureAwait(false);
+            Reply greeting = await worker.Questions.AskAsync(peer, worker.Message(MessageType.Ping, peer.Id)).ConfigureAwait(false);
             greeting.Body?.Dispose();
             if (!greeting.IsSuccess)
                 return greeting;
@@ -97,7 +97,7 @@ internal sealed class LateJoin(WorkerContext worker, Questions questions)
                 return new(new(FailureKind.NothingNewer, $"the model of {worker.Describe(peer.Id)} is not newer"));
         }
 
-        Reply model = await questions.AskAsync(peer, worker.Message(MessageType.Fetch, peer.Id)).ConfigureAwait(false);
+        Reply model = await worker.Questions.AskAsync(peer, worker.Message(MessageType.Fetch, peer.Id)).ConfigureAwait(false);
         if (!model.IsSuccess || model.Header.Round <= WorkerState.MaxRounds)
             return model;
         model.Body!.Dispose();

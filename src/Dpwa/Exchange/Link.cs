@@ -33,13 +33,14 @@ internal sealed class Link : IDisposable
     private byte[]? _question;
     private TimeSpan _patienceForAnswer;
     private bool _insists;
-    private bool _isWaiting;
+    private bool _isQueued;
+    private bool _hasAsker;
 
     /// <param name="duplex">The connection.</param>
     /// <param name="worker">This worker.</param>
     /// <param name="peer">The id of the peer that this worker has connected to; 0 if the peer has opened the connection, until it
     /// says who it is.</param>
-    public Link(IDuplex duplex, WorkerContext worker, ulong peer = 0)
+    public Link(IDuplex duplex, Worker worker, ulong peer = 0)
     {
         (Duplex, Worker, Peer, IsMine) = (duplex, worker, peer, peer != 0);
         Place = new(this);
@@ -56,7 +57,7 @@ internal sealed class Link : IDisposable
 
     public IDuplex Duplex { get; }
 
-    public WorkerContext Worker { get; }
+    public Worker Worker { get; }
 
     public Watchdog Watchdog { get; }
 
@@ -127,9 +128,15 @@ internal sealed class Link : IDisposable
 
         // The next message may come in hours. The thread that has ended a conversation must not wait for it.
         _release ??= new(host: Worker.Host);
+        _answer ??= new();
+        lock (_turn)
+        {
+            _isQueued = _insists && !HasEnded;
+            _hasAsker = TrySendQuestion() || _isQueued;
+            if (!_hasAsker)
+                return default;
+        }
 
-        // The question goes out as soon as the caller waits; otherwise, the answer could come too early.
-        _answer ??= new(begin: SendQuestion);
         return _answer.WaitAsync();
     }
 
@@ -168,8 +175,7 @@ internal sealed class Link : IDisposable
 
         lock (_turn)
             (IsFailureKnown, _use) = (IsFailureKnown || _use == Use.Asking, Use.Ended);
-        if (_answer is { IsAwaited: true })
-            ContinueAsker();
+        ContinueAsker();
     }
 
     /// <summary>Answers the peer's question.</summary>
@@ -281,7 +287,7 @@ internal sealed class Link : IDisposable
             if (HasEnded || (haveBothAsked && IsMine))
                 return false;
             if (haveBothAsked)
-                (_isWaiting, IsAskedInstead) = (_insists, !_insists);
+                (_isQueued, IsAskedInstead) = (_insists, !_insists);
             _use = Use.Answering;
         }
 
@@ -297,7 +303,7 @@ internal sealed class Link : IDisposable
         lock (_turn)
         {
             _use = Use.Free;
-            if (_isWaiting)
+            if (_isQueued)
                 TrySendQuestion();
         }
 
@@ -306,22 +312,18 @@ internal sealed class Link : IDisposable
             Retire();
     }
 
+    /// <summary>Continues the caller of <see cref="AskAsync"/>, if one waits.</summary>
     private void ContinueAsker()
-    {
-        Worker.LetTrainerLeave();
-        _answer!.TryResume();
-    }
-
-    private void SendQuestion()
     {
         lock (_turn)
         {
-            _isWaiting = _insists && !HasEnded;
-            if (TrySendQuestion() || _isWaiting)
+            if (!_hasAsker)
                 return;
+            _hasAsker = false;
         }
 
-        _answer!.TryResume();
+        Worker.LetTrainerLeave();
+        _answer!.Resume();
     }
 
     /// <summary>Sends the question, unless the connection is in use. The caller holds the turn, so nothing else is sent.</summary>
@@ -329,7 +331,7 @@ internal sealed class Link : IDisposable
     {
         if (!TryUse(Use.Asking))
             return false;
-        _isWaiting = false;
+        _isQueued = false;
         Watchdog.Start(_patienceForAnswer);
         Duplex.Post(_question);
         return true;

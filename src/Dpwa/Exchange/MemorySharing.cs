@@ -9,7 +9,7 @@ namespace Dpwa.Exchange;
 /// Agrees with a peer, once on each connection, to read each other's states in memory instead of sending them. Whether both are on
 /// one host shows when each opens the other's memory.
 /// </summary>
-internal sealed class MemorySharing(WorkerContext worker, Connections connections)
+internal sealed class MemorySharing(Worker worker)
 {
     /// <summary>
     /// Asks a peer, unless the two have already talked about it. Returns a failure if the peer does not answer, or if the options
@@ -21,13 +21,13 @@ internal sealed class MemorySharing(WorkerContext worker, Connections connection
         string? problem = "this worker has none";
         if (worker.Memory is not null)
         {
-            Link? link = connections.Find(peer);
+            Link? link = worker.Connections.Find(peer);
             if (link is null or { Memory: null, WhyNoMemory: null })
             {
                 Failure failure = await AskAsync(peer).ConfigureAwait(false);
                 if (failure.Text is not null)
                     return failure;
-                link = connections.Find(peer);
+                link = worker.Connections.Find(peer);
             }
 
             problem = link?.WhyNoMemory;
@@ -39,7 +39,7 @@ internal sealed class MemorySharing(WorkerContext worker, Connections connection
     }
 
     /// <summary>Answers a peer that has asked.</summary>
-    public static async ValueTask AnswerAsync(WorkerContext worker, Link link)
+    public static async ValueTask AnswerAsync(Worker worker, Link link)
     {
         if (worker.Memory is null)
         {
@@ -54,7 +54,7 @@ internal sealed class MemorySharing(WorkerContext worker, Connections connection
     private async ValueTask<Failure> AskAsync(PeerRecord peer)
     {
         MessageHeader question = worker.Message(MessageType.MapRequest, peer.Id);
-        using Answer answer = await connections.AskAsync(peer, question).ConfigureAwait(false);
+        using Answer answer = await worker.Connections.AskAsync(peer, question).ConfigureAwait(false);
         if (answer.Link is not { } link)
             return answer.Failure;
         if (answer.Failure.Text is null)

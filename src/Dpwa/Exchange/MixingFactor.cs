@@ -8,10 +8,10 @@ namespace Dpwa.Exchange;
 /// <c>divergence_threshold</c>), or with the user's <see cref="GossipRule"/>. Reports an invalid factor and an unusable loss
 /// once.
 /// </summary>
-internal sealed class MixingFactor(WorkerContext worker, DpwaOptions options)
+internal sealed class MixingFactor(Worker worker)
 {
     /// <summary>Whether losses are used, so that invalid ones matter.</summary>
-    private bool UsesLoss => options.Interpolation == "loss" || options.DivergenceThreshold > 0;
+    private bool UsesLoss => worker.Options.Interpolation == "loss" || worker.Options.DivergenceThreshold > 0;
 
     /// <summary>
     /// Computes the factor, after which both workers belong to one training. Returns why there is none, or null. An
@@ -21,7 +21,7 @@ internal sealed class MixingFactor(WorkerContext worker, DpwaOptions options)
     {
         a = Configured(worker.Clock, header.Clock, loss, header.Loss);
         string? problem = null;
-        if (options.Rule is { } rule)
+        if (worker.Options.Rule is { } rule)
         {
             try
             {
@@ -51,7 +51,7 @@ internal sealed class MixingFactor(WorkerContext worker, DpwaOptions options)
     {
         if (!UsesLoss || IsUsable(loss))
             return null;
-        string user = options.Interpolation == "loss" ? "interpolation 'loss'" : "divergence_threshold";
+        string user = worker.Options.Interpolation == "loss" ? "interpolation 'loss'" : "divergence_threshold";
         string problem = $"the loss is {loss}, but {user} needs a finite number of 0 or more: this step has no exchange";
         worker.Log.Once("loss")?.FactorFailed(problem);
         return problem;
@@ -68,13 +68,13 @@ internal sealed class MixingFactor(WorkerContext worker, DpwaOptions options)
     /// </summary>
     private double Configured(double clock, double peerClock, double loss, double peerLoss)
     {
-        double factor = options.Interpolation switch
+        double factor = worker.Options.Interpolation switch
         {
             "clock" => Share(peerClock, clock),
             "loss" => Share(loss, peerLoss),
-            _ => options.ConstantValue,
+            _ => worker.Options.ConstantValue,
         };
-        double threshold = options.DivergenceThreshold;
+        double threshold = worker.Options.DivergenceThreshold;
         return threshold > 0 && loss < threshold ? factor * (loss / threshold) : factor;
     }
 

@@ -9,10 +9,10 @@ namespace Dpwa.Exchange;
 /// The exchange of the original dpwa (arXiv 1611.04581): copies the newest parameters of a peer, which the trainer then averages
 /// with its own. The peer does not change.
 /// </summary>
-internal sealed class Pull(WorkerContext worker, Connections connections, Questions questions, MixingFactor factor, StepResults results)
-    : IExchange
+internal sealed class Pull(Worker worker) : IExchange
 {
-    private readonly MemorySharing _sharing = new(worker, connections);
+    private readonly MemorySharing _sharing = new(worker);
+    private readonly MixingFactor _factor = new(worker);
 
     /// <summary>The peer's parameters, until the trainer takes them.</summary>
     private Reply? _fetched;
@@ -20,9 +20,6 @@ internal sealed class Pull(WorkerContext worker, Connections connections, Questi
 
     /// <inheritdoc/>
     public bool IsFree => _fetched is null;
-
-    /// <inheritdoc/>
-    public bool IsAwaited => true;
 
     /// <inheritdoc/>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
@@ -34,7 +31,7 @@ internal sealed class Pull(WorkerContext worker, Connections connections, Questi
         _askedAt = worker.Now;
 
         // No snapshot is averaged with twice.
-        Reply reply = await questions
+        Reply reply = await worker.Questions
             .AskAsync(peer, worker.Message(MessageType.Fetch, peer.Id) with
             {
                 Flags = MessageHeader.NewerOnly,
@@ -44,7 +41,7 @@ internal sealed class Pull(WorkerContext worker, Connections connections, Questi
             .ConfigureAwait(false);
         if (!reply.IsSuccess)
             return reply.Failure;
-        if (factor.JudgeLossOf(reply.Header) is { Text: not null } fault)
+        if (_factor.JudgeLossOf(reply.Header) is { Text: not null } fault)
         {
             reply.Body!.Dispose();
             return fault;
@@ -60,17 +57,17 @@ internal sealed class Pull(WorkerContext worker, Connections connections, Questi
 
     /// <summary>
     /// Hands the fetched parameters to the trainer, which averages and disposes them. The clock becomes <c>c_i ← a·c_j + (1−a)·c_i</c>,
-    /// with the peer's clock at the time of publishing. The caller holds <see cref="WorkerContext.Gate"/>.
+    /// with the peer's clock at the time of publishing. The caller holds <see cref="Worker.Gate"/>.
     /// </summary>
     public UpdateResult Take(double loss, out IPayload? theirs)
     {
         (Reply reply, theirs) = (_fetched!.Value, null);
-        results.Forget();
-        UpdateResult result = results.Of(reply.Header, factor: 0, _askedAt, reply.Body!.Length);
-        if (factor.Compute(reply.Header, result.Age, loss, out double a) is { } unusable)
+        worker.Results.Forget();
+        UpdateResult result = worker.Results.Of(reply.Header, factor: 0, _askedAt, reply.Body!.Length);
+        if (_factor.Compute(reply.Header, result.Age, loss, out double a) is { } unusable)
         {
             Discard();
-            return results.Rejection(reply.Header, $"the parameters of {result.Peer} are not averaged: {unusable}");
+            return worker.Results.Rejection(reply.Header, $"the parameters of {result.Peer} are not averaged: {unusable}");
         }
 
         (theirs, _fetched) = (reply.Body, null);
@@ -78,7 +75,7 @@ internal sealed class Pull(WorkerContext worker, Connections connections, Questi
         return result with { Factor = a };
     }
 
-    /// <summary>Drops the fetched parameters, if there are any. The caller holds <see cref="WorkerContext.Gate"/>.</summary>
+    /// <summary>Drops the fetched parameters, if there are any. The caller holds <see cref="Worker.Gate"/>.</summary>
     public void Discard()
     {
         _fetched?.Body!.Dispose();

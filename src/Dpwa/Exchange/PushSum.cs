@@ -11,7 +11,7 @@ namespace Dpwa.Exchange;
 /// the weights: <c>s ← s + (ŝ − s)·ŵ/(w + ŵ)</c> and <c>w ← w + ŵ</c>. So the sum of all weights stays the same, and that of all
 /// weighted models.
 /// </summary>
-internal sealed class PushSum(WorkerContext worker, Connections connections, SharedState state, StepResults results) : IExchange
+internal sealed class PushSum(Worker worker, SharedState state) : IExchange
 {
     /// <summary>
     /// The largest ratio of a gift's weight to the receiver's. A gift then moves the receiver by 80 % at most, and never replaces its
@@ -25,13 +25,6 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
     private readonly ReceiveBuffers _buffers = new();
     private bool _isAnswering;
 
-    /// <summary>The weight of this worker's state.</summary>
-    public double Weight
-    {
-        get => worker.Weight;
-        private set => worker.Weight = value;
-    }
-
     /// <summary>
     /// Called before each gift counts, for tests, with the peer's message, this worker's state and the next one.
     /// </summary>
@@ -41,7 +34,7 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
     public bool IsAnswering => _isAnswering;
 
     /// <inheritdoc/>
-    public bool IsFree => !_isAnswering && worker.Newest is not null && Weight > MinWeight;
+    public bool IsFree => !_isAnswering && worker.Newest is not null && worker.Weight > MinWeight;
 
     /// <inheritdoc/>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
@@ -49,10 +42,10 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
     {
         // A worker that is much faster than its peers would otherwise give away all of its weight, and the next gift replace its model.
         // After a while it asks again, because the peer may have given its weight to others.
-        if (Weight * MaxShare < peer.Weight && worker.Now < peer.AnsweredAt + worker.Options.Timeout)
+        if (worker.Weight * MaxShare < peer.Weight && worker.Now < peer.AnsweredAt + worker.Options.Timeout)
             return new(FailureKind.Busy, "the peer has much more weight than this worker, so it gives first; this is normal");
         double part = PartFor(peer);
-        using Answer answer = await connections.AskAsync(peer, Offer(peer.Id, part)).ConfigureAwait(false);
+        using Answer answer = await worker.Connections.AskAsync(peer, Offer(peer.Id, part)).ConfigureAwait(false);
         if (answer.Link is { } link)
             peer.Weight = link.Theirs.Weight;
         return answer.Failure.Text is null ? await GiveAsync(answer.Link!, part).ConfigureAwait(false) : answer.Failure;
@@ -63,7 +56,7 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
     {
         if (!TryBeginToAnswer(link.Theirs))
         {
-            link.Answer(worker.Message(MessageType.Refusal, link.Peer) with { Reason = RefusalReason.Busy, Weight = Weight });
+            link.Answer(worker.Message(MessageType.Refusal, link.Peer) with { Reason = RefusalReason.Busy, Weight = worker.Weight });
             return;
         }
 
@@ -71,7 +64,7 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
         {
             TimeSpan began = worker.Now;
             using IncomingPayload gift = _buffers.Rent(worker.Layout!);
-            link.Answer(worker.Message(MessageType.Accepted, link.Peer) with { Weight = Weight });
+            link.Answer(worker.Message(MessageType.Accepted, link.Peer) with { Weight = worker.Weight });
             Failure failure = await link.Conversation.MoveAsync(give: null, gift).ConfigureAwait(false);
             bool isGood = failure.Text is null && Take(link, gift, began);
             await link.Conversation.ConfirmAsync(isGood).ConfigureAwait(false);
@@ -96,7 +89,7 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
             lock (worker.Gate)
             {
                 gift = worker.Newest!.Lease();
-                Weight -= part;
+                worker.Weight -= part;
             }
         }
 
@@ -108,14 +101,14 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
                 await link.Conversation.MoveAsync(gift, take: null).ConfigureAwait(false);
                 isGiven = true;
                 isGiven = await link.Conversation.ConfirmAsync(isGood: true).ConfigureAwait(false);
-                return isGiven ? default : new(FailureKind.Busy, $"{worker.Describe(link.Peer)} could not use the parameters");
+                return isGiven ? default : new(FailureKind.Busy, $"{link.PeerName} could not use the parameters");
             }
             finally
             {
                 lock (worker.Writer)
                 {
                     lock (worker.Gate)
-                        Weight += isGiven ? 0 : part;
+                        worker.Weight += isGiven ? 0 : part;
                 }
             }
         }
@@ -129,16 +122,16 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
         {
             if (worker.Newest is not { } own)
                 return false;
-            double factor = offer.Weight / (Weight + offer.Weight);
+            double factor = offer.Weight / (worker.Weight + offer.Weight);
             if (state.Average(gift, offer, own, factor, out _) is not { } next)
                 return false;
             Exchanged?.Invoke(offer, own, next);
             lock (worker.Gate)
             {
-                Weight += offer.Weight;
+                worker.Weight += offer.Weight;
                 worker.Clock += factor * (offer.Clock - worker.Clock);
                 worker.Publish(next, own.Loss);
-                results.Averaged(link, factor, began, gift.Length, isOwn: false);
+                worker.Results.Averaged(link, factor, began, gift.Length, isOwn: false);
             }
 
             return true;
@@ -149,7 +142,7 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
     private double PartFor(PeerRecord peer)
     {
         lock (worker.Gate)
-            return peer.Weight > 0 ? Math.Min(Weight / 2, MaxShare * peer.Weight) : Weight / 2;
+            return peer.Weight > 0 ? Math.Min(worker.Weight / 2, MaxShare * peer.Weight) : worker.Weight / 2;
     }
 
     private MessageHeader Offer(ulong peer, double weight) => worker.Message(MessageType.Offer, peer, worker.Newest) with
@@ -162,7 +155,7 @@ internal sealed class PushSum(WorkerContext worker, Connections connections, Sha
     {
         lock (worker.Gate)
         {
-            bool isFair = offer.Weight > 0 && offer.Weight <= MaxShare * Weight;
+            bool isFair = offer.Weight > 0 && offer.Weight <= MaxShare * worker.Weight;
             if (_isAnswering || worker.IsFinal || worker.Newest is null || !isFair)
                 return false;
             if (worker.Peers.Record(offer.Sender) is { } peer)

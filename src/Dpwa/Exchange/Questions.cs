@@ -18,7 +18,7 @@ internal readonly record struct Reply(Failure Failure, MessageHeader Header = de
 }
 
 /// <summary>Asks peers for what they answer with a body: a model, a layout, or the state of the final merge.</summary>
-internal sealed class Questions(WorkerContext worker, Connections connections)
+internal sealed class Questions(Worker worker)
 {
     private const long MaxText = 4 * 1024;
 
@@ -28,7 +28,7 @@ internal sealed class Questions(WorkerContext worker, Connections connections)
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<Reply> AskAsync(PeerRecord peer, MessageHeader question)
     {
-        using Answer answer = await connections.AskAsync(peer, question).ConfigureAwait(false);
+        using Answer answer = await worker.Connections.AskAsync(peer, question).ConfigureAwait(false);
         if (answer.Failure.Text is not null)
             return new(answer.Failure) { Cause = answer.Cause };
         Link link = answer.Link!;

@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using Dpwa.Exchange.Peers;
 using Dpwa.Model;
@@ -10,7 +11,7 @@ namespace Dpwa.Exchange;
 /// The exchange that a step begins: asks one peer after the other until one takes part. It waits only once for an address at which
 /// nothing answers: from then on, connections are opened in the background.
 /// </summary>
-internal sealed class StepExchange(WorkerContext worker, Connections connections, Questions questions, StepResults results)
+internal sealed class StepExchange(Worker worker)
 {
     /// <summary>
     /// The number of peers without new parameters after which an exchange ends, so that a worker that is much faster than its peers
@@ -29,8 +30,9 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
     private readonly GossipRule _rule =
         worker.Options.Rule ?? (worker.Options.Topology == Topology.Hosts ? new HostRule() : new RandomRule());
 
-    private readonly Handover _next = new();
     private readonly HashSet<ulong> _connecting = [];
+    private ConfiguredValueTaskAwaitable<bool>.ConfiguredValueTaskAwaiter _running;
+    private Action? _end;
     private ulong _number;
     private volatile bool _isUnderWay;
     private string _whyNoneIsAvailable = NoneAvailable;
@@ -50,26 +52,19 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
 
     private bool MayAsk => worker is { IsClosing: false, IsFinal: false, Method.IsFree: true };
 
-    /// <summary>Begins an exchange. Call it only if none is under way.</summary>
+    /// <summary>Begins an exchange, and returns when that waits for its peer. Call it only if none is under way.</summary>
+    [SuppressMessage("Reliability", "CA2012", Justification = "End takes the result, once. A Task would allocate in each step.")]
     public void Begin()
     {
         _isUnderWay = true;
-
-        // RunAsync goes on here, until it has sent its question.
-        lock (worker.Trainer)
-            _next.Resume();
-    }
-
-    /// <summary>Carries out the exchanges, one after the other.</summary>
-    public async Task RunAsync()
-    {
-        while (true)
+        _number++;
+        lock (worker.Beginning)
         {
-            await _next.WaitAsync().ConfigureAwait(false);
-            _number++;
-            await ExchangeAsync().ConfigureAwait(false);
-            _isUnderWay = false;
-            worker.Changed?.Invoke();
+            _running = AskPeersAsync().ConfigureAwait(false).GetAwaiter();
+            if (_running.IsCompleted)
+                End();
+            else
+                _running.UnsafeOnCompleted(_end ??= End);
         }
     }
 
@@ -83,7 +78,7 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
         }
 
         TimeSpan began = worker.Now;
-        Reply greeting = await questions.AskAsync(peer, worker.Message(MessageType.Ping, peer.Id)).ConfigureAwait(false);
+        Reply greeting = await worker.Questions.AskAsync(peer, worker.Message(MessageType.Ping, peer.Id)).ConfigureAwait(false);
         greeting.Body?.Dispose();
         lock (worker.Gate)
             _connecting.Remove(peer.Id);
@@ -93,7 +88,7 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
 
     /// <summary>Asks one peer after the other. Returns whether one has taken part.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<bool> ExchangeAsync()
+    private async ValueTask<bool> AskPeersAsync()
     {
         TimeSpan end = worker.Now + worker.Deadline;
         for (int tried = 0, unchanged = 0; worker.Now < end && unchanged < MaxUnchanged; tried++)
@@ -122,7 +117,7 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
             if (worker.IsClosing)
                 return false;
             if (!worker.ConnectsAhead)
-                connections.Finished(peer);
+                worker.Connections.Finished(peer);
 
             // A peer that has shut down does not listen any more. That is no failure.
             if (peer.Left && failure.IsAway)
@@ -138,10 +133,17 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
         return false;
     }
 
+    private void End()
+    {
+        _running.GetResult();
+        _isUnderWay = false;
+        worker.Changed?.Invoke();
+    }
+
     /// <summary>Asks a peer that trains another model where the two differ.</summary>
     private async ValueTask<Failure> ExplainAsync(PeerRecord peer, Failure failure)
     {
-        Reply reply = await questions.AskAsync(peer, worker.Message(MessageType.LayoutRequest, peer.Id)).ConfigureAwait(false);
+        Reply reply = await worker.Questions.AskAsync(peer, worker.Message(MessageType.LayoutRequest, peer.Id)).ConfigureAwait(false);
         if (!reply.IsSuccess)
             return failure;
         using IncomingPayload body = reply.Body!;
@@ -154,7 +156,7 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
     private bool IsConnected(PeerRecord peer)
     {
         lock (worker.Gate)
-            return !_connecting.Contains(peer.Id) && connections.Find(peer) is not null;
+            return !_connecting.Contains(peer.Id) && worker.Connections.Find(peer) is not null;
     }
 
     /// <summary>Chooses a peer that this exchange has not tried yet. Returns null, and why, if there is none.</summary>
@@ -184,7 +186,10 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
     private PeerRecord? TakeConnected(bool isDue)
     {
         lock (worker.Gate)
-            return MayAsk ? connections.Kept.Where(p => p.IsDue == isDue && IsConnected(p)).FirstOrDefault(worker.Peers.TryTake) : null;
+        {
+            IEnumerable<PeerRecord> connected = worker.Connections.Kept.Where(peer => peer.IsDue == isDue && IsConnected(peer));
+            return MayAsk ? connected.FirstOrDefault(worker.Peers.TryTake) : null;
+        }
     }
 
     private PeerRecord? Draw(out string? why)
@@ -245,6 +250,6 @@ internal sealed class StepExchange(WorkerContext worker, Connections connections
     private void Failed(PeerRecord? peer, in Failure failure)
     {
         lock (worker.Gate)
-            results.Failed(peer is null ? null : worker.NameOf(peer.Id), failure, hasNeverMet: peer is { Incarnation: 0 });
+            worker.Results.Failed(peer is null ? null : worker.NameOf(peer.Id), failure, hasNeverMet: peer is { Incarnation: 0 });
     }
 }

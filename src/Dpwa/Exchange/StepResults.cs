@@ -4,9 +4,9 @@ namespace Dpwa.Exchange;
 
 /// <summary>
 /// The results of the exchanges since the last step, for the result of <c>UpdateWait</c>. The caller of each method holds
-/// <see cref="WorkerContext.Gate"/>.
+/// <see cref="Worker.Gate"/>.
 /// </summary>
-internal sealed class StepResults(WorkerContext worker)
+internal sealed class StepResults(Worker worker)
 {
     private UpdateResult? _own;
     private (IncomingResult Result, TimeSpan Age)? _incoming;
@@ -41,10 +41,9 @@ internal sealed class StepResults(WorkerContext worker)
     public void Rejected(in MessageHeader theirs, string reason) => _own = Rejection(theirs, reason);
 
     /// <summary>Returns the result of the step, and forgets it.</summary>
-    /// <param name="isUnderWay">Whether this worker is still in an exchange that it has begun.</param>
-    public UpdateResult Take(bool isUnderWay)
+    public UpdateResult Take()
     {
-        UpdateResult result = _own ?? Nothing(isUnderWay ? UpdateOutcome.Late : UpdateOutcome.NotFetching);
+        UpdateResult result = _own ?? Nothing(worker.Exchange.IsUnderWay ? UpdateOutcome.Late : UpdateOutcome.NotFetching);
         if (_incoming is var (only, age) && result.Outcome != UpdateOutcome.Averaged)
             result = new(UpdateOutcome.Averaged, only.Peer, only.Factor, only.PeerClock, only.PeerLoss, only.Bytes, default) { Age = age };
         result = result with { Incoming = _incoming?.Result };

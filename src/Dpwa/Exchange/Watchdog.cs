@@ -7,14 +7,14 @@ internal sealed class Watchdog : IDisposable
     private const int LeastBytes = 64 * 1024;
 
     private readonly IDuplex _duplex;
-    private readonly WorkerContext _worker;
+    private readonly Worker _worker;
     private readonly ITimer _timer;
     private TimeSpan _patience;
     private TimeSpan _deadline = TimeSpan.MaxValue;
     private int _moved;
 
     /// <summary>Starts the timeout for the first message.</summary>
-    public Watchdog(IDuplex duplex, WorkerContext worker, bool isAsking)
+    public Watchdog(IDuplex duplex, Worker worker, bool isAsking)
     {
         (_duplex, _worker) = (duplex, worker);
         _patience = PatienceOf(isAsking);

@@ -1,235 +1,337 @@
 using Dpwa.Averaging;
+using Dpwa.Exchange.Peers;
 using Dpwa.Model;
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 
 namespace Dpwa.Exchange;
 
 /// <summary>
-/// A worker: it exchanges with one peer in each step, and answers the others at any time. The trainer's thread calls the methods that
-/// are named after its calls. None of them waits; <see cref="WorkerContext.Changed"/> tells when to look again.
+/// A worker: it exchanges with one peer in each step, and answers the others at any time. This is what all of its conversations share: its
+/// identity, its newest state and its peers.
 /// </summary>
 internal sealed class Worker
 {
-    /// <summary>The most exchanges for which a trainer waits in a step.</summary>
-    private const int MostAhead = 2;
+    private static readonly TimeSpan TwinMemory = TimeSpan.FromMinutes(1);
 
-    private static readonly TimeSpan LeastWait = TimeSpan.FromMilliseconds(1);
+    private readonly long _start;
+    private TimeSpan? _toldOfTwin;
+    private ulong _lastRequest;
+    private ulong _lastSequence;
 
-    private readonly WorkerContext _context;
-    private readonly Connections _connections;
-    private readonly Questions _questions;
-    private readonly StepExchange _exchange;
-    private readonly StepResults _results;
-    private readonly MixingFactor _factor;
-    private double _loss;
-    private int _ahead;
-    private TimeSpan _aheadSince;
-
-    /// <param name="context">Who this worker is.</param>
-    /// <param name="status">Returns the body of the answer to a status question.</param>
-    public Worker(WorkerContext context, Func<MessageHeader, byte[]> status)
+    public Worker(DpwaNode self, DpwaOptions options, Membership members, Random random, ulong incarnation, IHost host, WorkerLog log)
     {
-        _context = context;
-        _connections = new Connections(context, new Answers(context, status));
-        _questions = new Questions(context, _connections);
-        _results = new StepResults(context);
-        _factor = new MixingFactor(context, context.Options);
-        _exchange = new StepExchange(context, _connections, _questions, _results);
-        _ = _exchange.RunAsync();
+        (Name, Id, Cluster, Incarnation) = (self.Name, MessageHeader.IdOf(self.Name), MessageHeader.IdOf(options.Cluster), incarnation);
+        (Options, Random, Host, Log) = (options, random, host, log);
+        _start = host.Time.GetTimestamp();
+        Weight = 1.0 / Math.Max(1, members.Nodes.Length);
+
+        // Whoever has no incarnation is no worker, but may have the certificate of one.
+        Peers = new(members, incarnation == 0 ? 0 : Id, random);
+        (Connections, Questions, Exchange, Results) = (new(this), new(this), new(this), new(this));
     }
 
-    /// <summary>The method of exchanging; null before <see cref="Bind"/>.</summary>
-    public IExchange? Method => _context.Method;
+    /// <summary>
+    /// Protects what follows, and what the conversations share. It is held for moments, never while data is sent, received or
+    /// averaged.
+    /// </summary>
+    public Lock Gate { get; } = new();
+
+    /// <summary>Held while the next <see cref="State"/> is written. Take it before <see cref="Gate"/>.</summary>
+    public Lock Writer { get; } = new();
+
+    /// <summary>
+    /// Held by the trainer's thread while it begins an exchange, until the question has been sent.
+    /// </summary>
+    public Lock Beginning { get; } = new();
+
+    public string Name { get; }
+
+    public ulong Id { get; }
+
+    public ulong Cluster { get; }
+
+    public ulong Incarnation { get; }
+
+    public DpwaOptions Options { get; }
+
+    public IHost Host { get; }
+
+    public Random Random { get; }
+
+    /// <summary>The log. Write to it without a lock, because the user's logger may be slow.</summary>
+    public WorkerLog Log { get; }
+
+    public PeerTable Peers { get; }
+
+    public Connections Connections { get; }
+
+    public Questions Questions { get; }
+
+    public StepExchange Exchange { get; }
+
+    public StepResults Results { get; }
+
+    /// <summary>How long steps and exchanges take.</summary>
+    public Pace Pace { get; } = new();
+
+    /// <summary>The time since the start of the worker.</summary>
+    public TimeSpan Now => Host.Time.GetElapsedTime(_start);
+
+    /// <summary>The layout of the model; null until it is known.</summary>
+    public ParameterLayout? Layout { get; private set; }
+
+    /// <summary>The memory of the snapshots if peers on this host may read it; otherwise, null.</summary>
+    public ISharedMemory? Memory { get; set; }
+
+    /// <summary>The maximum duration of an exchange with all peers that are tried. It depends on the size of the model.</summary>
+    public TimeSpan Deadline => Options.DeadlineFor(Layout?.PayloadLength ?? 0);
+
+    /// <summary>The parameters that peers get; null until the model is known.</summary>
+    public SharedState? State { get; private set; }
+
+    /// <summary>The method of exchanging; null until the model is known.</summary>
+    public IExchange? Method { get; private set; }
 
     /// <summary>This worker's final merge; null before the first.</summary>
-    public FinalMerge? Merge => _context.Merge;
+    public FinalMerge? Merge { get; set; }
 
-    /// <summary>This worker's search for the model of a peer; null before the first.</summary>
-    public LateJoin? Join { get; private set; }
+    /// <summary>Returns the body of the answer to a status question.</summary>
+    public Func<MessageHeader, byte[]> Status { get; init; } = static _ => [];
 
-    /// <summary>true if the next step publishes and may exchange; false if it is local (<c>exchange_every</c>).</summary>
-    public bool ExchangesNext => (_context.Round + 1) % _context.Options.ExchangeEvery == 0;
+    /// <summary>Called when something has ended for which the trainer may be waiting.</summary>
+    public Action? Changed { get; set; }
 
-    public bool HasTrained { get; private set; }
+    /// <summary>The state that peers get; null before the first.</summary>
+    public Snapshot? Newest => State?.Newest;
 
-    /// <summary>The part of its training that the worker has reached.</summary>
-    public WorkerPhase Phase =>
-        _context.IsFinal ? Merge!.IsActive ? WorkerPhase.Merging : WorkerPhase.Merged
-        : HasTrained ? WorkerPhase.Training
-        : WorkerPhase.Starting;
+    /// <summary>The clock: it increases by 1 with each step, and is averaged like the model.</summary>
+    public double Clock { get; set; }
 
-    /// <summary>The last loss that is a number. It is sent with the parameters.</summary>
-    public double Loss
-    {
-        get => _loss;
-        set => _loss = double.IsFinite(value) ? value : _loss;
-    }
+    /// <summary>The number of steps that have started.</summary>
+    public long Round { get; set; }
+
+    /// <summary>The weight of this worker's state in a push-sum. All workers start with 1/N.</summary>
+    public double Weight { get; set; }
+
+    /// <summary>The training that this worker's model belongs to.</summary>
+    public Training Training { get; set; }
+
+    /// <summary>Whether what exchanges bring points the same way, step after step (<see cref="Averaging.Drift"/>).</summary>
+    public bool HasDrift { get; set; }
+
+    /// <summary>Whether this worker is in its final merge, or has finished it, and so neither begins nor accepts exchanges.</summary>
+    public bool IsFinal { get; set; }
+
+    /// <summary>Whether an address was silent, so that this worker opens connections before it needs them.</summary>
+    public bool ConnectsAhead { get; set; }
+
+    public bool IsClosing { get; set; }
+
+    public bool HasTrained { get; set; }
+
+    /// <summary>The bytes of models that this worker has sent.</summary>
+    public long BytesSent { get; private set; }
+
+    /// <summary>Called with each snapshot that peers get, for tests.</summary>
+    public Action<Snapshot>? Published { get; set; }
 
     /// <summary>Sets the model, once.</summary>
-    /// <param name="layout">The layout of the model.</param>
-    /// <param name="state">The parameters that peers get.</param>
     public void Bind(ParameterLayout layout, SharedState state)
     {
-        (_context.Layout, _context.State) = (layout, state);
-        _context.Pace.ModelBytes = layout.PayloadLength;
-        IExchange method = _context.Options.Exchange switch
+        (Layout, State, Pace.ModelBytes) = (layout, state, layout.PayloadLength);
+        IExchange method = Options.Exchange switch
         {
-            ExchangeKind.Swap => new GossipAveraging(_context, _connections, state, _results),
-            ExchangeKind.PushSum => new PushSum(_context, _connections, state, _results),
-            _ => new Pull(_context, _connections, _questions, _factor, _results),
+            ExchangeKind.Swap => new GossipAveraging(this, state),
+            ExchangeKind.PushSum => new PushSum(this, state),
+            _ => new Pull(this),
         };
-        lock (_context.Gate)
-            _context.Method = method;
+        lock (Gate)
+            Method = method;
     }
 
-    /// <summary>Serves a connection that a peer has opened.</summary>
-    public ValueTask AcceptedAsync(IDuplex duplex) => _connections.AcceptedAsync(duplex);
-
-    /// <summary>
-    /// Starts a step: increases the clock, publishes the snapshot if there is one, and starts an exchange with the configured
-    /// probability unless one is under way. A local step only increases the clock.
-    /// </summary>
-    /// <param name="loss">The current loss; it is sent with the parameters.</param>
-    /// <param name="snapshot">The parameters; null if this step has nothing to publish.</param>
-    public void UpdateSend(double loss, Snapshot? snapshot)
+    /// <summary>Makes a snapshot the one that peers get. The caller holds <see cref="Gate"/>.</summary>
+    public void Publish(Snapshot next, double loss)
     {
-        _context.Pace.Stepped(_context.Now);
-        bool isUsable = _factor.ProblemOf(loss) is null;
-        bool exchanges = ExchangesNext && isUsable && _ahead == 0 && !_exchange.IsUnderWay && !_context.IsClosing;
-        _ahead = 0;
-        lock (_context.Gate)
-        {
-            (_context.Clock, _context.Round) = (_context.Clock + 1, _context.Round + 1);
-            (_context.IsFinal, HasTrained) = (false, true);
-
-            // Without a valid loss, send the largest one, so that peers give these parameters almost no weight.
-            if (snapshot is not null)
-                _context.Publish(snapshot, isUsable ? loss : _context.Newest?.Loss ?? double.MaxValue);
-            double probability = _context.Options.FetchProbability;
-            exchanges = exchanges && (probability >= 1 || _context.Random.NextDouble() < probability);
-        }
-
-        if (exchanges)
-            _exchange.Begin();
-    }
-
-    /// <summary>Whether an exchange that this worker has begun is under way.</summary>
-    public bool IsExchanging => _exchange.IsUnderWay;
-
-    /// <summary>Whether the result of the step is known: with a pull, as soon as its exchange has ended, and otherwise always.</summary>
-    public bool HasResult => !(_exchange.IsUnderWay && Method!.IsAwaited);
-
-    /// <summary>Ends a step, and returns its result.</summary>
-    /// <param name="loss">The current loss. If it is invalid, the step has no exchange.</param>
-    /// <param name="theirs">The parameters with which the trainer has to average the model; it disposes them. Or null.</param>
-    public UpdateResult UpdateWait(double loss, out IPayload? theirs)
-    {
-        (Loss, theirs) = (loss, null);
-        if (_factor.ProblemOf(loss) is { } problem)
-            return StepResults.Nothing(UpdateOutcome.NotFetching, problem);
-        lock (_context.Gate)
-            return Method is Pull { IsFree: false } pull ? pull.Take(loss, out theirs) : _results.Take(_exchange.IsUnderWay);
+        (next.Sequence, next.Clock, next.Loss, next.Round) = (++_lastSequence, Clock, loss, (ulong)Round);
+        (next.Training, next.PublishedAt) = (Training, Now);
+        State!.Publish(next);
+        Published?.Invoke(next);
     }
 
     /// <summary>
-    /// Begins the exchange of the next step already now, so that its gradient sees the result. That pays if the workers train on different
-    /// data, and if it usually takes at most 5 % of a step. If two fit, the second one brings the workers still closer together. Returns
-    /// how long the trainer should wait for it; null if there is none.
+    /// Returns 1 if this worker should take over the model of a peer that has trained more, 0 if the peer should take over this
+    /// worker's, and ½ if they should average.
     /// </summary>
-    public TimeSpan? TryExchangeAhead()
+    public double FactorFor(Snapshot own, in MessageHeader theirs) => TakeoverFactor(own.Progress(Incarnation), theirs) ?? 0.5;
+
+    /// <summary>
+    /// Notes that this worker averages its live model with a peer's. Returns 1 or 0 if one of them should take over the other's model
+    /// instead (see <see cref="FactorFor"/>), and null if not.
+    /// </summary>
+    public double? Meet(in MessageHeader theirs)
     {
-        if (_ahead == 0)
-            _aheadSince = _context.Now;
-        TimeSpan left = _context.Pace.Short - (_context.Now - _aheadSince);
-        bool pays = Method is GossipAveraging { DataDiffer: true } && _ahead < MostAhead && _context.Pace.IsExchangeWithin(left);
-        if (!pays || _exchange.IsUnderWay || !ExchangesNext || _context.Options.FetchProbability < 1 || _context.IsClosing)
-            return null;
-        _ahead++;
-        _exchange.Begin();
-        return left > LeastWait ? left : LeastWait;
+        var own = new Progress(Training, Clock, Incarnation);
+        double? factor = TakeoverFactor(own, theirs);
+        Training = own.After(theirs.Progress, factor);
+        return factor;
     }
 
-    /// <summary>Returns the number of samples for the next batch, see <see cref="DpwaConnection.BatchSize"/>.</summary>
-    public int BatchSize(int usual)
+    private double? TakeoverFactor(Progress own, in MessageHeader theirs) =>
+        Options.Bootstrap == BootstrapSource.None ? null : own.FactorFor(theirs.Progress, age: Options.ExchangeEvery - 1);
+
+    /// <summary>Creates a message of this worker.</summary>
+    /// <param name="type">The type.</param>
+    /// <param name="to">The id of the receiver.</param>
+    /// <param name="about">The snapshot that the message is about; null for the present state.</param>
+    public MessageHeader Message(MessageType type, ulong to, Snapshot? about = null) => new()
     {
-        // Where all data are alike, a few samples would count as much as a whole batch, and only add noise.
-        TimeSpan[] steps = [];
-        lock (_context.Gate)
+        Type = type,
+        Cluster = Cluster,
+        Sender = Id,
+        Receiver = to,
+        HasTwin = HasTwin(to),
+        HasDrift = HasDrift,
+        Training = about?.Training ?? Training,
+        Incarnation = Incarnation,
+        Request = Interlocked.Increment(ref _lastRequest),
+        Sequence = about?.Sequence ?? 0,
+        AgeMicroseconds = about is null ? 0 : (ulong)Math.Max(0, (Now - about.PublishedAt).TotalMicroseconds),
+        Clock = about?.Clock ?? Clock,
+        Loss = about?.Loss ?? 0,
+        Weight = 1,
+        Round = about?.Round ?? (ulong)Round,
+        Fingerprint = Layout?.Fingerprint ?? 0,
+    };
+
+    /// <summary>Notes that a model has been sent to a peer.</summary>
+    public void Sent(PeerRecord? peer, long bytes)
+    {
+        lock (Gate)
         {
-            if (Method is GossipAveraging { HasPeerDrift: true })
-                steps = [.. _context.Peers.Steps];
+            BytesSent += bytes;
+            peer?.BytesSent += bytes;
         }
-
-        return _context.Pace.BatchSize(usual, steps);
-    }
-
-    /// <summary>Publishes a snapshot that the trainer has written outside of <see cref="UpdateSend"/>.</summary>
-    public void Publish(Snapshot next)
-    {
-        lock (_context.Gate)
-            _context.Publish(next, Loss);
-    }
-
-    /// <summary>Looks for a peer that is already training, and copies its model; see <see cref="LateJoin.RunAsync"/>.</summary>
-    public void BeginBootstrap(TimeSpan wait, bool isOptional)
-    {
-        Join = new(_context, _questions);
-        lock (_context.Trainer)
-            _ = Join.RunAsync(wait, isOptional);
     }
 
     /// <summary>
-    /// Starts the final merge, after the trainer has published its parameters. Until the next <see cref="UpdateSend"/>, this worker neither
-    /// starts nor accepts exchanges.
+    /// Waits until the trainer's thread has sent its question. A thread that has the answer, or anything else that continues the
+    /// worker's own work, calls this first: otherwise, the trainer's thread could have to carry out the exchange.
     /// </summary>
-    /// <param name="wait">How long to wait for workers that are still training.</param>
-    /// <param name="hasModel">false if this worker's model cannot be merged, so that the others go on without it.</param>
-    public void BeginMerge(TimeSpan wait, bool hasModel)
+    public void LetTrainerLeave()
     {
-        ulong number = (Merge?.Number ?? 0) + 1;
-        lock (_context.Gate)
-            (_context.Merge, _context.IsFinal) = (new(_context, _connections, _questions, _exchange), true);
-        lock (_context.Trainer)
-            _context.Merge.Begin(number, wait, hasModel);
+        Beginning.Enter();
+        Beginning.Exit();
     }
 
-    /// <summary>Ends the final merge, which has replaced what earlier exchanges have brought.</summary>
-    public MergeResult EndMerge()
+    /// <summary>Waits for a time.</summary>
+    public async ValueTask PauseAsync(TimeSpan time)
     {
-        lock (_context.Gate)
+        var over = new TaskCompletionSource();
+        using ITimer timer = Host.Time.CreateTimer(
+            _ =>
+            {
+                LetTrainerLeave();
+                over.TrySetResult();
+            },
+            null,
+            time,
+            Timeout.InfiniteTimeSpan);
+        await over.Task.ConfigureAwait(false);
+    }
+
+    /// <summary>
+    /// Notes a message: its sender is alive. If two processes use the sender's name or, as the sender says, this worker's, that is
+    /// reported once. Returns the sender's record, if it is a peer.
+    /// </summary>
+    public PeerRecord? Heard(in MessageHeader message)
+    {
+        string? twin = null;
+        PeerRecord? peer;
+        lock (Gate)
         {
-            _results.Forget();
-            (Method as Pull)?.Discard();
+            // Tools may have the certificate of a worker, but no incarnation.
+            peer = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
+            peer?.Heard(Now, message.Incarnation);
+            peer?.Pace.Reached(message.Round, Now);
+            if (message.HasTwin && message.Receiver == Id)
+                (_toldOfTwin, twin) = (Now, Name);
+            else if (peer?.Troubles.HasTwin(Now) is true)
+                twin = NameOf(message.Sender);
         }
 
-        return Merge!.Result;
+        if (twin is not null)
+            Log.Once("twin", twin)?.TwoProcesses(twin);
+        return peer;
     }
+
+    /// <summary>Returns the names that two processes use at the same time, as far as this worker knows.</summary>
+    public IEnumerable<string> Twins() => Now < _toldOfTwin + TwinMemory ? Peers.Twins(Now).Append(Name) : Peers.Twins(Now);
+
+    private bool HasTwin(ulong peer)
+    {
+        lock (Gate)
+            return Peers.HasTwin(peer, Now);
+    }
+
+    /// <summary>Counts and logs that perhaps only the peer has applied an exchange.</summary>
+    public void OneSided(ulong peer, string why)
+    {
+        DpwaMeter.OneSidedSwap(Name);
+        Log.OneSidedSwap(NameOf(peer), why);
+    }
+
+    /// <summary>Logs an exception that nobody expects, and returns it as a failure.</summary>
+    public Failure Unexpected(Exception error)
+    {
+        Log.InternalError(error);
+        return new(FailureKind.Closed, $"an internal error ended the exchange: {error.Message}");
+    }
+
+    /// <summary>Returns the record of a peer, or null if it is none.</summary>
+    public PeerRecord? Record(ulong peer)
+    {
+        lock (Gate)
+            return Peers.Record(peer);
+    }
+
+    /// <summary>Returns the ids of all peers.</summary>
+    public ulong[] PeerIds()
+    {
+        lock (Gate)
+            return [.. Peers.Ids];
+    }
+
+    /// <summary>Returns a peer's name and address, for messages.</summary>
+    public string Describe(ulong peer) => Peers.Find(peer)?.ToString() ?? "a removed peer";
+
+    public string NameOf(ulong worker) => worker == Id ? Name : Peers.Find(worker)?.Name ?? "a removed peer";
 
     /// <summary>Adds a worker, or changes the address of a known one.</summary>
     public void AddPeer(DpwaNode node)
     {
         ulong id = MessageHeader.IdOf(node.Name);
         bool hasMoved;
-        lock (_context.Gate)
+        lock (Gate)
         {
-            hasMoved = _context.Peers.Find(id) is { } known && known != node;
-            _context.Peers.Add(node);
+            hasMoved = Peers.Find(id) is { } known && known != node;
+            Peers.Add(node);
         }
 
         if (hasMoved)
-            _connections.Drop(id);
+            Connections.Drop(id);
     }
 
     /// <summary>Removes a worker. Returns whether it was known.</summary>
     public bool RemovePeer(string name)
     {
-        lock (_context.Gate)
+        lock (Gate)
         {
-            if (!_context.Peers.Remove(name))
+            if (!Peers.Remove(name))
                 return false;
         }
 
-        _connections.Drop(MessageHeader.IdOf(name));
+        Connections.Drop(MessageHeader.IdOf(name));
         return true;
     }
 
@@ -238,16 +340,16 @@ internal sealed class Worker
     /// </summary>
     public bool TryClose()
     {
-        _context.IsClosing = true;
-        return _connections.TryClose();
+        IsClosing = true;
+        return Connections.TryClose();
     }
 
     /// <summary>Shuts down, and ends what is still under way.</summary>
     public void Close()
     {
         if (!TryClose())
-            _connections.AbortBusy();
+            Connections.AbortBusy();
         Merge?.Leave();
-        _context.Changed?.Invoke();
+        Changed?.Invoke();
     }
 }

@@ -29,15 +29,15 @@ public class LateJoinTests
 
         int donor = result.Peer == "w0" ? 0 : 1;
         AssertHas(cluster, 2, donor);
-        Snapshot published = cluster.Node(donor).Context.Newest!;
+        Snapshot published = cluster.Node(donor).Worker.Newest!;
         Assert.Equal((published.Clock, 4, published.Length), (result.Clock, result.Round, result.Bytes));
-        Assert.Equal((result.Clock, result.Round), (cluster.Node(2).Context.Clock, cluster.Node(2).Context.Round));
+        Assert.Equal((result.Clock, result.Round), (cluster.Node(2).Worker.Clock, cluster.Node(2).Worker.Round));
         AssertNothingIsHeld(cluster);
 
         // From now on, it exchanges like any other worker.
         cluster.UpdateSend(2, 1);
         Assert.Equal(UpdateOutcome.Averaged, cluster.UpdateWait(2, 1).Outcome);
-        Assert.Equal(5, cluster.Node(2).Context.Round);
+        Assert.Equal(5, cluster.Node(2).Worker.Round);
     }
 
     [Fact]
@@ -78,7 +78,7 @@ public class LateJoinTests
         Assert.All(results, r => Assert.False(r!.Value.HasModel));
         Assert.All(results, r => Assert.EndsWith("has published nothing yet", r!.Value.Reason, StringComparison.Ordinal));
         Assert.Equal([1f, 2f, 3f], Enumerable.Range(0, 3).Select(i => cluster.Model(i).Values()[0]));
-        Assert.All(Enumerable.Range(0, 3), i => Assert.Equal((0.0, 0L), (cluster.Node(i).Context.Clock, cluster.Node(i).Context.Round)));
+        Assert.All(Enumerable.Range(0, 3), i => Assert.Equal((0.0, 0L), (cluster.Node(i).Worker.Clock, cluster.Node(i).Worker.Round)));
     }
 
     [Fact]
@@ -127,8 +127,8 @@ public class LateJoinTests
         int dead = -1;
         cluster.After(TimeSpan.FromMilliseconds(15), () =>
         {
-            dead = cluster.Node(0).Context.Newest!.IsLeased ? 0 : 1;
-            Assert.True(cluster.Node(dead).Context.Newest!.IsLeased);
+            dead = cluster.Node(0).Worker.Newest!.IsLeased ? 0 : 1;
+            Assert.True(cluster.Node(dead).Worker.Newest!.IsLeased);
             cluster.Kill(dead, silently);
         });
 
@@ -185,7 +185,7 @@ public class LateJoinTests
         cluster.Faults = _ => Slow;
         cluster.Bootstrap(1, Wait, _ => Assert.Fail("it was killed"));
         cluster.Run(TimeSpan.FromMilliseconds(15));
-        Assert.True(cluster.Node(0).Context.Newest!.IsLeased);
+        Assert.True(cluster.Node(0).Worker.Newest!.IsLeased);
         cluster.Kill(1, silently);
         cluster.Restart(1);
 
@@ -209,7 +209,7 @@ public class LateJoinTests
         Assert.False(result.HasModel);
         Assert.Contains("did not answer", result.Reason, StringComparison.Ordinal);
         Assert.Equal(3, directions / 2);
-        Assert.Equal(0, cluster.Node(1).Context.Round);
+        Assert.Equal(0, cluster.Node(1).Worker.Round);
     }
 
     /// <summary>Correct workers never publish such a model, but a hostile one might, so the joiner checks.</summary>
@@ -218,7 +218,7 @@ public class LateJoinTests
     {
         VirtualCluster cluster = Cluster(2, Large);
         Train(cluster, [0], steps: 1);
-        MemoryMarshal.Cast<byte, float>(cluster.Node(0).Context.Newest!.Segment(0).Span)[Large - 1] = float.NaN;
+        MemoryMarshal.Cast<byte, float>(cluster.Node(0).Worker.Newest!.Segment(0).Span)[Large - 1] = float.NaN;
         cluster.Model(1).Values().Fill(5);
 
         BootstrapResult result = Join(cluster, 1);
@@ -234,11 +234,11 @@ public class LateJoinTests
     {
         VirtualCluster cluster = Cluster(2, 3);
         Train(cluster, [0], steps: 1);
-        cluster.Node(0).Context.Newest!.Round = ulong.MaxValue;
+        cluster.Node(0).Worker.Newest!.Round = ulong.MaxValue;
 
         Assert.Contains("has the round", Join(cluster, 1).Reason, StringComparison.Ordinal);
 
-        Assert.Equal(0, cluster.Node(1).Context.Round);
+        Assert.Equal(0, cluster.Node(1).Worker.Round);
     }
 
     [Theory]
@@ -302,7 +302,7 @@ public class LateJoinTests
 
     private static void AssertHas(VirtualCluster cluster, int node, int donor) => Assert.True(
         cluster.Model(node).Segment(0).SequenceEqual(
-            cluster.Node(donor).Context.Newest!.Segment(0).Span[..cluster.Model(node).Segment(0).Length]));
+            cluster.Node(donor).Worker.Newest!.Segment(0).Span[..cluster.Model(node).Segment(0).Length]));
 
-    private static void AssertNothingIsHeld(VirtualCluster cluster) => Assert.False(cluster.Node(0).Context.Newest!.IsLeased);
+    private static void AssertNothingIsHeld(VirtualCluster cluster) => Assert.False(cluster.Node(0).Worker.Newest!.IsLeased);
 }

@@ -202,7 +202,7 @@ public class TakeoverTests
     private static void Resume(VirtualCluster cluster, int worker, double clock)
     {
         cluster.Model(worker).Values().Fill(Trained);
-        (cluster.Node(worker).Context.Clock, cluster.Node(worker).Context.Round) = (clock, (long)clock);
+        (cluster.Node(worker).Worker.Clock, cluster.Node(worker).Worker.Round) = (clock, (long)clock);
     }
 
     private static void Train(VirtualCluster cluster, int[] workers, int steps)

@@ -51,7 +51,7 @@ internal static class Mutants
         ["a question that has to wait is forgotten"] = module =>
             After(
                 Method(module, typeof(Link), "EndConversation"),
-                Loads("_isWaiting"),
+                Loads("_isQueued"),
                 Instruction.Create(OpCodes.Pop),
                 Instruction.Create(OpCodes.Ldc_I4_0)),
         ["a swap takes over the whole difference, not half of it"] = module =>
@@ -213,16 +213,16 @@ internal static class Mutants
     }
 
     /// <summary>
-    /// Loads the modified library, with separate copies of the simulator and this assembly that use it.
+    /// Loads the modified library, with separate copies of the simulator and the tests that use it.
     /// </summary>
     private sealed class Context(MemoryStream changed) : AssemblyLoadContext("mutant", isCollectible: true)
     {
         protected override System.Reflection.Assembly? Load(System.Reflection.AssemblyName name)
         {
-            string here = typeof(Mutants).Assembly.GetName().Name!;
+            Type[] users = [typeof(Mutants), typeof(Dpwa.Fuzz.ClusterScript), typeof(Dpwa.Simulation.VirtualCluster)];
             if (name.Name == typeof(DpwaOptions).Assembly.GetName().Name)
                 return LoadFromStream(new MemoryStream(changed.ToArray()));
-            return name.Name == here || name.Name == typeof(Dpwa.Simulation.VirtualCluster).Assembly.GetName().Name
+            return users.Any(type => type.Assembly.GetName().Name == name.Name)
                 ? LoadFromStream(new MemoryStream(File.ReadAllBytes(Path.Combine(AppContext.BaseDirectory, name.Name + ".dll"))))
                 : null;
         }

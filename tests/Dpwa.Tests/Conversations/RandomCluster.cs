@@ -174,7 +174,7 @@ internal sealed class RandomCluster
     /// </summary>
     private void CheckWeights()
     {
-        double sum = Enumerable.Range(0, _cluster.Count).Select(_cluster.Node).Where(n => !n.Host.IsDown).Sum(n => n.Context.Weight);
+        double sum = Enumerable.Range(0, _cluster.Count).Select(_cluster.Node).Where(n => !n.Host.IsDown).Sum(n => n.Worker.Weight);
         Assert.True(sum <= _weight + 1e-9, $"the weights add up to {sum}, which is more than {_weight}");
         Assert.True(!_isOver || _hasLostWeight || Logged(OneSidedSwap).Count > 0 || sum >= 1 - 1e-9, $"the weights add up to {sum}");
     }
@@ -188,11 +188,11 @@ internal sealed class RandomCluster
                 swaps.Exchanged = (theirs, own, next) => Judge(() => JudgeSwap(worker, theirs, own, next));
                 break;
             case PushSum pushes:
-                pushes.Exchanged = (theirs, own, next) => Judge(() => JudgeGift(worker, pushes, theirs, own, next));
+                pushes.Exchanged = (theirs, own, next) => Judge(() => JudgeGift(worker, theirs, own, next));
                 break;
         }
 
-        node.Context.Published = next => Judge(() => _published[(node.Context.Incarnation, next.Sequence)] = EqualElements.Of(next));
+        node.Worker.Published = next => Judge(() => _published[(node.Worker.Incarnation, next.Sequence)] = EqualElements.Of(next));
         _expected[worker] = Model(worker);
         _replaced.Remove(worker);
         _cluster.After(TimeSpan.FromMilliseconds(_plan.Next(1, 100)), () => Train(worker, node));
@@ -244,7 +244,7 @@ internal sealed class RandomCluster
         if (worker == except || node.Host.IsDown)
             return;
         _hasLostWeight = true;
-        _weight -= (node.Worker.Method as PushSum)?.Weight ?? 0;
+        _weight -= node.Worker.Weight;
         _cluster.Kill(worker, silently: _plan.Next(2) == 0);
         _cluster.After(TimeSpan.FromSeconds(_plan.NextDouble()), () =>
         {
@@ -285,9 +285,9 @@ internal sealed class RandomCluster
     /// <summary>Both sides of a swap move their state by half of the difference, unless one takes over the other's.</summary>
     private void JudgeSwap(int worker, MessageHeader theirs, Snapshot own, Snapshot? next)
     {
-        WorkerContext context = _cluster.Node(worker).Context;
-        double[] newest = EqualElements.Of(context.Newest!), crossed = _published[(theirs.Incarnation, theirs.Sequence)];
-        double factor = context.FactorFor(own, theirs);
+        Worker self = _cluster.Node(worker).Worker;
+        double[] newest = EqualElements.Of(self.Newest!), crossed = _published[(theirs.Incarnation, theirs.Sequence)];
+        double factor = self.FactorFor(own, theirs);
         Assert.Equal(factor > 0, next is not null);
         if (factor == 1)
         {
@@ -303,16 +303,16 @@ internal sealed class RandomCluster
         }
 
         _exchanges[worker]++;
-        if (!_halves.Remove((theirs.Incarnation, theirs.Sequence, context.Incarnation, own.Sequence)))
-            _halves.Add((context.Incarnation, own.Sequence, theirs.Incarnation, theirs.Sequence));
+        if (!_halves.Remove((theirs.Incarnation, theirs.Sequence, self.Incarnation, own.Sequence)))
+            _halves.Add((self.Incarnation, own.Sequence, theirs.Incarnation, theirs.Sequence));
     }
 
     /// <summary>
     /// A gift moves the state by its share of the weight. The giver may have published again since its offer, and then gives that.
     /// </summary>
-    private void JudgeGift(int worker, PushSum pushes, MessageHeader theirs, Snapshot own, Snapshot next)
+    private void JudgeGift(int worker, MessageHeader theirs, Snapshot own, Snapshot next)
     {
-        double factor = theirs.Weight / (pushes.Weight + theirs.Weight);
+        double factor = theirs.Weight / (_cluster.Node(worker).Worker.Weight + theirs.Weight);
         double[] before = EqualElements.Of(own), now = EqualElements.Of(next);
         bool isRight = false;
         for (ulong sequence = theirs.Sequence; _published.TryGetValue((theirs.Incarnation, sequence), out double[]? gift); sequence++)
@@ -332,7 +332,7 @@ internal sealed class RandomCluster
             double a = result.Factor;
             Assert.Equal(_options.ConstantValue, a);
             Same([.. before.Select((x, i) => (1 - a) * x + a * theirs[i])], now, "an average is another");
-            Assert.True(_pulled.Add((_cluster.Node(worker).Context.Incarnation, result.PeerLoss)), "a model was averaged twice");
+            Assert.True(_pulled.Add((_cluster.Node(worker).Worker.Incarnation, result.PeerLoss)), "a model was averaged twice");
             _exchanges[worker]++;
         }
         else
@@ -351,7 +351,7 @@ internal sealed class RandomCluster
         // A worker that was restarted while its only peer hung has never exchanged. The model that is far ahead then counts alone.
         if (_cluster.Count == 2 && _options.Bootstrap == BootstrapSource.Peer)
         {
-            WorkerContext first = _cluster.Node(0).Context, second = _cluster.Node(1).Context;
+            Worker first = _cluster.Node(0).Worker, second = _cluster.Node(1).Worker;
             bool isOneNew = (first.Training.Origin == 0) != (second.Training.Origin == 0);
             if (isOneNew && Math.Abs(first.Clock - second.Clock) >= Training.FewSteps + _options.ExchangeEvery - 1)
                 mean = Model(first.Clock > second.Clock ? 0 : 1);

@@ -111,7 +111,7 @@ public class AdaptiveTimeTests
         cluster.UpdateSend(1, 1);
         cluster.UpdateSend(0, 1);
         Assert.Equal(UpdateOutcome.Averaged, cluster.UpdateWait(0, 1).Outcome);
-        PeerStatus peer = cluster.Node(0).Context.Peers.Statuses(cluster.Now).Single();
+        PeerStatus peer = cluster.Node(0).Worker.Peers.Statuses(cluster.Now).Single();
         Assert.Equal(0.1, peer.Latency!.Value.TotalSeconds, 1e-2);
         Assert.Equal(4 * Megabytes, peer.Throughput!.Value, 0.1 * Megabytes);
     }
@@ -142,7 +142,7 @@ public class AdaptiveTimeTests
         cluster.Run(TimeSpan.FromMinutes(10));
         Assert.InRange(steps, 200, 100_000);
         Assert.InRange(
-            Enumerable.Range(0, asking).Sum(i => cluster.Node(i).Context.Peers.Statuses(cluster.Now).Sum(p => p.Failures)),
+            Enumerable.Range(0, asking).Sum(i => cluster.Node(i).Worker.Peers.Statuses(cluster.Now).Sum(p => p.Failures)),
             0,
             failing * steps);
 
@@ -172,7 +172,7 @@ public class AdaptiveTimeTests
         /// <summary>The duration of the last step, in seconds.</summary>
         public double Waited { get; private set; }
 
-        public PeerStatus Peer => _cluster.Node(0).Context.Peers.Statuses(_cluster.Now).Single();
+        public PeerStatus Peer => _cluster.Node(0).Worker.Peers.Statuses(_cluster.Now).Single();
 
         /// <summary>Runs a step, as soon as the peer has published and may be asked.</summary>
         public UpdateResult Step()

@@ -1,4 +1,3 @@
-using Dpwa.Exchange;
 using Dpwa.Simulation;
 using Dpwa.Tests.Network;
 using Dpwa.Tests.Support;
@@ -57,7 +56,7 @@ public class PushSumWeightTests
                 }
             }
 
-            least = Math.Min(least, Enumerable.Range(1, Nodes - 1).Min(i => ((PushSum)cluster.Node(i).Worker.Method!).Weight));
+            least = Math.Min(least, Enumerable.Range(1, Nodes - 1).Min(i => cluster.Node(i).Worker.Weight));
         }
 
         Assert.InRange(most, 0.1, 0.8 + 1e-9);

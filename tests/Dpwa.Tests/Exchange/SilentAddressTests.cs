@@ -69,7 +69,7 @@ public class SilentAddressTests
         cluster.UpdateSend(2, 1);
         for (
             int step = 0;
-            cluster.Node(0).Context.Peers.Statuses(cluster.Now).Single(p => p.Name == "w2")
+            cluster.Node(0).Worker.Peers.Statuses(cluster.Now).Single(p => p.Name == "w2")
                 is { Exchanges: 0, LastFailure: not Dpwa.FailureKind.None };
             step++)
         {

@@ -28,9 +28,9 @@ internal sealed class SimulatedCluster : ITestCluster
 
     public Task<UpdateResult> Wait(int node, double loss = 1) => Task.FromResult(_cluster.UpdateWait(node, loss));
 
-    public double Clock(int node) => _cluster.Node(node).Context.Clock;
+    public double Clock(int node) => _cluster.Node(node).Worker.Clock;
 
-    public IReadOnlyList<PeerStatus> Peers(int node) => _cluster.Node(node).Context.Peers.Statuses(_cluster.Now);
+    public IReadOnlyList<PeerStatus> Peers(int node) => _cluster.Node(node).Worker.Peers.Statuses(_cluster.Now);
 
     public void Kill(int node)
     {
@@ -63,7 +63,7 @@ internal sealed class SimulatedCluster : ITestCluster
     {
         _cluster.Run(TimeSpan.FromSeconds(60));
         for (int i = 0; i < _down.Length; i++)
-            Assert.True(_down[i] || _cluster.Node(i).Context.Newest is not { IsLeased: true }, $"w{i + 1}'s snapshot is still held");
+            Assert.True(_down[i] || _cluster.Node(i).Worker.Newest is not { IsLeased: true }, $"w{i + 1}'s snapshot is still held");
         return Task.CompletedTask;
     }
 

@@ -1,7 +1,6 @@
-using Dpwa.Averaging;
+using Dpwa.Background;
 using Dpwa.Exchange;
 using Dpwa.Exchange.Peers;
-using Dpwa.Model;
 using Dpwa.Network;
 using Dpwa.Protocol;
 using Dpwa.Security;
@@ -16,10 +15,9 @@ internal sealed class NetworkWorker : IAsyncDisposable
     private static readonly ParameterLayout Layout = ParameterLayout.Flat(300_000);
 
     private readonly SocketHost _host;
-    private readonly SharedState _state = new(new SnapshotStore(Layout), new(meetsFreshWeights: true));
     private readonly VirtualModel _model = new(Layout);
-    private readonly WorkerContext _context;
     private readonly Worker _worker;
+    private readonly Trainer _trainer;
     private int _exchanges;
 
     /// <param name="name">The name.</param>
@@ -43,23 +41,23 @@ internal sealed class NetworkWorker : IAsyncDisposable
         };
         NodeIdentity? identity = encrypts ? Identities.Member(name) : null;
         _host = new SocketHost(options, identity);
-        _context = new WorkerContext(
+        _worker = new Worker(
             self, options, new Membership(options.Nodes), new Random(1), MessageHeader.IdOf(name), _host, new(new RecordingLogs()));
-        _worker = new Worker(_context, static _ => []);
-        _worker.Bind(Layout, _state);
+        _trainer = new Trainer(_worker, _model);
+        _trainer.Bind(Layout);
         if (_worker.Method is Dpwa.Exchange.GossipAveraging swaps)
             swaps.Exchanged = (_, _, _) => Interlocked.Increment(ref _exchanges);
         _model.Values().Fill(value);
-        Node = self with { Port = DuplexPair.PortOf(_host.Listen(self, _worker.AcceptedAsync)[0]) };
+        Node = self with { Port = DuplexPair.PortOf(_host.Listen(self, _worker.Connections.AcceptedAsync)[0]) };
     }
 
     public DpwaNode Node { get; }
 
     /// <summary>The weight in a push-sum.</summary>
-    public double Weight => _context.Weight;
+    public double Weight => _worker.Weight;
 
     /// <summary>Held while the worker averages.</summary>
-    public Lock Writer => _context.Writer;
+    public Lock Writer => _worker.Writer;
 
     public int Exchanges => Volatile.Read(ref _exchanges);
 
@@ -78,7 +76,7 @@ internal sealed class NetworkWorker : IAsyncDisposable
     public void Step()
     {
         Share();
-        _worker.UpdateSend(loss: 1, snapshot: null);
+        _trainer.UpdateSend(loss: 1);
     }
 
     public async ValueTask DisposeAsync()
@@ -87,12 +85,5 @@ internal sealed class NetworkWorker : IAsyncDisposable
         await _host.DisposeAsync();
     }
 
-    private void Share()
-    {
-        lock (_context.Writer)
-        {
-            if (_state.Take(_model) is { } next)
-                _worker.Publish(next);
-        }
-    }
+    private void Share() => new LiveModel(_worker, _model).Share();
 }

@@ -201,7 +201,7 @@ public class RejectionTests
 
     private static DpwaOptions Options(double timeout) => new() { Timeout = TimeSpan.FromSeconds(timeout) };
 
-    private static WorkerContext Worker(string name, DpwaOptions options, SocketHost host) =>
+    private static Worker Worker(string name, DpwaOptions options, SocketHost host) =>
         new(new(name, "127.0.0.1", 0), options, new Membership([]), new Random(1), incarnation: 1, host, new(NullLogger.Instance));
 
     /// <summary>The worker w1, which serves one connection.</summary>

@@ -80,7 +80,7 @@ public class GoldenFrameTests
         }
 
         var cluster = new VirtualCluster(new DpwaOptions { Nodes = [new("w2", "virtual", 1)] }, GoldenFrames.Layout, seed: 1);
-        using var link = new Link(duplex, cluster.Node(0).Context);
+        using var link = new Link(duplex, cluster.Node(0).Worker);
         await link.ServeAsync(asked => asked.AnswerAsync(header, body));
         return [.. duplex.Sent];
     }

@@ -21,15 +21,14 @@ public class OfferFaultTests
         for (int round = 0; round < 60; round++)
         {
             Round(cluster);
-            Assert.Equal(1, Enumerable.Range(0, Nodes).Sum(i => Pushes(i).Weight), 12);
+            Assert.Equal(1, Enumerable.Range(0, Nodes).Sum(i => cluster.Node(i).Worker.Weight), 12);
             Assert.Equal(mass, Mass(), 5);
         }
 
         Assert.All(Enumerable.Range(0, Nodes), i => Assert.Equal(mass, cluster.Model(i).Values()[0], 1e-2));
 
-        PushSum Pushes(int node) => (PushSum)cluster.Node(node).Worker.Method!;
 
-        double Mass() => Enumerable.Range(0, Nodes).Sum(i => Pushes(i).Weight * cluster.Model(i).Values()[0]);
+        double Mass() => Enumerable.Range(0, Nodes).Sum(i => cluster.Node(i).Worker.Weight * cluster.Model(i).Values()[0]);
     }
 
     /// <summary>
@@ -56,7 +55,7 @@ public class OfferFaultTests
             float[] values = cluster.Model(survivor).Values().ToArray();
             Assert.True(values.All(v => v == survivor) || values.All(v => v == 0.5f), $"at {at} ms: {string.Join(' ', values)}");
             seen.Add(values[0]);
-            Assert.False(cluster.Node(survivor).Context.Newest!.IsLeased);
+            Assert.False(cluster.Node(survivor).Worker.Newest!.IsLeased);
         }
 
         Assert.Equal(2, seen.Count);
@@ -95,14 +94,14 @@ public class OfferFaultTests
             for (int other = 1; other < Nodes; other++)
                 Assert.True(worker.RemovePeer($"w{other}"));
             cluster.Run(TimeSpan.FromMinutes(1));
-            Assert.False(cluster.Node(0).Context.Newest!.IsLeased);
+            Assert.False(cluster.Node(0).Worker.Newest!.IsLeased);
             cluster.UpdateWait(0, 1);
 
             for (int other = 1; other < Nodes; other++)
                 worker.AddPeer(new DpwaNode($"w{other}", "virtual", 45_000 + other));
             cluster.UpdateSend(0, 1);
             cluster.Run(Step);
-            Assert.Equal(1, cluster.Node(0).Context.Peers.Statuses(cluster.Now).Count(peer => peer.BytesSent > 0));
+            Assert.Equal(1, cluster.Node(0).Worker.Peers.Statuses(cluster.Now).Count(peer => peer.BytesSent > 0));
         }
     }
 

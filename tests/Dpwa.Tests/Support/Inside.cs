@@ -1,7 +1,6 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Averaging;
 using Dpwa.Background;
-using Dpwa.Exchange;
 using Dpwa.Model;
 
 namespace Dpwa.Tests.Support;
@@ -18,16 +17,13 @@ internal static class Inside
     public static int Leased(DpwaConnection connection) =>
         StateOf(connection) is { } state ? SnapshotsOf(StoreOf(state)).Count(s => s is { IsLeased: true }) : 0;
 
-    public static SharedState? StateOf(DpwaConnection connection) => RuntimeOf(connection).Context.State;
+    public static SharedState? StateOf(DpwaConnection connection) => RuntimeOf(connection).Worker.State;
 
     /// <summary>Returns the number of connections that the worker still serves.</summary>
-    public static int Open(DpwaConnection connection) => ConnectionsOf(RuntimeOf(connection).Worker).All().Length;
+    public static int Open(DpwaConnection connection) => RuntimeOf(connection).Worker.Connections.All().Length;
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_runtime")]
     private static extern ref WorkerRuntime RuntimeOf(DpwaConnection connection);
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_connections")]
-    private static extern ref Connections ConnectionsOf(Worker worker);
 
     // The parameter of the constructor.
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<store>P")]

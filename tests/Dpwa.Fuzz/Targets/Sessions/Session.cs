@@ -30,12 +30,12 @@ internal sealed class Session
 
     /// <summary>Whether the worker has exchanged.</summary>
     public bool HasExchanged =>
-        _worker.Context.Training.Origin != 0 || _worker.Context.Peers.Statuses(_cluster.Now).Any(peer => peer.Exchanges > 0);
+        _worker.Worker.Training.Origin != 0 || _worker.Worker.Peers.Statuses(_cluster.Now).Any(peer => peer.Exchanges > 0);
 
     /// <summary>Trains for some steps. Throws if the worker breaks a promise.</summary>
     public void Run()
     {
-        TimeSpan wait = _worker.Context.Deadline;
+        TimeSpan wait = _worker.Worker.Deadline;
         if (_settings.Has(SessionSettings.HasEnds))
             Await(done => _cluster.Bootstrap(0, wait, _ => done()), 4 * wait);
         for (int step = 0; step < 3; step++)
@@ -55,7 +55,7 @@ internal sealed class Session
     private void Step()
     {
         _cluster.UpdateSend(0, loss: 1);
-        Await(done => _cluster.UpdateWait(0, loss: 1, _ => done()), _worker.Context.Deadline);
+        Await(done => _cluster.UpdateWait(0, loss: 1, _ => done()), _worker.Worker.Deadline);
     }
 
     /// <summary>Whatever has happened, the worker continues to ask.</summary>
@@ -64,7 +64,7 @@ internal sealed class Session
         _cluster.Run(Rest);
         int before = _peer.Calls;
         Step();
-        _cluster.Run(_worker.Context.Deadline);
+        _cluster.Run(_worker.Worker.Deadline);
         Require(_peer.Calls > before, "the worker does not ask any more");
     }
 
@@ -72,14 +72,14 @@ internal sealed class Session
     {
         _worker.Worker.Close();
         _cluster.Run(Rest);
-        WorkerContext context = _worker.Context;
+        Worker worker = _worker.Worker;
         Require(_worker.Host.Connections == 0, "a connection is still open");
-        Require(!context.Newest!.IsLeased, "a snapshot is still leased");
-        Require(double.IsFinite(context.Clock) && context.Clock >= 0, "the clock is not a finite number ≥ 0");
-        Require(_worker.Worker.Method is not PushSum { Weight: not (> 0 and < double.PositiveInfinity) }, "the weight is not a number > 0");
+        Require(!worker.Newest!.IsLeased, "a snapshot is still leased");
+        Require(double.IsFinite(worker.Clock) && worker.Clock >= 0, "the clock is not a finite number ≥ 0");
+        Require(worker.Weight is > 0 and < double.PositiveInfinity, "the weight is not a number > 0");
         for (int i = 0; i < FrameBytes.Layout.Tensors.Length; i++)
             Require(FiniteCopy.IsFinite(_worker.Model.Segment(i), FrameBytes.Layout.Tensors[i].Type), "the model is not finite");
-        foreach (PeerStatus status in context.Peers.Statuses(_cluster.Now))
+        foreach (PeerStatus status in worker.Peers.Statuses(_cluster.Now))
         {
             if (status.LastError is { } error)
                 ForPeople.Check(error);
