@@ -51,6 +51,21 @@ public class DifferenceTests
         Assert.Equal(one, seen);
     }
 
+    /// <summary>A model of 500 MB has so many blocks. With a checksum of 16 bits, some of them moved on one side only.</summary>
+    [Fact]
+    public void None_of_half_a_million_differences_that_do_not_fit_is_taken_for_a_small_one()
+    {
+        const float step = 1f / 1024;
+        float[] one = [1, 2, 3], other = [1 + 19 * step, 2 - 35 * step, 3 + 50 * step], seen = new float[3];
+        byte[] encoded = new byte[DifferenceCodec.EncodedBlock];
+        Assert.Equal(0, Enumerable.Range(0, 500_000).Count(block =>
+        {
+            DifferenceCodec.Encode(other, DifferenceCodec.FirstScale, 1, block, encoded);
+            DifferenceCodec.Decode(encoded, one, DifferenceCodec.FirstScale, 1, block, seen, out _);
+            return !one.SequenceEqual(seen);
+        }));
+    }
+
     /// <summary>
     /// Workers that do not train come to agree, and the sum of their models stays the same. If a connection breaks, at most one of two
     /// sides has averaged, and all values stay in between.
@@ -203,7 +218,7 @@ public class DifferenceTests
         Assert.Equal(areDifferences, bytes < 2 * Length);
 
         long Exchanges() => Enumerable.Range(0, cluster.Count).Sum(i =>
-            cluster.Node(i).Context.Peers.Statuses(cluster.Now).Sum(peer => peer.Exchanges));
+            cluster.Node(i).Worker.Peers.Statuses(cluster.Now).Sum(peer => peer.Exchanges));
     }
 
     private static VirtualCluster Cluster(

@@ -15,7 +15,7 @@ internal static unsafe class DifferenceCodec
     public const int Block = 256;
 
     /// <summary>The size of an encoded block in bytes: two values in each, and a checksum of the whole numbers.</summary>
-    public const int EncodedBlock = Half + sizeof(ushort);
+    public const int EncodedBlock = Half + sizeof(uint);
 
     /// <summary>The scale of a block that nobody has exchanged yet: a step of 2^-10.</summary>
     public const byte FirstScale = 120;
@@ -72,7 +72,7 @@ internal static unsafe class DifferenceCodec
 
         for (int i = 0; i < Half; i++)
             encoded[i] = (byte)((steps[i] & 15) | (steps[i + Half] << 4));
-        MemoryMarshal.Write(encoded[Half..], (ushort)Vector.Sum(check));
+        MemoryMarshal.Write(encoded[Half..], Vector.Sum(check));
     }
 
     /// <summary>
@@ -119,7 +119,7 @@ internal static unsafe class DifferenceCodec
             (most, size) = (Math.Max(most, Math.Max(largest[i], -smallest[i])), Math.Max(size, magnitude[i]));
 
         // 8 steps below could also be 8 above, so both sides refuse them.
-        bool fits = most < 8 && (ushort)Vector.Sum(check) == MemoryMarshal.Read<ushort>(encoded[Half..]);
+        bool fits = most < 8 && Vector.Sum(check) == MemoryMarshal.Read<uint>(encoded[Half..]);
         new ReadOnlySpan<float>(fits ? values : x, own.Length).CopyTo(theirs);
 
         // Rounding is right on average, but a step far above the values would now and then change one beyond recognition. How large
@@ -175,8 +175,11 @@ internal static unsafe class DifferenceCodec
     /// directions.
     /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private static Vector<uint> Check(Vector<int> whole, Vector<uint> random) =>
-        (((Vector.AsVectorUInt32(whole) * 0x9E3779B1) ^ random) * 0x85EBCA77) >>> 16;
+    private static Vector<uint> Check(Vector<int> whole, Vector<uint> random)
+    {
+        Vector<uint> hash = ((Vector.AsVectorUInt32(whole) * 0x9E3779B1) ^ random) * 0x85EBCA77;
+        return hash ^ (hash >>> 16);
+    }
 
     private static float StepOf(byte scale) => MathF.ScaleB(Roots[scale & 3], (scale - ScaleOfOne) >> 2);
 }
