@@ -17,7 +17,8 @@ internal sealed class Pace
 
     private TimeSpan? _lastStep;
     private TimeSpan _step, _sample, _exchange, _whole, _difference;
-    private int _batch, _lastBatch, _exchanges, _wholeExchanges;
+    private int _batch, _lastBatch, _exchanges;
+    private bool _hasRetriedWhole;
 
     public long ModelBytes { get; set; }
 
@@ -52,7 +53,7 @@ internal sealed class Pace
     /// and for the compiler. It counts only if differences, too, take longer than their coding explains.
     /// </summary>
     private bool IsNetworkVerySlow =>
-        _whole > Long && _whole > 5 * _difference && (_wholeExchanges > 1 || _difference.TotalSeconds > ModelBytes / SlowestCoding);
+        _whole > Long && _whole > 5 * _difference && (_hasRetriedWhole || _difference.TotalSeconds > ModelBytes / SlowestCoding);
 
     public void Stepped(TimeSpan now)
     {
@@ -93,7 +94,7 @@ internal sealed class Pace
         if (isDifference is null)
             return;
         _exchanges++;
-        _wholeExchanges += isDifference.Value ? 0 : 1;
+        _hasRetriedWhole |= !isDifference.Value && _difference > TimeSpan.Zero;
 
         // How long it takes if nothing else delays it.
         ref TimeSpan ofKind = ref isDifference.Value ? ref _difference : ref _whole;

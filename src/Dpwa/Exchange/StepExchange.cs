@@ -135,7 +135,16 @@ internal sealed class StepExchange(Worker worker)
 
     private void End()
     {
-        _running.GetResult();
+        try
+        {
+            _running.GetResult();
+        }
+        catch (Exception e)
+        {
+            // The trainer may wait for the end.
+            worker.Unexpected(e);
+        }
+
         _isUnderWay = false;
         worker.Changed?.Invoke();
     }

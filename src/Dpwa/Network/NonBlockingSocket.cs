@@ -120,7 +120,7 @@ internal sealed class NonBlockingSocket : IDisposable
     {
         Accepting.Enter();
         Accepting.Exit();
-        _arrival.TryResume();
+        _arrival.Resume();
     });
 
     /// <summary>

@@ -34,7 +34,7 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
     }
 
     /// <summary>Lets a read that waits look whether something has come.</summary>
-    public void Continue() => _arrival.TryResume();
+    public void Continue() => _arrival.Resume();
 
     /// <summary>Sends what was written. Returns false if the system does not take all of it yet.</summary>
     /// <exception cref="IOException">The connection has ended.</exception>

@@ -25,6 +25,9 @@ public class PaceTests
     {
         Pace pace = Trained(megabytes);
         pace.Exchanged(TimeSpan.FromMilliseconds(first), isDifference: false, isOwn: true);
+
+        // A worker may answer one peer while it asks another.
+        pace.Exchanged(TimeSpan.FromMilliseconds(first), isDifference: false, isOwn: false);
         Assert.InRange(Differences(pace, 20, whole, difference), 0, 2);
         Assert.InRange(Differences(pace, 100, whole, difference), 0, whole < 500 ? 0 : 5);
     }
