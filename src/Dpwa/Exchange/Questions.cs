@@ -33,7 +33,7 @@ internal sealed class Questions(Worker worker)
             return new(answer.Failure) { Cause = answer.Cause };
         Link link = answer.Link!;
         MessageHeader header = link.Theirs;
-        if (Check(question, header, peer.Id) is { Text: not null } fault)
+        if (Check(question, header, link) is { Text: not null } fault)
         {
             link.Abort();
             return new(fault);
@@ -60,12 +60,12 @@ internal sealed class Questions(Worker worker)
     }
 
     /// <summary>Returns a failure if the body of an answer must not be received.</summary>
-    private Failure Check(in MessageHeader question, in MessageHeader answer, ulong peer)
+    private Failure Check(in MessageHeader question, in MessageHeader answer, Link link)
     {
         if (answer.Type == MessageType.Snapshot && answer.Fingerprint != worker.Layout!.Fingerprint)
-            return new(FailureKind.OtherModel, $"{Name()} sent the parameters of another model");
+            return new(FailureKind.OtherModel, $"{link.PeerName} sent the parameters of another model");
         if (answer.Type == MessageType.Snapshot && question.Wanted != 0 && question.Wanted != answer.Sequence)
-            return new(FailureKind.Protocol, $"{Name()} sent other parameters than requested");
+            return new(FailureKind.Protocol, $"{link.PeerName} sent other parameters than requested");
         long longest = answer.Type switch
         {
             MessageType.Snapshot => worker.Layout!.PayloadLength,
@@ -79,9 +79,6 @@ internal sealed class Questions(Worker worker)
             : answer.BodyLength > 0 && answer.BodyLength <= (ulong)longest;
         return fits
             ? default
-            : new(FailureKind.Protocol, $"{Name()} announced a body of {answer.BodyLength:N0} bytes; expected {longest:N0}");
-
-        // Only a failure needs it.
-        string Name() => worker.Describe(peer);
+            : new(FailureKind.Protocol, $"{link.PeerName} announced a body of {answer.BodyLength:N0} bytes; expected {longest:N0}");
     }
 }

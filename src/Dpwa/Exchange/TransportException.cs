@@ -1,12 +1,7 @@
 namespace Dpwa.Exchange;
 
 /// <summary>The exception that is thrown when a connection ended or could not be opened.</summary>
-internal sealed class TransportException : Exception
+internal sealed class TransportException(Failure failure, Exception? inner = null) : Exception(failure.Text, inner)
 {
-    /// <summary>Creates an exception for a failure.</summary>
-    public TransportException(Failure failure, Exception? inner = null)
-        : base(failure.Text, inner) => Failure = failure;
-
-    /// <summary>The failure.</summary>
-    public Failure Failure { get; }
+    public Failure Failure => failure;
 }

@@ -12,8 +12,6 @@ namespace Dpwa.Exchange;
 /// </summary>
 internal sealed class Worker
 {
-    private static readonly TimeSpan TwinMemory = TimeSpan.FromMinutes(1);
-
     private readonly long _start;
     private TimeSpan? _toldOfTwin;
     private ulong _lastRequest;
@@ -266,7 +264,7 @@ internal sealed class Worker
     }
 
     /// <summary>Returns the names that two processes use at the same time, as far as this worker knows.</summary>
-    public IEnumerable<string> Twins() => Now < _toldOfTwin + TwinMemory ? Peers.Twins(Now).Append(Name) : Peers.Twins(Now);
+    public IEnumerable<string> Twins() => Now < _toldOfTwin + PeerTroubles.TwinMemory ? Peers.Twins(Now).Append(Name) : Peers.Twins(Now);
 
     private bool HasTwin(ulong peer)
     {

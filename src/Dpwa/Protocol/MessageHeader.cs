@@ -1,11 +1,16 @@
 using System.IO.Hashing;
+using System.Runtime.InteropServices;
 using System.Text;
 using Dpwa.Model;
 using static System.Buffers.Binary.BinaryPrimitives;
 
 namespace Dpwa.Protocol;
 
-/// <summary>The header of a message: 128 bytes. <c>docs/protocol.md</c> specifies the offset of each field.</summary>
+/// <summary>
+/// The header of a message: 128 bytes. Between the version and the checksum are the fields of this struct, in this order, as
+/// <c>docs/protocol.md</c> specifies. Like tensors, they are sent as they are in memory: little-endian.
+/// </summary>
+[StructLayout(LayoutKind.Sequential, Pack = 1)]
 internal readonly record struct MessageHeader
 {
     public const int Size = 128;
@@ -15,9 +20,7 @@ internal readonly record struct MessageHeader
 
     public const byte CurrentVersion = 2;
 
-    private const int ChecksumOffset = 120;
-
-    // Of the byte at offset 12.
+    private const int FieldsOffset = 5, ChecksumOffset = 120;
     private const int Twin = 1, Drift = 2, TooFar = 4;
 
     private static ReadOnlySpan<byte> Magic => "DPWA"u8;
@@ -45,17 +48,20 @@ internal readonly record struct MessageHeader
     /// </summary>
     public uint Flags { get; init; }
 
+    private readonly byte _bits, _trainingNumber;
+    private readonly ushort _trainingOrigin;
+
     /// <summary>Whether another process uses the receiver's name at the same time.</summary>
-    public bool HasTwin { get; init; }
+    public bool HasTwin { get => (_bits & Twin) != 0; init => _bits = BitsWith(Twin, value); }
 
     /// <summary>Whether the workers seem to train on different data.</summary>
-    public bool HasDrift { get; init; }
+    public bool HasDrift { get => (_bits & Drift) != 0; init => _bits = BitsWith(Drift, value); }
 
     /// <summary>Whether the sender does not average with the receiver, because that one's model is too far away.</summary>
-    public bool Refuses { get; init; }
+    public bool Refuses { get => (_bits & TooFar) != 0; init => _bits = BitsWith(TooFar, value); }
 
     /// <summary>The training that the sender's model belongs to.</summary>
-    public Training Training { get; init; }
+    public Training Training { get => new(_trainingOrigin, _trainingNumber); init => (_trainingOrigin, _trainingNumber) = value; }
 
     /// <summary>The <see cref="IdOf">id</see> of the cluster's name; the next two are those of workers.</summary>
     public ulong Cluster { get; init; }
@@ -123,29 +129,9 @@ internal readonly record struct MessageHeader
     public void Write(Span<byte> destination)
     {
         Span<byte> bytes = destination[..Size];
-        bytes.Clear();
         Magic.CopyTo(bytes);
         bytes[4] = CurrentVersion;
-        bytes[5] = (byte)Type;
-        bytes[6] = (byte)Codec;
-        bytes[7] = (byte)Reason;
-        WriteUInt32LittleEndian(bytes[8..], Flags);
-        bytes[12] = (byte)((HasTwin ? Twin : 0) | (HasDrift ? Drift : 0) | (Refuses ? TooFar : 0));
-        bytes[13] = Training.Number;
-        WriteUInt16LittleEndian(bytes[14..], Training.Origin);
-        WriteUInt64LittleEndian(bytes[16..], Cluster);
-        WriteUInt64LittleEndian(bytes[24..], Sender);
-        WriteUInt64LittleEndian(bytes[32..], Receiver);
-        WriteUInt64LittleEndian(bytes[40..], Incarnation);
-        WriteUInt64LittleEndian(bytes[48..], Request);
-        WriteUInt64LittleEndian(bytes[56..], Sequence);
-        WriteUInt64LittleEndian(bytes[64..], AgeMicroseconds);
-        WriteDoubleLittleEndian(bytes[72..], Clock);
-        WriteDoubleLittleEndian(bytes[80..], Loss);
-        WriteDoubleLittleEndian(bytes[88..], Weight);
-        WriteUInt64LittleEndian(bytes[96..], Round);
-        WriteUInt64LittleEndian(bytes[104..], Fingerprint);
-        WriteUInt64LittleEndian(bytes[112..], BodyLength);
+        MemoryMarshal.Write(bytes[FieldsOffset..ChecksumOffset], this);
         WriteUInt64LittleEndian(bytes[ChecksumOffset..], XxHash3.HashToUInt64(bytes[..ChecksumOffset]));
     }
 
@@ -160,32 +146,11 @@ internal readonly record struct MessageHeader
             return HeaderFault.OtherVersion;
         if (ReadUInt64LittleEndian(bytes[ChecksumOffset..]) != XxHash3.HashToUInt64(bytes[..ChecksumOffset]))
             return HeaderFault.Checksum;
-        header = new MessageHeader
-        {
-            Type = (MessageType)bytes[5],
-            Codec = (PayloadCodec)bytes[6],
-            Reason = (RefusalReason)bytes[7],
-            Flags = ReadUInt32LittleEndian(bytes[8..]),
-            HasTwin = (bytes[12] & Twin) != 0,
-            HasDrift = (bytes[12] & Drift) != 0,
-            Refuses = (bytes[12] & TooFar) != 0,
-            Training = new(ReadUInt16LittleEndian(bytes[14..]), bytes[13]),
-            Cluster = ReadUInt64LittleEndian(bytes[16..]),
-            Sender = ReadUInt64LittleEndian(bytes[24..]),
-            Receiver = ReadUInt64LittleEndian(bytes[32..]),
-            Incarnation = ReadUInt64LittleEndian(bytes[40..]),
-            Request = ReadUInt64LittleEndian(bytes[48..]),
-            Sequence = ReadUInt64LittleEndian(bytes[56..]),
-            AgeMicroseconds = ReadUInt64LittleEndian(bytes[64..]),
-            Clock = ReadDoubleLittleEndian(bytes[72..]),
-            Loss = ReadDoubleLittleEndian(bytes[80..]),
-            Weight = ReadDoubleLittleEndian(bytes[88..]),
-            Round = ReadUInt64LittleEndian(bytes[96..]),
-            Fingerprint = ReadUInt64LittleEndian(bytes[104..]),
-            BodyLength = ReadUInt64LittleEndian(bytes[112..]),
-        };
+        header = MemoryMarshal.Read<MessageHeader>(bytes[FieldsOffset..]);
         return HeaderFault.None;
     }
+
+    private byte BitsWith(int bit, bool isSet) => (byte)(isSet ? _bits | bit : _bits & ~bit);
 }
 
 /// <summary>The reason why bytes are not a valid header.</summary>

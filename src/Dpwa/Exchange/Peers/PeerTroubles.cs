@@ -21,7 +21,7 @@ internal sealed class PeerTroubles
     /// name. One late message from a process that has ended is possible, but not several.
     /// </summary>
     private const int ReturnsOfTwins = 3;
-    private static readonly TimeSpan TwinMemory = TimeSpan.FromMinutes(1);
+    public static readonly TimeSpan TwinMemory = TimeSpan.FromMinutes(1);
 
     private double _score = HighestScore;
     private TimeSpan _scoredAt;
