@@ -10,7 +10,7 @@ namespace Dpwa.Exchange;
 /// do.</param>
 /// <param name="host">Runs the waiting flow instead of the caller of <see cref="Resume"/>, who then goes on at once; null for the
 /// caller.</param>
-internal sealed class Handover(Action? begin = null, IHost? host = null) : IValueTaskSource
+internal class Handover(Action? begin = null, IHost? host = null) : IValueTaskSource
 {
     private static readonly Action<object?> Ended = static _ => { };
 
@@ -18,8 +18,11 @@ internal sealed class Handover(Action? begin = null, IHost? host = null) : IValu
     private Action<object?>? _continue;
     private object? _state;
 
+    /// <summary>Whether the end has come before a flow has begun to wait.</summary>
+    protected bool HasEnded => Volatile.Read(ref _continue) == Ended;
+
     /// <summary>Waits for the end. If that has come already, the flow simply goes on.</summary>
-    public ValueTask WaitAsync() => Interlocked.Exchange(ref _continue, null) == Ended ? default : new(this, token: 0);
+    public ValueTask WaitAsync() => TakeEnd() ? default : new(this, token: 0);
 
     /// <summary>Continues the waiting flow, until it waits again; or the next one that waits, if none does.</summary>
     public void Resume()
@@ -28,25 +31,25 @@ internal sealed class Handover(Action? begin = null, IHost? host = null) : IValu
             Continue(next);
     }
 
+    /// <summary>Returns <see cref="HasEnded"/>, and resets it.</summary>
+    protected bool TakeEnd() => Interlocked.Exchange(ref _continue, null) == Ended;
+
     private void Continue(Action<object?> next)
     {
+        (object? state, _state) = (_state, null);
         Volatile.Write(ref _continue, null);
         if (host is null)
-            next(_state);
+            next(state);
         else
-            RunOn(host, next);
+            RunOn(host, next, state);
     }
 
     // A separate method, because a lambda that captures a variable would always allocate.
-    private void RunOn(IHost host, Action<object?> next)
+    private static void RunOn(IHost host, Action<object?> next, object? state) => host.Run(() =>
     {
-        object? state = _state;
-        host.Run(() =>
-        {
-            next(state);
-            return default;
-        });
-    }
+        next(state);
+        return default;
+    });
 
     void IValueTaskSource.GetResult(short token)
     {
@@ -54,7 +57,7 @@ internal sealed class Handover(Action? begin = null, IHost? host = null) : IValu
 
     ValueTaskSourceStatus IValueTaskSource.GetStatus(short token) => ValueTaskSourceStatus.Pending;
 
-    void IValueTaskSource.OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
+    public void OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
     {
         _state = state;
         if (Interlocked.CompareExchange(ref _continue, continuation, null) == Ended)

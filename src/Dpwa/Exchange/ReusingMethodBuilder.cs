@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using System.Runtime.ExceptionServices;
 using System.Threading.Tasks.Sources;
 
 namespace Dpwa.Exchange;
@@ -15,7 +16,7 @@ internal struct ReusingMethodBuilder<TResult>
     private Exception? _failure;
 
     public readonly ValueTask<TResult> Task =>
-        _frame is { } frame ? new(frame, frame.Version)
+        _frame is { } frame ? new(frame, token: 0)
         : _failure is { } failure ? ValueTask.FromException<TResult>(failure)
         : new(_result!);
 
@@ -34,7 +35,7 @@ internal struct ReusingMethodBuilder<TResult>
         if (_frame is null)
             _result = result;
         else
-            _frame.SetResult(result);
+            _frame.End(result, failure: null);
     }
 
     public void SetException(Exception failure)
@@ -42,7 +43,7 @@ internal struct ReusingMethodBuilder<TResult>
         if (_frame is null)
             _failure = failure;
         else
-            _frame.SetException(failure);
+            _frame.End(default, failure);
     }
 
     public void AwaitOnCompleted<TAwaiter, TMachine>(ref TAwaiter awaiter, ref TMachine machine)
@@ -67,36 +68,38 @@ internal struct ReusingMethodBuilder<TResult>
         return _frame;
     }
 
-    private abstract class Frame : IValueTaskSource<TResult>
+    /// <summary>
+    /// If a method ends just while its caller begins to wait, <see cref="ManualResetValueTaskSourceCore{TResult}"/> would continue that on
+    /// the thread pool, which the user's program may keep busy.
+    /// </summary>
+    private abstract class Frame : Handover, IValueTaskSource<TResult>
     {
-        private ManualResetValueTaskSourceCore<TResult> _end;
+        private (TResult? Result, Exception? Failure) _end;
 
         protected Frame() => Continue = MoveNext;
 
         public Action Continue { get; }
 
-        public short Version => _end.Version;
+        public void End(TResult? result, Exception? failure)
+        {
+            _end = (result, failure);
+            Resume();
+        }
 
-        public void SetResult(TResult result) => _end.SetResult(result);
-
-        public void SetException(Exception failure) => _end.SetException(failure);
-
-        public ValueTaskSourceStatus GetStatus(short token) => _end.GetStatus(token);
-
-        public void OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags) =>
-            _end.OnCompleted(continuation, state, token, flags);
+        public ValueTaskSourceStatus GetStatus(short token) =>
+            !HasEnded ? ValueTaskSourceStatus.Pending
+            : _end.Failure is null ? ValueTaskSourceStatus.Succeeded
+            : ValueTaskSourceStatus.Faulted;
 
         public TResult GetResult(short token)
         {
-            try
-            {
-                return _end.GetResult(token);
-            }
-            finally
-            {
-                _end.Reset();
-                Return();
-            }
+            (TResult? result, Exception? failure) = _end;
+            _end = default;
+            TakeEnd();
+            Return();
+            if (failure is not null)
+                ExceptionDispatchInfo.Throw(failure);
+            return result!;
         }
 
         protected abstract void MoveNext();

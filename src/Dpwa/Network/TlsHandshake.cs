@@ -53,6 +53,7 @@ internal sealed class TlsHandshake(
                 CertificateChainPolicy = Certificates.Policy(identity.Authority, time.GetUtcNow()),
                 RemoteCertificateValidationCallback = peer.Check,
             });
+            return Approve(peer);
         }
         catch (Exception e) when (IsEnd(e))
         {
@@ -64,8 +65,6 @@ internal sealed class TlsHandshake(
                     $"{remote} closed the connection during the TLS handshake ({e.Message}); does it have 'tls' or 'cluster_key', too?"),
                 e);
         }
-
-        return Approve(peer);
     }
 
     /// <summary>

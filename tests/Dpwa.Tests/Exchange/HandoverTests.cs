@@ -1,3 +1,5 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Runtime.CompilerServices;
 using Dpwa.Exchange;
 
 namespace Dpwa.Tests.Exchange;
@@ -26,6 +28,29 @@ public class HandoverTests
         {
             await handover.WaitAsync();
             hasContinued = true;
+        }
+    }
+
+    /// <summary>It once continued on the thread pool, so an exchange hung while the user's program kept that busy.</summary>
+    [Fact]
+    [SuppressMessage("Reliability", "CA2012", Justification = "Takes the steps of an await one by one.")]
+    public void If_a_method_ends_just_while_its_caller_begins_to_wait_the_caller_goes_on_at_once()
+    {
+        var handover = new Handover();
+        ValueTask<int> call = Method();
+        Assert.False(call.IsCompleted);
+        handover.Resume();
+
+        int thread = 0;
+        call.GetAwaiter().UnsafeOnCompleted(() => thread = Environment.CurrentManagedThreadId);
+
+        Assert.Equal(Environment.CurrentManagedThreadId, thread);
+
+        [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+        async ValueTask<int> Method()
+        {
+            await handover.WaitAsync();
+            return 1;
         }
     }
 
