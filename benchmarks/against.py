@@ -3,7 +3,8 @@
 
 Two processes, each on its own core, swap a model over TCP, TLS and shared memory (swap/Program.cs). The table has the median of the
 ratios new / old, and the medians of both in milliseconds. The versions take turns every few steps, because the speed of a
-machine drifts, and are started anew for each run. Needs Linux and two idle cores.
+machine drifts, and are started anew for each run. A worker may decide to send differences, which is other work: see the last column.
+Needs Linux and two idle cores.
 
     python3 benchmarks/against.py HEAD~1
 """
@@ -53,7 +54,7 @@ def read(worker):
 
 
 def compare(old, new, transport, size):
-    """Returns the cells for duration, CPU time, blocked time and allocated bytes."""
+    """Returns the cells for duration, CPU time, blocked time, allocated bytes, and how often whole models crossed."""
     runs = {old: [], new: []}
     for run in range(options.runs):
         with ExitStack() as stack:
@@ -62,9 +63,9 @@ def compare(old, new, transport, size):
             for program in programs * options.pairs:
                 print(file=workers[program].stdin, flush=True)
                 runs[program].append([float(word) for word in read(workers[program]).split()])
-    *times, (_, allocated) = zip(zip(*runs[old]), zip(*runs[new]))
+    *times, (_, allocated), (_, received) = zip(zip(*runs[old]), zip(*runs[new]))
     cells = [f"{median(n / o for o, n in zip(olds, news)):.2f} ({median(news):.3g} / {median(olds):.3g})" for olds, news in times]
-    return [*cells, f"{median(allocated):.0f}"]
+    return [*cells, f"{median(allocated):.0f}", f"{sum(count >= size for count in received)} of {len(received)}"]
 
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -85,7 +86,7 @@ with tempfile.TemporaryDirectory() as folder:
                     ignore=shutil.ignore_patterns("bin", "obj", "*.json"))
     old, new = build(earlier), build(ROOT)
 
-    print("| model | transport | duration | CPU time of both | trainer blocked | bytes allocated |\n|---|---|---|---|---|---|")
+    print("| model | transport | duration | CPU time of both | trainer blocked | bytes allocated | whole models |\n" + "|---" * 7 + "|")
     for megabytes in options.megabytes:
         for transport in options.transports:
             cells = compare(old, new, transport, megabytes * 1_000_000)

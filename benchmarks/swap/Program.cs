@@ -25,6 +25,7 @@ while (connection.UpdateWait(model, loss: 1).Outcome != UpdateOutcome.Averaged)
 for (long start = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(start) < warmUp;)
     Duration();
 string peer = args[3];
+long received = 0;
 Console.WriteLine("ready");
 while (Console.ReadLine() is not null)
 {
@@ -32,8 +33,8 @@ while (Console.ReadLine() is not null)
 
     // Looking for the end of an exchange costs CPU time, so these steps simply take long enough.
     (double Blocked, double Cpu, double Allocated)[] costs = [.. Enumerable.Range(0, Steps).Select(_ => Cost(5 + (int)(2 * duration)))];
-    Console.WriteLine(
-        $"{duration} {Median(costs.Select(c => c.Cpu))} {Median(costs.Select(c => c.Blocked))} {Median(costs.Select(c => c.Allocated))}");
+    Console.Write($"{duration} {Median(costs.Select(c => c.Cpu))} {Median(costs.Select(c => c.Blocked))} ");
+    Console.WriteLine($"{Median(costs.Select(c => c.Allocated))} {received}");
 }
 
 // The milliseconds from UpdateSend until the average is published. The clock is averaged with the model, which shows the moment.
@@ -66,6 +67,7 @@ double Duration()
     blocked += Milliseconds(start);
     allocated = GC.GetTotalAllocatedBytes(precise: true) - allocated;
     cpu = Environment.CpuUsage.TotalTime.TotalMilliseconds + CpuOfPeer() - cpu;
+    received = result.Bytes;
 
     // A step without an exchange must not make the median better.
     return result.Outcome == UpdateOutcome.Averaged ? (blocked, cpu, allocated) : (double.MaxValue, double.MaxValue, long.MaxValue);

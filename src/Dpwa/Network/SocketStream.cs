@@ -19,6 +19,9 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
     /// <summary>Whether the handshake was answered with an unencrypted message of this protocol.</summary>
     public bool IsPlain => _first.AsSpan().SequenceEqual("DPWA"u8);
 
+    /// <summary>The number of bytes that wait for <see cref="TryFlush"/>.</summary>
+    public int Unsent => _written.WrittenCount - _flushed;
+
     public override bool CanRead => true;
 
     public override bool CanWrite => true;
@@ -43,7 +46,7 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
         if (!socket.TrySend(_written.WrittenSpan[_flushed..], out int sent))
             throw new IOException("the connection has ended");
         _flushed += sent;
-        if (_flushed < _written.WrittenCount)
+        if (Unsent > 0)
             return false;
         _written.ResetWrittenCount();
         _flushed = 0;

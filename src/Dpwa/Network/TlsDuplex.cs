@@ -14,7 +14,7 @@ namespace Dpwa.Network;
 internal sealed class TlsDuplex : IDuplex
 {
     /// <summary>The number of bytes that are encrypted at once: several records of TLS, which have at most 16 KiB.</summary>
-    private const int Piece = 64 * 1024;
+    private const int Piece = 256 * 1024;
 
     private readonly NonBlockingSocket _socket;
     private readonly SocketStream _stream;
@@ -113,8 +113,8 @@ internal sealed class TlsDuplex : IDuplex
     }
 
     /// <summary>
-    /// Encrypts a piece, and returns its length once the system has taken all of it. Until then, the caller passes the same bytes
-    /// again, because it has not been told that they were sent.
+    /// Encrypts a piece, and returns how much of it the system has taken, so that a slow network shows progress. The caller passes the
+    /// rest again, which is already encrypted then.
     /// </summary>
     private int Send(ReadOnlyMemory<byte> bytes)
     {
@@ -126,9 +126,9 @@ internal sealed class TlsDuplex : IDuplex
                 _tls.Write(bytes.Span[.._encrypted]);
             }
 
-            if (!_stream.TryFlush())
-                return 0;
-            (int sent, _encrypted) = (_encrypted, 0);
+            _stream.TryFlush();
+            int sent = Math.Max(0, _encrypted - _stream.Unsent);
+            _encrypted -= sent;
             return sent;
         }
     }
@@ -146,10 +146,18 @@ internal sealed class TlsDuplex : IDuplex
         return _read.IsCompleted;
     }
 
+    /// <summary>Decrypts the records that have arrived. With one for each piece that is sent, the others would leave the cache.</summary>
     private int Receive(Memory<byte> bytes)
     {
-        _isReading = false;
-        _read.GetAwaiter().GetResult();
-        return _tls.Read(bytes.Span);
+        int received = 0, count;
+        do
+        {
+            _isReading = false;
+            _read.GetAwaiter().GetResult();
+            count = _tls.Read(bytes.Span[received..]);
+            received += count;
+        }
+        while (count > 0 && received < bytes.Length && HasArrived());
+        return received;
     }
 }
