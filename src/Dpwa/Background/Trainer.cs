@@ -83,6 +83,8 @@ internal sealed class Trainer(Worker worker, IParameterSet parameters) : IDispos
             return null;
         _model.Loss = loss;
         UpdateResult result = TakeResult(loss, out IPayload? pulled);
+        if (!hasModel)
+            return result;
         if (pulled is not null)
         {
             parameters.Load();
@@ -90,7 +92,7 @@ internal sealed class Trainer(Worker worker, IParameterSet parameters) : IDispos
             parameters.Store();
         }
 
-        if (IsPull || !hasModel)
+        if (IsPull)
             return result;
         result = result with { ModelWasReplaced = ShareProgress() };
         while (TryExchangeAhead() is { } time)
