@@ -16,7 +16,7 @@ public class DifferenceBenchmarks
     private readonly float[] _copy = new float[Elements];
     private Model _model = null!;
     private Snapshot _own = null!;
-    private Differences _differences = null!;
+    private QuantizedTransfer _differences = null!;
     private byte[] _encoded = null!;
     private IncomingPayload _theirs = null!;
 
@@ -26,8 +26,8 @@ public class DifferenceBenchmarks
         _model = new Model(Elements);
         _own = new Snapshot(_model.Layout);
         Dpwa.Averaging.ModelUpdate.Publish(_model, _own);
-        _differences = new Differences(_model.Layout);
-        byte[] scales = Differences.FirstScales(_model.Layout);
+        _differences = new QuantizedTransfer(_model.Layout);
+        byte[] scales = QuantizedTransfer.FirstScales(_model.Layout);
         _differences.Propose(scales, scales);
         scales.CopyTo(_differences.Theirs.Segment(0));
         _theirs = new IncomingPayload(new PayloadBuffer(_own.Length), _model.Layout, giveBack: null);

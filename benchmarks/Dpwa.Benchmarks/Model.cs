@@ -1,5 +1,4 @@
 using System.Runtime.InteropServices;
-using Dpwa.Averaging;
 using Dpwa.Model;
 
 namespace Dpwa.Benchmarks;

@@ -1,6 +1,5 @@
 using BenchmarkDotNet.Attributes;
-using Dpwa.Exchange;
-using Dpwa.Exchange.Peers;
+using Dpwa.Peers;
 using Dpwa.Protocol;
 
 namespace Dpwa.Benchmarks;

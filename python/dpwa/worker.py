@@ -14,7 +14,7 @@ from . import _library
 from ._library import Memory
 
 LOGGER = logging.getLogger("dpwa")
-OUTCOMES = ("averaged", "not_fetching", "no_peer", "timed_out", "rejected", "late", "nothing_newer", "unreachable")
+OUTCOMES = ("averaged", "skipped", "no_peer", "timed_out", "rejected", "in_progress", "nothing_newer", "unreachable")
 
 # Python handles Ctrl-C only between calls, so long waits are cut into pieces.
 PIECE_MS = 200
@@ -30,7 +30,7 @@ class ConfigurationError(ValueError):
 class UpdateResult(NamedTuple):
     """The result of ``update_wait``."""
 
-    #: "averaged", or why not. These are normal: "late" (the exchange is still running in the background), "not_fetching" (this step started
+    #: "averaged", or why not. These are normal: "in_progress" (the exchange is still running in the background), "skipped" (this step started
     #: none), "nothing_newer" (the peer has not trained since) and "no_peer" (all are busy, starting or shut down, or there are none; see
     #: ``reason``). These are failures, and have a ``reason`` too: "unreachable", "timed_out" and "rejected".
     outcome: str

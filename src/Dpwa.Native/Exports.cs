@@ -1,7 +1,7 @@
 using System.Runtime.InteropServices;
 using System.Text;
+using Dpwa.Algorithms;
 using Dpwa.Data;
-using Dpwa.Exchange;
 
 namespace Dpwa.Native;
 
@@ -29,7 +29,7 @@ internal static unsafe class Exports
         var read = new NativeTensor[count];
         for (int i = 0; i < count; i++)
             read[i] = *(NativeTensor*)((byte*)tensors + i * (long)size);
-        *worker = Worker.Open(*options, read, new(exchanged, count));
+        *worker = NativeWorker.Open(*options, read, new(exchanged, count));
         return Status.Ok;
     });
 
@@ -38,7 +38,7 @@ internal static unsafe class Exports
     {
         // Do not free the texts of the last call: a garbage collector may close another worker before the caller reads
         // them.
-        Worker.Close(worker);
+        NativeWorker.Close(worker);
         return Status.Ok;
     });
 
@@ -66,7 +66,7 @@ internal static unsafe class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_add_samples")]
     public static Status AddSamples(long worker, long samples) => Call(() =>
     {
-        Worker.Of(worker).Connection.AddSamples(samples);
+        NativeWorker.Of(worker).Connection.AddSamples(samples);
         return Status.Ok;
     });
 
@@ -74,7 +74,7 @@ internal static unsafe class Exports
     public static Status BatchSize(long worker, int usual, int* size) => Call(() =>
     {
         ArgumentNullException.ThrowIfNull(size);
-        *size = Worker.Of(worker).Connection.BatchSize(usual);
+        *size = NativeWorker.Of(worker).Connection.BatchSize(usual);
         return Status.Ok;
     });
 
@@ -138,7 +138,7 @@ internal static unsafe class Exports
     {
         ArgumentNullException.ThrowIfNull(index);
         ArgumentNullException.ThrowIfNull(workers);
-        DataShard shard = Worker.Of(worker).Connection.Shard;
+        DataShard shard = NativeWorker.Of(worker).Connection.Shard;
         (*index, *workers) = (shard.Worker, shard.Workers);
         return Status.Ok;
     });
@@ -147,7 +147,7 @@ internal static unsafe class Exports
     public static Status Samples(long worker, int samples, long seed, int epoch, int* indices, int* length) => Call(() =>
     {
         ArgumentNullException.ThrowIfNull(length);
-        var sampler = ShardedSampler.ByIndex(Worker.Of(worker).Connection.Shard, samples, seed);
+        var sampler = ShardedSampler.ByIndex(NativeWorker.Of(worker).Connection.Shard, samples, seed);
         if (indices is not null)
         {
             if (*length < sampler.Count)
@@ -163,7 +163,7 @@ internal static unsafe class Exports
     public static Status GetStatus(long worker, byte** json) => Call(() =>
     {
         ArgumentNullException.ThrowIfNull(json);
-        *json = Texts.Return(Encoding.UTF8.GetString(Worker.Of(worker).Connection.Status.Encode()));
+        *json = Texts.Return(Encoding.UTF8.GetString(NativeWorker.Of(worker).Connection.Status.Encode()));
         return Status.Ok;
     });
 
@@ -183,9 +183,9 @@ internal static unsafe class Exports
     /// <summary>
     /// Calls a function that uses the worker and its tensors. They may be null if it does not need them.
     /// </summary>
-    private static Status Call(long worker, TensorMemory* tensors, int count, Func<Worker, Status> function) => Call(() =>
+    private static Status Call(long worker, TensorMemory* tensors, int count, Func<NativeWorker, Status> function) => Call(() =>
     {
-        var own = Worker.Of(worker);
+        var own = NativeWorker.Of(worker);
         if (!Monitor.TryEnter(own))
             throw new InvalidOperationException("Another thread is using this worker. Use it from one thread at a time.");
         try

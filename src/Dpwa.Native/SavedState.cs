@@ -1,4 +1,4 @@
-using Dpwa.Exchange;
+using Dpwa.Algorithms;
 
 namespace Dpwa.Native;
 

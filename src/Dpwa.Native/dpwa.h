@@ -40,11 +40,11 @@ enum dpwa_kind {
 
 enum dpwa_outcome {
   DPWA_AVERAGED = 0,
-  DPWA_NOT_FETCHING = 1,
+  DPWA_SKIPPED = 1,
   DPWA_NO_PEER = 2,
   DPWA_TIMED_OUT = 3,
   DPWA_REJECTED = 4,
-  DPWA_LATE = 5,
+  DPWA_IN_PROGRESS = 5,
   DPWA_NOTHING_NEWER = 6,
   DPWA_UNREACHABLE = 7
 };

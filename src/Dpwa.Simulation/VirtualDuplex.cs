@@ -1,5 +1,5 @@
 using System.Threading.Tasks.Sources;
-using Dpwa.Exchange;
+using Dpwa.Rpc;
 using Dpwa.Simulation.Network;
 
 namespace Dpwa.Simulation;
@@ -14,7 +14,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     private const int End = -1;
 
     /// <summary>Enough for a header with a tiny model.</summary>
-    private const int LeastBuffer = 256;
+    private const int MinBuffer = 256;
 
     private static readonly Action<object, int> Arrived = static (duplex, count) => ((VirtualDuplex)duplex).Receive(count);
     private static readonly Action<object, int> Woken = static (duplex, _) => ((VirtualDuplex)duplex).Wake();
@@ -169,7 +169,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     {
         if (_head + _filled + count <= _bytes.Length)
             return;
-        byte[] larger = _filled + count > _bytes.Length ? Cluster.Buffers.Rent(Math.Max(LeastBuffer, _filled + count)) : _bytes;
+        byte[] larger = _filled + count > _bytes.Length ? Cluster.Buffers.Rent(Math.Max(MinBuffer, _filled + count)) : _bytes;
         Buffer.BlockCopy(_bytes, _head, larger, 0, _filled);
         if (larger != _bytes)
             Return();

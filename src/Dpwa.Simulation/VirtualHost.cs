@@ -1,5 +1,5 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Exchange;
+using Dpwa.Rpc;
 
 namespace Dpwa.Simulation;
 
@@ -51,7 +51,7 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
         if (cluster.Network.IsSeparated(index, to, cluster.Now))
         {
             // There is no answer, not even a refusal.
-            await cluster.Events.Until(cluster.Now + cluster.Patience);
+            await cluster.Events.Until(cluster.Now + cluster.PeerTimeout);
             throw new TransportException(new(FailureKind.ConnectTimedOut, $"{peer} did not accept a connection"));
         }
 

@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Dpwa.Algorithms;
 using Dpwa.Data;
 using Dpwa.Model;
 using Dpwa.Monitoring;

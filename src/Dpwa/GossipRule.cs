@@ -1,4 +1,4 @@
-using Dpwa.Exchange.Peers;
+using Dpwa.Peers;
 
 namespace Dpwa;
 
@@ -30,7 +30,7 @@ public abstract class GossipRule
     /// averaging, both workers move half-way. The default is the factor of the configuration.
     /// </summary>
     /// <param name="both">The states of the two workers.</param>
-    public virtual double Factor(in Meeting both) => both.ConfiguredFactor;
+    public virtual double Factor(in MixingContext both) => both.ConfiguredFactor;
 }
 
 /// <summary>The workers that a <see cref="GossipRule"/> chooses from.</summary>
@@ -78,5 +78,5 @@ public sealed class PeerChoice
 /// <param name="PeerLoss">The peer's loss when it published its parameters.</param>
 /// <param name="PeerAge">The maximum age of the peer's parameters.</param>
 /// <param name="ConfiguredFactor">The mixing factor that the configuration leads to (<c>interpolation</c>).</param>
-public readonly record struct Meeting(
+public readonly record struct MixingContext(
     double Clock, double PeerClock, double Loss, double PeerLoss, TimeSpan PeerAge, double ConfiguredFactor);

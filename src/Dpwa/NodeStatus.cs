@@ -89,7 +89,7 @@ public sealed record NodeStatus
     /// The names that two processes use at the same time, as far as the worker knows; possibly including its own. Stop
     /// one of the processes, or start it with another name.
     /// </summary>
-    public IReadOnlyList<string> Twins { get; init; } = [];
+    public IReadOnlyList<string> DuplicateNames { get; init; } = [];
 
     /// <summary>The state of each peer, as the worker sees it.</summary>
     public IReadOnlyList<PeerStatus> Peers { get; init; } = [];
@@ -130,7 +130,7 @@ public sealed record NodeStatus
     /// finite, if a count is not from 0 to 2^53, or if a list is longer than a worker would create (512 exchanges,
     /// 1,024 numbers of a sketch, <see cref="MaxPeers"/> peers, 64 outcomes). Texts become printable, and lists and
     /// names are never null. Unknown properties are ignored. Unknown outcomes are read as
-    /// <see cref="UpdateOutcome.NotFetching"/>, states as <see cref="PeerState.Available"/> and failures as
+    /// <see cref="UpdateOutcome.Skipped"/>, states as <see cref="PeerState.Available"/> and failures as
     /// <see cref="FailureKind.Protocol"/>.
     /// </summary>
     internal static NodeStatus? TryDecode(ReadOnlySpan<byte> json)
@@ -153,7 +153,7 @@ public sealed record NodeStatus
         Version = Clean(Version) ?? "",
         Outcomes = Outcomes ?? [],
         Sketch = Sketch ?? [],
-        Twins = [.. (Twins ?? []).Select(twin => Clean(twin) ?? "")],
+        DuplicateNames = [.. (DuplicateNames ?? []).Select(duplicate => Clean(duplicate) ?? "")],
         Peers =
             [
                 .. (Peers ?? [])

@@ -11,7 +11,7 @@ public enum UpdateOutcome
     /// No parameters were requested in this step: it was a local step (<c>fetch_probability</c>,
     /// <c>exchange_every</c>), the worker only pushed, or <c>UpdateSend</c> was not called before.
     /// </summary>
-    NotFetching,
+    Skipped,
 
     /// <summary>
     /// No peer was available: there are none, or all are busy, starting, shut down or waiting to be retried. This is no
@@ -32,7 +32,7 @@ public enum UpdateOutcome
     /// The exchange is still running, and a later <c>UpdateWait</c> applies its result. Occurs only with gossip
     /// averaging (<c>ad-psgd</c>), which exchanges during the next steps.
     /// </summary>
-    Late,
+    InProgress,
 
     /// <summary>
     /// The peers have not published new parameters since this worker last averaged with them. This is normal if it is
@@ -69,7 +69,7 @@ public readonly record struct UpdateResult(
 {
     /// <summary>
     /// Why nothing was averaged; null after <see cref="UpdateOutcome.Averaged"/>, and after
-    /// <see cref="UpdateOutcome.NotFetching"/> unless the loss was invalid.
+    /// <see cref="UpdateOutcome.Skipped"/> unless the loss was invalid.
     /// </summary>
     public string? Reason { get; init; }
 

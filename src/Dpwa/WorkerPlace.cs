@@ -63,7 +63,7 @@ public sealed class WorkerPlace
     /// or they do not identify this worker among several.</exception>
     public static WorkerPlace Find(Func<DpwaOptions, DpwaOptions>? configure = null)
     {
-        WorkerPlace place = FindIn(new Surroundings());
+        WorkerPlace place = FindIn(new LaunchEnvironment());
         return configure is null ? place : place.With(configure(place.Options));
     }
 
@@ -74,7 +74,7 @@ public sealed class WorkerPlace
         return this;
     }
 
-    internal static WorkerPlace FindIn(Surroundings here)
+    internal static WorkerPlace FindIn(LaunchEnvironment here)
     {
         string? file = FindFile(here);
         if (here.Text(NameVariable) is { } name)
@@ -85,7 +85,7 @@ public sealed class WorkerPlace
         if (here.Text("SLURM_ARRAY_TASK_ID") is not null)
         {
             return Alone("training alone: the tasks of a Slurm array are separate runs, "
-                + $"unless {Surroundings.CountVariable} is $SLURM_ARRAY_TASK_COUNT");
+                + $"unless {LaunchEnvironment.CountVariable} is $SLURM_ARRAY_TASK_COUNT");
         }
 
         if (file is null)
@@ -98,7 +98,7 @@ public sealed class WorkerPlace
             _ => throw ErrorList.Fatal(
                 new(file, 0, 0),
                 $"the file has {options.Nodes.Count} workers, and nothing says which one this is; "
-                + $"start them with 'dpwa run -- COMMAND', or {Surroundings.ToTrainAlone}"),
+                + $"start them with 'dpwa run -- COMMAND', or {LaunchEnvironment.ToTrainAlone}"),
         };
     }
 
@@ -106,13 +106,13 @@ public sealed class WorkerPlace
     /// Returns this worker's place if the environment tells it without a name: by a number or by a launcher; otherwise,
     /// null.
     /// </summary>
-    internal static WorkerPlace? FindLaunched(Surroundings here)
+    internal static WorkerPlace? FindLaunched(LaunchEnvironment here)
     {
         if (here.IsAlone)
             return AloneByCount();
         string? file = FindFile(here);
-        if (here.Rank(Surroundings.IndexVariable, Surroundings.CountVariable) is { } own)
-            return Numbered((own, Surroundings.IndexVariable), file, here);
+        if (here.Rank(LaunchEnvironment.IndexVariable, LaunchEnvironment.CountVariable) is { } own)
+            return Numbered((own, LaunchEnvironment.IndexVariable), file, here);
         if (LaunchedTask.Find(here) is { Count: > 1 } task)
             return Launched(task, file, here);
         if (LaunchedTask.FindNumber(here) is not { } number)
@@ -123,14 +123,14 @@ public sealed class WorkerPlace
     }
 
     /// <summary>Returns the path of the configuration, which stays valid if the program moves to another folder.</summary>
-    private static string? FindFile(Surroundings here)
+    private static string? FindFile(LaunchEnvironment here)
     {
         string? given = here.Text(FileVariable);
         string[] folders = [here.Directory, given is null ? here.StartFolder : here.Text("PWD") ?? here.Directory];
         return folders.Select(folder => Path.Combine(folder, given ?? DefaultFile)).FirstOrDefault(File.Exists) ?? given;
     }
 
-    private static WorkerPlace Named(string name, string? file, Surroundings here)
+    private static WorkerPlace Named(string name, string? file, LaunchEnvironment here)
     {
         if (file is null && here.IsAlone)
             return AloneByCount();
@@ -143,18 +143,19 @@ public sealed class WorkerPlace
             return InFile(name, options with { Nodes = [isListed ? options.Node(name) : here.OwnNode(name)], Members = null }, file);
         return isListed
             ? InFile(name, options, file)
-            : Member(name, ShardOf(here.Rank(Surroundings.IndexVariable, Surroundings.CountVariable)), options, file, here);
+            : Member(name, ShardOf(here.Rank(LaunchEnvironment.IndexVariable, LaunchEnvironment.CountVariable)), options, file, here);
     }
 
     /// <summary>Finds a worker by its position and the variable that tells it.</summary>
-    private static WorkerPlace Numbered((Rank Rank, string By) number, string? file, Surroundings here)
+    private static WorkerPlace Numbered((Rank Rank, string By) number, string? file, LaunchEnvironment here)
     {
         Rank rank = number.Rank;
         string called = $"this is worker {rank.Index} of {rank.Count} by {number.By}";
         if (file is null)
         {
             throw ErrorList.Fatal(default, $"{called}, but nothing says where the others are; "
-                + $"write {DefaultFile} with 'nodes' or 'members', start them with 'dpwa run' or torchrun, or {Surroundings.ToTrainAlone}");
+                + $"write {DefaultFile} with 'nodes' or 'members', start them with 'dpwa run' or torchrun, "
+                + $"or {LaunchEnvironment.ToTrainAlone}");
         }
 
         var options = DpwaOptions.Load(file);
@@ -165,7 +166,7 @@ public sealed class WorkerPlace
         return InFile(options.Nodes[rank.Index].Name, options, file);
     }
 
-    private static WorkerPlace Launched(LaunchedTask task, string? file, Surroundings here)
+    private static WorkerPlace Launched(LaunchedTask task, string? file, LaunchEnvironment here)
     {
         // If the launcher provides a list of workers, it is complete. Otherwise, the workers find each other at run
         // time.
@@ -191,7 +192,7 @@ public sealed class WorkerPlace
         };
     }
 
-    private static WorkerPlace Member(string name, DataShard? shard, DpwaOptions options, string file, Surroundings here)
+    private static WorkerPlace Member(string name, DataShard? shard, DpwaOptions options, string file, LaunchEnvironment here)
     {
         DpwaNode own = options.Members! switch
         {
@@ -210,7 +211,7 @@ public sealed class WorkerPlace
         return new(name, options, shard, $"worker {name}, {shard.Worker + 1} of {shard.Workers} in {file}");
     }
 
-    private static WorkerPlace AloneByCount() => Alone($"training alone: {Surroundings.CountVariable} is 1");
+    private static WorkerPlace AloneByCount() => Alone($"training alone: {LaunchEnvironment.CountVariable} is 1");
 
     private static WorkerPlace Alone(string description) =>
         new("w1", GossipMethods.Options("ad-psgd") with { Nodes = [new("w1", "127.0.0.1", 0)] }, new(0, 1), description);

@@ -38,7 +38,7 @@ internal static class ClusterScript
         cluster.Events.Watch(RunAsync());
 
         async ValueTask RunAsync() =>
-            then((await node.Trainer.JoinAsync(wait, isOptional, node.Wait, Forever).ConfigureAwait(false))!.Value);
+            then((await node.Steps.JoinAsync(wait, isOptional, node.Wait, Forever).ConfigureAwait(false))!.Value);
     }
 
     /// <summary>Merges the model of a worker with all others, and then calls <paramref name="then"/>.</summary>
@@ -48,7 +48,7 @@ internal static class ClusterScript
         VirtualNode node = cluster.Node(index);
         cluster.Events.Watch(RunAsync());
 
-        async ValueTask RunAsync() => then((await node.Trainer.MergeAsync(wait, node.Wait, Forever).ConfigureAwait(false))!);
+        async ValueTask RunAsync() => then((await node.Steps.MergeAsync(wait, node.Wait, Forever).ConfigureAwait(false))!);
     }
 
     /// <summary>Shuts a worker down. It tells its peers.</summary>

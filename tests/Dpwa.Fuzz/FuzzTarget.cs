@@ -47,7 +47,7 @@ internal abstract class FuzzTarget
     /// Returns the maximum number of bytes that may be allocated for an input of this length, including those of the
     /// check itself.
     /// </summary>
-    public virtual long MostAllocated(int length) => 256 * 1024 + 64L * length;
+    public virtual long MaxAllocated(int length) => 256 * 1024 + 64L * length;
 
     /// <summary>Returns how the code under test breaks a promise with this input; null if it keeps them all.</summary>
     public string? FailureOf(byte[] input, out bool accepted)
@@ -69,7 +69,7 @@ internal abstract class FuzzTarget
             }
 
             allocated = GC.GetAllocatedBytesForCurrentThread() - before;
-            if (allocated <= MostAllocated(input.Length))
+            if (allocated <= MaxAllocated(input.Length))
                 return null;
         }
 

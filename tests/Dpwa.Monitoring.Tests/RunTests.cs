@@ -62,7 +62,7 @@ public sealed partial class RunTests : IDisposable
             Views.Averaged(2, "w2"),
             Views.Averaged(3, "stranger"),
             Views.Averaged(4, "w1"),
-            Views.Without(UpdateOutcome.Late, 5, "w2"),
+            Views.Without(UpdateOutcome.InProgress, 5, "w2"),
             Views.Without(UpdateOutcome.TimedOut, 6, "w2"),
             Views.Without(UpdateOutcome.NoPeer, 7, null),
         ];
@@ -131,7 +131,7 @@ public sealed partial class RunTests : IDisposable
     [Fact]
     public void A_long_run_stays_within_its_points_and_loses_no_exchange()
     {
-        const int seconds = RunStore.MostPoints * 5;
+        const int seconds = RunStore.MaxPoints * 5;
         _store.Begin("c", ["w1"], Views.Start);
         IEnumerable<RunUpdate> updates = Enumerable
             .Range(0, seconds)
@@ -142,7 +142,7 @@ public sealed partial class RunTests : IDisposable
                 []));
         _store.Write(1, updates);
 
-        RunHistory all = new RunReader(Data).History(1, RunStore.MostPoints)!;
+        RunHistory all = new RunReader(Data).History(1, RunStore.MaxPoints)!;
         Assert.Equal((8, seconds / 8, seconds), (all.Width, all.Times.Count, all.Cluster["averaged"].Sum()));
         // The mean loss of the first eight seconds (0 to 7), and the last clock of the run.
         Assert.Equal((3.5f, 3.5f, seconds - 1), (all.Nodes[0].Loss[0], all.Cluster["loss"][0], all.Nodes[0].Clock[^1]));
@@ -164,17 +164,17 @@ public sealed partial class RunTests : IDisposable
     [Fact]
     public void Only_the_newest_runs_and_events_stay()
     {
-        for (int i = 1; i <= RunStore.MostRuns + 5; i++) _store.Begin("c", ["w1"], Views.Start.AddSeconds(i));
+        for (int i = 1; i <= RunStore.MaxRuns + 5; i++) _store.Begin("c", ["w1"], Views.Start.AddSeconds(i));
         IReadOnlyList<RunSummary> runs = new RunReader(Data).Runs();
-        Assert.Equal((RunStore.MostRuns, RunStore.MostRuns + 5), (runs.Count, runs[0].Id));
+        Assert.Equal((RunStore.MaxRuns, RunStore.MaxRuns + 5), (runs.Count, runs[0].Id));
         Assert.Null(new RunReader(Data).History(1, 10));
 
         IEnumerable<ClusterEvent> events = Enumerable
-            .Range(0, RunStore.MostEvents + 10)
+            .Range(0, RunStore.MaxEvents + 10)
             .Select(i => new ClusterEvent(Views.Start, "w1", ClusterEventKind.Silent, $"{i}"));
         _store.Write(runs[0].Id, [new(Views.At(0), new(1, null, null, null, null, null, null, 0, 0), [], [.. events])]);
         Assert.Equal(
-            Enumerable.Range(10, RunStore.MostEvents).Select(i => $"{i}"),
+            Enumerable.Range(10, RunStore.MaxEvents).Select(i => $"{i}"),
             new RunReader(Data).History(runs[0].Id, 10)!.Events.Select(what => what.Text));
     }
 

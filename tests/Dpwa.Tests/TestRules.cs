@@ -49,7 +49,7 @@ internal sealed class ChoosingRule(Func<string?> peer) : GossipRule
 }
 
 /// <summary>Averages with a factor that a test computes.</summary>
-internal sealed class FactorRule(Func<Meeting, double> factor) : GossipRule
+internal sealed class FactorRule(Func<MixingContext, double> factor) : GossipRule
 {
-    public override double Factor(in Meeting both) => factor(both);
+    public override double Factor(in MixingContext both) => factor(both);
 }

@@ -57,7 +57,7 @@ public sealed class AdapterTests : IDisposable
         var told = new List<UpdateResult>();
         pair.Mine.Exchanged += (_, result) => told.Add(result);
 
-        Assert.Equal(UpdateOutcome.NotFetching, pair.Theirs.Step(() => 0.5).Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, pair.Theirs.Step(() => 0.5).Outcome);
         double clockInBatch = 0;
         UpdateResult result = pair.Mine.Step(() =>
         {

@@ -48,7 +48,7 @@ internal sealed class Pair : IDisposable
         Theirs.UpdateSend(0.5);
         Mine.UpdateSend(0.25);
         UpdateResult result = Mine.UpdateWait(0.25);
-        Assert.Equal(UpdateOutcome.NotFetching, Theirs.UpdateWait(0.5).Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, Theirs.UpdateWait(0.5).Outcome);
         return result;
     }
 

@@ -1,11 +1,11 @@
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Background;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
-using Dpwa.Exchange;
 using Dpwa.Network;
+using Dpwa.Rpc;
+using Dpwa.Runtime;
 
 namespace Dpwa.Cli.Check;
 
@@ -133,11 +133,11 @@ internal sealed class ClusterCheck(
     private static NodeReport CompareAddresses(NodeReport report, IEnumerable<NodeReport> all)
     {
         if (report.State is NodeState.Running or NodeState.NoPort) return report;
-        NodeReport? twin = all.FirstOrDefault(other => other != report && other.Node.Port == report.Node.Port && IsSameHost(other));
-        return twin is null ? report : report with
+        NodeReport? duplicate = all.FirstOrDefault(other => other != report && other.Node.Port == report.Node.Port && IsSameHost(other));
+        return duplicate is null ? report : report with
         {
             State = NodeState.CannotListen,
-            Advice = [$"It has the same address and port as {twin.Node.Name}. Give one of them another port."],
+            Advice = [$"It has the same address and port as {duplicate.Node.Name}. Give one of them another port."],
         };
 
         // Two machines may have one address in common, such as that of Docker's network.

@@ -23,7 +23,7 @@ internal enum FindingKind
     // Other workers exchange with it, but this machine cannot reach it.
     OnlyHere,
     // Two processes use the worker's name.
-    Twin,
+    DuplicateName,
 }
 
 /// <param name="IsProblem">true if exchanges fail or will fail; false if the finding is only a warning.</param>
@@ -50,7 +50,7 @@ internal static class Diagnosis
             IEnumerable<Finding?> seen = reports.Zip(
                 view.Nodes, (report, node) => report.Greeting is null ? OnlyHere(report, view) : NoStatus(node));
             found.AddRange(seen.OfType<Finding>());
-            found.AddRange([.. Twins(view), .. Versions(view), .. Clocks(view), .. Configurations(view)]);
+            found.AddRange([.. DuplicateNames(view), .. Versions(view), .. Clocks(view), .. Configurations(view)]);
             found.AddRange([.. Links.Failures(view, links), .. Links.Slow(view, links), .. NotFinite(view), .. Failing(view)]);
         }
 
@@ -59,13 +59,13 @@ internal static class Diagnosis
     }
 
     /// <summary>Returns a finding for each worker whose name two processes use. Any worker can notice this.</summary>
-    public static IEnumerable<Finding> Twins(ClusterView view)
+    public static IEnumerable<Finding> DuplicateNames(ClusterView view)
     {
-        var twins = view.Running.SelectMany(node => node.Status!.Twins).ToHashSet(StringComparer.Ordinal);
+        var duplicateNames = view.Running.SelectMany(node => node.Status!.DuplicateNames).ToHashSet(StringComparer.Ordinal);
         return from node in view.Nodes
                let name = node.Node.Name
-               where twins.Contains(name)
-               select new Finding(name, FindingKind.Twin, IsProblem: true,
+               where duplicateNames.Contains(name)
+               select new Finding(name, FindingKind.DuplicateName, IsProblem: true,
                    $"Two processes run as {name}. Stop one of them, or give it its own name (DPWA_NAME).");
     }
 

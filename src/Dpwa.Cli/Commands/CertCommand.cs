@@ -8,7 +8,7 @@ namespace Dpwa.Cli.Commands;
 
 internal sealed class CertCommand : DpwaCommand
 {
-    private const int MostDays = 3650;
+    private const int MaxDays = 3650;
     private const int SoonDays = 30;
 
     private readonly Argument<string?> _folder = new("folder")
@@ -19,7 +19,7 @@ internal sealed class CertCommand : DpwaCommand
 
     private readonly Option<string> _config = Config("The configuration. Each of its workers gets a certificate.");
     private readonly Option<int> _days =
-        Value("--days", "N", "The number of days that certificates are valid.", 365).AtLeast(1).AtMost(MostDays);
+        Value("--days", "N", "The number of days that certificates are valid.", 365).AtLeast(1).AtMost(MaxDays);
     private readonly Option<bool> _renew = Flag("--renew", "Replace existing certificates and keys too. The authority stays.");
     private readonly Option<string?> _clusterKey =
         Value<string?>("--cluster-key", "FILE", "Write a secret that all workers share, for 'cluster_key', instead of certificates.");

@@ -1,12 +1,11 @@
 using System.CommandLine;
 using System.Globalization;
-using Dpwa.Background;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
-using Dpwa.Exchange;
+using Dpwa.Runtime;
 using Spectre.Console;
 using static Dpwa.Cli.CommonOptions;
 

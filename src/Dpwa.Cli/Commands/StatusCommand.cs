@@ -42,7 +42,8 @@ internal sealed class StatusCommand : DpwaCommand
         console.Write(NodeTable.Build(view, [.. Enumerable.Range(0, view.Nodes.Count)], console.Profile.Width));
         foreach ((string name, bool isBad, string text) in Remarks(view))
             console.MarkupLineInterpolated($"[{(isBad ? "red" : "yellow")}]{name}:[/] {text}");
-        foreach (Finding twin in Diagnosis.Twins(view)) console.MarkupLineInterpolated($"[red]{twin.Node}:[/] {twin.Text}");
+        foreach (Finding duplicate in Diagnosis.DuplicateNames(view))
+            console.MarkupLineInterpolated($"[red]{duplicate.Node}:[/] {duplicate.Text}");
         console.WriteLine(Summary(view));
     }
 

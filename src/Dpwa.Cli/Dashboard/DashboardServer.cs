@@ -109,7 +109,7 @@ internal sealed class DashboardServer : IAsyncDisposable
         app.MapGet("/api/cluster", () => Json(new { _options.Title, _options.Nodes, _options.Interval, Runs = runs.Runs() }));
         app.MapGet("/api/runs/{run:long}", (long run, int? points) =>
         {
-            RunHistory? history = runs.History(run, Math.Clamp(points ?? UsualPoints, 1, RunStore.MostPoints));
+            RunHistory? history = runs.History(run, Math.Clamp(points ?? UsualPoints, 1, RunStore.MaxPoints));
             return history is null ? NotFound($"There is no run {run}.") : Json(history);
         });
         app.MapGet("/api/live", () => TypedResults.ServerSentEvents(_feed.ListenAsync(stopping)));

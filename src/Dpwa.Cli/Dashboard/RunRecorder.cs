@@ -11,8 +11,8 @@ namespace Dpwa.Cli.Dashboard;
 internal sealed class RunRecorder
 {
     // The page cannot show more exchanges per second.
-    private const int MostExchanges = 300;
-    private const int MostUnwritten = 600;
+    private const int MaxExchanges = 300;
+    private const int MaxUnwritten = 600;
 
     private readonly RunStore _store;
     private readonly string _title;
@@ -67,7 +67,7 @@ internal sealed class RunRecorder
             view.At,
             Nodes = view.Nodes.Select(ForPage),
             Cluster = cluster,
-            Exchanges = known.OrderBy(exchange => exchange.Ago).Take(MostExchanges)
+            Exchanges = known.OrderBy(exchange => exchange.Ago).Take(MaxExchanges)
                 .Select(exchange => new { From = _places[exchange.From], To = _places[exchange.To], exchange.Ok, exchange.Ago }),
             Events = events,
             NotKept = trouble,
@@ -107,7 +107,7 @@ internal sealed class RunRecorder
     /// </summary>
     private string? Store(RunUpdate update)
     {
-        if (_unwritten.Count == MostUnwritten) _unwritten.RemoveAt(0);
+        if (_unwritten.Count == MaxUnwritten) _unwritten.RemoveAt(0);
         _unwritten.Add(update);
         try
         {

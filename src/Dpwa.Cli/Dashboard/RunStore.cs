@@ -10,11 +10,11 @@ namespace Dpwa.Cli.Dashboard;
 internal sealed class RunStore : IDisposable
 {
     /// <summary>The number of points after they were merged. Until the next time, as many may be added.</summary>
-    public const int MostPoints = 1024;
+    public const int MaxPoints = 1024;
 
-    public const int MostEvents = 2000;
+    public const int MaxEvents = 2000;
 
-    public const int MostRuns = 50;
+    public const int MaxRuns = 50;
 
     /// <summary>Reads the points of the run $0, merged to one in $1 milliseconds.</summary>
     internal const string MergedPoints =
@@ -77,7 +77,7 @@ internal sealed class RunStore : IDisposable
         _connection.Run("INSERT INTO run (title, started, ended) VALUES ($0, $1, $1)", title, now.ToUnixTimeMilliseconds());
         long run = _connection.Number("SELECT last_insert_rowid()");
         foreach (string worker in workers) _connection.Run("INSERT INTO worker VALUES ($0, $1, 0)", run, worker);
-        _connection.Run("DELETE FROM run WHERE id <= $0", run - MostRuns);
+        _connection.Run("DELETE FROM run WHERE id <= $0", run - MaxRuns);
         all.Commit();
         return run;
     }
@@ -109,12 +109,12 @@ internal sealed class RunStore : IDisposable
                     run, what.At.ToUnixTimeMilliseconds(), what.Node, (int)what.Kind, what.Text);
             }
 
-            if (++_sinceMerge >= MostPoints) Merge(run);
+            if (++_sinceMerge >= MaxPoints) Merge(run);
         }
 
         _connection.Run(
             "DELETE FROM event WHERE run = $0 AND id <= (SELECT id FROM event WHERE run = $0 ORDER BY id DESC LIMIT 1 OFFSET $1)",
-            run, MostEvents);
+            run, MaxEvents);
         all.Commit();
     }
 
@@ -169,7 +169,7 @@ internal sealed class RunStore : IDisposable
             INSERT INTO point ({Columns}) SELECT $0, * FROM merged;
             DROP TABLE merged;
             """,
-            run, WidthOfPoints(_connection, run, MostPoints));
+            run, WidthOfPoints(_connection, run, MaxPoints));
         _sinceMerge = 0;
     }
 }

@@ -7,7 +7,7 @@ internal static class Screen
 {
     // Wider than any line, and small enough for Spectre's arithmetic.
     private const int Unfolded = 100_000;
-    private const int MostNames = 3;
+    private const int MaxNames = 3;
 
     public static TableBorder Border => Console.IsOutputRedirected ? TableBorder.Ascii2 : TableBorder.Rounded;
 
@@ -47,7 +47,7 @@ internal static class Screen
     {
         0 => "",
         1 => names[0],
-        <= MostNames => $"{string.Join(", ", names.Take(names.Count - 1))} and {names[^1]}",
-        _ => $"{string.Join(", ", names.Take(MostNames))} and {names.Count - MostNames} more",
+        <= MaxNames => $"{string.Join(", ", names.Take(names.Count - 1))} and {names[^1]}",
+        _ => $"{string.Join(", ", names.Take(MaxNames))} and {names.Count - MaxNames} more",
     };
 }

@@ -15,7 +15,7 @@ internal sealed class RunDirectory : IDisposable
     private static readonly int[] Locked = [11, 35, unchecked((int)0x80070020)];
 
     // A disk that hangs must not delay the end of a run.
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
     private FileStream? _lock;
 
@@ -144,7 +144,7 @@ internal sealed class RunDirectory : IDisposable
         }
     }
 
-    public void Dispose() => Task.Run(Release).Wait(Patience);
+    public void Dispose() => Task.Run(Release).Wait(Timeout);
 
     /// <summary>Returns a name for this process's job, step and task in the scheduler; empty without a scheduler.</summary>
     internal static string SchedulerTask(Func<string, string?> variable)

@@ -8,7 +8,7 @@ namespace Dpwa.Cli.Simulate;
 
 internal static class SimulationOutput
 {
-    private const int MostRows = 20;
+    private const int MaxRows = 20;
     private const double Together = 1e-4;
 
     /// <summary>Prints one object for one simulation, and <c>{"runs": […]}</c> for several.</summary>
@@ -73,7 +73,7 @@ internal static class SimulationOutput
         Table table = Screen.Table("round", "time", "consensus distance", "bytes per worker", "loss", "workers' loss");
         table.Title(Markup.Escape(report.Plan.Name));
         IReadOnlyList<RoundFigures> rounds = report.Result.Rounds;
-        int rows = Math.Min(MostRows, rounds.Count - 1);
+        int rows = Math.Min(MaxRows, rounds.Count - 1);
         for (int row = 0; row <= rows; row++)
         {
             RoundFigures figures = rounds[(int)((long)row * (rounds.Count - 1) / rows)];

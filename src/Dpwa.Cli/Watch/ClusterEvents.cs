@@ -27,7 +27,7 @@ internal sealed record ClusterEvent(DateTimeOffset At, string Node, ClusterEvent
 internal sealed class ClusterEvents
 {
     // Workers report the names of their peers, so a faulty one could report any number of them.
-    private const int MostOfLinks = 100;
+    private const int MaxLinks = 100;
 
     // Reported failures that have not ended.
     private readonly HashSet<(string Asker, string Peer)> _failing = [];
@@ -90,7 +90,7 @@ internal sealed class ClusterEvents
         }
 
         foreach (IGrouping<(string Peer, bool IsFailing), (string Asker, string Peer, string? Error)> change in
-            changes.GroupBy(link => (link.Peer, IsFailing: link.Error is not null)).Take(MostOfLinks))
+            changes.GroupBy(link => (link.Peer, IsFailing: link.Error is not null)).Take(MaxLinks))
         {
             (string peer, string askers) = (change.Key.Peer, Screen.Names([.. change.Select(link => link.Asker)]));
             string verb = change.Count() == 1 ? "exchanges" : "exchange";

@@ -1,8 +1,7 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Background;
 using Dpwa.Monitoring;
+using Dpwa.Runtime;
 using Dpwa.Security;
-using Dpwa.Exchange;
 
 namespace Dpwa.Cli.Watch;
 

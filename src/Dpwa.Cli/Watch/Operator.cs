@@ -1,6 +1,6 @@
-using Dpwa.Background;
-using Dpwa.Exchange;
 using Dpwa.Network;
+using Dpwa.Rpc;
+using Dpwa.Runtime;
 using Dpwa.Security;
 
 namespace Dpwa.Cli.Watch;

@@ -21,7 +21,7 @@ internal sealed class TopScreen : IDisposable
 
     // In a narrower terminal there is only room for the table.
     private const int NarrowestFigures = 40;
-    private const int HeadLines = 5, TableHead = 1, FewestEvents = 3, EventsKept = 200;
+    private const int HeadLines = 5, TableHead = 1, MinEvents = 3, EventsKept = 200;
 
     private readonly string _config;
     private readonly History _history = new();
@@ -63,7 +63,7 @@ internal sealed class TopScreen : IDisposable
     /// <summary>Builds the lines that fill a terminal of this size.</summary>
     private Rows Build(ClusterView view, int width, int height)
     {
-        int[] rows = Choose(view, height - HeadLines - TableHead - FewestEvents - 2);
+        int[] rows = Choose(view, height - HeadLines - TableHead - MinEvents - 2);
         int hidden = view.Nodes.Count - rows.Length;
         var lines = new List<IRenderable>
         {

@@ -1,6 +1,6 @@
 using System.Net.Sockets;
-using Dpwa.Background;
-using Dpwa.Exchange;
+using Dpwa.Rpc;
+using Dpwa.Runtime;
 
 namespace Dpwa.Cli.Watch;
 

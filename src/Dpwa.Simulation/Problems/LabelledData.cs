@@ -76,7 +76,7 @@ internal sealed class LabelledData
 
     private static LabelledData Parse(string path, IEnumerable<string> lines)
     {
-        const int mostLabels = 1000;
+        const int maxLabels = 1000;
         var features = new List<float>();
         var labels = new List<int>();
         int columns = 0, number = 0;
@@ -96,8 +96,8 @@ internal sealed class LabelledData
                 features.Add(value);
             }
 
-            if (!int.TryParse(cells[^1], NumberStyles.None, CultureInfo.InvariantCulture, out int label) || label >= mostLabels)
-                throw Wrong($"the label '{cells[^1]}' in the last column is not a whole number from 0 to {mostLabels - 1}");
+            if (!int.TryParse(cells[^1], NumberStyles.None, CultureInfo.InvariantCulture, out int label) || label >= maxLabels)
+                throw Wrong($"the label '{cells[^1]}' in the last column is not a whole number from 0 to {maxLabels - 1}");
             labels.Add(label);
         }
 

@@ -22,13 +22,13 @@ internal static class SimulationPlan
     public const string AllReduce = "all-reduce";
 
     /// <summary>The maximum number of workers.</summary>
-    public const int MostNodes = 20_000;
+    public const int MaxNodes = 20_000;
 
     /// <summary>
     /// Returns a simulation for each combination of method and topology. Without a method or topology, it is that of the keys, or the
     /// default.
     /// </summary>
-    /// <param name="nodes">The number of workers, from 1 to <see cref="MostNodes"/>. Their names are w1, w2 and so on.</param>
+    /// <param name="nodes">The number of workers, from 1 to <see cref="MaxNodes"/>. Their names are w1, w2 and so on.</param>
     /// <param name="methods">The gossip methods, or <see cref="AllReduce"/>.</param>
     /// <param name="topologies">The topologies.</param>
     /// <param name="keys">Further keys of the configuration as <c>key=value</c>, in YAML. The baseline ignores them.</param>

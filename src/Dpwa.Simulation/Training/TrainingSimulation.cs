@@ -85,7 +85,7 @@ public sealed class TrainingSimulation
     /// <param name="usual">The batch size of workers that are as fast as the others.</param>
     public int BatchSize(int worker, int usual)
     {
-        int size = _cluster?.Node(worker).Trainer.BatchSize(usual) ?? usual;
+        int size = _cluster?.Node(worker).Steps.BatchSize(usual) ?? usual;
         _parts[worker] = (double)size / usual;
         return size;
     }

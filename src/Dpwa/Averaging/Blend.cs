@@ -18,7 +18,7 @@ internal static unsafe class Blend
     /// </summary>
     [MethodImpl(Kernel)]
     public static double Average<T>(
-        Span<T> result, ReadOnlySpan<T> newestValues, ReadOnlySpan<T> theirValues, ReadOnlySpan<T> ownValues, T a, bool pastCaches = false)
+        Span<T> result, ReadOnlySpan<T> newestValues, ReadOnlySpan<T> theirValues, ReadOnlySpan<T> ownValues, T a, bool nonTemporal = false)
         where T : unmanaged, IFloatingPoint<T>
     {
         int length = result.Length;
@@ -35,7 +35,7 @@ internal static unsafe class Blend
 
                 // An addition takes a processor several cycles; with one sum, each would wait for the one before it.
                 (squares, moreSquares) = (moreSquares, squares + difference * difference);
-                if (pastCaches)
+                if (nonTemporal)
                     value.StoreAlignedNonTemporal(to + i);
                 else
                     value.Store(to + i);
@@ -57,7 +57,7 @@ internal static unsafe class Blend
     /// <c>x ← x + (newest − before); to ← x</c>. If to is empty, only x changes. Returns whether the result is finite.
     /// </summary>
     [MethodImpl(Kernel)]
-    public static bool Add<T>(Span<T> values, ReadOnlySpan<T> newestValues, ReadOnlySpan<T> beforeValues, Span<T> copy, bool pastCaches)
+    public static bool Add<T>(Span<T> values, ReadOnlySpan<T> newestValues, ReadOnlySpan<T> beforeValues, Span<T> copy, bool nonTemporal)
         where T : unmanaged, IFloatingPoint<T>
     {
         int length = values.Length;
@@ -71,7 +71,7 @@ internal static unsafe class Blend
                 Vector<T> value = Vector.Load(x + i) + (Vector.Load(newest + i) - Vector.Load(before + i));
                 (odd, moreOdd) = (moreOdd, odd + (value - value));
                 value.Store(x + i);
-                if (pastCaches)
+                if (nonTemporal)
                     value.StoreAlignedNonTemporal(to + i);
                 else if (to is not null)
                     value.Store(to + i);

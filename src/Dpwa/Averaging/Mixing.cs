@@ -29,15 +29,15 @@ internal static class Mixing
     /// lowered it. Returns whether the result is finite. After writing past the caches, call <see cref="FiniteCopy.Fence"/>.
     /// </summary>
     public static bool Add(
-        Span<byte> x, ReadOnlySpan<byte> newest, ReadOnlySpan<byte> before, Span<byte> to, TensorInfo tensor, bool pastCaches = false)
+        Span<byte> x, ReadOnlySpan<byte> newest, ReadOnlySpan<byte> before, Span<byte> to, TensorInfo tensor, bool nonTemporal = false)
     {
         ElementType type = tensor.Type;
         if (tensor.Kind == TensorKind.Statistic)
             AddStatistic(x, newest, before, type);
         else if (type == ElementType.Float32)
-            return Blend.Add(As<float>(x), As<float>(newest), As<float>(before), As<float>(to), pastCaches);
+            return Blend.Add(As<float>(x), As<float>(newest), As<float>(before), As<float>(to), nonTemporal);
         else if (type == ElementType.Float64)
-            return Blend.Add(As<double>(x), As<double>(newest), As<double>(before), As<double>(to), pastCaches);
+            return Blend.Add(As<double>(x), As<double>(newest), As<double>(before), As<double>(to), nonTemporal);
         else
             AverageWidened(x, x, newest, before, 1, type);
         return to.IsEmpty ? FiniteCopy.IsFinite(x, type) : FiniteCopy.Copy(x, to, type);
@@ -56,7 +56,7 @@ internal static class Mixing
         ReadOnlySpan<byte> own,
         double a,
         TensorInfo tensor,
-        bool pastCaches,
+        bool nonTemporal,
         out double squared)
     {
         if (tensor.Kind == TensorKind.Statistic)
@@ -67,7 +67,7 @@ internal static class Mixing
             return FiniteCopy.IsFinite(to, tensor.Type);
         }
 
-        squared = Average(to, newest, theirs, own, a, tensor.Type, pastCaches);
+        squared = Average(to, newest, theirs, own, a, tensor.Type, nonTemporal);
 
         // A value that is not finite has an infinite distance. So has a finite value that is very far away. Only the range of 16-bit
         // values is so small that an average can leave it.
@@ -81,10 +81,11 @@ internal static class Mixing
         ReadOnlySpan<byte> own,
         double a,
         ElementType type,
-        bool pastCaches = false) => type switch
+        bool nonTemporal = false) => type switch
         {
-            ElementType.Float32 => Blend.Average(As<float>(to), As<float>(newest), As<float>(theirs), As<float>(own), (float)a, pastCaches),
-            ElementType.Float64 => Blend.Average(As<double>(to), As<double>(newest), As<double>(theirs), As<double>(own), a, pastCaches),
+            ElementType.Float32 =>
+                Blend.Average(As<float>(to), As<float>(newest), As<float>(theirs), As<float>(own), (float)a, nonTemporal),
+            ElementType.Float64 => Blend.Average(As<double>(to), As<double>(newest), As<double>(theirs), As<double>(own), a, nonTemporal),
             _ => AverageWidened(to, newest, theirs, own, (float)a, type),
         };
 

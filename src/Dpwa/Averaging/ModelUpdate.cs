@@ -10,10 +10,10 @@ internal static class ModelUpdate
     /// The size in bytes from which snapshots are written past the caches. With two workers and 32 MB of cache, this
     /// reduced the time of exchanges of 10 MB or more by a tenth.
     /// </summary>
-    private const long PastCachesFrom = 8 << 20;
+    private const long MinNonTemporalBytes = 8 << 20;
 
     /// <summary>Whether snapshots with this layout are written past the caches.</summary>
-    public static bool PastCaches(ParameterLayout layout) => layout.PayloadLength >= PastCachesFrom;
+    public static bool UsesNonTemporalStores(ParameterLayout layout) => layout.PayloadLength >= MinNonTemporalBytes;
 
     /// <summary>
     /// Copies the model into a snapshot that nobody leases. Returns true if all values are finite; otherwise, false, and the
@@ -22,13 +22,13 @@ internal static class ModelUpdate
     public static bool Publish(IParameterSet model, Snapshot snapshot)
     {
         ImmutableArray<Piece> pieces = snapshot.Layout.Pieces;
-        bool pastCaches = PastCaches(snapshot.Layout);
+        bool nonTemporal = UsesNonTemporalStores(snapshot.Layout);
 
         // Copies backwards. The caches still hold the end of the model, which was averaged last; and readers start with
         // the beginning of the snapshot, which is then written last.
         for (int i = pieces.Length - 1; i >= 0; i--)
         {
-            if (!FiniteCopy.Copy(pieces[i].In(model), pieces[i].In(snapshot), pieces[i].Tensor.Type, pastCaches))
+            if (!FiniteCopy.Copy(pieces[i].In(model), pieces[i].In(snapshot), pieces[i].Tensor.Type, nonTemporal))
                 return false;
         }
 

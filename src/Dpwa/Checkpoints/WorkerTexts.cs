@@ -1,5 +1,5 @@
 using System.Globalization;
-using Dpwa.Exchange;
+using Dpwa.Algorithms;
 
 namespace Dpwa.Checkpoints;
 

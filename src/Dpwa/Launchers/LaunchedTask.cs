@@ -73,12 +73,13 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     /// workers.
     /// </remarks>
     /// <exception cref="DpwaConfigurationException">The variables contradict each other.</exception>
-    public static LaunchedTask? Find(Surroundings here)
+    public static LaunchedTask? Find(LaunchEnvironment here)
     {
         LaunchedTask? task = TorchRun(here) ?? Numbered(here) ?? SlurmStep(here) ?? SlurmArray(here) ?? KubernetesJob(here);
-        if (task is { Count: > 1 } && here.Number(Surroundings.CountVariable) is { } workers && workers != task.Count)
+        if (task is { Count: > 1 } && here.Number(LaunchEnvironment.CountVariable) is { } workers && workers != task.Count)
         {
-            throw Surroundings.Wrong($"{Surroundings.CountVariable} is {workers}, but {task.By} has started {task.Count} workers; "
+            throw LaunchEnvironment.Wrong(
+                $"{LaunchEnvironment.CountVariable} is {workers}, but {task.By} has started {task.Count} workers; "
                 + "leave the variable out, or set it to 1 to train alone");
         }
 
@@ -90,7 +91,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     /// is no such launcher, or only one worker.
     /// </summary>
     /// <exception cref="DpwaConfigurationException">The variables contradict each other.</exception>
-    public static (Rank Rank, string By)? FindNumber(Surroundings here)
+    public static (Rank Rank, string By)? FindNumber(LaunchEnvironment here)
     {
         foreach ((string index, string count) in OtherLaunchers.Where(launcher => here.Text(launcher.Count) is not null))
         {
@@ -106,35 +107,35 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     /// train alone, on all data.
     /// </summary>
     /// <exception cref="DpwaConfigurationException">There are other workers.</exception>
-    public static void ThrowIfOthers(Surroundings here)
+    public static void ThrowIfOthers(LaunchEnvironment here)
     {
         if (here.Text("SLURM_STEP_NODELIST") is null && here.Number("SLURM_NTASKS") is > 1 and var tasks)
         {
-            throw Surroundings.Wrong($"this Slurm job has room for {tasks} workers, but only this one was started; "
-                + $"start them all with 'srun', or with 'dpwa run' if they are on one machine, or {Surroundings.ToTrainAlone}");
+            throw LaunchEnvironment.Wrong($"this Slurm job has room for {tasks} workers, but only this one was started; "
+                + $"start them all with 'srun', or with 'dpwa run' if they are on one machine, or {LaunchEnvironment.ToTrainAlone}");
         }
 
-        foreach ((string index, string count) in OtherLaunchers.Prepend((Surroundings.IndexVariable, Surroundings.CountVariable)))
+        foreach ((string index, string count) in OtherLaunchers.Prepend((LaunchEnvironment.IndexVariable, LaunchEnvironment.CountVariable)))
         {
             if (here.Number(count) is > 1 and var workers && here.Text(index) is null)
             {
-                throw Surroundings.Wrong($"{count} is {workers}, but {index} is not set, so that nothing says which worker this is; "
-                    + $"set it, or {Surroundings.ToTrainAlone}");
+                throw LaunchEnvironment.Wrong($"{count} is {workers}, but {index} is not set, so that nothing says which worker this is; "
+                    + $"set it, or {LaunchEnvironment.ToTrainAlone}");
             }
         }
 
         if (here.Text("PMIX_RANK") is { } rank && here.Text("SLURM_STEP_NUM_TASKS") is null && Find(here) is null)
         {
-            throw Surroundings.Wrong($"PMIX_RANK is {rank}, but nothing says how many workers there are; "
-                + $"set {Surroundings.IndexVariable} and {Surroundings.CountVariable}, or {Surroundings.ToTrainAlone}");
+            throw LaunchEnvironment.Wrong($"PMIX_RANK is {rank}, but nothing says how many workers there are; "
+                + $"set {LaunchEnvironment.IndexVariable} and {LaunchEnvironment.CountVariable}, or {LaunchEnvironment.ToTrainAlone}");
         }
     }
 
-    private static LaunchedTask? TorchRun(Surroundings here)
+    private static LaunchedTask? TorchRun(LaunchEnvironment here)
     {
         if (here.Text("TORCHELASTIC_RUN_ID") is not { } run)
             return null;
-        Rank rank = here.Rank("RANK", "WORLD_SIZE") ?? throw Surroundings.Wrong("TORCHELASTIC_RUN_ID is set, but RANK is not");
+        Rank rank = here.Rank("RANK", "WORLD_SIZE") ?? throw LaunchEnvironment.Wrong("TORCHELASTIC_RUN_ID is set, but RANK is not");
 
         // By default, torchrun's run id and port are the same for all runs. On one machine, its log folder distinguishes
         // the runs, and the attempts of a run: /tmp/torchelastic_x/none_y/attempt_0/0/error.json
@@ -142,21 +143,21 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         string place = here.Number("LOCAL_WORLD_SIZE") == rank.Count && logs.Length > 3
             ? string.Join('-', logs[^4..^2])
             : $"{run}-{here.Text("MASTER_ADDR")}";
-        return Meeting(here, "torchrun", rank, "LOCAL_RANK", "LOCAL_WORLD_SIZE", $"{place}-{here.Text("MASTER_PORT")}");
+        return FromRank(here, "torchrun", rank, "LOCAL_RANK", "LOCAL_WORLD_SIZE", $"{place}-{here.Text("MASTER_PORT")}");
     }
 
-    private static LaunchedTask? Numbered(Surroundings here)
+    private static LaunchedTask? Numbered(LaunchEnvironment here)
     {
         foreach ((string by, string index, string count, string localIndex, string localCount, string[] run) in KnownLaunchers)
         {
             if (here.Rank(index, count) is { } rank && !(by == Mpich && here.Number("SLURM_STEP_NUM_TASKS") == rank.Count))
-                return Meeting(here, by, rank, localIndex, localCount, run.Select(here.Text).FirstOrDefault(id => id is not null));
+                return FromRank(here, by, rank, localIndex, localCount, run.Select(here.Text).FirstOrDefault(id => id is not null));
         }
 
         return null;
     }
 
-    private static LaunchedTask? SlurmStep(Surroundings here)
+    private static LaunchedTask? SlurmStep(LaunchEnvironment here)
     {
         if (here.Text("SLURM_STEP_NODELIST") is not { } list || here.Number("SLURM_STEP_NUM_TASKS") is not { } count || count < 2)
             return null;
@@ -170,11 +171,12 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         int node = here.Number("SLURM_NODEID", because), local = here.Number("SLURM_LOCALID", because);
         string[] hosts = [.. SlurmLists.Hosts(list)];
         int[] tasks = [.. SlurmLists.Counts(here.Text("SLURM_STEP_TASKS_PER_NODE")
-            ?? throw Surroundings.Wrong($"{because} is set, but SLURM_STEP_TASKS_PER_NODE is not"))];
+            ?? throw LaunchEnvironment.Wrong($"{because} is set, but SLURM_STEP_TASKS_PER_NODE is not"))];
         if (hosts.Length != tasks.Length)
-            throw Surroundings.Wrong($"SLURM_STEP_NODELIST has {hosts.Length} machines, but SLURM_STEP_TASKS_PER_NODE has {tasks.Length}");
+            throw LaunchEnvironment.Wrong(
+                $"SLURM_STEP_NODELIST has {hosts.Length} machines, but SLURM_STEP_TASKS_PER_NODE has {tasks.Length}");
         if (node >= hosts.Length || local >= tasks[node])
-            throw Surroundings.Wrong($"SLURM_NODEID is {node} and SLURM_LOCALID is {local}, "
+            throw LaunchEnvironment.Wrong($"SLURM_NODEID is {node} and SLURM_LOCALID is {local}, "
                 + "but SLURM_STEP_TASKS_PER_NODE has no such task");
 
         // Slurm can be configured to reserve ports for each step, the same ones on all machines.
@@ -189,7 +191,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
 
             // Not ordered by SLURM_PROCID, whose assignment to machines depends on --distribution.
             Nodes = [.. hosts.SelectMany((host, i) => Enumerable.Range(0, tasks[i])
-                .Select(task => new DpwaNode($"{host}-{task}", host, port + task) { Listen = Surroundings.AllAddresses }))],
+                .Select(task => new DpwaNode($"{host}-{task}", host, port + task) { Listen = LaunchEnvironment.AllAddresses }))],
         };
     }
 
@@ -197,9 +199,9 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     /// Detects a Slurm array that is one training. Nearly all arrays are sweeps over settings, whose models must not
     /// mix, so <c>DPWA_WORKER_COUNT</c> has to ask for it.
     /// </summary>
-    private static LaunchedTask? SlurmArray(Surroundings here)
+    private static LaunchedTask? SlurmArray(LaunchEnvironment here)
     {
-        if (here.Number("SLURM_ARRAY_TASK_ID") is not { } task || here.Number(Surroundings.CountVariable) is null)
+        if (here.Number("SLURM_ARRAY_TASK_ID") is not { } task || here.Number(LaunchEnvironment.CountVariable) is null)
             return null;
         const string because = "SLURM_ARRAY_TASK_ID";
         int first = here.Number("SLURM_ARRAY_TASK_MIN", because);
@@ -207,35 +209,37 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         int count = here.Number("SLURM_ARRAY_TASK_COUNT", because);
         int stride = here.Number("SLURM_ARRAY_TASK_STEP") ?? 1;
         if (task < first || task > last || stride < 1 || (last - first) / stride + 1 != count)
-            throw Surroundings.Wrong($"this is task {task} of a Slurm array of {count} tasks from {first} to {last}: number the tasks "
+            throw LaunchEnvironment.Wrong($"this is task {task} of a Slurm array of {count} tasks from {first} to {last}: number the tasks "
                 + $"without gaps, as in --array=0-{Math.Max(0, count - 1)}");
         string? array = here.Text("SLURM_ARRAY_JOB_ID");
         int index = (task - first) / stride;
         return new LaunchedTask($"Slurm array {array}", $"task{index}", index, count, $"slurm-{array}")
-            .MeetingIn(here.Text("SLURM_SUBMIT_DIR") ?? here.Directory);
+            .ContextOf(here.Text("SLURM_SUBMIT_DIR") ?? here.Directory);
     }
 
     /// <summary>Detects a Job, or a JobSet of several identical Jobs; <c>DPWA_JOB_COUNT</c> is their number.</summary>
-    private static LaunchedTask? KubernetesJob(Surroundings here)
+    private static LaunchedTask? KubernetesJob(LaunchEnvironment here)
     {
         if (here.Number("JOB_COMPLETION_INDEX") is not { } index)
             return null;
-        int workers = here.Number(Surroundings.CountVariable)
-            ?? throw Surroundings.Wrong("a Kubernetes Job does not tell its pods how many they are; "
+        int workers = here.Number(LaunchEnvironment.CountVariable)
+            ?? throw LaunchEnvironment.Wrong("a Kubernetes Job does not tell its pods how many they are; "
                 + "set DPWA_WORKER_COUNT in the pod template to the Job's 'completions', or to 1 if each pod trains alone");
         int jobs = here.Number("DPWA_JOB_COUNT") ?? 1, pods = workers / Math.Max(jobs, 1);
         if (pods * jobs != workers)
-            throw Surroundings.Wrong($"DPWA_WORKER_COUNT is {workers}, which {jobs} jobs (DPWA_JOB_COUNT) cannot share out equally; set "
+            throw LaunchEnvironment.Wrong(
+                $"DPWA_WORKER_COUNT is {workers}, which {jobs} jobs (DPWA_JOB_COUNT) cannot share out equally; set "
                 + "it to the number of all pods of the JobSet");
         if (index >= pods)
-            throw Surroundings.Wrong($"JOB_COMPLETION_INDEX is {index} (counted from 0), but "
+            throw LaunchEnvironment.Wrong($"JOB_COMPLETION_INDEX is {index} (counted from 0), but "
                 + $"{(jobs == 1 ? "DPWA_WORKER_COUNT is" : "the pods of each job are")} {pods}");
 
         // The kubelet writes the pod's full name into /etc/hosts: digits-2.digits.default.svc.cluster.local.
         string own = FullName(here);
         string[] parts = own.Split('.', 2);
         if (parts.Length < 2 || WithoutNumber(parts[0], index) is not { } job)
-            throw Surroundings.Wrong($"the other pods cannot find this one, which is called {Words.Quote(own)}; give the pod template a "
+            throw LaunchEnvironment.Wrong(
+                $"the other pods cannot find this one, which is called {Words.Quote(own)}; give the pod template a "
                 + "'subdomain' and create a headless Service of that name");
         if (jobs == 1)
             return Pods(job, index, [.. Enumerable.Range(0, pods).Select(i => $"{job}-{i}")]);
@@ -243,7 +247,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         // The jobs of a JobSet are numbered too: digits-worker-1-2 is pod 2 of job 1.
         int number = Enumerable.Range(0, jobs).Where(i => WithoutNumber(job, i) is not null).DefaultIfEmpty(-1).First();
         if (number < 0)
-            throw Surroundings.Wrong($"this pod's job is called {Words.Quote(job)}, which is none of the {jobs} jobs of a JobSet "
+            throw LaunchEnvironment.Wrong($"this pod's job is called {Words.Quote(job)}, which is none of the {jobs} jobs of a JobSet "
                 + "(DPWA_JOB_COUNT)");
         string set = WithoutNumber(job, number)!;
         return Pods(set, number * pods + index, [.. Enumerable.Range(0, workers).Select(i => $"{set}-{i / pods}-{i % pods}")]);
@@ -253,11 +257,12 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
 
         LaunchedTask Pods(string run, int own, string[] names) => new($"Kubernetes job {run}", names[own], own, names.Length, run)
         {
-            Nodes = [.. names.Select(name => new DpwaNode(name, $"{name}.{parts[1]}", PodPort) { Listen = Surroundings.AllAddresses })],
+            Nodes =
+                [.. names.Select(name => new DpwaNode(name, $"{name}.{parts[1]}", PodPort) { Listen = LaunchEnvironment.AllAddresses })],
         };
     }
 
-    private static string FullName(Surroundings here)
+    private static string FullName(LaunchEnvironment here)
     {
         try
         {
@@ -270,19 +275,19 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     }
 
     /// <summary>Creates the task of a launcher that does not tell where the workers are.</summary>
-    private static LaunchedTask Meeting(Surroundings here, string by, Rank rank, string localIndex, string localCount, string? run)
+    private static LaunchedTask FromRank(LaunchEnvironment here, string by, Rank rank, string localIndex, string localCount, string? run)
     {
         // Hydra and others give each process a folder of its own. On one machine, the workers meet wherever that is.
         LaunchedTask task = new LaunchedTask(by, $"rank{rank.Index}", rank.Index, rank.Count, run ?? by)
         {
             LocalIndex = here.Number(localIndex) ?? 0,
             LocalCount = here.Number(localCount) ?? 0,
-        }.MeetingIn(here.Text("OMPI_MCA_initial_wdir") ?? here.StartFolder);
+        }.ContextOf(here.Text("OMPI_MCA_initial_wdir") ?? here.StartFolder);
         return task.IsOnOneMachine ? task with { Folder = Path.Combine(here.TemporaryFolder, task.Run) } : task;
     }
 
     private static string FileOf(string directory, string run) => Path.Combine(directory, Launchers.RunFile.Folder, $"{run}.yaml");
 
-    private LaunchedTask MeetingIn(string directory) =>
+    private LaunchedTask ContextOf(string directory) =>
         this with { Folder = Path.Combine(directory, Launchers.RunFile.Folder, Run), RunFile = FileOf(directory, Run) };
 }

@@ -78,7 +78,8 @@ internal sealed class MemberFolder(string path) : IMemberList
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
-                throw Surroundings.Wrong($"the workers find each other in the folder {path}, but this one cannot write to it: {e.Message} "
+                throw LaunchEnvironment.Wrong(
+                    $"the workers find each other in the folder {path}, but this one cannot write to it: {e.Message} "
                     + "Start all workers in a folder that they share and can write to, or name one with 'members' in dpwa.yaml");
             }
         }
@@ -171,7 +172,7 @@ internal sealed class MemberCommand(string command) : IMemberList
         {
             IReadOnlyList<DpwaNode> members = Task.Run(() => new MemberCommand(command).ReadAsync(default)).GetAwaiter().GetResult();
             return members.FirstOrDefault(member => member.Name == name) is { } own
-                ? own with { Listen = Surroundings.AllAddresses }
+                ? own with { Listen = LaunchEnvironment.AllAddresses }
                 : null;
         }
         catch (Exception e) when (e is IOException or Win32Exception)

@@ -92,17 +92,17 @@ internal sealed class MemberWatch : IAsyncDisposable
     private async Task RunAsync()
     {
         long start = _time.GetTimestamp();
-        bool hasWarned = false, hasWarnedOfTwin = false, haveMet = false;
+        bool hasWarned = false, hasWarnedOfDuplicate = false, haveMet = false;
         while (!_stop.IsCancellationRequested)
         {
             int members = _known.Count;
             string? problem = null;
             try
             {
-                if (_list.Join(_self) is { } twin && !hasWarnedOfTwin)
+                if (_list.Join(_self) is { } duplicate && !hasWarnedOfDuplicate)
                 {
-                    _warn(twin);
-                    hasWarnedOfTwin = true;
+                    _warn(duplicate);
+                    hasWarnedOfDuplicate = true;
                 }
 
                 members = await LookAsync().ConfigureAwait(false);

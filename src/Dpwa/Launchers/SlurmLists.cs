@@ -8,7 +8,7 @@ namespace Dpwa.Launchers;
 internal static partial class SlurmLists
 {
     // No job has a million machines, so a larger number is a typo.
-    private const int Most = 1_000_000;
+    private const int MaxNumber = 1_000_000;
 
     /// <summary>
     /// Returns the machines in a list: <c>a[01-03,7]-x[0-1],b</c> contains a01-x0, a01-x1, a02-x0 and so on, and b.
@@ -17,7 +17,7 @@ internal static partial class SlurmLists
     {
         string[] names = [.. Name().Matches(text).Select(match => match.Value)];
         if (string.Join(',', names) != text || names.Length == 0)
-            throw Surroundings.Wrong($"SLURM_STEP_NODELIST is {Words.Quote(text)}, which is not a list of machines");
+            throw LaunchEnvironment.Wrong($"SLURM_STEP_NODELIST is {Words.Quote(text)}, which is not a list of machines");
         return names.SelectMany(Expand);
     }
 
@@ -27,14 +27,14 @@ internal static partial class SlurmLists
         Match match = Count().Match(part);
         return match.Success
             ? Enumerable.Repeat(Number(match.Groups[1].Value), match.Groups[2].Success ? Number(match.Groups[2].Value) : 1)
-            : throw Surroundings.Wrong($"SLURM_STEP_TASKS_PER_NODE is {Words.Quote(text)}, which is not a list of numbers");
+            : throw LaunchEnvironment.Wrong($"SLURM_STEP_TASKS_PER_NODE is {Words.Quote(text)}, which is not a list of numbers");
     });
 
     /// <summary>Returns the first port in a list such as <c>12000-12003</c>.</summary>
     public static int FirstPort(string text) =>
         int.TryParse(text.Split('-', ',')[0], NumberStyles.None, CultureInfo.InvariantCulture, out int port) && port is > 0 and < 65_536
         ? port
-        : throw Surroundings.Wrong($"SLURM_STEP_RESV_PORTS is {Words.Quote(text)}, which is not a list of ports");
+        : throw LaunchEnvironment.Wrong($"SLURM_STEP_RESV_PORTS is {Words.Quote(text)}, which is not a list of ports");
 
     private static IEnumerable<string> Expand(string name)
     {
@@ -54,9 +54,9 @@ internal static partial class SlurmLists
     }
 
     private static int Number(string digits) =>
-        int.TryParse(digits, NumberStyles.None, CultureInfo.InvariantCulture, out int number) && number <= Most
+        int.TryParse(digits, NumberStyles.None, CultureInfo.InvariantCulture, out int number) && number <= MaxNumber
         ? number
-        : throw Surroundings.Wrong($"Slurm's list of machines has the number {digits}, which is too large");
+        : throw LaunchEnvironment.Wrong($"Slurm's list of machines has the number {digits}, which is too large");
 
     [GeneratedRegex(@"(?:[^\[\],]|\[[0-9,-]+\])+")]
     private static partial Regex Name();

@@ -15,14 +15,14 @@ internal static unsafe class FiniteCopy
     /// <param name="source">The values.</param>
     /// <param name="destination">The destination, of the same length, at a multiple of 64 bytes.</param>
     /// <param name="type">The element type.</param>
-    /// <param name="pastCaches">true to write past the caches, for copies that do not fit into them; otherwise,
+    /// <param name="nonTemporal">true to write past the caches, for copies that do not fit into them; otherwise,
     /// false.</param>
-    public static bool Copy(ReadOnlySpan<byte> source, Span<byte> destination, ElementType type, bool pastCaches = false) => type switch
+    public static bool Copy(ReadOnlySpan<byte> source, Span<byte> destination, ElementType type, bool nonTemporal = false) => type switch
     {
-        ElementType.Float32 => Copy<uint>(source, destination, FiniteBits.Float32Exponent, pastCaches),
-        ElementType.Float64 => Copy<ulong>(source, destination, FiniteBits.Float64Exponent, pastCaches),
-        ElementType.Float16 => Copy<ushort>(source, destination, FiniteBits.Float16Exponent, pastCaches),
-        ElementType.BFloat16 => Copy<ushort>(source, destination, FiniteBits.BFloat16Exponent, pastCaches),
+        ElementType.Float32 => Copy<uint>(source, destination, FiniteBits.Float32Exponent, nonTemporal),
+        ElementType.Float64 => Copy<ulong>(source, destination, FiniteBits.Float64Exponent, nonTemporal),
+        ElementType.Float16 => Copy<ushort>(source, destination, FiniteBits.Float16Exponent, nonTemporal),
+        ElementType.BFloat16 => Copy<ushort>(source, destination, FiniteBits.BFloat16Exponent, nonTemporal),
         _ => throw new ArgumentOutOfRangeException(nameof(type), type, "not an element type"),
     };
 
@@ -41,7 +41,7 @@ internal static unsafe class FiniteCopy
     public static void Fence() => Interlocked.MemoryBarrier();
 
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private static bool Copy<T>(ReadOnlySpan<byte> source, Span<byte> destination, T exponent, bool pastCaches)
+    private static bool Copy<T>(ReadOnlySpan<byte> source, Span<byte> destination, T exponent, bool nonTemporal)
         where T : unmanaged, IBinaryInteger<T>
     {
         ReadOnlySpan<T> from = MemoryMarshal.Cast<byte, T>(source);
@@ -51,7 +51,7 @@ internal static unsafe class FiniteCopy
         ref T start = ref MemoryMarshal.GetReference(from);
         ref T end = ref MemoryMarshal.GetReference(to);
         nuint i = 0, width = (nuint)Vector<T>.Count, length = (nuint)from.Length;
-        if (pastCaches)
+        if (nonTemporal)
         {
             fixed (T* there = to)
             {

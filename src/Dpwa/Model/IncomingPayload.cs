@@ -31,7 +31,7 @@ internal class IncomingPayload : IPayload
     public ParameterLayout? Layout { get; }
 
     /// <summary>Decodes what arrives, if only the difference from this worker's own model does; otherwise, null.</summary>
-    public Differences? Differences { get; set; }
+    public QuantizedTransfer? QuantizedTransfer { get; set; }
 
     /// <summary>true until the body is disposed; otherwise, false.</summary>
     public bool IsLeased => Volatile.Read(ref _held) == 1;
@@ -39,13 +39,13 @@ internal class IncomingPayload : IPayload
     /// <summary>The memory for the next bytes; empty when all have arrived.</summary>
     public Memory<byte> Next =>
         _received == Length ? default
-        : Differences is { } differences ? differences.Next
+        : QuantizedTransfer is { } differences ? differences.Next
         : this.Piece(_received, Math.Min(Chunk, Length - _received));
 
     /// <summary>Processes the next <paramref name="count"/> bytes in <see cref="Next"/>.</summary>
     public void Advance(int count)
     {
-        _received += Differences?.Decode(count, this) ?? count;
+        _received += QuantizedTransfer?.Decode(count, this) ?? count;
         if (Layout is not null)
             Scan(Layout.Pieces);
     }
@@ -74,7 +74,7 @@ internal class IncomingPayload : IPayload
 
     internal void Reset()
     {
-        Differences = null;
+        QuantizedTransfer = null;
         (_received, _scanned, IsFinite, _held) = (0, 0, true, 1);
     }
 
@@ -93,8 +93,8 @@ internal class IncomingPayload : IPayload
         for (; IsFinite && _scanned < pieces.Length && pieces[_scanned].End <= _received; _scanned++)
         {
             Piece piece = pieces[_scanned];
-            if (Differences is not null && piece.Tensor.IsNeverNegative)
-                DifferenceCodec.Limit(piece.In(this));
+            if (QuantizedTransfer is not null && piece.Tensor.IsNeverNegative)
+                Quantizer.Limit(piece.In(this));
             IsFinite = Use(piece);
         }
     }

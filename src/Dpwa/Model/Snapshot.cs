@@ -48,11 +48,11 @@ internal sealed class Snapshot : IPayload
     public ulong Round { get; internal set; }
 
     /// <summary>The training that the parameters belong to.</summary>
-    public Training Training { get; internal set; }
+    public Lineage Lineage { get; internal set; }
 
     /// <summary>Returns how long the parameters have been trained.</summary>
     /// <param name="incarnation">The incarnation that has published the snapshot.</param>
-    public Progress Progress(ulong incarnation) => new(Training, Clock, incarnation);
+    public ModelVersion Version(ulong incarnation) => new(Lineage, Clock, incarnation);
 
     /// <summary>The time of publication, by the worker's own time.</summary>
     public TimeSpan PublishedAt { get; internal set; }

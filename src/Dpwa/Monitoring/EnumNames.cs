@@ -21,7 +21,7 @@ internal abstract class EnumNames<T>(T unknown) : JsonConverter<T>
 }
 
 /// <summary>An unknown outcome counts neither as an average nor as a failure.</summary>
-internal sealed class OutcomeNamesJson() : EnumNames<UpdateOutcome>(UpdateOutcome.NotFetching);
+internal sealed class OutcomeNamesJson() : EnumNames<UpdateOutcome>(UpdateOutcome.Skipped);
 
 internal sealed class PhaseNamesJson() : EnumNames<WorkerPhase>(WorkerPhase.Training);
 

@@ -9,10 +9,10 @@ internal static class OutcomeNames
     public static string Of(UpdateOutcome outcome) => outcome switch
     {
         UpdateOutcome.Averaged => "averaged",
-        UpdateOutcome.NotFetching => "not_fetching",
+        UpdateOutcome.Skipped => "skipped",
         UpdateOutcome.NoPeer => "no_peer",
         UpdateOutcome.TimedOut => "timed_out",
-        UpdateOutcome.Late => "late",
+        UpdateOutcome.InProgress => "in_progress",
         UpdateOutcome.NothingNewer => "nothing_newer",
         UpdateOutcome.Unreachable => "unreachable",
         _ => "rejected",

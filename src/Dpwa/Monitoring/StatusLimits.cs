@@ -12,7 +12,7 @@ internal static class StatusLimits
     /// </summary>
     public static bool Admit(NodeStatus s) =>
         s.Peers.Count <= NodeStatus.MaxPeers
-        && s.Twins.Count <= NodeStatus.MaxPeers
+        && s.DuplicateNames.Count <= NodeStatus.MaxPeers
         && s.Exchanges.Count <= StepHistory.Kept
         && s.Sketch.Count <= ParameterSketch.Length
         && s.Outcomes.Count <= MaxOutcomes

@@ -33,7 +33,7 @@ internal sealed class StepHistory(TimeProvider time)
             _blocked += result.Waited.TotalSeconds;
             if (result.ModelWasReplaced)
                 _replacements = (_replacements ?? 0) + 1;
-            if (result.Outcome == UpdateOutcome.NotFetching)
+            if (result.Outcome == UpdateOutcome.Skipped)
                 return;
             _last[_count % Kept] = new(
                 _count + 1,

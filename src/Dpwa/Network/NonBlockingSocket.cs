@@ -1,6 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Exchange;
+using Dpwa.Rpc;
 
 namespace Dpwa.Network;
 
@@ -20,11 +20,11 @@ internal sealed class NonBlockingSocket : IDisposable
     private static readonly TimeSpan LingerTime = TimeSpan.FromSeconds(1);
 
     /// <summary>How long a thread waits for a connection. Starting one costs little, but not nothing.</summary>
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan MaxPollTime = TimeSpan.FromSeconds(2);
 
     private readonly Socket _socket;
     private readonly List<Socket> _readable = new(1), _writable = new(1);
-    private readonly Handover _arrival;
+    private readonly InlineSignal _arrival;
     private CancellationTokenRegistration _end;
     private bool _isSilent;
     private volatile bool _isAborted;
@@ -35,7 +35,7 @@ internal sealed class NonBlockingSocket : IDisposable
     public NonBlockingSocket(Socket socket, bool isAccepted)
     {
         (_socket, _isSilent) = (socket, isAccepted);
-        _arrival = new Handover(() => IdleSockets.Add(this));
+        _arrival = new InlineSignal(() => IdleSockets.Add(this));
         socket.Blocking = false;
 
         // Messages are either short or long. Waiting to combine small packets would only add latency.
@@ -93,7 +93,7 @@ internal sealed class NonBlockingSocket : IDisposable
     {
         if (!sends || !receives)
         {
-            _socket.Poll(Patience, sends ? SelectMode.SelectWrite : SelectMode.SelectRead);
+            _socket.Poll(MaxPollTime, sends ? SelectMode.SelectWrite : SelectMode.SelectRead);
             return;
         }
 
@@ -101,7 +101,7 @@ internal sealed class NonBlockingSocket : IDisposable
         _writable.Clear();
         _readable.Add(_socket);
         _writable.Add(_socket);
-        Socket.Select(_readable, _writable, null, Patience);
+        Socket.Select(_readable, _writable, null, MaxPollTime);
     }
 
     /// <summary>
@@ -112,7 +112,7 @@ internal sealed class NonBlockingSocket : IDisposable
     {
         bool isSilent = _isSilent;
         _isSilent = false;
-        return !isSilent && (_socket.Poll(Patience, SelectMode.SelectRead) || _isAborted) ? default : _arrival.WaitAsync();
+        return !isSilent && (_socket.Poll(MaxPollTime, SelectMode.SelectRead) || _isAborted) ? default : _arrival.WaitAsync();
     }
 
     /// <summary>Continues the work that waits for data, on a new thread.</summary>

@@ -1,6 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Exchange;
+using Dpwa.Rpc;
 
 namespace Dpwa.Network;
 

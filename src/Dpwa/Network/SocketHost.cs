@@ -1,6 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Net;
-using Dpwa.Exchange;
+using Dpwa.Rpc;
 using Dpwa.Security;
 
 namespace Dpwa.Network;

@@ -81,7 +81,7 @@ internal sealed class SocketListener : IDisposable
     /// come first.
     /// </summary>
     internal static IPAddress[] AddressesFor(IPAddress[] ofName) => ofName.Contains(DebianOwnName) && ofName.All(IPAddress.IsLoopback)
-        ? [IPAddress.Parse(Surroundings.AllAddresses)]
+        ? [IPAddress.Parse(LaunchEnvironment.AllAddresses)]
         : [.. SocketConnector.InOrder(ofName).Distinct().OrderBy(IPAddress.IsLoopback)];
 
     public void Dispose()

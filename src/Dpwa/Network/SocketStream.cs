@@ -1,6 +1,6 @@
 using System.Buffers;
 using System.Runtime.CompilerServices;
-using Dpwa.Exchange;
+using Dpwa.Rpc;
 
 namespace Dpwa.Network;
 
@@ -10,7 +10,7 @@ namespace Dpwa.Network;
 /// </summary>
 internal sealed class SocketStream(NonBlockingSocket socket) : Stream
 {
-    private readonly Handover _arrival = new();
+    private readonly InlineSignal _arrival = new();
     private readonly ArrayBufferWriter<byte> _written = new();
     private readonly byte[] _first = new byte[4];
     private int _firstCount;

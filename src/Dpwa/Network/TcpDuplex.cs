@@ -1,4 +1,4 @@
-using Dpwa.Exchange;
+using Dpwa.Rpc;
 using Dpwa.Security;
 
 namespace Dpwa.Network;

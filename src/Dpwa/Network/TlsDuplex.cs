@@ -1,7 +1,8 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Net.Security;
 using System.Runtime.CompilerServices;
-using Dpwa.Exchange;
+using Dpwa.Model;
+using Dpwa.Rpc;
 using Dpwa.Security;
 
 namespace Dpwa.Network;

@@ -21,7 +21,7 @@ internal readonly record struct MessageHeader
     public const byte CurrentVersion = 2;
 
     private const int FieldsOffset = 5, ChecksumOffset = 120;
-    private const int Twin = 1, Drift = 2, TooFar = 4;
+    private const int DuplicateName = 1, Drift = 2, TooFar = 4;
 
     private static ReadOnlySpan<byte> Magic => "DPWA"u8;
 
@@ -52,7 +52,7 @@ internal readonly record struct MessageHeader
     private readonly ushort _trainingOrigin;
 
     /// <summary>Whether another process uses the receiver's name at the same time.</summary>
-    public bool HasTwin { get => (_bits & Twin) != 0; init => _bits = BitsWith(Twin, value); }
+    public bool HasDuplicateName { get => (_bits & DuplicateName) != 0; init => _bits = BitsWith(DuplicateName, value); }
 
     /// <summary>Whether the workers seem to train on different data.</summary>
     public bool HasDrift { get => (_bits & Drift) != 0; init => _bits = BitsWith(Drift, value); }
@@ -61,7 +61,7 @@ internal readonly record struct MessageHeader
     public bool Refuses { get => (_bits & TooFar) != 0; init => _bits = BitsWith(TooFar, value); }
 
     /// <summary>The training that the sender's model belongs to.</summary>
-    public Training Training { get => new(_trainingOrigin, _trainingNumber); init => (_trainingOrigin, _trainingNumber) = value; }
+    public Lineage Lineage { get => new(_trainingOrigin, _trainingNumber); init => (_trainingOrigin, _trainingNumber) = value; }
 
     /// <summary>The <see cref="IdOf">id</see> of the cluster's name; the next two are those of workers.</summary>
     public ulong Cluster { get; init; }
@@ -108,7 +108,7 @@ internal readonly record struct MessageHeader
     public ulong BodyLength { get; init; }
 
     /// <summary>How long the model has been trained that the message brings or belongs to.</summary>
-    internal Progress Progress => new(Training, Clock, Incarnation);
+    internal ModelVersion Version => new(Lineage, Clock, Incarnation);
 
     /// <summary>The snapshot that a fetch requests; 0 for the newest.</summary>
     internal ulong Wanted => Flags == NewerOnly ? 0 : Sequence;

@@ -1,11 +1,10 @@
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Background;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Exchange;
 using Dpwa.Network;
+using Dpwa.Runtime;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Cli.Tests.Check;

@@ -1,10 +1,9 @@
-using Dpwa.Background;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Commands;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Cli.Tests.Watch;
 using Dpwa.Cli.Watch;
-using Dpwa.Exchange;
+using Dpwa.Runtime;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Cli.Tests.Check;
@@ -42,10 +41,10 @@ public sealed class DiagnosisTests
     }
 
     [Fact]
-    public void Twins_a_rare_version_a_wrong_clock_and_NaN_are_reported_once()
+    public void Duplicate_names_a_rare_version_a_wrong_clock_and_NaN_are_reported_once()
     {
-        Change("w1", status => status with { Twins = ["w2"] });
-        Change("w2", status => status with { Twins = ["w2"], Version = "2.0.0", ModelReplacements = 3 });
+        Change("w1", status => status with { DuplicateNames = ["w2"] });
+        Change("w2", status => status with { DuplicateNames = ["w2"], Version = "2.0.0", ModelReplacements = 3 });
         _nodes["w2"] = _nodes["w2"] with { ClockOffset = TimeSpan.FromSeconds(-75) };
         // The clock of w3 may be right, because its answer has taken long.
         _nodes["w3"] = _nodes["w3"] with { ClockOffset = TimeSpan.FromSeconds(2.5), RoundTrip = TimeSpan.FromSeconds(2) };
@@ -150,7 +149,7 @@ public sealed class DiagnosisTests
             [
                 .. Enumerable.Repeat(Exchange("w1"), averaged),
                 .. Enumerable.Repeat(Exchange("w1", UpdateOutcome.TimedOut), failed),
-                .. Enumerable.Repeat(Exchange("w1", UpdateOutcome.Late), 50),
+                .. Enumerable.Repeat(Exchange("w1", UpdateOutcome.InProgress), 50),
             ],
             LastFailure = Exchange("w1", UpdateOutcome.TimedOut) with { Reason = "w1 is slow" },
         };

@@ -1,7 +1,7 @@
 using System.Net.Sockets;
-using Dpwa.Background;
 using Dpwa.Cli.Watch;
-using Dpwa.Exchange;
+using Dpwa.Rpc;
+using Dpwa.Runtime;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Cli.Tests.Watch;

@@ -28,8 +28,8 @@ public class DistanceGuardTests
         var layout = new ParameterLayout([new TensorInfo("weight", [70], Enum.Parse<ElementType>(type), kind)]);
         var random = new Random(1);
         (VirtualModel ownModel, VirtualModel peerModel) = (new(layout), new(layout));
-        var own = new SharedState(new SnapshotStore(layout), new(meetsFreshWeights: false));
-        var peer = new SharedState(new SnapshotStore(layout), new(meetsFreshWeights: false));
+        var own = new Replica(new SnapshotStore(layout), new(meetsFreshWeights: false));
+        var peer = new Replica(new SnapshotStore(layout), new(meetsFreshWeights: false));
         double? timesTooFar;
         for (int i = 0; i < 10; i++)
         {
@@ -49,13 +49,13 @@ public class DistanceGuardTests
             (Snapshot ours, Snapshot theirs) = (Next(own, ownModel), Next(peer, peerModel));
             if (!arrives)
                 return own.Average(theirs, default, ours, factor: 0.5, out timesTooFar);
-            using ArrivingMean mean = own.TryReceive(ours)!;
+            using StreamingAverage mean = own.TryReceive(ours)!;
             theirs.Segment(0).CopyTo(mean.Next);
             mean.Advance((int)theirs.Length);
             return own.Finish(mean, default, ours, out timesTooFar);
         }
 
-        static Snapshot Next(SharedState state, VirtualModel model)
+        static Snapshot Next(Replica state, VirtualModel model)
         {
             Snapshot next = state.Take(model)!;
             state.Publish(next);
@@ -88,7 +88,7 @@ public class DistanceGuardTests
     {
         var layout = ParameterLayout.Flat(2);
         var model = new VirtualModel(layout);
-        var state = new SharedState(new SnapshotStore(layout), new(meetsFreshWeights: false));
+        var state = new Replica(new SnapshotStore(layout), new(meetsFreshWeights: false));
         for (int i = 0; i < 10; i++)
             Assert.NotNull(Meet(1 + i * 1e-4f, clock: i));
         Assert.Equal(isAccepted, Meet(9, peerClock) is not null);
@@ -133,7 +133,7 @@ public class DistanceGuardTests
 
         bool IsRejected(double[] own, double[] peer)
         {
-            var guard = new DistanceGuard(meetsFreshWeights);
+            var guard = new OutlierFilter(meetsFreshWeights);
             for (int exchange = 0; exchange < 10; exchange++)
                 Assert.True(guard.IsUsual(1e-6, peer: 1));
             double squared = own.Zip(peer, (a, b) => (a - b) * (a - b)).Sum();

@@ -51,7 +51,7 @@ public class MixingTests
     {
         float[] mixed = [.. m.X];
         var weights = new TensorInfo("", [mixed.Length], ElementType.Float32, TensorKind.Parameter);
-        Mixing.Average(Bytes(mixed), Bytes(mixed), Bytes(m.Peer), Bytes(m.Own), a, weights, pastCaches: false, out _);
+        Mixing.Average(Bytes(mixed), Bytes(mixed), Bytes(m.Peer), Bytes(m.Own), a, weights, nonTemporal: false, out _);
         for (int i = 0; i < mixed.Length; i++)
             Assert.Equal(m.X[i] + a * (m.Peer[i] - m.Own[i]), mixed[i], 1e-2);
     }, iter: 200);

@@ -69,7 +69,7 @@ public class UpdateCycleTests
         for (int i = 0; i < steps; i++)
         {
             cluster.UpdateSend(0, 1);
-            fetched += cluster.UpdateWait(0, 1).Outcome != UpdateOutcome.NotFetching ? 1 : 0;
+            fetched += cluster.UpdateWait(0, 1).Outcome != UpdateOutcome.Skipped ? 1 : 0;
         }
 
         // Six standard deviations of the binomial distribution.
@@ -91,14 +91,14 @@ public class UpdateCycleTests
         // There is no earlier valid loss to publish, so peers take nothing from this snapshot.
         cluster.UpdateSend(0, useless);
         UpdateResult first = cluster.UpdateWait(0, useless);
-        Assert.Equal((UpdateOutcome.NotFetching, 0d), (first.Outcome, first.Factor));
+        Assert.Equal((UpdateOutcome.Skipped, 0d), (first.Outcome, first.Factor));
         Assert.Contains("this step has no exchange", first.Reason, StringComparison.Ordinal);
         Assert.Equal((1d, 1L), (cluster.Node(0).Worker.Clock, cluster.Node(0).Worker.Round));
         Assert.Equal(double.MaxValue, cluster.Node(0).Worker.Newest!.Loss);
 
         // Only the loss passed to UpdateWait is invalid. The snapshot that has arrived waits for the next step.
         cluster.UpdateSend(0, 1);
-        Assert.Equal(UpdateOutcome.NotFetching, cluster.UpdateWait(0, useless).Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, cluster.UpdateWait(0, useless).Outcome);
         cluster.UpdateSend(0, useless);
         Assert.Equal(1, cluster.Node(0).Worker.Newest!.Loss);
         UpdateResult result = cluster.UpdateWait(0, 1);

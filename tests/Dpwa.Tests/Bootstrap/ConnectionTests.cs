@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Dpwa.Exchange;
+using Dpwa.Algorithms;
 using Dpwa.Protocol;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;

@@ -1,5 +1,5 @@
+using Dpwa.Algorithms;
 using Dpwa.Checkpoints;
-using Dpwa.Exchange;
 
 namespace Dpwa.Tests.Checkpoints;
 

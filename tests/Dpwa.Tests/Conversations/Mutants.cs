@@ -1,9 +1,10 @@
 using System.Reflection;
 using System.Runtime.Loader;
+using Dpwa.Algorithms;
 using Dpwa.Averaging;
-using Dpwa.Exchange;
-using Dpwa.Exchange.Peers;
 using Dpwa.Model;
+using Dpwa.Peers;
+using Dpwa.Rpc;
 using Mono.Cecil;
 using Mono.Cecil.Cil;
 using Mono.Cecil.Rocks;
@@ -18,15 +19,15 @@ internal static class Mutants
     public static readonly Dictionary<string, Action<ModuleDefinition>> All = new()
     {
         ["a payload is not compared with its checksum"] = module =>
-            Returns(Method(module, typeof(Conversation), "IsIntact"), 1),
+            Returns(Method(module, typeof(PayloadTransfer), "IsIntact"), 1),
         ["a swap counts without the peer's receipt"] = module =>
             After(
-                Flow(module, typeof(GossipAveraging), "AverageAsync"),
+                Flow(module, typeof(AdPsgd), "AverageAsync"),
                 ResultOf<bool>(),
                 Instruction.Create(OpCodes.Pop),
                 Instruction.Create(OpCodes.Ldc_I4_1)),
         ["a receipt is always good"] = module =>
-            Argument(Method(module, typeof(Conversation), nameof(Conversation.ConfirmAsync)), "isGood", 1),
+            Argument(Method(module, typeof(PayloadTransfer), nameof(PayloadTransfer.ConfirmAsync)), "isGood", 1),
         ["a snapshot is written while it is sent"] = module =>
             Returns(Method(module, typeof(Snapshot), "get_" + nameof(Snapshot.IsLeased)), 0),
         ["a snapshot is never free again"] = module => Returns(Method(module, typeof(Snapshot), nameof(Snapshot.Dispose)), null),
@@ -57,7 +58,7 @@ internal static class Mutants
         ["a swap takes over the whole difference, not half of it"] = module =>
             Returns(Method(module, typeof(Mixing), nameof(Mixing.HalfFor)), 1.0),
         ["what the trainer shares during an exchange is lost"] = module =>
-            Returns(Method(module, typeof(SharedState), "CatchUpAndCheck"), 1),
+            Returns(Method(module, typeof(Replica), "CatchUpAndCheck"), 1),
         ["the trainer takes a state over twice"] = OnlyTheFirstIsTaken,
         ["a model is averaged again and again"] = module =>
             Returns(Method(module, typeof(PeerRecord), "set_" + nameof(PeerRecord.Averaged)), null),
@@ -194,8 +195,8 @@ internal static class Mutants
     /// <summary><c>_taken ??= value</c> instead of <c>_taken = value</c>.</summary>
     private static void OnlyTheFirstIsTaken(ModuleDefinition module)
     {
-        MethodDefinition take = Method(module, typeof(SharedState), nameof(SharedState.Take));
-        FieldDefinition taken = Field(module, typeof(SharedState), "_taken");
+        MethodDefinition take = Method(module, typeof(Replica), nameof(Replica.Take));
+        FieldDefinition taken = Field(module, typeof(Replica), "_taken");
         var value = new VariableDefinition(taken.FieldType);
         take.Body.Variables.Add(value);
         var store = Instruction.Create(OpCodes.Stfld, taken);

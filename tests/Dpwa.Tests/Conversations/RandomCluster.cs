@@ -1,7 +1,7 @@
-using Dpwa.Averaging;
-using Dpwa.Exchange;
+using Dpwa.Algorithms;
 using Dpwa.Model;
 using Dpwa.Protocol;
+using Dpwa.Rpc;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Support;
@@ -126,7 +126,7 @@ internal sealed class RandomCluster
         Run(seconds: 10);
         for (int i = 0; i < workers; i++)
         {
-            _cluster.Node(i).Trainer.ApplyNews();
+            _cluster.Node(i).Steps.ApplyRemoteUpdates();
             Same(_expected[i], Model(i), "the model is not the sum of all changes");
         }
 
@@ -184,7 +184,7 @@ internal sealed class RandomCluster
         VirtualNode node = _cluster.Node(worker);
         switch (node.Worker.Method)
         {
-            case GossipAveraging swaps:
+            case AdPsgd swaps:
                 swaps.Exchanged = (theirs, own, next) => Judge(() => JudgeSwap(worker, theirs, own, next));
                 break;
             case PushSum pushes:
@@ -352,8 +352,8 @@ internal sealed class RandomCluster
         if (_cluster.Count == 2 && _options.Bootstrap == BootstrapSource.Peer)
         {
             Worker first = _cluster.Node(0).Worker, second = _cluster.Node(1).Worker;
-            bool isOneNew = (first.Training.Origin == 0) != (second.Training.Origin == 0);
-            if (isOneNew && Math.Abs(first.Clock - second.Clock) >= Training.FewSteps + _options.ExchangeEvery - 1)
+            bool isOneNew = (first.Lineage.Origin == 0) != (second.Lineage.Origin == 0);
+            if (isOneNew && Math.Abs(first.Clock - second.Clock) >= Lineage.FewSteps + _options.ExchangeEvery - 1)
                 mean = Model(first.Clock > second.Clock ? 0 : 1);
         }
 

@@ -47,7 +47,7 @@ public class MeterTests
         mesh.Nodes[0].UpdateWait(values, 1);
         Assert.Equal(
             (1, 1, 0),
-            (counts.Read("dpwa.exchanges", "no_peer"), counts.Read("dpwa.exchanges", "not_fetching"), counts.Times("dpwa.exchange.size")));
+            (counts.Read("dpwa.exchanges", "no_peer"), counts.Read("dpwa.exchanges", "skipped"), counts.Times("dpwa.exchange.size")));
     }
 
     [Fact(Timeout = Limit)]

@@ -1,4 +1,3 @@
-using Dpwa.Exchange;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Simulation;

@@ -1,5 +1,5 @@
-using Dpwa.Exchange;
 using Dpwa.Protocol;
+using Dpwa.Rpc;
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 

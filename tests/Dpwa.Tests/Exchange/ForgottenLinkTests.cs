@@ -1,4 +1,3 @@
-using Dpwa.Exchange;
 using Dpwa.Simulation;
 using Dpwa.Tests.Hostile;
 using Answers = Dpwa.Tests.Hostile.Answers;

@@ -1,5 +1,3 @@
-using Dpwa.Exchange;
-
 namespace Dpwa.Tests.Exchange;
 
 /// <summary>

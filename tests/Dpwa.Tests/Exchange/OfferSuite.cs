@@ -160,8 +160,8 @@ public abstract class OfferSuite
 
             // The peer may still be processing the previous exchange. Then no new one starts, or the peer is busy.
             bool isBusy = result.Outcome == UpdateOutcome.NoPeer && result.Reason!.Contains("is busy", StringComparison.Ordinal);
-            Assert.True(isBusy || result.Outcome is UpdateOutcome.Late or UpdateOutcome.NotFetching, result.Reason);
-            if (result.Outcome != UpdateOutcome.Late)
+            Assert.True(isBusy || result.Outcome is UpdateOutcome.InProgress or UpdateOutcome.Skipped, result.Reason);
+            if (result.Outcome != UpdateOutcome.InProgress)
                 cluster.Send(node);
             cluster.Pass(TimeSpan.FromMilliseconds(10));
             await Task.Delay(1, TestContext.Current.CancellationToken);

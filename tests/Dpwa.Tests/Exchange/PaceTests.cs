@@ -1,4 +1,5 @@
-using Dpwa.Exchange;
+using Dpwa.Algorithms;
+using Dpwa.Model.Codecs;
 
 namespace Dpwa.Tests.Exchange;
 

@@ -1,7 +1,7 @@
 using System.Net;
 using Dpwa.Cli.Run.Machine;
+using Dpwa.Rpc;
 using Dpwa.Tests.Support;
-using Dpwa.Exchange;
 
 namespace Dpwa.Tests.Exchange;
 

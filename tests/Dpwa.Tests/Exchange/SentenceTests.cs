@@ -1,5 +1,3 @@
-using Dpwa.Exchange;
-using Dpwa.Exchange.Peers;
 using Dpwa.Protocol;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
@@ -154,7 +152,7 @@ public class SentenceTests
     {
         await using var scene = new HostileScene(new HostilePeer(Answer(request => Answers.Good(request))), o =>
             o with { Rule = new ChoosingRule(() => null) });
-        Assert.Equal(UpdateOutcome.NotFetching, (await scene.Step()).Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, (await scene.Step()).Outcome);
     }
 
     [Fact(Timeout = Limit)]
@@ -202,7 +200,7 @@ public class SentenceTests
     [Fact]
     public void A_peer_that_is_gone_is_news_once_and_what_is_wrong_with_it_when_it_is_back_is_news_too()
     {
-        var peer = new Dpwa.Exchange.Peers.PeerRecord(1);
+        var peer = new Dpwa.Peers.PeerRecord(1);
         var random = new Random(1);
         bool Fails(FailureKind kind) => peer.Failed(TimeSpan.Zero, new Failure(kind, "w2 failed"), TimeSpan.Zero, random);
         Assert.Equal(

@@ -229,7 +229,7 @@ public class LaunchedTaskTests
                 .Split((char[]?)null, StringSplitOptions.RemoveEmptyEntries)
                 .Select(variable => variable.Split('=', 2)))
             variables[pair[0]] = pair[1];
-        return WorkerPlace.FindIn(new Surroundings
+        return WorkerPlace.FindIn(new LaunchEnvironment
         {
             Variable = variables.GetValueOrDefault,
             Directory = directory,

@@ -1,7 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Exchange;
 using Dpwa.Network;
+using Dpwa.Rpc;
 
 namespace Dpwa.Tests.Network;
 

@@ -1,6 +1,6 @@
 using System.Net;
-using Dpwa.Exchange;
 using Dpwa.Network;
+using Dpwa.Rpc;
 using Dpwa.Security;
 using Dpwa.Tests.Support;
 

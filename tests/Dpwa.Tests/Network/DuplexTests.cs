@@ -1,8 +1,8 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
-using Dpwa.Exchange;
 using Dpwa.Network;
+using Dpwa.Rpc;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Network;

@@ -1,8 +1,8 @@
 using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Exchange;
 using Dpwa.Network;
+using Dpwa.Rpc;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Network;

@@ -1,8 +1,8 @@
-using Dpwa.Background;
-using Dpwa.Exchange;
-using Dpwa.Exchange.Peers;
+using Dpwa.Algorithms;
 using Dpwa.Network;
+using Dpwa.Peers;
 using Dpwa.Protocol;
+using Dpwa.Runtime;
 using Dpwa.Security;
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
@@ -17,7 +17,7 @@ internal sealed class NetworkWorker : IAsyncDisposable
     private readonly SocketHost _host;
     private readonly VirtualModel _model = new(Layout);
     private readonly Worker _worker;
-    private readonly Trainer _trainer;
+    private readonly StepCoordinator _trainer;
     private int _exchanges;
 
     /// <param name="name">The name.</param>
@@ -43,9 +43,9 @@ internal sealed class NetworkWorker : IAsyncDisposable
         _host = new SocketHost(options, identity);
         _worker = new Worker(
             self, options, new Membership(options.Nodes), new Random(1), MessageHeader.IdOf(name), _host, new(new RecordingLogs()));
-        _trainer = new Trainer(_worker, _model);
+        _trainer = new StepCoordinator(_worker, _model);
         _trainer.Bind(Layout);
-        if (_worker.Method is Dpwa.Exchange.GossipAveraging swaps)
+        if (_worker.Method is Dpwa.Algorithms.AdPsgd swaps)
             swaps.Exchanged = (_, _, _) => Interlocked.Increment(ref _exchanges);
         _model.Values().Fill(value);
         Node = self with { Port = DuplexPair.PortOf(_host.Listen(self, _worker.Connections.AcceptedAsync)[0]) };

@@ -1,10 +1,11 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
-using Dpwa.Exchange;
-using Dpwa.Exchange.Peers;
+using Dpwa.Algorithms;
 using Dpwa.Network;
+using Dpwa.Peers;
 using Dpwa.Protocol;
+using Dpwa.Rpc;
 using Dpwa.Security;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;

@@ -1,5 +1,4 @@
-using Dpwa.Exchange;
-using Dpwa.Exchange.Peers;
+using Dpwa.Peers;
 using Dpwa.Protocol;
 
 namespace Dpwa.Tests.Peers;
@@ -65,11 +64,11 @@ public class PeerTableTests
     public void A_score_falls_with_failures_from_1000_to_10_and_recovers_with_time()
     {
         PeerRecord record = Record(Table(2), "w1");
-        Assert.Equal(1000, record.Troubles.Score(TimeSpan.Zero));
+        Assert.Equal(1000, record.Health.Score(TimeSpan.Zero));
         for (int i = 0; i < 20; i++)
             record.Failed(TimeSpan.Zero, TimedOut, Timeout, new Random(1));
-        Assert.Equal(10, record.Troubles.Score(TimeSpan.Zero), 6);
-        Assert.Equal(1000 - 990.0 / 2, record.Troubles.Score(Seconds(30)), 6);
+        Assert.Equal(10, record.Health.Score(TimeSpan.Zero), 6);
+        Assert.Equal(1000 - 990.0 / 2, record.Health.Score(Seconds(30)), 6);
     }
 
     [Fact]
@@ -95,20 +94,20 @@ public class PeerTableTests
         for (int i = 0; i < 10; i++)
             late.Failed(TimeSpan.Zero, new(FailureKind.Unreachable, "not started"), TimeSpan.Zero, table.Random);
         late.Heard(Seconds(1), incarnation: 5);
-        Assert.True(late.Troubles.IsAvailable(Seconds(1)));
-        Assert.Equal(1000, late.Troubles.Score(Seconds(1)));
+        Assert.True(late.Health.IsAvailable(Seconds(1)));
+        Assert.Equal(1000, late.Health.Score(Seconds(1)));
 
         late.Failed(Seconds(2), TimedOut, Timeout, table.Random);
         late.Heard(Seconds(2), incarnation: 5);
-        Assert.False(late.Troubles.IsAvailable(Seconds(2)));
+        Assert.False(late.Health.IsAvailable(Seconds(2)));
 
         // A new incarnation ends the back-off only as often as a failing peer would be retried anyway. Otherwise, a
         // peer could bypass it by claiming a new incarnation with each request.
         late.Heard(Seconds(2), incarnation: 6);
-        Assert.False(late.Troubles.IsAvailable(Seconds(2)));
+        Assert.False(late.Health.IsAvailable(Seconds(2)));
         late.Failed(Seconds(31), TimedOut, Timeout, table.Random);
         late.Heard(Seconds(31), incarnation: 7);
-        Assert.True(late.Troubles.IsAvailable(Seconds(31)));
+        Assert.True(late.Health.IsAvailable(Seconds(31)));
     }
 
     /// <summary>
@@ -124,7 +123,7 @@ public class PeerTableTests
         for (int i = 0; i < 3; i++)
             weaker.Failed(TimeSpan.Zero, new(FailureKind.Busy, "busy"), TimeSpan.Zero, table.Random);
         TimeSpan now = Seconds(2);
-        double score = weaker.Troubles.Score(now);
+        double score = weaker.Health.Score(now);
         int byTable = 0, byRule = 0;
         var random = new Random(6);
         for (ulong exchange = 1; exchange <= draws; exchange++)

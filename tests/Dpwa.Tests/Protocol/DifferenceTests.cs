@@ -14,17 +14,17 @@ public class DifferenceTests
     [Fact]
     public void Both_sides_see_the_same_difference_with_opposite_signs_and_it_is_right_on_average()
     {
-        float[] one = Normal.Values(DifferenceCodec.Block, 1), other = [.. one.Select((x, i) => x + (i % 5 - 2) * 0.0001f)];
-        byte[] first = new byte[DifferenceCodec.EncodedBlock], second = new byte[DifferenceCodec.EncodedBlock];
+        float[] one = Normal.Values(Quantizer.Block, 1), other = [.. one.Select((x, i) => x + (i % 5 - 2) * 0.0001f)];
+        byte[] first = new byte[Quantizer.EncodedBlock], second = new byte[Quantizer.EncodedBlock];
         float[] seen = new float[one.Length], alsoSeen = new float[one.Length];
         double[] sum = new double[one.Length];
         const int times = 2000;
         for (uint seed = 0; seed < times; seed++)
         {
-            DifferenceCodec.Encode(one, 110, seed, 7, first);
-            DifferenceCodec.Encode(other, 110, seed, 7, second);
-            byte next = DifferenceCodec.Decode(second, one, 110, seed, 7, seen, out _);
-            Assert.Equal(next, DifferenceCodec.Decode(first, other, 110, seed, 7, alsoSeen, out _));
+            Quantizer.Encode(one, 110, seed, 7, first);
+            Quantizer.Encode(other, 110, seed, 7, second);
+            byte next = Quantizer.Decode(second, one, 110, seed, 7, seen, out _);
+            Assert.Equal(next, Quantizer.Decode(first, other, 110, seed, 7, alsoSeen, out _));
             for (int i = 0; i < one.Length; i++)
             {
                 Assert.Equal(seen[i] - one[i], other[i] - alsoSeen[i], 1e-6f);
@@ -43,11 +43,11 @@ public class DifferenceTests
     [InlineData(1e20f)]
     public void A_difference_that_does_not_fit_moves_nothing_and_the_step_grows(float distance)
     {
-        float[] one = Normal.Values(DifferenceCodec.Block, 1), other = [.. one.Select((x, i) => i == 9 ? x + distance : x)];
-        byte[] encoded = new byte[DifferenceCodec.EncodedBlock];
+        float[] one = Normal.Values(Quantizer.Block, 1), other = [.. one.Select((x, i) => i == 9 ? x + distance : x)];
+        byte[] encoded = new byte[Quantizer.EncodedBlock];
         float[] seen = new float[one.Length];
-        DifferenceCodec.Encode(other, 110, 1, 7, encoded);
-        Assert.Equal(118, DifferenceCodec.Decode(encoded, one, 110, 1, 7, seen, out _));
+        Quantizer.Encode(other, 110, 1, 7, encoded);
+        Assert.Equal(118, Quantizer.Decode(encoded, one, 110, 1, 7, seen, out _));
         Assert.Equal(one, seen);
     }
 
@@ -57,11 +57,11 @@ public class DifferenceTests
     {
         const float step = 1f / 1024;
         float[] one = [1, 2, 3], other = [1 + 19 * step, 2 - 35 * step, 3 + 50 * step], seen = new float[3];
-        byte[] encoded = new byte[DifferenceCodec.EncodedBlock];
+        byte[] encoded = new byte[Quantizer.EncodedBlock];
         Assert.Equal(0, Enumerable.Range(0, 500_000).Count(block =>
         {
-            DifferenceCodec.Encode(other, DifferenceCodec.FirstScale, 1, block, encoded);
-            DifferenceCodec.Decode(encoded, one, DifferenceCodec.FirstScale, 1, block, seen, out _);
+            Quantizer.Encode(other, Quantizer.FirstScale, 1, block, encoded);
+            Quantizer.Decode(encoded, one, Quantizer.FirstScale, 1, block, seen, out _);
             return !one.SequenceEqual(seen);
         }));
     }
@@ -259,6 +259,6 @@ public class DifferenceTests
 
         cluster.Run(TimeSpan.FromSeconds(10));
         for (int i = 0; i < cluster.Count; i++)
-            cluster.Node(i).Trainer.ApplyNews();
+            cluster.Node(i).Steps.ApplyRemoteUpdates();
     }
 }

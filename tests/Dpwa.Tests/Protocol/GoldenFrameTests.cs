@@ -1,8 +1,8 @@
 using System.Runtime.CompilerServices;
 using System.Text.RegularExpressions;
-using Dpwa.Exchange;
-using Dpwa.Model;
+using Dpwa.Algorithms;
 using Dpwa.Protocol;
+using Dpwa.Rpc;
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 

@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 using System.Text;
-using Dpwa.Exchange;
+using Dpwa.Algorithms;
 using Dpwa.Protocol;
 
 namespace Dpwa.Tests.Protocol;

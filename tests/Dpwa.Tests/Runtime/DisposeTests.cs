@@ -67,10 +67,10 @@ public class DisposeTests
         catch (ObjectDisposedException)
         {
             // The thread pool had not started the call yet.
-            result = result with { Outcome = UpdateOutcome.NotFetching };
+            result = result with { Outcome = UpdateOutcome.Skipped };
         }
 
-        Assert.Equal(UpdateOutcome.NotFetching, result.Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, result.Outcome);
         Assert.All(scene.Values, v => Assert.Equal(1f, v));
     }
 
@@ -82,7 +82,7 @@ public class DisposeTests
         scene.Node.UpdateSend(scene.Values, 1);
         ValueTask<UpdateResult> waiting = scene.Node.UpdateWaitAsync(scene.Values, 1);
         await scene.Node.DisposeAsync();
-        Assert.Equal(UpdateOutcome.NotFetching, (await waiting).Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, (await waiting).Outcome);
     }
 
     [Fact(Timeout = Limit)]

@@ -149,7 +149,7 @@ public class SickWorkerTests
             node.UpdateSend(model, 1);
             model.AsSpan().Fill(step);
             UpdateResult result = node.UpdateWait(model, 1);
-            Assert.Equal(UpdateOutcome.Late, result.Outcome);
+            Assert.Equal(UpdateOutcome.InProgress, result.Outcome);
         }
 
         Assert.All(model, value => Assert.Equal(200, value));

@@ -10,15 +10,15 @@ public class UpdateCallTests
     private const int Limit = 60_000;
 
     [Fact(Timeout = Limit)]
-    public async Task UpdateWait_without_UpdateSend_is_not_fetching()
+    public async Task UpdateWait_without_UpdateSend_is_skipped()
     {
         await using var mesh = Mesh.Start(2);
         float[] values = [1, 2];
-        Assert.Equal(default(UpdateResult) with { Outcome = UpdateOutcome.NotFetching }, mesh.Nodes[0].UpdateWait(values, 1));
+        Assert.Equal(default(UpdateResult) with { Outcome = UpdateOutcome.Skipped }, mesh.Nodes[0].UpdateWait(values, 1));
         mesh.Nodes[0].UpdateSend(values, 1);
         mesh.Nodes[0].UpdateWait(values, 1);
-        Assert.Equal(UpdateOutcome.NotFetching, mesh.Nodes[0].UpdateWait(values, 1).Outcome);
-        Assert.Equal(UpdateOutcome.NotFetching, (await mesh.Nodes[0].UpdateWaitAsync(values, 1)).Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, mesh.Nodes[0].UpdateWait(values, 1).Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, (await mesh.Nodes[0].UpdateWaitAsync(values, 1)).Outcome);
         Assert.Equal([1f, 2f], values);
     }
 
@@ -28,7 +28,7 @@ public class UpdateCallTests
         await using var mesh = Mesh.Start(2, new DpwaOptions { FetchProbability = 0 });
         float[] values = [1];
         mesh.Nodes[0].UpdateSend(values, 1);
-        Assert.Equal(UpdateOutcome.NotFetching, mesh.Nodes[0].UpdateWait(values, 1).Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, mesh.Nodes[0].UpdateWait(values, 1).Outcome);
         Assert.Equal(1, mesh.Nodes[0].Clock);
     }
 
@@ -164,7 +164,7 @@ public class UpdateCallTests
         await using var connection = new DpwaConnection("w1", options);
         connection.UpdateSend([1f, 2f], 1);
         connection.UpdateSend([3f, 4f], double.NaN);
-        Assert.Equal(UpdateOutcome.NotFetching, connection.UpdateWait([3f, 4f], double.NaN).Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, connection.UpdateWait([3f, 4f], double.NaN).Outcome);
         connection.UpdateSend([5f, 6f], 1);
         Assert.Contains(
             "the loss is NaN, but interpolation 'loss' needs a finite number", Assert.Single(logs.Of(14)), StringComparison.Ordinal);

@@ -1,4 +1,3 @@
-using Dpwa.Exchange;
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 

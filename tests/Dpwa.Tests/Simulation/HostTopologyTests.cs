@@ -1,5 +1,4 @@
-using Dpwa.Exchange;
-using Dpwa.Exchange.Peers;
+using Dpwa.Peers;
 using Dpwa.Protocol;
 using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Runs;

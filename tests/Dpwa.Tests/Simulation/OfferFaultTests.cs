@@ -1,4 +1,4 @@
-using Dpwa.Exchange;
+using Dpwa.Algorithms;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Simulation;

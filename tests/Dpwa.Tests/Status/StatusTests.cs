@@ -1,11 +1,11 @@
 using System.Net;
 using System.Text;
-using Dpwa.Background;
 using Dpwa.Cli.Run.Machine;
-using Dpwa.Exchange;
 using Dpwa.Monitoring;
 using Dpwa.Network;
 using Dpwa.Protocol;
+using Dpwa.Rpc;
+using Dpwa.Runtime;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
 
@@ -193,7 +193,7 @@ public class StatusTests
             "exchanges":[{"number":1,"outcome":"Dreamt"}]
             """)!;
         Assert.Equal((7L, PeerState.Available, FailureKind.Protocol), (status.Round, status.Peers[0].State, status.Peers[0].LastFailure));
-        Assert.Equal((1L, UpdateOutcome.NotFetching), (status.Exchanges[0].Number, status.Exchanges[0].Outcome));
+        Assert.Equal((1L, UpdateOutcome.Skipped), (status.Exchanges[0].Number, status.Exchanges[0].Outcome));
     }
 
     private const string Named = "\"name\":\"w1\",\"version\":\"1\",";

@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using System.Net;
-using Dpwa.Exchange;
+using Dpwa.Rpc;
 
 namespace Dpwa.Tests.Support;
 

@@ -1,7 +1,7 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Averaging;
-using Dpwa.Background;
 using Dpwa.Model;
+using Dpwa.Runtime;
 
 namespace Dpwa.Tests.Support;
 
@@ -17,7 +17,7 @@ internal static class Inside
     public static int Leased(DpwaConnection connection) =>
         StateOf(connection) is { } state ? SnapshotsOf(StoreOf(state)).Count(s => s is { IsLeased: true }) : 0;
 
-    public static SharedState? StateOf(DpwaConnection connection) => RuntimeOf(connection).Worker.State;
+    public static Replica? StateOf(DpwaConnection connection) => RuntimeOf(connection).Worker.State;
 
     /// <summary>Returns the number of connections that the worker still serves.</summary>
     public static int Open(DpwaConnection connection) => RuntimeOf(connection).Worker.Connections.All().Length;
@@ -27,7 +27,7 @@ internal static class Inside
 
     // The parameter of the constructor.
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<store>P")]
-    private static extern ref SnapshotStore StoreOf(SharedState state);
+    private static extern ref SnapshotStore StoreOf(Replica state);
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_snapshots")]
     private static extern ref Snapshot?[] SnapshotsOf(SnapshotStore store);

@@ -1,4 +1,4 @@
-using Dpwa.Exchange;
+using Dpwa.Rpc;
 
 namespace Dpwa.Tests.Support;
 

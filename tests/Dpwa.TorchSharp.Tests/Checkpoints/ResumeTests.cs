@@ -1,5 +1,5 @@
 using System.Reflection;
-using Dpwa.Exchange;
+using Dpwa.Algorithms;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

@@ -8,7 +8,7 @@ public sealed class Chromium : IAsyncLifetime
     private static readonly string[] Places = ["/usr/bin/chromium", "/usr/bin/chromium-browser", "/usr/bin/google-chrome"];
 
     /// <summary>The timeout in milliseconds. It is long because a busy machine is slow.</summary>
-    private const int Patience = 100_000;
+    private const int Timeout = 100_000;
 
     private IPlaywright? _playwright;
     private IBrowser? _browser;
@@ -29,7 +29,7 @@ public sealed class Chromium : IAsyncLifetime
                 DeviceScaleFactor = width < 700 ? 2 : 1,
                 Locale = "en-GB",
             });
-        context.SetDefaultTimeout(Patience);
+        context.SetDefaultTimeout(Timeout);
         IPage page = await context.NewPageAsync();
         page.Console += (_, message) => { if (message.Type is "error" or "warning") complaints.Add(message.Text); };
         page.PageError += (_, error) => complaints.Add(error);
@@ -46,7 +46,7 @@ public sealed class Chromium : IAsyncLifetime
     {
         if (Places.FirstOrDefault(File.Exists) is not { } place)
             return;
-        Assertions.SetDefaultExpectTimeout(Patience);
+        Assertions.SetDefaultExpectTimeout(Timeout);
         _playwright = await Playwright.CreateAsync();
         // Chromium's sandbox does not work for root, and the tests open only our own pages.
         _browser = await _playwright.Chromium.LaunchAsync(new() { ExecutablePath = place, Args = ["--no-sandbox"] });

@@ -1,5 +1,5 @@
 using System.Net;
-using Dpwa.Background;
+using Dpwa.Runtime;
 
 namespace Dpwa.Cli.Run.Machine;
 
@@ -56,11 +56,11 @@ internal sealed class OwnNodes(IHostLookup hosts, TimeProvider time, Action<stri
 
             // Once a host name is known to be this machine, unknown hosts must be other machines, which may be switched off.
             bool isFound = known.Values.Any(addresses => addresses.Any(address => hosts.IsOwn(address) && !IPAddress.IsLoopback(address)));
-            if (isFound || unknown.Length == 0 || time.GetElapsedTime(start) >= WorkerListener.Patience) return known;
+            if (isFound || unknown.Length == 0 || time.GetElapsedTime(start) >= WorkerListener.OwnNameTimeout) return known;
             if (isFirst)
             {
                 say($"Unknown host{(unknown.Length == 1 ? "" : "s")}: {Some(unknown)}. Trying again for "
-                    + $"{WorkerListener.Patience.TotalSeconds} s. To start workers at once, name them with --names.");
+                    + $"{WorkerListener.OwnNameTimeout.TotalSeconds} s. To start workers at once, name them with --names.");
             }
 
             await Task.Delay(Pause, time, ct);

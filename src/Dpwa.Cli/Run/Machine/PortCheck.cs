@@ -1,5 +1,5 @@
-using Dpwa.Background;
-using Dpwa.Exchange;
+using Dpwa.Rpc;
+using Dpwa.Runtime;
 
 namespace Dpwa.Cli.Run.Machine;
 

@@ -99,13 +99,13 @@ internal sealed record ProcessIdentity(int Id, string Started)
     }
 
     /// <summary>Kills the process and its descendants, and waits until it has ended.</summary>
-    public void Kill(TimeSpan patience)
+    public void Kill(TimeSpan timeout)
     {
         try
         {
             using var process = Process.GetProcessById(Id);
             if (IsAlive) process.Kill(entireProcessTree: true);
-            process.WaitForExit(patience);
+            process.WaitForExit(timeout);
         }
         catch (Exception e) when (e is ArgumentException or InvalidOperationException or Win32Exception or AggregateException)
         {

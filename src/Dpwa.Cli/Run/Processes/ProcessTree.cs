@@ -11,7 +11,7 @@ internal abstract class ProcessTree
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(500);
 
     // A process in uninterruptible sleep cannot be killed, so do not wait for it any longer.
-    private static readonly TimeSpan KillPatience = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan KillTimeout = TimeSpan.FromSeconds(2);
 
     public abstract void Signal(int signal);
 
@@ -47,7 +47,7 @@ internal abstract class ProcessTree
 
         if (CountAlive() == 0) return true;
         Kill();
-        await IsGoneWithinAsync(KillPatience, CancellationToken.None);
+        await IsGoneWithinAsync(KillTimeout, CancellationToken.None);
         return false;
     }
 }

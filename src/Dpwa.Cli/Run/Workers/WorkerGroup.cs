@@ -10,9 +10,9 @@ internal sealed class WorkerGroup : IDisposable
 {
     public const string RunIdVariable = "DPWA_RUN_ID";
 
-    private static readonly TimeSpan ConsolePatience = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan ConsoleTimeout = TimeSpan.FromSeconds(3);
 
-    private readonly Worker[] _workers;
+    private readonly WorkerProcess[] _workers;
     private readonly LineQueue<LaunchEvent> _events;
     private readonly CancellationTokenSource _stopping = new(), _killing = new();
     private readonly TaskCompletionSource _ended = new();
@@ -20,7 +20,7 @@ internal sealed class WorkerGroup : IDisposable
     /// <param name="show">Shows an event. It may block: the workers continue, and lines of their output are left out.</param>
     public WorkerGroup(IReadOnlyList<WorkerSpec> workers, Action<LaunchEvent> show)
     {
-        _workers = [.. workers.Select(spec => new Worker(spec, this))];
+        _workers = [.. workers.Select(spec => new WorkerProcess(spec, this))];
         _killing.Token.Register(KillAll);
         _events = new(ShowAll, (lines, why) => new OutputMissing(lines, why));
 
@@ -78,7 +78,7 @@ internal sealed class WorkerGroup : IDisposable
         // If the run ends by itself, wait until its output is read, for example by 'less'. If it was stopped, not for long.
         Task shown = _events.CompleteAsync();
         await Task.WhenAny(shown, Task.Delay(Timeout.InfiniteTimeSpan, Stopping));
-        await Task.WhenAny(shown, Task.Delay(ConsolePatience));
+        await Task.WhenAny(shown, Task.Delay(ConsoleTimeout));
         _ended.SetResult();
         return results;
     }
@@ -91,7 +91,7 @@ internal sealed class WorkerGroup : IDisposable
         StopSignal = signal;
         Raise(new GroupStopping(_workers.Count(worker => worker.IsRunning), Grace));
         _stopping.Cancel();
-        foreach (Worker worker in _workers) worker.Signal(signal);
+        foreach (WorkerProcess worker in _workers) worker.Signal(signal);
         _killing.CancelAfter(Grace);
     }
 
@@ -111,6 +111,6 @@ internal sealed class WorkerGroup : IDisposable
         string[] running = [.. _workers.Where(worker => worker.IsRunning).Select(worker => worker.Name)];
         if (running.Length > 0) Raise(new GroupKilling(running));
         _stopping.Cancel();
-        foreach (Worker worker in _workers) worker.Kill();
+        foreach (WorkerProcess worker in _workers) worker.Kill();
     }
 }

@@ -1,8 +1,8 @@
 using System.IO.MemoryMappedFiles;
 using System.Runtime.InteropServices;
 using System.Runtime.Versioning;
-using Dpwa.Exchange;
 using Dpwa.Model;
+using Dpwa.Rpc;
 using Microsoft.Win32.SafeHandles;
 
 namespace Dpwa.Network.SharedMemory;

@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
+using Dpwa.Algorithms;
 using Dpwa.Checkpoints;
-using Dpwa.Exchange;
 
 namespace Dpwa.Fuzz.Targets.Files;
 
@@ -40,7 +40,7 @@ internal sealed class CheckpointTarget : FuzzTarget
     ];
 
     /// <summary>Includes a new worker for each file that is loaded, and the buffer to read the file.</summary>
-    public override long MostAllocated(int length) => 2 * 1024 * 1024 + 256L * length;
+    public override long MaxAllocated(int length) => 2 * 1024 * 1024 + 256L * length;
 
     /// <summary>Sets the length of the header, usually to the end of the last object, and the checksum.</summary>
     public override byte[] Repair(byte[] input, Random random)

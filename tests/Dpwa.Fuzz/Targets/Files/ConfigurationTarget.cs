@@ -87,7 +87,7 @@ internal sealed partial class ConfigurationTarget : FuzzTarget
     /// The YAML parser creates several objects for each significant character. A file full of errors may be read to the
     /// end, with a suggestion for each error. The buffer is large enough for the longest file that is allowed.
     /// </summary>
-    public override long MostAllocated(int length) => 3 * 1024 * 1024 + 8 * 1024L * length;
+    public override long MaxAllocated(int length) => 3 * 1024 * 1024 + 8 * 1024L * length;
 
     /// <summary>
     /// Removes the invalid lines in half of the cases, because a file that is rejected for one error tests little else.

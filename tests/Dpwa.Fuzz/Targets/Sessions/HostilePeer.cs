@@ -1,8 +1,7 @@
 using System.Runtime.InteropServices;
-using Dpwa.Exchange;
 using Dpwa.Fuzz.Targets.Frames;
-using Dpwa.Model.Codecs;
 using Dpwa.Protocol;
+using Dpwa.Rpc;
 
 namespace Dpwa.Fuzz.Targets.Sessions;
 

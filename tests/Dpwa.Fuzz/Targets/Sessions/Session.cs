@@ -1,4 +1,4 @@
-using Dpwa.Exchange;
+using Dpwa.Algorithms;
 using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Model;
 using Dpwa.Simulation;
@@ -30,7 +30,7 @@ internal sealed class Session
 
     /// <summary>Whether the worker has exchanged.</summary>
     public bool HasExchanged =>
-        _worker.Worker.Training.Origin != 0 || _worker.Worker.Peers.Statuses(_cluster.Now).Any(peer => peer.Exchanges > 0);
+        _worker.Worker.Lineage.Origin != 0 || _worker.Worker.Peers.Statuses(_cluster.Now).Any(peer => peer.Exchanges > 0);
 
     /// <summary>Trains for some steps. Throws if the worker breaks a promise.</summary>
     public void Run()

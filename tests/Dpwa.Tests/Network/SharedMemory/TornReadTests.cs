@@ -1,8 +1,8 @@
 using System.Runtime.InteropServices;
 using System.Runtime.Versioning;
-using Dpwa.Exchange;
 using Dpwa.Model;
 using Dpwa.Network.SharedMemory;
+using Dpwa.Rpc;
 
 namespace Dpwa.Tests.Network.SharedMemory;
 

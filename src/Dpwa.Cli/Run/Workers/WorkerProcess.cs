@@ -1,0 +1,211 @@
+using System.ComponentModel;
+using System.Diagnostics;
+using System.Text;
+using Dpwa.Cli.Run.Machine;
+using Dpwa.Cli.Run.Processes;
+
+namespace Dpwa.Cli.Run.Workers;
+
+/// <summary>A worker to start.</summary>
+/// <param name="Command">The full path of the program, and its arguments.</param>
+/// <param name="Environment">Variables to add to those of this process.</param>
+/// <param name="Cpus">The CPUs to pin the worker to; null for all.</param>
+internal sealed record WorkerSpec(
+    string Name, IReadOnlyList<string> Command, Dictionary<string, string?> Environment, CpuSet? Cpus = null, string? LogFile = null);
+
+/// <summary>One worker of a group: its process and what that leaves behind, its log, and its restarts.</summary>
+internal sealed class WorkerProcess
+{
+    private const int ProgramNotFound = 127;
+
+    private static readonly TimeSpan MaxDelay = TimeSpan.FromSeconds(30);
+
+    // After this time, a restarted worker has recovered, and the delays start again.
+    private static readonly TimeSpan Recovered = TimeSpan.FromMinutes(1);
+
+    // Child processes often end shortly after their parent.
+    private static readonly TimeSpan Settle = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan OutputTimeout = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan DiskTimeout = TimeSpan.FromSeconds(5);
+
+    // Programs whose output is no terminal keep their lines until they have some thousand characters, and lose them when
+    // they are killed. Python and Fortran read a variable; for C and C++ there is a command.
+    private static readonly string[] UnbufferedVariables = ["PYTHONUNBUFFERED", "GFORTRAN_UNBUFFERED_PRECONNECTED"];
+    private static readonly string[] LineBuffered =
+        OperatingSystem.IsLinux() && Programs.Find("stdbuf") is { } stdbuf ? [stdbuf, "-oL"] : [];
+
+    private readonly WorkerSpec _spec;
+    private readonly WorkerGroup _group;
+    private readonly LineQueue<string>? _log;
+    private readonly Lock _gate = new();
+    private ProcessTree? _running;
+    private bool _isAskedToEnd;
+    private int _hasWarned;
+
+    public WorkerProcess(WorkerSpec spec, WorkerGroup group)
+    {
+        (_spec, _group) = (spec, group);
+        if (spec.LogFile is null) return;
+        var file = new LogFile(spec.LogFile);
+        _log = new(
+            lines => file.Write(string.Concat(lines.Select(line => $"{line}\n"))),
+            (lines, why) => $"\n[dpwa] lines missing here: {lines} ({why})");
+    }
+
+    public string Name => _spec.Name;
+
+    public bool IsRunning
+    {
+        get
+        {
+            lock (_gate) return _running is not null;
+        }
+    }
+
+    /// <summary>Runs until the worker has ended and will not be restarted.</summary>
+    public async Task<WorkerResult> RunAsync()
+    {
+        long began = Stopwatch.GetTimestamp();
+        for ((int restarts, int inRow) = (0, 0); ; restarts++, inRow++)
+        {
+            long started = Stopwatch.GetTimestamp();
+            (WorkerOutcome outcome, int exitCode) = await RunOnceAsync(restarts);
+            if (Stopwatch.GetElapsedTime(started) >= Recovered) inRow = 0;
+            if (outcome is WorkerOutcome.Failed && await WaitForRestartAsync(inRow, restarts + 1)) continue;
+            _group.OnEnd(Name);
+            await CloseLogAsync();
+            return new(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile);
+        }
+    }
+
+    public void Signal(int signal)
+    {
+        lock (_gate)
+        {
+            // A second signal would interrupt a program that saves its model.
+            if (_running is null || _isAskedToEnd) return;
+            _isAskedToEnd = true;
+            _running.Signal(signal);
+        }
+    }
+
+    public void Kill()
+    {
+        lock (_gate) _running?.Kill();
+    }
+
+    /// <summary>Starts the process, and waits until it has ended with everything that it has started.</summary>
+    private async Task<(WorkerOutcome Outcome, int ExitCode)> RunOnceAsync(int restarts)
+    {
+        if (_group.Stopping.IsCancellationRequested) return (WorkerOutcome.Stopped, 0);
+        Process process;
+        ProcessTree tree;
+        try
+        {
+            (process, tree) = Start();
+        }
+        catch (Exception e) when (e is Win32Exception or InvalidOperationException or IOException)
+        {
+            Take([$"Cannot start worker '{Name}': {e.Message}"], isError: true);
+            return (WorkerOutcome.Failed, ProgramNotFound);
+        }
+
+        using Process _ = process;
+        using var reading = new CancellationTokenSource();
+        _group.Raise(new WorkerStarted(Name, process.Id, _spec.Cpus, restarts));
+        var output = Task.WhenAll(
+            OutputReader.ReadLinesAsync(process.StandardOutput, lines => Take(lines, isError: false), reading.Token),
+            OutputReader.ReadLinesAsync(process.StandardError, lines => Take(lines, isError: true), reading.Token));
+        await process.WaitForExitAsync(CancellationToken.None);
+
+        int left = await tree.IsGoneWithinAsync(Settle, _group.Killing) ? 0 : tree.CountAlive();
+        if (left == 0) await FinishReadingAsync();
+        WorkerOutcome outcome = Judge(process.ExitCode);
+        _group.Raise(new WorkerExited(Name, process.ExitCode, outcome));
+        if (left > 0)
+        {
+            _group.Raise(new WorkerLeftProcesses(Name, left));
+            bool isGentle = await tree.EndAsync(_group.Grace, _group.Killing);
+            if (outcome is WorkerOutcome.Stopped && !isGentle) outcome = WorkerOutcome.Killed;
+            await FinishReadingAsync();
+        }
+
+        // The system may reuse the process id from here on.
+        lock (_gate) _running = null;
+        _group.Guard?.Ended(process.Id);
+        return (outcome, process.ExitCode);
+
+        Task FinishReadingAsync()
+        {
+            // A process that has left the session may keep the output open forever.
+            reading.CancelAfter(OutputTimeout);
+            return output;
+        }
+    }
+
+    private (Process Process, ProcessTree Tree) Start()
+    {
+        ProcessStartInfo start = Programs.InSession([.. LineBuffered, .. _spec.Command]);
+        (start.StandardOutputEncoding, start.StandardErrorEncoding) = (Encoding.UTF8, Encoding.UTF8);
+        start.Environment[WorkerGroup.RunIdVariable] = _group.RunId;
+        start.Environment[RunRecord.Variable] = _group.Record;
+        foreach (string variable in UnbufferedVariables) start.Environment.TryAdd(variable, "1");
+        string stopEvent = $"dpwa-{Guid.NewGuid():N}";
+        if (OperatingSystem.IsWindows())
+        {
+            start.Environment[StopEvent.Variable] = stopEvent;
+            // Python uses an old code page there if its output is no terminal.
+            start.Environment.TryAdd("PYTHONIOENCODING", "utf-8");
+        }
+
+        foreach ((string name, string? value) in _spec.Environment) start.Environment[name] = value;
+        Process process = Affinity.Start(start, _spec.Cpus);
+        _group.Guard?.Started(process.Id);
+        // Workers that read standard input find it empty.
+        process.StandardInput.Close();
+        ProcessTree tree = Programs.HasSessions ? new SessionTree(process.Id) : new ChildTree(process, stopEvent);
+        lock (_gate)
+        {
+            // The group may have been asked to end in the meantime.
+            _running = tree;
+            if (_group.Killing.IsCancellationRequested) tree.Kill();
+            else if (_group.StopSignal is { } signal) Signal(signal);
+        }
+
+        return (process, tree);
+    }
+
+    /// <summary>Returns false if the worker is not to be restarted.</summary>
+    private async Task<bool> WaitForRestartAsync(int inRow, int restart)
+    {
+        if (_group.RestartDelay is not { } first || _group.Stopping.IsCancellationRequested) return false;
+        var delay = TimeSpan.FromSeconds(Math.Min(MaxDelay.TotalSeconds, first.TotalSeconds * Math.Pow(2, inRow)));
+        _group.Raise(new WorkerRestarting(Name, delay, restart));
+        await Task.Delay(delay, _group.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return !_group.Stopping.IsCancellationRequested;
+    }
+
+    private WorkerOutcome Judge(int exitCode)
+    {
+        if (_group.Killing.IsCancellationRequested && exitCode == ExitCodes.BySignal(Libc.SigKill)) return WorkerOutcome.Killed;
+        if (_group.StopSignal is { } signal && (exitCode == 0 || exitCode == ExitCodes.BySignal(signal))) return WorkerOutcome.Stopped;
+        return exitCode == 0 ? WorkerOutcome.Succeeded : WorkerOutcome.Failed;
+    }
+
+    private void Take(IReadOnlyList<string> lines, bool isError)
+    {
+        _group.Raise([.. lines.Select(line => new WorkerOutput(Name, line, isError))]);
+        _log?.Add(lines);
+        if (_log is { Trouble: { } why } && Interlocked.Exchange(ref _hasWarned, 1) == 0)
+            _group.Raise(new LogIncomplete(Name, _spec.LogFile!, Lines: null, why));
+    }
+
+    private async Task CloseLogAsync()
+    {
+        if (_log is null) return;
+        // A disk that hangs must not delay the end of the run. Its thread ends with this process.
+        await Task.WhenAny(_log.CompleteAsync(), Task.Delay(DiskTimeout));
+        if (_log.Unwritten > 0)
+            _group.Raise(new LogIncomplete(Name, _spec.LogFile!, _log.Unwritten, _log.Trouble ?? "the disk does not answer"));
+    }
+}

@@ -1,0 +1,412 @@
+using System.Numerics;
+using System.Runtime.InteropServices;
+using Dpwa.Averaging;
+using Dpwa.Model;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Protocol;
+using Dpwa.Rpc;
+
+namespace Dpwa.Algorithms;
+
+/// <summary>
+/// The final merge: all workers end with the mean of all workers' last parameters. Ordered by their ids, they form
+/// blocks of 1, 2, 4 … workers. The first worker of a block fetches the mean of the next block of the same size, until
+/// the first of all has the mean of all workers. Then each worker fetches that mean from the worker that fetched its
+/// own. So a worker fetches at most ⌈log2 N⌉ times. If a worker is missing, the next one of its block replaces it.
+/// </summary>
+/// <remarks>The trainer has published its last parameters before, and takes over the shared state after it.</remarks>
+internal sealed class FinalMerge(Worker worker)
+{
+    private const int MaxFailures = 3;
+
+    /// <summary>The pause between two requests to a worker that is in the merge and will be ready soon.</summary>
+    private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10);
+
+    /// <summary>The time after this worker's start during which its peers may still be starting.</summary>
+    private static readonly TimeSpan TimeToStart = TimeSpan.FromSeconds(5);
+
+    /// <summary>The pause between two requests to a worker that is still training, or cannot be reached.</summary>
+    private static readonly TimeSpan LongPause = TimeSpan.FromMilliseconds(50);
+
+    /// <summary>The time after which the log says for whom this worker waits.</summary>
+    private static readonly TimeSpan UnexplainedWait = TimeSpan.FromSeconds(1);
+
+    private Member[] _order = [];
+    private int _place;
+    private HashSet<ulong> _mean = [];
+    private TimeSpan _began;
+    private TimeSpan _trainersUntil;
+    private TimeSpan _end;
+    private bool _hasToldWait;
+    private volatile bool _isActive;
+
+    /// <summary>The number of the merge, by which its workers recognize each other.</summary>
+    public ulong Number { get; private set; }
+
+    /// <summary>true until this worker has its result; otherwise, false.</summary>
+    public bool IsActive => _isActive;
+
+    /// <summary>The stage that this worker has reached.</summary>
+    private MergeStage Stage { get; set; }
+
+    /// <summary>The sequence number of the snapshot with its current mean.</summary>
+    private ulong Sequence { get; set; }
+
+    /// <summary>The workers that the mean includes, and those that are missing.</summary>
+    public MergeResult Result => new(
+        _mean.Count(id => id != worker.Id),
+        [.. worker.PeerIds().Append(worker.Id).Where(id => !_mean.Contains(id)).Select(worker.NameOf)]);
+
+    private bool IsOver => worker.Now >= _end;
+
+    /// <summary>Begins the merge.</summary>
+    /// <param name="number">The number after that of this worker's last merge.</param>
+    /// <param name="wait">How long this worker waits for workers that are still training.</param>
+    /// <param name="hasModel">false if it has nothing to merge, so that the others go on without it.</param>
+    public void Begin(ulong number, TimeSpan wait, bool hasModel)
+    {
+        _order = [.. worker.PeerIds().Append(worker.Id).Order().Select(id => new Member(id))];
+        _place = Array.FindIndex(_order, m => m.Id == worker.Id);
+        _mean = [worker.Id];
+        Number = number;
+
+        // Up and down the blocks, with one transfer after the other in each direction.
+        int transfers = 2 * BitOperations.Log2((uint)(2 * _order.Length - 1));
+        _began = worker.Now;
+        (_trainersUntil, _end) = (_began + wait, _began + wait + transfers * worker.Deadline);
+        _isActive = hasModel && !worker.IsClosing;
+        if (_isActive)
+            _ = RunAsync();
+        else
+            Leave();
+    }
+
+    /// <summary>Ends the merge of a worker that shuts down. Peers go on without it.</summary>
+    public void Leave()
+    {
+        lock (worker.Gate)
+            (Stage, Sequence, _mean, _end) = (MergeStage.Over, 0, [worker.Id], TimeSpan.Zero);
+        _isActive = false;
+    }
+
+    /// <summary>Handles the request of a peer in its merge.</summary>
+    /// <returns>true if this worker is in the same merge; false if it is training.</returns>
+    public bool TryJoin(in MessageHeader request)
+    {
+        // It has left this merge, and may be training again.
+        if (Stage == MergeStage.Over && Sequence == 0 && request.Sequence == Number)
+            return true;
+        if (!worker.IsFinal || Stage == MergeStage.None)
+            return false;
+
+        // A restarted worker counts its merges from 1 again. A worker that already has its mean joins the peer's merge
+        // later.
+        if (request.Sequence > Number && Stage < MergeStage.Merged)
+            Number = request.Sequence;
+        if (request.Sequence != Number)
+            return false;
+
+        // The peer waits for this worker, so this worker must not wait longer for others than the peer does.
+        TimeSpan theirs = worker.Now + TimeSpan.FromMilliseconds(request.Flags);
+        if (theirs < _trainersUntil)
+            _trainersUntil = theirs;
+        return true;
+    }
+
+    /// <summary>Says which stage this worker has reached, which snapshot has its mean, and the ids of the workers in that.</summary>
+    public ValueTask AnswerAsync(Link link)
+    {
+        MessageHeader answer = worker.Message(MessageType.MergeState, link.Peer);
+        ulong[] mean;
+        lock (worker.Gate)
+            (answer, mean) = (answer with { Flags = (uint)Stage, Sequence = Sequence }, [.. _mean]);
+        return link.AnswerAsync(answer, [.. MemoryMarshal.AsBytes<ulong>(mean)]);
+    }
+
+    private async Task RunAsync()
+    {
+        try
+        {
+            await MergeAsync().ConfigureAwait(false);
+        }
+        catch (Exception e)
+        {
+            // The trainer waits for the end.
+            worker.Unexpected(e);
+            Leave();
+        }
+
+        worker.Changed?.Invoke();
+    }
+
+    private async ValueTask MergeAsync()
+    {
+        // A running exchange must first end on both sides, but a slow peer must not keep the trainer waiting.
+        while (!worker.Exchange.IsIdle && !IsOver && worker.Now < _trainersUntil)
+            await worker.PauseAsync(ShortPause).ConfigureAwait(false);
+        if (!worker.Exchange.IsIdle)
+            worker.Connections.AbortBusy();
+        await WhenIdleAsync().ConfigureAwait(false);
+        await GreetDepartedAsync().ConfigureAwait(false);
+
+        // From now on, only the merge changes the state.
+        lock (worker.Writer)
+            worker.State!.Replace();
+
+        // This worker leads its block until a worker before it fetches the block's mean.
+        lock (worker.Gate)
+            (Stage, Sequence) = (MergeStage.Leading, worker.Newest!.Sequence);
+        int size = 1;
+        while (size < _order.Length && !await MergeWithNeighborAsync(size).ConfigureAwait(false))
+            size *= 2;
+
+        // It has the mean of all workers. It stays until all others have it too, because they may need it if another
+        // worker fails.
+        (Stage, _trainersUntil) = (MergeStage.Merged, worker.Now);
+        for (int half = size / 2; half > 0; half /= 2)
+        {
+            if (IsBefore(half))
+                await FetchNeighborMeanAsync(half, MergeStage.Settled).ConfigureAwait(false);
+        }
+
+        Stage = MergeStage.Settled;
+        if (size < _order.Length)
+            await FetchNeighborMeanAsync(size, MergeStage.Over).ConfigureAwait(false);
+        Stage = MergeStage.Over;
+        _isActive = false;
+    }
+
+    /// <summary>A worker that has said goodbye may have been restarted since, and has learned something that must not be lost.</summary>
+    private async ValueTask GreetDepartedAsync()
+    {
+        PeerRecord[] left;
+        lock (worker.Gate)
+            left = IsOver ? [] : [.. worker.Peers.Left];
+        foreach (PeerRecord[] some in left.Chunk(Connections.MaxConnecting))
+        {
+            foreach (PeerRecord peer in some)
+                _ = worker.Exchange.ConnectAsync(peer);
+            await WhenIdleAsync().ConfigureAwait(false);
+            if (IsOver || worker.Now >= _trainersUntil)
+                return;
+        }
+    }
+
+    private async ValueTask WhenIdleAsync()
+    {
+        while (!worker.Exchange.IsIdle && !IsOver)
+            await worker.PauseAsync(ShortPause).ConfigureAwait(false);
+    }
+
+    /// <summary>Merges this worker's block with the neighbor block of the same size.</summary>
+    /// <returns>true if the neighbor leads and has provided the mean of all workers; false if this worker leads both
+    /// blocks.</returns>
+    private async ValueTask<bool> MergeWithNeighborAsync(int size)
+    {
+        if (IsBefore(size))
+        {
+            await FetchNeighborMeanAsync(size, MergeStage.Ready).ConfigureAwait(false);
+            return false;
+        }
+
+        Stage = MergeStage.Ready;
+        bool isLed = await FetchNeighborMeanAsync(size, MergeStage.Merged).ConfigureAwait(false);
+        Stage = MergeStage.Leading;
+        return isLed;
+    }
+
+    /// <summary>Whether this worker's block of a size comes before its neighbor.</summary>
+    private bool IsBefore(int size) => (_place & size) == 0;
+
+    /// <summary>
+    /// Waits until the first worker of the neighbor block has reached a stage, and fetches its mean. If that worker is
+    /// missing, the next one replaces it.
+    /// </summary>
+    /// <returns>true if there was such a worker; false if the whole block is missing.</returns>
+    private async ValueTask<bool> FetchNeighborMeanAsync(int size, MergeStage stage)
+    {
+        int first = (_place & -size) ^ size;
+        for (int place = first; place < Math.Min(first + size, _order.Length); place++)
+        {
+            Member peer = _order[place];
+            while (!peer.IsMissing && !IsOver)
+            {
+                Response response = await AskAsync(peer).ConfigureAwait(false);
+                bool isAway = response.Failure.Kind is FailureKind.NotReady or FailureKind.Leaving;
+                if (response.Failure.Kind == FailureKind.NotReady)
+                    TellWait(peer.Id);
+                if (response.IsSuccess && peer is { Stage: MergeStage.Over, Sequence: 0 })
+                {
+                    // It has nothing to merge.
+                    peer.IsMissing = true;
+                    break;
+                }
+
+                if (response.IsSuccess && peer.Stage >= stage)
+                {
+                    if (await TakeAsync(peer).ConfigureAwait(false))
+                        return true;
+                }
+                else if (response.IsSuccess)
+                {
+                    peer.Failures = 0;
+                }
+                else if (isAway && peer.HasCome && stage >= MergeStage.Settled)
+                {
+                    // It has left the merge, as workers do once all of them have the mean.
+                    return true;
+                }
+                else if (isAway)
+                {
+                    peer.IsMissing = peer.HasCome || response.Failure.Kind == FailureKind.Leaving || worker.Now >= _trainersUntil;
+                }
+
+                if (!peer.IsMissing)
+                    await worker.PauseAsync(isAway || peer.Failures >= MaxFailures ? LongPause : ShortPause).ConfigureAwait(false);
+            }
+        }
+
+        return false;
+    }
+
+    /// <summary>Asks a peer which stage of the merge it has reached.</summary>
+    private async ValueTask<Response> AskAsync(Member peer)
+    {
+        if (worker.Record(peer.Id) is not { Left: false } record)
+            return new(new(FailureKind.Leaving, "the peer has shut down"));
+        TimeSpan left = _trainersUntil > worker.Now ? _trainersUntil - worker.Now : TimeSpan.Zero;
+        MessageHeader question = worker.Message(MessageType.MergeRequest, peer.Id) with
+        {
+            Sequence = Number,
+            Flags = (uint)left.TotalMilliseconds,
+        };
+        Response response = await worker.Client.AskAsync(record, question).ConfigureAwait(false);
+        if (response.IsSuccess)
+            peer.Answered(response);
+        else
+            Failed(peer, response.Failure);
+        return response;
+    }
+
+    /// <summary>
+    /// Fetches a peer's mean if it includes new workers. If some workers are in both means, which happens only after a
+    /// failure, the mean of more workers replaces the other.
+    /// </summary>
+    /// <returns>true if this succeeded or was not needed; otherwise, false.</returns>
+    private async ValueTask<bool> TakeAsync(Member peer)
+    {
+        bool overlaps = peer.Mean.Overlaps(_mean);
+        if (overlaps && peer.Mean.Count <= _mean.Count)
+            return true;
+        if (worker.Record(peer.Id) is not { Left: false } record)
+            return false;
+        MessageHeader question = worker.Message(MessageType.Fetch, peer.Id) with { Sequence = peer.Sequence };
+        Response response = await worker.Client.AskAsync(record, question).ConfigureAwait(false);
+        if (!response.IsSuccess)
+        {
+            // A peer that is not ready has published its next mean meanwhile.
+            Failed(peer, response.Failure);
+            return false;
+        }
+
+        peer.Failures = 0;
+        MessageHeader header = response.Header;
+        ModelVersion own = worker.Newest!.Version(worker.Incarnation);
+
+        // A worker that came too late to exchange takes over the mean of the others. If all have trained alone until now,
+        // they merge what each has learned.
+        double takeover = own.IsNew != header.Version.IsNew ? worker.FactorFor(worker.Newest, header) : 0.5;
+        double factor = overlaps ? 1 : takeover != 0.5 ? takeover : (double)peer.Mean.Count / (peer.Mean.Count + _mean.Count);
+        if (factor == 1)
+        {
+            lock (worker.Gate)
+                (worker.Lineage, worker.Clock) = (own.After(header.Version, factor), header.Clock);
+        }
+
+        // Readers may hold every snapshot. Try again until one is free.
+        using IPayload theirs = response.Body!;
+        while (!TryAverage(theirs, factor, overlaps ? peer.Mean : [.. _mean, .. peer.Mean]) && !IsOver)
+            await worker.PauseAsync(ShortPause).ConfigureAwait(false);
+        return true;
+    }
+
+    /// <summary>Averages with a peer's mean, and publishes the result. Returns false if that is not possible now.</summary>
+    /// <param name="theirs">The peer's mean.</param>
+    /// <param name="factor">Its weight.</param>
+    /// <param name="mean">The workers that the new mean includes.</param>
+    private bool TryAverage(IPayload theirs, double factor, HashSet<ulong> mean)
+    {
+        Replica state = worker.State!;
+        lock (worker.Writer)
+        {
+            if (state.Merge(theirs, factor) is not { } next)
+                return false;
+            lock (worker.Gate)
+            {
+                worker.Publish(next, worker.Newest!.Loss);
+                (_mean, Sequence) = (mean, next.Sequence);
+            }
+
+            return true;
+        }
+    }
+
+    /// <summary>Says once for whom the trainer waits, and for how long at most.</summary>
+    private void TellWait(ulong peer)
+    {
+        TimeSpan left = _trainersUntil - worker.Now;
+        if (_hasToldWait || left <= TimeSpan.Zero || worker.Now < _began + UnexplainedWait)
+            return;
+        _hasToldWait = true;
+        worker.Log.Visible.MergeWaits(worker.NameOf(peer), Math.Ceiling(left.TotalSeconds));
+    }
+
+    /// <summary>
+    /// Whether a peer that does not answer may still come. In a run of seconds, one worker may finish before another has started. And
+    /// a worker to which nobody can connect opens the connection itself, when it needs this worker in its merge. If the two have never
+    /// met, it is more likely that the peer does not exist. But it may first have to notice that an old connection is dead.
+    /// </summary>
+    private bool MayStillCome(Member peer)
+    {
+        bool haveMet = worker.Record(peer.Id) is { Incarnation: > 0 }, hasAccepted = worker.Record(peer.Id) is { HasAccepted: true };
+        return worker.Now < _trainersUntil
+            && (haveMet ? !hasAccepted : worker.Now < TimeToStart || worker.Now < _began + 2 * worker.Options.Timeout);
+    }
+
+    private void Failed(Member peer, in Failure failure)
+    {
+        bool isNormal = failure.Kind is FailureKind.NotReady or FailureKind.Busy;
+        if (!isNormal && ++peer.Failures >= MaxFailures)
+            peer.IsMissing = !MayStillCome(peer);
+    }
+
+    private sealed class Member(ulong id)
+    {
+        public ulong Id => id;
+
+        public bool HasCome { get; private set; }
+
+        /// <summary>Whether the worker has shut down, is unreachable or did not finish in time.</summary>
+        public bool IsMissing { get; set; }
+
+        /// <summary>The number of failures since the worker last made progress.</summary>
+        public int Failures { get; set; }
+
+        /// <summary>The stage in its last answer.</summary>
+        public MergeStage Stage { get; private set; }
+
+        /// <summary>The sequence number of its snapshot in its last answer.</summary>
+        public ulong Sequence { get; private set; }
+
+        /// <summary>The workers that the snapshot includes.</summary>
+        public HashSet<ulong> Mean { get; private set; } = [];
+
+        public void Answered(in Response response)
+        {
+            using IPayload ids = response.Body!;
+            (HasCome, Stage, Sequence) = (true, (MergeStage)response.Header.Flags, response.Header.Sequence);
+            Mean = [.. MemoryMarshal.Cast<byte, ulong>(ids.Segment(0).Span)];
+        }
+    }
+}

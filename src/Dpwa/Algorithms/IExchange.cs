@@ -1,0 +1,20 @@
+using Dpwa.Peers;
+using Dpwa.Rpc;
+
+namespace Dpwa.Algorithms;
+
+/// <summary>A method of exchanging with one peer. <see cref="StepExchange"/> selects the peer, and tries another one if it fails.</summary>
+internal interface IExchange
+{
+    /// <summary>Whether this worker may ask now. The caller holds <see cref="RpcEndpoint.Gate"/>.</summary>
+    bool IsFree { get; }
+
+    /// <summary>Whether an exchange that a peer has asked for is under way.</summary>
+    bool IsAnswering => false;
+
+    /// <summary>Asks a peer for an exchange, and carries it out. Returns why there was none.</summary>
+    ValueTask<Failure> ExchangeAsync(PeerRecord peer);
+
+    /// <summary>Answers a peer that has asked for an exchange, which is its last message.</summary>
+    ValueTask AnswerAsync(Link link);
+}

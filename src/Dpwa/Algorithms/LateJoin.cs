@@ -1,0 +1,107 @@
+using Dpwa.Model;
+using Dpwa.Peers;
+using Dpwa.Protocol;
+using Dpwa.Rpc;
+
+namespace Dpwa.Algorithms;
+
+/// <summary>
+/// Copies the model of a random peer to a worker that joins late. It ends when the model is here, when no peer has one that has
+/// been trained longer, or after a time.
+/// </summary>
+internal sealed class LateJoin(Worker worker)
+{
+    private const int MaxFailures = 3;
+
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
+
+    private volatile bool _isOver;
+
+    public bool IsOver => _isOver;
+
+    /// <summary>The model of the peer, which the trainer copies and disposes, or why there is none.</summary>
+    public Response Result { get; private set; }
+
+    /// <summary>Fetches a model, and takes over its clock and round.</summary>
+    /// <param name="wait">How long to try.</param>
+    /// <param name="isOptional">true to ask each peer only once, and to copy only a model that has been trained much longer: when
+    /// all workers start together, none of them waits.</param>
+    public async Task RunAsync(TimeSpan wait, bool isOptional)
+    {
+        try
+        {
+            Result = await FindModelAsync(wait, isOptional).ConfigureAwait(false);
+        }
+        catch (Exception e)
+        {
+            // The trainer waits for the end.
+            Result = new(worker.Unexpected(e));
+        }
+
+        if (Result is { IsSuccess: true, Header: var header })
+        {
+            lock (worker.Gate)
+            {
+                worker.Lineage = new ModelVersion(worker.Lineage, worker.Clock, worker.Incarnation).After(header.Version, factor: 1);
+                (worker.Clock, worker.Round) = (header.Clock, (long)header.Round);
+            }
+        }
+
+        _isOver = true;
+        worker.Changed?.Invoke();
+    }
+
+    private async ValueTask<Response> FindModelAsync(TimeSpan wait, bool isOptional)
+    {
+        TimeSpan end = worker.Now + wait;
+        string why = "there is no peer";
+        Dictionary<ulong, int> failures = worker.PeerIds().ToDictionary(peer => peer, _ => 0);
+        while (worker.Now < end && failures.Count > 0 && !worker.IsClosing)
+        {
+            ulong id = failures.Keys.ElementAt(worker.Random.Next(failures.Count));
+            if (worker.Record(id) is { } peer)
+            {
+                Response response = await CopyAsync(peer, isOnlyIfNewer: isOptional || worker.Round > 0).ConfigureAwait(false);
+                if (response.IsSuccess)
+                    return response;
+                why = response.Failure.Text;
+
+                // One peer that is not ahead is enough to know that this worker is as far as the others.
+                if (response.Failure.Kind == FailureKind.NothingNewer)
+                    break;
+                // A peer that is busy has a model, and will have time for this worker.
+                bool isBusy = response.Failure.Kind == FailureKind.Busy;
+                bool mayRetry =
+                    response.Failure.Kind is FailureKind.Closed or FailureKind.Broken or FailureKind.TimedOut or FailureKind.Checksum;
+                if (!isOptional && (isBusy || (mayRetry && ++failures[id] < MaxFailures)))
+                {
+                    await worker.PauseAsync(Pause).ConfigureAwait(false);
+                    continue;
+                }
+            }
+
+            failures.Remove(id);
+        }
+
+        return new(new(FailureKind.None, worker.IsClosing ? "this worker is shutting down" : why));
+    }
+
+    private async ValueTask<Response> CopyAsync(PeerRecord peer, bool isOnlyIfNewer)
+    {
+        if (isOnlyIfNewer)
+        {
+            Response greeting = await worker.Client.AskAsync(peer, worker.Message(MessageType.Ping, peer.Id)).ConfigureAwait(false);
+            greeting.Body?.Dispose();
+            if (!greeting.IsSuccess)
+                return greeting;
+            if (!Lineage.IsWorthCopy(worker.Clock, greeting.Header.Clock))
+                return new(new(FailureKind.NothingNewer, $"the model of {worker.Describe(peer.Id)} is not newer"));
+        }
+
+        Response model = await worker.Client.AskAsync(peer, worker.Message(MessageType.Fetch, peer.Id)).ConfigureAwait(false);
+        if (!model.IsSuccess || model.Header.Round <= WorkerState.MaxRounds)
+            return model;
+        model.Body!.Dispose();
+        return new(new(FailureKind.BadState, $"{worker.Describe(peer.Id)} has the round {model.Header.Round:N0}"));
+    }
+}

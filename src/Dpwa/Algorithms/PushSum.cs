@@ -1,0 +1,167 @@
+using System.Runtime.CompilerServices;
+using Dpwa.Averaging;
+using Dpwa.Model;
+using Dpwa.Peers;
+using Dpwa.Protocol;
+using Dpwa.Rpc;
+
+namespace Dpwa.Algorithms;
+
+/// <summary>
+/// Gives a peer this worker's state together with half of its weight (GoSGD, arXiv 1611.09726). The peer averages in proportion to
+/// the weights: <c>s ← s + (ŝ − s)·ŵ/(w + ŵ)</c> and <c>w ← w + ŵ</c>. So the sum of all weights stays the same, and that of all
+/// weighted models.
+/// </summary>
+internal sealed class PushSum(Worker worker, Replica state) : IExchange
+{
+    /// <summary>
+    /// The largest ratio of a gift's weight to the receiver's. A gift then moves the receiver by 80 % at most, and never replaces its
+    /// model.
+    /// </summary>
+    private const double MaxShare = 4;
+
+    /// <summary>The smallest weight that is given. Halving it further would end at 0.</summary>
+    private const double MinWeight = 1e-100;
+
+    private readonly ReceiveBuffers _buffers = new();
+    private bool _isAnswering;
+
+    /// <summary>
+    /// Called before each gift counts, for tests, with the peer's message, this worker's state and the next one.
+    /// </summary>
+    public Action<MessageHeader, Snapshot, Snapshot>? Exchanged { get; set; }
+
+    /// <inheritdoc/>
+    public bool IsAnswering => _isAnswering;
+
+    /// <inheritdoc/>
+    public bool IsFree => !_isAnswering && worker.Newest is not null && worker.Weight > MinWeight;
+
+    /// <inheritdoc/>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    public async ValueTask<Failure> ExchangeAsync(PeerRecord peer)
+    {
+        // A worker that is much faster than its peers would otherwise give away all of its weight, and the next gift replace its model.
+        // After a while it asks again, because the peer may have given its weight to others.
+        if (worker.Weight * MaxShare < peer.Weight && worker.Now < peer.AnsweredAt + worker.Options.Timeout)
+            return new(FailureKind.Busy, "the peer has much more weight than this worker, so it gives first; this is normal");
+        double part = PartFor(peer);
+        using ResponseLease answer = await worker.Connections.AskAsync(peer, Offer(peer.Id, part)).ConfigureAwait(false);
+        if (answer.Link is { } link)
+            peer.Weight = link.Theirs.Weight;
+        return answer.Failure.Text is null ? await GiveAsync(answer.Link!, part).ConfigureAwait(false) : answer.Failure;
+    }
+
+    /// <inheritdoc/>
+    public async ValueTask AnswerAsync(Link link)
+    {
+        if (!TryBeginToAnswer(link.Theirs))
+        {
+            link.Answer(worker.Message(MessageType.Refusal, link.Peer) with { Reason = RefusalReason.Busy, Weight = worker.Weight });
+            return;
+        }
+
+        try
+        {
+            TimeSpan began = worker.Now;
+            using IncomingPayload gift = _buffers.Rent(worker.Layout!);
+            link.Answer(worker.Message(MessageType.Accepted, link.Peer) with { Weight = worker.Weight });
+            Failure failure = await link.Transfer.MoveAsync(give: null, gift).ConfigureAwait(false);
+            bool isGood = failure.Text is null && Take(link, gift, began);
+            await link.Transfer.ConfirmAsync(isGood).ConfigureAwait(false);
+        }
+        finally
+        {
+            lock (worker.Gate)
+                _isAnswering = false;
+        }
+    }
+
+    /// <summary>
+    /// Sends the newest state, with a part of the weight. That comes back only if the peer surely has not averaged: if its receipt is
+    /// lost, the weight is too, which is better than counting it twice.
+    /// </summary>
+    private async ValueTask<Failure> GiveAsync(Link link, double part)
+    {
+        // Not while a gift of another peer is averaged: that depends on this worker's weight.
+        Snapshot gift;
+        lock (worker.Writer)
+        {
+            lock (worker.Gate)
+            {
+                gift = worker.Newest!.Lease();
+                worker.Weight -= part;
+            }
+        }
+
+        using (gift)
+        {
+            bool isGiven = false;
+            try
+            {
+                await link.Transfer.MoveAsync(gift, take: null).ConfigureAwait(false);
+                isGiven = true;
+                isGiven = await link.Transfer.ConfirmAsync(isGood: true).ConfigureAwait(false);
+                return isGiven ? default : new(FailureKind.Busy, $"{link.PeerName} could not use the parameters");
+            }
+            finally
+            {
+                lock (worker.Writer)
+                {
+                    lock (worker.Gate)
+                        worker.Weight += isGiven ? 0 : part;
+                }
+            }
+        }
+    }
+
+    /// <summary>Averages this worker's state with a gift, and takes over its weight.</summary>
+    private bool Take(Link link, IncomingPayload gift, TimeSpan began)
+    {
+        MessageHeader offer = link.Theirs;
+        lock (worker.Writer)
+        {
+            if (worker.Newest is not { } own)
+                return false;
+            double factor = offer.Weight / (worker.Weight + offer.Weight);
+            if (state.Average(gift, offer, own, factor, out _) is not { } next)
+                return false;
+            Exchanged?.Invoke(offer, own, next);
+            lock (worker.Gate)
+            {
+                worker.Weight += offer.Weight;
+                worker.Clock += factor * (offer.Clock - worker.Clock);
+                worker.Publish(next, own.Loss);
+                worker.Results.Averaged(link, factor, began, gift.Length, isOwn: false);
+            }
+
+            return true;
+        }
+    }
+
+    /// <summary>Returns the weight for a peer: half of this worker's, or less if the peer itself has little.</summary>
+    private double PartFor(PeerRecord peer)
+    {
+        lock (worker.Gate)
+            return peer.Weight > 0 ? Math.Min(worker.Weight / 2, MaxShare * peer.Weight) : worker.Weight / 2;
+    }
+
+    private MessageHeader Offer(ulong peer, double weight) => worker.Message(MessageType.Offer, peer, worker.Newest!) with
+    {
+        Flags = (uint)ExchangeKind.PushSum,
+        Weight = weight,
+    };
+
+    private bool TryBeginToAnswer(in MessageHeader offer)
+    {
+        lock (worker.Gate)
+        {
+            bool isFair = offer.Weight > 0 && offer.Weight <= MaxShare * worker.Weight;
+            if (_isAnswering || worker.IsFinal || worker.Newest is null || !isFair)
+                return false;
+            if (worker.Peers.Record(offer.Sender) is { } peer)
+                peer.Weight = offer.Weight;
+            return _isAnswering = true;
+        }
+    }
+}

@@ -1,0 +1,22 @@
+namespace Dpwa.Algorithms;
+
+/// <summary>
+/// The state of a worker besides its model. Save it with a checkpoint of the model and restore both together
+/// (<see cref="DpwaConnection.ImportState"/>). It contains nothing about peers: a restarted worker learns that again.
+/// </summary>
+/// <param name="Clock">The clock: finite, at least 0.</param>
+/// <param name="Round">The number of steps that have started, from 0 to 2^53. It determines local steps.</param>
+/// <param name="Weight">The push-sum weight of the parameters, above 0, without weight in flight, which is lost when a
+/// worker ends.</param>
+internal sealed record WorkerState(double Clock, long Round, double Weight)
+{
+    /// <summary>The largest valid round, far from an overflow.</summary>
+    internal const ulong MaxRounds = 1UL << 53;
+
+    /// <summary>Returns what is invalid, or null.</summary>
+    internal string? Problem() =>
+        !double.IsFinite(Clock) || Clock < 0 ? $"the clock {Clock} is not a finite number ≥ 0"
+        : Round is < 0 or > (long)MaxRounds ? $"the round {Round} is not from 0 to 2^53"
+        : !double.IsFinite(Weight) || Weight <= 0 ? $"the weight {Weight} is not a finite number > 0"
+        : null;
+}

@@ -1,0 +1,128 @@
+using System.Globalization;
+using System.Net;
+using System.Net.Sockets;
+using Dpwa.Configuration;
+
+namespace Dpwa.Launchers;
+
+/// <summary>The position of a worker: <paramref name="Index"/> from 0, of <paramref name="Count"/>.</summary>
+internal readonly record struct Rank(int Index, int Count);
+
+/// <summary>The environment of this process: variables, directory, host name and address.</summary>
+internal sealed record LaunchEnvironment
+{
+    /// <summary>The environment variable with the worker's position, from 0.</summary>
+    public const string IndexVariable = "DPWA_WORKER_INDEX";
+
+    /// <summary>The environment variable with the number of workers. 1 means that the worker trains alone.</summary>
+    public const string CountVariable = "DPWA_WORKER_COUNT";
+
+    /// <summary>The end of messages about workers that cannot be found.</summary>
+    public const string ToTrainAlone = $"set {CountVariable}=1 to train alone";
+
+    /// <summary>The address to listen on for all network interfaces. "::" includes all IPv4 addresses.</summary>
+    public static string AllAddresses { get; } = Socket.OSSupportsIPv6 ? "::" : "0.0.0.0";
+
+    public Func<string, string?> Variable { get; init; } = Environment.GetEnvironmentVariable;
+
+    public string Directory { get; init; } = Environment.CurrentDirectory;
+
+    /// <summary>
+    /// The folder in which the program was started, if it has moved to a folder below since then, as Hydra does;
+    /// otherwise, the current one. Shells set <c>PWD</c>, and programs do not change it.
+    /// </summary>
+    public string StartFolder =>
+        Text("PWD") is { Length: > 1 } start && Directory.StartsWith(start + Path.DirectorySeparatorChar, StringComparison.Ordinal)
+            ? start
+            : Directory;
+
+    /// <summary>This user's folder for workers on this machine that find each other.</summary>
+    public string TemporaryFolder { get => field ?? Path.Combine(Path.GetTempPath(), $"dpwa-{UserName()}"); init; }
+
+    public string HostName { get; init; } = Environment.MachineName;
+
+    /// <summary>
+    /// An id that is unique among the processes of this machine. Process ids are not, because each container has its
+    /// own.
+    /// </summary>
+    public string Id { get; init; } = Guid.NewGuid().ToString("N")[..6];
+
+    /// <summary>Returns the fully qualified host name from <c>/etc/hosts</c> or DNS.</summary>
+    public Func<string> FullHostName { get; init; } = () => Dns.GetHostEntry(Environment.MachineName).HostName;
+
+    public Func<string> Address { get; init; } = OwnAddress.Find;
+
+    /// <summary>The user wants this worker to train alone, whatever has started it.</summary>
+    public bool IsAlone => Number(CountVariable) == 1;
+
+    public string? Text(string variable) => Variable(variable) is { Length: > 0 } value ? value : null;
+
+    /// <summary>Returns a whole number from 0, or null if the variable is not set.</summary>
+    public int? Number(string variable)
+    {
+        if (Text(variable) is not { } text)
+            return null;
+        return int.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out int number)
+            ? number
+            : throw NoNumber(variable, text);
+    }
+
+    /// <summary>
+    /// Returns a job number, which may be too large for an <c>int</c>. It is required because
+    /// <paramref name="because"/> is set.
+    /// </summary>
+    public ulong JobNumber(string variable, string because)
+    {
+        string text = Text(variable) ?? throw Missing(variable, because);
+        return ulong.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out ulong number)
+            ? number
+            : throw NoNumber(variable, text);
+    }
+
+    /// <summary>Returns a number that is required because <paramref name="because"/> is set.</summary>
+    public int Number(string variable, string because) => Number(variable) ?? throw Missing(variable, because);
+
+    /// <summary>Returns the position from two variables, or null if the first one is not set.</summary>
+    public Rank? Rank(string index, string count)
+    {
+        if (Number(index) is not { } worker)
+            return null;
+        int workers = Number(count, because: index);
+        return worker < workers ? new(worker, workers) : throw Wrong($"{index} is {worker} (counted from 0), but {count} is {workers}");
+    }
+
+    /// <summary>
+    /// Creates this worker for a cluster whose members find each other at run time. It listens on any free port.
+    /// </summary>
+    public DpwaNode OwnNode(string name) => new(name, Address(), 0) { Listen = AllAddresses };
+
+    /// <summary>
+    /// Creates this worker for a cluster whose members find each other through DNS, which provides only addresses. So
+    /// the worker is named after its address.
+    /// </summary>
+    public DpwaNode OwnNode(int port)
+    {
+        string address = Address();
+        return new(address, address, port) { Listen = AllAddresses };
+    }
+
+    private static DpwaConfigurationException Missing(string variable, string because) => Wrong($"{because} is set, but {variable} is not");
+
+    private static DpwaConfigurationException NoNumber(string variable, string text) =>
+        Wrong($"{variable} must be a whole number from 0, but is {Words.Quote(text)}");
+
+    public static DpwaConfigurationException Wrong(string message) => ErrorList.Fatal(default, message);
+
+    private static string UserName()
+    {
+        try
+        {
+            return Environment.UserName;
+        }
+        catch (IOException)
+        {
+            // Small container images have no list of users.
+            return "user";
+        }
+    }
+}

@@ -1,0 +1,185 @@
+using System.Numerics;
+using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
+
+namespace Dpwa.Model.Codecs;
+
+/// <summary>
+/// Sends the difference of two models that are close to each other in 4 bits a value (Moniqua, arXiv 2002.11787). Each side rounds its
+/// values to whole steps, and sends them modulo 16; the other one knows its own values, and takes the nearest number with that remainder.
+/// So both see the same difference with opposite signs, and the sum of the models does not change. <c>docs/protocol.md</c> has the details.
+/// </summary>
+internal static unsafe class Quantizer
+{
+    /// <summary>The number of values in a block. Each block has a step of its own.</summary>
+    public const int Block = 256;
+
+    /// <summary>The size of an encoded block in bytes: two values in each, and a checksum of the whole numbers.</summary>
+    public const int EncodedBlock = Half + sizeof(uint);
+
+    /// <summary>The scale of a block that nobody has exchanged yet: a step of 2^-10.</summary>
+    public const byte FirstScale = 120;
+
+    private const int Half = Block / 2;
+
+    /// <summary>The scale of the step 1. Four scales later, it is twice as large.</summary>
+    private const int ScaleOfOne = 160;
+
+    /// <summary>
+    /// What a block's scale grows by if the difference was too large for 4 bits: to four times the step. With less, workers whose data
+    /// differ drift apart faster than their steps grow.
+    /// </summary>
+    private const int Growth = 8;
+
+    /// <summary>Values have at most so many steps, in powers of two, because a float32 has no finer ones.</summary>
+    private const int MaxSteps = 20;
+
+    private static readonly float[] Roots = [1, 1.18920712f, 1.41421356f, 1.68179283f];
+
+    /// <summary>
+    /// What a scale changes by, for the largest difference in steps. The next difference then fits with some reserve. Steps that are much
+    /// too large shrink quickly, so that a single bad worker does not keep them large for the others.
+    /// </summary>
+    private static ReadOnlySpan<sbyte> Changes => [-4, -4, -2, -1, -1, 0, 1, 2];
+
+    /// <summary>
+    /// Returns the scale that two workers use who have learned different ones: the larger, but at most a little more than the smaller, so
+    /// that a peer that lies cannot make the steps huge at once.
+    /// </summary>
+    public static byte Agreed(byte one, byte other) => (byte)Math.Min(Math.Max(one, other), Math.Min(one, other) + Growth);
+
+    /// <summary>Encodes a block.</summary>
+    /// <param name="values">The values, up to <see cref="Block"/>; the rest counts as zeros.</param>
+    /// <param name="scale">The agreed scale.</param>
+    /// <param name="seed">The seed for rounding, which both sides know.</param>
+    /// <param name="index">The index of the block.</param>
+    /// <param name="encoded"><see cref="EncodedBlock"/> bytes.</param>
+    [SkipLocalsInit]
+    public static void Encode(ReadOnlySpan<float> values, byte scale, uint seed, int index, Span<byte> encoded)
+    {
+        float* x = stackalloc float[Block];
+        int* steps = stackalloc int[Block];
+        Fill(values, x);
+        Vector<uint> check = Vector<uint>.Zero;
+        float inverse = 1 / StepOf(scale);
+        for (int i = 0; i < Block; i += Vector<int>.Count)
+        {
+            Vector<uint> random = Random(seed, index, i);
+            Vector<int> whole = Steps(Vector.Load(x + i), inverse, random);
+            whole.Store(steps + i);
+            check += Check(whole, random);
+        }
+
+        for (int i = 0; i < Half; i++)
+            encoded[i] = (byte)((steps[i] & 15) | (steps[i + Half] << 4));
+        MemoryMarshal.Write(encoded[Half..], Vector.Sum(check));
+    }
+
+    /// <summary>
+    /// Decodes a block of the peer into its values, as far as this worker can know them: its own ones plus the difference. If the
+    /// difference is too large, they are its own. Returns the scale for the next exchange.
+    /// </summary>
+    /// <param name="encoded"><see cref="EncodedBlock"/> bytes; untrusted.</param>
+    /// <param name="own">This worker's values, which the peer gets at the same time.</param>
+    /// <param name="scale">The agreed scale.</param>
+    /// <param name="seed">The seed for rounding.</param>
+    /// <param name="index">The index of the block.</param>
+    /// <param name="theirs">As many values as there are own ones.</param>
+    /// <param name="isTooLarge">Whether not even the largest step is enough, so that the two must exchange whole models.</param>
+    [SkipLocalsInit]
+    public static byte Decode(
+        ReadOnlySpan<byte> encoded, ReadOnlySpan<float> own, byte scale, uint seed, int index, Span<float> theirs, out bool isTooLarge)
+    {
+        float* x = stackalloc float[Block], values = stackalloc float[Block];
+        int* codes = stackalloc int[Block];
+        Fill(own, x);
+        for (int i = 0; i < Half; i++)
+            (codes[i], codes[i + Half]) = (encoded[i], encoded[i] >> 4);
+        float step = StepOf(scale), inverse = 1 / step;
+        Vector<uint> check = Vector<uint>.Zero;
+        Vector<int> largest = Vector<int>.Zero, smallest = largest;
+        Vector<float> magnitude = Vector<float>.Zero;
+        for (int i = 0; i < Block; i += Vector<int>.Count)
+        {
+            var mine = Vector.Load(x + i);
+            Vector<uint> random = Random(seed, index, i);
+            Vector<int> whole = Steps(mine, inverse, random);
+
+            // The nearest number with the peer's remainder is from 8 steps below to 7 above: the lowest 4 bits with their sign.
+            Vector<int> difference = ((Vector.Load(codes + i) - whole) << 28) >> 28;
+            check += Check(whole + difference, random);
+            (largest, smallest) = (Vector.Max(largest, difference), Vector.Min(smallest, difference));
+            magnitude = Vector.Max(magnitude, Vector.Abs(mine));
+            (mine + Vector.ConvertToSingle(difference) * step).Store(values + i);
+        }
+
+        int most = 0;
+        float size = 0;
+        for (int i = 0; i < Vector<int>.Count; i++)
+            (most, size) = (Math.Max(most, Math.Max(largest[i], -smallest[i])), Math.Max(size, magnitude[i]));
+
+        // 8 steps below could also be 8 above, so both sides refuse them.
+        bool fits = most < 8 && Vector.Sum(check) == MemoryMarshal.Read<uint>(encoded[Half..]);
+        new ReadOnlySpan<float>(fits ? values : x, own.Length).CopyTo(theirs);
+
+        // Rounding is right on average, but a step far above the values would now and then change one beyond recognition. How large
+        // values will be that are still 0 is not known.
+        isTooLarge = false;
+        if (size == 0)
+            return (byte)(fits ? Math.Min(scale, FirstScale) : Math.Min(scale + Growth, byte.MaxValue));
+        int largestScale = ScaleOfOne + 4 * MathF.ILogB(size), smallestScale = largestScale - 4 * MaxSteps;
+        isTooLarge = (!fits && scale >= Math.Min(largestScale, byte.MaxValue)) || smallestScale > byte.MaxValue;
+        return (byte)Math.Clamp(Math.Clamp(scale + (fits ? Changes[most] : Growth), smallestScale, largestScale), 0, byte.MaxValue);
+    }
+
+    /// <summary>Replaces negative values, which rounding may cause, with 0.</summary>
+    public static void Limit(Span<byte> decoded)
+    {
+        Span<float> values = MemoryMarshal.Cast<byte, float>(decoded);
+        int i = 0;
+        for (; i <= values.Length - Vector<float>.Count; i += Vector<float>.Count)
+            Vector.Max(new Vector<float>(values[i..]), Vector<float>.Zero).CopyTo(values[i..]);
+        for (; i < values.Length; i++)
+            values[i] = Math.Max(values[i], 0);
+    }
+
+    private static void Fill(ReadOnlySpan<float> values, float* block)
+    {
+        var all = new Span<float>(block, Block);
+        values.CopyTo(all);
+        all[values.Length..].Clear();
+    }
+
+    /// <summary>Returns a random number for each value, which is the same on both sides.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static Vector<uint> Random(uint seed, int block, int first)
+    {
+        Vector<uint> index = Vector<uint>.Indices + new Vector<uint>((uint)block * Block + (uint)first);
+        Vector<uint> random = (index * 0x9E3779B1) ^ new Vector<uint>(seed);
+        random = (random ^ (random >>> 15)) * 0x85EBCA77;
+        return (random ^ (random >>> 13)) * 0xC2B2AE3D;
+    }
+
+    /// <summary>
+    /// Returns values in whole steps, rounded down after adding a random part of a step, so that small differences count on average.
+    /// </summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static Vector<int> Steps(Vector<float> values, float inverse, Vector<uint> random)
+    {
+        Vector<float> part = Vector.ConvertToSingle(Vector.AsVectorInt32(random >>> 8)) * (1f / (1 << 24));
+        return Vector.ConvertToInt32(Vector.Floor(values * inverse + part));
+    }
+
+    /// <summary>
+    /// Returns what a value adds to the checksum. A mere sum would not notice two differences that are too large by 16 steps in opposite
+    /// directions.
+    /// </summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static Vector<uint> Check(Vector<int> whole, Vector<uint> random)
+    {
+        Vector<uint> hash = ((Vector.AsVectorUInt32(whole) * 0x9E3779B1) ^ random) * 0x85EBCA77;
+        return hash ^ (hash >>> 16);
+    }
+
+    private static float StepOf(byte scale) => MathF.ScaleB(Roots[scale & 3], (scale - ScaleOfOne) >> 2);
+}

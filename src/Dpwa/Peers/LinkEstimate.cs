@@ -1,0 +1,84 @@
+using Dpwa.Rpc;
+
+namespace Dpwa.Peers;
+
+/// <summary>
+/// The speed of a peer, and the timeout for its answers that follows from it, as in TCP (RFC 6298): the smoothed latency, from
+/// a request to the start of its answer, plus four times its mean deviation. In single precision, because a large simulation
+/// has a million of them.
+/// </summary>
+internal struct LinkEstimate
+{
+    /// <summary>Shorter bodies arrive in one piece and say nothing about the throughput.</summary>
+    private const int MinBytes = 64 * 1024;
+
+    /// <summary>
+    /// The minimum margin beyond the smoothed latency, in seconds, as in RFC 6298. A garbage collection, a busy machine
+    /// or a packet lost twice delays an answer by some tenths of a second, and a false timeout costs more than a second
+    /// of waiting.
+    /// </summary>
+    private const float Slack = 1;
+
+    private float _latency;
+    private float _deviation;
+    private float _secondsPerByte;
+    private bool _hasAnswered;
+    private float _step;
+    private float _countedAt;
+    private uint _counted;
+
+    /// <summary>The smoothed latency; null before the first answer.</summary>
+    public readonly TimeSpan? Latency => _hasAnswered ? TimeSpan.FromSeconds(_latency) : null;
+
+    /// <summary>The throughput of bodies in bytes per second; null before the first that is long enough.</summary>
+    public readonly double? Throughput => _secondsPerByte > 0 ? 1 / _secondsPerByte : null;
+
+    /// <summary>The time from one step of the peer to the next; null before it has taken ten.</summary>
+    public readonly TimeSpan? Step => _step > 0 ? TimeSpan.FromSeconds(_step) : null;
+
+    private readonly float Longest => _latency + Math.Max(Slack, 4 * _deviation);
+
+    /// <summary>Returns the timeout for the start of an answer: the given one, or less if the peer is known to be faster.</summary>
+    public readonly TimeSpan Answer(TimeSpan bound) =>
+        _hasAnswered && Longest < bound.TotalSeconds ? TimeSpan.FromSeconds(Longest) : bound;
+
+    /// <summary>Notes the latency of an answer.</summary>
+    public void Answered(TimeSpan latency)
+    {
+        float seconds = (float)latency.TotalSeconds;
+        _deviation = _hasAnswered ? 0.75f * _deviation + 0.25f * Math.Abs(_latency - seconds) : seconds / 2;
+        _latency = _hasAnswered ? 0.875f * _latency + 0.125f * seconds : seconds;
+        _hasAnswered = true;
+    }
+
+    /// <summary>Notes how many steps the peer has started.</summary>
+    public void Reached(ulong round, TimeSpan now)
+    {
+        const int fewSteps = 10;
+        float seconds = (float)now.TotalSeconds;
+        if (round >= _counted && round < (ulong)_counted + fewSteps)
+            return;
+        if (round > _counted && _counted > 0)
+            _step = (seconds - _countedAt) / (round - _counted);
+        (_counted, _countedAt) = ((uint)Math.Min(round, uint.MaxValue), seconds);
+    }
+
+    /// <summary>Notes the transfer time of a body.</summary>
+    public void Moved(long bytes, TimeSpan time)
+    {
+        if (bytes < MinBytes || time <= TimeSpan.Zero)
+            return;
+        float pace = (float)(time.TotalSeconds / bytes);
+        _secondsPerByte = _secondsPerByte > 0 ? 0.875f * _secondsPerByte + 0.125f * pace : pace;
+    }
+
+    /// <summary>
+    /// Notes a request without an answer. The real latency is unknown, so the next timeout is twice as long. Answers
+    /// reduce it again.
+    /// </summary>
+    public void TimedOut(TimeSpan bound)
+    {
+        if (_hasAnswered && Longest < bound.TotalSeconds)
+            _deviation = (2 * Longest - _latency) / 4;
+    }
+}

@@ -1,0 +1,135 @@
+namespace Dpwa.Peers;
+
+/// <summary>
+/// The failures of a peer. Its flow-control score is from 10 to 1000: +10 for a success, −100 for a failure, and every
+/// 30 s, half of the difference to the maximum is restored. After a failure it is not asked for a while (exponential back-off with
+/// jitter), but it is never given up permanently.
+/// </summary>
+internal sealed class PeerHealth
+{
+    public const double HighestScore = 1000;
+    public static readonly TimeSpan LongestBackOff = TimeSpan.FromSeconds(30);
+
+    private const double LowestScore = 10;
+    private const double Reward = 10;
+    private const double Penalty = 100;
+    private static readonly TimeSpan ScoreHalfLife = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan FirstBackOff = TimeSpan.FromMilliseconds(100);
+
+    /// <summary>
+    /// The number of times that an earlier incarnation must reappear before two processes are assumed to use the same
+    /// name. One late message from a process that has ended is possible, but not several.
+    /// </summary>
+    private const int MinReturnsOfDuplicate = 3;
+    public static readonly TimeSpan DuplicateNameMemory = TimeSpan.FromMinutes(1);
+
+    private double _score = HighestScore;
+    private TimeSpan _scoredAt;
+    private TimeSpan _retryAt = TimeSpan.MinValue;
+    private int _backOffs;
+    private uint _kindsReported;
+    private ulong _formerLife;
+    private int _returns;
+    private TimeSpan _returnedAt;
+
+    /// <summary>Whether the peer has shut down.</summary>
+    public bool Left { get; private set; }
+
+    /// <summary>The last failure; none if the peer has succeeded since.</summary>
+    public Failure LastFailure { get; private set; }
+
+    public long Failures { get; private set; }
+
+    /// <summary>
+    /// The number of attempts in vain since the last success. The back-off has its own counter, which is reset whenever the
+    /// peer sends a message.
+    /// </summary>
+    public long FailuresInARow { get; private set; }
+
+    /// <summary>The number of bad payloads: damaged, not finite or against the protocol.</summary>
+    public long BadPayloads { get; private set; }
+
+    public double Score(TimeSpan now) =>
+        _score == HighestScore ? HighestScore : HighestScore - (HighestScore - _score) * Math.Pow(2, -((now - _scoredAt) / ScoreHalfLife));
+
+    public bool IsAvailable(TimeSpan now) => now >= _retryAt;
+
+    /// <summary>Whether two processes with this peer's name have recently sent messages to this worker.</summary>
+    public bool HasDuplicateName(TimeSpan now) => _returns >= MinReturnsOfDuplicate && now < _returnedAt + DuplicateNameMemory;
+
+    /// <summary>Notes a successful exchange. Returns whether the peer had failed before.</summary>
+    public bool Succeeded(TimeSpan now)
+    {
+        bool hasRecovered = LastFailure.Kind != FailureKind.None;
+        (_score, _scoredAt) = (Math.Min(HighestScore, Score(now) + Reward), now);
+        (LastFailure, FailuresInARow, _kindsReported) = (default, 0, 0);
+        EndBackOff();
+        return hasRecovered;
+    }
+
+    /// <summary>
+    /// Notes a failed attempt, and how long it took. Returns true if it is the first failure of its kind since the last success,
+    /// which should be logged; otherwise, false.
+    /// </summary>
+    public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, Random random)
+    {
+        uint kind = 1u << (int)(failure.IsAway ? FailureKind.Unreachable : failure.Kind);
+        bool isNews = (_kindsReported & kind) == 0;
+        _kindsReported |= kind;
+        (_score, _scoredAt) = (Math.Max(LowestScore, Score(now) - Penalty), now);
+        LastFailure = failure;
+        Failures += failure.IsNormal ? 0 : 1;
+        BadPayloads += failure.IsBadPayload ? 1 : 0;
+        FailuresInARow++;
+
+        // A fast failure costs little, so it is retried soon. After a timeout, the peer is skipped for at least as long
+        // again.
+        TimeSpan first = cost > FirstBackOff ? cost : FirstBackOff, longest = cost > LongestBackOff ? cost : LongestBackOff;
+        TimeSpan next = first * Math.Pow(2, Math.Min(_backOffs++, 10));
+        BackOff(now, next < longest ? next : longest, random);
+        return isNews;
+    }
+
+    /// <summary>
+    /// Notes that the peer has shut down. It is asked again when it sends a message, or after the longest back-off.
+    /// </summary>
+    public void SaidGoodbye(TimeSpan now, Random random)
+    {
+        Left = true;
+        BackOff(now, LongestBackOff, random);
+    }
+
+    /// <summary>Notes that a message came from another incarnation of the peer than the one before.</summary>
+    public void Restarted(TimeSpan now, ulong before, ulong incarnation)
+    {
+        if (incarnation == _formerLife)
+            (_returns, _returnedAt) = (now < _returnedAt + DuplicateNameMemory ? _returns + 1 : 1, now);
+        _formerLife = before;
+    }
+
+    /// <summary>Notes a message of the peer. If it was restarted, its failures are no longer held against it.</summary>
+    public void Heard(TimeSpan now, bool isRenewed)
+    {
+        bool wasAway =
+            Left
+            || LastFailure.Kind
+                is FailureKind.Unreachable
+                    or FailureKind.Closed
+                    or FailureKind.Broken
+                    or FailureKind.Leaving
+                    or FailureKind.NotReady;
+        if (isRenewed)
+            (_score, _scoredAt) = (HighestScore, now);
+        if (isRenewed || wasAway)
+            EndBackOff();
+    }
+
+    /// <summary>A failure after a goodbye does not make it shorter.</summary>
+    private void BackOff(TimeSpan now, TimeSpan delay, Random random)
+    {
+        TimeSpan next = now + delay * (0.75 + 0.5 * random.NextDouble());
+        _retryAt = next > _retryAt ? next : _retryAt;
+    }
+
+    private void EndBackOff() => (Left, _retryAt, _backOffs) = (false, TimeSpan.MinValue, 0);
+}

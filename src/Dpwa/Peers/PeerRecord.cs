@@ -1,0 +1,99 @@
+using Dpwa.Algorithms;
+
+namespace Dpwa.Peers;
+
+/// <summary>
+/// The state of a peer, as this worker sees it. A large simulation has a million of them, so what only a few peers need is in
+/// <see cref="Health"/>.
+/// </summary>
+internal sealed class PeerRecord(ulong id)
+{
+    private static readonly PeerHealth None = new();
+
+    private PeerHealth? _health;
+    private LinkEstimate _pace;
+    private TimeSpan _renewedAt;
+
+    public ulong Id => id;
+
+    /// <summary>The last known incarnation of the peer; 0 if unknown.</summary>
+    public ulong Incarnation { get; private set; }
+
+    /// <summary>The peer's failures, and how long they keep it from being asked.</summary>
+    public PeerHealth Health => _health ?? None;
+
+    public bool Left => Health.Left;
+
+    public Failure LastFailure => Health.LastFailure;
+
+    /// <summary>The speed of the peer, which determines its timeouts.</summary>
+    public ref LinkEstimate Pace => ref _pace;
+
+    /// <summary>When the peer's last answer has begun to arrive.</summary>
+    public TimeSpan AnsweredAt { get; set; }
+
+    /// <summary>Whether the last attempt to connect to the peer has failed. Perhaps only the peer can connect.</summary>
+    public bool IsUnreachable { get; set; }
+
+    /// <summary>Whether this worker has ever connected to the peer. If not, perhaps only the peer can connect.</summary>
+    public bool HasAccepted { get; set; }
+
+    /// <summary>Whether the peer was drawn while it was not connected, and has not had its exchange since.</summary>
+    public bool IsDue { get; set; }
+
+    /// <summary>The peer's push-sum weight in its last answer; 0 if unknown.</summary>
+    public double Weight { get; set; }
+
+    /// <summary>The number of the exchange in which the peer was last tried. An exchange tries each peer once.</summary>
+    public ulong TriedIn { get; set; }
+
+    /// <summary>
+    /// The peer's snapshot that this worker last averaged with, and the incarnation that published it. No snapshot is
+    /// averaged with twice.
+    /// </summary>
+    public (ulong Incarnation, ulong Sequence) Averaged { get; set; }
+
+    public long BytesReceived { get; private set; }
+
+    public long BytesSent { get; set; }
+
+    public long Exchanges { get; private set; }
+
+    /// <summary>Notes that parameters have arrived.</summary>
+    public void Received(long bytes, TimeSpan time)
+    {
+        Exchanges++;
+        BytesReceived += bytes;
+        Pace.Moved(bytes, time);
+    }
+
+    /// <summary>Notes a successful exchange. Returns whether the peer had failed before.</summary>
+    public bool Succeeded(TimeSpan now) => _health is not null && _health.Succeeded(now);
+
+    /// <inheritdoc cref="PeerHealth.Failed"/>
+    public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, Random random) =>
+        (_health ??= new()).Failed(now, failure, cost, random);
+
+    /// <inheritdoc cref="PeerHealth.SaidGoodbye"/>
+    public void SaidGoodbye(TimeSpan now, Random random) => (_health ??= new()).SaidGoodbye(now, random);
+
+    /// <summary>
+    /// Notes a message of the peer. If it was restarted, had shut down or was unreachable, it is asked again at once.
+    /// If it was only slow or sent bad data, its requests do not reset its back-off.
+    /// </summary>
+    public void Heard(TimeSpan now, ulong incarnation)
+    {
+        // A restart ends a back-off only once in a while, so that a peer cannot escape it by claiming one with each request.
+        bool isFirst = Incarnation == 0, isOther = incarnation != Incarnation;
+        bool isRenewed = isFirst || (isOther && now >= _renewedAt + PeerHealth.LongestBackOff);
+        if (isRenewed)
+            _renewedAt = now;
+
+        // Perhaps it could not be reached only because it was not running.
+        IsUnreachable &= !isOther;
+        if (isOther && !isFirst)
+            (_health ??= new()).Restarted(now, Incarnation, incarnation);
+        _health?.Heard(now, isRenewed);
+        Incarnation = incarnation;
+    }
+}

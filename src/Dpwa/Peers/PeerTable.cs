@@ -1,0 +1,197 @@
+using System.Diagnostics.CodeAnalysis;
+using Dpwa.Protocol;
+
+namespace Dpwa.Peers;
+
+/// <summary>
+/// The peers of a worker. Only those with which it has exchanged messages have a record, so that ten thousand simulated workers
+/// do not need 10⁸ of them.
+/// </summary>
+internal sealed class PeerTable
+{
+    private static readonly PeerRecord Unknown = new(0);
+
+    private readonly Dictionary<ulong, PeerRecord> _records = [];
+    private readonly ulong _self;
+    private readonly PeerChoice _choice;
+    private Membership _members;
+    private TimeSpan _now;
+    private ulong _exchange;
+
+    public PeerTable(Membership members, ulong self, Random random)
+    {
+        (_self, Random, _choice) = (self, random, new PeerChoice(this));
+        Use(members);
+    }
+
+    public Random Random { get; }
+
+    /// <summary>The number of steps that this worker has started.</summary>
+    public long Round { get; private set; }
+
+    public int Count => _members.Nodes.Length - (Self >= 0 ? 1 : 0);
+
+    public int MemberCount => _members.Nodes.Length;
+
+    /// <summary>The index of this worker among all workers, or −1 if it is not one of them.</summary>
+    public int Self { get; private set; }
+
+    /// <summary>The names of all workers.</summary>
+    public IReadOnlyList<string> Names => _members.Names;
+
+    /// <summary>The names of the peers on this worker's machine.</summary>
+    public IEnumerable<string> Neighbors =>
+        Self < 0 ? [] : _members.OnMachineOf(Self).Where(member => member != Self).Select(member => _members.Nodes[member].Name);
+
+    /// <summary>Adds a worker, or gives a known one a new address. It then keeps its position, and begins a new record.</summary>
+    public void Add(DpwaNode node)
+    {
+        if (Find(MessageHeader.IdOf(node.Name)) is { } known && known != node)
+            _records.Remove(MessageHeader.IdOf(node.Name));
+        Use(_members.With(node));
+    }
+
+    public bool Remove(string name)
+    {
+        ulong id = MessageHeader.IdOf(name);
+        if (id == _self || _members.IndexOf(id) < 0)
+            return false;
+        Use(_members.Without(name));
+        _records.Remove(id);
+        return true;
+    }
+
+    /// <summary>Returns a worker, or null. This needs no lock, because the list is immutable.</summary>
+    public DpwaNode? Find(ulong id) => _members.Find(id);
+
+    /// <summary>Returns the record of a worker, creating it if needed; null if the worker is unknown.</summary>
+    public PeerRecord? Record(ulong id)
+    {
+        if (_records.TryGetValue(id, out PeerRecord? record))
+            return record;
+        if (id == _self || _members.IndexOf(id) < 0)
+            return null;
+        return _records[id] = new PeerRecord(id);
+    }
+
+    /// <summary>
+    /// Selects a peer that this exchange has not tried yet. Returns null if the rule chooses none, although peers are available
+    /// (<paramref name="choseNone"/>), or one that is not available.
+    /// </summary>
+    /// <exception cref="ArgumentException">The rule has chosen a worker that does not exist, or this one.</exception>
+    public PeerRecord? Draw(GossipRule rule, TimeSpan now, ulong exchange, long round, out bool choseNone)
+    {
+        Prepare(now, exchange, round);
+        string? name = rule.ChoosePeer(_choice);
+        choseNone = name is null && (Count > _records.Count || _records.Values.Any(IsEligible));
+        if (name is null)
+            return null;
+        PeerRecord peer = Record(MessageHeader.IdOf(name))
+            ?? throw new ArgumentException(
+                $"it chose '{name}', which is {(MessageHeader.IdOf(name) == _self ? "this worker itself" : "not a worker")}");
+        return TryTake(peer) ? peer : null;
+    }
+
+    /// <summary>Notes that the exchange of the last draw tries a peer. Returns false if that one is not available for it.</summary>
+    public bool TryTake(PeerRecord peer)
+    {
+        if (!IsEligible(peer))
+            return false;
+        peer.TriedIn = _exchange;
+        return true;
+    }
+
+    /// <summary>Whether two processes use the name of a peer.</summary>
+    public bool HasDuplicateName(ulong id, TimeSpan now) =>
+        _records.TryGetValue(id, out PeerRecord? record) && record.Health.HasDuplicateName(now);
+
+    /// <summary>Returns the names that two processes use.</summary>
+    public IEnumerable<string> DuplicateNames(TimeSpan now) =>
+        _records.Values.Where(record => record.Health.HasDuplicateName(now)).Select(record => Find(record.Id)!.Name);
+
+    /// <summary>Sets the time and the exchange for which eligibility and scores are computed.</summary>
+    internal void Prepare(TimeSpan now, ulong exchange, long round = 0) => (_now, _exchange, Round) = (now, exchange, round);
+
+    public bool IsAvailable(string name)
+    {
+        ulong id = MessageHeader.IdOf(name);
+        return _records.TryGetValue(id, out PeerRecord? record) ? IsEligible(record) : id != _self && _members.IndexOf(id) >= 0;
+    }
+
+    /// <summary>
+    /// Selects like the original, where the largest sum of the score and a random number in [10, 1000] wins. That takes a few tries,
+    /// however many peers there are. Only if nearly all have failed, it has to look at each.
+    /// </summary>
+    public DpwaNode? DrawByScore()
+    {
+        const int maxTries = 64;
+        const double low = 10, high = PeerHealth.HighestScore;
+
+        // The largest of n uniform numbers is distributed as U^(1/n). A peer reaches that as often as it would win against flawless ones.
+        double least = low + (high - low) * Math.Pow(Random.NextDouble(), 1.0 / Count);
+        for (int tries = 0; tries < maxTries && Count > 0; tries++)
+        {
+            int index = Random.Next(MemberCount);
+            if (ScoreOf(index) >= least)
+                return _members.Nodes[index];
+        }
+
+        (double best, DpwaNode? chosen) = (0, null);
+        for (int index = 0; index < MemberCount; index++)
+        {
+            double? sum = ScoreOf(index) + (high - low) * Random.NextDouble();
+            if (sum > best)
+                (best, chosen) = (sum.Value, _members.Nodes[index]);
+        }
+
+        return chosen;
+    }
+
+    /// <summary>The ids of all peers.</summary>
+    public IEnumerable<ulong> Ids => _members.Ids.Where((_, index) => index != Self);
+
+    /// <summary>How long the steps of the peers take that are training.</summary>
+    public IEnumerable<TimeSpan> Steps =>
+        _records.Values.Where(record => !record.Left).Select(record => record.Pace.Step).OfType<TimeSpan>();
+
+    /// <summary>The peers that have shut down, as far as this worker knows.</summary>
+    public IEnumerable<PeerRecord> Left => _records.Values.Where(record => record.Left);
+
+    public IReadOnlyList<PeerStatus> Statuses(TimeSpan now)
+    {
+        var statuses = new List<PeerStatus>(Count);
+        foreach ((int index, DpwaNode node) in _members.Nodes.Index())
+        {
+            if (index == Self)
+                continue;
+            PeerRecord record = _records.GetValueOrDefault(_members.Ids[index], Unknown);
+            PeerHealth troubles = record.Health;
+            PeerState state = troubles.Left ? PeerState.Left : troubles.IsAvailable(now) ? PeerState.Available : PeerState.BackingOff;
+            statuses.Add(new PeerStatus(
+                node.Name, node.Address, troubles.Score(now), state, troubles.LastFailure.Text,
+                record.BytesReceived, record.BytesSent, record.Exchanges, troubles.Failures)
+            {
+                LastFailure = troubles.LastFailure.Kind,
+                FailuresInARow = troubles.FailuresInARow,
+                BadPayloads = troubles.BadPayloads,
+                Latency = record.Pace.Latency,
+                Throughput = record.Pace.Throughput,
+            });
+        }
+
+        return statuses;
+    }
+
+    private bool IsEligible(PeerRecord record) => record.TriedIn != _exchange && record.Health.IsAvailable(_now);
+
+    /// <summary>Returns the score of a worker; null if this exchange cannot ask it.</summary>
+    private double? ScoreOf(int index) =>
+        index == Self ? null
+        : !_records.TryGetValue(_members.Ids[index], out PeerRecord? peer) ? PeerHealth.HighestScore
+        : IsEligible(peer) ? peer.Health.Score(_now)
+        : null;
+
+    /// <summary>Sets the list of workers, and looks up this node's index once instead of in each conversion.</summary>
+    [MemberNotNull(nameof(_members))]
+    private void Use(Membership members) => (_members, Self) = (members, members.IndexOf(_self));
+}

@@ -1,0 +1,278 @@
+using System.Runtime.CompilerServices;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Protocol;
+
+namespace Dpwa.Rpc;
+
+/// <summary>
+/// The connections to peers. A peer to which nobody can connect takes full part: the others ask it on the connection that it has
+/// opened.
+/// </summary>
+internal sealed class Connections(RpcEndpoint worker)
+{
+    /// <summary>The maximum number of connections that are opened in the background. Each blocks a thread.</summary>
+    public const int MaxConnecting = 16;
+
+    private readonly ConnectionLimits _limits = new(worker);
+    private readonly Dictionary<ulong, Link> _byPeer = [];
+    private Func<Link, ValueTask>? _answer;
+
+    /// <summary>The peers of the kept connections, the newest first. The caller holds <see cref="RpcEndpoint.Gate"/>.</summary>
+    public IEnumerable<PeerRecord> Kept => _limits.Kept.Select(link => worker.Peers.Record(link.Peer)).OfType<PeerRecord>();
+
+    /// <summary>
+    /// Asks a peer, on an open connection or else on a new one. The caller disposes the answer when the conversation is over.
+    /// </summary>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    public async ValueTask<ResponseLease> AskAsync(PeerRecord peer, MessageHeader question)
+    {
+        TimeSpan timeout = peer.Pace.Answer(worker.Options.Timeout), asked = worker.Now;
+        Link? link = Find(peer, isForExchange: question.Type is MessageType.Offer or MessageType.MapRequest);
+        if (link is not null)
+        {
+            TimeSpan idle = asked - link.LastUsed;
+            await link.AskAsync(question, timeout).ConfigureAwait(false);
+            if (!WasStale(link, idle) || worker.IsClosing)
+                return AnswerOn(link, peer, question, asked);
+        }
+
+        try
+        {
+            link = await ConnectAsync(peer).ConfigureAwait(false);
+        }
+        catch (TransportException e)
+        {
+            // Perhaps only the peer can connect, and has done so.
+            bool isUnreachable = e.Failure.Kind is FailureKind.Unreachable or FailureKind.ConnectTimedOut;
+            peer.IsUnreachable |= isUnreachable;
+            link = isUnreachable ? Find(peer.Id) : null;
+            if (link is null)
+                return new(null, e.Failure, e.InnerException);
+        }
+
+        if (worker.IsClosing)
+            return new(null, new(FailureKind.Leaving, "nobody waits for the answer any more"));
+        asked = worker.Now;
+        await link.AskAsync(question, timeout).ConfigureAwait(false);
+        return AnswerOn(link, peer, question, asked);
+    }
+
+    /// <summary>
+    /// Whether a question has failed because of the connection's age: the peer was restarted, or a firewall has forgotten the connection
+    /// while it was idle, and drops all packets.
+    /// </summary>
+    private bool WasStale(Link link, TimeSpan idle) => link.HasEnded && link.Error?.Failure.Kind switch
+    {
+        null => true,
+        FailureKind.Broken or FailureKind.Closed => link.IsUsed,
+        FailureKind.TimedOut => link.IsUsed && idle >= worker.Options.Timeout,
+        _ => false,
+    };
+
+    /// <summary>Returns the answer that a question has got, or why there is none.</summary>
+    private ResponseLease AnswerOn(Link link, PeerRecord peer, in MessageHeader question, TimeSpan asked)
+    {
+        if (link.HasEnded)
+            return new(null, link.Error?.Failure ?? new(FailureKind.Closed, $"{link.PeerName} closed the connection"));
+        if (!link.HasAnswer)
+            return new(null, link.Busy);
+        if (MessageChecks.OfAnswer(link, question) is { Text: not null } fault)
+        {
+            link.Abort();
+            link.Release();
+            return new(null, fault);
+        }
+
+        link.Record = worker.Heard(link.Theirs);
+        lock (worker.Gate)
+        {
+            peer.AnsweredAt = worker.Now;
+            peer.Pace.Answered(peer.AnsweredAt - asked);
+        }
+
+        return new(link, link.Theirs.Type == MessageType.Refusal ? MessageChecks.OfRefusal(link, link.Theirs.Reason) : default);
+    }
+
+    /// <summary>
+    /// Returns an open connection on which to ask a peer, or null. If both ask at the same moment, only one of them is answered, so
+    /// each asks on its own connection if it can. Two workers that swap need only one.
+    /// </summary>
+    public Link? Find(PeerRecord peer, bool isForExchange = true)
+    {
+        bool isSwap = isForExchange && worker.Options.Exchange == ExchangeKind.Swap;
+        return Find(peer.Id) is { } link && (link.IsMine || peer.IsUnreachable || isSwap) ? link : null;
+    }
+
+    /// <summary>Serves a connection that a peer has opened.</summary>
+    public async ValueTask AcceptedAsync(IDuplex duplex)
+    {
+        var link = new Link(duplex, worker);
+        Link? tooMany;
+        lock (worker.Gate)
+            tooMany = _limits.Accepted(link);
+        tooMany?.Abort();
+        await link.ServeAsync(_answer ??= AnswerAsync).ConfigureAwait(false);
+        Ended(link);
+    }
+
+    /// <summary>Answers a question. From now on, this worker can ask the peer on the same connection, too.</summary>
+    private ValueTask AnswerAsync(Link link)
+    {
+        link.Record = worker.Heard(link.Theirs);
+        Link? tooMany;
+        lock (worker.Gate)
+        {
+            ulong sender = link.Theirs.Sender;
+            if (link.Peer != sender)
+                Forget(link);
+            link.Peer = sender;
+            if (link.Record is not null && _byPeer.GetValueOrDefault(sender) is not { HasEnded: false })
+                _byPeer[sender] = link;
+            tooMany = _limits.Used(link);
+        }
+
+        if (tooMany == link)
+            link.Abort();
+        else
+            tooMany?.Retire();
+        return worker.AnswerAsync(link);
+    }
+
+    /// <summary>
+    /// Tells the peers that this worker shuts down, and ends the connections. Returns false if something is under way on one: call it again
+    /// then.
+    /// </summary>
+    public bool TryClose()
+    {
+        bool areClosed = true;
+        foreach (Link link in All())
+            areClosed &= link.TrySayGoodbye();
+        return areClosed;
+    }
+
+    /// <summary>Ends the connections on which something is under way.</summary>
+    public void AbortBusy()
+    {
+        foreach (Link link in All().Where(link => !link.IsFree))
+            link.Abort();
+    }
+
+    /// <summary>
+    /// Ends this worker's connection to a peer after a swap, if it would only hold a thread on both sides. Other exchanges go one way, so
+    /// the peer may need the connection for the other.
+    /// </summary>
+    public void Finished(PeerRecord peer)
+    {
+        if (worker.Options.Exchange == ExchangeKind.Swap && _limits.RarelyMeetsAgain && Find(peer.Id) is { IsMine: true } link)
+            link.Retire();
+    }
+
+    /// <summary>Ends the connection to a peer that has been removed or has moved.</summary>
+    public void Drop(ulong peer) => Find(peer)?.Abort();
+
+    public Link[] All()
+    {
+        lock (worker.Gate)
+            return _limits.All;
+    }
+
+    private Link? Find(ulong peer)
+    {
+        lock (worker.Gate)
+            return _byPeer.GetValueOrDefault(peer) is { HasEnded: false } link ? link : null;
+    }
+
+    /// <summary>Opens a connection. The caller then continues on its thread.</summary>
+    /// <exception cref="TransportException">The peer cannot be reached.</exception>
+    private ValueTask<Link> ConnectAsync(PeerRecord peer)
+    {
+        var opened = new TaskCompletionSource<Link>();
+        worker.Host.Run(async () =>
+        {
+            Link link;
+            try
+            {
+                worker.WaitUntilDispatched();
+                DpwaNode node = worker.Peers.Find(peer.Id)
+                    ?? throw new TransportException(new(FailureKind.Unreachable, "the peer was removed"));
+                link = new Link(await worker.Host.ConnectAsync(node).ConfigureAwait(false), worker, peer.Id);
+            }
+            catch (Exception e)
+            {
+                // Whatever it is, somebody waits for the connection.
+                opened.SetException(e as TransportException ?? new(worker.Unexpected(e)));
+                return;
+            }
+
+            Link? tooMany;
+            lock (worker.Gate)
+            {
+                (peer.HasAccepted, peer.IsUnreachable, _byPeer[peer.Id]) = (true, false, link);
+                tooMany = _limits.Opened(link);
+            }
+
+            tooMany?.Retire();
+            opened.SetResult(link);
+            await link.ServeAsync(_answer ??= AnswerAsync).ConfigureAwait(false);
+            Ended(link);
+        });
+        return new(opened.Task);
+    }
+
+    private void Ended(Link link)
+    {
+        link.Dispose();
+        lock (worker.Gate)
+        {
+            _limits.Remove(link);
+            Forget(link);
+        }
+
+        Failure failure = link.Error?.Failure ?? default;
+        if (!link.IsFailureKnown && (failure.IsBadPayload || failure.Kind is FailureKind.TimedOut or FailureKind.NotAuthenticated))
+            Rejected(link, failure);
+        if (failure.Kind == FailureKind.Leaving)
+            SaidGoodbye(link);
+    }
+
+    /// <summary>Reports a client that misbehaves. Each one is counted, but only the first of its kind is logged.</summary>
+    private void Rejected(Link link, in Failure failure)
+    {
+        DpwaMeter.ClientRejected(worker.Name, failure.Kind.ToString());
+        string client = worker.Peers.Find(link.Peer)?.Name ?? "a client";
+        worker.Log.Once("rejected", $"{failure.Kind} {failure.Identity}")?.ClientRejected(client, failure.Kind, failure.Text);
+    }
+
+    private void SaidGoodbye(Link link)
+    {
+        bool isNews;
+        lock (worker.Gate)
+        {
+            // If the peer has already been restarted, this goodbye is an old one.
+            PeerRecord? record = worker.Peers.Record(link.Peer);
+            isNews = record is { Left: false } && (record.Incarnation == 0 || record.Incarnation == link.Theirs.Incarnation);
+            if (isNews)
+                record!.SaidGoodbye(worker.Now, worker.Random);
+        }
+
+        if (isNews)
+            worker.Log.PeerLeft(worker.NameOf(link.Peer));
+    }
+
+    private void Forget(Link link)
+    {
+        if (_byPeer.GetValueOrDefault(link.Peer) == link)
+            _byPeer.Remove(link.Peer);
+    }
+}
+
+/// <summary>The answer of a peer, on a connection that the two then use for their conversation.</summary>
+/// <param name="Link">The connection; null if there is no answer.</param>
+/// <param name="Failure">Why the peer does not agree, or has not answered; no text if it agrees.</param>
+/// <param name="Cause">The exception of the system behind the failure, if any.</param>
+internal readonly record struct ResponseLease(Link? Link, Failure Failure, Exception? Cause = null) : IDisposable
+{
+    /// <summary>Ends the conversation.</summary>
+    public void Dispose() => Link?.Release();
+}

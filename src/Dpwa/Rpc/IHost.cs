@@ -1,0 +1,59 @@
+using System.Net;
+
+namespace Dpwa.Rpc;
+
+/// <summary>The surroundings of a worker: threads and sockets, or the simulator.</summary>
+internal interface IHost
+{
+    /// <summary>The clock and the timers.</summary>
+    TimeProvider Time { get; }
+
+    /// <summary>Starts work: on a thread of its own, or in the simulator at once, until it waits.</summary>
+    void Run(Func<ValueTask> work);
+
+    /// <summary>Connects to a peer.</summary>
+    /// <exception cref="TransportException">The peer cannot be reached.</exception>
+    ValueTask<IDuplex> ConnectAsync(DpwaNode peer);
+}
+
+/// <summary>A connection: bytes in both directions at once. It is all that an exchange knows of a network.</summary>
+internal interface IDuplex : IDisposable
+{
+    /// <summary>A description of the other side, for messages.</summary>
+    string Remote { get; }
+
+    /// <summary>The name that the peer has proved with its certificate; null if the connection is not encrypted.</summary>
+    string? Identity { get; }
+
+    /// <summary>
+    /// Sends a short message without waiting, while nothing else is being sent; another call may be receiving. If the
+    /// connection has ended, the message is lost, and the next <see cref="MoveAsync"/> tells.
+    /// </summary>
+    void Post(ReadOnlySpan<byte> message);
+
+    /// <summary>Waits until something has come, or the connection has ended. That may take hours, and holds no thread.</summary>
+    ValueTask WhenReadableAsync();
+
+    /// <summary>
+    /// Sends some of the first and receives some of the second. Waits until at least one byte has moved. If none has, the
+    /// connection has ended.
+    /// </summary>
+    /// <exception cref="TransportException">The peer was rejected when it sent its first bytes.</exception>
+    ValueTask<Moved> MoveAsync(ReadOnlyMemory<byte> send, Memory<byte> receive);
+
+    /// <summary>Ends the connection, and a running call. May be called on any thread.</summary>
+    void Abort();
+}
+
+/// <summary>The bytes that a call of <see cref="IDuplex.MoveAsync"/> has moved.</summary>
+internal readonly record struct Moved(int Sent, int Received);
+
+/// <summary>A host that peers can connect to. Disposing it ends what it has begun, within a few seconds.</summary>
+internal interface INetwork : IHost, IAsyncDisposable
+{
+    /// <summary>Listens on a worker's address, and returns all addresses on which it does.</summary>
+    /// <param name="self">The worker.</param>
+    /// <param name="accepted">Serves a connection that a peer has opened.</param>
+    /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
+    IReadOnlyList<EndPoint> Listen(DpwaNode self, Func<IDuplex, ValueTask> accepted);
+}

@@ -1,0 +1,28 @@
+using Dpwa.Model;
+
+namespace Dpwa.Rpc;
+
+/// <summary>The memory with this worker's snapshots, which other workers on the same host can read.</summary>
+internal interface ISharedMemory
+{
+    /// <summary>The data that a peer needs to open it. It has the same length for all workers.</summary>
+    byte[] Ticket { get; }
+
+    /// <summary>Opens the memory of a peer. Returns null if that is not possible.</summary>
+    /// <param name="ticket">What the peer has sent; untrusted.</param>
+    /// <param name="problem">Why it is not possible, as the rest of a sentence about the memory.</param>
+    IPeerMemory? TryOpen(ReadOnlySpan<byte> ticket, out string problem);
+}
+
+/// <summary>The memory with a peer's snapshots. Dispose it only when nobody reads any more.</summary>
+internal interface IPeerMemory : IDisposable
+{
+    /// <summary>
+    /// Returns the snapshot with this number; null if it is not there any more. The peer may overwrite it at any time, so what was
+    /// read counts only if it <see cref="IsIntact"/> afterwards.
+    /// </summary>
+    IPayload? Snapshot(ulong sequence);
+
+    /// <summary>Whether the peer has not begun to overwrite the snapshot before all that was read until now.</summary>
+    bool IsIntact(ulong sequence);
+}

@@ -1,0 +1,72 @@
+namespace Dpwa.Rpc;
+
+/// <summary>Ends a connection on which the peer does not answer, sends too little, or needs too long for a whole conversation.</summary>
+internal sealed class Watchdog : IDisposable
+{
+    /// <summary>The fewest bytes that must move within a timeout.</summary>
+    private const int MinBytes = 64 * 1024;
+
+    private readonly IDuplex _duplex;
+    private readonly RpcEndpoint _worker;
+    private readonly ITimer _timer;
+    private TimeSpan _timeout;
+    private TimeSpan _deadline = TimeSpan.MaxValue;
+    private int _moved;
+
+    /// <summary>Starts the timeout for the first message.</summary>
+    public Watchdog(IDuplex duplex, RpcEndpoint worker, bool isAsking)
+    {
+        (_duplex, _worker) = (duplex, worker);
+        _timeout = TimeoutOf(isAsking);
+        _timer = worker.Host.Time.CreateTimer(static self => ((Watchdog)self!).Expire(), this, _timeout, Timeout.InfiniteTimeSpan);
+    }
+
+    public bool HasExpired { get; private set; }
+
+    /// <summary>The limit that has expired.</summary>
+    public TimeSpan Allowed => _worker.Now >= _deadline ? _worker.Deadline : _timeout;
+
+    /// <summary>Sets a deadline: a peer that sends 64 KiB now and then must not hold this worker for hours.</summary>
+    public void BeginConversation(bool isAsking)
+    {
+        TimeSpan timeout = TimeoutOf(isAsking);
+        _deadline = _worker.Now + _worker.Deadline + timeout - _worker.Options.Timeout;
+        Start(timeout);
+    }
+
+    /// <summary>After a conversation, the peer may be silent for hours.</summary>
+    public void EndConversation()
+    {
+        _deadline = TimeSpan.MaxValue;
+        Stop();
+    }
+
+    /// <summary>Gives the peer this time for the next 64 KiB.</summary>
+    public void Start(TimeSpan timeout)
+    {
+        (_timeout, _moved) = (timeout, 0);
+        _timer.Change(TimeSpan.FromTicks(Math.Clamp((_deadline - _worker.Now).Ticks, 0, timeout.Ticks)), Timeout.InfiniteTimeSpan);
+    }
+
+    public void Restart() => Start(_timeout);
+
+    public void Stop() => _timer.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+
+    public void Moved(int bytes)
+    {
+        _moved += bytes;
+        if (_moved >= MinBytes)
+            Restart();
+    }
+
+    public void Dispose() => _timer.Dispose();
+
+    /// <summary>The side that asks gives up first, and so knows why.</summary>
+    private TimeSpan TimeoutOf(bool isAsking) => _worker.Options.Timeout * (isAsking ? 1 : 2);
+
+    private void Expire()
+    {
+        HasExpired = true;
+        _duplex.Abort();
+    }
+}

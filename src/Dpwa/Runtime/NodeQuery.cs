@@ -1,0 +1,114 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Text;
+using Dpwa.Model;
+using Dpwa.Peers;
+using Dpwa.Protocol;
+using Dpwa.Rpc;
+using Microsoft.Extensions.Logging.Abstractions;
+
+namespace Dpwa.Runtime;
+
+/// <summary>Asks a worker for its status repeatedly, one request at a time.</summary>
+internal interface INodeQuery : IDisposable
+{
+    /// <summary>
+    /// Returns the status, without the exchanges of earlier answers, and if wanted with a sketch of the parameters, which the worker
+    /// renews only from time to time.
+    /// </summary>
+    /// <exception cref="TransportException">No worker answers, or a different one does; the failure has the
+    /// details.</exception>
+    Task<NodeStatus> AskAsync(bool withSketch, CancellationToken ct = default);
+}
+
+/// <summary>The answer of a worker to a ping. The fingerprint is that of its model, or 0.</summary>
+internal readonly record struct NodeGreeting(string Name, double Clock, ulong Round, ulong Fingerprint);
+
+/// <summary>
+/// Asks a worker as its peers do, but for somebody who is no worker, such as the person at the command line. It keeps one connection, and
+/// opens a new one after a failure or cancellation.
+/// </summary>
+internal sealed class NodeQuery : INodeQuery
+{
+    private readonly DpwaNode _node;
+    private readonly RpcEndpoint _self;
+    private readonly PeerRecord _worker;
+    private ulong _incarnation;
+    private ulong _after;
+
+    /// <param name="host">Opens connections. If the cluster uses encryption, it has an identity.</param>
+    /// <param name="identity">The name in that; empty if there is none.</param>
+    /// <param name="node">The worker.</param>
+    /// <param name="options">The cluster.</param>
+    public NodeQuery(IHost host, string identity, DpwaNode node, DpwaOptions options)
+    {
+        _node = node;
+        _self = new RpcEndpoint(new(identity, "", 0), options, new([node]), new Random(), incarnation: 0, host, new(NullLogger.Instance));
+        _worker = _self.Peers.Record(MessageHeader.IdOf(node.Name))!;
+    }
+
+    /// <inheritdoc/>
+    public async Task<NodeStatus> AskAsync(bool withSketch, CancellationToken ct = default)
+    {
+        MessageHeader question = _self.Message(MessageType.StatusRequest, _worker.Id) with
+        {
+            Sequence = _after,
+            Flags = withSketch ? MessageHeader.WithSketch : 0,
+        };
+        Response response = await AskAsync(question, ct).ConfigureAwait(false);
+        using IPayload body = response.Body!;
+        if (NodeStatus.TryDecode(body.Segment(0).Span) is not { } status)
+            throw new TransportException(new(FailureKind.Protocol, $"{_node} sent an invalid status"));
+
+        // A restarted worker counts its exchanges from 1 again.
+        if (status.Incarnation != _incarnation)
+            (_incarnation, _after) = (status.Incarnation, 0);
+        if (status.Exchanges.Count > 0)
+            _after = (ulong)Math.Max(0, status.Exchanges[^1].Number);
+        return status;
+    }
+
+    /// <summary>Asks the worker for its name and state.</summary>
+    /// <exception cref="TransportException">No worker answers, or a different one does; the failure has the
+    /// details.</exception>
+    public async Task<NodeGreeting> GreetAsync(CancellationToken ct = default)
+    {
+        // Whoever listens there says who it is.
+        Response response = await AskAsync(_self.Message(MessageType.Ping, to: 0), ct).ConfigureAwait(false);
+        using IPayload body = response.Body!;
+        string name = UntrustedText.Printable(Encoding.UTF8.GetString(body.Segment(0).Span));
+        MessageHeader header = response.Header;
+        return header.Sender == _worker.Id
+            ? new(name, header.Clock, header.Round, header.Fingerprint)
+            : throw new TransportException(new(FailureKind.OtherNode, $"another worker answers at the address of {_node}: {name}"));
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        HangUp();
+        _self.Connections.Drop(_worker.Id);
+    }
+
+    /// <summary>Ends a request, so that it is not sent again on another connection.</summary>
+    private void HangUp()
+    {
+        _self.IsClosing = true;
+        _self.Connections.AbortBusy();
+    }
+
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
+    private async Task<Response> AskAsync(MessageHeader question, CancellationToken ct)
+    {
+        // Nobody else waits for the worker, so it has all the time for each answer.
+        (_self.IsClosing, _worker.Pace) = (false, default);
+        using CancellationTokenRegistration hangUp = ct.Register(HangUp);
+        Response response = await _self.Client.AskAsync(_worker, question).ConfigureAwait(false);
+
+        // The answer comes on the thread of the connection, which the caller must not use.
+        await Task.Yield();
+        if (response.IsSuccess)
+            return response;
+        Failure failure = _worker.Left && response.Failure.IsAway ? new(FailureKind.Leaving, $"{_node} has shut down") : response.Failure;
+        throw new TransportException(failure, response.Cause);
+    }
+}

@@ -1,0 +1,79 @@
+using System.Diagnostics;
+using Dpwa.Algorithms;
+
+namespace Dpwa.Runtime;
+
+/// <summary>Waits until something holds that the worker changes. Returns false if it does not within a time.</summary>
+internal delegate ValueTask<bool> WaitUntil(Func<Worker, bool> holds, TimeSpan limit);
+
+/// <summary>Lets the training thread wait for what its worker does in the background.</summary>
+internal sealed class ThreadWaiter(Worker worker)
+{
+    private readonly object _monitor = new();
+    private TaskCompletionSource? _change;
+
+    /// <summary>Lets whoever waits look again.</summary>
+    public void Changed()
+    {
+        lock (_monitor)
+        {
+            _change?.TrySetResult();
+            _change = null;
+            Monitor.PulseAll(_monitor);
+        }
+    }
+
+    /// <summary>
+    /// Does the same as <see cref="WaitAsync"/>, but blocks the thread. One of the pool waits for a task, because the pool then starts
+    /// another thread for the remaining work. Any other waits on a monitor, which allocates nothing and does not spin, so that a worker
+    /// with a single core leaves it to the exchange.
+    /// </summary>
+    public ValueTask<bool> Block(Func<Worker, bool> holds, TimeSpan limit)
+    {
+        if (holds(worker))
+            return new(true);
+        if (Thread.CurrentThread.IsThreadPoolThread)
+            return new(WaitAsync(holds, limit).AsTask().GetAwaiter().GetResult());
+        long start = Stopwatch.GetTimestamp();
+        lock (_monitor)
+        {
+            while (!holds(worker))
+            {
+                TimeSpan left = Left(limit, start);
+                if (left == TimeSpan.Zero)
+                    return new(false);
+                Monitor.Wait(_monitor, left);
+            }
+        }
+
+        return new(true);
+    }
+
+    /// <summary>Waits until something holds. Returns false if it does not within the limit.</summary>
+    /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
+    public async ValueTask<bool> WaitAsync(Func<Worker, bool> holds, TimeSpan limit, CancellationToken ct = default)
+    {
+        long start = Stopwatch.GetTimestamp();
+        while (true)
+        {
+            Task change;
+            lock (_monitor)
+            {
+                if (holds(worker))
+                    return true;
+                change = (_change ??= new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
+            }
+
+            TimeSpan left = Left(limit, start);
+            if (left == TimeSpan.Zero)
+                return false;
+            await change.WaitAsync(left, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            ct.ThrowIfCancellationRequested();
+        }
+    }
+
+    /// <summary>Returns what is left of a limit, in whole milliseconds, because the system's waits ignore parts of them.</summary>
+    private static TimeSpan Left(TimeSpan limit, long start) => limit == Timeout.InfiniteTimeSpan
+        ? limit
+        : TimeSpan.FromMilliseconds(Math.Max(0, Math.Ceiling((limit - Stopwatch.GetElapsedTime(start)).TotalMilliseconds)));
+}

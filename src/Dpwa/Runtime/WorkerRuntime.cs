@@ -1,0 +1,186 @@
+using System.Diagnostics;
+using System.Diagnostics.CodeAnalysis;
+using System.Net;
+using Dpwa.Algorithms;
+using Dpwa.Model;
+using Dpwa.Monitoring;
+using Dpwa.Network.SharedMemory;
+using Dpwa.Peers;
+using Dpwa.Protocol;
+using Dpwa.Rpc;
+
+namespace Dpwa.Runtime;
+
+/// <summary>Runs a <see cref="Algorithms.Worker"/> on a network, and reports its status.</summary>
+internal sealed class WorkerRuntime : IAsyncDisposable
+{
+    /// <summary>How long an exchange may take that is under way when the worker shuts down.</summary>
+    private static readonly TimeSpan TimeToFinish = TimeSpan.FromMilliseconds(200);
+
+    private readonly DpwaNode _self;
+    private readonly DpwaOptions _options;
+    private readonly INetwork _network;
+    private readonly SketchCache _sketches;
+    private readonly DateTimeOffset _started;
+    private readonly IDisposable _observed;
+    private bool _isClosed;
+    private bool _followsTrainings;
+
+    /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
+    public WorkerRuntime(DpwaNode self, DpwaOptions options, INetwork network)
+    {
+        (_self, _options, _network) = (self, options, network);
+        _started = options.TimeProvider.GetUtcNow();
+        Random random = options.Seed is { } seed ? new Random(HashSeed(seed, self.Name)) : new Random();
+        Worker = new Worker(
+            self, options, new Membership(options.Nodes), random, incarnation: (ulong)_started.UtcTicks, network, WorkerLog.Of(options))
+        {
+            Status = StatusFor,
+        };
+        _sketches = new SketchCache(options.TimeProvider);
+        StepHistory = new StepHistory(options.TimeProvider);
+        Waiter = new ThreadWaiter(Worker);
+        Worker.Changed = Waiter.Changed;
+        EndPoints = WorkerListener.Open(network, self, options, Log, Worker.Connections.AcceptedAsync);
+        Log.Listening(self.Name, string.Join(" and ", EndPoints));
+        _observed = DpwaMeter.Observe(() => Status(after: ulong.MaxValue));
+    }
+
+    public Worker Worker { get; }
+
+    /// <summary>Lets the training thread wait for the worker.</summary>
+    public ThreadWaiter Waiter { get; }
+
+    /// <summary>The addresses on which the worker listens.</summary>
+    public IReadOnlyList<EndPoint> EndPoints { get; }
+
+    public WorkerLog Log => Worker.Log;
+
+    /// <summary>The results of the steps.</summary>
+    public StepHistory StepHistory { get; }
+
+    public IReadOnlyList<PeerStatus> Peers
+    {
+        get
+        {
+            lock (Worker.Gate)
+                return Worker.Peers.Statuses(Worker.Now);
+        }
+    }
+
+    private WorkerPhase Phase =>
+        Worker.IsFinal ? Worker.Merge!.IsActive ? WorkerPhase.Merging : WorkerPhase.Merged
+        : Worker.HasTrained ? WorkerPhase.Training
+        : WorkerPhase.Starting;
+
+    /// <summary>Throws if it is too late to restore a state.</summary>
+    /// <exception cref="InvalidOperationException">Training has started, also if that was in an earlier run or by a peer.
+    /// </exception>
+    public void ThrowIfBegun()
+    {
+        if (Worker.Round != 0 || Worker.Clock != 0)
+            throw new InvalidOperationException(
+                $"Training has already started (round {Worker.Round}, clock {Worker.Clock:0.###}). Restore a state before the first "
+                    + "UpdateSend of a new connection, and before you copy the model of a peer.");
+    }
+
+    /// <summary>Begins the training that follows the last one that this process has finished for this worker.</summary>
+    public void FollowEarlierTraining()
+    {
+        _followsTrainings = true;
+        Worker.Lineage = EarlierTrainings.After(_options, _self);
+    }
+
+    /// <summary>
+    /// Creates memory for the snapshots that peers on this host can read. Returns null if it is not wanted, not useful or not
+    /// available.
+    /// </summary>
+    public ISnapshotMemory? ShareMemory(ParameterLayout layout)
+    {
+        bool isRequired = _options.Transport == TransportChoice.SharedMemory;
+        bool isUseful = _options.Transport != TransportChoice.Tcp && (_options.Members is not null || HasNeighbors());
+        if (_options.Exchange == ExchangeKind.PushSum || !(isRequired || isUseful))
+            return null;
+        string problem = "this system does not support memfd_create; Linux does";
+        SharedSnapshots? memory = Memfd.IsSupported ? SharedSnapshots.TryCreate(layout, out problem) : null;
+        if (memory is null && (isRequired || Memfd.IsSupported))
+            Log.NotShared(problem);
+        Worker.Memory = memory;
+        return memory;
+    }
+
+    /// <summary>Returns the status, without a sketch and without the exchanges that the caller already has.</summary>
+    public NodeStatus Status(ulong after)
+    {
+        lock (Worker.Gate)
+        {
+            Snapshot? newest = Worker.Newest;
+            var status = new NodeStatus
+            {
+                Name = _self.Name,
+                Version = DpwaMeter.Version,
+                Incarnation = Worker.Incarnation,
+                Process = Environment.ProcessId,
+                Started = _started,
+                Now = _options.TimeProvider.GetUtcNow(),
+                Phase = Phase,
+                Clock = Worker.Clock,
+                Round = Worker.Round,
+                Weight = Worker.Weight,
+                Fingerprint = Worker.Layout?.Fingerprint ?? 0,
+                Elements = Worker.Layout?.Elements ?? 0,
+                SnapshotBytes = newest?.Length ?? 0,
+                PublishedRound = (long?)newest?.Round,
+                DuplicateNames = [.. Worker.DuplicateNames()],
+                Peers = Peers,
+            };
+            return StepHistory.Complete(status, after);
+        }
+    }
+
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
+    public async ValueTask DisposeAsync()
+    {
+        if (_isClosed)
+            return;
+        _isClosed = true;
+        if (_followsTrainings && Worker.HasTrained)
+            EarlierTrainings.Ended(_options, _self, Worker.Lineage);
+        _observed.Dispose();
+
+        // What is under way usually ends in a moment. Peers then know that this worker has left, instead of a failure.
+        long start = Stopwatch.GetTimestamp();
+        while (!Worker.TryClose() && Stopwatch.GetElapsedTime(start) < TimeToFinish)
+            await Task.Delay(5).ConfigureAwait(false);
+        Worker.Close();
+        await _network.DisposeAsync().ConfigureAwait(false);
+        Log.Closed(_self.Name);
+    }
+
+    /// <summary>
+    /// Before and after the training there is no sketch: the distance between a model in training and a mean of the final merge says
+    /// nothing about either.
+    /// </summary>
+    private byte[] StatusFor(MessageHeader question)
+    {
+        NodeStatus status = Status(after: question.Sequence);
+        Snapshot? snapshot = null;
+        if (question.Flags == MessageHeader.WithSketch && Phase == WorkerPhase.Training)
+        {
+            lock (Worker.Gate)
+                snapshot = Worker.Newest?.Lease();
+        }
+
+        using (snapshot)
+            return (snapshot is null ? status : status with { Sketch = _sketches.Of(snapshot) }).Encode();
+    }
+
+    /// <summary>Whether another worker runs on the same host, according to the configuration.</summary>
+    private bool HasNeighbors() =>
+        string.Equals(_self.Host, "localhost", StringComparison.OrdinalIgnoreCase)
+        || (IPAddress.TryParse(_self.Host, out IPAddress? address) && IPAddress.IsLoopback(address))
+        || _options.Nodes.Any(node => node.Name != _self.Name && string.Equals(node.Host, _self.Host, StringComparison.OrdinalIgnoreCase));
+
+    private static int HashSeed(int seed, string name) =>
+        unchecked((int)(MessageHeader.IdOf(name) ^ ((ulong)(uint)seed * 0x9E3779B97F4A7C15)));
+}
