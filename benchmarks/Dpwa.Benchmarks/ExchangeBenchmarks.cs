@@ -57,7 +57,8 @@ public class ExchangeBenchmarks
     private void Start(ClusterKeySource? key)
     {
         DpwaNode[] names = [new("w1", "127.0.0.1", 0), new("w2", "127.0.0.1", 0)];
-        var options = new DpwaOptions { Seed = 1, Timeout = TimeSpan.FromSeconds(20), Transport = TransportChoice.Tcp, ClusterKey = key };
+        DpwaOptions options =
+            new() { Method = "dpwa", Seed = 1, Timeout = TimeSpan.FromSeconds(20), Transport = TransportChoice.Tcp, ClusterKey = key };
         _nodes = [.. names.Select(n => new DpwaConnection(n.Name, options with { Nodes = [n] }))];
         foreach (DpwaConnection node in _nodes)
         {

@@ -102,7 +102,9 @@ internal sealed class EventQueue
         TimeSpan end = Now + duration;
         while (Next <= end)
             RunNext();
-        Now = end;
+
+        // A blocking call within an event may have run the simulation beyond the end.
+        Now = Now > end ? Now : end;
     }
 
     /// <summary>Ends the simulation with an unexpected exception. Later ones would only be consequences.</summary>

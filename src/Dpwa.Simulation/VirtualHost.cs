@@ -1,10 +1,11 @@
+using System.Net;
 using System.Runtime.CompilerServices;
 using Dpwa.Rpc;
 
 namespace Dpwa.Simulation;
 
 /// <summary>The machine of a virtual worker, as the worker sees it: its clock, its timers and its connections.</summary>
-internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode node) : TimeProvider, IHost
+internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode node, ulong life) : TimeProvider, INetwork
 {
     private readonly Queue<Action> _waiting = new();
     private readonly List<VirtualDuplex> _connections = [];
@@ -33,7 +34,8 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
 
     public override long GetTimestamp() => cluster.Now.Ticks;
 
-    public override DateTimeOffset GetUtcNow() => DateTimeOffset.UnixEpoch + cluster.Now;
+    /// <summary>Returns the date. That of a later process is a little ahead, because a worker's start time is its incarnation.</summary>
+    public override DateTimeOffset GetUtcNow() => DateTimeOffset.UnixEpoch + cluster.Now + TimeSpan.FromTicks((long)life);
 
     public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
     {
@@ -57,12 +59,25 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
 
         // There and back.
         await cluster.Events.Until(cluster.Now + cluster.Network.Latency() + cluster.Network.Latency());
-        VirtualHost there = cluster.Node(to).Host;
-        if (IsDown || there.IsDown || cluster.IsBehindFirewall?.Invoke(to) is true || cluster.Network.HasFailed(index, to, cluster.Now))
+        VirtualHost? there = cluster.Host(to);
+        bool isBlocked = cluster.IsBehindFirewall?.Invoke(to) is true;
+        if (IsDown || there is not { IsDown: false } || isBlocked || cluster.Network.HasFailed(index, to, cluster.Now))
             throw new TransportException(new(FailureKind.Unreachable, $"{peer} cannot be reached"));
         (VirtualDuplex mine, VirtualDuplex theirs) = VirtualDuplex.Pair(this, there);
         there.Deliver(() => cluster.Events.Watch(there.Accept!(theirs)));
         return mine;
+    }
+
+    public IReadOnlyList<EndPoint> Listen(DpwaNode self, Func<IDuplex, ValueTask> accepted)
+    {
+        Accept = accepted;
+        return [new DnsEndPoint(self.Host, self.Port)];
+    }
+
+    public ValueTask DisposeAsync()
+    {
+        Kill(silently: false);
+        return default;
     }
 
     /// <summary>Lets something happen to this worker, unless its process is suspended or has ended.</summary>

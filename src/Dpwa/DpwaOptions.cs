@@ -29,11 +29,14 @@ public enum TransportChoice
 }
 
 /// <summary>
-/// The configuration of a cluster. The defaults are those of the original dpwa. For gossip averaging, the default of a
-/// configuration file, start from <c>GossipMethods.Options("ad-psgd")</c>.
+/// The configuration of a cluster. The defaults are those of a configuration file. For the exchange of the Python library
+/// dpwa, set <see cref="Method"/> to <c>dpwa</c>.
 /// </summary>
 public sealed record DpwaOptions
 {
+    private readonly Configuration.Overridable<ExchangeKind> _exchange = new(ExchangeKind.Swap);
+    private readonly Configuration.Overridable<double> _fetchProbability = new(1);
+
     /// <summary>The workers, in the same order on all machines (<c>nodes</c>). The list is copied.</summary>
     public IReadOnlyList<DpwaNode> Nodes
     {
@@ -49,9 +52,10 @@ public sealed record DpwaOptions
     public MembersOptions? Members { get; init; }
 
     /// <summary>
-    /// The probability, in [0, 1], that a step starts an exchange (<c>fetch_probability</c>, default 1).
+    /// The probability, in [0, 1], that a step starts an exchange (<c>fetch_probability</c>, default 1; with the method
+    /// <c>gosgd</c> 0.5).
     /// </summary>
-    public double FetchProbability { get; init; } = 1;
+    public double FetchProbability { get => _fetchProbability.Value; init => _fetchProbability = new(value, IsExplicit: true); }
 
     /// <summary>
     /// The timeout of one network operation, in which 64 KiB must be transferred (<c>timeout_ms</c>, default 2500 ms).
@@ -82,13 +86,22 @@ public sealed record DpwaOptions
     public double DivergenceThreshold { get; init; }
 
     /// <summary>
-    /// The name of the method that these options started from (<c>method</c>); set by
-    /// <see cref="GossipMethods.Options"/>. Changing it does not change other options.
+    /// One of <see cref="GossipMethods.Names"/> (<c>method</c>, default <c>ad-psgd</c>). It determines <see cref="Exchange"/>
+    /// and <see cref="FetchProbability"/>, unless you set them.
     /// </summary>
-    public string Method { get; init; } = "dpwa";
+    public string Method
+    {
+        get;
+        init
+        {
+            field = value;
+            (ExchangeKind exchange, double fetchProbability) = GossipMethods.SettingsOf(value);
+            (_exchange, _fetchProbability) = (_exchange.OrDefault(exchange), _fetchProbability.OrDefault(fetchProbability));
+        }
+    } = "ad-psgd";
 
-    /// <summary>The kind of exchange (<c>exchange</c>, default pull).</summary>
-    public ExchangeKind Exchange { get; init; }
+    /// <summary>The kind of exchange (<c>exchange</c>). The default is that of the <see cref="Method"/>.</summary>
+    public ExchangeKind Exchange { get => _exchange.Value; init => _exchange = new(value, IsExplicit: true); }
 
     /// <summary>The peers that a worker exchanges with (<c>topology</c>, default random).</summary>
     public Topology Topology { get; init; }

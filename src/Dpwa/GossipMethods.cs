@@ -6,8 +6,7 @@ namespace Dpwa;
 public enum ExchangeKind
 {
     /// <summary>
-    /// Fetches a peer's parameters and averages with them. This is the original's exchange (arXiv 1611.04581), and that of new
-    /// <see cref="DpwaOptions"/>. A configuration file swaps unless it says otherwise.
+    /// Fetches a peer's parameters and averages with them. This is the original's exchange (arXiv 1611.04581).
     /// </summary>
     Pull = 0,
 
@@ -44,18 +43,22 @@ public enum Topology
 /// </summary>
 public static class GossipMethods
 {
-    /// <summary>The names of the methods. The first one is the default of a configuration file.</summary>
+    /// <summary>The names of the methods. The first one is the default.</summary>
     public static ImmutableArray<string> Names { get; } = ["ad-psgd", "dpwa", "gosgd"];
 
     /// <summary>
     /// Returns options with the settings of a method. Add the workers, and change what you like, using <c>with</c>.
     /// </summary>
     /// <exception cref="ArgumentException">No method has this name.</exception>
-    public static DpwaOptions Options(string method) => method switch
+    public static DpwaOptions Options(string method) => Names.Contains(method)
+        ? new() { Method = method }
+        : throw new ArgumentException($"No method is named '{method}'; the methods are {string.Join(", ", Names)}.", nameof(method));
+
+    /// <summary>Returns the settings of a method. An unknown name gets the default's, and validation reports it.</summary>
+    internal static (ExchangeKind Exchange, double FetchProbability) SettingsOf(string method) => method switch
     {
-        "dpwa" => new(),
-        "gosgd" => new() { Method = method, Exchange = ExchangeKind.PushSum, FetchProbability = 0.5 },
-        "ad-psgd" => new() { Method = method, Exchange = ExchangeKind.Swap },
-        _ => throw new ArgumentException($"No method is named '{method}'; the methods are {string.Join(", ", Names)}.", nameof(method)),
+        "dpwa" => (ExchangeKind.Pull, 1),
+        "gosgd" => (ExchangeKind.PushSum, 0.5),
+        _ => (ExchangeKind.Swap, 1),
     };
 }

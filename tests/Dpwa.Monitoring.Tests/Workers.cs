@@ -18,6 +18,7 @@ internal sealed class Workers : IAsyncDisposable
                     $"w{i}",
                     new DpwaOptions
                     {
+                        Method = "dpwa",
                         Nodes = [new DpwaNode($"w{i}", "127.0.0.1", 0)],
                         Seed = 1,
                         Transport = TransportChoice.Tcp,

@@ -18,6 +18,7 @@ internal sealed class Holder(int length) : IParameterSet
     {
         var options = new DpwaOptions
         {
+            Method = "dpwa",
             Nodes = [new DpwaNode("w2", "127.0.0.1", 0), new DpwaNode("w1", "127.0.0.1", port)],
             Transport = TransportChoice.SharedMemory,
             Timeout = TimeSpan.FromMinutes(1),

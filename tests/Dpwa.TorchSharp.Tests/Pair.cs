@@ -15,6 +15,7 @@ internal sealed class Pair : IDisposable
     {
         var options = new DpwaOptions
         {
+            Method = "dpwa",
             Nodes = [new("w1", "127.0.0.1", 0), new("w2", "127.0.0.1", 0)],
             Timeout = TimeSpan.FromMinutes(1),
             ConstantValue = factor,

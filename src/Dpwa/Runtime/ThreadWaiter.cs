@@ -3,16 +3,16 @@ using Dpwa.Algorithms;
 
 namespace Dpwa.Runtime;
 
-/// <summary>Waits until something holds that the worker changes. Returns false if it does not within a time.</summary>
-internal delegate ValueTask<bool> WaitUntil(Func<Worker, bool> holds, TimeSpan limit);
-
-/// <summary>Lets the training thread wait for what its worker does in the background.</summary>
-internal sealed class ThreadWaiter(Worker worker)
+/// <summary>Lets a real thread wait for its worker.</summary>
+internal sealed class ThreadWaiter(Worker worker) : IWaiter
 {
     private readonly object _monitor = new();
     private TaskCompletionSource? _change;
 
-    /// <summary>Lets whoever waits look again.</summary>
+    /// <inheritdoc/>
+    public TimeProvider Time => TimeProvider.System;
+
+    /// <inheritdoc/>
     public void Changed()
     {
         lock (_monitor)
@@ -49,8 +49,7 @@ internal sealed class ThreadWaiter(Worker worker)
         return new(true);
     }
 
-    /// <summary>Waits until something holds. Returns false if it does not within the limit.</summary>
-    /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
+    /// <inheritdoc/>
     public async ValueTask<bool> WaitAsync(Func<Worker, bool> holds, TimeSpan limit, CancellationToken ct = default)
     {
         long start = Stopwatch.GetTimestamp();

@@ -1,5 +1,3 @@
-using System.Diagnostics;
-using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using Dpwa.Algorithms;
 using Dpwa.Model;
@@ -12,7 +10,7 @@ using Dpwa.Rpc;
 namespace Dpwa.Runtime;
 
 /// <summary>Runs a <see cref="Algorithms.Worker"/> on a network, and reports its status.</summary>
-internal sealed class WorkerRuntime : IAsyncDisposable
+internal sealed class WorkerRuntime
 {
     /// <summary>How long an exchange may take that is under way when the worker shuts down.</summary>
     private static readonly TimeSpan TimeToFinish = TimeSpan.FromMilliseconds(200);
@@ -23,11 +21,10 @@ internal sealed class WorkerRuntime : IAsyncDisposable
     private readonly SketchCache _sketches;
     private readonly DateTimeOffset _started;
     private readonly IDisposable _observed;
-    private bool _isClosed;
-    private bool _followsTrainings;
+    private EarlierTrainings? _earlier;
 
     /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
-    public WorkerRuntime(DpwaNode self, DpwaOptions options, INetwork network)
+    public WorkerRuntime(DpwaNode self, DpwaOptions options, INetwork network, Func<Worker, IWaiter> waiterOf)
     {
         (_self, _options, _network) = (self, options, network);
         _started = options.TimeProvider.GetUtcNow();
@@ -39,7 +36,7 @@ internal sealed class WorkerRuntime : IAsyncDisposable
         };
         _sketches = new SketchCache(options.TimeProvider);
         StepHistory = new StepHistory(options.TimeProvider);
-        Waiter = new ThreadWaiter(Worker);
+        Waiter = waiterOf(Worker);
         Worker.Changed = Waiter.Changed;
         EndPoints = WorkerListener.Open(network, self, options, Log, Worker.Connections.AcceptedAsync);
         Log.Listening(self.Name, string.Join(" and ", EndPoints));
@@ -49,7 +46,7 @@ internal sealed class WorkerRuntime : IAsyncDisposable
     public Worker Worker { get; }
 
     /// <summary>Lets the training thread wait for the worker.</summary>
-    public ThreadWaiter Waiter { get; }
+    public IWaiter Waiter { get; }
 
     /// <summary>The addresses on which the worker listens.</summary>
     public IReadOnlyList<EndPoint> EndPoints { get; }
@@ -85,10 +82,10 @@ internal sealed class WorkerRuntime : IAsyncDisposable
     }
 
     /// <summary>Begins the training that follows the last one that this process has finished for this worker.</summary>
-    public void FollowEarlierTraining()
+    public void Follow(EarlierTrainings earlier)
     {
-        _followsTrainings = true;
-        Worker.Lineage = EarlierTrainings.After(_options, _self);
+        _earlier = earlier;
+        Worker.Lineage = earlier.After(_options, _self);
     }
 
     /// <summary>
@@ -138,20 +135,17 @@ internal sealed class WorkerRuntime : IAsyncDisposable
         }
     }
 
-    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
-    public async ValueTask DisposeAsync()
+    /// <summary>Tells the peers that the worker shuts down, and ends its connections.</summary>
+    public async ValueTask CloseAsync(WaitUntil wait)
     {
-        if (_isClosed)
-            return;
-        _isClosed = true;
-        if (_followsTrainings && Worker.HasTrained)
-            EarlierTrainings.Ended(_options, _self, Worker.Lineage);
+        if (Worker.HasTrained)
+            _earlier?.Ended(_options, _self, Worker.Lineage);
         _observed.Dispose();
 
         // What is under way usually ends in a moment. Peers then know that this worker has left, instead of a failure.
-        long start = Stopwatch.GetTimestamp();
-        while (!Worker.TryClose() && Stopwatch.GetElapsedTime(start) < TimeToFinish)
-            await Task.Delay(5).ConfigureAwait(false);
+        long start = Waiter.Time.GetTimestamp();
+        while (!Worker.TryClose() && Waiter.Time.GetElapsedTime(start) < TimeToFinish)
+            await wait(static _ => false, TimeToFinish / 40).ConfigureAwait(false);
         Worker.Close();
         await _network.DisposeAsync().ConfigureAwait(false);
         Log.Closed(_self.Name);

@@ -12,6 +12,7 @@ public sealed class CheckTests : CommandTest
 {
     private static readonly DpwaOptions Ours = new()
     {
+        Method = "dpwa",
         Nodes = [.. new[] { "up", "other", "theirs" }.Select(name => new DpwaNode(name, "127.0.0.1", 0))],
         Cluster = "ours",
     };

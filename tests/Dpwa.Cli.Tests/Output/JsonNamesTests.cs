@@ -18,6 +18,7 @@ public sealed class JsonNamesTests : CommandTest
         int port = FreePorts.FindRange(IPAddress.Loopback, 4, new Random());
         var options = new DpwaOptions
         {
+            Method = "dpwa",
             Nodes = [.. Enumerable.Range(0, 3).Select(i => new DpwaNode($"w{i + 1}", "127.0.0.1", port + i))],
             Transport = TransportChoice.Tcp,
             Timeout = TimeSpan.FromMinutes(1),

@@ -12,6 +12,7 @@ public class ConnectionTests
     private const int Limit = 60_000;
     private static readonly DpwaOptions Options = new()
     {
+        Method = "dpwa",
         Nodes = [new DpwaNode("w1", "127.0.0.1", 0)],
         Timeout = TimeSpan.FromSeconds(20),
         Seed = 1,

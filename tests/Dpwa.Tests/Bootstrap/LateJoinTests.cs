@@ -266,6 +266,7 @@ public class LateJoinTests
     {
         var options = new DpwaOptions
         {
+            Method = "dpwa",
             Nodes = [.. Enumerable.Range(0, nodes).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
             Timeout = Timeout,
         };

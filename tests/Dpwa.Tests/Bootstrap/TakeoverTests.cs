@@ -159,6 +159,7 @@ public class TakeoverTests
         int[] ports = [FreePort(), FreePort()];
         DpwaOptions options = new()
         {
+            Method = "dpwa",
             Nodes = [new("w1", "127.0.0.1", ports[0]), new("w2", "127.0.0.1", ports[1])],
             Exchange = ExchangeKind.Swap,
             Timeout = TimeSpan.FromSeconds(5),

@@ -28,9 +28,10 @@ public sealed partial class MethodsDocumentTests
         Assert.Matches(@"https://(arxiv\.org/abs/\d{4}\.\d{5}|openreview\.net/forum)", section);
         Assert.Contains("- **When**:", section, StringComparison.Ordinal);
         Assert.Contains("- **When not**:", section, StringComparison.Ordinal);
+        var listed = DpwaOptions.Parse(Nodes + Yaml().Match(section).Groups["text"].Value);
         Assert.Equal(
-            DpwaOptions.Parse($"{Nodes}method: {method}") with { Method = "dpwa" },
-            DpwaOptions.Parse(Nodes + Yaml().Match(section).Groups["text"].Value));
+            DpwaOptions.Parse($"{Nodes}method: {method}"),
+            listed with { Exchange = listed.Exchange, FetchProbability = listed.FetchProbability, Method = method });
     }
 
     [Fact]

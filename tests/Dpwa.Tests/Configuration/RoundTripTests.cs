@@ -20,6 +20,7 @@ public class RoundTripTests
         (names, probability, timeout, interpolation, threshold, isOdd, seed) =>
             new DpwaOptions
             {
+                Method = "dpwa",
                 Nodes = [.. names.Select((n, i) => new DpwaNode(n, "localhost", 45000 + i) { Listen = i % 2 == 0 ? "::" : null })],
                 FetchProbability = probability,
                 Timeout = TimeSpan.FromMilliseconds(timeout),
@@ -49,7 +50,7 @@ public class RoundTripTests
     [Fact]
     public void A_command_of_several_lines_stays_one()
     {
-        DpwaOptions options = new() { Members = new() { Command = "for i in 1 2; do\n  echo \"w$i\" '😀' 7\ndone\n" } };
+        DpwaOptions options = new() { Method = "dpwa", Members = new() { Command = "for i in 1 2; do\n  echo \"w$i\" '😀' 7\ndone\n" } };
         Assert.Equal(options.Members, DpwaOptions.Parse(Settings.Write(options)).Members);
     }
 

@@ -21,6 +21,7 @@ public sealed class ValidFileTests : IDisposable
     {
         var expected = new DpwaOptions
         {
+            Method = "dpwa",
             Nodes = [.. Enumerable.Range(0, 4).Select(i => new DpwaNode($"w{i + 1}", "localhost", 45000 + i))],
             DivergenceThreshold = 0.2,
         };
@@ -81,6 +82,7 @@ public sealed class ValidFileTests : IDisposable
             """);
         var expected = new DpwaOptions
         {
+            Method = "dpwa",
             Nodes = [new("1", "a.example.org", 45000) { Listen = "::" }],
             FetchProbability = 0.5,
             Timeout = TimeSpan.FromMilliseconds(500),

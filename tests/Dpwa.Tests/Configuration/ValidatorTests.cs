@@ -3,7 +3,7 @@ namespace Dpwa.Tests.Configuration;
 /// <summary>Tests the validation of options that are created in code.</summary>
 public class ValidatorTests
 {
-    private static readonly DpwaOptions Valid = new() { Nodes = [new("w1", "localhost", 0), new("w2", "localhost", 0)] };
+    private static readonly DpwaOptions Valid = new() { Method = "dpwa", Nodes = [new("w1", "localhost", 0), new("w2", "localhost", 0)] };
 
     [Fact]
     public void Valid_options_pass() => Valid.Validate();
@@ -64,7 +64,7 @@ public class ValidatorTests
     public void The_list_of_workers_is_a_copy()
     {
         List<DpwaNode> nodes = [new("w1", "localhost", 45000)];
-        var options = new DpwaOptions { Nodes = nodes };
+        var options = new DpwaOptions { Method = "dpwa", Nodes = nodes };
         nodes.Clear();
         Assert.Single(options.Nodes);
     }

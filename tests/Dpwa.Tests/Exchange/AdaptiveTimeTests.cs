@@ -77,7 +77,7 @@ public class AdaptiveTimeTests
     {
         var network = new VirtualNetworkSettings { BytesPerSecond = rate * Megabytes };
         var cluster = new VirtualCluster(
-            new DpwaOptions().Nodes(2), ParameterLayout.Flat((int)(megabytes * Megabytes) / sizeof(float)), seed: 1, network);
+            GossipMethods.Options("dpwa").Nodes(2), ParameterLayout.Flat((int)(megabytes * Megabytes) / sizeof(float)), seed: 1, network);
         cluster.UpdateSend(1, 1);
         cluster.UpdateSend(0, 1);
         TimeSpan start = cluster.Now;
@@ -90,11 +90,12 @@ public class AdaptiveTimeTests
     [Fact]
     public void A_deadline_that_is_given_holds_for_every_model()
     {
-        var options = new DpwaOptions { ExchangeDeadline = TimeSpan.FromSeconds(40) };
+        var options = new DpwaOptions { Method = "dpwa", ExchangeDeadline = TimeSpan.FromSeconds(40) };
         Assert.Equal(TimeSpan.FromSeconds(40), options.DeadlineFor(long.MaxValue));
         Assert.Equal(TimeSpan.FromSeconds(25), new DpwaOptions().DeadlineFor(156_000_000));
         Assert.Equal(TimeSpan.FromSeconds(32), new DpwaOptions().DeadlineFor(200_000_000));
-        Assert.Equal(TimeSpan.FromSeconds(50), new DpwaOptions { Timeout = TimeSpan.FromSeconds(5) }.DeadlineFor(200_000_000));
+        Assert.Equal(TimeSpan.FromSeconds(50),
+            new DpwaOptions { Method = "dpwa", Timeout = TimeSpan.FromSeconds(5) }.DeadlineFor(200_000_000));
     }
 
     [Fact]
@@ -106,7 +107,7 @@ public class AdaptiveTimeTests
             BytesPerSecond = values * sizeof(float),
             Latency = 0.05,
         };
-        var cluster = new VirtualCluster(new DpwaOptions().Nodes(2), ParameterLayout.Flat(values), seed: 1, network);
+        var cluster = new VirtualCluster(GossipMethods.Options("dpwa").Nodes(2), ParameterLayout.Flat(values), seed: 1, network);
         cluster.UpdateSend(1, 1);
         cluster.UpdateSend(0, 1);
         Assert.Equal(UpdateOutcome.Averaged, cluster.UpdateWait(0, 1).Outcome);
@@ -131,7 +132,8 @@ public class AdaptiveTimeTests
             Latency = Distribution.LogNormal(0.02, 1),
         };
         var cluster = new VirtualCluster(
-            new DpwaOptions { Timeout = TimeSpan.FromSeconds(60) }.Nodes(nodes), ParameterLayout.Flat(values), seed: 5, network);
+            new DpwaOptions { Method = "dpwa", Timeout = TimeSpan.FromSeconds(60) }.Nodes(nodes),
+            ParameterLayout.Flat(values), seed: 5, network);
         int steps = 0;
         for (int i = asking; i < nodes; i++)
             cluster.UpdateSend(i, 1);
@@ -162,7 +164,7 @@ public class AdaptiveTimeTests
         private readonly VirtualCluster _cluster;
 
         public Scene(TimeSpan timeout) => _cluster = new VirtualCluster(
-            new DpwaOptions { Timeout = timeout }.Nodes(2), ParameterLayout.Flat(100), seed: 1,
+            new DpwaOptions { Method = "dpwa", Timeout = timeout }.Nodes(2), ParameterLayout.Flat(100), seed: 1,
             new() { Latency = 0.005 });
 
         /// <summary>The time from a question to the answer, in seconds. The shortest is that of the network, 10 ms.</summary>

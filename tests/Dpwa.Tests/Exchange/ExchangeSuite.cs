@@ -13,6 +13,7 @@ public abstract class ExchangeSuite
 
     private static DpwaOptions Options { get; } = new()
     {
+        Method = "dpwa",
         Timeout = TimeSpan.FromSeconds(20),
         Seed = 1,
         Rule = new InOrderRule(),

@@ -405,7 +405,7 @@ public class FinalMergeTests
     public async Task A_worker_that_has_shut_down_is_not_waited_for()
     {
         await using var mesh = Mesh.Start(
-            3, new DpwaOptions { Seed = 1, Timeout = TimeSpan.FromSeconds(5), Transport = TransportChoice.Tcp });
+            3, new DpwaOptions { Method = "dpwa", Seed = 1, Timeout = TimeSpan.FromSeconds(5), Transport = TransportChoice.Tcp });
         mesh.Nodes[1].Dispose();
         float[][] values = [[0, 0], [7, 7], [1, 1]];
         MergeResult[] results = await Task.WhenAll(
@@ -424,7 +424,8 @@ public class FinalMergeTests
     {
         var logs = new RecordingLogs();
         await using var mesh = Mesh.Start(
-            2, new DpwaOptions { Seed = 1, Timeout = TimeSpan.FromSeconds(5), Transport = TransportChoice.Tcp, LoggerFactory = logs });
+            2,
+            new() { Method = "dpwa", Seed = 1, Timeout = TimeSpan.FromSeconds(5), Transport = TransportChoice.Tcp, LoggerFactory = logs });
         mesh.Nodes[1].UpdateSend([1], 1);
         Task<MergeResult> merge = Task.Run(() => mesh.Nodes[0].FinalMerge([1], 1, TimeSpan.FromSeconds(40)));
 
@@ -444,7 +445,8 @@ public class FinalMergeTests
     {
         var logs = new RecordingLogs();
         await using var pull = Mesh.Start(
-            3, new DpwaOptions { Seed = 1, Timeout = TimeSpan.FromSeconds(5), Transport = TransportChoice.Tcp, LoggerFactory = logs });
+            3,
+            new() { Method = "dpwa", Seed = 1, Timeout = TimeSpan.FromSeconds(5), Transport = TransportChoice.Tcp, LoggerFactory = logs });
         float[][] models = [[1, float.NaN], [2, 2], [4, 4]];
         MergeResult[] results = await Task.WhenAll(
             Enumerable.Range(0, 3).Select(i => Task.Run(() => pull.Nodes[i].FinalMerge(models[i], 1, Timeout.InfiniteTimeSpan))));

@@ -12,6 +12,7 @@ public abstract class OfferSuite
 
     private static DpwaOptions Options(ExchangeKind kind) => new()
     {
+        Method = "dpwa",
         Timeout = TimeSpan.FromSeconds(20),
         Seed = 1,
         Exchange = kind,

@@ -20,6 +20,7 @@ internal sealed class HostileScene : IAsyncDisposable
         _evil = evil;
         Options = new DpwaOptions
         {
+            Method = "dpwa",
             Nodes = [new DpwaNode("w1", "127.0.0.1", 0)],
             Timeout = TimeSpan.FromSeconds(20),
             LoggerFactory = Logs,

@@ -24,6 +24,6 @@ public class IPv6Tests
         Assert.Equal([2f], values);
 
         static DpwaConnection Worker(DpwaNode self) =>
-            new(self.Name, new DpwaOptions { Nodes = [self], Timeout = TimeSpan.FromSeconds(20) });
+            new(self.Name, new DpwaOptions { Method = "dpwa", Nodes = [self], Timeout = TimeSpan.FromSeconds(20) });
     }
 }

@@ -200,7 +200,7 @@ public class RejectionTests
         }
     });
 
-    private static DpwaOptions Options(double timeout) => new() { Timeout = TimeSpan.FromSeconds(timeout) };
+    private static DpwaOptions Options(double timeout) => new() { Method = "dpwa", Timeout = TimeSpan.FromSeconds(timeout) };
 
     private static Worker Worker(string name, DpwaOptions options, SocketHost host) =>
         new(new(name, "127.0.0.1", 0), options, new Membership([]), new Random(1), incarnation: 1, host, new(NullLogger.Instance));

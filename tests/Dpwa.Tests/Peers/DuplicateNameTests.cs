@@ -12,7 +12,7 @@ public class DuplicateNameTests
     [InlineData(ExchangeKind.Swap)]
     public async Task Two_processes_with_one_name_are_reported_by_every_worker(ExchangeKind kind)
     {
-        DpwaOptions options = new() { Transport = TransportChoice.Tcp, Exchange = kind };
+        DpwaOptions options = new() { Method = "dpwa", Transport = TransportChoice.Tcp, Exchange = kind };
         RecordingLogs[] logs = [new(), new(), new()];
         DpwaConnection[] workers =
         [

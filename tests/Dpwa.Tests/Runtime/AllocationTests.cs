@@ -146,6 +146,7 @@ public class AllocationTests
     private static DpwaOptions Options(TransportChoice transport, TimeProvider? time = null) =>
         new()
         {
+            Method = "dpwa",
             Seed = 1,
             Timeout = TimeSpan.FromSeconds(20),
             Transport = transport,

@@ -22,7 +22,7 @@ public class DisposeTests
         other.Nodes[0].AddPeer(self);
         for (int life = 0; life < 3; life++)
         {
-            var node = new DpwaConnection("w9", new DpwaOptions { Nodes = [self] });
+            var node = new DpwaConnection("w9", new DpwaOptions { Method = "dpwa", Nodes = [self] });
             node.UpdateSend([2], 1);
             float[] values = [1];
             other.Nodes[0].UpdateSend(values, 1);
@@ -38,7 +38,7 @@ public class DisposeTests
         await using var mesh = Mesh.Start(1);
         int port = Pair.PortOf(mesh.Nodes[0].ListenEndPoint);
         DpwaBindException e = Assert.Throws<DpwaBindException>(() =>
-            new DpwaConnection("w1", new DpwaOptions { Nodes = [new DpwaNode("w1", "127.0.0.1", port)] }));
+            new DpwaConnection("w1", new DpwaOptions { Method = "dpwa", Nodes = [new DpwaNode("w1", "127.0.0.1", port)] }));
         Assert.True(e.IsTransient);
         Assert.Contains($"port {port} of 127.0.0.1 is in use", e.Message, StringComparison.Ordinal);
     }
@@ -109,6 +109,7 @@ public class DisposeTests
             });
             var options = new DpwaOptions
             {
+                Method = "dpwa",
                 Nodes = [new("w1", "127.0.0.1", 0)],
                 Timeout = TimeSpan.FromSeconds(50),
                 Transport = TransportChoice.Tcp,
@@ -162,7 +163,8 @@ public class DisposeTests
     {
         for (int round = 0; round < 10; round++)
         {
-            var mesh = Mesh.Start(3, new DpwaOptions { Timeout = TimeSpan.FromMilliseconds(500), Transport = TransportChoice.Tcp });
+            var mesh = Mesh.Start(3,
+                new DpwaOptions { Method = "dpwa", Timeout = TimeSpan.FromMilliseconds(500), Transport = TransportChoice.Tcp });
             Task[] trainers = [.. mesh.Nodes.Select(node => Task.Run(() =>
             {
                 float[] values = new float[50_000];

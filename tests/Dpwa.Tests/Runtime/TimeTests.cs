@@ -138,6 +138,7 @@ public class TimeTests
             _evil = evil;
             var options = new DpwaOptions
             {
+                Method = "dpwa",
                 Nodes = [new DpwaNode("w1", "127.0.0.1", 0)],
                 Timeout = Timeout,
                 TimeProvider = Time,

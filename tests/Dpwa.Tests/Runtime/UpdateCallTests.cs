@@ -25,7 +25,7 @@ public class UpdateCallTests
     [Fact(Timeout = Limit)]
     public async Task A_step_that_is_not_drawn_fetches_nothing_but_publishes()
     {
-        await using var mesh = Mesh.Start(2, new DpwaOptions { FetchProbability = 0 });
+        await using var mesh = Mesh.Start(2, new DpwaOptions { Method = "dpwa", FetchProbability = 0 });
         float[] values = [1];
         mesh.Nodes[0].UpdateSend(values, 1);
         Assert.Equal(UpdateOutcome.Skipped, mesh.Nodes[0].UpdateWait(values, 1).Outcome);
@@ -123,7 +123,8 @@ public class UpdateCallTests
     [Fact(Timeout = Limit)]
     public async Task Wrong_arguments_are_told_and_leave_the_connection_usable()
     {
-        await using var mesh = Mesh.Start(2, new DpwaOptions { Interpolation = "loss", Timeout = TimeSpan.FromMinutes(1) });
+        await using var mesh = Mesh.Start(2,
+            new DpwaOptions { Method = "dpwa", Interpolation = "loss", Timeout = TimeSpan.FromMinutes(1) });
         DpwaConnection node = mesh.Nodes[0];
         float[] values = [1, 2, 3];
         Assert.Throws<ArgumentException>(() => node.UpdateSend([], 1));
@@ -160,7 +161,8 @@ public class UpdateCallTests
     public async Task A_useless_loss_ends_the_exchange_of_its_step_only()
     {
         var logs = new RecordingLogs();
-        var options = new DpwaOptions { Nodes = [new DpwaNode("w1", "127.0.0.1", 0)], Interpolation = "loss", LoggerFactory = logs };
+        var options =
+            new DpwaOptions { Method = "dpwa", Nodes = [new DpwaNode("w1", "127.0.0.1", 0)], Interpolation = "loss", LoggerFactory = logs };
         await using var connection = new DpwaConnection("w1", options);
         connection.UpdateSend([1f, 2f], 1);
         connection.UpdateSend([3f, 4f], double.NaN);

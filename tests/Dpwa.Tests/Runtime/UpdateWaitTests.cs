@@ -11,7 +11,8 @@ public class UpdateWaitTests
 {
     private const int Limit = 120_000;
     private const int Length = 10_000;
-    private static readonly DpwaOptions Options = new() { Seed = 1, Transport = TransportChoice.Tcp, TimeProvider = new StandingTime() };
+    private static readonly DpwaOptions Options =
+        new() { Method = "dpwa", Seed = 1, Transport = TransportChoice.Tcp, TimeProvider = new StandingTime() };
 
     public UpdateWaitTests()
     {

@@ -15,6 +15,7 @@ internal sealed class TlsNode : IAsyncDisposable
         _values = [.. Enumerable.Repeat(value, length)];
         var options = new DpwaOptions
         {
+            Method = "dpwa",
             Nodes = [new DpwaNode(name, "127.0.0.1", 0)],
             Seed = 1,
             Timeout = TimeSpan.FromSeconds(20),

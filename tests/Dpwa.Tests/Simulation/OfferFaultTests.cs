@@ -124,6 +124,7 @@ public class OfferFaultTests
         var cluster = new VirtualCluster(
             new DpwaOptions
             {
+                Method = "dpwa",
                 Nodes = [.. Enumerable.Range(0, Nodes).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
                 Timeout = TimeSpan.FromMilliseconds(200),
                 Exchange = kind,

@@ -16,14 +16,14 @@ public class PullTheoryTests
     [Fact]
     public void Everyone_pulling_at_once_contracts_by_the_predicted_factor()
     {
-        SimulationSettings settings = Simulations.Of(new(), N, rounds: 8, dimension: 4) with { Repeat = 150 };
+        SimulationSettings settings = Simulations.Of(Simulations.Pull, N, rounds: 8, dimension: 4) with { Repeat = 150 };
         Estimate.AgreesWith(Contraction, Simulations.Factors(settings), sharpness: 0.06);
     }
 
     [Fact]
     public void Pulling_does_not_conserve_the_mean()
     {
-        SimulationResult result = Simulator.Run(Simulations.Of(new(), N, rounds: 10, dimension: 4) with { Repeat = 10 });
+        SimulationResult result = Simulator.Run(Simulations.Of(Simulations.Pull, N, rounds: 10, dimension: 4) with { Repeat = 10 });
         Assert.True(result.Rounds[^1].Loss > 1e-3, $"the mean moved by {result.Rounds[^1].Loss}");
     }
 
@@ -35,7 +35,7 @@ public class PullTheoryTests
         // In the steady state, V = Contraction·V + kept·(N − 1)·η²σ². A step before UpdateSend is contracted like
         // everything else. Of a step during the fetch, half is kept.
         const double rate = 0.5;
-        SimulationSettings settings = Simulations.Of(new(), N, rounds: 150) with
+        SimulationSettings settings = Simulations.Of(Simulations.Pull, N, rounds: 150) with
         {
             StepsBeforeSend = stepsBeforeSend,
             Problem = Simulations.Noise(dimension: 8, rate),

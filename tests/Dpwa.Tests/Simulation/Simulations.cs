@@ -7,6 +7,9 @@ namespace Dpwa.Tests.Simulation;
 /// <summary>Creates and evaluates the simulations of these tests.</summary>
 internal static class Simulations
 {
+    /// <summary>The options of the original library's method.</summary>
+    public static DpwaOptions Pull { get; } = new() { Method = "dpwa" };
+
     public static DpwaOptions Nodes(this DpwaOptions options, int nodes) =>
         options with { Nodes = [.. Enumerable.Range(1, nodes).Select(i => new DpwaNode($"w{i}", "virtual", i))] };
 

@@ -12,7 +12,7 @@ public class SimulatorTests
     /// <summary>The smallest model.</summary>
     private const double BytesOfPull = 64;
 
-    private static readonly SimulationSettings Settings = Simulations.Of(new(), nodes: 8, rounds: 20);
+    private static readonly SimulationSettings Settings = Simulations.Of(Simulations.Pull, nodes: 8, rounds: 20);
 
     [Fact]
     public void The_same_seed_gives_the_same_trace_and_another_seed_another()

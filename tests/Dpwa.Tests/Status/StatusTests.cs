@@ -106,7 +106,7 @@ public class StatusTests
     public async Task A_worker_that_was_started_again_is_asked_on_a_new_connection_and_counts_from_1()
     {
         var node = new DpwaNode("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
-        var first = new DpwaConnection("w1", new DpwaOptions { Nodes = [node] });
+        var first = new DpwaConnection("w1", new DpwaOptions { Method = "dpwa", Nodes = [node] });
         using NodeQuery query = Query(first);
         first.UpdateSend([1], 1);
         first.UpdateWait([1], 1);
@@ -118,7 +118,7 @@ public class StatusTests
         for (int i = 0; i < 2; i++)
             Assert.Equal(FailureKind.Leaving, (await Assert.ThrowsAsync<TransportException>(() => Ask(query))).Failure.Kind);
 
-        await using var second = new DpwaConnection("w1", new DpwaOptions { Nodes = [node] });
+        await using var second = new DpwaConnection("w1", new DpwaOptions { Method = "dpwa", Nodes = [node] });
         Assert.True((await Ask(query)).Incarnation > before.Incarnation);
         second.UpdateSend([1], 1);
         second.UpdateWait([1], 1);
@@ -209,7 +209,7 @@ public class StatusTests
 
     private static NodeQuery Query(DpwaNode node)
     {
-        var options = new DpwaOptions { Nodes = [node] };
+        var options = new DpwaOptions { Method = "dpwa", Nodes = [node] };
         return new(new SocketHost(options, identity: null), identity: "", node, options);
     }
 }

@@ -159,7 +159,7 @@ public sealed class TorchCheckpointTests : IDisposable
         Assert.Contains("its optimizer is SGD, not Adam", Refusal(() => TorchCheckpoint.Load(File, same, adam)), StringComparison.Ordinal);
         Assert.Contains(
             "would not be loaded: dpwa.optimizer.conv", Refusal(() => TorchCheckpoint.Load(File, same)), StringComparison.Ordinal);
-        using var worker = new DpwaTorchAdapter(same, "w1", new DpwaOptions { Nodes = [new("w1", "127.0.0.1", 0)] });
+        using var worker = new DpwaTorchAdapter(same, "w1", new DpwaOptions { Method = "dpwa", Nodes = [new("w1", "127.0.0.1", 0)] });
         using SGD right = optim.SGD(same.parameters(), 1, momentum: 0.5);
         Assert.Contains(
             "it has no worker's state", Refusal(() => TorchCheckpoint.Load(File, same, right, worker)), StringComparison.Ordinal);

@@ -1,0 +1,54 @@
+using Dpwa.Algorithms;
+using Dpwa.Rpc;
+using Dpwa.Runtime;
+
+namespace Dpwa.Simulation;
+
+/// <summary>Lets a training loop wait in virtual time.</summary>
+internal sealed class VirtualWaiter(Worker worker, VirtualHost host) : IWaiter
+{
+    private readonly InlineSignal _change = new();
+
+    public TimeProvider Time => host;
+
+    private EventQueue Events => host.Cluster.Events;
+
+    public void Changed() => _change.Resume();
+
+    /// <summary>Runs the simulation meanwhile, so that the other workers go on.</summary>
+    /// <exception cref="SimulationException">The condition can never hold, because nothing is left to happen.</exception>
+    public ValueTask<bool> Block(Func<Worker, bool> holds, TimeSpan limit)
+    {
+        TimeSpan end = WakeAfter(holds, limit);
+        while (!holds(worker) && Events.Now < end)
+        {
+            if (!Events.RunNext())
+                throw new SimulationException($"{worker.Name} waits forever: the simulation has no more events.");
+        }
+
+        return new(holds(worker));
+    }
+
+    public async ValueTask<bool> WaitAsync(Func<Worker, bool> holds, TimeSpan limit, CancellationToken ct = default)
+    {
+        TimeSpan end = WakeAfter(holds, limit);
+        using CancellationTokenRegistration cancellation = ct.CanBeCanceled ? ct.Register(Changed) : default;
+        while (!holds(worker))
+        {
+            if (Events.Now >= end)
+                return false;
+            ct.ThrowIfCancellationRequested();
+            await _change.WaitAsync().ConfigureAwait(false);
+        }
+
+        return true;
+    }
+
+    private TimeSpan WakeAfter(Func<Worker, bool> holds, TimeSpan limit)
+    {
+        if (limit == Timeout.InfiniteTimeSpan || holds(worker))
+            return TimeSpan.MaxValue;
+        Events.At(Events.Now + limit, EventPhase.Network, Changed);
+        return Events.Now + limit;
+    }
+}

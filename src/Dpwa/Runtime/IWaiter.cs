@@ -1,0 +1,23 @@
+using Dpwa.Algorithms;
+
+namespace Dpwa.Runtime;
+
+/// <summary>Waits until a condition on the worker holds. Returns false if it does not within the limit.</summary>
+internal delegate ValueTask<bool> WaitUntil(Func<Worker, bool> holds, TimeSpan limit);
+
+/// <summary>The means by which the training thread waits for its worker: a monitor, or the event loop of the simulator.</summary>
+internal interface IWaiter
+{
+    /// <summary>The clock that measures the limits.</summary>
+    TimeProvider Time { get; }
+
+    /// <summary>Lets the waiting caller check its condition again.</summary>
+    void Changed();
+
+    /// <summary>Does the same as <see cref="WaitAsync"/>, but returns only a completed task.</summary>
+    ValueTask<bool> Block(Func<Worker, bool> holds, TimeSpan limit);
+
+    /// <summary>Waits until a condition holds. Returns false if it does not within the limit.</summary>
+    /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
+    ValueTask<bool> WaitAsync(Func<Worker, bool> holds, TimeSpan limit, CancellationToken ct = default);
+}
