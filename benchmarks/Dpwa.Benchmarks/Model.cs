@@ -36,7 +36,7 @@ internal sealed class Model : IParameterSet
                     int vector = 64 << (g * 4 / Groups);
                     int weight = (int)((long)elements * (g + 1) / (Groups * (Groups + 1) / 2)) - 2 * vector;
                     return new[] { ("weight", weight), ("scale", vector), ("shift", vector) }.Select(t => new TensorInfo(
-                        $"layer{g}.{t.Item1}", [t.Item2], type, TensorKind.Parameter));
+                        $"layer{g}.{t.Item1}", [t.Item2], type, TensorRole.Parameter));
                 }));
 
     private static void Fill(Span<byte> segment, ElementType type, Random random)

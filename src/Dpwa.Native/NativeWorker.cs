@@ -32,9 +32,9 @@ internal sealed unsafe class NativeWorker : IDisposable
         {
             ModelTensor tensor = tensors[i].Read(i);
             bool isMoment = tensors[i].IsMoment;
-            bool isFrozen = tensors[i].IsFrozen != 0 && (isMoment || tensor.Kind != TensorKind.Statistic);
+            bool isFrozen = tensors[i].IsFrozen != 0 && (isMoment || tensor.Role != TensorRole.Statistic);
             if (tensor.IsCandidate && (!isFrozen || options.IncludeFrozen != 0))
-                candidates.Add((tensor, isMoment ? Moments.Parameter(tensor.Name) : tensor.Name, i));
+                candidates.Add((tensor, isMoment ? OptimizerState.Split(tensor.Name).Parameter : tensor.Name, i));
             else if (tensor.IsOwnBuffer)
                 ownBuffers.Add(tensor.Name);
         }

@@ -40,15 +40,15 @@ internal unsafe struct NativeTensor
     {
         const int maxRank = 64;
         if (Name is null || Type is null || Rank is < 0 or > maxRank || (Shape is null && Rank > 0)
-            || !(IsMoment || IsBuffer || Enum.IsDefined((TensorKind)Kind)))
+            || !(IsMoment || IsBuffer || Kind is 1 or 2))
             throw new ArgumentException($"Tensor {index} has no name, type, kind or shape.");
         string name = Texts.Read(Name)!;
         long[] shape = [.. new ReadOnlySpan<long>(Shape, Rank)];
         if (shape.Any(dimension => dimension < 0))
             throw new ArgumentException($"Tensor '{name}' has a negative dimension.");
-        TensorKind? kind = IsMoment ? Moments.Kind(name)
-            : Kind == (int)TensorKind.Statistic ? TensorKind.Statistic
-            : ModelTensor.KindOf(name, isTrained: IsFrozen == 0 && !IsBuffer, IsBuffer);
+        TensorRole? kind = IsMoment ? OptimizerState.RoleOf(OptimizerState.Split(name).Key)
+            : Kind == (int)TensorRole.Statistic ? TensorRole.Statistic
+            : ModelTensor.RoleOf(name, isTrained: IsFrozen == 0 && !IsBuffer, IsBuffer);
         long[] strides = Strides is null ? RowMajor(shape) : [.. new ReadOnlySpan<long>(Strides, Rank)];
         return new(name, kind, Texts.Read(Type)!, shape, strides, Data);
     }

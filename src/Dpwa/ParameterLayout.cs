@@ -85,7 +85,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     public static ParameterLayout Flat(long length)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(length, 1);
-        return new(Split(new TensorInfo("parameters", [length], ElementType.Float32, TensorKind.Parameter)));
+        return new(Split(new TensorInfo("parameters", [length], ElementType.Float32, TensorRole.Parameter)));
     }
 
     /// <summary>
@@ -120,7 +120,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
         foreach (TensorInfo tensor in Tensors)
         {
             writer.Write((byte)tensor.Type);
-            writer.Write((byte)tensor.Kind);
+            writer.Write((byte)tensor.Role);
             writer.Write(checked((ushort)tensor.Shape.Length));
             foreach (long dimension in tensor.Shape)
                 writer.Write(dimension);
@@ -152,7 +152,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
             if (bytes.Length < 4)
                 return false;
             var type = (ElementType)bytes[0];
-            var kind = (TensorKind)bytes[1];
+            var kind = (TensorRole)bytes[1];
             int rank = BinaryPrimitives.ReadUInt16LittleEndian(bytes[2..]);
             bytes = bytes[4..];
             if (!Enum.IsDefined(type) || !Enum.IsDefined(kind) || bytes.Length < rank * 8 + 2)
@@ -197,8 +197,8 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
         (TensorInfo extra, string where) = Tensors.Length > theirs.Tensors.Length
             ? (Tensors[theirs.Tensors.Length], "here")
             : (theirs.Tensors[Tensors.Length], "there");
-        return Moments.IsMoment(extra.Name)
-            ? $"the optimizer's moments are averaged only {where}, so pass the same optimizer to the adapter in every worker"
+        return extra.IsOptimizerState
+            ? $"the optimizer's state is averaged only {where}, so pass the same optimizer to the adapter in every worker"
             : $"{extra} exists only {where}";
     }
 

@@ -1,27 +1,37 @@
 using System.Collections.Immutable;
-using Dpwa.Model;
 
 namespace Dpwa;
 
 /// <summary>The role of a tensor in averaging.</summary>
-public enum TensorKind : byte
+public enum TensorRole : byte
 {
-    /// <summary>A trained parameter, averaged in the configured form.</summary>
+    /// <summary>A trained parameter.</summary>
     Parameter = 1,
 
     /// <summary>
-    /// A running statistic, such as the mean or variance of BatchNorm. It is always averaged in the parameters form, so
-    /// a variance never becomes negative.
+    /// A buffer that follows the data, such as the running mean or variance of BatchNorm. It is averaged in convex form, so a
+    /// variance never becomes negative.
     /// </summary>
     Statistic = 2,
+
+    /// <summary>Optimizer state with a sign, such as SGD's momentum or Adam's mean of the gradients.</summary>
+    Momentum = 3,
+
+    /// <summary>Optimizer state that is never negative, such as Adam's mean of the squared gradients.</summary>
+    SecondMoment = 4,
+
+    /// <summary>
+    /// The number of steps in an optimizer's state, which Adam's bias correction needs: a whole number in float32 or float64.
+    /// </summary>
+    StepCount = 5,
 }
 
 /// <summary>The description of a tensor.</summary>
 /// <param name="Name">The unique name, for example <c>conv1.weight</c>.</param>
 /// <param name="Shape">The dimensions; empty for a scalar.</param>
 /// <param name="Type">The element type.</param>
-/// <param name="Kind">The role: parameter or statistic.</param>
-public sealed record TensorInfo(string Name, ImmutableArray<long> Shape, ElementType Type, TensorKind Kind)
+/// <param name="Role">The role, which determines when and how the tensor is averaged.</param>
+public sealed record TensorInfo(string Name, ImmutableArray<long> Shape, ElementType Type, TensorRole Role)
 {
     /// <summary>The number of elements.</summary>
     public long Elements
@@ -40,23 +50,28 @@ public sealed record TensorInfo(string Name, ImmutableArray<long> Shape, Element
 
     /// <summary>Whether the values are variances or means of squares.</summary>
     internal bool IsNeverNegative =>
-        Kind == TensorKind.Statistic && (Moments.IsMoment(Name) || !Name.EndsWith("mean", StringComparison.Ordinal));
+        Role == TensorRole.SecondMoment || (Role == TensorRole.Statistic && Name.Contains("var", StringComparison.Ordinal));
+
+    /// <summary>Whether the tensor belongs to an optimizer instead of the model.</summary>
+    internal bool IsOptimizerState => Role >= TensorRole.Momentum;
 
     /// <inheritdoc/>
     public bool Equals(TensorInfo? other) =>
         other is not null
         && Name == other.Name
         && Type == other.Type
-        && Kind == other.Kind
+        && Role == other.Role
         && Shape.AsSpan().SequenceEqual(other.Shape.AsSpan());
 
     /// <inheritdoc/>
-    public override int GetHashCode() => HashCode.Combine(Name, Type, Kind, Shape.Length);
+    public override int GetHashCode() => HashCode.Combine(Name, Type, Role, Shape.Length);
 
     /// <summary>
     /// Returns a description, for example <c>conv1.weight float32[64,3,3,3]</c> or
     /// <c>bn1.running_var float32[64] (statistic)</c>.
     /// </summary>
     public override string ToString() =>
-        $"{Name} {Type.ToString().ToLowerInvariant()}[{string.Join(',', Shape)}]{(Kind == TensorKind.Statistic ? " (statistic)" : "")}";
+        $"{Name} {Type.ToString().ToLowerInvariant()}[{string.Join(',', Shape)}]{RoleText}";
+
+    private string RoleText => IsOptimizerState ? " (optimizer state)" : Role == TensorRole.Statistic ? " (statistic)" : "";
 }

@@ -20,7 +20,7 @@ public sealed partial class InstrumentTests
         await using var workers = new Workers(2);
         using var listener = new Recorder();
         Assert.Equal(
-            listener.Instruments.Select(i => (i.Name, KindOf(i), i.Unit ?? "")).Order(),
+            listener.Instruments.Select(i => (i.Name, RoleOf(i), i.Unit ?? "")).Order(),
             Rows().Select(r => (r.Name, r.Kind, r.Unit)).Order());
         Assert.All(listener.Instruments, i => Assert.EndsWith(".", i.Description, StringComparison.Ordinal));
 
@@ -54,7 +54,7 @@ public sealed partial class InstrumentTests
         Assert.Equal(5, exchanges.Read(status, 5).Count());
     }
 
-    private static string KindOf(Instrument instrument) => instrument.GetType().Name switch
+    private static string RoleOf(Instrument instrument) => instrument.GetType().Name switch
     {
         "ObservableCounter`1" or "Counter`1" => "counter",
         "ObservableUpDownCounter`1" => "up-down counter",

@@ -35,7 +35,7 @@ public sealed class BufferTests
             from layer in new[] { "instance", "one", "own", "three" }
             from statistic in new[] { "running_mean", "running_var" }
             select $"{layer}.{statistic}",
-            set.Layout.Tensors.Where(t => t.Kind == TensorKind.Statistic).Select(t => t.Name).Order());
+            set.Layout.Tensors.Where(t => t.Role == TensorRole.Statistic).Select(t => t.Name).Order());
     }
 
     [Fact]

@@ -30,7 +30,7 @@ public sealed class DifferentDataTests
         Assert.Equal(["w", .. moments], set.Names());
         Assert.Equal(
             moments.Where(moment => moment.Contains("sq", StringComparison.Ordinal)),
-            set.Layout.Tensors.Where(tensor => tensor.Kind == TensorKind.Statistic).Select(tensor => tensor.Name));
+            set.Layout.Tensors.Where(tensor => tensor.Role == TensorRole.SecondMoment).Select(tensor => tensor.Name));
         Step();
         Step();
         set.Load();

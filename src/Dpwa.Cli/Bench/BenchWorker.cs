@@ -240,7 +240,7 @@ internal sealed class BenchModel : IParameterSet
         Layout = new(Enumerable.Range(0, tensors).SelectMany(i =>
         {
             long length = (elements * (i + 1) / tensors) - (elements * i / tensors);
-            return ParameterLayout.Split(new($"tensor{i}", [length], ElementType.Float32, TensorKind.Parameter));
+            return ParameterLayout.Split(new($"tensor{i}", [length], ElementType.Float32, TensorRole.Parameter));
         }));
         _tensors = [.. Layout.Tensors.Select(tensor => new float[tensor.Elements])];
         foreach (float[] tensor in _tensors)

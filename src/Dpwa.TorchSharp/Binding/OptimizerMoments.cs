@@ -1,11 +1,10 @@
 using System.Reflection;
-using Dpwa.Model;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Binding;
 
-/// <summary>Finds the <see cref="Moments" /> that optimizers keep for each parameter.</summary>
+/// <summary>Finds the <see cref="Model.OptimizerState" /> that optimizers keep for each parameter.</summary>
 internal static class OptimizerMoments
 {
     /// <summary>
@@ -18,8 +17,8 @@ internal static class OptimizerMoments
            from field in trained.State.GetType().GetFields(BindingFlags.Public | BindingFlags.Instance)
            let moment = field.GetValue(trained.State) as Tensor
            where moment is not null && moment.shape.SequenceEqual(parameter.Tensor.shape) && IsUsed(field.Name, trained.Options)
-           let name = Moments.Name(field.Name, parameter.Name)
-           select new SelectedTensor(name, moment, Moments.Kind(name)),
+           let name = Model.OptimizerState.Name(field.Name, parameter.Name)
+           select new SelectedTensor(name, moment, Model.OptimizerState.RoleOf(field.Name)),
     ];
 
     /// <summary>Whether at least one parameter of a module belongs to the optimizers.</summary>

@@ -6,7 +6,7 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp.Binding;
 
 /// <summary>A tensor of the model that can be exchanged.</summary>
-internal sealed record SelectedTensor(string Name, Tensor Tensor, TensorKind? Kind)
+internal sealed record SelectedTensor(string Name, Tensor Tensor, TensorRole? Role)
 {
     /// <summary>
     /// Describes the tensor for the core. The address is known only in host memory. On a device,
@@ -16,7 +16,7 @@ internal sealed record SelectedTensor(string Name, Tensor Tensor, TensorKind? Ki
     {
         string type = Tensor.dtype == ScalarType.Byte ? "uint8" : Tensor.dtype.ToString().ToLowerInvariant();
         nint address = withAddress && Tensor.device_type == DeviceType.CPU ? HostMemory.AddressOf(Tensor) : 0;
-        return new(Name, Kind, type, Tensor.shape, Tensor.is_sparse ? Tensor.shape : Tensor.stride(), address);
+        return new(Name, Role, type, Tensor.shape, Tensor.is_sparse ? Tensor.shape : Tensor.stride(), address);
     }
 }
 
@@ -50,7 +50,7 @@ internal sealed class TensorSelection
         {
             _frozen.UnionWith(
                 from p in module.named_parameters()
-                where !p.parameter.requires_grad && ModelTensor.KindOf(p.name, isTrained: false, isBuffer: false) == TensorKind.Parameter
+                where !p.parameter.requires_grad && ModelTensor.RoleOf(p.name, isTrained: false, isBuffer: false) == TensorRole.Parameter
                 select p.name);
         }
 
@@ -114,7 +114,7 @@ internal sealed class TensorSelection
     /// <summary>Also finds a tensor that the module shares under another name.</summary>
     public bool Has(string name) => _module.get_parameter(name) is not null || _module.get_buffer(name) is not null;
 
-    public bool IsTrained(SelectedTensor tensor) => tensor.Kind == TensorKind.Statistic || tensor.Tensor.requires_grad || _includesFrozen;
+    public bool IsTrained(SelectedTensor tensor) => tensor.Role == TensorRole.Statistic || tensor.Tensor.requires_grad || _includesFrozen;
 
     /// <summary>
     /// Returns the names of the parameters that were frozen when this selection was created and are trained now.
@@ -137,14 +137,14 @@ internal sealed class TensorSelection
         IEnumerable<SelectedTensor> parameters =
             from p in _module.named_parameters()
             where !_frozen.Contains(p.name)
-            select new SelectedTensor(p.name, p.parameter, ModelTensor.KindOf(p.name, p.parameter.requires_grad, isBuffer: false));
+            select new SelectedTensor(p.name, p.parameter, ModelTensor.RoleOf(p.name, p.parameter.requires_grad, isBuffer: false));
         return parameters.Concat(Buffers()).Where(tensor => tensor.Describe().IsCandidate);
     }
 
     /// <summary>Returns the buffers, without non-persistent ones, which the model computes itself.</summary>
     private IEnumerable<SelectedTensor> Buffers() =>
         from b in _module.named_buffers(recurse: true, include_nonpersistent: false)
-        select new SelectedTensor(b.name, b.buffer, ModelTensor.KindOf(b.name, isTrained: false, isBuffer: true));
+        select new SelectedTensor(b.name, b.buffer, ModelTensor.RoleOf(b.name, isTrained: false, isBuffer: true));
 
     /// <summary>Returns the reason why the tensor cannot be exchanged; null if it can.</summary>
     private static string? Problem(SelectedTensor selected) =>

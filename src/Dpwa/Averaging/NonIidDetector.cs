@@ -48,7 +48,7 @@ internal sealed class NonIidDetector
         double sum = 0, squared = 0, learned = 0;
         foreach (Piece piece in layout.Pieces)
         {
-            if (piece is not { Start: 0, IsMoment: false, Tensor: { Type: ElementType.Float32, Kind: TensorKind.Parameter } })
+            if (piece is not { Start: 0, IsMoment: false, Tensor: { Type: ElementType.Float32, Role: TensorRole.Parameter } })
                 continue;
             Piece sample = piece with { Length = Math.Min(piece.Length, most * sizeof(float)) };
             ReadOnlySpan<float> now = MemoryMarshal.Cast<byte, float>(sample.In(newest)),

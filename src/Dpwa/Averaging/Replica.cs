@@ -144,7 +144,7 @@ internal sealed class Replica(SnapshotStore store, OutlierFilter guard) : IDispo
             average,
             Newest!,
             own,
-            static piece => piece is { IsMoment: false, Tensor.Kind: TensorKind.Parameter } ? sample : 0);
+            static piece => piece is { IsMoment: false, Tensor.Role: TensorRole.Parameter } ? sample : 0);
         double larger = Math.Max(distance.OwnSize, distance.PeerSize), smaller = Math.Min(distance.OwnSize, distance.PeerSize);
 
         // The distance of random weights with two seeds is √2 times their norm. Models that started from zeros have
@@ -202,7 +202,7 @@ internal sealed class Replica(SnapshotStore store, OutlierFilter guard) : IDispo
             bool isUsable = HasRemoteUpdates
                 ? Mixing.Add(x, piece.In(Newest!), piece.In(_taken!), to, piece.Tensor, nonTemporal)
                 : FiniteCopy.Copy(x, to, piece.Tensor.Type, nonTemporal);
-            if (!isUsable && piece.Tensor.Kind == TensorKind.Statistic && Newest is not null)
+            if (!isUsable && piece.Tensor.Role is TensorRole.Statistic or TensorRole.SecondMoment && Newest is not null)
             {
                 // One bad batch can spoil a running variance for good. That must not cost what the weights have learned.
                 piece.In(Newest).CopyTo(x);

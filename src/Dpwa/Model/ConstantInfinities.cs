@@ -40,7 +40,7 @@ internal sealed class ConstantInfinities
             Span<byte> value = model.Segment(tensor).Slice(offset, info.Type.Size());
             if (FiniteCopy.IsFinite(value, info.Type))
                 _values.RemoveAt(i);
-            else if (info.Kind == TensorKind.Statistic && info.Name.EndsWith("var", StringComparison.Ordinal))
+            else if (info.Role == TensorRole.Statistic && info.Name.EndsWith("var", StringComparison.Ordinal))
                 WriteOne(value, info.Type);
             else
                 value.Clear();
@@ -65,7 +65,7 @@ internal sealed class ConstantInfinities
             ReadOnlySpan<byte> value = values.Slice(offset, size);
 
             // A parameter that is NaN is no constant but a mistake, which the worker reports.
-            if (FiniteCopy.IsFinite(value, info.Type) || (info.Kind == TensorKind.Parameter && double.IsNaN(info.Type.Read(value))))
+            if (FiniteCopy.IsFinite(value, info.Type) || (info.Role == TensorRole.Parameter && double.IsNaN(info.Type.Read(value))))
                 continue;
             ulong bits = 0;
             value.CopyTo(MemoryMarshal.AsBytes(new Span<ulong>(ref bits)));

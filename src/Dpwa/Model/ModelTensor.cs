@@ -5,12 +5,12 @@ namespace Dpwa.Model;
 /// workers of different frameworks select the same ones.
 /// </summary>
 /// <param name="Name">The name, as in PyTorch's <c>named_parameters()</c> and <c>named_buffers()</c>.</param>
-/// <param name="Kind">How it is averaged; null for a buffer that belongs to its worker.</param>
+/// <param name="Role">How it is averaged; null for a buffer that belongs to its worker.</param>
 /// <param name="Type">PyTorch's name of the element type, such as <c>float32</c>.</param>
 /// <param name="Shape">The dimensions.</param>
 /// <param name="Strides">The distances between neighbors in each dimension, in elements.</param>
 /// <param name="Address">The address of the first element; 0 if it is unknown.</param>
-internal sealed record ModelTensor(string Name, TensorKind? Kind, string Type, long[] Shape, long[] Strides, nint Address)
+internal sealed record ModelTensor(string Name, TensorRole? Role, string Type, long[] Shape, long[] Strides, nint Address)
 {
     private static readonly string[] Counting = ["bool", "uint8", "int8", "uint16", "int16", "uint32", "int32", "uint64", "int64"];
 
@@ -29,13 +29,13 @@ internal sealed record ModelTensor(string Name, TensorKind? Kind, string Type, l
     /// true if the tensor has something to average. Integers and Booleans (counters, masks) have no meaningful mean,
     /// and empty tensors none at all.
     /// </summary>
-    public bool IsCandidate => Kind is not null && !Counting.Contains(Type) && Elements != 0;
+    public bool IsCandidate => Role is not null && !Counting.Contains(Type) && Elements != 0;
 
     /// <summary>
     /// true for a buffer that is not averaged and that the worker names at its start. Nobody expects a mean of BatchNorm's
     /// counters.
     /// </summary>
-    public bool IsOwnBuffer => Kind is null && Elements != 0 && !Name.EndsWith("num_batches_tracked", StringComparison.Ordinal);
+    public bool IsOwnBuffer => Role is null && Elements != 0 && !Name.EndsWith("num_batches_tracked", StringComparison.Ordinal);
 
     /// <summary>
     /// The reason why the tensor cannot be exchanged, as the end of a sentence; null if it can.
@@ -46,7 +46,7 @@ internal sealed record ModelTensor(string Name, TensorKind? Kind, string Type, l
         : null;
 
     /// <summary>The description for the layout, before large tensors are split.</summary>
-    public TensorInfo Info => new(Name, [.. Shape], Element!.Value, Kind!.Value);
+    public TensorInfo Info => new(Name, [.. Shape], Element!.Value, Role!.Value);
 
     /// <summary>Throws if the tensor cannot be exchanged.</summary>
     /// <exception cref="ArgumentException">The message names the tensor and says why.</exception>
@@ -64,10 +64,10 @@ internal sealed record ModelTensor(string Name, TensorKind? Kind, string Type, l
     /// <param name="name">The name of the tensor.</param>
     /// <param name="isTrained">true for a parameter that is trained; false for a frozen one and for a buffer.</param>
     /// <param name="isBuffer">true for a buffer.</param>
-    public static TensorKind? KindOf(string name, bool isTrained, bool isBuffer) =>
-        !isTrained && name[(name.LastIndexOf('.') + 1)..] is "running_mean" or "running_var" ? TensorKind.Statistic
+    public static TensorRole? RoleOf(string name, bool isTrained, bool isBuffer) =>
+        !isTrained && name[(name.LastIndexOf('.') + 1)..] is "running_mean" or "running_var" ? TensorRole.Statistic
         : isBuffer ? null
-        : TensorKind.Parameter;
+        : TensorRole.Parameter;
 
     /// <summary>Returns the exception for a tensor that cannot be exchanged.</summary>
     /// <param name="problem">The reason, as the end of a sentence.</param>

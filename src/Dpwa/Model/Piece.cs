@@ -10,30 +10,28 @@ namespace Dpwa.Model;
 /// <param name="Start">The offset of the piece in the tensor.</param>
 /// <param name="Offset">The offset of the piece in a payload.</param>
 /// <param name="Length">The length in bytes; whole elements.</param>
-/// <param name="IsMoment">Whether the tensor is a moment of an optimizer.</param>
-internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, long Offset, int Length, bool IsMoment)
+internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, long Offset, int Length)
 {
     private const int Longest = 256 * 1024;
 
     /// <summary>Returns the pieces of a layout, in order.</summary>
     public static ImmutableArray<Piece> Of(ParameterLayout layout)
     {
-        // A parameter may be called "bias of layer 2".
-        HashSet<string> names = [.. layout.Tensors.Select(tensor => tensor.Name)];
         ImmutableArray<Piece>.Builder pieces = ImmutableArray.CreateBuilder<Piece>(layout.Tensors.Length);
         foreach ((int index, TensorInfo tensor) in layout.Tensors.Index())
         {
-            bool isMoment = Moments.IsMoment(tensor.Name) && names.Contains(Moments.Parameter(tensor.Name));
             for (int start = 0, length; start < tensor.ByteLength; start += length)
             {
                 long offset = layout.Offset(index) + start, inSegment = IPayload.SegmentSize - offset % IPayload.SegmentSize;
                 length = (int)Math.Min(Longest, Math.Min(inSegment, tensor.ByteLength - start));
-                pieces.Add(new(index, tensor, start, offset, length, isMoment));
+                pieces.Add(new(index, tensor, start, offset, length));
             }
         }
 
         return pieces.ToImmutable();
     }
+
+    public bool IsMoment => Tensor.IsOptimizerState;
 
     /// <summary>The offset in a payload after the last byte.</summary>
     public long End => Offset + Length;

@@ -34,7 +34,7 @@ internal static class ParameterSketch
         Span<float> widened = stackalloc float[Length];
         foreach (Piece piece in snapshot.Layout.Pieces)
         {
-            if (piece.IsMoment || piece.Tensor.Kind != TensorKind.Parameter)
+            if (piece.IsMoment || piece.Tensor.Role != TensorRole.Parameter)
                 continue;
             int bytes = Length * piece.Tensor.Type.Size();
             for (ReadOnlySpan<byte> rest = piece.In(snapshot); !rest.IsEmpty; block++)

@@ -143,7 +143,7 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
         if (_warnedBatchNorm || worker.Method is not AdPsgd { DataDiffer: true })
             return;
         _warnedBatchNorm = true;
-        if (Layout.Pieces.Any(static piece => piece is { IsMoment: false, Tensor.Kind: TensorKind.Statistic }))
+        if (Layout.Pieces.Any(static piece => piece is { IsMoment: false, Tensor.Role: TensorRole.Statistic }))
             Log.BatchNormWithOwnData();
     }
 

@@ -11,9 +11,9 @@ public class DistanceGuardTests
 {
     private static readonly ElementType[] Types = [ElementType.Float32, ElementType.Float64, ElementType.Float16, ElementType.BFloat16];
 
-    public static TheoryData<string, TensorKind, bool> Models => new(
+    public static TheoryData<string, TensorRole, bool> Models => new(
         from type in Types
-        from kind in Enum.GetValues<TensorKind>()
+        from kind in new[] { TensorRole.Parameter, TensorRole.Statistic }
         from arrives in new[] { false, true }
         select (type.ToString(), kind, arrives));
 
@@ -23,7 +23,7 @@ public class DistanceGuardTests
     /// <param name="arrives">true to average while the peer's model arrives; false to do it afterwards.</param>
     [Theory]
     [MemberData(nameof(Models))]
-    public void A_damaged_model_is_rejected(string type, TensorKind kind, bool arrives)
+    public void A_damaged_model_is_rejected(string type, TensorRole kind, bool arrives)
     {
         var layout = new ParameterLayout([new TensorInfo("weight", [70], Enum.Parse<ElementType>(type), kind)]);
         var random = new Random(1);

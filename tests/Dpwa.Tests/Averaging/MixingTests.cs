@@ -50,7 +50,7 @@ public class MixingTests
     public void Training_during_an_exchange_is_not_lost() => Gen.Select(Models, Gen.Double[0, 1]).Sample((m, a) =>
     {
         float[] mixed = [.. m.X];
-        var weights = new TensorInfo("", [mixed.Length], ElementType.Float32, TensorKind.Parameter);
+        var weights = new TensorInfo("", [mixed.Length], ElementType.Float32, TensorRole.Parameter);
         Mixing.Average(Bytes(mixed), Bytes(mixed), Bytes(m.Peer), Bytes(m.Own), a, weights, nonTemporal: false, out _);
         for (int i = 0; i < mixed.Length; i++)
             Assert.Equal(m.X[i] + a * (m.Peer[i] - m.Own[i]), mixed[i], 1e-2);
@@ -66,7 +66,7 @@ public class MixingTests
         foreach (ElementType type in Enum.GetValues<ElementType>())
         {
             byte[] mixed = Of(x, type);
-            var variance = new TensorInfo("", [37], type, TensorKind.Statistic);
+            var variance = new TensorInfo("", [37], type, TensorRole.Statistic);
             Assert.True(Mixing.Add(mixed, Of(newest, type), Of(before, type), to: default, variance));
             Assert.All(Decode(mixed, type), value => Assert.Equal(expected, value));
         }

@@ -49,8 +49,8 @@ public class UpdateCycleTests
     public void Statistics_are_averaged_too()
     {
         var layout = new ParameterLayout([
-            new("weight", [3], ElementType.Float32, TensorKind.Parameter),
-            new("running_var", [3], ElementType.Float32, TensorKind.Statistic)]);
+            new("weight", [3], ElementType.Float32, TensorRole.Parameter),
+            new("running_var", [3], ElementType.Float32, TensorRole.Statistic)]);
         var cluster = new VirtualCluster(Options, layout, seed: 1);
         cluster.UpdateSend(1, 1);
         cluster.UpdateSend(0, 1);

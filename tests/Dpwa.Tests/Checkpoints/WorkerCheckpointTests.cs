@@ -176,10 +176,10 @@ public sealed class WorkerCheckpointTests : IDisposable
         }
 
         public ParameterLayout Layout { get; } = new([
-            new("half", [4], ElementType.Float16, TensorKind.Parameter),
-            new("bfloat", [3], ElementType.BFloat16, TensorKind.Statistic),
-            new("float", [], ElementType.Float32, TensorKind.Parameter),
-            new("double", [1, 2], ElementType.Float64, TensorKind.Parameter)]);
+            new("half", [4], ElementType.Float16, TensorRole.Parameter),
+            new("bfloat", [3], ElementType.BFloat16, TensorRole.Statistic),
+            new("float", [], ElementType.Float32, TensorRole.Parameter),
+            new("double", [1, 2], ElementType.Float64, TensorRole.Parameter)]);
 
         public byte[] Bytes => [.. _values.SelectMany(v => v)];
 

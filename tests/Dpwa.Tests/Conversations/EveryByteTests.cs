@@ -13,7 +13,7 @@ public class EveryByteTests
     private const int Bytes = 450;
 
     private static readonly ParameterLayout Layout = new(
-        [new("weight", [16], ElementType.Float32, TensorKind.Parameter), new("mean", [5], ElementType.Float32, TensorKind.Statistic)]);
+        [new("weight", [16], ElementType.Float32, TensorRole.Parameter), new("mean", [5], ElementType.Float32, TensorRole.Statistic)]);
 
     public static MatrixTheoryData<string, string> Cases => new(["ad-psgd", "difference", "gosgd", "dpwa"], ["cut", "damage", "silence"]);
 

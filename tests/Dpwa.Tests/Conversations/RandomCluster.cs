@@ -145,7 +145,7 @@ internal sealed class RandomCluster
 
     private ParameterLayout DrawLayout()
     {
-        TensorInfo Tensor(string name, ElementType type, TensorKind kind = TensorKind.Parameter) =>
+        TensorInfo Tensor(string name, ElementType type, TensorRole kind = TensorRole.Parameter) =>
             new(name, [_plan.Next(1, 80)], type, kind);
 
         // Only a model without 16-bit values is averaged while it arrives.
@@ -153,7 +153,7 @@ internal sealed class RandomCluster
         [
             Tensor("weight", ElementType.Float32),
             Tensor("double", ElementType.Float64),
-            Tensor("mean", ElementType.Float32, TensorKind.Statistic),
+            Tensor("mean", ElementType.Float32, TensorRole.Statistic),
             Tensor("last", _plan.Next(2) == 0 ? ElementType.BFloat16 : ElementType.Float32),
         ]);
     }

@@ -88,8 +88,8 @@ public class UnusualValuesTests
 
         public ParameterLayout Layout { get; } =
             new([
-                new("weight", [1], ElementType.Float32, TensorKind.Parameter),
-                new("running_var", [1], ElementType.Float32, TensorKind.Statistic),
+                new("weight", [1], ElementType.Float32, TensorRole.Parameter),
+                new("running_var", [1], ElementType.Float32, TensorRole.Statistic),
             ]);
 
         public float Weight { get => _values[0]; set => _values[0] = value; }

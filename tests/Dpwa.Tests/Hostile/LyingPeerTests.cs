@@ -170,7 +170,7 @@ public class LyingPeerTests
     [Fact]
     public Task Names_of_tensors_are_logged_without_their_control_characters() =>
         IsOtherModel(
-            new ParameterLayout([new("\u001b[2J\nx", [1], ElementType.Float32, TensorKind.Parameter)]).Encode(), " [2J x float32[1] there");
+            new ParameterLayout([new("\u001b[2J\nx", [1], ElementType.Float32, TensorRole.Parameter)]).Encode(), " [2J x float32[1] there");
 
     [Fact]
     public async Task A_peer_that_lies_about_its_model_is_rejected()

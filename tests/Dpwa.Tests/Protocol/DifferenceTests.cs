@@ -125,7 +125,7 @@ public class DifferenceTests
     {
         bool[] areMoments = [.. names.Select(name => name.Split(" of ") is [_, "w" or "b"])];
         TensorInfo[] tensors = [.. names.Zip(areMoments, (name, isMoment) => new TensorInfo(
-            name, [Length], ElementType.Float32, isMoment ? Moments.Kind(name) : TensorKind.Parameter))];
+            name, [Length], ElementType.Float32, isMoment ? OptimizerState.RoleOf(OptimizerState.Split(name).Key) : TensorRole.Parameter))];
         VirtualCluster cluster = Cluster(PayloadCodec.Difference, 1, layout: new(tensors));
         for (int i = 0; i < cluster.Count; i++)
         {
@@ -152,8 +152,8 @@ public class DifferenceTests
     {
         TensorInfo[] tensors =
         [
-            new("w", [Length], ElementType.Float32, TensorKind.Parameter),
-            new("exp_avg_sq of w", [Length], ElementType.Float32, TensorKind.Statistic),
+            new("w", [Length], ElementType.Float32, TensorRole.Parameter),
+            new("exp_avg_sq of w", [Length], ElementType.Float32, TensorRole.SecondMoment),
         ];
         VirtualCluster cluster = Cluster(PayloadCodec.Float32, 1, layout: new(tensors));
         for (int step = 0; step < 40; step++)

@@ -13,9 +13,9 @@ internal static class GoldenFrames
 {
     public static readonly ParameterLayout Layout = new(
     [
-        new TensorInfo("layer.weight", [2, 3], ElementType.Float32, TensorKind.Parameter),
-        new TensorInfo("norm.running_var", [], ElementType.Float64, TensorKind.Statistic),
-        new TensorInfo("größe", [1], ElementType.BFloat16, TensorKind.Parameter),
+        new TensorInfo("layer.weight", [2, 3], ElementType.Float32, TensorRole.Parameter),
+        new TensorInfo("norm.running_var", [], ElementType.Float64, TensorRole.Statistic),
+        new TensorInfo("größe", [1], ElementType.BFloat16, TensorRole.Parameter),
     ]);
 
     private static readonly MessageHeader Asking = new()

@@ -9,7 +9,7 @@ public class ParameterLayoutTests
         from name in Gen.String[Gen.Char['a', 'z'], 0, 12]
         from shape in Gen.Long[1, 9].Array[0, 4]
         from type in Gen.Enum<ElementType>()
-        from kind in Gen.Enum<TensorKind>()
+        from kind in Gen.Enum<TensorRole>()
         select new TensorInfo(name, [.. shape], type, kind);
 
     private static readonly Gen<ParameterLayout> Layouts =
@@ -52,11 +52,11 @@ public class ParameterLayoutTests
     {
         ParameterLayout mine = Of("b", [3]);
         Assert.Equal("tensor 1 is b float32[3] here and b float16[4] there", mine.FirstDifference(Of("b", [4], ElementType.Float16)));
-        Assert.Contains("statistic", mine.FirstDifference(Of("b", [3], kind: TensorKind.Statistic)), StringComparison.OrdinalIgnoreCase);
+        Assert.Contains("statistic", mine.FirstDifference(Of("b", [3], kind: TensorRole.Statistic)), StringComparison.OrdinalIgnoreCase);
         Assert.Equal("b float32[3] exists only here", mine.FirstDifference(new(mine.Tensors[..1])));
 
         static ParameterLayout Of(
-            string name, long[] shape, ElementType type = ElementType.Float32, TensorKind kind = TensorKind.Parameter) =>
-            new([new("a", [2], ElementType.Float32, TensorKind.Parameter), new(name, [.. shape], type, kind)]);
+            string name, long[] shape, ElementType type = ElementType.Float32, TensorRole kind = TensorRole.Parameter) =>
+            new([new("a", [2], ElementType.Float32, TensorRole.Parameter), new(name, [.. shape], type, kind)]);
     }
 }

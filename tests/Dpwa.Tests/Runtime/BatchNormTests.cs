@@ -9,14 +9,14 @@ public class BatchNormTests
     private const int Length = 300, Warning = 45;
 
     [Theory(Timeout = 60_000)]
-    [InlineData(true, "running_mean", 2)]
-    [InlineData(true, "exp_avg_sq of weight", 0)]
-    [InlineData(false, "running_mean", 0)]
-    public async Task A_model_with_BatchNorm_is_warned_of_once_if_the_workers_data_differ(bool differ, string statistic, int warnings)
+    [InlineData(true, TensorRole.Statistic, 2)]
+    [InlineData(true, TensorRole.SecondMoment, 0)]
+    [InlineData(false, TensorRole.Statistic, 0)]
+    public async Task A_model_with_BatchNorm_is_warned_of_once_if_the_workers_data_differ(bool differ, TensorRole role, int warnings)
     {
         ParameterLayout layout = new([
-            new("weight", [Length], ElementType.Float32, TensorKind.Parameter),
-            new(statistic, [3], ElementType.Float32, TensorKind.Statistic),
+            new("weight", [Length], ElementType.Float32, TensorRole.Parameter),
+            new("other", [3], ElementType.Float32, role),
         ]);
         var logs = new RecordingLogs();
         DpwaOptions options = GossipMethods.Options("ad-psgd") with { LoggerFactory = logs, Transport = TransportChoice.Tcp };

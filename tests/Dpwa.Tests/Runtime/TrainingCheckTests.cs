@@ -37,8 +37,8 @@ public class TrainingCheckTests
         private readonly byte[][] _values = [new byte[frozen * sizeof(float)], new byte[trained * sizeof(float)]];
 
         public ParameterLayout Layout { get; } = new([
-            new("encoder.weight", [frozen], ElementType.Float32, TensorKind.Parameter),
-            new("head.weight", [trained], ElementType.Float32, TensorKind.Parameter)]);
+            new("encoder.weight", [frozen], ElementType.Float32, TensorRole.Parameter),
+            new("head.weight", [trained], ElementType.Float32, TensorRole.Parameter)]);
 
         public Span<byte> Segment(int index) => _values[index];
 

@@ -8,10 +8,10 @@ namespace Dpwa.Tests.Snapshots;
 public class SnapshotTests
 {
     private static readonly ParameterLayout Layout = new([
-        new("a", [3], ElementType.Float32, TensorKind.Parameter),
-        new("b", [5], ElementType.Float16, TensorKind.Parameter),
-        new("c", [7], ElementType.Float64, TensorKind.Statistic),
-        new("d", [9], ElementType.BFloat16, TensorKind.Parameter)]);
+        new("a", [3], ElementType.Float32, TensorRole.Parameter),
+        new("b", [5], ElementType.Float16, TensorRole.Parameter),
+        new("c", [7], ElementType.Float64, TensorRole.Statistic),
+        new("d", [9], ElementType.BFloat16, TensorRole.Parameter)]);
 
     [Fact]
     public void A_leased_snapshot_is_never_given_out_to_write()

@@ -59,12 +59,12 @@ public class SketchTests
     {
         var layout = new ParameterLayout(
         [
-            new TensorInfo("a", [3], ElementType.Float32, TensorKind.Parameter),
-            new TensorInfo("s", [2], ElementType.Float32, TensorKind.Statistic),
-            new TensorInfo("b", [2], ElementType.Float64, TensorKind.Parameter),
-            new TensorInfo("c", [2], ElementType.BFloat16, TensorKind.Parameter),
-            new TensorInfo("d", [2], ElementType.Float16, TensorKind.Parameter),
-            new TensorInfo("momentum_buffer of a", [3], ElementType.Float32, TensorKind.Parameter),
+            new TensorInfo("a", [3], ElementType.Float32, TensorRole.Parameter),
+            new TensorInfo("s", [2], ElementType.Float32, TensorRole.Statistic),
+            new TensorInfo("b", [2], ElementType.Float64, TensorRole.Parameter),
+            new TensorInfo("c", [2], ElementType.BFloat16, TensorRole.Parameter),
+            new TensorInfo("d", [2], ElementType.Float16, TensorRole.Parameter),
+            new TensorInfo("momentum_buffer of a", [3], ElementType.Float32, TensorRole.Parameter),
         ]);
         var snapshot = new Snapshot(layout);
         Write<float>(0, [1, 2, 3]);

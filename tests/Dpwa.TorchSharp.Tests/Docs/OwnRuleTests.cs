@@ -57,7 +57,7 @@ public class OwnRuleTests
     {
         private readonly byte[] _memory = BitConverter.GetBytes(number);
 
-        public ParameterLayout Layout { get; } = new([new("x", [1], ElementType.Float32, TensorKind.Parameter)]);
+        public ParameterLayout Layout { get; } = new([new("x", [1], ElementType.Float32, TensorRole.Parameter)]);
 
         public float Number => BitConverter.ToSingle(_memory);
 

@@ -15,9 +15,9 @@ internal sealed class CheckpointTarget : FuzzTarget
     private static readonly DpwaOptions Options = new() { Nodes = [new("w1", "127.0.0.1", 0)], Transport = TransportChoice.Tcp };
     private static readonly ParameterLayout Layout = new(
     [
-        new TensorInfo("weight", [2, 3], ElementType.Float32, TensorKind.Parameter),
-        new TensorInfo("running_var", [], ElementType.Float64, TensorKind.Statistic),
-        new TensorInfo("größe", [1], ElementType.BFloat16, TensorKind.Parameter),
+        new TensorInfo("weight", [2, 3], ElementType.Float32, TensorRole.Parameter),
+        new TensorInfo("running_var", [], ElementType.Float64, TensorRole.Statistic),
+        new TensorInfo("größe", [1], ElementType.BFloat16, TensorRole.Parameter),
     ]);
 
     private readonly string _path = Path.Combine(Path.GetTempPath(), $"dpwa-fuzz-{Environment.ProcessId}.safetensors");
