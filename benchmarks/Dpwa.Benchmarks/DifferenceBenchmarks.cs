@@ -1,7 +1,7 @@
 using System.Runtime.InteropServices;
 using BenchmarkDotNet.Attributes;
+using Dpwa.Codecs;
 using Dpwa.Model;
-using Dpwa.Model.Codecs;
 
 namespace Dpwa.Benchmarks;
 
@@ -16,7 +16,7 @@ public class DifferenceBenchmarks
     private readonly float[] _copy = new float[Elements];
     private Model _model = null!;
     private Snapshot _own = null!;
-    private QuantizedTransfer _differences = null!;
+    private QuantizedCodec _differences = null!;
     private byte[] _encoded = null!;
     private IncomingPayload _theirs = null!;
 
@@ -26,13 +26,13 @@ public class DifferenceBenchmarks
         _model = new Model(Elements);
         _own = new Snapshot(_model.Layout);
         Dpwa.Averaging.ModelUpdate.Publish(_model, _own);
-        _differences = new QuantizedTransfer(_model.Layout);
-        byte[] scales = QuantizedTransfer.FirstScales(_model.Layout);
+        _differences = new QuantizedCodec(_model.Layout);
+        byte[] scales = QuantizedCodec.FirstScales(_model.Layout);
         _differences.Propose(scales, scales);
-        scales.CopyTo(_differences.Theirs.Segment(0));
+        scales.CopyTo(_differences.PeerScales.Segment(0));
         _theirs = new IncomingPayload(new PayloadBuffer(_own.Length), _model.Layout, giveBack: null);
         using var all = new MemoryStream();
-        _differences.Begin(_own, seed: 1, withMoments: true);
+        _differences.Begin(_own, _theirs, seed: 1);
         while (_differences.Encode() is { IsEmpty: false } piece)
             all.Write(piece.Span);
         _encoded = all.ToArray();
@@ -44,7 +44,7 @@ public class DifferenceBenchmarks
     [Benchmark]
     public long Encode()
     {
-        _differences.Begin(_own, seed: 1, withMoments: true);
+        _differences.Begin(_own, _theirs, seed: 1);
         long sent = 0;
         while (_differences.Encode() is { IsEmpty: false } piece)
             sent += piece.Length;
@@ -54,13 +54,13 @@ public class DifferenceBenchmarks
     [Benchmark]
     public int Decode()
     {
-        _differences.Begin(_own, seed: 1, withMoments: true);
+        _differences.Begin(_own, _theirs, seed: 1);
         int at = 0;
-        while (_differences.Next is { IsEmpty: false } next)
+        while (_differences.Input is { IsEmpty: false } next)
         {
             _encoded.AsSpan(at, next.Length).CopyTo(next.Span);
             at += next.Length;
-            _differences.Decode(next.Length, _theirs);
+            _differences.Decode(next.Length);
         }
 
         return at;

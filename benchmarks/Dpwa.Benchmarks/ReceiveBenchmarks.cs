@@ -1,5 +1,6 @@
 using System.IO.Hashing;
 using BenchmarkDotNet.Attributes;
+using Dpwa.Codecs;
 using Dpwa.Model;
 
 namespace Dpwa.Benchmarks;
@@ -13,6 +14,7 @@ public class ReceiveBenchmarks
     private const int Piece = 256 * 1024;
 
     private readonly XxHash3 _hash = new();
+    private readonly RawCodec _codec = new();
     private Model _model = null!;
     private IncomingPayload _body = null!;
 
@@ -37,11 +39,12 @@ public class ReceiveBenchmarks
     public bool Hash_and_scan()
     {
         _hash.Reset();
-        _body.Reset();
-        while (_body.Next is { IsEmpty: false } next)
+        _body.Reset(_body.Range);
+        _codec.Begin(own: null, _body, _body.Range);
+        while (_codec.Input is { IsEmpty: false } next)
         {
             _hash.Append(next.Span);
-            _body.Advance(next.Length);
+            _codec.Decode(next.Length);
         }
 
         return _body.IsFinite && _hash.GetCurrentHashAsUInt64() != 0;

@@ -2,6 +2,7 @@ using System.Runtime.InteropServices;
 using System.Text;
 using Dpwa.Algorithms;
 using Dpwa.Data;
+using Dpwa.Replicas;
 
 namespace Dpwa.Native;
 

@@ -1,4 +1,4 @@
-using Dpwa.Algorithms;
+using Dpwa.Replicas;
 
 namespace Dpwa.Native;
 

@@ -1,5 +1,5 @@
-using Dpwa.Algorithms;
 using Dpwa.Checkpoints;
+using Dpwa.Replicas;
 using Dpwa.TorchSharp.Checkpoints;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
-using Dpwa.Algorithms;
 using Dpwa.Checkpoints;
+using Dpwa.Replicas;
 
 namespace Dpwa;
 

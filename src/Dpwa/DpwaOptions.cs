@@ -137,6 +137,9 @@ public sealed record DpwaOptions
     /// </summary>
     public BootstrapSource Bootstrap { get; init; } = BootstrapSource.Peer;
 
+    /// <summary>The switches for the worker's own decisions (<c>policies</c>). All are on by default.</summary>
+    public PolicyOptions Policies { get; init; } = new();
+
     /// <summary>
     /// The maximum number of incoming connections (<c>max_connections</c>, default 256), and of connections that have
     /// not sent a request yet. At the limit, the connection that has been idle longest is closed; a peer's connection

@@ -31,6 +31,15 @@ internal static class ElementTypes
         _ => throw new ArgumentOutOfRangeException(nameof(type), type, "not an element type"),
     };
 
+    /// <summary>Returns the largest relative error of rounding to the type.</summary>
+    public static double Epsilon(this ElementType type) => Math.ScaleB(1, type switch
+    {
+        ElementType.Float32 => -24,
+        ElementType.Float64 => -53,
+        ElementType.Float16 => -11,
+        _ => -8,
+    });
+
     /// <summary>Returns the first element of some memory.</summary>
     public static double Read(this ElementType type, ReadOnlySpan<byte> memory) => type switch
     {

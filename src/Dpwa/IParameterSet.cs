@@ -12,7 +12,7 @@ public interface IParameterSet
     /// <summary>
     /// Returns the bytes of a tensor: exactly <see cref="TensorInfo.ByteLength"/>, contiguous, row-major,
     /// little-endian. For tensors in host memory, return that memory itself, so that averaging changes the model in
-    /// place.
+    /// place. For optimizer state that does not exist at the moment, return an empty span.
     /// </summary>
     Span<byte> Segment(int index);
 

@@ -91,6 +91,9 @@ public sealed record NodeStatus
     /// </summary>
     public IReadOnlyList<string> DuplicateNames { get; init; } = [];
 
+    /// <summary>The decisions that the worker has made by itself.</summary>
+    public WorkerDecisions Decisions { get; init; } = new();
+
     /// <summary>The state of each peer, as the worker sees it.</summary>
     public IReadOnlyList<PeerStatus> Peers { get; init; } = [];
 
@@ -154,6 +157,11 @@ public sealed record NodeStatus
         Outcomes = Outcomes ?? [],
         Sketch = Sketch ?? [],
         DuplicateNames = [.. (DuplicateNames ?? []).Select(duplicate => Clean(duplicate) ?? "")],
+        Decisions = Decisions is null ? new() : Decisions with
+        {
+            RejectedPeers = [.. (Decisions.RejectedPeers ?? []).Select(peer => Clean(peer) ?? "")],
+            TookOverFrom = Clean(Decisions.TookOverFrom),
+        },
         Peers =
             [
                 .. (Peers ?? [])

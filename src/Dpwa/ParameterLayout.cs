@@ -26,10 +26,11 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     public const long MaxTensorBytes = 1L << 30;
 
     private readonly long[] _offsets;
+    private ModelRange[]? _ranges;
 
     /// <summary>Creates a layout of these tensors, in this order.</summary>
-    /// <exception cref="ArgumentException">There is no tensor, two have the same name, a dimension is below 1, or a
-    /// tensor is longer than <see cref="MaxTensorBytes"/>.</exception>
+    /// <exception cref="ArgumentException">There is no tensor, two have the same name, a dimension is below 1, a
+    /// tensor is longer than <see cref="MaxTensorBytes"/>, or optimizer state does not come last.</exception>
     public ParameterLayout(IEnumerable<TensorInfo> tensors)
     {
         Tensors = [.. tensors];
@@ -48,6 +49,8 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
             if (tensor.ByteLength > MaxTensorBytes)
                 throw new ArgumentException(
                     $"Tensor {tensor} has more than {MaxTensorBytes} bytes; split it with ParameterLayout.Split.", nameof(tensors));
+            if (i == 0 ? tensor.IsOptimizerState : Tensors[i - 1].IsOptimizerState && !tensor.IsOptimizerState)
+                throw new ArgumentException($"Tensor {tensor} is out of order: the optimizer's state must come last.", nameof(tensors));
             _offsets[i] = offset;
             offset = checked(offset + Aligned(tensor.ByteLength));
         }
@@ -73,6 +76,8 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
 
     /// <summary>The pieces in which a model of this layout is processed. Only for a worker's own layout: a peer's may be huge.</summary>
     internal ImmutableArray<Piece> Pieces => field.IsDefault ? field = Piece.Of(this) : field;
+
+    internal bool HasOptimizerState => Tensors[^1].IsOptimizerState;
 
     /// <summary>The length of <see cref="Encode"/> in bytes.</summary>
     internal int EncodedLength { get; }
@@ -103,6 +108,17 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
 
         for (long start = 0, piece = 0; start < tensor.Elements; start += pieceElements, piece++)
             yield return tensor with { Name = $"{tensor.Name}[{piece}]", Shape = [Math.Min(pieceElements, tensor.Elements - start)] };
+    }
+
+    /// <summary>Returns the range of the model, alone or with the optimizer's state.</summary>
+    internal ModelRange Range(bool withOptimizerState)
+    {
+        _ranges ??=
+        [
+            ModelRange.Of(this, 0, Pieces.Count(piece => !piece.Tensor.IsOptimizerState)),
+            ModelRange.Of(this, 0, Pieces.Length),
+        ];
+        return _ranges[withOptimizerState ? 1 : 0];
     }
 
     /// <summary>Returns the offset of a tensor in a payload.</summary>

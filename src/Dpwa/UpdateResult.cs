@@ -56,8 +56,8 @@ internal static class UpdateOutcomes
 }
 
 /// <summary>The result of <c>UpdateWait</c>.</summary>
-/// <param name="Outcome">The outcome. The parameters have changed only if it is
-/// <see cref="UpdateOutcome.Averaged"/>.</param>
+/// <param name="Outcome">The outcome. With gossip averaging, the parameters may have changed whatever it is, because exchanges end
+/// in the background.</param>
 /// <param name="Peer">The peer of the exchange, or of its last attempt; null if none was asked.</param>
 /// <param name="Factor">The mixing factor a in [0, 1]: <c>x ← (1−a)·x + a·peer</c>; 0 if nothing was averaged.</param>
 /// <param name="PeerClock">The peer's clock when it published its parameters.</param>

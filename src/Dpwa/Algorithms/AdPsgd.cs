@@ -1,50 +1,32 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Averaging;
+using Dpwa.Codecs;
 using Dpwa.Model;
-using Dpwa.Monitoring;
 using Dpwa.Peers;
+using Dpwa.Policies;
 using Dpwa.Protocol;
+using Dpwa.Replicas;
 using Dpwa.Rpc;
 
 namespace Dpwa.Algorithms;
 
 /// <summary>
 /// Gossip averaging (AD-PSGD, arXiv 1710.06952). Two workers tell each other their shared states ŝ, and each moves its own
-/// half-way: <c>s_i ← s_i + ½(ŝ_j − ŝ_i)</c> and <c>s_j ← s_j + ½(ŝ_i − ŝ_j)</c>. The trainer waits for that only if the workers'
-/// data differ.
+/// half-way: <c>s_i ← s_i + ½(ŝ_j − ŝ_i)</c> and <c>s_j ← s_j + ½(ŝ_i − ŝ_j)</c>.
 /// </summary>
-internal sealed class AdPsgd(Worker worker, Replica state) : IExchange
+internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies policies) : IExchange
 {
     private readonly MemorySharing _sharing = new(worker);
     private readonly ReceiveBuffers _buffers = new();
-    private readonly DifferenceExchange _differing = new(worker);
+    private readonly ExchangePlanner _planner = new(worker.Layout!);
+    private readonly ScaleAgreement _scales = new(worker.Layout!);
 
     // The trainer may publish its progress meanwhile, which is added afterwards. 16-bit values would then be rounded twice.
     private readonly bool _averagesOnArrival = worker.Layout!.Tensors.All(tensor => tensor.Type.Size() > 2);
-    private ulong _takeover;
-    private bool _hasCompared;
 
     /// <summary>The peer that this worker is asking; 0 if it asks none.</summary>
     private ulong _asked;
     private bool _hasAnswer;
     private bool _isAnswering;
-
-    /// <summary>
-    /// Whether the workers seem to train on different data: both this one and the last peer notice a drift. If only this one does, or the
-    /// peer refuses its model, something is wrong with it.
-    /// </summary>
-    public bool DataDiffer => worker.HasDrift && HasPeerDrift;
-
-    /// <summary>
-    /// Whether the last peer notices a drift. Those of a slow worker do so long before itself, because they take more steps.
-    /// </summary>
-    public bool HasPeerDrift { get; private set; }
-
-    /// <summary>
-    /// Called after each exchange, for tests and tools, with the peer's message, this worker's state that has crossed it, and the
-    /// next one.
-    /// </summary>
-    public Action<MessageHeader, Snapshot, Snapshot?>? Exchanged { get; set; }
 
     /// <inheritdoc/>
     public bool IsAnswering => _isAnswering;
@@ -61,7 +43,7 @@ internal sealed class AdPsgd(Worker worker, Replica state) : IExchange
             return failure;
         TimeSpan began = worker.Now;
         using Snapshot own = BeginToAsk(peer.Id);
-        MessageHeader offer = Offer(peer.Id, own);
+        MessageHeader offer = Offer(peer, own);
         using ResponseLease answer = await worker.Connections.AskAsync(peer, offer).ConfigureAwait(false);
         try
         {
@@ -69,12 +51,19 @@ internal sealed class AdPsgd(Worker worker, Replica state) : IExchange
                 return answer.Failure;
             lock (worker.Gate)
                 _hasAnswer = true;
-            return await AverageAsync(answer.Link!, own, offer, began).ConfigureAwait(false);
+            ExchangePlan plan = PlanOfAnswer(answer.Link!, offer, own);
+            return await SwapAsync(answer.Link!, plan, own, began, isOwn: true).ConfigureAwait(false);
         }
         catch (TransportException e) when (e.Failure.Kind == FailureKind.TimedOut)
         {
+            // A raw model may take too long for this network.
             lock (worker.Gate)
-                _differing.TimedOut(peer.Id, worker.Now - began);
+            {
+                policies.Wait.Exchanged(worker.Now - began);
+                policies.Codec.Measured(worker.Now - began, isQuantized: false);
+                policies.Codec.SetDistant(peer.Id, false);
+            }
+
             throw;
         }
         finally
@@ -93,18 +82,19 @@ internal sealed class AdPsgd(Worker worker, Replica state) : IExchange
             return;
         }
 
-        using Snapshot? own = TryBeginToAnswer(link);
+        using Snapshot? own = TryBeginToAnswer(link, out MessageHeader wishes, out RefusalReason reason);
         if (own is null)
         {
-            link.Refuse(RefusalReason.Busy);
+            link.Refuse(reason);
             return;
         }
 
         try
         {
-            MessageHeader answer = _differing.Decide(link, own, Offer(link.Peer, own) with { Type = MessageType.Accepted });
+            ExchangeAction action = Takeover.Decide(own.Version, link.Theirs.Version, worker.Options);
+            MessageHeader answer = _planner.Accept(link.Theirs, wishes, action, isInMemory: link.Memory is not null);
             link.Answer(answer);
-            await AverageAsync(link, own, answer, worker.Now).ConfigureAwait(false);
+            await SwapAsync(link, _planner.PlanOf(answer, action), own, worker.Now, isOwn: false).ConfigureAwait(false);
         }
         finally
         {
@@ -114,151 +104,90 @@ internal sealed class AdPsgd(Worker worker, Replica state) : IExchange
     }
 
     /// <summary>
-    /// Both sides do this once they have agreed: the states cross, and each side averages. That counts only if both have arrived.
+    /// Both sides do this once they have a plan: the states cross, and each side commits. That counts only if both have arrived.
     /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<Failure> AverageAsync(Link link, Snapshot own, MessageHeader mine, TimeSpan began)
+    private async ValueTask<Failure> SwapAsync(Link link, ExchangePlan plan, Snapshot own, TimeSpan began, bool isOwn)
     {
-        double factor = worker.FactorFor(own, link.Theirs);
-        using IncomingPayload theirs = MemoryFor(own, factor, isInMemory: link.Memory is not null);
-        bool isOwn = mine.Type == MessageType.Offer, isDifference = (isOwn ? link.Theirs : mine).Codec == PayloadCodec.Difference;
-        if (isDifference)
-            theirs.QuantizedTransfer = await _differing.AgreeAsync(link, own, mine).ConfigureAwait(false);
+        using IncomingPayload theirs = MemoryFor(plan, own, isInMemory: link.Memory is not null);
+        QuantizedCodec? codec = plan.IsQuantized ? await _scales.AgreeAsync(link, own, theirs).ConfigureAwait(false) : null;
 
         // If the connection breaks or falls silent, these two throw, and the state stays as it was.
-        Failure failure = await link.Transfer.SwapAsync(own, theirs).ConfigureAwait(false);
+        Failure failure = await link.Transfer.SwapAsync(own, theirs, codec).ConfigureAwait(false);
         bool isConfirmed = await link.Transfer.ConfirmAsync(isGood: failure.Text is null).ConfigureAwait(false);
         if (failure.Text is not null)
             return failure;
         if (!isConfirmed)
             return new(FailureKind.Checksum, $"{link.PeerName} could not use the parameters: they were damaged in transit");
-        bool isRefused = Apply(link, theirs, own, factor, began, isOwn);
 
-        lock (worker.Gate)
-        {
-            worker.Pace.Exchanged(worker.Now - began, link.Memory is null ? isDifference : null, isOwn);
-            _differing.Exchanged(link.Peer, theirs.QuantizedTransfer, isRefused);
-        }
-
+        CommitResult result = replica.Commit(plan, theirs, link.Theirs, own, worker.EncounterWith(link.Theirs, link.Peer));
+        Note(link, plan, result, codec, began, isOwn);
+        worker.Decisions.Exchanged(plan, own.Version, link.Theirs, result);
         return default;
     }
 
     /// <summary>
-    /// Returns the memory for the peer's state: that of this worker's next one, where it is averaged while it arrives, if the two
-    /// simply average.
+    /// Returns the memory for the peer's state: if possible, that of the next one, where it is averaged while it arrives.
     /// </summary>
-    private IncomingPayload MemoryFor(Snapshot own, double factor, bool isInMemory)
-    {
-        if (_averagesOnArrival && factor == 0.5)
-        {
-            lock (worker.Writer)
-            {
-                if (state.TryReceive(own, isInMemory) is { } mean)
-                    return mean;
-            }
-        }
+    private IncomingPayload MemoryFor(in ExchangePlan plan, Snapshot own, bool isInMemory) =>
+        (_averagesOnArrival && plan.Action == ExchangeAction.Average ? replica.TryBeginAverage(plan, own, isInMemory) : null)
+        ?? _buffers.Rent(worker.Layout!, plan.Range);
 
-        return _buffers.Rent(worker.Layout!);
-    }
-
-    /// <summary>
-    /// Completes and publishes the next state, with the peer's payload, which may have been averaged while it arrived. Returns true if the
-    /// peer's model is refused because it is too far away.
-    /// </summary>
-    private bool Apply(Link link, IncomingPayload payload, Snapshot own, double factor, TimeSpan began, bool isOwn)
+    /// <summary>Gives the facts of an exchange to the policies, and its result to the trainer.</summary>
+    private void Note(Link link, in ExchangePlan plan, in CommitResult result, QuantizedCodec? codec, TimeSpan began, bool isOwn)
     {
         ref readonly MessageHeader theirs = ref link.Theirs;
-        double? timesTooFar = null;
-        bool isApplied, hasOtherWeights;
-        lock (worker.Writer)
+        bool isRejected = result.Outcome == CommitOutcome.Rejected;
+        lock (worker.Gate)
         {
-            // This worker has taken over a trained model since it offered its own. The mean with its former one must not change that.
-            if (factor == 0.5 && own.Sequence < _takeover)
-                return false;
-            Snapshot? next = factor == 0 ? null
-                : payload is StreamingAverage mean ? state.Finish(mean, theirs, own, out timesTooFar)
-                : state.Average(payload, theirs, own, factor, out timesTooFar);
-            Exchanged?.Invoke(theirs, own, next);
-            isApplied = next is not null || factor == 0;
-            hasOtherWeights = payload.QuantizedTransfer is null && IsFromOtherWeights(next, own, theirs);
-            if (isApplied)
+            if (isOwn)
+                policies.Wait.Exchanged(worker.Now - began);
+            if (link.Memory is null)
+                policies.Codec.Measured(worker.Now - began, plan.IsQuantized);
+            policies.Codec.SetDistant(link.Peer, isRejected || codec is { HasOverflowed: true });
+            if (result.Outcome is CommitOutcome.Rejected or CommitOutcome.AppliedToOutlier)
+                policies.NonIid.Disturbed();
+            link.Record?.MetInRound = worker.Round;
+            if (result.IsApplied)
             {
-                lock (worker.Gate)
-                {
-                    worker.Results.Averaged(link, factor, began, payload.QuantizedTransfer?.ByteLength ?? own.Length, isOwn);
-                    Publish(next, theirs, own, factor);
-                }
+                policies.NonIid.Exchanged(theirs is { IsNonIid: true, Rejects: false }, plan.IsQuantized);
+                policies.Isolation.Averaged();
+                worker.Results.Averaged(link, plan.Factor, began, codec?.EncodedLength ?? plan.Range.Length, isOwn);
+            }
+            else if (isOwn && result.Outcome != CommitOutcome.Stale)
+            {
+                worker.Results.Rejected(theirs, worker.Decisions.WhyNotApplied(theirs, result));
             }
         }
 
-        if (!isApplied)
-            Reject(theirs, timesTooFar, isOwn);
-        else if (factor == 1)
-            worker.Log.Visible.TookOver(worker.NameOf(theirs.Sender), theirs.Clock - own.Clock);
-        else if (hasOtherWeights)
-            worker.Log.Visible.ModelsFarApart(worker.NameOf(theirs.Sender));
-        return timesTooFar is not null;
+        if (codec is not null && !isRejected)
+            _scales.Learn(link.Peer, codec);
     }
 
-    /// <summary>Publishes the next state, with a clock that has moved like it. There is none if the peer takes over this model.</summary>
-    private void Publish(Snapshot? next, in MessageHeader theirs, Snapshot own, double factor)
+    /// <summary>Returns the plan that the peer's answer states.</summary>
+    /// <exception cref="TransportException">The peer has decided against this worker's offer.</exception>
+    private ExchangePlan PlanOfAnswer(Link link, in MessageHeader offer, Snapshot own)
     {
-        worker.Lineage = own.Version(worker.Incarnation).After(theirs.Version, factor == 0.5 ? null : factor);
-        HasPeerDrift = theirs is { HasDrift: true, Refuses: false };
-        if (next is null)
-            return;
-        worker.Clock = factor == 1 ? theirs.Clock : worker.Clock + factor * (theirs.Clock - own.Clock);
-        worker.Publish(next, worker.Newest!.Loss);
-        _takeover = factor == 1 ? next.Sequence : _takeover;
+        ExchangeAction action = Takeover.Decide(own.Version, link.Theirs.Version, worker.Options);
+        if (_planner.Respects(offer, link.Theirs, action, isInMemory: link.Memory is not null))
+            return _planner.PlanOf(link.Theirs, action);
+        link.Abort();
+        throw new TransportException(
+            new(FailureKind.Protocol, $"{link.PeerName} sends a difference or optimizer state, which this worker has not offered"));
     }
 
-    /// <summary>Reports why a state that has arrived whole was not averaged. The peer may have averaged.</summary>
-    private void Reject(in MessageHeader theirs, double? timesTooFar, bool isOwn)
-    {
-        string reason = "the average could not be written: readers hold every snapshot, or a value was not finite";
-        if (timesTooFar is { } times)
-        {
-            string peer = worker.NameOf(theirs.Sender), howFar = times < 1e6 ? $"{times:0} times" : "millions of times";
-            reason = $"the model of {peer} is suddenly {howFar} further away than usual, so it is not averaged. "
-                + "If it does not come back, lower its learning rate or restart it";
-            DpwaMeter.PeerTooFar(worker.Name);
-            worker.Log.Once("too far", peer)?.PeerTooFar(reason);
-        }
-        else
-        {
-            worker.OneSided(theirs.Sender, reason);
-        }
-
-        if (isOwn)
-        {
-            lock (worker.Gate)
-                worker.Results.Rejected(theirs, reason);
-        }
-    }
-
-    /// <summary>
-    /// Checks once, in the first exchange, whether the workers started from different weights, because they would learn badly
-    /// without any other symptom.
-    /// </summary>
-    private bool IsFromOtherWeights(Snapshot? next, Snapshot own, in MessageHeader theirs)
-    {
-        // After more steps, training alone explains the distance.
-        const double maxSteps = 20;
-        if (_hasCompared || next is null)
-            return false;
-        _hasCompared = true;
-        return Math.Max(own.Clock, theirs.Clock) <= maxSteps && state.HaveDifferentOrigins(next, own);
-    }
-
-    private MessageHeader Offer(ulong peer, Snapshot own)
+    private MessageHeader Offer(PeerRecord peer, Snapshot own)
     {
         lock (worker.Gate)
         {
-            return worker.Message(MessageType.Offer, peer, own) with
+            return worker.Message(MessageType.Offer, peer.Id, own) with
             {
                 Flags = (uint)ExchangeKind.Swap,
-                Codec = _differing.Wanted(peer),
-                Refuses = _differing.HasRefused(peer),
+                Codec = policies.Codec.WishFor(peer.Id),
+                WithOptimizerState = worker.Options.Policies.AverageOptimizerState,
+                IsNonIid = policies.NonIid.SeesBias,
+                IsIsolated = policies.Isolation.IsActive(worker.Round),
+                Rejects = peer.IsRejected,
             };
         }
     }
@@ -273,17 +202,22 @@ internal sealed class AdPsgd(Worker worker, Replica state) : IExchange
     }
 
     /// <summary>
-    /// Returns this worker's state for an exchange that a peer wants; null if it is busy. While it waits for an answer itself, it
+    /// Returns this worker's state for an exchange that a peer wants; null if it refuses. While it waits for an answer itself, it
     /// still accepts others: otherwise, workers in lockstep would all refuse each other. It may then be in two exchanges, which does
     /// no harm, because each adds only the difference of the states that have crossed. Only if two workers ask each other, on two
     /// connections, one of them refuses.
     /// </summary>
-    private Snapshot? TryBeginToAnswer(Link link)
+    private Snapshot? TryBeginToAnswer(Link link, out MessageHeader wishes, out RefusalReason reason)
     {
+        (wishes, reason) = (default, RefusalReason.Busy);
         lock (worker.Gate)
         {
             bool isAskingElsewhere = _asked != 0 && !link.IsAskedInstead;
-            if (!IsFree || worker.IsFinal || (isAskingElsewhere && (_hasAnswer || (link.Peer == _asked && link.Peer > worker.Id))))
+            bool mustYield = isAskingElsewhere && (_hasAnswer || (link.Peer == _asked && link.Peer > worker.Id));
+            if (!IsFree || worker.IsFinal || mustYield || link.Record is not { } peer)
+                return null;
+            (wishes, reason) = (Offer(peer, worker.Newest!), RefusalReason.Isolated);
+            if (LoadIsolation.KeepsApart(wishes, link.Theirs))
                 return null;
             _isAnswering = true;
             return worker.Newest!.Lease();

@@ -1,10 +1,10 @@
 using System.Numerics;
-using System.Runtime.InteropServices;
-using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
+using Dpwa.Policies;
 using Dpwa.Protocol;
+using Dpwa.Replicas;
 using Dpwa.Rpc;
 
 namespace Dpwa.Algorithms;
@@ -34,7 +34,7 @@ internal sealed class FinalMerge(Worker worker)
 
     private Member[] _order = [];
     private int _place;
-    private HashSet<ulong> _mean = [];
+    private MergeMembers _mean = MergeMembers.Of(worker.Id);
     private TimeSpan _began;
     private TimeSpan _trainersUntil;
     private TimeSpan _end;
@@ -55,8 +55,11 @@ internal sealed class FinalMerge(Worker worker)
 
     /// <summary>The workers that the mean includes, and those that are missing.</summary>
     public MergeResult Result => new(
-        _mean.Count(id => id != worker.Id),
-        [.. worker.PeerIds().Append(worker.Id).Where(id => !_mean.Contains(id)).Select(worker.NameOf)]);
+        _mean.Included.Count(id => id != worker.Id),
+        [.. worker.PeerIds().Append(worker.Id).Where(id => !_mean.Included.Contains(id)).Select(worker.NameOf)]);
+
+    /// <summary>The workers that the mean leaves out as outliers.</summary>
+    public IEnumerable<string> Outliers => _mean.Outliers.Select(worker.NameOf);
 
     private bool IsOver => worker.Now >= _end;
 
@@ -68,7 +71,6 @@ internal sealed class FinalMerge(Worker worker)
     {
         _order = [.. worker.PeerIds().Append(worker.Id).Order().Select(id => new Member(id))];
         _place = Array.FindIndex(_order, m => m.Id == worker.Id);
-        _mean = [worker.Id];
         Number = number;
 
         // Up and down the blocks, with one transfer after the other in each direction.
@@ -86,7 +88,7 @@ internal sealed class FinalMerge(Worker worker)
     public void Leave()
     {
         lock (worker.Gate)
-            (Stage, Sequence, _mean, _end) = (MergeStage.Over, 0, [worker.Id], TimeSpan.Zero);
+            (Stage, Sequence, _mean, _end) = (MergeStage.Over, 0, MergeMembers.Of(worker.Id), TimeSpan.Zero);
         _isActive = false;
     }
 
@@ -118,10 +120,10 @@ internal sealed class FinalMerge(Worker worker)
     public ValueTask AnswerAsync(Link link)
     {
         MessageHeader answer = worker.Message(MessageType.MergeState, link.Peer);
-        ulong[] mean;
+        MergeMembers mean;
         lock (worker.Gate)
-            (answer, mean) = (answer with { Flags = (uint)Stage, Sequence = Sequence }, [.. _mean]);
-        return link.AnswerAsync(answer, [.. MemoryMarshal.AsBytes<ulong>(mean)]);
+            (answer, mean) = (answer with { Flags = (uint)Stage, Sequence = Sequence }, _mean);
+        return link.AnswerAsync(answer, mean.Encode());
     }
 
     private async Task RunAsync()
@@ -151,8 +153,7 @@ internal sealed class FinalMerge(Worker worker)
         await GreetDepartedAsync().ConfigureAwait(false);
 
         // From now on, only the merge changes the state.
-        lock (worker.Writer)
-            worker.State!.Replace();
+        worker.Replica!.BeginMerge();
 
         // This worker leads its block until a worker before it fetches the block's mean.
         lock (worker.Gate)
@@ -311,45 +312,52 @@ internal sealed class FinalMerge(Worker worker)
         }
 
         peer.Failures = 0;
-        MessageHeader header = response.Header;
-        ModelVersion own = worker.Newest!.Version(worker.Incarnation);
-
-        // A worker that came too late to exchange takes over the mean of the others. If all have trained alone until now,
-        // they merge what each has learned.
-        double takeover = own.IsNew != header.Version.IsNew ? worker.FactorFor(worker.Newest, header) : 0.5;
-        double factor = overlaps ? 1 : takeover != 0.5 ? takeover : (double)peer.Mean.Count / (peer.Mean.Count + _mean.Count);
-        if (factor == 1)
-        {
-            lock (worker.Gate)
-                (worker.Lineage, worker.Clock) = (own.After(header.Version, factor), header.Clock);
-        }
 
         // Readers may hold every snapshot. Try again until one is free.
-        using IPayload theirs = response.Body!;
-        while (!TryAverage(theirs, factor, overlaps ? peer.Mean : [.. _mean, .. peer.Mean]) && !IsOver)
+        using IncomingPayload theirs = response.Body!;
+        while (!TryCommit(theirs, response.Header, peer.Mean) && !IsOver)
             await worker.PauseAsync(ShortPause).ConfigureAwait(false);
         return true;
     }
 
-    /// <summary>Averages with a peer's mean, and publishes the result. Returns false if that is not possible now.</summary>
-    /// <param name="theirs">The peer's mean.</param>
-    /// <param name="factor">Its weight.</param>
-    /// <param name="mean">The workers that the new mean includes.</param>
-    private bool TryAverage(IPayload theirs, double factor, HashSet<ulong> mean)
+    /// <summary>Merges a peer's mean into this worker's, unless one is an outlier. Returns false if that is not possible now.</summary>
+    private bool TryCommit(IncomingPayload payload, in MessageHeader theirs, MergeMembers mean)
     {
-        Replica state = worker.State!;
-        lock (worker.Writer)
-        {
-            if (state.Merge(theirs, factor) is not { } next)
-                return false;
-            lock (worker.Gate)
-            {
-                worker.Publish(next, worker.Newest!.Loss);
-                (_mean, Sequence) = (mean, next.Sequence);
-            }
+        Snapshot own = worker.Newest!;
+        ModelVersion before = own.Version;
+        bool overlaps = mean.Overlaps(_mean);
 
-            return true;
-        }
+        // A worker that came too late to exchange takes over the mean of the others.
+        ExchangeAction action = overlaps ? ExchangeAction.Adopt : Takeover.DecideInMerge(before, theirs.Version, worker.Options);
+        double share = (double)mean.Included.Count / (mean.Included.Count + _mean.Included.Count);
+        var plan = new ExchangePlan(ExchangeAction.Merge, payload.Range)
+        {
+            Factor = action == ExchangeAction.Average ? share : action == ExchangeAction.Adopt ? 1 : 0,
+        };
+
+        // Several workers that agree with each other and not with this one are right.
+        Encounter encounter = worker.EncounterWith(theirs, [.. mean.Included]);
+        encounter = encounter with { HasJumped = encounter.HasJumped || (mean.Outliers.Contains(worker.Id) && mean.Included.Count > 1) };
+        CommitResult result = worker.Replica!.Commit(plan, payload, theirs, own, encounter);
+        if (result.Outcome == CommitOutcome.Unwritable)
+            return false;
+        lock (worker.Gate)
+            (_mean, Sequence) = (_mean.With(mean, result.Outcome), worker.Newest!.Sequence);
+        Report(result, overlaps ? ExchangeAction.Merge : action, before, theirs, mean);
+        return true;
+    }
+
+    private void Report(in CommitResult result, ExchangeAction action, in ModelVersion own, in MessageHeader theirs, MergeMembers mean)
+    {
+        string names = string.Join(", ", mean.Included.Select(worker.NameOf).Order(StringComparer.Ordinal));
+        if (result.Outcome == CommitOutcome.Rejected)
+            worker.Log.Visible.MergeRejects(names, DecisionLog.Times(result.TimesUsual));
+        else if (result.Outcome == CommitOutcome.AppliedToOutlier)
+            worker.Log.Visible.MergeReplacesOutlier(worker.Name, names, DecisionLog.Times(result.TimesUsual));
+        else if (action == ExchangeAction.Donate && theirs.Clock >= Takeover.FewSteps)
+            worker.Log.Visible.WorkDiscarded(names, theirs.Version.Work, worker.Name, own.Work);
+        else if (action != ExchangeAction.Merge)
+            worker.Decisions.Met(action, own, theirs);
     }
 
     /// <summary>Says once for whom the trainer waits, and for how long at most.</summary>
@@ -400,13 +408,13 @@ internal sealed class FinalMerge(Worker worker)
         public ulong Sequence { get; private set; }
 
         /// <summary>The workers that the snapshot includes.</summary>
-        public HashSet<ulong> Mean { get; private set; } = [];
+        public MergeMembers Mean { get; private set; } = MergeMembers.Of(id);
 
         public void Answered(in Response response)
         {
             using IPayload ids = response.Body!;
             (HasCome, Stage, Sequence) = (true, (MergeStage)response.Header.Flags, response.Header.Sequence);
-            Mean = [.. MemoryMarshal.Cast<byte, ulong>(ids.Segment(0).Span)];
+            Mean = MergeMembers.Decode(ids.Segment(0).Span);
         }
     }
 }

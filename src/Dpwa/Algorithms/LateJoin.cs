@@ -1,6 +1,8 @@
 using Dpwa.Model;
 using Dpwa.Peers;
+using Dpwa.Policies;
 using Dpwa.Protocol;
+using Dpwa.Replicas;
 using Dpwa.Rpc;
 
 namespace Dpwa.Algorithms;
@@ -40,11 +42,10 @@ internal sealed class LateJoin(Worker worker)
 
         if (Result is { IsSuccess: true, Header: var header })
         {
+            ModelVersion own = worker.Clock.Version;
             lock (worker.Gate)
-            {
-                worker.Lineage = new ModelVersion(worker.Lineage, worker.Clock, worker.Incarnation).After(header.Version, factor: 1);
-                (worker.Clock, worker.Round) = (header.Clock, (long)header.Round);
-            }
+                worker.Clock.JoinLate(header);
+            worker.Decisions.Met(ExchangeAction.Adopt, own, header);
         }
 
         _isOver = true;
@@ -94,11 +95,15 @@ internal sealed class LateJoin(Worker worker)
             greeting.Body?.Dispose();
             if (!greeting.IsSuccess)
                 return greeting;
-            if (!Lineage.IsWorthCopy(worker.Clock, greeting.Header.Clock))
+            if (!Takeover.IsWorthCopy(worker.Clock.Version, greeting.Header.Version))
                 return new(new(FailureKind.NothingNewer, $"the model of {worker.Describe(peer.Id)} is not newer"));
         }
 
-        Response model = await worker.Client.AskAsync(peer, worker.Message(MessageType.Fetch, peer.Id)).ConfigureAwait(false);
+        MessageHeader fetch = worker.Message(MessageType.Fetch, peer.Id) with
+        {
+            WithOptimizerState = worker.Options.Policies.AverageOptimizerState,
+        };
+        Response model = await worker.Client.AskAsync(peer, fetch).ConfigureAwait(false);
         if (!model.IsSuccess || model.Header.Round <= WorkerState.MaxRounds)
             return model;
         model.Body!.Dispose();

@@ -14,18 +14,17 @@ internal sealed class MixingFactor(Worker worker)
     private bool UsesLoss => worker.Options.Interpolation == "loss" || worker.Options.DivergenceThreshold > 0;
 
     /// <summary>
-    /// Computes the factor, after which both workers belong to one training. Returns why there is none, or null. An
-    /// exception of a rule must not leave <c>UpdateWait</c> blocked.
+    /// Computes the factor. Returns why there is none, or null: an exception of a rule must not leave <c>UpdateWait</c> blocked.
     /// </summary>
     public string? Compute(MessageHeader header, TimeSpan age, double loss, out double a)
     {
-        a = Configured(worker.Clock, header.Clock, loss, header.Loss);
+        a = Configured(worker.Clock.Version.Clock, header.Clock, loss, header.Loss);
         string? problem = null;
         if (worker.Options.Rule is { } rule)
         {
             try
             {
-                a = rule.Factor(new(worker.Clock, header.Clock, loss, header.Loss, age, a));
+                a = rule.Factor(new(worker.Clock.Version.Clock, header.Clock, loss, header.Loss, age, a));
                 problem = a is >= 0 and <= 1
                     ? null
                     : $"the rule {rule.GetType().Name} returned {a}; a mixing factor must be between 0 and 1";
@@ -37,11 +36,7 @@ internal sealed class MixingFactor(Worker worker)
         }
 
         if (problem is null)
-        {
-            a = worker.Meet(header) ?? a;
             return null;
-        }
-
         worker.Log.Once("factor")?.FactorFailed(problem);
         return problem;
     }

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Model;
 using Dpwa.Peers;
+using Dpwa.Policies;
 using Dpwa.Protocol;
 using Dpwa.Rpc;
 
@@ -51,29 +52,42 @@ internal sealed class Pull(Worker worker) : IExchange
         lock (worker.Gate)
         {
             (_fetched, peer.Averaged) = (response, (response.Header.Incarnation, response.Header.Sequence));
-            peer.Received(response.Body!.Length, worker.Now - peer.AnsweredAt);
+            peer.Received(response.Body!.Range.Length, worker.Now - peer.AnsweredAt);
             return default;
         }
     }
 
     /// <summary>
     /// Hands the fetched parameters to the trainer, which averages and disposes them. The clock becomes <c>c_i ← a·c_j + (1−a)·c_i</c>,
-    /// with the peer's clock at the time of publishing. The caller holds <see cref="RpcEndpoint.Gate"/>.
+    /// with the peer's clock at the time of publishing.
     /// </summary>
-    public UpdateResult Take(double loss, out IPayload? theirs)
+    public UpdateResult Take(double loss, out IncomingPayload? theirs)
     {
-        (Response response, theirs) = (_fetched!.Value, null);
-        worker.Results.Forget();
-        UpdateResult result = worker.Results.Of(response.Header, factor: 0, _askedAt, response.Body!.Length);
-        if (_factor.Compute(response.Header, result.Age, loss, out double a) is { } unusable)
+        (Response response, ModelVersion own, theirs) = (_fetched!.Value, worker.Clock.Version, null);
+        ExchangePlan plan = new(Takeover.Decide(own, response.Header.Version, worker.Options), response.Body!.Range);
+        UpdateResult result;
+        lock (worker.Gate)
         {
-            Discard();
-            return worker.Results.Rejection(response.Header, $"the parameters of {result.Peer} are not averaged: {unusable}");
+            worker.Results.Forget();
+            result = worker.Results.Of(response.Header, factor: 0, _askedAt, plan.Range.Length);
+            if (_factor.Compute(response.Header, result.Age, loss, out double a) is { } unusable)
+            {
+                Discard();
+                return worker.Results.Rejection(response.Header, $"the parameters of {result.Peer} are not averaged: {unusable}");
+            }
+
+            if (plan.Action == ExchangeAction.Average)
+            {
+                plan = new(ExchangeAction.Mix, plan.Range) { Factor = a };
+                worker.Clock.Meet(response.Header);
+            }
+
+            worker.Clock.Apply(plan, own, response.Header);
+            (theirs, _fetched) = (response.Body, null);
         }
 
-        (theirs, _fetched) = (response.Body, null);
-        worker.Clock = a * response.Header.Clock + (1 - a) * worker.Clock;
-        return result with { Factor = a };
+        worker.Decisions.Met(plan.Action, own, response.Header);
+        return result with { Factor = plan.Factor };
     }
 
     /// <summary>Drops the fetched parameters, if there are any. The caller holds <see cref="RpcEndpoint.Gate"/>.</summary>

@@ -1,8 +1,9 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Peers;
+using Dpwa.Policies;
 using Dpwa.Protocol;
+using Dpwa.Replicas;
 using Dpwa.Rpc;
 
 namespace Dpwa.Algorithms;
@@ -12,7 +13,7 @@ namespace Dpwa.Algorithms;
 /// the weights: <c>s ← s + (ŝ − s)·ŵ/(w + ŵ)</c> and <c>w ← w + ŵ</c>. So the sum of all weights stays the same, and that of all
 /// weighted models.
 /// </summary>
-internal sealed class PushSum(Worker worker, Replica state) : IExchange
+internal sealed class PushSum(Worker worker, Replica replica) : IExchange
 {
     /// <summary>
     /// The largest ratio of a gift's weight to the receiver's. A gift then moves the receiver by 80 % at most, and never replaces its
@@ -26,16 +27,13 @@ internal sealed class PushSum(Worker worker, Replica state) : IExchange
     private readonly ReceiveBuffers _buffers = new();
     private bool _isAnswering;
 
-    /// <summary>
-    /// Called before each gift counts, for tests, with the peer's message, this worker's state and the next one.
-    /// </summary>
-    public Action<MessageHeader, Snapshot, Snapshot>? Exchanged { get; set; }
-
     /// <inheritdoc/>
     public bool IsAnswering => _isAnswering;
 
     /// <inheritdoc/>
     public bool IsFree => !_isAnswering && worker.Newest is not null && worker.Weight > MinWeight;
+
+    private ModelRange Range => worker.Layout!.Range(withOptimizerState: false);
 
     /// <inheritdoc/>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
@@ -64,7 +62,7 @@ internal sealed class PushSum(Worker worker, Replica state) : IExchange
         try
         {
             TimeSpan began = worker.Now;
-            using IncomingPayload gift = _buffers.Rent(worker.Layout!);
+            using IncomingPayload gift = _buffers.Rent(worker.Layout!, Range);
             link.Answer(worker.Message(MessageType.Accepted, link.Peer) with { Weight = worker.Weight });
             Failure failure = await link.Transfer.MoveAsync(give: null, gift).ConfigureAwait(false);
             bool isGood = failure.Text is null && Take(link, gift, began);
@@ -85,7 +83,7 @@ internal sealed class PushSum(Worker worker, Replica state) : IExchange
     {
         // Not while a gift of another peer is averaged: that depends on this worker's weight.
         Snapshot gift;
-        lock (worker.Writer)
+        lock (replica.Writer)
         {
             lock (worker.Gate)
             {
@@ -99,14 +97,14 @@ internal sealed class PushSum(Worker worker, Replica state) : IExchange
             bool isGiven = false;
             try
             {
-                await link.Transfer.MoveAsync(gift, take: null).ConfigureAwait(false);
+                await link.Transfer.SendAsync(gift, Range).ConfigureAwait(false);
                 isGiven = true;
                 isGiven = await link.Transfer.ConfirmAsync(isGood: true).ConfigureAwait(false);
                 return isGiven ? default : new(FailureKind.Busy, $"{link.PeerName} could not use the parameters");
             }
             finally
             {
-                lock (worker.Writer)
+                lock (replica.Writer)
                 {
                     lock (worker.Gate)
                         worker.Weight += isGiven ? 0 : part;
@@ -119,24 +117,24 @@ internal sealed class PushSum(Worker worker, Replica state) : IExchange
     private bool Take(Link link, IncomingPayload gift, TimeSpan began)
     {
         MessageHeader offer = link.Theirs;
-        lock (worker.Writer)
+        ModelVersion before;
+        lock (replica.Writer)
         {
-            if (worker.Newest is not { } own)
+            // No outlier filter applies: a gift that is refused would leave the receiver without weight, and the sender with all of it.
+            Snapshot own = worker.Newest!;
+            before = own.Version;
+            var plan = new ExchangePlan(ExchangeAction.Mix, Range) { Factor = offer.Weight / (worker.Weight + offer.Weight) };
+            if (!replica.Commit(plan, gift, offer, own, encounter: default).IsApplied)
                 return false;
-            double factor = offer.Weight / (worker.Weight + offer.Weight);
-            if (state.Average(gift, offer, own, factor, out _) is not { } next)
-                return false;
-            Exchanged?.Invoke(offer, own, next);
             lock (worker.Gate)
             {
                 worker.Weight += offer.Weight;
-                worker.Clock += factor * (offer.Clock - worker.Clock);
-                worker.Publish(next, own.Loss);
-                worker.Results.Averaged(link, factor, began, gift.Length, isOwn: false);
+                worker.Results.Averaged(link, plan.Factor, began, Range.Length, isOwn: false);
             }
-
-            return true;
         }
+
+        worker.Decisions.Met(ExchangeAction.Mix, before, offer);
+        return true;
     }
 
     /// <summary>Returns the weight for a peer: half of this worker's, or less if the peer itself has little.</summary>

@@ -58,6 +58,11 @@ internal sealed class RequestHandler(Worker worker)
         // If workers find each other at run time, a stranger is soon known.
         if (question.Type != MessageType.Fetch && worker.Peers.Find(question.Sender) is null)
             return worker.Options.Members is null ? RefusalReason.OtherCluster : RefusalReason.Busy;
+
+        // The merge itself names the snapshot that it fetches, and a straggler of the same training may still pull.
+        bool isStranger = question.Lineage.IsNew || question.Lineage != worker.Lineage;
+        if (question is { Type: MessageType.Fetch, Wanted: 0 } && worker.IsFinal && isStranger)
+            return RefusalReason.Ended;
         if (question.Type != MessageType.Offer)
             return null;
         return question.Flags != (uint)worker.Options.Exchange ? RefusalReason.Unsupported : worker.IsFinal ? RefusalReason.Busy : null;
@@ -75,8 +80,9 @@ internal sealed class RequestHandler(Worker worker)
 
         try
         {
-            link.Answer(worker.Message(MessageType.Snapshot, link.Peer, snapshot) with { BodyLength = (ulong)snapshot.Length });
-            await link.Transfer.CopyAsync(snapshot, take: null).ConfigureAwait(false);
+            ModelRange range = snapshot.Layout.Range(question.WithOptimizerState);
+            link.Answer(worker.Message(MessageType.Snapshot, link.Peer, snapshot) with { BodyLength = (ulong)range.Length });
+            await link.Transfer.CopyAsync(snapshot, take: null, range).ConfigureAwait(false);
         }
         finally
         {

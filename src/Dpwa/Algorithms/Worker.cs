@@ -1,40 +1,38 @@
-using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
+using Dpwa.Policies;
 using Dpwa.Protocol;
+using Dpwa.Replicas;
 using Dpwa.Rpc;
 
 namespace Dpwa.Algorithms;
 
-/// <summary>
-/// A worker: it exchanges with one peer in each step, and answers the others at any time. This is what all of its conversations share: its
-/// identity, its newest state and its peers.
-/// </summary>
+/// <summary>A worker: an endpoint with a replica. It exchanges with one peer in each step, and answers the others at any time.</summary>
 internal sealed class Worker : RpcEndpoint
 {
     private readonly RequestHandler _handler;
-    private ulong _lastSequence;
 
     public Worker(DpwaNode self, DpwaOptions options, Membership members, Random random, ulong incarnation, IHost host, WorkerLog log)
         : base(self, options, members, random, incarnation, host, log)
     {
-        Weight = 1.0 / Math.Max(1, members.Nodes.Length);
-        (_handler, Exchange, Results) = (new(this), new(this), new(this));
+        (Clock, Weight) = (new(incarnation), 1.0 / Math.Max(1, members.Nodes.Length));
+        (_handler, Exchange, Results, Decisions) = (new(this), new(this), new(this), new(this));
     }
 
-    /// <summary>Held while the next <see cref="State"/> is written. Take it before <see cref="RpcEndpoint.Gate"/>.</summary>
-    public Lock Writer { get; } = new();
+    public ReplicaClock Clock { get; }
 
     public StepExchange Exchange { get; }
 
     public StepResults Results { get; }
 
-    /// <summary>How long steps and exchanges take.</summary>
-    public Pace Pace { get; } = new();
+    public DecisionLog Decisions { get; }
 
-    /// <summary>The parameters that peers get; null until the model is known.</summary>
-    public Replica? State { get; private set; }
+    /// <summary>The policies; null until the model is known.</summary>
+    public WorkerPolicies? Policies { get; private set; }
+
+    /// <summary>The shared state; null until the model is known.</summary>
+    public Replica? Replica { get; private set; }
 
     /// <summary>The method of exchanging; null until the model is known.</summary>
     public IExchange? Method { get; private set; }
@@ -42,78 +40,58 @@ internal sealed class Worker : RpcEndpoint
     /// <summary>This worker's final merge; null before the first.</summary>
     public FinalMerge? Merge { get; set; }
 
-    /// <summary>Returns the body of the answer to a status question.</summary>
+    /// <summary>Returns the body of the answer to a status request.</summary>
     public Func<MessageHeader, byte[]> Status { get; init; } = static _ => [];
 
     /// <summary>Called when something has ended for which the trainer may be waiting.</summary>
     public Action? Changed { get; set; }
 
     /// <summary>The state that peers get; null before the first.</summary>
-    public Snapshot? Newest => State?.Newest;
-
-    /// <summary>The clock: it increases by 1 with each step, and is averaged like the model.</summary>
-    public double Clock { get; set; }
+    public Snapshot? Newest => Replica?.Newest;
 
     /// <summary>The number of steps that have started.</summary>
-    public long Round { get; set; }
+    public long Round => Clock.Round;
+
+    /// <inheritdoc/>
+    public override Lineage Lineage => Clock.Version.Lineage;
 
     /// <summary>The weight of this worker's state in a push-sum. All workers start with 1/N.</summary>
     public double Weight { get; set; }
-
-    /// <summary>Whether what exchanges bring points the same way, step after step (<see cref="Averaging.NonIidDetector"/>).</summary>
-    public bool HasDrift { get; set; }
 
     /// <summary>Whether this worker is in its final merge, or has finished it, and so neither begins nor accepts exchanges.</summary>
     public bool IsFinal { get; set; }
 
     public bool HasTrained { get; set; }
 
-    /// <summary>Called with each snapshot that peers get, for tests.</summary>
-    public Action<Snapshot>? Published { get; set; }
-
-    /// <summary>Sets the model, once.</summary>
-    public void Bind(ParameterLayout layout, Replica state)
+    /// <summary>Sets the layout of the model, once, and the memory for its snapshots if other processes should read them.</summary>
+    public void Bind(ParameterLayout layout, ISnapshotMemory? memory)
     {
-        (Layout, State, Pace.ModelBytes) = (layout, state, layout.PayloadLength);
-        IExchange method = Options.Exchange switch
-        {
-            ExchangeKind.Swap => new AdPsgd(this, state),
-            ExchangeKind.PushSum => new PushSum(this, state),
-            _ => new Pull(this),
-        };
+        var policies = new WorkerPolicies(Options, layout);
+        var replica = new Replica(new SnapshotStore(layout, memory), Clock, policies, Gate, () => Now);
         lock (Gate)
-            Method = method;
+        {
+            (Layout, Policies, Replica) = (layout, policies, replica);
+            Method = Options.Exchange switch
+            {
+                ExchangeKind.Swap => new AdPsgd(this, replica, policies),
+                ExchangeKind.PushSum => new PushSum(this, replica),
+                _ => new Pull(this),
+            };
+        }
     }
 
-    /// <summary>Makes a snapshot the one that peers get. The caller holds <see cref="RpcEndpoint.Gate"/>.</summary>
-    public void Publish(Snapshot next, double loss)
+    /// <summary>Returns the facts for the outlier filter about a model that includes those of some peers.</summary>
+    public Encounter EncounterWith(in MessageHeader theirs, params ReadOnlySpan<ulong> peers)
     {
-        (next.Sequence, next.Clock, next.Loss, next.Round) = (++_lastSequence, Clock, loss, (ulong)Round);
-        (next.Lineage, next.PublishedAt) = (Lineage, Now);
-        State!.Publish(next);
-        Published?.Invoke(next);
+        lock (Gate)
+        {
+            // A worker meets each peer once in so many steps, and others bring their models together meanwhile.
+            double clock = Clock.Version.Clock, apart = Math.Abs(theirs.Clock - clock);
+            foreach (ulong peer in peers)
+                apart = Math.Max(apart, (Round - (Peers.Record(peer)?.MetInRound ?? Round)) / Math.Max(1.0, Peers.Count));
+            return new(theirs.Sender, apart, theirs.Clock / Math.Max(1, clock), Policies!.Jumps.HasJumped);
+        }
     }
-
-    /// <summary>
-    /// Returns 1 if this worker should take over the model of a peer that has trained more, 0 if the peer should take over this
-    /// worker's, and ½ if they should average.
-    /// </summary>
-    public double FactorFor(Snapshot own, in MessageHeader theirs) => TakeoverFactor(own.Version(Incarnation), theirs) ?? 0.5;
-
-    /// <summary>
-    /// Notes that this worker averages its live model with a peer's. Returns 1 or 0 if one of them should take over the other's model
-    /// instead (see <see cref="FactorFor"/>), and null if not.
-    /// </summary>
-    public double? Meet(in MessageHeader theirs)
-    {
-        var own = new ModelVersion(Lineage, Clock, Incarnation);
-        double? factor = TakeoverFactor(own, theirs);
-        Lineage = own.After(theirs.Version, factor);
-        return factor;
-    }
-
-    private double? TakeoverFactor(ModelVersion own, in MessageHeader theirs) =>
-        Options.Bootstrap == BootstrapSource.None ? null : own.FactorFor(theirs.Version, age: Options.ExchangeEvery - 1);
 
     /// <summary>Shuts down, and ends what is still under way.</summary>
     public void Close()
@@ -128,16 +106,18 @@ internal sealed class Worker : RpcEndpoint
     public override ValueTask AnswerAsync(Link link) => _handler.AnswerAsync(link);
 
     /// <inheritdoc/>
-    public override MessageHeader Message(MessageType type, ulong to) =>
-        base.Message(type, to) with { HasDrift = HasDrift, Lineage = Lineage, Clock = Clock, Round = (ulong)Round };
+    public override MessageHeader Message(MessageType type, ulong to)
+    {
+        lock (Gate)
+            return base.Message(type, to) with { Version = Clock.Version, Round = (ulong)Round };
+    }
 
     /// <summary>Creates a message about a snapshot.</summary>
-    public MessageHeader Message(MessageType type, ulong to, Snapshot about) => Message(type, to) with
+    public MessageHeader Message(MessageType type, ulong to, Snapshot about) => base.Message(type, to) with
     {
-        Lineage = about.Lineage,
+        Version = about.Version,
         Sequence = about.Sequence,
         AgeMicroseconds = (ulong)Math.Max(0, (Now - about.PublishedAt).TotalMicroseconds),
-        Clock = about.Clock,
         Loss = about.Loss,
         Round = about.Round,
     };

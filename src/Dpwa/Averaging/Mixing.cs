@@ -1,7 +1,7 @@
+using System.Numerics.Tensors;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using Dpwa.Model;
-using Dpwa.Model.Codecs;
 
 namespace Dpwa.Averaging;
 
@@ -32,7 +32,7 @@ internal static class Mixing
         Span<byte> x, ReadOnlySpan<byte> newest, ReadOnlySpan<byte> before, Span<byte> to, TensorInfo tensor, bool nonTemporal = false)
     {
         ElementType type = tensor.Type;
-        if (tensor.Role is TensorRole.Statistic or TensorRole.SecondMoment)
+        if (tensor.Role == TensorRole.Statistic)
             AddStatistic(x, newest, before, type);
         else if (type == ElementType.Float32)
             return Blend.Add(As<float>(x), As<float>(newest), As<float>(before), As<float>(to), nonTemporal);
@@ -59,7 +59,7 @@ internal static class Mixing
         bool nonTemporal,
         out double squared)
     {
-        if (tensor.Role is TensorRole.Statistic or TensorRole.SecondMoment)
+        if (tensor.Role == TensorRole.Statistic)
         {
             squared = Average(to, own.IsEmpty ? newest : own, theirs, own: default, a, tensor.Type);
             if (!own.IsEmpty)
@@ -72,6 +72,20 @@ internal static class Mixing
         // A value that is not finite has an infinite distance. So has a finite value that is very far away. Only the range of 16-bit
         // values is so small that an average can leave it.
         return (double.IsFinite(squared) && tensor.Type.Size() > 2) || FiniteCopy.IsFinite(to, tensor.Type);
+    }
+
+    /// <summary>
+    /// <c>to ← (1−a)·own + a·theirs</c>. A mean of two states of an optimizer is one that it could have produced itself, if its step count
+    /// is whole. Returns whether the result is finite.
+    /// </summary>
+    public static bool AverageOptimizerState(Span<byte> to, ReadOnlySpan<byte> own, ReadOnlySpan<byte> theirs, double a, TensorInfo tensor)
+    {
+        Average(to, own, theirs, own: default, a, tensor.Type);
+        if (tensor is { Role: TensorRole.StepCount, Type: ElementType.Float32 })
+            TensorPrimitives.Ceiling<float>(As<float>(to), As<float>(to));
+        else if (tensor is { Role: TensorRole.StepCount, Type: ElementType.Float64 })
+            TensorPrimitives.Ceiling<double>(As<double>(to), As<double>(to));
+        return FiniteCopy.IsFinite(to, tensor.Type);
     }
 
     private static double Average(

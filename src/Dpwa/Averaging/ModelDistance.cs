@@ -1,71 +1,89 @@
 using System.Numerics;
+using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using Dpwa.Model;
 
 namespace Dpwa.Averaging;
 
-/// <summary>How far a peer's model is from this worker's own, and how large the two are.</summary>
+/// <summary>
+/// The distance of a peer's model from this worker's own, and the sizes of the two.
+/// </summary>
 /// <param name="Squared">The sum of all <c>(peer − own)²</c>.</param>
 /// <param name="OwnSize">The sum of all <c>own²</c>.</param>
 /// <param name="PeerSize">The sum of all <c>peer²</c>.</param>
 internal readonly record struct ModelDistance(double Squared, double OwnSize, double PeerSize)
 {
+    /// <summary>The number of 16-bit elements that are converted at a time.</summary>
+    private const int Block = 1024;
+
     /// <summary>
-    /// Compares two models after they were averaged: <c>average = newest + ½·(peer − own)</c>. The peer's may be gone by then,
-    /// because it is averaged in the memory in which it arrives. Of each tensor, as many bytes count as <paramref name="counts"/>
-    /// returns.
+    /// Compares a piece of two models after they were averaged: <c>average = basis + factor·(peer − own)</c>. The peer's may be gone by
+    /// then, because it is averaged in the memory in which it arrives.
     /// </summary>
-    public static ModelDistance Between(Snapshot average, Snapshot newest, Snapshot own, Func<Piece, long> counts)
+    public static ModelDistance FromAverage(Snapshot average, Snapshot basis, Snapshot own, double factor, in Piece piece) =>
+        Of(piece.In(average), piece.In(basis), piece.In(own), 1 / factor, piece.Tensor.Type);
+
+    /// <summary>Compares the live model, in the place of the peer's, with a snapshot. The optimizer's state does not count.</summary>
+    public static ModelDistance Between(IParameterSet model, Snapshot own)
     {
         ModelDistance sum = default;
-        foreach (Piece piece in own.Layout.Pieces)
-        {
-            long length = Math.Min(counts(piece) - piece.Start, piece.Length);
-            if (length <= 0)
-                continue;
-            Piece part = piece with { Length = (int)length };
-            ReadOnlySpan<byte> before = part.In(own), old = part.In(newest), mean = part.In(average);
-            sum += part.Tensor.Type == ElementType.Float32 ? OfFloats(mean, old, before) : OfAny(mean, old, before, part.Tensor.Type);
-        }
-
+        foreach (Piece piece in own.Layout.Range(withOptimizerState: false).PiecesOf(own.Layout))
+            sum += Of(piece.In(model), piece.In(own), piece.In(own), 1, piece.Tensor.Type);
         return sum;
     }
 
     public static ModelDistance operator +(ModelDistance one, ModelDistance other) =>
         new(one.Squared + other.Squared, one.OwnSize + other.OwnSize, one.PeerSize + other.PeerSize);
 
-    private static ModelDistance OfFloats(ReadOnlySpan<byte> meanBytes, ReadOnlySpan<byte> oldBytes, ReadOnlySpan<byte> ownBytes)
+    /// <summary>Compares own with <c>peer = own + scale·(after − before)</c>.</summary>
+    [SkipLocalsInit]
+    private static ModelDistance Of(
+        ReadOnlySpan<byte> after, ReadOnlySpan<byte> before, ReadOnlySpan<byte> own, double scale, ElementType type)
     {
-        ReadOnlySpan<float> mean = MemoryMarshal.Cast<byte, float>(meanBytes),
-            old = MemoryMarshal.Cast<byte, float>(oldBytes),
-            own = MemoryMarshal.Cast<byte, float>(ownBytes);
-        Vector<float> squares = Vector<float>.Zero, ownSquares = squares, peerSquares = squares;
-        int whole = own.Length - own.Length % Vector<float>.Count;
-        for (int i = 0; i < whole; i += Vector<float>.Count)
+        if (type == ElementType.Float32)
+            return Of(As<float>(after), As<float>(before), As<float>(own), (float)scale);
+        if (type == ElementType.Float64)
+            return Of(As<double>(after), As<double>(before), As<double>(own), scale);
+
+        Span<float> a = stackalloc float[Block], b = stackalloc float[Block], x = stackalloc float[Block];
+        ModelDistance sum = default;
+        for (int at = 0; at < own.Length; at += 2 * Block)
         {
-            Vector<float> x = new(own[i..]), change = new Vector<float>(mean[i..]) - new Vector<float>(old[i..]);
-            Vector<float> difference = change + change, y = x + difference;
+            int length = Math.Min(2 * Block, own.Length - at), count = length / 2;
+            NarrowTypes.Widen(type, after.Slice(at, length), a[..count]);
+            NarrowTypes.Widen(type, before.Slice(at, length), b[..count]);
+            NarrowTypes.Widen(type, own.Slice(at, length), x[..count]);
+            sum += Of<float>(a, b, x[..count], (float)scale);
+        }
+
+        return sum;
+    }
+
+    private static ModelDistance Of<T>(ReadOnlySpan<T> after, ReadOnlySpan<T> before, ReadOnlySpan<T> own, T scale)
+        where T : unmanaged, IFloatingPoint<T>
+    {
+        Vector<T> squares = Vector<T>.Zero, ownSquares = squares, peerSquares = squares;
+        int i = 0;
+        for (; i + Vector<T>.Count <= own.Length; i += Vector<T>.Count)
+        {
+            Vector<T> x = new(own[i..]), difference = (new Vector<T>(after[i..]) - new Vector<T>(before[i..])) * scale;
             squares += difference * difference;
             ownSquares += x * x;
-            peerSquares += y * y;
+            peerSquares += (x + difference) * (x + difference);
         }
 
-        int done = whole * sizeof(float);
-        return new ModelDistance(Vector.Sum(squares), Vector.Sum(ownSquares), Vector.Sum(peerSquares))
-            + OfAny(meanBytes[done..], oldBytes[done..], ownBytes[done..], ElementType.Float32);
-    }
-
-    private static ModelDistance OfAny(ReadOnlySpan<byte> mean, ReadOnlySpan<byte> old, ReadOnlySpan<byte> own, ElementType type)
-    {
-        double squared = 0, ownSize = 0, peerSize = 0;
-        for (int i = 0; i < own.Length; i += type.Size())
+        ModelDistance sum = new(Sum(squares), Sum(ownSquares), Sum(peerSquares));
+        for (; i < own.Length; i++)
         {
-            double x = type.Read(own[i..]), difference = 2 * (type.Read(mean[i..]) - type.Read(old[i..]));
-            squared += difference * difference;
-            ownSize += x * x;
-            peerSize += (x + difference) * (x + difference);
+            double x = double.CreateTruncating(own[i]), difference = double.CreateTruncating((after[i] - before[i]) * scale);
+            sum += new ModelDistance(difference * difference, x * x, (x + difference) * (x + difference));
         }
 
-        return new(squared, ownSize, peerSize);
+        return sum;
+
+        static double Sum(Vector<T> values) => double.CreateTruncating(Vector.Sum(values));
     }
+
+    private static ReadOnlySpan<T> As<T>(ReadOnlySpan<byte> bytes)
+        where T : unmanaged => MemoryMarshal.Cast<byte, T>(bytes);
 }

@@ -1,18 +1,18 @@
 using System.Collections.Immutable;
+using System.IO.Hashing;
 using Dpwa.Model;
 
 namespace Dpwa.Averaging;
 
-/// <summary>Copies a whole model into a snapshot, and averages a whole payload into a model.</summary>
+/// <summary>The passes over a live model. Optimizer state that does not exist is published as zeros, and never written.</summary>
 internal static class ModelUpdate
 {
     /// <summary>
-    /// The size in bytes from which snapshots are written past the caches. With two workers and 32 MB of cache, this
-    /// reduced the time of exchanges of 10 MB or more by a tenth.
+    /// The size in bytes from which snapshots are written with non-temporal stores, past the caches. With two workers and 32 MB of cache,
+    /// this reduced the time of exchanges of 10 MB or more by a tenth.
     /// </summary>
     private const long MinNonTemporalBytes = 8 << 20;
 
-    /// <summary>Whether snapshots with this layout are written past the caches.</summary>
     public static bool UsesNonTemporalStores(ParameterLayout layout) => layout.PayloadLength >= MinNonTemporalBytes;
 
     /// <summary>
@@ -28,7 +28,7 @@ internal static class ModelUpdate
         // the beginning of the snapshot, which is then written last.
         for (int i = pieces.Length - 1; i >= 0; i--)
         {
-            if (!FiniteCopy.Copy(pieces[i].In(model), pieces[i].In(snapshot), pieces[i].Tensor.Type, nonTemporal))
+            if (!Copy(pieces[i].In(model), pieces[i].In(snapshot), pieces[i].Tensor.Type, nonTemporal))
                 return false;
         }
 
@@ -36,18 +36,81 @@ internal static class ModelUpdate
     }
 
     /// <summary>
-    /// Averages the model with a payload that has been checked: <c>x ← (1−a)·x + a·peer</c>. With a = 1 it becomes the peer's, bit
-    /// for bit.
+    /// Adds what exchanges have changed to the live model, <c>x ← x + (newest − synced)</c>, and copies the result. Returns whether it is
+    /// finite.
     /// </summary>
-    public static void Mix(IParameterSet model, ParameterLayout layout, IPayload peer, double a)
+    /// <param name="model">The live model.</param>
+    /// <param name="newest">The shared state.</param>
+    /// <param name="synced">The shared state at the last call.</param>
+    /// <param name="next">The snapshot for the result, or null.</param>
+    /// <param name="optimizerFactor">The share of the shared state in the optimizer's next state.</param>
+    /// <param name="hasRestored">true if a running statistic was not finite and has been restored.</param>
+    public static bool Sync(
+        IParameterSet model, Snapshot newest, Snapshot synced, Snapshot? next, double optimizerFactor, out bool hasRestored)
     {
-        foreach (Piece piece in layout.Pieces)
+        bool nonTemporal = next is not null && UsesNonTemporalStores(newest.Layout), isFinite = true;
+        hasRestored = false;
+        foreach (Piece piece in newest.Layout.Pieces)
         {
+            TensorInfo tensor = piece.Tensor;
+            Span<byte> x = piece.In(model), to = next is null ? default : piece.In(next);
+            if (tensor.IsOptimizerState && optimizerFactor > 0 && !x.IsEmpty)
+                Mixing.AverageOptimizerState(x, x, piece.In(newest), optimizerFactor, tensor);
+            bool isUsable = tensor.IsOptimizerState || newest == synced
+                ? Copy(x, to, tensor.Type, nonTemporal)
+                : Mixing.Add(x, piece.In(newest), piece.In(synced), to, tensor, nonTemporal);
+            if (!isUsable && tensor.Role == TensorRole.Statistic)
+            {
+                // One bad batch can spoil a running variance for good. That must not cost what the weights have learned.
+                piece.In(newest).CopyTo(x);
+                isUsable = hasRestored = Copy(x, to, tensor.Type, nonTemporal: false);
+            }
+
+            isFinite &= isUsable;
+        }
+
+        FiniteCopy.Fence();
+        return isFinite;
+    }
+
+    /// <summary>
+    /// Averages a range of the model with a payload that has been checked: <c>x ← (1−a)·x + a·peer</c>. With a = 1 it becomes the peer's,
+    /// bit for bit.
+    /// </summary>
+    public static void Mix(IParameterSet model, ModelRange range, IPayload peer, double a)
+    {
+        foreach (Piece piece in range.PiecesOf(model.Layout))
+        {
+            Span<byte> x = piece.In(model);
+            if (x.IsEmpty)
+                continue;
+
             // Averaging with the factor 1 would keep a NaN.
             if (a == 1)
-                piece.In(peer).CopyTo(piece.In(model));
+                piece.In(peer).CopyTo(x);
             else
-                Mixing.Interpolate(piece.In(model), piece.In(peer), a, piece.Tensor.Type);
+                Mixing.Interpolate(x, piece.In(peer), a, piece.Tensor.Type);
         }
+    }
+
+    /// <summary>Returns a hash of the trained parameters, which is not 0.</summary>
+    public static uint Hash(IParameterSet model)
+    {
+        ulong hash = 0;
+        foreach (Piece piece in model.Layout.Pieces)
+        {
+            if (piece.Tensor.Role == TensorRole.Parameter)
+                hash = XxHash3.HashToUInt64(piece.In(model), (long)hash);
+        }
+
+        return (uint)hash | 1;
+    }
+
+    private static bool Copy(ReadOnlySpan<byte> x, Span<byte> to, ElementType type, bool nonTemporal)
+    {
+        if (!x.IsEmpty)
+            return to.IsEmpty ? FiniteCopy.IsFinite(x, type) : FiniteCopy.Copy(x, to, type, nonTemporal);
+        to.Clear();
+        return true;
     }
 }

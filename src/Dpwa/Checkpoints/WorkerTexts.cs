@@ -1,18 +1,19 @@
 using System.Globalization;
-using Dpwa.Algorithms;
+using Dpwa.Replicas;
 
 namespace Dpwa.Checkpoints;
 
 /// <summary>The state of a worker as texts in a checkpoint.</summary>
 internal static class WorkerTexts
 {
-    private const string Clock = "dpwa.clock", Round = "dpwa.round", Weight = "dpwa.weight";
+    private const string Clock = "dpwa.clock", Round = "dpwa.round", Weight = "dpwa.weight", Work = "dpwa.work";
 
     public static Dictionary<string, string> Of(WorkerState state) => new(StringComparer.Ordinal)
     {
         [Clock] = state.Clock.ToString("R", CultureInfo.InvariantCulture),
         [Round] = state.Round.ToString(CultureInfo.InvariantCulture),
         [Weight] = state.Weight.ToString("R", CultureInfo.InvariantCulture),
+        [Work] = state.Work.ToString("R", CultureInfo.InvariantCulture),
     };
 
     /// <summary>Returns the saved state. Refuses the file if it has none.</summary>
@@ -20,9 +21,10 @@ internal static class WorkerTexts
     {
         if (double.TryParse(file.Texts.GetValueOrDefault(Clock), CultureInfo.InvariantCulture, out double clock)
             && long.TryParse(file.Texts.GetValueOrDefault(Round), CultureInfo.InvariantCulture, out long round)
-            && double.TryParse(file.Texts.GetValueOrDefault(Weight), CultureInfo.InvariantCulture, out double weight))
+            && double.TryParse(file.Texts.GetValueOrDefault(Weight), CultureInfo.InvariantCulture, out double weight)
+            && double.TryParse(file.Texts.GetValueOrDefault(Work, "0"), CultureInfo.InvariantCulture, out double work))
         {
-            var state = new WorkerState(clock, round, weight);
+            var state = new WorkerState(clock, round, weight, work);
             if (state.Problem() is { } problem)
                 file.Refuse(problem);
             return state;

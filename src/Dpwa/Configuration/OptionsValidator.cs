@@ -11,6 +11,7 @@ internal static class OptionsValidator
         [
             (nameof(options.Nodes), options.Nodes), (nameof(options.Interpolation), options.Interpolation),
             (nameof(options.Cluster), options.Cluster), (nameof(options.Method), options.Method),
+            (nameof(options.Policies), options.Policies),
             (nameof(options.LoggerFactory), options.LoggerFactory), (nameof(options.TimeProvider), options.TimeProvider),
             .. (options.Nodes ?? []).Select(node => ("a worker", (object?)node)),
         ];

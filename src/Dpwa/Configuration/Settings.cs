@@ -50,6 +50,19 @@ internal static class Settings
         new EnumSetting<BootstrapSource>("bootstrap", ["none", "peer"], o => o.Bootstrap, (o, v) => o with { Bootstrap = v },
             "Whether a worker that joins late takes over the model of a peer.")
         { More = "reliability.md#joining-late" },
+        new MapSetting<DpwaOptions, PolicyOptions>(
+            "policies", "a map such as {outlier_filter: off}",
+            new(
+                Switch("outlier_filter", o => o.OutlierFilter, (o, v) => o with { OutlierFilter = v }),
+                Switch("non_iid_detection", o => o.NonIidDetection, (o, v) => o with { NonIidDetection = v }),
+                Switch("wait_for_exchange", o => o.WaitForExchange, (o, v) => o with { WaitForExchange = v }),
+                Switch("average_optimizer_state", o => o.AverageOptimizerState, (o, v) => o with { AverageOptimizerState = v }),
+                Switch("smaller_batches", o => o.SmallerBatches, (o, v) => o with { SmallerBatches = v }),
+                Switch("load_isolation", o => o.LoadIsolation, (o, v) => o with { LoadIsolation = v }),
+                Switch("nan_recovery", o => o.NanRecovery, (o, v) => o with { NanRecovery = v })),
+            new(), o => o.Policies, (o, v) => o with { Policies = v },
+            "Switches for the decisions that a worker makes by itself.")
+        { Default = "all on", More = "decisions.md" },
         new MapSetting<DpwaOptions, ClusterKeySource>(
             "cluster_key", "{file: PATH} or {environment: VARIABLE}, which has the key",
             new(
@@ -112,6 +125,15 @@ internal static class Settings
 
     /// <summary>Returns the options as a file that contains every key.</summary>
     public static string Write(DpwaOptions options) => string.Concat(Table.Write(options).Select(line => line + "\n"));
+
+    // YAML 1.1 has both pairs of words, and a program that writes a file prefers the second.
+    private static TextSetting<PolicyOptions> Switch(
+        string key, Func<PolicyOptions, bool> get, Func<PolicyOptions, bool, PolicyOptions> set) =>
+        new(
+            key,
+            options => get(options) ? "on" : "off",
+            (options, text) => set(options, text is "on" or "true"),
+            text => text is "on" or "off" or "true" or "false" ? null : $"must be on or off, but is {Words.Quote(text)}");
 
     private static TextSetting<TlsOptions> TlsFile(string key, Func<TlsOptions, string?> get, Func<TlsOptions, string, TlsOptions> set) =>
         new(key, tls => get(tls) ?? "", set, TextRules.NotEmpty) { IsRequired = true };

@@ -12,7 +12,7 @@ namespace Dpwa.Model;
 /// <param name="Length">The length in bytes; whole elements.</param>
 internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, long Offset, int Length)
 {
-    private const int Longest = 256 * 1024;
+    private const int MaxLength = 256 * 1024;
 
     /// <summary>Returns the pieces of a layout, in order.</summary>
     public static ImmutableArray<Piece> Of(ParameterLayout layout)
@@ -23,7 +23,7 @@ internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, l
             for (int start = 0, length; start < tensor.ByteLength; start += length)
             {
                 long offset = layout.Offset(index) + start, inSegment = IPayload.SegmentSize - offset % IPayload.SegmentSize;
-                length = (int)Math.Min(Longest, Math.Min(inSegment, tensor.ByteLength - start));
+                length = (int)Math.Min(MaxLength, Math.Min(inSegment, tensor.ByteLength - start));
                 pieces.Add(new(index, tensor, start, offset, length));
             }
         }
@@ -31,14 +31,16 @@ internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, l
         return pieces.ToImmutable();
     }
 
-    public bool IsMoment => Tensor.IsOptimizerState;
-
     /// <summary>The offset in a payload after the last byte.</summary>
     public long End => Offset + Length;
 
     /// <summary>Returns the bytes of the piece in a payload.</summary>
     public Span<byte> In(IPayload payload) => payload.Piece(Offset, Length).Span;
 
-    /// <summary>Returns the bytes of the piece in a live model.</summary>
-    public Span<byte> In(IParameterSet model) => model.Segment(Index).Slice(Start, Length);
+    /// <summary>Returns the bytes of the piece in a live model; none if it is optimizer state that does not exist now.</summary>
+    public Span<byte> In(IParameterSet model)
+    {
+        Span<byte> tensor = model.Segment(Index);
+        return tensor.IsEmpty && Tensor.IsOptimizerState ? default : tensor.Slice(Start, Length);
+    }
 }

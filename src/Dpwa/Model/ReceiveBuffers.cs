@@ -8,13 +8,13 @@ internal sealed class ReceiveBuffers
 {
     private IncomingPayload? _one, _other;
 
-    /// <summary>Returns memory for a model with this layout.</summary>
-    public IncomingPayload Rent(ParameterLayout layout)
+    /// <summary>Returns memory for a range of a model.</summary>
+    public IncomingPayload Rent(ParameterLayout layout, ModelRange range)
     {
         IncomingPayload? kept = Interlocked.Exchange(ref _one, null) ?? Interlocked.Exchange(ref _other, null);
         if (kept is null || !ReferenceEquals(kept.Layout, layout))
-            return new IncomingPayload(new PayloadBuffer(layout.PayloadLength), layout, GiveBack);
-        kept.Reset();
+            kept = new IncomingPayload(new PayloadBuffer(layout.PayloadLength), layout, GiveBack);
+        kept.Reset(range);
         return kept;
     }
 

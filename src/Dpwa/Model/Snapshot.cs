@@ -38,21 +38,14 @@ internal sealed class Snapshot : IPayload
         }
     }
 
-    /// <summary>The worker's clock when it published the snapshot.</summary>
-    public double Clock { get; internal set; }
+    /// <summary>The version of the model when the worker published the snapshot.</summary>
+    public ModelVersion Version { get; internal set; }
 
     /// <summary>The worker's loss when it published the snapshot.</summary>
     public double Loss { get; internal set; }
 
     /// <summary>The number of steps that the worker had started when it published the snapshot.</summary>
     public ulong Round { get; internal set; }
-
-    /// <summary>The training that the parameters belong to.</summary>
-    public Lineage Lineage { get; internal set; }
-
-    /// <summary>Returns how long the parameters have been trained.</summary>
-    /// <param name="incarnation">The incarnation that has published the snapshot.</param>
-    public ModelVersion Version(ulong incarnation) => new(Lineage, Clock, incarnation);
 
     /// <summary>The time of publication, by the worker's own time.</summary>
     public TimeSpan PublishedAt { get; internal set; }

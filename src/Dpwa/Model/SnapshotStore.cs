@@ -23,6 +23,8 @@ internal sealed class SnapshotStore : IDisposable
 
     internal SnapshotStore(ParameterLayout layout, ISnapshotMemory? memory) => (_layout, _memory) = (layout, memory);
 
+    public ParameterLayout Layout => _layout;
+
     /// <summary>
     /// Returns a snapshot to write to, or null if all others are in use. Then this step publishes nothing.
     /// </summary>

@@ -46,9 +46,6 @@ internal static partial class LogMessages
     [LoggerMessage(15, LogLevel.Information, "an exchange with {Peer} may have been applied by one side only: {Text}")]
     public static partial void OneSidedSwap(this ILogger logger, string peer, string text);
 
-    [LoggerMessage(16, LogLevel.Warning, "{Text}; this is logged only once")]
-    public static partial void PeerTooFar(this ILogger logger, string text);
-
     [LoggerMessage(18, LogLevel.Warning, "two processes use the name {Worker}: stop one of them, or start it with another name")]
     public static partial void TwoProcesses(this ILogger logger, string worker);
 
@@ -57,13 +54,6 @@ internal static partial class LogMessages
         LogLevel.Warning,
         "the parameters contain a NaN or an infinity, so this step publishes nothing; peers continue to average with the last finite ones")]
     public static partial void NotPublishedNotFinite(this ILogger logger);
-
-    [LoggerMessage(
-        21, LogLevel.Information, "starts from the model of {Peer}, which has trained {Round} steps ({Bytes} bytes, clock {Clock:0.#})")]
-    public static partial void Bootstrapped(this ILogger logger, string peer, long round, long bytes, double clock);
-
-    [LoggerMessage(39, LogLevel.Information, "continues from the model of {Peer}, which is {Steps:0} steps ahead")]
-    public static partial void TookOver(this ILogger logger, string peer, double steps);
 
     [LoggerMessage(22, LogLevel.Warning, "starts from its own parameters: {Why}")]
     public static partial void NotBootstrapped(this ILogger logger, string why);
@@ -75,8 +65,9 @@ internal static partial class LogMessages
     [LoggerMessage(
         31,
         LogLevel.Warning,
-        "the last {Count} steps were all lost, because the parameters contained a NaN or an infinity after each of them: create a new "
-            + "optimizer, because the momentum of this one is not finite, or lower the learning rate")]
+        "the last {Count} steps were all lost, because the parameters contained a NaN or an infinity after each of them: lower the "
+            + "learning rate, or create a new optimizer if its state is not finite. If you clamp or normalize weights, do that after "
+            + "UpdateWait, because averaging can move them past such a constraint")]
     public static partial void StepsAreLost(this ILogger logger, int count);
 
     [LoggerMessage(
@@ -91,13 +82,6 @@ internal static partial class LogMessages
         LogLevel.Warning,
         "UpdateSend was called {Count} times without UpdateWait, so nothing is averaged: call UpdateWait after each batch")]
     public static partial void UpdateWaitMissing(this ILogger logger, int count);
-
-    [LoggerMessage(
-        25,
-        LogLevel.Warning,
-        "the model of {Peer} is far from this worker's: did they start from different weights? Call torch.random.manual_seed with the same "
-            + "number in every worker before you create the model")]
-    public static partial void ModelsFarApart(this ILogger logger, string peer);
 
     [LoggerMessage(26, LogLevel.Information, "{Description}")]
     public static partial void FoundPlace(this ILogger logger, string description);
@@ -143,13 +127,13 @@ internal static partial class LogMessages
     [LoggerMessage(
         45,
         LogLevel.Warning,
-        "the workers' data differ, and this model has BatchNorm, which then learns badly in any distributed training: each worker "
+        "the workers' data are non-IID, and this model has BatchNorm, which then learns badly in any distributed training: each worker "
             + "normalizes with its own data only. Use GroupNorm or LayerNorm instead")]
     public static partial void BatchNormWithOwnData(this ILogger logger);
 
     [LoggerMessage(
         42,
-        LogLevel.Information,
+        LogLevel.Warning,
         "{Peer} trains an earlier or a later model of its program. They exchange once both train the same one. If that never happens, "
             + "restart both")]
     public static partial void OtherTraining(this ILogger logger, string peer);
@@ -168,4 +152,94 @@ internal static partial class LogMessages
 
     [LoggerMessage(90, LogLevel.Error, "an internal error ended a connection; please report it")]
     public static partial void InternalError(this ILogger logger, Exception exception);
+
+    [LoggerMessage(46, LogLevel.Information, "{Change} {What} ('policies: {{{Key}: off}}' prevents it)")]
+    public static partial void Switched(this ILogger logger, string change, string what, string key);
+
+    [LoggerMessage(47, LogLevel.Information, "asks for {Codec} from now on ('codec' sets that)")]
+    public static partial void CodecChanged(this ILogger logger, string codec);
+
+    // From 100: decisions about the model, which Python shows even if the program has not configured logging.
+
+    [LoggerMessage(
+        100,
+        LogLevel.Warning,
+        "{Why}, so it is rejected until it is back. If that happens again, check its data and its learning rate")]
+    public static partial void PeerRejected(this ILogger logger, string why);
+
+    [LoggerMessage(101, LogLevel.Information, "accepts the model of {Peer} again")]
+    public static partial void PeerAccepted(this ILogger logger, string peer);
+
+    [LoggerMessage(102, LogLevel.Information, "continues from the model of {Peer}, which has trained {Steps:0} steps")]
+    public static partial void TookOver(this ILogger logger, string peer, double steps);
+
+    [LoggerMessage(
+        103,
+        LogLevel.Warning,
+        "the model of {Worker} is replaced with that of {Peer}, because they were trained apart and that one contains more work: "
+            + "{PeerWork:0} steps of all its workers, against {Work:0}. To average them instead, set 'bootstrap: none'")]
+    public static partial void WorkDiscarded(this ILogger logger, string worker, double work, string peer, double peerWork);
+
+    [LoggerMessage(
+        104,
+        LogLevel.Warning,
+        "the model of {Worker} is replaced with that of {Peer}, which has trained {Steps:0} steps and started from different "
+            + "weights. If only {Worker} has loaded pretrained weights, they are lost: load them in every worker")]
+    public static partial void InitialWeightsDiscarded(this ILogger logger, string worker, string peer, double steps);
+
+    [LoggerMessage(
+        105,
+        LogLevel.Warning,
+        "this worker and {Peer} started from different weights, which are now averaged. Unlike DistributedDataParallel, Dpwa does "
+            + "not copy those of the first worker: use the same seed, or load the same weights, in every worker")]
+    public static partial void DifferentInitialWeights(this ILogger logger, string peer);
+
+    [LoggerMessage(
+        106,
+        LogLevel.Warning,
+        "rejoins the training that this process has left, and continues from the model of {Peer} ({Steps:0} steps). To begin a "
+            + "new training instead, as in a sweep, end each one with FinalMerge, or give each its own 'cluster'")]
+    public static partial void Rejoined(this ILogger logger, string peer, double steps);
+
+    [LoggerMessage(107, LogLevel.Information, "the data seem to be {Distribution}")]
+    public static partial void DataDistribution(this ILogger logger, string distribution);
+
+    [LoggerMessage(108, LogLevel.Information, "{Change} {What} ('policies: {{{Key}: off}}' prevents it)")]
+    public static partial void SwitchedForModel(this ILogger logger, string change, string what, string key);
+
+    [LoggerMessage(109, LogLevel.Information, "has loaded weights, and averages only with peers that have loaded too for {Steps} steps")]
+    public static partial void Isolated(this ILogger logger, int steps);
+
+    [LoggerMessage(
+        110,
+        LogLevel.Warning,
+        "{Peer} has not loaded weights as this worker has, and the two are now averaged. To roll back, load the checkpoint in "
+            + "every worker")]
+    public static partial void LoadedAlone(this ILogger logger, string peer);
+
+    [LoggerMessage(
+        111,
+        LogLevel.Warning,
+        "each step undoes the averaging, so the workers do not learn from each other. Does the optimizer keep a copy of the "
+            + "weights, and overwrite the model with it? Then average that copy instead of the model")]
+    public static partial void AveragingIsUndone(this ILogger logger);
+
+    [LoggerMessage(
+        112,
+        LogLevel.Warning,
+        "the final merge rejects the model of {Workers}: it is an outlier, {HowFar} further away than usual")]
+    public static partial void MergeRejects(this ILogger logger, string workers, string howFar);
+
+    [LoggerMessage(
+        113,
+        LogLevel.Warning,
+        "the final merge replaces the model of {Worker} with that of {Workers}: it is an outlier, {HowFar} further away than "
+            + "usual")]
+    public static partial void MergeReplacesOutlier(this ILogger logger, string worker, string workers, string howFar);
+
+    [LoggerMessage(
+        114,
+        LogLevel.Warning,
+        "the final merge leaves out {Workers} as an outlier. To merge all models, set 'policies: {{outlier_filter: off}}'")]
+    public static partial void MergeWithoutOutliers(this ILogger logger, string workers);
 }

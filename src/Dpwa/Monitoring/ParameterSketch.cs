@@ -1,7 +1,6 @@
 using System.Runtime.InteropServices;
 using System.Runtime.Intrinsics;
 using Dpwa.Model;
-using Dpwa.Model.Codecs;
 
 namespace Dpwa.Monitoring;
 
@@ -34,7 +33,7 @@ internal static class ParameterSketch
         Span<float> widened = stackalloc float[Length];
         foreach (Piece piece in snapshot.Layout.Pieces)
         {
-            if (piece.IsMoment || piece.Tensor.Role != TensorRole.Parameter)
+            if (piece.Tensor.IsOptimizerState || piece.Tensor.Role != TensorRole.Parameter)
                 continue;
             int bytes = Length * piece.Tensor.Type.Size();
             for (ReadOnlySpan<byte> rest = piece.In(snapshot); !rest.IsEmpty; block++)

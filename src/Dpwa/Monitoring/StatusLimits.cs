@@ -13,6 +13,9 @@ internal static class StatusLimits
     public static bool Admit(NodeStatus s) =>
         s.Peers.Count <= NodeStatus.MaxPeers
         && s.DuplicateNames.Count <= NodeStatus.MaxPeers
+        && s.Decisions.RejectedPeers.Count <= NodeStatus.MaxPeers
+        && AreFinite(s.Decisions.DiscardedSteps)
+        && AreCounts(s.Decisions.TookOverAtRound, s.Decisions.SmallerBatch)
         && s.Exchanges.Count <= StepHistory.Kept
         && s.Sketch.Count <= ParameterSketch.Length
         && s.Outcomes.Count <= MaxOutcomes

@@ -5,7 +5,7 @@ namespace Dpwa.Monitoring;
 /// <summary>The log of a worker. The logger is the user's, and its exceptions must not end a connection or a training.</summary>
 internal sealed class WorkerLog(ILogger logger, WorkerLog? visible = null) : ILogger
 {
-    private readonly HashSet<(string Topic, string Subject)> _logged = [];
+    private readonly Dictionary<(string Topic, string Subject), long> _counts = [];
 
     /// <summary>The log for important messages. If the program has no log, they go to the standard error stream.</summary>
     public WorkerLog Visible => visible ?? this;
@@ -13,11 +13,10 @@ internal sealed class WorkerLog(ILogger logger, WorkerLog? visible = null) : ILo
     public static WorkerLog Of(DpwaOptions options) => new(options.LoggerFactory.CreateLogger("Dpwa"), new(StandardError.Or(options)));
 
     /// <summary>Returns this log the first time for a topic and a subject, such as a peer, and null from then on.</summary>
-    public WorkerLog? Once(string topic, string subject = "")
-    {
-        lock (_logged)
-            return _logged.Add((topic, subject)) ? this : null;
-    }
+    public WorkerLog? Once(string topic, string subject = "") => Count(topic, subject) == 1 ? this : null;
+
+    /// <summary>Returns this log the 1st, 2nd, 4th, 8th … time for a topic and a subject, and null otherwise.</summary>
+    public WorkerLog? Sometimes(string topic, string subject = "") => long.IsPow2(Count(topic, subject)) ? this : null;
 
     public bool IsEnabled(LogLevel logLevel) => true;
 
@@ -36,5 +35,11 @@ internal sealed class WorkerLog(ILogger logger, WorkerLog? visible = null) : ILo
         {
             // The logger itself has failed, so this cannot be logged.
         }
+    }
+
+    private long Count(string topic, string subject)
+    {
+        lock (_counts)
+            return _counts[(topic, subject)] = _counts.GetValueOrDefault((topic, subject)) + 1;
     }
 }

@@ -1,5 +1,3 @@
-using Dpwa.Algorithms;
-
 namespace Dpwa.Peers;
 
 /// <summary>
@@ -43,6 +41,12 @@ internal sealed class PeerRecord(ulong id)
 
     /// <summary>The peer's push-sum weight in its last answer; 0 if unknown.</summary>
     public double Weight { get; set; }
+
+    /// <summary>This worker's round when it last compared its model with the peer's.</summary>
+    public long MetInRound { get; set; }
+
+    /// <summary>Whether the peer's last model was rejected as an outlier.</summary>
+    public bool IsRejected { get; set; }
 
     /// <summary>The number of the exchange in which the peer was last tried. An exchange tries each peer once.</summary>
     public ulong TriedIn { get; set; }

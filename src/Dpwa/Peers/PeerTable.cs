@@ -154,6 +154,20 @@ internal sealed class PeerTable
     public IEnumerable<TimeSpan> Steps =>
         _records.Values.Where(record => !record.Left).Select(record => record.Pace.Step).OfType<TimeSpan>();
 
+    /// <summary>The ids of the peers whose models are rejected as outliers.</summary>
+    public IEnumerable<ulong> Rejected => _records.Values.Where(record => record is { IsRejected: true, Left: false }).Select(r => r.Id);
+
+    /// <summary>
+    /// Returns the number of peers whose steps reach this worker's model: it has exchanged with them, and they still answer.
+    /// </summary>
+    public int CountContributors()
+    {
+        int count = 0;
+        foreach (PeerRecord record in _records.Values)
+            count += record is { Exchanges: > 0, Left: false, LastFailure.IsAway: false } ? 1 : 0;
+        return count;
+    }
+
     /// <summary>The peers that have shut down, as far as this worker knows.</summary>
     public IEnumerable<PeerRecord> Left => _records.Values.Where(record => record.Left);
 

@@ -7,21 +7,21 @@ using static System.Buffers.Binary.BinaryPrimitives;
 namespace Dpwa.Protocol;
 
 /// <summary>
-/// The header of a message: 128 bytes. Between the version and the checksum are the fields of this struct, in this order, as
+/// The header of a message: 144 bytes. Between the version and the checksum are the fields of this struct, in this order, as
 /// <c>docs/protocol.md</c> specifies. Like tensors, they are sent as they are in memory: little-endian.
 /// </summary>
 [StructLayout(LayoutKind.Sequential, Pack = 1)]
 internal readonly record struct MessageHeader
 {
-    public const int Size = 128;
+    public const int Size = 144;
 
     /// <summary>The size of the checksum after a body in bytes. An empty body has none.</summary>
     public const int TrailerSize = 8;
 
-    public const byte CurrentVersion = 2;
+    public const byte CurrentVersion = 3;
 
-    private const int FieldsOffset = 5, ChecksumOffset = 120;
-    private const int DuplicateName = 1, Drift = 2, TooFar = 4;
+    private const int FieldsOffset = 5, ChecksumOffset = Size - 8;
+    private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, OptimizerStateBit = 8, IsolatedBit = 16;
 
     private static ReadOnlySpan<byte> Magic => "DPWA"u8;
 
@@ -49,19 +49,25 @@ internal readonly record struct MessageHeader
     public uint Flags { get; init; }
 
     private readonly byte _bits, _trainingNumber;
-    private readonly ushort _trainingOrigin;
+    private readonly ushort _lineageOrigin;
 
     /// <summary>Whether another process uses the receiver's name at the same time.</summary>
-    public bool HasDuplicateName { get => (_bits & DuplicateName) != 0; init => _bits = BitsWith(DuplicateName, value); }
+    public bool HasDuplicateName { get => (_bits & DuplicateNameBit) != 0; init => _bits = BitsWith(DuplicateNameBit, value); }
 
-    /// <summary>Whether the workers seem to train on different data.</summary>
-    public bool HasDrift { get => (_bits & Drift) != 0; init => _bits = BitsWith(Drift, value); }
+    /// <summary>Whether the sender sees signs of non-IID data.</summary>
+    public bool IsNonIid { get => (_bits & NonIidBit) != 0; init => _bits = BitsWith(NonIidBit, value); }
 
-    /// <summary>Whether the sender does not average with the receiver, because that one's model is too far away.</summary>
-    public bool Refuses { get => (_bits & TooFar) != 0; init => _bits = BitsWith(TooFar, value); }
+    /// <summary>Whether the sender has rejected the receiver's last model as an outlier.</summary>
+    public bool Rejects { get => (_bits & RejectsBit) != 0; init => _bits = BitsWith(RejectsBit, value); }
 
-    /// <summary>The training that the sender's model belongs to.</summary>
-    public Lineage Lineage { get => new(_trainingOrigin, _trainingNumber); init => (_trainingOrigin, _trainingNumber) = value; }
+    /// <summary>In an offer, whether the optimizer's state may cross too. In its answer and in a fetch, whether it does.</summary>
+    public bool WithOptimizerState { get => (_bits & OptimizerStateBit) != 0; init => _bits = BitsWith(OptimizerStateBit, value); }
+
+    /// <summary>Whether the sender has just loaded weights, and averages only with peers that have loaded as often.</summary>
+    public bool IsIsolated { get => (_bits & IsolatedBit) != 0; init => _bits = BitsWith(IsolatedBit, value); }
+
+    /// <summary>The lineage of the sender's model.</summary>
+    public Lineage Lineage { get => new(_lineageOrigin, _trainingNumber); init => (_lineageOrigin, _trainingNumber) = value; }
 
     /// <summary>The <see cref="IdOf">id</see> of the cluster's name; the next two are those of workers.</summary>
     public ulong Cluster { get; init; }
@@ -107,8 +113,21 @@ internal readonly record struct MessageHeader
     /// <summary>The length of the body in bytes, without its checksum.</summary>
     public ulong BodyLength { get; init; }
 
-    /// <summary>How long the model has been trained that the message brings or belongs to.</summary>
-    internal ModelVersion Version => new(Lineage, Clock, Incarnation);
+    /// <inheritdoc cref="ModelVersion.InitialWeights"/>
+    public InitialWeights InitialWeights { get; init; }
+
+    /// <inheritdoc cref="ModelVersion.Work"/>
+    public float Work { get; init; }
+
+    /// <summary>The sender's <see cref="ModelVersion.Loads"/>, in the lowest byte.</summary>
+    public uint Loads { get; init; }
+
+    /// <summary>The version of the model that the message brings or belongs to.</summary>
+    internal ModelVersion Version
+    {
+        get => new() { Lineage = Lineage, Clock = Clock, Work = Work, InitialWeights = InitialWeights, Loads = (byte)Loads };
+        init => (Lineage, Clock, Work, InitialWeights, Loads) = (value.Lineage, value.Clock, value.Work, value.InitialWeights, value.Loads);
+    }
 
     /// <summary>The snapshot that a fetch requests; 0 for the newest.</summary>
     internal ulong Wanted => Flags == NewerOnly ? 0 : Sequence;

@@ -123,4 +123,10 @@ internal enum RefusalReason : byte
 
     /// <summary>Nothing has been published since the snapshot in the request. No body.</summary>
     NothingNewer = 10,
+
+    /// <summary>One of the two workers has just loaded weights, and the other has not.</summary>
+    Isolated = 11,
+
+    /// <summary>The training has ended with a final merge, so no new worker copies its model.</summary>
+    Ended = 12,
 }

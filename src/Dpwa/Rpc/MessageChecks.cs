@@ -31,6 +31,8 @@ internal static class MessageChecks
             throw Wrong(FailureKind.Protocol, $"sent a body of {header.BodyLength:N0} bytes where none belongs");
         if (!(double.IsFinite(header.Clock) && header.Clock >= 0))
             throw Wrong(FailureKind.BadState, $"has the clock {header.Clock}, which is not a finite number ≥ 0");
+        if (!(float.IsFinite(header.Work) && header.Work >= 0))
+            throw Wrong(FailureKind.BadState, $"has the work {header.Work}, which is not a finite number ≥ 0");
         if (!(double.IsFinite(header.Weight) && header.Weight > 0))
             throw Wrong(FailureKind.BadState, $"has the weight {header.Weight}, which is not a finite number > 0");
         return header;
@@ -61,6 +63,8 @@ internal static class MessageChecks
         RefusalReason.NotReady when link.Worker.Lineage.IsApartFrom(link.Theirs.Lineage) => new(
             FailureKind.NotReady, $"{link.PeerName} still trains an earlier model of its program"),
         RefusalReason.NotReady => new(FailureKind.NotReady, $"{link.PeerName} has published nothing yet"),
+        RefusalReason.Isolated => new(FailureKind.Busy, "only one of the two workers has loaded weights, so they do not average yet"),
+        RefusalReason.Ended => new(FailureKind.Leaving, $"{link.PeerName} has ended its training with the final merge"),
         RefusalReason.OtherModel => new(FailureKind.OtherModel, $"{link.PeerName} runs another model"),
         RefusalReason.OtherCluster => new(FailureKind.OtherCluster, $"{link.PeerName} belongs to another cluster"),
         RefusalReason.OtherNode => new(FailureKind.OtherNode, $"another worker answers at the address of {link.PeerName}"),

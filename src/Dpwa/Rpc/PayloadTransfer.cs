@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Dpwa.Codecs;
 using Dpwa.Model;
 using Dpwa.Protocol;
 using static System.Buffers.Binary.BinaryPrimitives;
@@ -11,21 +12,20 @@ namespace Dpwa.Rpc;
 /// </summary>
 internal sealed class PayloadTransfer
 {
-    // Fits into the second-level cache, so that a piece is hashed just before it is sent.
-    private const int Piece = 1024 * 1024;
     private const int ChecksumSize = MessageHeader.TrailerSize;
 
     // Few connections are in a conversation at a time, so they share these objects.
     private static readonly Pool<PayloadTransfer> Free = new(static () => new());
 
     private readonly byte[] _tails = new byte[4 * ChecksumSize];
+    private readonly RawCodec _raw = new();
     private Checksum _sent, _received;
     private Link _link = null!;
     private IPayload? _give;
     private IncomingPayload? _take;
+    private ICodec _codec = null!;
     private ReadOnlyMemory<byte> _next;
-    private long _at;
-    private long _given;
+    private bool _hasSentAll;
     private int _tail;
 
     public static PayloadTransfer Begin(Link link)
@@ -38,7 +38,7 @@ internal sealed class PayloadTransfer
     /// <summary>Ends the conversation. The pool outlives the worker, and must not keep its models in memory.</summary>
     public void End()
     {
-        (_link, _give, _take, _next) = (null!, null, null, default);
+        (_link, _give, _take, _next, _codec) = (null!, null, null, default, _raw.Begin(null, null, default));
         Free.Return(this);
     }
 
@@ -52,12 +52,19 @@ internal sealed class PayloadTransfer
 
     /// <summary>Gives one payload and takes another. Returns what is wrong with the one that it has taken, if anything.</summary>
     /// <param name="give">The payload to send; null to send nothing.</param>
-    /// <param name="take">The memory for the other one, or null. If it takes differences, this side gives them, too.</param>
+    /// <param name="take">The memory for the other one, or null. Its range is the part that crosses in both directions.</param>
     /// <exception cref="TransportException">The connection has ended before.</exception>
+    public ValueTask<Failure> MoveAsync(IPayload? give, IncomingPayload? take) =>
+        MoveAsync(give, take, _raw.Begin(give, take, take?.Range ?? new(0, 0, 0, give!.Length)));
+
+    /// <summary>Gives a range of a model.</summary>
+    /// <exception cref="TransportException">The connection has ended before.</exception>
+    public ValueTask<Failure> SendAsync(Snapshot give, ModelRange range) => MoveAsync(give, take: null, _raw.Begin(give, null, range));
+
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<Failure> MoveAsync(IPayload? give, IncomingPayload? take)
+    private async ValueTask<Failure> MoveAsync(IPayload? give, IncomingPayload? take, ICodec codec)
     {
-        Begin(give, take);
+        Begin(give, take, codec);
         while (!_next.IsEmpty || NextToReceive() is { IsEmpty: false })
         {
             Moved moved = _link.Checked(await _link.Duplex.MoveAsync(_next, NextToReceive()).ConfigureAwait(false));
@@ -69,24 +76,27 @@ internal sealed class PayloadTransfer
         }
 
         if (give is Snapshot)
-            _link.Worker.Sent(_link.Record, _given);
+            _link.Worker.Sent(_link.Record, codec.EncodedLength);
         return take is null ? default : Judge(take, IsIntact());
     }
 
     /// <summary>
-    /// Does the same with models, through the memory that the two workers share, if they do. Both keep what they give until
+    /// Gives one model and takes another, through the memory that the two workers share, if they do. Both keep what they give until
     /// <see cref="ConfirmAsync"/> has ended.
     /// </summary>
-    /// <inheritdoc cref="MoveAsync"/>
-    public ValueTask<Failure> SwapAsync(Snapshot give, IncomingPayload take) =>
-        _link.Memory is { } memory ? new(Read(memory, give, take)) : MoveAsync(give, take);
+    /// <param name="give">This worker's model.</param>
+    /// <param name="take">The memory for the peer's.</param>
+    /// <param name="codec">The codec that has begun with the two; null for raw values.</param>
+    /// <exception cref="TransportException">The connection has ended before.</exception>
+    public ValueTask<Failure> SwapAsync(Snapshot give, IncomingPayload take, ICodec? codec) =>
+        _link.Memory is { } memory ? new(Read(memory, give, take)) : MoveAsync(give, take, codec ?? _raw.Begin(give, take, take.Range));
 
-    /// <summary>Gives a model, or takes one. The side that gives it from shared memory hears when it has been read.</summary>
-    /// <inheritdoc cref="MoveAsync"/>
-    public async ValueTask<Failure> CopyAsync(Snapshot? give, IncomingPayload? take)
+    /// <summary>Gives a range of a model, or takes one. The side that gives it from shared memory hears when it has been read.</summary>
+    /// <exception cref="TransportException">The connection has ended before.</exception>
+    public async ValueTask<Failure> CopyAsync(Snapshot? give, IncomingPayload? take, ModelRange range)
     {
         if (_link.Memory is not { } memory)
-            return await MoveAsync(give, take).ConfigureAwait(false);
+            return await MoveAsync(give, take, _raw.Begin(give, take, range)).ConfigureAwait(false);
         Failure failure = Read(memory, give, take);
         await ConfirmAsync(isGood: failure.Text is null, changesPeer: false).ConfigureAwait(false);
         return failure;
@@ -149,56 +159,45 @@ internal sealed class PayloadTransfer
         }
     }
 
-    private void Begin(IPayload? give, IncomingPayload? take)
+    private void Begin(IPayload? give, IncomingPayload? take, ICodec codec)
     {
-        (_give, _take, _at, _tail, _next) = (give, take, 0, 0, default);
+        (_give, _take, _codec, _tail, _hasSentAll) = (give, take, codec, 0, give is null);
         _received.Reset();
-        if (give is null)
-            return;
-        _given = 0;
         _sent.Reset();
         _next = NextToSend();
     }
 
-    /// <summary>Returns the next piece, then the checksum, then nothing.</summary>
+    /// <summary>Returns the next chunk, then the checksum, then nothing.</summary>
     private ReadOnlyMemory<byte> NextToSend()
     {
-        if (_give is null || _at < 0)
+        if (_hasSentAll)
             return default;
-
-        // If both directions keep in step, a piece of the own model is still in the cache when the peer's arrives.
-        int most = _take is null ? Piece : IncomingPayload.Chunk;
-        ReadOnlyMemory<byte> piece =
-            _take?.QuantizedTransfer is { } differences ? differences.Encode()
-            : _at == _give.Length ? default
-            : _give.Piece(_at, Math.Min(most, _give.Length - _at));
-        _at += piece.Length;
-        if (!piece.IsEmpty)
+        ReadOnlyMemory<byte> chunk = _codec.Encode();
+        if (!chunk.IsEmpty)
         {
-            _sent.Append(piece.Span, isWhole: _take?.QuantizedTransfer is null && piece.Length == _give.Length);
-            _given += piece.Length;
-            return piece;
+            _sent.Append(chunk.Span, isWhole: chunk.Length == _codec.EncodedLength);
+            return chunk;
         }
 
-        _at = -1;
+        _hasSentAll = true;
         WriteUInt64LittleEndian(Given.Span, _sent.Value);
         return Given;
     }
 
-    private Memory<byte> NextToReceive() => _take is null ? default : _take.Next is { IsEmpty: false } next ? next : Taken[_tail..];
+    private Memory<byte> NextToReceive() => _take is null ? default : _codec.Input is { IsEmpty: false } next ? next : Taken[_tail..];
 
     private void Arrived(int count)
     {
-        if (_take!.Next is not { IsEmpty: false } piece)
+        if (_codec.Input is not { IsEmpty: false } chunk)
         {
             _tail += count;
             return;
         }
 
-        _received.Append(piece.Span[..count], isWhole: _take.QuantizedTransfer is null && count == _take.Length);
+        _received.Append(chunk.Span[..count], isWhole: count == _codec.EncodedLength);
 
-        // An StreamingAverage averages here.
-        _take.Advance(count);
+        // A StreamingAverage averages here.
+        _codec.Decode(count);
     }
 
     private bool IsIntact() => _received.Value == ReadUInt64LittleEndian(Taken.Span);

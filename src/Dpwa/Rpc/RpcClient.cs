@@ -40,12 +40,14 @@ internal sealed class RpcClient(RpcEndpoint worker)
         }
 
         bool isModel = header.Type == MessageType.Snapshot;
-        IncomingPayload body = isModel ? _buffers.Rent(worker.Layout!) : ReceiveBuffers.Small((long)header.BodyLength);
+        IncomingPayload body = isModel
+            ? _buffers.Rent(worker.Layout!, worker.Layout!.Range(question.WithOptimizerState))
+            : ReceiveBuffers.Small((long)header.BodyLength);
         Failure failure;
         try
         {
             failure = isModel
-                ? await link.Transfer.CopyAsync(give: null, body).ConfigureAwait(false)
+                ? await link.Transfer.CopyAsync(give: null, body, body.Range).ConfigureAwait(false)
                 : await link.Transfer.MoveAsync(give: null, body).ConfigureAwait(false);
         }
         catch (TransportException e)
@@ -68,7 +70,7 @@ internal sealed class RpcClient(RpcEndpoint worker)
             return new(FailureKind.Protocol, $"{link.PeerName} sent other parameters than requested");
         long longest = answer.Type switch
         {
-            MessageType.Snapshot => worker.Layout!.PayloadLength,
+            MessageType.Snapshot => worker.Layout!.Range(question.WithOptimizerState).Length,
             MessageType.Layout => 4L * worker.Layout!.EncodedLength + 64 * 1024,
             MessageType.Status => NodeStatus.MaxBytes(worker.Options.Nodes.Count),
             MessageType.MergeState => 2L * sizeof(ulong) * worker.Peers.MemberCount,

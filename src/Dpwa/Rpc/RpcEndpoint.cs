@@ -56,7 +56,7 @@ internal class RpcEndpoint
     public TimeSpan Now => Host.Time.GetElapsedTime(_start);
 
     /// <summary>The lineage of the model, which tells trainings apart.</summary>
-    public virtual Lineage Lineage { get; set; }
+    public virtual Lineage Lineage => default;
 
     /// <summary>The layout of the model; null until it is known.</summary>
     public ParameterLayout? Layout { get; protected set; }

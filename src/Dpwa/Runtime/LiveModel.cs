@@ -2,6 +2,7 @@ using Dpwa.Algorithms;
 using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Monitoring;
+using Dpwa.Replicas;
 
 namespace Dpwa.Runtime;
 
@@ -19,63 +20,55 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
     /// <summary>The last loss that is a number. It is sent with the parameters.</summary>
     public double Loss { get; set => field = double.IsFinite(value) ? value : field; }
 
-    private Replica State => worker.State!;
+    private Replica Replica => worker.Replica!;
 
     private ParameterLayout Layout => worker.Layout!;
 
     private WorkerLog Log => worker.Log.Visible;
 
-    /// <summary>Exchanges progress between the model and the shared state. Returns whether that has published the model.</summary>
-    public bool Share()
+    private bool Recovers => worker.Options.Policies.NanRecovery;
+
+    /// <summary>Exchanges progress between the model and the shared state.</summary>
+    public SyncResult Sync()
     {
         Hide();
-        Snapshot? next;
-        lock (worker.Writer)
-        {
-            next = State.Take(model);
-            if (next is not null)
-                Publish(next);
-        }
-
+        SyncResult result = Replica.Sync(model, Loss, Recovers);
         _infinities!.Restore(model);
-        worker.HasDrift = State.HasDrift;
-        WarnOfBatchNorm();
-        if (!State.WasFinite)
+        if (!result.IsFinite)
         {
-            WarnOfLostStep(hasState: State.Newest is not null);
-            return false;
+            WarnOfLostStep(isReplaced: Recovers && Replica.Newest is not null);
+            return result;
         }
 
         _lostSteps = 0;
+        WarnOfBatchNorm();
         WarnIfNotTrained();
-        return next is not null;
+        return result;
     }
 
-    /// <summary>Copies the model into a snapshot for peers. Returns null if readers hold every one, or a value is not finite.</summary>
-    public Snapshot? Copy()
+    /// <summary>Publishes a copy of the model, for the original's pull.</summary>
+    public SyncResult PublishCopy(double loss)
     {
         Hide();
-        Snapshot? copy;
-        lock (worker.Writer)
-            copy = State.Copy(model);
+        SyncResult result = Replica.PublishCopy(model, loss);
         _infinities!.Restore(model);
-        if (copy is not null)
+        if (result.IsPublished)
         {
             WarnIfNotTrained();
-            return copy;
+            return result;
         }
 
-        DpwaMeter.PublishSkipped(worker.Name, State.WasFinite ? "readers" : "not_finite");
-        if (!State.WasFinite)
+        DpwaMeter.PublishSkipped(worker.Name, result.IsFinite ? "readers" : "not_finite");
+        if (!result.IsFinite)
             Log.Once("not finite")?.NotPublishedNotFinite();
-        return null;
+        return result;
     }
 
     /// <summary>Averages the model with a peer's, and releases that. With the factor 1, the model is replaced.</summary>
-    public void Mix(IPayload theirs, double factor)
+    public void Mix(IncomingPayload theirs, double factor)
     {
         Hide();
-        ModelUpdate.Mix(model, Layout, theirs, factor);
+        ModelUpdate.Mix(model, theirs.Range, theirs, factor);
         _infinities!.Restore(model);
         theirs.Dispose();
     }
@@ -85,17 +78,12 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
     /// </summary>
     public bool? TryPublishLast()
     {
-        if (worker.Method is not Pull)
-        {
-            // What is not finite has been replaced with the shared state, if there is one.
-            bool isShared = Share();
-            return isShared || !State.WasFinite ? State.Newest is not null : null;
-        }
+        SyncResult result = worker.Method is Pull ? PublishCopy(Loss) : Sync();
+        if (result.IsFinite)
+            return result.IsPublished ? true : null;
 
-        if (Copy() is not { } copy)
-            return State.WasFinite ? null : false;
-        Publish(copy);
-        return true;
+        // The shared state has replaced the model, if there is one.
+        return worker.Method is not Pull && Recovers && Replica.Newest is not null;
     }
 
     /// <summary>Returns the name of the first tensor with a value that is not finite.</summary>
@@ -108,12 +96,6 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
     }
 
     private static string NameOf(string tensor) => tensor.Length > 0 ? tensor : "the vector of parameters";
-
-    private void Publish(Snapshot next)
-    {
-        lock (worker.Gate)
-            worker.Publish(next, Loss);
-    }
 
     /// <summary>Replaces infinities that never change, such as those of a mask, until they are restored.</summary>
     private void Hide()
@@ -128,22 +110,23 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
         _infinities.Hide(model);
     }
 
-    private void WarnOfLostStep(bool hasState)
+    private void WarnOfLostStep(bool isReplaced)
     {
-        Log.Once("not finite")?.ModelNotFinite(hasState
-            ? "the shared state of the workers has replaced them; reset the optimizer's momentum, which may not be finite either "
-                + "(UpdateResult.ModelWasReplaced tells when)"
-            : "nothing is shared until they are finite");
-        if (hasState && ++_lostSteps == ManyLostSteps)
+        Log.Once("not finite")?.ModelNotFinite(
+            !isReplaced ? "nothing is shared until they are finite"
+            : Layout.HasOptimizerState ? "the shared state of the workers has replaced them, and the optimizer's state too"
+            : "the shared state of the workers has replaced them; reset the optimizer's momentum, which may not be finite either "
+                + "(UpdateResult.ModelWasReplaced tells when)");
+        if (isReplaced && ++_lostSteps == ManyLostSteps)
             Log.StepsAreLost(ManyLostSteps);
     }
 
     private void WarnOfBatchNorm()
     {
-        if (_warnedBatchNorm || worker.Method is not AdPsgd { DataDiffer: true })
+        if (_warnedBatchNorm || !worker.Policies!.NonIid.IsNonIid)
             return;
         _warnedBatchNorm = true;
-        if (Layout.Pieces.Any(static piece => piece is { IsMoment: false, Tensor.Role: TensorRole.Statistic }))
+        if (Layout.Tensors.Any(static tensor => tensor is { Role: TensorRole.Statistic, IsNeverNegative: true }))
             Log.BatchNormWithOwnData();
     }
 

@@ -2,6 +2,9 @@ using Dpwa.Algorithms;
 using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Monitoring;
+using Dpwa.Policies;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
 using Dpwa.Rpc;
 
 namespace Dpwa.Runtime;
@@ -12,10 +15,8 @@ namespace Dpwa.Runtime;
 /// </summary>
 internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) : IDisposable
 {
-    /// <summary>The most exchanges for which a trainer waits in a step.</summary>
-    private const int MaxAhead = 2;
-
-    private static readonly TimeSpan MinWait = TimeSpan.FromMilliseconds(1);
+    /// <summary>The number of steps after which the workers that contribute to the model are counted again.</summary>
+    private const int CountEvery = 8;
 
     /// <summary>The pause after which memory for another snapshot may be free.</summary>
     private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10);
@@ -26,12 +27,20 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
     private bool _isMerging;
     private int _ahead;
     private TimeSpan _aheadSince;
+    private int _workers = 1;
+
+    /// <summary>The hash of the weights when the program last set them before the first step; 0 if it has not said so.</summary>
+    private uint _created;
+    private bool _hasBegun;
 
     /// <summary>Whether the next <see cref="UpdateSend"/> reads the model.</summary>
-    public bool SendReadsModel => IsPull ? ExchangesNext : worker.Newest is null;
+    public bool SendReadsModel => !_hasBegun || (IsPull ? ExchangesNext : worker.Newest is null);
 
     /// <summary>Whether the next <see cref="UpdateWaitAsync"/> may read the model.</summary>
-    public bool WaitReadsModel => IsPull || worker.State!.HasRemoteUpdates || ExchangesNext;
+    public bool WaitReadsModel => IsPull || worker.Replica!.HasRemoteUpdates || ExchangesNext;
+
+    /// <summary>Whether <see cref="WeightsLoaded"/> reads the model.</summary>
+    public bool WeightsLoadedReadsModel => !_hasBegun;
 
     /// <summary>With a pull, peers get copies of the model. Other methods have a shared state, which exchanges change, too.</summary>
     private bool IsPull => worker.Method is Pull;
@@ -39,51 +48,46 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
     /// <summary>true if the next step publishes and may exchange; false if it is local (<c>exchange_every</c>).</summary>
     private bool ExchangesNext => (worker.Round + 1) % worker.Options.ExchangeEvery == 0;
 
-    /// <summary>Sets the layout of the model, once, and the memory for its snapshots if other processes should read them.</summary>
-    public void Bind(ParameterLayout layout, ISnapshotMemory? memory = null)
-    {
-        var guard = new OutlierFilter(meetsFreshWeights: worker.Options.Bootstrap == BootstrapSource.None);
-        worker.Bind(layout, new Replica(new SnapshotStore(layout, memory), guard));
-    }
-
     /// <summary>Starts a step, and an exchange unless one is under way. A local step only increases the clock.</summary>
     public void UpdateSend(double loss)
     {
+        Begin(hasStepped: false);
         _model.Loss = loss;
-        Snapshot? copy = IsPull && ExchangesNext ? _model.Copy() : null;
         if (!IsPull && worker.Newest is null)
-            _model.Share();
-        worker.Pace.Stepped(worker.Now);
+            _model.Sync();
 
-        bool isUsable = _factor.ProblemOf(loss) is null;
+        bool isUsable = _factor.ProblemOf(loss) is null, publishes = IsPull && ExchangesNext;
         bool exchanges = ExchangesNext && isUsable && _ahead == 0 && !worker.Exchange.IsUnderWay && !worker.IsClosing;
         _ahead = 0;
         lock (worker.Gate)
         {
-            (worker.Clock, worker.Round) = (worker.Clock + 1, worker.Round + 1);
+            if (worker.Round % CountEvery == 0)
+                _workers = 1 + worker.Peers.CountContributors();
+            worker.Clock.Step(_workers);
+            worker.Policies!.StepBegan(worker.Now);
             (worker.IsFinal, worker.HasTrained) = (false, true);
-
-            // Without a valid loss, send the largest one, so that peers give these parameters almost no weight.
-            if (copy is not null)
-                worker.Publish(copy, isUsable ? loss : worker.Newest?.Loss ?? double.MaxValue);
             double probability = worker.Options.FetchProbability;
             exchanges = exchanges && (probability >= 1 || worker.Random.NextDouble() < probability);
         }
 
+        // Without a valid loss, send the largest one, so that peers give these parameters almost no weight.
+        if (publishes)
+            _model.PublishCopy(isUsable ? loss : worker.Newest?.Loss ?? double.MaxValue);
         if (exchanges)
             worker.Exchange.Begin();
     }
 
     /// <summary>
-    /// Ends a step: takes over what peers have contributed to the shared state, or waits for a pull and averages with it. If the workers'
-    /// data differ, it also waits for the next exchange. <paramref name="hasModel"/> may be false unless <see cref="WaitReadsModel"/>.
+    /// Ends a step: takes over what peers have contributed to the shared state, or waits for a pull and averages with it. With non-IID
+    /// data, it may also wait for the next exchange. <paramref name="hasModel"/> may be false unless <see cref="WaitReadsModel"/>.
     /// </summary>
     public async ValueTask<UpdateResult?> UpdateWaitAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel = true)
     {
-        if (IsPull && !await wait(static worker => !worker.Exchange.IsUnderWay, limit).ConfigureAwait(false))
+        Begin(hasStepped: true);
+        if (worker.Policies!.Wait.AlwaysWaits && !await wait(static worker => !worker.Exchange.IsUnderWay, limit).ConfigureAwait(false))
             return null;
         _model.Loss = loss;
-        UpdateResult result = TakeResult(loss, out IPayload? pulled);
+        UpdateResult result = TakeResult(loss, out IncomingPayload? pulled);
         if (!hasModel)
             return result;
         if (pulled is not null)
@@ -102,6 +106,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
             ApplyRemoteUpdates();
         }
 
+        worker.Decisions.Stepped();
         return result;
     }
 
@@ -110,6 +115,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
     {
         if (_join is null)
         {
+            Begin(hasStepped: false);
             _join = new(worker);
             lock (worker.Dispatching)
                 _ = _join.RunAsync(longest, isOptional);
@@ -120,8 +126,10 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
         (Response response, _join) = (_join.Result, null);
         if (response.Body is not { } theirs)
             return new(null, 0, 0, 0, default, response.Failure.Text);
+        long bytes = theirs.Range.Length;
         _model.Mix(theirs, factor: 1);
-        return new(worker.NameOf(response.Header.Sender), response.Header.Clock, (long)response.Header.Round, theirs.Length, default, null);
+        MessageHeader source = response.Header;
+        return new(worker.NameOf(source.Sender), source.Clock, (long)source.Round, bytes, default, null);
     }
 
     /// <summary>
@@ -130,6 +138,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
     /// </summary>
     public async ValueTask<MergeResult?> MergeAsync(TimeSpan longest, WaitUntil wait, TimeSpan limit)
     {
+        Begin(hasStepped: true);
         while (!_isMerging)
         {
             if (_model.TryPublishLast() is not { } hasModel)
@@ -154,8 +163,8 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
         if (!await wait(static worker => !worker.Merge!.IsActive, limit).ConfigureAwait(false))
             return null;
         _isMerging = false;
-        if (worker.State!.HasRemoteUpdates)
-            _model.Share();
+        if (worker.Replica!.HasRemoteUpdates)
+            _model.Sync();
         MergeResult result = EndMerge();
         WarnIfPartial(result);
         return result;
@@ -164,39 +173,52 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
     /// <summary>Applies what peers have contributed to the shared state since the last step, if anything.</summary>
     public void ApplyRemoteUpdates()
     {
-        if (worker.State is { HasRemoteUpdates: true })
+        if (worker.Replica is { HasRemoteUpdates: true })
             ShareProgress();
+    }
+
+    /// <summary>Notes that the program has set the weights; see <see cref="DpwaConnection.WeightsLoaded"/>.</summary>
+    public void WeightsLoaded()
+    {
+        if (_hasBegun)
+            worker.Replica!.WeightsLoaded();
+        else
+            _created = ModelUpdate.Hash(parameters);
     }
 
     /// <summary>Returns the number of samples for the next batch, see <see cref="DpwaConnection.BatchSize"/>.</summary>
     public int BatchSize(int usual)
     {
-        // Where all data are alike, a few samples would count as much as a whole batch, and only add noise.
-        TimeSpan[] steps = [];
         lock (worker.Gate)
-        {
-            if (worker.Method is AdPsgd { HasPeerDrift: true })
-                steps = [.. worker.Peers.Steps];
-        }
-
-        return worker.Pace.BatchSize(usual, steps);
+            return worker.Policies?.Batches.Next(usual, worker.Policies.NonIid.PeerSeesBias ? worker.Peers.Steps : []) ?? usual;
     }
 
     /// <summary>Frees the snapshots.</summary>
-    public void Dispose()
+    public void Dispose() => worker.Replica?.Dispose();
+
+    /// <summary>Notes the weights that the training starts from, once. After a step, only an earlier hash tells.</summary>
+    private void Begin(bool hasStepped)
     {
-        lock (worker.Writer)
-            worker.State?.Dispose();
+        if (_hasBegun)
+            return;
+        _hasBegun = true;
+        if (worker.Round > 0)
+            return;
+        uint first = hasStepped ? _created : ModelUpdate.Hash(parameters);
+        lock (worker.Gate)
+            worker.Clock.Begin(new InitialWeights(_created == 0 ? first : _created, first));
     }
 
     /// <summary>Returns the result of the step, and the parameters that a pull has fetched. An invalid loss prevents averaging.</summary>
-    private UpdateResult TakeResult(double loss, out IPayload? pulled)
+    private UpdateResult TakeResult(double loss, out IncomingPayload? pulled)
     {
         pulled = null;
         if (_factor.ProblemOf(loss) is { } problem)
             return StepResults.Nothing(UpdateOutcome.Skipped, problem);
+        if (worker.Method is Pull { IsFree: false } pull)
+            return pull.Take(loss, out pulled);
         lock (worker.Gate)
-            return worker.Method is Pull { IsFree: false } pull ? pull.Take(loss, out pulled) : worker.Results.Take();
+            return worker.Results.Take();
     }
 
     /// <summary>Shares the progress of a step. Returns whether the model was not finite and has been replaced.</summary>
@@ -206,28 +228,27 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
         if (worker.Newest is null || !WaitReadsModel)
             return false;
         parameters.Load();
-        _model.Share();
-        if (worker.State!.HasChangedModel)
+        SyncResult result = _model.Sync();
+        if (result.HasChangedModel)
             parameters.Store();
-        return !worker.State.WasFinite;
+        return !result.IsFinite && worker.Options.Policies.NanRecovery;
     }
 
     /// <summary>
-    /// Begins the exchange of the next step already now, so that its gradient sees the result. That pays if the workers train on different
-    /// data, and if it usually takes at most 5 % of a step. If two fit, the second one brings the workers still closer together. Returns
-    /// how long the trainer should wait for it; null if there is none.
+    /// Begins the exchange of the next step already now if <see cref="TrainerWaitPolicy"/> says so. Returns how long the trainer should
+    /// wait for it; null if there is none.
     /// </summary>
     private TimeSpan? TryExchangeAhead()
     {
         if (_ahead == 0)
             _aheadSince = worker.Now;
-        TimeSpan left = worker.Pace.Short - (worker.Now - _aheadSince);
-        bool pays = worker.Method is AdPsgd { DataDiffer: true } && _ahead < MaxAhead && worker.Pace.IsExchangeWithin(left);
-        if (!pays || worker.Exchange.IsUnderWay || !ExchangesNext || worker.Options.FetchProbability < 1 || worker.IsClosing)
+        WorkerPolicies policies = worker.Policies!;
+        TimeSpan? wait = policies.Wait.NextWait(policies.NonIid.IsNonIid, _ahead, worker.Now - _aheadSince);
+        if (wait is null || worker.Exchange.IsUnderWay || !ExchangesNext || worker.IsClosing)
             return null;
         _ahead++;
         worker.Exchange.Begin();
-        return left > MinWait ? left : MinWait;
+        return wait;
     }
 
     private void BeginMerge(TimeSpan longest, bool hasModel)
@@ -254,9 +275,12 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
     private void WarnIfPartial(MergeResult result)
     {
         int merged = result.Merged + (result.Missing.Contains(worker.Name) ? 0 : 1);
-        if (result.Missing.Count > 0)
-            worker.Log.Visible.MergeIsPartial(merged == 1 ? "1 worker" : $"{merged} workers", string.Join(", ", result.Missing));
-        else if (worker.Options.Members is { } members && members.Workers > merged)
+        string[] outliers = [.. worker.Merge!.Outliers], absent = [.. result.Missing.Except(outliers, StringComparer.Ordinal)];
+        if (outliers.Length > 0)
+            worker.Log.Visible.MergeWithoutOutliers(string.Join(", ", outliers));
+        if (absent.Length > 0)
+            worker.Log.Visible.MergeIsPartial(merged == 1 ? "1 worker" : $"{merged} workers", string.Join(", ", absent));
+        else if (worker.Options.Members is { } members && members.Workers > merged + outliers.Length)
             worker.Log.Visible.MergeWithoutUnknown(merged, members.Workers, members.ToString());
     }
 }

@@ -11,24 +11,27 @@ internal sealed class TrainingCheck(ParameterLayout layout)
     /// <summary>The number of steps after which a parameter that has not changed counts as not trained.</summary>
     public const int Looks = 20;
 
+    private const int MaxLooks = 50 * Looks;
+
     /// <summary>Less is not worth a warning.</summary>
     private const long MinBytes = 1_000_000;
 
     private readonly ulong[] _hashes = new ulong[layout.Tensors.Length];
     private int _looks;
+    private bool _isOver;
 
     /// <summary>
-    /// Looks at the model after a step. Reads it only the first and the last time. Returns a tensor that has not changed, if
+    /// Looks at the model after a step. Reads it only now and then. Returns a tensor that has not changed, if
     /// more than half of all bytes have not changed either; otherwise, null.
     /// </summary>
     public string? Look(IParameterSet model, out long unchanged)
     {
         unchanged = 0;
-        if (_looks == Looks || ++_looks is not (1 or Looks))
+        if (_isOver || (++_looks != 1 && _looks % Looks != 0))
             return null;
         long total = 0;
         int largest = -1;
-        for (int i = 0; i < _hashes.Length; i++)
+        for (int i = 0; i < _hashes.Length && !layout.Tensors[i].IsOptimizerState; i++)
         {
             ulong hash = XxHash3.HashToUInt64(model.Segment(i));
             long bytes = layout.Tensors[i].ByteLength;
@@ -42,6 +45,8 @@ internal sealed class TrainingCheck(ParameterLayout layout)
             _hashes[i] = hash;
         }
 
-        return _looks == Looks && unchanged >= MinBytes && unchanged > total / 2 ? layout.Tensors[largest].Name : null;
+        // While nothing changes at all, the loop may still be accumulating gradients.
+        _isOver = _looks > 1 && (unchanged < total || _looks == MaxLooks);
+        return _isOver && unchanged >= MinBytes && unchanged > total / 2 ? layout.Tensors[largest].Name : null;
     }
 }

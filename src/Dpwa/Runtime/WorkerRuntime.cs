@@ -21,7 +21,7 @@ internal sealed class WorkerRuntime
     private readonly SketchCache _sketches;
     private readonly DateTimeOffset _started;
     private readonly IDisposable _observed;
-    private EarlierTrainings? _earlier;
+    private TrainingSeries? _series;
 
     /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
     public WorkerRuntime(DpwaNode self, DpwaOptions options, INetwork network, Func<Worker, IWaiter> waiterOf)
@@ -56,6 +56,15 @@ internal sealed class WorkerRuntime
     /// <summary>The results of the steps.</summary>
     public StepHistory StepHistory { get; }
 
+    public double Clock
+    {
+        get
+        {
+            lock (Worker.Gate)
+                return Worker.Clock.Version.Clock;
+        }
+    }
+
     public IReadOnlyList<PeerStatus> Peers
     {
         get
@@ -75,24 +84,30 @@ internal sealed class WorkerRuntime
     /// </exception>
     public void ThrowIfBegun()
     {
-        if (Worker.Round != 0 || Worker.Clock != 0)
+        if (Worker.Round != 0 || Clock != 0)
             throw new InvalidOperationException(
-                $"Training has already started (round {Worker.Round}, clock {Worker.Clock:0.###}). Restore a state before the first "
+                $"Training has already started (round {Worker.Round}, clock {Clock:0.###}). Restore a state before the first "
                     + "UpdateSend of a new connection, and before you copy the model of a peer.");
     }
 
-    /// <summary>Begins the training that follows the last one that this process has finished for this worker.</summary>
-    public void Follow(EarlierTrainings earlier)
+    /// <summary>Begins the next training of a process's series, or rejoins one that it has left.</summary>
+    public void Follow(TrainingSeries series)
     {
-        _earlier = earlier;
-        Worker.Lineage = earlier.After(_options, _self);
+        _series = series;
+        Lineage? next = series.Next(_options, _self);
+        Worker.Decisions.IsRejoining = next == default(Lineage);
+        lock (Worker.Gate)
+            Worker.Clock.Begin(next ?? default);
     }
+
+    /// <summary>Sets the layout of the model, once.</summary>
+    public void Bind(ParameterLayout layout) => Worker.Bind(layout, ShareMemory(layout));
 
     /// <summary>
     /// Creates memory for the snapshots that peers on this host can read. Returns null if it is not wanted, not useful or not
     /// available.
     /// </summary>
-    public ISnapshotMemory? ShareMemory(ParameterLayout layout)
+    private ISnapshotMemory? ShareMemory(ParameterLayout layout)
     {
         bool isRequired = _options.Transport == TransportChoice.SharedMemory;
         bool isUseful = _options.Transport != TransportChoice.Tcp && (_options.Members is not null || HasNeighbors());
@@ -121,7 +136,7 @@ internal sealed class WorkerRuntime
                 Started = _started,
                 Now = _options.TimeProvider.GetUtcNow(),
                 Phase = Phase,
-                Clock = Worker.Clock,
+                Clock = Clock,
                 Round = Worker.Round,
                 Weight = Worker.Weight,
                 Fingerprint = Worker.Layout?.Fingerprint ?? 0,
@@ -130,6 +145,7 @@ internal sealed class WorkerRuntime
                 PublishedRound = (long?)newest?.Round,
                 DuplicateNames = [.. Worker.DuplicateNames()],
                 Peers = Peers,
+                Decisions = Worker.Decisions.Status(),
             };
             return StepHistory.Complete(status, after);
         }
@@ -139,7 +155,7 @@ internal sealed class WorkerRuntime
     public async ValueTask CloseAsync(WaitUntil wait)
     {
         if (Worker.HasTrained)
-            _earlier?.Ended(_options, _self, Worker.Lineage);
+            _series?.Closed(_options, _self, Worker.Lineage, hasMerged: Worker.IsFinal);
         _observed.Dispose();
 
         // What is under way usually ends in a moment. Peers then know that this worker has left, instead of a failure.

@@ -93,7 +93,7 @@ public class UpdateCycleTests
         UpdateResult first = cluster.UpdateWait(0, useless);
         Assert.Equal((UpdateOutcome.Skipped, 0d), (first.Outcome, first.Factor));
         Assert.Contains("this step has no exchange", first.Reason, StringComparison.Ordinal);
-        Assert.Equal((1d, 1L), (cluster.Node(0).Worker.Clock, cluster.Node(0).Worker.Round));
+        Assert.Equal((1d, 1L), (cluster.Node(0).Worker.Clock.Version.Clock, cluster.Node(0).Worker.Round));
         Assert.Equal(double.MaxValue, cluster.Node(0).Worker.Newest!.Loss);
 
         // Only the loss passed to UpdateWait is invalid. The snapshot that has arrived waits for the next step.

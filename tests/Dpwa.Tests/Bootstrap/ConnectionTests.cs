@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
-using Dpwa.Algorithms;
 using Dpwa.Protocol;
+using Dpwa.Replicas;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
 

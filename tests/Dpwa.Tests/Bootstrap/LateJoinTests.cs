@@ -30,8 +30,8 @@ public class LateJoinTests
         int donor = result.Peer == "w0" ? 0 : 1;
         AssertHas(cluster, 2, donor);
         Snapshot published = cluster.Node(donor).Worker.Newest!;
-        Assert.Equal((published.Clock, 4, published.Length), (result.Clock, result.Round, result.Bytes));
-        Assert.Equal((result.Clock, result.Round), (cluster.Node(2).Worker.Clock, cluster.Node(2).Worker.Round));
+        Assert.Equal((published.Version.Clock, 4, published.Length), (result.Clock, result.Round, result.Bytes));
+        Assert.Equal((result.Clock, result.Round), (cluster.Node(2).Worker.Clock.Version.Clock, cluster.Node(2).Worker.Round));
         AssertNothingIsHeld(cluster);
 
         // From now on, it exchanges like any other worker.
@@ -78,7 +78,7 @@ public class LateJoinTests
         Assert.All(results, r => Assert.False(r!.Value.HasModel));
         Assert.All(results, r => Assert.EndsWith("has published nothing yet", r!.Value.Reason, StringComparison.Ordinal));
         Assert.Equal([1f, 2f, 3f], Enumerable.Range(0, 3).Select(i => cluster.Model(i).Values()[0]));
-        Assert.All(Enumerable.Range(0, 3), i => Assert.Equal((0.0, 0L), (cluster.Node(i).Worker.Clock, cluster.Node(i).Worker.Round)));
+        Assert.All(Enumerable.Range(0, 3), i => Assert.Equal((0.0, 0L), (cluster.Node(i).Worker.Clock.Version.Clock, cluster.Node(i).Worker.Round)));
     }
 
     [Fact]

@@ -203,7 +203,7 @@ public class TakeoverTests
     private static void Resume(VirtualCluster cluster, int worker, double clock)
     {
         cluster.Model(worker).Values().Fill(Trained);
-        (cluster.Node(worker).Worker.Clock, cluster.Node(worker).Worker.Round) = (clock, (long)clock);
+        cluster.Node(worker).Worker.Clock.Restore(new(clock, (long)clock, Weight: 1));
     }
 
     private static void Train(VirtualCluster cluster, int[] workers, int steps)

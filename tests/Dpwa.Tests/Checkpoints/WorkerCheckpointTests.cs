@@ -1,5 +1,5 @@
-using Dpwa.Algorithms;
 using Dpwa.Checkpoints;
+using Dpwa.Replicas;
 
 namespace Dpwa.Tests.Checkpoints;
 

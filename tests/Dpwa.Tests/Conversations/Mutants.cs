@@ -4,6 +4,7 @@ using Dpwa.Algorithms;
 using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Peers;
+using Dpwa.Replicas;
 using Dpwa.Rpc;
 using Mono.Cecil;
 using Mono.Cecil.Cil;
@@ -22,7 +23,7 @@ internal static class Mutants
             Returns(Method(module, typeof(PayloadTransfer), "IsIntact"), 1),
         ["a swap counts without the peer's receipt"] = module =>
             After(
-                Flow(module, typeof(AdPsgd), "AverageAsync"),
+                Flow(module, typeof(AdPsgd), "SwapAsync"),
                 ResultOf<bool>(),
                 Instruction.Create(OpCodes.Pop),
                 Instruction.Create(OpCodes.Ldc_I4_1)),
@@ -58,14 +59,14 @@ internal static class Mutants
         ["a swap takes over the whole difference, not half of it"] = module =>
             Returns(Method(module, typeof(Mixing), nameof(Mixing.HalfFor)), 1.0),
         ["what the trainer shares during an exchange is lost"] = module =>
-            Returns(Method(module, typeof(Replica), "CatchUpAndCheck"), 1),
+            Returns(Method(module, typeof(StreamingAverage), "CatchUp"), 1),
         ["the trainer takes a state over twice"] = OnlyTheFirstIsTaken,
         ["a model is averaged again and again"] = module =>
             Returns(Method(module, typeof(PeerRecord), "set_" + nameof(PeerRecord.Averaged)), null),
         ["half of a tensor is averaged"] = HalfIsMixed,
         ["in the final merge, a mean counts like one worker"] = module =>
             After(
-                Flow(module, typeof(FinalMerge), "TakeAsync"),
+                Method(module, typeof(FinalMerge), "TryCommit"),
                 i => i.OpCode == OpCodes.Div,
                 Instruction.Create(OpCodes.Pop),
                 Instruction.Create(OpCodes.Ldc_R8, 0.5)),
@@ -192,11 +193,11 @@ internal static class Mutants
         }
     }
 
-    /// <summary><c>_taken ??= value</c> instead of <c>_taken = value</c>.</summary>
+    /// <summary><c>_synced ??= value</c> instead of <c>_synced = value</c>.</summary>
     private static void OnlyTheFirstIsTaken(ModuleDefinition module)
     {
-        MethodDefinition take = Method(module, typeof(Replica), nameof(Replica.Take));
-        FieldDefinition taken = Field(module, typeof(Replica), "_taken");
+        MethodDefinition take = Method(module, typeof(Replica), "MarkSynced");
+        FieldDefinition taken = Field(module, typeof(Replica), "_synced");
         var value = new VariableDefinition(taken.FieldType);
         take.Body.Variables.Add(value);
         var store = Instruction.Create(OpCodes.Stfld, taken);

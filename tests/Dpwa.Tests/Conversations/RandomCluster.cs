@@ -1,5 +1,6 @@
 using Dpwa.Algorithms;
 using Dpwa.Model;
+using Dpwa.Policies;
 using Dpwa.Protocol;
 using Dpwa.Rpc;
 using Dpwa.Simulation;
@@ -182,17 +183,14 @@ internal sealed class RandomCluster
     private void Begin(int worker)
     {
         VirtualNode node = _cluster.Node(worker);
-        switch (node.Worker.Method)
+        node.Worker.Replica!.Committing = (plan, theirs, own, next) => Judge(() =>
         {
-            case AdPsgd swaps:
-                swaps.Exchanged = (theirs, own, next) => Judge(() => JudgeSwap(worker, theirs, own, next));
-                break;
-            case PushSum pushes:
-                pushes.Exchanged = (theirs, own, next) => Judge(() => JudgeGift(worker, theirs, own, next));
-                break;
-        }
-
-        node.Worker.Published = next => Judge(() => _published[(node.Worker.Incarnation, next.Sequence)] = EqualElements.Of(next));
+            if (plan.Action == ExchangeAction.Mix)
+                JudgeGift(worker, theirs, own, next!);
+            else if (plan.Action != ExchangeAction.Merge)
+                JudgeSwap(worker, plan.Factor, theirs, own, next);
+        });
+        node.Worker.Replica!.Published = next => Judge(() => _published[(node.Worker.Incarnation, next.Sequence)] = EqualElements.Of(next));
         _expected[worker] = Model(worker);
         _replaced.Remove(worker);
         _cluster.After(TimeSpan.FromMilliseconds(_plan.Next(1, 100)), () => Train(worker, node));
@@ -283,15 +281,14 @@ internal sealed class RandomCluster
     }
 
     /// <summary>Both sides of a swap move their state by half of the difference, unless one takes over the other's.</summary>
-    private void JudgeSwap(int worker, MessageHeader theirs, Snapshot own, Snapshot? next)
+    private void JudgeSwap(int worker, double factor, MessageHeader theirs, Snapshot own, Snapshot? next)
     {
         Worker self = _cluster.Node(worker).Worker;
         double[] newest = EqualElements.Of(self.Newest!), crossed = _published[(theirs.Incarnation, theirs.Sequence)];
-        double factor = self.FactorFor(own, theirs);
         Assert.Equal(factor > 0, next is not null);
         if (factor == 1)
         {
-            Assert.True(theirs.Clock > own.Clock, "a worker has taken over a model that is behind its own");
+            Assert.True(theirs.Version.Work > own.Version.Work, "a worker has taken over a model that is behind its own");
             Same(crossed, EqualElements.Of(next!), "a state that was taken over is not the peer's");
             _expected[worker] = [.. crossed];
             _replaced.Add(worker);
@@ -353,8 +350,8 @@ internal sealed class RandomCluster
         {
             Worker first = _cluster.Node(0).Worker, second = _cluster.Node(1).Worker;
             bool isOneNew = (first.Lineage.Origin == 0) != (second.Lineage.Origin == 0);
-            if (isOneNew && Math.Abs(first.Clock - second.Clock) >= Lineage.FewSteps + _options.ExchangeEvery - 1)
-                mean = Model(first.Clock > second.Clock ? 0 : 1);
+            if (isOneNew && Math.Abs(first.Clock.Version.Clock - second.Clock.Version.Clock) >= Takeover.FewSteps + _options.ExchangeEvery - 1)
+                mean = Model(first.Clock.Version.Work > second.Clock.Version.Work ? 0 : 1);
         }
 
         var results = new MergeResult?[_cluster.Count];

@@ -28,7 +28,7 @@ internal sealed class SimulatedCluster : ITestCluster
 
     public Task<UpdateResult> Wait(int node, double loss = 1) => Task.FromResult(_cluster.UpdateWait(node, loss));
 
-    public double Clock(int node) => _cluster.Node(node).Worker.Clock;
+    public double Clock(int node) => _cluster.Node(node).Worker.Clock.Version.Clock;
 
     public IReadOnlyList<PeerStatus> Peers(int node) => _cluster.Node(node).Worker.Peers.Statuses(_cluster.Now);
 

@@ -44,9 +44,9 @@ internal sealed class NetworkWorker : IAsyncDisposable
         _worker = new Worker(
             self, options, new Membership(options.Nodes), new Random(1), MessageHeader.IdOf(name), _host, new(new RecordingLogs()));
         _trainer = new StepCoordinator(_worker, _model);
-        _trainer.Bind(Layout);
-        if (_worker.Method is Dpwa.Algorithms.AdPsgd swaps)
-            swaps.Exchanged = (_, _, _) => Interlocked.Increment(ref _exchanges);
+        _worker.Bind(Layout, memory: null);
+        if (_worker.Method is AdPsgd)
+            _worker.Replica!.Committing = (_, _, _, _) => Interlocked.Increment(ref _exchanges);
         _model.Values().Fill(value);
         Node = self with { Port = DuplexPair.PortOf(_host.Listen(self, _worker.Connections.AcceptedAsync)[0]) };
     }
@@ -57,7 +57,7 @@ internal sealed class NetworkWorker : IAsyncDisposable
     public double Weight => _worker.Weight;
 
     /// <summary>Held while the worker averages.</summary>
-    public Lock Writer => _worker.Writer;
+    public Lock Writer => _worker.Replica!.Writer;
 
     public int Exchanges => Volatile.Read(ref _exchanges);
 
@@ -85,5 +85,5 @@ internal sealed class NetworkWorker : IAsyncDisposable
         await _host.DisposeAsync();
     }
 
-    private void Share() => new LiveModel(_worker, _model).Share();
+    private void Share() => new LiveModel(_worker, _model).Sync();
 }

@@ -1,5 +1,5 @@
+using Dpwa.Codecs;
 using Dpwa.Model;
-using Dpwa.Model.Codecs;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Support;
@@ -120,7 +120,7 @@ public class DifferenceTests
     [Theory]
     [InlineData("w", "exp_avg of w", "exp_avg_sq of w")]
     [InlineData("w", "momentum_buffer of w")]
-    [InlineData("momentum_buffer of w", "w", "momentum_buffer of b", "b", "bias of layer 2")]
+    [InlineData("w", "b", "bias of layer 2", "momentum_buffer of w", "momentum_buffer of b")]
     public void Parameters_become_equal_and_each_worker_keeps_its_moments(params string[] names)
     {
         bool[] areMoments = [.. names.Select(name => name.Split(" of ") is [_, "w" or "b"])];

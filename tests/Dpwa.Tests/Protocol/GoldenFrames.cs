@@ -29,6 +29,8 @@ internal static class GoldenFrames
         Loss = 0.75,
         Weight = 1,
         Round = 3,
+        Work = 5,
+        InitialWeights = new(0x21222325, 0x21222325),
         Fingerprint = Layout.Fingerprint,
     };
 
@@ -40,6 +42,7 @@ internal static class GoldenFrames
         Clock = 4,
         Loss = 0.5,
         Round = 4,
+        Work = 8,
     };
 
     /// <summary>The file name, header and body of each message.</summary>

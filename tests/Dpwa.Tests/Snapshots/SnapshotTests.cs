@@ -1,5 +1,6 @@
 using System.IO.Hashing;
 using CsCheck;
+using Dpwa.Codecs;
 using Dpwa.Model;
 using Dpwa.Protocol;
 
@@ -88,14 +89,14 @@ public class SnapshotTests
     public void The_buffer_of_an_exchange_that_still_runs_is_not_given_to_another()
     {
         var buffers = new ReceiveBuffers();
-        IncomingPayload first = buffers.Rent(Layout);
-        IncomingPayload second = buffers.Rent(Layout);
+        IncomingPayload first = buffers.Rent(Layout, Layout.Range(true));
+        IncomingPayload second = buffers.Rent(Layout, Layout.Range(true));
         Assert.NotSame(first, second);
         first.Dispose();
         first.Dispose();
-        Assert.Same(first, buffers.Rent(Layout));
+        Assert.Same(first, buffers.Rent(Layout, Layout.Range(true)));
         second.Dispose();
-        Assert.Same(second, buffers.Rent(Layout));
+        Assert.Same(second, buffers.Rent(Layout, Layout.Range(true)));
     }
 
     private static byte[] Payload(Random random)
@@ -113,11 +114,12 @@ public class SnapshotTests
 
     private static void Receive(IncomingPayload incoming, ReadOnlySpan<byte> bytes, int step)
     {
+        RawCodec codec = new RawCodec().Begin(own: null, incoming, incoming.Range);
         while (!bytes.IsEmpty)
         {
-            int count = Math.Min(Math.Min(step, bytes.Length), incoming.Next.Length);
-            bytes[..count].CopyTo(incoming.Next.Span);
-            incoming.Advance(count);
+            int count = Math.Min(Math.Min(step, bytes.Length), codec.Input.Length);
+            bytes[..count].CopyTo(codec.Input.Span);
+            codec.Decode(count);
             bytes = bytes[count..];
         }
     }

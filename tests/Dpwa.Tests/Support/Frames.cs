@@ -27,7 +27,7 @@ internal static class Frames
     {
         byte[] changed = [.. frame];
         change(changed);
-        WriteUInt64LittleEndian(changed.AsSpan(120), XxHash3.HashToUInt64(changed.AsSpan(0, 120)));
+        WriteUInt64LittleEndian(changed.AsSpan(MessageHeader.Size - 8), XxHash3.HashToUInt64(changed.AsSpan(0, MessageHeader.Size - 8)));
         return changed;
     }
 

@@ -1,6 +1,6 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Averaging;
 using Dpwa.Model;
+using Dpwa.Replicas;
 using Dpwa.Runtime;
 
 namespace Dpwa.Tests.Support;
@@ -17,7 +17,7 @@ internal static class Inside
     public static int Leased(DpwaConnection connection) =>
         StateOf(connection) is { } state ? SnapshotsOf(StoreOf(state)).Count(s => s is { IsLeased: true }) : 0;
 
-    public static Replica? StateOf(DpwaConnection connection) => RuntimeOf(connection).Worker.State;
+    public static Replica? StateOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Replica;
 
     /// <summary>Returns the number of connections that the worker still serves.</summary>
     public static int Open(DpwaConnection connection) => RuntimeOf(connection).Worker.Connections.All().Length;

@@ -1,5 +1,7 @@
 using System.Reflection;
 using Dpwa.Algorithms;
+using Dpwa.Model;
+using Dpwa.Replicas;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

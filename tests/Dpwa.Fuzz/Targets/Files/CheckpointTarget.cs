@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
-using Dpwa.Algorithms;
 using Dpwa.Checkpoints;
+using Dpwa.Replicas;
 
 namespace Dpwa.Fuzz.Targets.Files;
 

@@ -75,7 +75,7 @@ internal sealed class Session
         Worker worker = _worker.Worker;
         Require(_worker.Host.Connections == 0, "a connection is still open");
         Require(!worker.Newest!.IsLeased, "a snapshot is still leased");
-        Require(double.IsFinite(worker.Clock) && worker.Clock >= 0, "the clock is not a finite number ≥ 0");
+        Require(double.IsFinite(worker.Clock.Version.Clock) && worker.Clock.Version.Clock >= 0, "the clock is not a finite number ≥ 0");
         Require(worker.Weight is > 0 and < double.PositiveInfinity, "the weight is not a number > 0");
         for (int i = 0; i < FrameBytes.Layout.Tensors.Length; i++)
             Require(FiniteCopy.IsFinite(_worker.Model.Segment(i), FrameBytes.Layout.Tensors[i].Type), "the model is not finite");

@@ -3,7 +3,7 @@ using System.Numerics.Tensors;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 
-namespace Dpwa.Model.Codecs;
+namespace Dpwa.Model;
 
 /// <summary>Converts the values of 16-bit tensors to float32 and back, rounding to nearest even.</summary>
 internal static class NarrowTypes

@@ -1,7 +1,7 @@
 using System.Numerics;
 using System.Runtime.InteropServices;
 
-namespace Dpwa.Model.Codecs;
+namespace Dpwa.Model;
 
 /// <summary>Checks whether floating-point values are finite: not all of their exponent bits are 1.</summary>
 internal static class FiniteBits

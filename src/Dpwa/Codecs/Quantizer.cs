@@ -2,7 +2,7 @@ using System.Numerics;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 
-namespace Dpwa.Model.Codecs;
+namespace Dpwa.Codecs;
 
 /// <summary>
 /// Sends the difference of two models that are close to each other in 4 bits a value (Moniqua, arXiv 2002.11787). Each side rounds its

@@ -1,0 +1,163 @@
+using Dpwa.Model;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Policies;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+
+namespace Dpwa.Algorithms;
+
+/// <summary>
+/// Makes the decisions of the policies visible: a line in the log when one changes, and a field of the status. Call it without a lock,
+/// because the user's logger may be slow.
+/// </summary>
+internal sealed class DecisionLog(Worker worker)
+{
+    private Toggle _nonIid, _waits, _optimizerState, _smallerBatches, _quantizes;
+    private bool _averagesOptimizerState, _isIsolated;
+    private (string? Peer, long Round, double Steps) _takeover;
+
+    /// <summary>Whether this worker has loaded weights, and has not warned since that a peer has not.</summary>
+    private bool _hasLoaded;
+
+    /// <summary>Whether this process has left a training without a final merge, which this worker now rejoins.</summary>
+    public bool IsRejoining { get; set; }
+
+    private WorkerLog Log => worker.Log.Visible;
+
+    /// <summary>Returns the present decisions. The caller holds the worker's gate.</summary>
+    public WorkerDecisions Status() => worker.Policies is not { } policies ? new() : new()
+    {
+        RejectedPeers = [.. worker.Peers.Rejected.Select(worker.NameOf).Order(StringComparer.Ordinal)],
+        TookOverFrom = _takeover.Peer,
+        TookOverAtRound = _takeover.Round,
+        DiscardedSteps = _takeover.Steps,
+        IsNonIid = policies.NonIid.IsNonIid,
+        WaitsForExchanges = policies.Wait.NextWait(policies.NonIid.IsNonIid) is not null,
+        AveragesOptimizerState = _averagesOptimizerState,
+        SmallerBatch = policies.Batches.Smaller,
+        IsIsolated = policies.Isolation.IsActive(worker.Round),
+        Quantizes = policies.Codec.PrefersQuantized,
+    };
+
+    /// <summary>Logs the decisions that have changed since the last step.</summary>
+    public void Stepped()
+    {
+        (WorkerPolicies policies, long round) = (worker.Policies!, worker.Round);
+        bool isNonIid = policies.NonIid.IsNonIid, waits = policies.Wait.NextWait(isNonIid) is not null;
+        if (_nonIid.Changes(isNonIid, round))
+            Log.DataDistribution(isNonIid ? "non-IID: each worker's steps pull its model another way" : "IID again");
+        if (_waits.Changes(waits, round))
+            worker.Log.Switched(_waits.Verb, "waiting for short exchanges", "wait_for_exchange");
+        if (_optimizerState.Changes(_averagesOptimizerState, round))
+            Log.SwitchedForModel(_optimizerState.Verb, "averaging the optimizer's state", "average_optimizer_state");
+        if (_smallerBatches.Changes(policies.Batches.Smaller is not null, round))
+            Log.SwitchedForModel(_smallerBatches.Verb, "taking smaller batches than its faster peers", "smaller_batches");
+        if (_quantizes.Changes(policies.Codec.PrefersQuantized, round))
+            worker.Log.CodecChanged(_quantizes.IsOn ? "quantized differences" : "whole models");
+        (bool wasIsolated, _isIsolated) = (_isIsolated, policies.Isolation.IsActive(round));
+        _hasLoaded |= _isIsolated;
+        if (_isIsolated && !wasIsolated)
+            Log.Sometimes("isolated")?.Isolated(LoadIsolation.Steps);
+        if (policies.Undo.IsUndone)
+            Log.Once("undone")?.AveragingIsUndone();
+    }
+
+    /// <summary>Reports an exchange that has arrived whole.</summary>
+    public void Exchanged(in ExchangePlan plan, in ModelVersion own, in MessageHeader theirs, in CommitResult result)
+    {
+        if (result.Outcome is CommitOutcome.Stale or CommitOutcome.Unwritable)
+        {
+            worker.OneSided(theirs.Sender, WhyNotApplied(theirs, result));
+            return;
+        }
+
+        NoteVerdict(theirs, result);
+        if (!result.IsApplied)
+            return;
+        Met(plan.Action, own, theirs);
+        if (plan.Action != ExchangeAction.Average)
+            return;
+        _averagesOptimizerState = plan.Range != worker.Layout!.Range(withOptimizerState: false);
+        if (own.IsLoadedAfter(theirs.Version) && _hasLoaded)
+        {
+            _hasLoaded = false;
+            Log.Sometimes("loaded alone")?.LoadedAlone(worker.NameOf(theirs.Sender));
+        }
+    }
+
+    /// <summary>Reports a model that has replaced this worker's, or has been averaged with it although it started elsewhere.</summary>
+    public void Met(ExchangeAction action, in ModelVersion own, in MessageHeader theirs)
+    {
+        bool hasOtherWeights = own.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
+        if (action == ExchangeAction.Adopt)
+            TookOver(own, theirs, hasOtherWeights);
+        else if (hasOtherWeights && action != ExchangeAction.Donate)
+            Log.Once("initial weights")?.DifferentInitialWeights(worker.NameOf(theirs.Sender));
+    }
+
+    /// <summary>Explains why a model that has arrived whole was not averaged. The peer may have averaged.</summary>
+    public string WhyNotApplied(in MessageHeader theirs, in CommitResult result) => result.Outcome switch
+    {
+        CommitOutcome.Rejected =>
+            $"the model of {worker.NameOf(theirs.Sender)} is an outlier, {Times(result.TimesUsual)} further away than usual",
+        CommitOutcome.Stale => "this worker's model has been replaced meanwhile",
+        _ => "the average could not be written: readers hold every snapshot, or a value was not finite",
+    };
+
+    /// <summary>Returns a ratio in words.</summary>
+    public static string Times(double ratio) => ratio < 1e6 ? $"{ratio:0} times" : "millions of times";
+
+    private void TookOver(in ModelVersion own, in MessageHeader theirs, bool hasOtherWeights)
+    {
+        string peer = worker.NameOf(theirs.Sender);
+        lock (worker.Gate)
+            _takeover = (peer, worker.Round, own.Clock);
+        if (own.Clock >= Takeover.FewSteps)
+            Log.WorkDiscarded(worker.Name, own.Work, peer, theirs.Version.Work);
+        else if (hasOtherWeights)
+            Log.InitialWeightsDiscarded(worker.Name, peer, theirs.Clock);
+        else if (IsRejoining)
+            Log.Rejoined(peer, theirs.Clock);
+        else
+            Log.TookOver(peer, theirs.Clock);
+    }
+
+    private void NoteVerdict(in MessageHeader theirs, in CommitResult result)
+    {
+        bool isRejected = result.Outcome == CommitOutcome.Rejected, isNews;
+        lock (worker.Gate)
+        {
+            PeerRecord? peer = worker.Peers.Record(theirs.Sender);
+            isNews = peer is not null && peer.IsRejected != isRejected;
+            peer?.IsRejected = isRejected;
+        }
+
+        if (isRejected)
+            DpwaMeter.PeerTooFar(worker.Name);
+        if (isNews && isRejected)
+            Log.Sometimes("rejected", worker.NameOf(theirs.Sender))?.PeerRejected(WhyNotApplied(theirs, result));
+        else if (isNews)
+            Log.Sometimes("accepted", worker.NameOf(theirs.Sender))?.PeerAccepted(worker.NameOf(theirs.Sender));
+    }
+
+    /// <summary>The logged state of a decision. One that keeps changing is logged more and more rarely.</summary>
+    private struct Toggle
+    {
+        private long _quietUntil, _pause;
+
+        public bool IsOn { get; private set; }
+
+        public readonly string Verb => IsOn ? "starts" : "stops";
+
+        /// <summary>Returns true if the decision has changed and should be logged now; otherwise, false.</summary>
+        public bool Changes(bool isOn, long round)
+        {
+            if (isOn == IsOn || round < _quietUntil)
+                return false;
+            _pause = Math.Max(200, 2 * _pause);
+            (IsOn, _quietUntil) = (isOn, round + _pause);
+            return true;
+        }
+    }
+}

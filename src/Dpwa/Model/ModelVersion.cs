@@ -1,0 +1,38 @@
+namespace Dpwa.Model;
+
+/// <summary>The history of a model, which every snapshot and every message carries.</summary>
+internal readonly record struct ModelVersion
+{
+    /// <summary>The number of steps, averaged like the model.</summary>
+    public double Clock { get; init; }
+
+    /// <summary>An estimate of the steps that all workers together have put into the model. It is at least the clock.</summary>
+    public float Work { get => Math.Max(field, (float)Math.Min(Clock, float.MaxValue)); init; }
+
+    /// <summary>The weights that the training has started from.</summary>
+    public InitialWeights InitialWeights { get; init; }
+
+    public Lineage Lineage { get; init; }
+
+    /// <summary>The number of times that the program has loaded weights during the training, modulo 256.</summary>
+    public byte Loads { get; init; }
+
+    /// <summary>Returns true if this model has been loaded more recently than the other; otherwise, false.</summary>
+    public bool IsLoadedAfter(in ModelVersion other) => (sbyte)(Loads - other.Loads) > 0;
+}
+
+/// <summary>Hashes of the parameters that a training has started from. Both are 0 if it has resumed from a checkpoint.</summary>
+/// <param name="AtCreation">The hash when the worker was created, or when the program last said that it had loaded weights.</param>
+/// <param name="AtFirstStep">The hash at the first <c>UpdateSend</c>.</param>
+internal readonly record struct InitialWeights(uint AtCreation, uint AtFirstStep)
+{
+    /// <summary>
+    /// Returns true if two workers have started from different weights. If both were created alike and both have changed, they have
+    /// probably trained on a batch before their first <c>UpdateSend</c>. If only one has changed, it has loaded weights.
+    /// </summary>
+    public bool DifferFrom(InitialWeights other) =>
+        this != default && other != default && AtFirstStep != other.AtFirstStep
+        && (AtCreation != other.AtCreation || HasChanged != other.HasChanged);
+
+    private bool HasChanged => AtCreation != AtFirstStep;
+}

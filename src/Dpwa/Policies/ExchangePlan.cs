@@ -1,0 +1,37 @@
+using Dpwa.Model;
+
+namespace Dpwa.Policies;
+
+/// <summary>The effect of an exchange on this worker's model.</summary>
+internal enum ExchangeAction
+{
+    /// <summary>Both workers move half-way to each other.</summary>
+    Average,
+
+    /// <summary>This worker takes over the peer's model.</summary>
+    Adopt,
+
+    /// <summary>The peer takes over this worker's model, which does not change.</summary>
+    Donate,
+
+    /// <summary>Only this worker moves, by the factor of the method: in a pull or a push-sum.</summary>
+    Mix,
+
+    /// <summary>Only this worker moves, and no later exchange can correct it: in the final merge.</summary>
+    Merge,
+}
+
+/// <summary>All decisions about an exchange, which are made before the first parameter crosses.</summary>
+/// <param name="Action">The effect on this worker's model.</param>
+/// <param name="Range">The part of the layout that crosses. It includes the optimizer's state or not.</param>
+/// <param name="IsQuantized">true if only the quantized difference crosses; false for raw values.</param>
+internal readonly record struct ExchangePlan(ExchangeAction Action, ModelRange Range, bool IsQuantized = false)
+{
+    /// <summary>The mixing factor: the peer's share of the result.</summary>
+    public double Factor { get; init; } = Action switch
+    {
+        ExchangeAction.Adopt => 1,
+        ExchangeAction.Donate => 0,
+        _ => 0.5,
+    };
+}

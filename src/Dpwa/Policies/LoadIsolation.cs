@@ -1,0 +1,31 @@
+using Dpwa.Protocol;
+
+namespace Dpwa.Policies;
+
+/// <summary>
+/// Keeps a worker that has loaded weights apart from peers that have not, for a while. When all workers roll back to a checkpoint a few
+/// steps apart, the model that they leave would otherwise leak back.
+/// </summary>
+internal sealed class LoadIsolation(bool isOn)
+{
+    /// <summary>The number of steps for which the others may still follow.</summary>
+    public const int Steps = 50;
+
+    private long _until;
+    private bool _hasAveraged = true;
+
+    /// <summary>Returns true if two workers must not average now; otherwise, false.</summary>
+    public static bool KeepsApart(in MessageHeader one, in MessageHeader other) =>
+        one.Version.Loads != other.Version.Loads && (one.IsIsolated || other.IsIsolated);
+
+    public bool IsActive(long round) => round < _until;
+
+    /// <summary>Begins the isolation. Further loads do not prolong it, so it ends even if a program loads in each step.</summary>
+    public void Loaded(long round)
+    {
+        if (isOn && _hasAveraged)
+            (_until, _hasAveraged) = (round + Steps, false);
+    }
+
+    public void Averaged() => _hasAveraged = true;
+}

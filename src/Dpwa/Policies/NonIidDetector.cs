@@ -1,0 +1,64 @@
+using System.Numerics.Tensors;
+
+namespace Dpwa.Policies;
+
+/// <summary>
+/// Detects non-IID data. Each worker then steps towards its own data, and gossip pulls it back, so the correction is consistently biased.
+/// With IID data, the correction is noise.
+/// </summary>
+internal sealed class NonIidDetector(bool isOn)
+{
+    /// <summary>The number of corrections that the running mean covers, and how many it needs to say anything.</summary>
+    private const int Window = 150, MinCount = 40;
+
+    /// <summary>
+    /// The threshold of ‖mean correction‖² / mean ‖correction‖². With LeNet, the ratio is 0.02 for IID data, and from 0.2 to 0.5 if each
+    /// worker has its own classes. Quantization errors are noise too, and make it smaller.
+    /// </summary>
+    private const double Threshold = 0.12, QuantizedThreshold = 0.05;
+
+    /// <summary>
+    /// The number of steps without a verdict after a disturbance: gossip also pulls back a worker whose learning rate is suddenly wrong.
+    /// </summary>
+    private const int CalmSteps = 200;
+
+    private float[] _mean = [];
+    private double _squared;
+    private int _count, _disturbed;
+    private bool _isBiased, _isQuantized;
+
+    /// <summary>Whether this worker's own corrections are biased. Peers are told.</summary>
+    public bool SeesBias => _isBiased && _disturbed == 0;
+
+    /// <summary>
+    /// Whether the last peer sees a bias. The peers of a straggler do so long before itself, because they take more steps.
+    /// </summary>
+    public bool PeerSeesBias { get; private set; }
+
+    /// <summary>Whether the data seem to be non-IID. If only this worker sees a bias, something is wrong with it.</summary>
+    public bool IsNonIid => SeesBias && PeerSeesBias;
+
+    /// <summary>Notes a step, with a sample of the correction that gossip had applied before it.</summary>
+    public void Stepped(ReadOnlySpan<float> correction)
+    {
+        _disturbed = Math.Max(0, _disturbed - 1);
+        double squared = TensorPrimitives.SumOfSquares(correction);
+        if (!isOn || squared == 0 || !double.IsFinite(squared))
+            return;
+        if (_mean.Length == 0)
+            _mean = new float[correction.Length];
+        _count = Math.Min(_count + 1, Window);
+        TensorPrimitives.Lerp(_mean, correction, 1f / _count, _mean);
+        _squared += (squared - _squared) / _count;
+
+        // The remedies make the bias smaller, which must not turn them off again.
+        double threshold = (_isQuantized ? QuantizedThreshold : Threshold) * (_isBiased ? 0.5 : 1);
+        _isBiased = _count >= MinCount && TensorPrimitives.SumOfSquares<float>(_mean) > threshold * _squared;
+    }
+
+    /// <summary>Notes an exchange.</summary>
+    public void Exchanged(bool peerSeesBias, bool isQuantized) => (PeerSeesBias, _isQuantized) = (isOn && peerSeesBias, isQuantized);
+
+    /// <summary>Notes a sudden step or an outlier.</summary>
+    public void Disturbed() => _disturbed = CalmSteps;
+}

@@ -1,0 +1,197 @@
+using System.Runtime.InteropServices;
+using Dpwa.Averaging;
+
+namespace Dpwa.Policies;
+
+/// <summary>The verdict on two models that are about to be combined.</summary>
+internal enum Verdict
+{
+    Accept,
+    PeerIsOutlier,
+    OwnIsOutlier,
+}
+
+/// <summary>The facts about a peer that may explain how far away its model is.</summary>
+/// <param name="Peer">The id of the peer.</param>
+/// <param name="StepsApart">The number of steps for which the two models have been trained without each other.</param>
+/// <param name="ClockRatio">The peer's clock divided by this worker's.</param>
+/// <param name="HasJumped">Whether this worker has reason to distrust its own model; see <see cref="JumpDetector"/>.</param>
+internal readonly record struct Encounter(ulong Peer, double StepsApart = 0, double ClockRatio = 1, bool HasJumped = false);
+
+/// <summary>
+/// Decides whether a model is rejected, because one of its numbers is damaged or its training diverges. An outlier is many times further
+/// away than usual, far away for its size, and the larger one of the two models.
+/// </summary>
+/// <remarks>
+/// A large step alone is no reason: after a rise of the learning rate, healthy models are up to 70 times further apart than before, but
+/// only by a third of their size. The outlier still moves half-way to its peer in each exchange, so it comes back. A rejection ends after
+/// <see cref="MaxRejections"/> exchanges, unless the model has many times this worker's norm.
+/// </remarks>
+internal sealed class OutlierFilter
+{
+    /// <summary>The number of rejections after which a peer's distance is its new normal.</summary>
+    public const int MaxRejections = 50;
+
+    /// <summary>The ratios of distances and of norms that count as many times.</summary>
+    private const double ManyTimesUsual = 15, ManyTimesNorm = 3;
+
+    /// <summary>Workers start from the same model, so their first distances say little.</summary>
+    private const int MinHistory = 4;
+
+    /// <summary>The square of the distance, relative to the norm, that float32's rounding explains.</summary>
+    private const double Negligible = 1e-6 * 1e-6;
+
+    private readonly bool _isOn;
+
+    /// <summary>The squares of the distance that is far, and of one unit of rounding, both relative to the norm.</summary>
+    private readonly double _far, _rounding;
+
+    /// <summary>A diverging model may need ten steps until it is far away. Its distances must not become the usual ones by then.</summary>
+    private readonly double[] _history = new double[64];
+    private int _count, _sinceMeasured;
+
+    /// <summary>The squared norm of this worker's model in normal times.</summary>
+    private double _normalSize;
+
+    /// <summary>
+    /// The peers that are not back at a usual distance, with their rejections. A bad model comes back by half of the way at a time, and
+    /// is of no use before it has arrived.
+    /// </summary>
+    private readonly Dictionary<ulong, int> _rejections = [];
+
+    /// <summary>The number of exchanges for which this worker's own model has been the outlier.</summary>
+    private int _asOutlier;
+
+    public OutlierFilter(DpwaOptions options, ParameterLayout layout)
+    {
+        _isOn = options.Policies.OutlierFilter;
+
+        // Independent weights are √2 norms apart. Without takeovers, late workers must be allowed to average theirs.
+        _far = options.Bootstrap == BootstrapSource.None ? 2 * 2 : 0.5 * 0.5;
+        _rounding = Math.Pow(layout.Tensors.Where(tensor => !tensor.IsOptimizerState).Max(tensor => tensor.Type.Epsilon()), 2);
+    }
+
+    /// <summary>Whether distances can be judged. A worker without a history can only check that values are finite.</summary>
+    public bool CanJudge => _isOn && _count >= MinHistory;
+
+    /// <summary>Accepts a model at a usual distance, which needs no second pass over it. Returns false if it must be judged.</summary>
+    public bool TryAccept(double squared, in Encounter encounter)
+    {
+        if (_sinceMeasured % _history.Length == 0 || IsUnusual(squared, encounter))
+            return false;
+        AcceptUsual(squared, encounter.Peer);
+        return true;
+    }
+
+    /// <summary>
+    /// Judges a model that is about to be averaged. Both verdicts but <see cref="Verdict.PeerIsOutlier"/> let that happen.
+    /// </summary>
+    public Verdict Judge(in ModelDistance distance, in Encounter encounter)
+    {
+        if (!IsUnusual(distance.Squared, encounter))
+        {
+            _normalSize = distance.OwnSize;
+            AcceptUsual(distance.Squared, encounter.Peer);
+            return Verdict.Accept;
+        }
+
+        bool isFar = IsFar(distance), isLarger = distance.PeerSize > distance.OwnSize;
+        bool wasRejected = _rejections.TryGetValue(encounter.Peer, out int rejections);
+
+        // On its way back, an outlier can become smaller than a healthy model, because noise cancels out.
+        bool isSuspect = wasRejected ? isLarger || _asOutlier == 0 : isFar && isLarger;
+        bool isHuge = IsHuge(distance, 1);
+        if (isHuge || (isSuspect && !encounter.HasJumped && rejections < MaxRejections))
+        {
+            CollectionsMarshal.GetValueRefOrAddDefault(_rejections, encounter.Peer, out _) += isHuge ? 0 : 1;
+            return Verdict.PeerIsOutlier;
+        }
+
+        if (isFar && !isLarger && ++_asOutlier <= MaxRejections)
+            return Verdict.OwnIsOutlier;
+        Remember(distance.Squared);
+        return Verdict.Accept;
+    }
+
+    /// <summary>
+    /// Judges a model that is about to be taken over. It is far away by nature, and its norm may have grown with its steps.
+    /// </summary>
+    public Verdict JudgeTakeover(in ModelDistance distance, in Encounter encounter) =>
+        CanJudge && IsHuge(distance, Math.Max(1, encounter.ClockRatio)) ? Verdict.PeerIsOutlier : Verdict.Accept;
+
+    /// <summary>
+    /// Judges a model in the final merge, where nothing brings an outlier back, so one of the two is left out. A worker gives up its own
+    /// model only if it has reason to distrust it.
+    /// </summary>
+    public Verdict JudgeFinal(in ModelDistance distance, in Encounter encounter)
+    {
+        if (!IsUnusual(distance.Squared, encounter))
+            return Verdict.Accept;
+        if (distance.OwnSize > ManyTimesNorm * ManyTimesNorm * Math.Max(distance.PeerSize, _normalSize))
+            return Verdict.OwnIsOutlier;
+        bool wasRejected = _rejections.TryGetValue(encounter.Peer, out int rejections);
+        bool isNewNormal = rejections >= MaxRejections || _asOutlier > MaxRejections;
+        bool isOneOutlier = !isNewNormal && (IsFar(distance) || wasRejected || _asOutlier > 0);
+        return IsHuge(distance, 1) ? Verdict.PeerIsOutlier
+            : !isOneOutlier ? Verdict.Accept
+            : encounter.HasJumped && !wasRejected ? Verdict.OwnIsOutlier
+            : Verdict.PeerIsOutlier;
+    }
+
+    /// <summary>
+    /// Returns true if a peer's second moments are many times as large as this worker's. Adam hides a gradient that is much too large in
+    /// them, and would take tiny steps for thousands more. The peer still averages with this worker's, so they shrink.
+    /// </summary>
+    public bool RejectsOptimizerState(in ModelDistance moments) =>
+        _isOn && !(moments.PeerSize <= ManyTimesNorm * ManyTimesNorm * moments.OwnSize);
+
+    /// <summary>Returns how many times larger than usual a distance is.</summary>
+    public double TimesUsual(double squared) => Math.Sqrt(squared / Usual());
+
+    /// <summary>Returns true if a change of the model is as small as the distances between workers, so that averaging absorbs it.</summary>
+    public bool IsSmallChange(double squared) => _count >= MinHistory && squared <= 3 * 3 * Usual();
+
+    private bool IsFar(in ModelDistance distance) => distance.Squared > _far * distance.OwnSize;
+
+    private bool IsHuge(in ModelDistance distance, double growth) =>
+        !(distance.PeerSize <= Math.Pow(ManyTimesNorm * growth, 2) * Math.Max(distance.OwnSize, _normalSize));
+
+    private bool IsUnusual(double squared, in Encounter encounter)
+    {
+        // Each step without the other may add about a usual distance on either side.
+        double limit = Math.Max(ManyTimesUsual, 2 * encounter.StepsApart), explained = squared / (limit * limit);
+        if (!CanJudge || explained <= _rounding * _normalSize)
+            return false;
+
+        // Compares with the median without sorting, because each exchange does it.
+        int larger = 0;
+        foreach (double known in History)
+            larger += known >= explained ? 1 : 0;
+        return History.Length - larger > History.Length / 2;
+    }
+
+    private void AcceptUsual(double squared, ulong peer)
+    {
+        _rejections.Remove(peer);
+        (_asOutlier, _sinceMeasured) = (0, _sinceMeasured + 1);
+        Remember(squared);
+    }
+
+    private void Remember(double squared)
+    {
+        // Models that are equal but for rounding errors do not tell how far apart models usually are.
+        if (squared > Negligible * _normalSize && double.IsFinite(squared))
+            _history[_count++ % _history.Length] = squared;
+    }
+
+    private ReadOnlySpan<double> History => _history.AsSpan(0, Math.Min(_count, _history.Length));
+
+    /// <summary>Returns the median of the last squared distances, but at least one unit of rounding.</summary>
+    private double Usual()
+    {
+        Span<double> sorted = stackalloc double[History.Length];
+        History.CopyTo(sorted);
+        sorted.Sort();
+        return Math.Max(sorted[sorted.Length / 2], _rounding * _normalSize);
+    }
+}

@@ -1,0 +1,25 @@
+namespace Dpwa.Policies;
+
+/// <summary>Measures how long this worker's steps take.</summary>
+internal sealed class StepTimer
+{
+    private TimeSpan? _last;
+
+    /// <summary>The mean duration of the last steps; zero before the second.</summary>
+    public TimeSpan Step { get; private set; }
+
+    /// <summary>The time that a trainer may lose in each step: 5 %.</summary>
+    public TimeSpan Budget => 0.05 * Step;
+
+    /// <summary>Notes the start of a step. Returns the duration of the one before; null for the first.</summary>
+    public TimeSpan? Stepped(TimeSpan now)
+    {
+        TimeSpan? duration = now - _last;
+        (_last, Step) = (now, duration is { } time ? Smooth(Step, time) : Step);
+        return duration;
+    }
+
+    /// <summary>Updates a running mean. A pause, such as an evaluation between two steps, counts only a little.</summary>
+    public static TimeSpan Smooth(TimeSpan mean, TimeSpan time) =>
+        mean == TimeSpan.Zero ? time : mean + 0.1 * ((time < 4 * mean ? time : 4 * mean) - mean);
+}

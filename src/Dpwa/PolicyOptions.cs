@@ -1,0 +1,35 @@
+namespace Dpwa;
+
+/// <summary>
+/// The switches for the decisions that a worker makes by itself (<c>policies</c>). All are on by default, and <c>docs/decisions.md</c>
+/// explains them. <see cref="DpwaOptions.Bootstrap"/> is the switch for takeovers, and <see cref="DpwaOptions.Codec"/> for the codec.
+/// </summary>
+public sealed record PolicyOptions
+{
+    /// <summary>Whether a peer's model is rejected while it is an outlier (<c>outlier_filter</c>).</summary>
+    public bool OutlierFilter { get; init; } = true;
+
+    /// <summary>
+    /// Whether the worker looks for signs of non-IID data (<c>non_iid_detection</c>). The next three apply only if it finds them.
+    /// </summary>
+    public bool NonIidDetection { get; init; } = true;
+
+    /// <summary>Whether <c>UpdateWait</c> waits for exchanges that take at most 5 % of a step (<c>wait_for_exchange</c>).</summary>
+    public bool WaitForExchange { get; init; } = true;
+
+    /// <summary>
+    /// Whether the optimizer's state is averaged, and copied with a model that is taken over (<c>average_optimizer_state</c>).
+    /// </summary>
+    public bool AverageOptimizerState { get; init; } = true;
+
+    /// <summary>Whether <see cref="DpwaConnection.BatchSize"/> gives a straggler smaller batches (<c>smaller_batches</c>).</summary>
+    public bool SmallerBatches { get; init; } = true;
+
+    /// <summary>
+    /// Whether a worker that has loaded weights averages only with peers that have loaded too, for 50 steps (<c>load_isolation</c>).
+    /// </summary>
+    public bool LoadIsolation { get; init; } = true;
+
+    /// <summary>Whether a model with a NaN or an infinity is replaced with the shared state (<c>nan_recovery</c>).</summary>
+    public bool NanRecovery { get; init; } = true;
+}

@@ -1,0 +1,33 @@
+namespace Dpwa.Replicas;
+
+/// <summary>The outcome of <see cref="Replica.Commit"/>.</summary>
+internal enum CommitOutcome
+{
+    Applied,
+
+    /// <summary>Applied, but it is this worker's own model that is the outlier. In the final merge, the peer's has replaced it.</summary>
+    AppliedToOutlier,
+
+    /// <summary>The peer's model is an outlier.</summary>
+    Rejected,
+
+    /// <summary>This worker's model has been replaced since the plan was made.</summary>
+    Stale,
+
+    /// <summary>Readers hold every snapshot, or the result is not finite.</summary>
+    Unwritable,
+}
+
+/// <summary>The result of <see cref="Replica.Commit"/>.</summary>
+/// <param name="Outcome">The outcome.</param>
+/// <param name="TimesUsual">For an outlier, how many times larger than usual the distance is.</param>
+internal readonly record struct CommitResult(CommitOutcome Outcome, double TimesUsual = 0)
+{
+    public bool IsApplied => Outcome is CommitOutcome.Applied or CommitOutcome.AppliedToOutlier;
+}
+
+/// <summary>The result of <see cref="Replica.Sync"/>.</summary>
+/// <param name="IsPublished">Whether the live model has become the shared state.</param>
+/// <param name="IsFinite">false if the live model had a NaN or an infinity.</param>
+/// <param name="HasChangedModel">Whether the live model was written.</param>
+internal readonly record struct SyncResult(bool IsPublished, bool IsFinite, bool HasChangedModel);

@@ -1,0 +1,83 @@
+using Dpwa.Model;
+using Dpwa.Policies;
+using Dpwa.Protocol;
+
+namespace Dpwa.Replicas;
+
+/// <summary>
+/// The clock of a worker, with the rest of its model's version. These methods are the only ways in which it changes. The caller of each
+/// holds the worker's gate.
+/// </summary>
+internal sealed class ReplicaClock(ulong incarnation)
+{
+    public ModelVersion Version { get; private set; }
+
+    /// <summary>The number of steps that have started.</summary>
+    public long Round { get; private set; }
+
+    /// <summary>Sets the lineage of a new worker.</summary>
+    public void Begin(Lineage lineage) => Version = Version with { Lineage = lineage };
+
+    /// <summary>Notes the weights that the training starts from.</summary>
+    public void Begin(InitialWeights weights) => Version = Version with { InitialWeights = weights };
+
+    /// <summary>Continues from a checkpoint.</summary>
+    public void Restore(WorkerState state) =>
+        (Version, Round) = (new() { Clock = state.Clock, Work = (float)state.Work, Lineage = Version.Lineage }, state.Round);
+
+    /// <summary>Counts a step, which each of so many workers takes in about the same time.</summary>
+    public void Step(int workers) =>
+        (Version, Round) = (Version with { Clock = Version.Clock + 1, Work = Version.Work + workers }, Round + 1);
+
+    /// <summary>Counts weights that the program has loaded.</summary>
+    public void Load() => Version = Version with { Loads = (byte)(Version.Loads + 1) };
+
+    /// <summary>Moves the clock as an exchange has moved the model.</summary>
+    /// <param name="plan">The plan of the exchange.</param>
+    /// <param name="own">The version that the peer has got.</param>
+    /// <param name="theirs">The peer's message.</param>
+    public void Apply(in ExchangePlan plan, in ModelVersion own, in MessageHeader theirs)
+    {
+        ModelVersion now = Version, peer = theirs.Version;
+        double a = plan.Factor;
+        Version = plan.Action switch
+        {
+            _ when a == 1 && plan.Action != ExchangeAction.Mix => peer with { Lineage = Joined(peer.Lineage, theirs) },
+            ExchangeAction.Donate => now with { Lineage = Joined(own.Lineage, theirs) },
+            ExchangeAction.Average => now with
+            {
+                Clock = now.Clock + a * (peer.Clock - own.Clock),
+                Work = Math.Max(0, now.Work + (float)a * (peer.Work - own.Work)),
+                Lineage = Joined(Later(own.Lineage, peer.Lineage), theirs),
+                Loads = peer.IsLoadedAfter(now) ? peer.Loads : now.Loads,
+            },
+            ExchangeAction.Mix => now with
+            {
+                Clock = a * peer.Clock + (1 - a) * now.Clock,
+                Work = (float)(a * peer.Work + (1 - a) * now.Work),
+            },
+            _ => now,
+        };
+    }
+
+    /// <summary>
+    /// Joins the lineage of a peer whose model was pulled. A push-sum has no lineages, because the sender would not know.
+    /// </summary>
+    public void Meet(in MessageHeader theirs) =>
+        Version = Version with { Lineage = Joined(Later(Version.Lineage, theirs.Version.Lineage), theirs) };
+
+    /// <summary>Continues from the model of a peer that was copied before the first step.</summary>
+    public void JoinLate(in MessageHeader theirs) =>
+        (Version, Round) = (theirs.Version with { Lineage = Joined(theirs.Version.Lineage, theirs) }, (long)theirs.Round);
+
+    private static Lineage Later(Lineage one, Lineage other) => one.Origin >= other.Origin ? one : other;
+
+    /// <summary>
+    /// Returns the lineage of both workers after an exchange. Their first one founds it, with the same result on both sides.
+    /// </summary>
+    private Lineage Joined(Lineage source, in MessageHeader theirs) => source.IsNew
+        ? new(
+            (ushort)(((incarnation + theirs.Incarnation) * 0x9E3779B97F4A7C15 >> 48) | 1),
+            Math.Max(Version.Lineage.Number, theirs.Version.Lineage.Number))
+        : source;
+}

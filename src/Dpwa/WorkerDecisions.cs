@@ -1,0 +1,35 @@
+namespace Dpwa;
+
+/// <summary>The present state of the decisions that a worker makes by itself. <c>docs/decisions.md</c> explains them.</summary>
+public sealed record WorkerDecisions
+{
+    /// <summary>The peers whose models this worker rejects as outliers.</summary>
+    public IReadOnlyList<string> RejectedPeers { get; init; } = [];
+
+    /// <summary>The peer whose model this worker has last taken over; null if it never has.</summary>
+    public string? TookOverFrom { get; init; }
+
+    /// <summary>This worker's round after that takeover.</summary>
+    public long TookOverAtRound { get; init; }
+
+    /// <summary>The clock of the model that the takeover has replaced.</summary>
+    public double DiscardedSteps { get; init; }
+
+    /// <summary>Whether the workers' data seem to be non-IID.</summary>
+    public bool IsNonIid { get; init; }
+
+    /// <summary>Whether <c>UpdateWait</c> waits for short exchanges, because the data are non-IID.</summary>
+    public bool WaitsForExchanges { get; init; }
+
+    /// <summary>Whether the last exchange has averaged the optimizer's state too.</summary>
+    public bool AveragesOptimizerState { get; init; }
+
+    /// <summary>The last result of <see cref="DpwaConnection.BatchSize"/> if it was less than usual; otherwise, null.</summary>
+    public int? SmallerBatch { get; init; }
+
+    /// <summary>Whether the worker has just loaded weights, and averages only with peers that have loaded too.</summary>
+    public bool IsIsolated { get; init; }
+
+    /// <summary>Whether the worker asks for quantized differences instead of whole models.</summary>
+    public bool Quantizes { get; init; }
+}

@@ -1,0 +1,100 @@
+using Dpwa.Averaging;
+using Dpwa.Policies;
+
+namespace Dpwa.Tests.Policies;
+
+/// <summary>Tests the verdicts of the outlier filter on models of three numbers. <c>Decisions/</c> shows it in training.</summary>
+public class OutlierFilterTests
+{
+    private static readonly double[] Own = [1, 1, 1], Far = [2, 2, 0], Huge = [9, 9, 9];
+    private static readonly Encounter Peer = new(Peer: 1);
+
+    [Fact]
+    public void A_rejection_ends_until_the_peer_has_been_near_again()
+    {
+        OutlierFilter filter = Experienced(Own);
+        for (int round = 0; round < 2; round++)
+        {
+            Verdict[] verdicts = [.. Enumerable.Range(0, 70).Select(_ => filter.Judge(Between(Own, Far), Peer))];
+            Assert.Equal(OutlierFilter.MaxRejections, verdicts.TakeWhile(verdict => verdict == Verdict.PeerIsOutlier).Count());
+            Assert.All(verdicts[OutlierFilter.MaxRejections..], verdict => Assert.Equal(Verdict.Accept, verdict));
+            Assert.Equal(Verdict.Accept, filter.Judge(Between(Own, Own), Peer));
+        }
+    }
+
+    [Fact]
+    public void A_model_with_many_times_the_norm_never_becomes_normal()
+    {
+        OutlierFilter filter = Experienced(Own);
+        Assert.All(Enumerable.Range(0, 1000), _ => Assert.Equal(Verdict.PeerIsOutlier, filter.Judge(Between(Own, Huge), Peer)));
+        Assert.Equal(Verdict.PeerIsOutlier, filter.Judge(Between(Own, Huge), Peer with { HasJumped = true }));
+        Assert.Equal(Verdict.PeerIsOutlier, filter.JudgeTakeover(Between(Own, Huge), Peer));
+        Assert.Equal(Verdict.PeerIsOutlier, filter.JudgeFinal(Between(Own, Huge), Peer));
+    }
+
+    /// <summary>
+    /// A laptop that slept finds everybody else far away. If it rejected them, they would all come back to its old model.
+    /// </summary>
+    [Fact]
+    public void Steps_without_each_other_explain_a_distance()
+    {
+        Assert.Equal(Verdict.PeerIsOutlier, Experienced(Own).Judge(Between(Own, Far), Peer with { StepsApart = 11 }));
+        Assert.Equal(Verdict.Accept, Experienced(Own).Judge(Between(Own, Far), Peer with { StepsApart = 200 }));
+        Assert.Equal(Verdict.Accept, Experienced(Own).JudgeFinal(Between(Own, Far), Peer with { StepsApart = 200 }));
+        Assert.Equal(Verdict.Accept, Experienced(Own).JudgeTakeover(Between(Own, Huge), Peer with { ClockRatio = 10 }));
+    }
+
+    /// <summary>Otherwise, all workers would follow one whose weights were wiped.</summary>
+    [Fact]
+    public void A_worker_that_has_jumped_does_not_reject_the_place_that_it_came_from()
+    {
+        double[] wiped = [0, 0, 0];
+        Assert.Equal(Verdict.Accept, Experienced(Own).Judge(Between(wiped, Own), Peer with { HasJumped = true }));
+        Assert.Equal(Verdict.OwnIsOutlier, Experienced(Own).JudgeFinal(Between(wiped, Own), Peer with { HasJumped = true }));
+        Assert.Equal(Verdict.PeerIsOutlier, Experienced(Own).JudgeFinal(Between(Own, wiped), Peer));
+    }
+
+    [Fact]
+    public void Rounding_errors_are_no_history() => Assert.False(Experienced(Own, usual: 1e-7).CanJudge);
+
+    [Fact]
+    public void The_switch_accepts_everything() =>
+        Assert.Equal(
+            Verdict.Accept, Experienced(Own, new() { Policies = new() { OutlierFilter = false } }).Judge(Between(Own, Huge), Peer));
+
+    /// <summary>Otherwise, a cluster could fall apart.</summary>
+    [Theory]
+    [InlineData(BootstrapSource.None)]
+    [InlineData(BootstrapSource.Peer)]
+    public void Two_workers_never_reject_each_other(BootstrapSource bootstrap)
+    {
+        var random = new Random(1);
+        int rejected = 0;
+        for (int i = 0; i < 3000; i++)
+        {
+            double[] one = Model(), other = Model();
+            bool first = IsRejected(one, other), second = IsRejected(other, one);
+            Assert.False(first && second, $"{string.Join(' ', one)} and {string.Join(' ', other)}");
+            rejected += first || second ? 1 : 0;
+        }
+
+        Assert.True(rejected > 300, $"{rejected}");
+
+        double[] Model() => [.. Enumerable.Range(0, 3).Select(_ => (random.NextDouble() - 0.5) * Math.Pow(10, random.Next(3)))];
+
+        bool IsRejected(double[] own, double[] peer) =>
+            Experienced(own, new() { Bootstrap = bootstrap }).Judge(Between(own, peer), Peer) == Verdict.PeerIsOutlier;
+    }
+
+    /// <summary>Returns a filter that has seen ten peers at the usual distance.</summary>
+    private static OutlierFilter Experienced(double[] own, DpwaOptions? options = null, double usual = 0.01)
+    {
+        var filter = new OutlierFilter(options ?? new(), ParameterLayout.Flat(3));
+        for (int i = 0; i < 10; i++)
+            Assert.Equal(Verdict.Accept, filter.Judge(Between(own, [own[0] + usual, own[1], own[2]]), Peer));
+        return filter;
+    }
+
+    private static ModelDistance Between(double[] own, double[] peer) =>
+        new(own.Zip(peer, (a, b) => (a - b) * (a - b)).Sum(), own.Sum(a => a * a), peer.Sum(b => b * b));
+}
