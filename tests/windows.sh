@@ -118,7 +118,7 @@ test_class() {
 }
 echo "== Tests of sockets and threads"
 test_class ListenerTests
-test_class ExchangeOverTcpTests
+test_class TransportTests
 
 echo
 echo "Ran: dpwa init, check, run, status, stop; Ctrl-C; three workers with and without TorchSharp; a checkpoint; two test classes."

@@ -1,60 +1,66 @@
 using System.Runtime.InteropServices;
 using Dpwa.Algorithms;
 using Dpwa.Protocol;
-using Dpwa.Tests.Hostile;
+using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Bootstrap;
 
-/// <summary>Tests late joining over real connections, through the public API.</summary>
+/// <summary>Tests late joining through the public API.</summary>
 public class ConnectionTests
 {
-    private const int Limit = 60_000;
-    private static readonly DpwaOptions Options = new()
-    {
-        Method = "dpwa",
-        Nodes = [new DpwaNode("w1", "127.0.0.1", 0)],
-        Timeout = TimeSpan.FromSeconds(20),
-        Seed = 1,
-    };
+    /// <summary>Larger than a piece of a transfer.</summary>
+    private const int Large = 3_000_000;
 
-    [Theory(Timeout = Limit)]
+    /// <summary>The workers only copy, so that no exchange changes a model.</summary>
+    private static readonly DpwaOptions Quiet = new() { FetchProbability = 0 };
+
+    [Theory]
     [InlineData(TransportChoice.Tcp, 100, false)]
-    [InlineData(TransportChoice.Auto, 5_000_000, false)]
-    [InlineData(TransportChoice.SharedMemory, 100, false)]
-    [InlineData(TransportChoice.Auto, 5_000_000, true)]
-    public async Task A_vector_is_taken_over_by_whoever_asks_for_it(TransportChoice transport, int length, bool encrypts)
+    [InlineData(TransportChoice.Auto, Large, false)]
+    [InlineData(TransportChoice.Auto, Large, true)]
+    public async Task A_vector_is_copied_over_each_transport(TransportChoice transport, int length, bool encrypts)
     {
-        DpwaOptions options = Options with { Transport = transport, ClusterKey = encrypts ? Identities.Source : null };
-        float[] theirs = [.. Enumerable.Range(0, length).Select(i => i * 0.5f)];
-        await using DpwaConnection donor = Trained(options, theirs);
-        var logs = new RecordingLogs();
-        await using DpwaConnection joiner = Joiner(options with { LoggerFactory = logs }, donor);
-        float[] mine = new float[length];
+        DpwaOptions options = Mesh.Options with { Transport = transport, ClusterKey = encrypts ? Identities.Source : null };
+        await using var mesh = Mesh.Start(2, options with { FetchProbability = 0 });
+        float[] theirs = [.. Enumerable.Range(0, length).Select(i => i * 0.5f)], mine = new float[length];
+        mesh.Step(0, theirs);
 
-        BootstrapResult result = await Task.Run(() => joiner.Bootstrap(mine));
+        BootstrapResult result = mesh.Nodes[1].Bootstrap(mine);
 
         Assert.True(result.HasModel, result.Reason);
-        Assert.Equal(("w1", 2d, 2L), (result.Peer, result.Clock, result.Round));
-        Assert.Equal(theirs, mine);
-        Assert.Equal(2, joiner.Clock);
-        Assert.Equal(3, joiner.ExportState().Round + 1);
-        await logs.Logged(21);
-        await Eventually.NothingIsLeased(donor, joiner);
-
-        // Afterwards, exchanges work as usual.
-        joiner.UpdateSend(mine, 1);
-        Assert.Equal(UpdateOutcome.Averaged, (await Task.Run(() => joiner.UpdateWait(mine, 1))).Outcome);
+        Assert.True(theirs.AsSpan().SequenceEqual(mine));
+        await Eventually.NothingIsLeased(mesh.Nodes);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task A_parameter_set_takes_it_over_in_the_first_step_and_never_again()
+    [Theory]
+    [ClassData<Methods>]
+    public void A_vector_is_copied_with_its_clock_and_round_and_exchanges_follow(string method)
     {
-        await using DpwaConnection donor = Trained(Options, [1, 2, 3], steps: 20);
-        var set = new Set([7, 7, 7]);
-        await using DpwaConnection joiner = Joiner(Options with { FetchProbability = 0 }, donor, set);
+        var logs = new RecordingLogs();
+        using VirtualMesh mesh = Trained([1, 2, 3], steps: 2, Methods.Options(method) with { LoggerFactory = logs });
+        DpwaConnection joiner = mesh.Connect(1);
+        float[] mine = new float[3];
 
-        await Task.Run(() => joiner.UpdateSend(1));
+        BootstrapResult result = joiner.Bootstrap(mine);
+
+        Assert.Equal(("w1", 2d, 2L), (result.Peer, result.Clock, result.Round));
+        Assert.Equal([1, 2, 3], mine);
+        Assert.Equal((2, 2), (joiner.Clock, joiner.Status.Round));
+        Assert.Single(logs.Of(21));
+        mesh.AssertNothingIsLeased();
+        mesh.Step(1, mine);
+        Assert.NotEqual(0, joiner.Peers[0].BytesSent + joiner.Peers[0].Exchanges);
+    }
+
+    [Fact]
+    public void A_parameter_set_takes_it_over_in_the_first_step_and_never_again()
+    {
+        using VirtualMesh mesh = Trained([1, 2, 3], steps: 20, Quiet);
+        var set = new Set([7, 7, 7]);
+        DpwaConnection joiner = mesh.Connect(1, set);
+
+        joiner.UpdateSend(1);
 
         Assert.Equal([1f, 2f, 3f], set.Values);
         Assert.Equal((1, 21d), (set.Stores, joiner.Clock));
@@ -64,77 +70,74 @@ public class ConnectionTests
         Assert.Equal([9f, 9f, 9f], set.Values);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task With_bootstrap_none_nothing_is_taken_over()
+    [Fact]
+    public void With_bootstrap_none_nothing_is_taken_over()
     {
-        await using DpwaConnection donor = Trained(Options, [1, 2, 3], steps: 20);
+        using VirtualMesh mesh = Trained([1, 2, 3], steps: 20, Quiet);
         var set = new Set([7, 7, 7]);
-        await using DpwaConnection joiner = Joiner(Options with { Bootstrap = BootstrapSource.None, FetchProbability = 0 }, donor, set);
+        DpwaConnection joiner = mesh.Connect(1, set, mesh.Options with { Bootstrap = BootstrapSource.None });
         joiner.UpdateSend(1);
         Assert.Equal([7f, 7f, 7f], set.Values);
     }
 
     /// <summary>Otherwise, a worker that was restarted would set the others back.</summary>
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(50, true)]
     [InlineData(60, false)]
-    public async Task After_a_checkpoint_only_a_newer_model_is_copied(double clock, bool isOutdated)
+    public void After_a_checkpoint_only_a_newer_model_is_copied(double clock, bool isOutdated)
     {
-        await using DpwaConnection donor = Trained(Options, [1, 2, 3], steps: 110);
+        using VirtualMesh mesh = Trained([1, 2, 3], steps: 110, Quiet);
         var set = new Set([7, 7, 7]);
-        await using DpwaConnection resumed = Joiner(Options with { FetchProbability = 0 }, donor, set);
+        DpwaConnection resumed = mesh.Connect(1, set);
         resumed.ImportState(new WorkerState(Clock: clock, Round: 5, Weight: 1));
         resumed.UpdateSend(1);
         Assert.Equal(isOutdated ? [1f, 2f, 3f] : [7f, 7f, 7f], set.Values);
-        Assert.Equal(isOutdated ? donor.Clock + 1 : clock + 1, resumed.Clock);
+        Assert.Equal(isOutdated ? 111 : clock + 1, resumed.Clock);
         Assert.Throws<InvalidOperationException>(() => resumed.Bootstrap());
     }
 
     /// <summary>As in Python's <c>step</c>: the old model must neither be published nor come back from the peer.</summary>
-    [Fact(Timeout = Limit)]
-    public async Task A_step_may_end_before_the_first_one_copies_a_model()
+    [Fact]
+    public void A_step_may_end_before_the_first_one_copies_a_model()
     {
-        DpwaOptions gossip = Options with { Exchange = ExchangeKind.Swap };
-        Set theirs = new([1, 2, 3]), mine = new([7, 7, 7]);
-        await using var donor = new DpwaConnection("w1", gossip with { FetchProbability = 0 }, theirs);
-        await using DpwaConnection joiner = Joiner(gossip, donor, mine);
-        for (int step = 0; step < 20; step++)
-        {
-            donor.UpdateSend(1);
-            donor.UpdateWait(1);
-        }
+        using VirtualMesh mesh = Trained([1, 2, 3], steps: 20, new());
+        float[] theirs = [1, 2, 3];
+        var mine = new Set([7, 7, 7]);
+        DpwaConnection joiner = mesh.Connect(1, mine);
 
         joiner.UpdateWait(1);
-        await Task.Run(() => joiner.UpdateSend(1));
-        while (donor.UpdateWait(1).Incoming is null)
-            donor.UpdateSend(1);
+        joiner.UpdateSend(1);
+        mesh.Cluster.Run(VirtualMesh.Batch);
         joiner.UpdateWait(1);
 
+        Assert.NotNull(mesh.Nodes[0].UpdateWait(theirs, 1).Incoming);
         Assert.Equal([1f, 2f, 3f], mine.Values);
-        Assert.Equal([1f, 2f, 3f], theirs.Values);
+        Assert.Equal([1f, 2f, 3f], theirs);
     }
 
     /// <summary>The peer serves one copy of its model at a time, so the first worker must say that it needs no more.</summary>
-    [Fact(Timeout = Limit)]
-    public async Task Workers_that_return_together_do_not_block_each_other()
+    [Fact]
+    public void Workers_that_return_together_do_not_block_each_other()
     {
-        const int parameters = 3_000_000; // more than one piece
-        await using DpwaConnection donor = Trained(Options, new float[parameters]);
-        await using DpwaConnection second = Joiner(Options, donor, new Set(new float[parameters])),
-            third = Joiner(Options, donor, new Set(new float[parameters]), "w3");
-        foreach (DpwaConnection back in new[] { second, third })
+        using VirtualMesh mesh = Trained(new float[Large], steps: 2, Quiet, workers: 3);
+        foreach (int worker in (int[])[1, 2])
         {
+            DpwaConnection back = mesh.Connect(worker, new Set(new float[Large]));
+            back.RemovePeer($"w{4 - worker}");
             back.ImportState(new WorkerState(Clock: 5, Round: 5, Weight: 1));
-            Assert.EndsWith("is not newer", back.Bootstrap(TimeSpan.FromSeconds(5)).Reason, StringComparison.Ordinal);
+            BootstrapResult result = back.Bootstrap();
+            Assert.EndsWith("is not newer", result.Reason, StringComparison.Ordinal);
+            Assert.InRange(result.Waited, TimeSpan.Zero, TimeSpan.FromMilliseconds(10));
         }
     }
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(-1)]
     [InlineData(11 * 86_400_000.0)]
-    public async Task A_time_to_wait_that_is_none_is_refused_before_anything_is_done(double milliseconds)
+    public void A_time_to_wait_that_is_none_is_refused_before_anything_is_done(double milliseconds)
     {
-        await using var node = new DpwaConnection("w1", Options);
+        using var mesh = VirtualMesh.Start(1);
+        DpwaConnection node = mesh.Nodes[0];
         var wait = TimeSpan.FromMilliseconds(milliseconds);
         Assert.Throws<ArgumentOutOfRangeException>(() => node.Bootstrap(new float[1], wait));
         Assert.False(node.Bootstrap(new float[1]).HasModel);
@@ -145,59 +148,61 @@ public class ConnectionTests
         Assert.Equal(0, node.FinalMerge([1], 1, wait).Merged);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task Another_model_is_not_taken_over_and_the_difference_is_named()
+    [Fact]
+    public void Another_model_is_not_taken_over_and_the_difference_is_named()
     {
-        await using DpwaConnection donor = Trained(Options, [1, 2, 3]);
-        await using DpwaConnection joiner = Joiner(Options, donor);
+        using VirtualMesh mesh = Trained([1, 2, 3], steps: 2, Quiet);
         float[] mine = [7, 7];
-        BootstrapResult result = await Task.Run(() => joiner.Bootstrap(mine));
+        BootstrapResult result = mesh.Connect(1).Bootstrap(mine);
         Assert.Contains("runs another model", result.Reason, StringComparison.Ordinal);
         Assert.Equal([7f, 7f], mine);
     }
 
     /// <summary>While the worker serves one client, it tells others that it is busy.</summary>
-    [Fact(Timeout = Limit)]
-    public async Task No_more_than_max_serves_are_served_at_a_time()
+    [Fact]
+    public void No_more_than_max_serves_are_served_at_a_time()
     {
-        await using HostileScene scene = await HostileScene.Published(new float[8_000_000], o => o with { MaxServes = 1 });
-        ulong fingerprint = ParameterLayout.Flat(8_000_000).Fingerprint;
-        using RawClient slow = await RawClient.Connect(scene.Port);
-        await slow.Send(Frames.Request(MessageType.Fetch, "slow", fingerprint: fingerprint));
-        await Eventually.Is(() => Inside.Leased(scene.Node) > 0, "the first is being served");
-        using RawClient next = await RawClient.Connect(scene.Port);
-        await next.Send(Frames.Request(MessageType.Fetch, "next", fingerprint: fingerprint));
-        Assert.Equal(RefusalReason.Busy, (await next.Receive()).Header.Reason);
+        const int length = 100_000;
+        using VirtualMesh mesh = Trained(new float[length], steps: 1, Quiet with { MaxServes = 1 }, workers: 3);
+        mesh.Cluster.Faults = _ => new() { Window = 1000 };
+        VirtualDuplex slow = Client(1), next = Client(2);
+        Assert.Equal(MessageType.Snapshot, Ask(slow, "w2", MessageType.Fetch).Type);
+        Assert.Equal(RefusalReason.Busy, Ask(next, "w3", MessageType.Fetch).Reason);
 
         // The limit applies only to parameters, not to small answers.
-        await next.Send(Frames.Request(MessageType.Ping, "next"));
-        Assert.Equal(MessageType.Pong, (await next.Receive()).Header.Type);
-        await slow.Receive();
-        await Eventually.NothingIsLeased(scene.Node);
-        await next.Send(Frames.Request(MessageType.Fetch, "next", fingerprint: fingerprint));
-        Assert.Equal(MessageType.Snapshot, (await next.Receive()).Header.Type);
-    }
+        Assert.Equal(MessageType.Pong, Ask(Client(2), "w3", MessageType.Ping).Type);
+        slow.Abort();
+        mesh.AssertNothingIsLeased();
+        Assert.Equal(MessageType.Snapshot, Ask(next, "w3", MessageType.Fetch).Type);
 
-    private static DpwaConnection Trained(DpwaOptions options, float[] values, int steps = 2)
-    {
-        var node = new DpwaConnection("w1", options);
-        for (int step = 0; step < steps; step++)
+        VirtualDuplex Client(int worker)
         {
-            node.UpdateSend(values, 1);
-            node.UpdateWait(values, 1);
+            VirtualHost client = new(mesh.Cluster, worker, mesh.Options.Nodes[worker], life: 0), server = mesh.Cluster.Host(0)!;
+            (VirtualDuplex mine, VirtualDuplex theirs) = VirtualDuplex.Pair(client, server);
+            server.Run(() => server.Accept!(theirs));
+            return mine;
         }
 
-        return node;
+        // Reads only the header of the answer.
+        MessageHeader Ask(VirtualDuplex client, string name, MessageType type)
+        {
+            client.Post(Frames.Of(Frames.Request(type, name, fingerprint: ParameterLayout.Flat(length).Fingerprint)));
+            mesh.Cluster.Run(VirtualMesh.Batch);
+            byte[] answer = new byte[MessageHeader.Size];
+            Assert.True(client.MoveAsync(default, answer).AsTask().IsCompleted);
+            Assert.Equal(HeaderFault.None, MessageHeader.TryRead(answer, out MessageHeader header));
+            return header;
+        }
     }
 
-    private static DpwaConnection Joiner(DpwaOptions options, DpwaConnection donor, Set? set = null, string name = "w2")
+    /// <summary>Returns a cluster in which only the first worker has started, and has taken some steps.</summary>
+    private static VirtualMesh Trained(float[] model, int steps, DpwaOptions options, int workers = 2)
     {
-        DpwaNode self = new(name, "127.0.0.1", 0);
-        DpwaOptions mine = options with { Nodes = [self] };
-        DpwaConnection joiner = set is null ? new(name, mine) : new(name, mine, set);
-        joiner.AddPeer(new DpwaNode("w1", "127.0.0.1", Pair.PortOf(donor.ListenEndPoint)));
-        donor.AddPeer(self with { Port = Pair.PortOf(joiner.ListenEndPoint) });
-        return joiner;
+        var mesh = new VirtualMesh(workers, options);
+        mesh.Connect(0);
+        for (int step = 0; step < steps; step++)
+            mesh.Step(0, model);
+        return mesh;
     }
 
     private sealed class Set(float[] values) : IParameterSet

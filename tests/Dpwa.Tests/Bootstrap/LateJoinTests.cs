@@ -36,6 +36,7 @@ public class LateJoinTests
 
         // From now on, it exchanges like any other worker.
         cluster.UpdateSend(2, 1);
+        cluster.Run(Timeout);
         Assert.Equal(UpdateOutcome.Averaged, cluster.UpdateWait(2, 1).Outcome);
         Assert.Equal(5, cluster.Node(2).Worker.Round);
     }
@@ -57,7 +58,7 @@ public class LateJoinTests
         {
             cluster.Model(0).Values().Fill(++published);
             cluster.UpdateSend(0, 1);
-            cluster.After(TimeSpan.FromMilliseconds(1), Step);
+            cluster.UpdateWait(0, 1, _ => cluster.After(TimeSpan.FromMilliseconds(1), Step));
         }
     }
 
@@ -266,7 +267,6 @@ public class LateJoinTests
     {
         var options = new DpwaOptions
         {
-            Method = "dpwa",
             Nodes = [.. Enumerable.Range(0, nodes).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
             Timeout = Timeout,
         };
@@ -286,6 +286,7 @@ public class LateJoinTests
         {
             foreach (int node in nodes)
                 cluster.UpdateSend(node, 1);
+            cluster.Run(TimeSpan.FromMilliseconds(20));
             foreach (int node in nodes)
                 cluster.UpdateWait(node, 1);
         }

@@ -154,44 +154,25 @@ public class TakeoverTests
 
     /// <summary>As in a cross-validation, where the faster worker begins the next fold while the slower one still trains.</summary>
     [Fact]
-    public async Task A_program_that_trains_one_model_after_another_does_not_mix_them()
+    public void A_program_that_trains_one_model_after_another_does_not_mix_them()
     {
-        int[] ports = [FreePort(), FreePort()];
-        DpwaOptions options = new()
-        {
-            Method = "dpwa",
-            Nodes = [new("w1", "127.0.0.1", ports[0]), new("w2", "127.0.0.1", ports[1])],
-            Exchange = ExchangeKind.Swap,
-            Timeout = TimeSpan.FromSeconds(5),
-        };
-        float[] slow = [1], fast = [1], next = [2];
-        await using var w1 = new DpwaConnection("w1", options);
-        await using (var w2 = new DpwaConnection("w2", options))
-        {
-            for (bool hasMet = false; !hasMet;)
-                hasMet = Step(w1, slow) | Step(w2, fast);
-        }
-
-        await using var w2Next = new DpwaConnection("w2", options);
-        for (int step = 0; step < 200; step++)
-        {
-            Step(w1, slow);
-            Step(w2Next, next);
-        }
-
+        using var mesh = VirtualMesh.Start(2);
+        float[] slow = [1], next = [2], late = [4];
+        Assert.Equal(UpdateOutcome.Averaged, mesh.Step([slow, [1]])[0].Outcome);
+        EndTraining(1, [1]);
+        for (int step = 0; step < 20; step++)
+            mesh.Step([slow, next]);
         Assert.Equal((1, 2), (slow[0], next[0]));
 
-        await w1.DisposeAsync();
-        await using var w1Next = new DpwaConnection("w1", options);
-        float[] late = [4];
-        for (bool hasMet = false; !hasMet;)
-            hasMet = Step(w1Next, late) | Step(w2Next, next);
-    }
+        EndTraining(0, slow);
+        Assert.Equal(UpdateOutcome.Averaged, mesh.Step([late, next])[0].Outcome);
 
-    private static bool Step(DpwaConnection worker, float[] model)
-    {
-        worker.UpdateSend(model, 1);
-        return worker.UpdateWait(model, 1).Outcome == UpdateOutcome.Averaged;
+        void EndTraining(int worker, float[] model)
+        {
+            mesh.Nodes[worker].FinalMerge(model, 1, TimeSpan.Zero);
+            mesh.Nodes[worker].Dispose();
+            mesh.Connect(worker);
+        }
     }
 
     private static VirtualCluster Cluster(
@@ -220,11 +201,4 @@ public class TakeoverTests
 
     private static IEnumerable<float> Models(VirtualCluster cluster) =>
         Enumerable.Range(0, cluster.Count).Select(i => cluster.Model(i).Values()[0]);
-
-    // The next connection of a worker is known by its address, so its port cannot be 0.
-    private static int FreePort()
-    {
-        using var port = new ClosedPort();
-        return port.Number;
-    }
 }

@@ -110,11 +110,11 @@ public sealed class DurabilityTests : IDisposable
     public Task A_process_killed_while_it_saves_leaves_a_checkpoint_that_loads() => KillAsync(cycles: 3);
 
     /// <summary>Kills a process that saves, again and again, each time at a later position in the file.</summary>
+    /// <param name="cycles">The number of kills that must hit a save. Those between two saves do not count.</param>
     internal async Task KillAsync(int cycles)
     {
-        int unfinished = 0;
         long before = 0;
-        for (int cycle = 0; cycle < cycles; cycle++)
+        for (int cycle = 0; cycle < cycles;)
         {
             using var saver = new Process
             {
@@ -139,18 +139,14 @@ public sealed class DurabilityTests : IDisposable
             saver.Kill();
             await saver.WaitForExitAsync(TestContext.Current.CancellationToken);
 
-            unfinished += Directory.EnumerateFiles(_scratch.Folder, "*.saving").Any() ? 1 : 0;
+            cycle += Directory.EnumerateFiles(_scratch.Folder, "*.saving").Any() ? 1 : 0;
             long number = TestWorker.Saver.Load(_scratch.Path);
             Assert.True(number > before, $"cycle {cycle}: save {number} after save {before}");
             before = number;
         }
 
-        // Otherwise, too few kills have hit a save, and the test proves nothing.
-        Assert.InRange(unfinished, cycles / 2, cycles);
         Save(1);
         Assert.Equal([_scratch.Path], Directory.GetFiles(_scratch.Folder));
-        TestContext.Current.TestOutputHelper?.WriteLine(
-            $"{cycles} processes killed, {unfinished} of them within a save; the file loaded each time");
     }
 
     private static long LengthOf(string file)

@@ -9,7 +9,7 @@ namespace Dpwa.Tests.Checkpoints;
 /// </summary>
 public sealed class WorkerCheckpointTests : IDisposable
 {
-    private static readonly DpwaOptions Alone = new() { Method = "dpwa", Nodes = [new("w1", "127.0.0.1", 0)] };
+    private static readonly DpwaOptions Alone = new() { Nodes = [new("w1", "127.0.0.1", 0)] };
     private readonly Scratch _scratch = new();
 
     public void Dispose() => _scratch.Dispose();

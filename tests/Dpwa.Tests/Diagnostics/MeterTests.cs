@@ -1,7 +1,6 @@
 using System.Collections.Concurrent;
 using System.Diagnostics.Metrics;
 using Dpwa.Protocol;
-using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Diagnostics;
@@ -12,20 +11,15 @@ namespace Dpwa.Tests.Diagnostics;
 [Collection(AloneCollection.Name)]
 public class MeterTests
 {
-    private const int Limit = 60_000;
-
-    [Fact(Timeout = Limit)]
-    public async Task Averaged_steps_are_counted_with_their_bytes()
+    [Fact]
+    public void Averaged_steps_are_counted_with_their_bytes()
     {
-        // One peer for each step, because a worker does not average with the same snapshot twice.
-        await using var mesh = Mesh.Published(4, _ => [1]);
+        int asked = 1;
+        using var mesh = VirtualMesh.Published([[1], [1], [1], [1]], new() { Rule = new ChoosingRule(() => $"w{asked}") });
         using var counts = new Counts();
-        float[] values = [2];
-        for (int step = 0; step < 3; step++)
-        {
-            mesh.Nodes[0].UpdateSend(values, 1);
-            Assert.Equal(UpdateOutcome.Averaged, (await mesh.Nodes[0].UpdateWaitAsync(values, 1)).Outcome);
-        }
+        float[] values = [1];
+        for (asked = 2; asked <= 4; asked++)
+            Assert.Equal(UpdateOutcome.Averaged, mesh.Step(0, values).Outcome);
 
         Assert.Equal(3, counts.Read("dpwa.exchanges", "averaged"));
         Assert.Equal(3 * ParameterLayout.Flat(1).PayloadLength, counts["dpwa.exchange.size"]);
@@ -36,10 +30,10 @@ public class MeterTests
         Assert.Equal(0, counts["dpwa.publish.skipped", "readers"]);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task Steps_without_a_peer_and_without_a_fetch_are_counted()
+    [Fact]
+    public void Steps_without_a_peer_and_without_a_fetch_are_counted()
     {
-        await using var mesh = Mesh.Start(1);
+        using var mesh = VirtualMesh.Start(1);
         using var counts = new Counts();
         float[] values = [2];
         mesh.Nodes[0].UpdateSend(values, 1);
@@ -50,52 +44,45 @@ public class MeterTests
             (counts.Read("dpwa.exchanges", "no_peer"), counts.Read("dpwa.exchanges", "skipped"), counts.Times("dpwa.exchange.size")));
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task A_rejected_answer_is_counted_and_its_bytes_are_not()
+    [Fact]
+    public void A_rejected_answer_is_counted_and_its_bytes_are_not()
     {
-        await using var scene = new HostileScene(new HostilePeer(async visit =>
-        {
-            MessageHeader request = await visit.Request();
-            await visit.Send(Answers.Snapshot(request, h => h with { Clock = -1 }));
-            await visit.UntilClosed();
-        }), o => o with { Transport = TransportChoice.Tcp });
+        using var mesh = VirtualMesh.Published([[1], [1]]);
+        mesh.Cluster.Faults = _ => new() { DamagedAt = MessageHeader.Size + 1 };
         using var counts = new Counts();
-        Assert.Equal(UpdateOutcome.Rejected, (await scene.Step()).Outcome);
+        Assert.Equal(UpdateOutcome.Rejected, mesh.Step(0, [1]).Outcome);
         Assert.Equal(
             (1, 0, 0),
             (counts.Read("dpwa.exchanges", "rejected"), counts.Read("dpwa.exchanges", "averaged"), counts.Times("dpwa.exchange.size")));
-        Assert.Equal(1, counts.Read("dpwa.peer.failures", HostilePeer.Name));
+        Assert.Equal(1, counts.Read("dpwa.peer.failures", "w2"));
     }
 
     /// <summary>
-    /// Each client requests the published snapshot and then stops reading, until no buffer is left to write to.
+    /// Each client requests the published snapshot and then stops reading, until no buffer is left to write to. With a pull, any
+    /// number of them can read at once.
     /// </summary>
-    [Fact(Timeout = Limit)]
-    public async Task A_publish_for_which_readers_left_no_buffer_is_counted_as_skipped()
+    [Fact]
+    public void A_publish_for_which_readers_left_no_buffer_is_counted_as_skipped()
     {
-        float[] values = new float[4_000_000];
-        await using HostileScene scene = await HostileScene.Published(values);
+        const int readers = 8;
+        float[] values = new float[1000];
+        using var mesh = new VirtualMesh(1 + readers, new() { Method = "dpwa", Rule = new InOrderRule() });
+        DpwaConnection worker = mesh.Connect(0, options: mesh.Options with { FetchProbability = 0 });
+        mesh.Cluster.Faults = _ => new() { Window = 1000 };
+        worker.UpdateSend(values, 1);
         using var counts = new Counts();
-        var readers = new List<RawClient>();
-        try
+        for (int reader = 1; counts["dpwa.publish.skipped", "readers"] == 0; reader++)
         {
-            while (counts["dpwa.publish.skipped", "readers"] == 0)
-            {
-                readers.Add(await RawClient.Connect(scene.Port));
-                await readers[^1]
-                    .Send(Frames.Request(MessageType.Fetch, "client", fingerprint: ParameterLayout.Flat(values.Length).Fingerprint));
-                await Eventually.Is(() => Inside.Leased(scene.Node) == readers.Count, "the reader is being served");
-                scene.Node.UpdateSend(values, 1);
-            }
-        }
-        finally
-        {
-            readers.ForEach(r => r.Reset());
+            Assert.InRange(reader, 1, readers);
+            mesh.Connect(reader).UpdateSend(values, 1);
+            mesh.RunUntil(() => Inside.Leased(worker) == reader);
+            mesh.Cluster.Freeze(reader, true);
+            worker.UpdateSend(values, 1);
         }
 
-        Assert.InRange(readers.Count, 2, 8);
-        await Eventually.NothingIsLeased(scene.Node);
-        scene.Node.UpdateSend(values, 1);
+        Assert.InRange(Inside.Leased(worker), 2, readers);
+        mesh.RunUntil(() => !Inside.HoldsLeases(worker));
+        worker.UpdateSend(values, 1);
         Assert.Equal(1, counts["dpwa.publish.skipped", "readers"]);
     }
 

@@ -11,19 +11,19 @@ namespace Dpwa.Tests.Diagnostics;
 [Collection(AloneCollection.Name)]
 public class TracingTests
 {
-    private const int Limit = 60_000;
-
-    [Fact(Timeout = Limit)]
-    public async Task An_exchange_is_one_activity_below_the_steps_own()
+    [Fact]
+    public void An_exchange_is_one_activity_below_the_steps_own()
     {
-        await using var mesh = Mesh.Published(2, _ => [1]);
+        using var mesh = VirtualMesh.Published([[1], [1]]);
         using var traces = new Traces();
         using var step = new Activity("step");
         step.Start();
+        DateTime began = mesh.Nodes[0].Status.Now.UtcDateTime;
         float[] values = [2];
         mesh.Nodes[0].UpdateSend(values, 1);
         Assert.Same(step, Activity.Current);
-        UpdateResult result = await mesh.Nodes[0].UpdateWaitAsync(values, 1);
+        mesh.Cluster.Run(VirtualMesh.Batch);
+        UpdateResult result = mesh.Nodes[0].UpdateWait(values, 1);
         Assert.Same(step, Activity.Current);
 
         Activity exchange = Assert.Single(traces.Of("w1"));
@@ -36,17 +36,16 @@ public class TracingTests
                 exchange.GetTagItem("dpwa.outcome"),
                 exchange.GetTagItem("dpwa.factor"),
                 exchange.GetTagItem("dpwa.bytes")));
-        Assert.True(exchange.Duration >= result.Transfer && exchange.StartTimeUtc >= step.StartTimeUtc);
+        Assert.Equal((began, VirtualMesh.Batch), (exchange.StartTimeUtc, exchange.Duration));
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task One_in_vain_is_an_error_that_says_why_and_a_step_without_one_has_none()
+    [Fact]
+    public void One_in_vain_is_an_error_that_says_why_and_a_step_without_one_has_none()
     {
-        await using var mesh = Mesh.Published(2, i => new float[i + 1]);
+        using var mesh = VirtualMesh.Published([[1], [1, 1]]);
         using var traces = new Traces();
         float[] values = [2];
-        mesh.Nodes[0].UpdateSend(values, 1);
-        UpdateResult result = mesh.Nodes[0].UpdateWait(values, 1);
+        UpdateResult result = mesh.Step(0, values);
         mesh.Nodes[0].UpdateWait(values, 1);
 
         Activity exchange = Assert.Single(traces.Of("w1"));
@@ -56,15 +55,14 @@ public class TracingTests
         Assert.Null(exchange.GetTagItem("dpwa.factor"));
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task Who_asked_is_told_of_each_exchange_on_the_trainers_thread()
+    [Fact]
+    public void Who_asked_is_told_of_each_exchange_on_the_trainers_thread()
     {
-        await using var mesh = Mesh.Published(2, _ => [1]);
+        using var mesh = VirtualMesh.Published([[1], [1]]);
         var told = new List<(object? Sender, UpdateResult Result, int Thread)>();
         mesh.Nodes[0].Exchanged += (sender, result) => told.Add((sender, result, Environment.CurrentManagedThreadId));
         float[] values = [2];
-        mesh.Nodes[0].UpdateSend(values, 1);
-        UpdateResult result = mesh.Nodes[0].UpdateWait(values, 1);
+        UpdateResult result = mesh.Step(0, values);
         mesh.Nodes[0].UpdateWait(values, 1);
         Assert.Equal((mesh.Nodes[0], result, Environment.CurrentManagedThreadId), Assert.Single(told));
     }

@@ -1,6 +1,7 @@
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Simulation;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Exchange;
 
@@ -15,7 +16,7 @@ public class AdaptiveTimeTests
     [Fact]
     public void A_peer_that_was_fast_and_has_gone_silent_costs_a_second_and_not_a_minute()
     {
-        var scene = new Scene(TimeSpan.FromSeconds(60));
+        using var scene = new Scene(TimeSpan.FromSeconds(60));
         Assert.Equal(UpdateOutcome.Averaged, scene.Step().Outcome);
         Assert.Equal(0.01, scene.Peer.Latency!.Value.TotalSeconds, 1e-6);
         scene.Latency = double.PositiveInfinity;
@@ -28,7 +29,7 @@ public class AdaptiveTimeTests
     [Fact]
     public void A_peer_of_which_nothing_is_known_is_given_the_whole_time_out()
     {
-        var scene = new Scene(TimeSpan.FromSeconds(60)) { Latency = double.PositiveInfinity };
+        using var scene = new Scene(TimeSpan.FromSeconds(60)) { Latency = double.PositiveInfinity };
         Assert.Equal(UpdateOutcome.TimedOut, scene.Step().Outcome);
         Assert.Equal(60, scene.Waited, 0.02);
     }
@@ -36,7 +37,7 @@ public class AdaptiveTimeTests
     [Fact]
     public void A_short_time_out_is_never_exceeded_however_slow_the_peer_has_been()
     {
-        var scene = new Scene(TimeSpan.FromMilliseconds(300)) { Latency = 0.25 };
+        using var scene = new Scene(TimeSpan.FromMilliseconds(300)) { Latency = 0.25 };
         Assert.Equal(UpdateOutcome.Averaged, scene.Step().Outcome);
         scene.Latency = double.PositiveInfinity;
         scene.Step();
@@ -49,7 +50,7 @@ public class AdaptiveTimeTests
     [Fact]
     public void A_peer_that_answers_later_from_now_on_is_found_again_by_doubling()
     {
-        var scene = new Scene(TimeSpan.FromSeconds(10));
+        using var scene = new Scene(TimeSpan.FromSeconds(10));
         for (int i = 0; i < 10; i++)
             scene.Step();
         scene.Latency = 3;
@@ -66,38 +67,37 @@ public class AdaptiveTimeTests
         Assert.Equal(3, scene.Peer.Latency!.Value.TotalSeconds, 0.3);
     }
 
-    /// <summary>200 MB take 16 s at 100 Mbit/s (12.5 MB/s), and a small model has ten timeouts.</summary>
+    /// <summary>8 MB take 0.64 s at 100 Mbit/s (12.5 MB/s). With a timeout of 0.1 s, that is a large model.</summary>
     [Theory]
-    [InlineData(200, 7, true)]
-    [InlineData(200, 6, false)]
-    [InlineData(1, 0.05, true)]
-    [InlineData(1, 0.03, false)]
+    [InlineData(8, 7, true)]
+    [InlineData(8, 6, false)]
+    [InlineData(1, 1.1, true)]
+    [InlineData(1, 0.9, false)]
     public void By_default_a_large_model_has_twice_the_time_of_a_hundred_megabits_a_second_and_a_small_one_ten_time_outs(
         double megabytes, double rate, bool arrives)
     {
-        var network = new VirtualNetworkSettings { BytesPerSecond = rate * Megabytes };
-        var cluster = new VirtualCluster(
-            GossipMethods.Options("dpwa").Nodes(2), ParameterLayout.Flat((int)(megabytes * Megabytes) / sizeof(float)), seed: 1, network);
-        cluster.UpdateSend(1, 1);
-        cluster.UpdateSend(0, 1);
-        TimeSpan start = cluster.Now;
-        UpdateResult result = cluster.UpdateWait(0, 1);
-        Assert.True((arrives ? UpdateOutcome.Averaged : UpdateOutcome.TimedOut) == result.Outcome, $"{result.Outcome}: {result.Reason}");
-        double least = arrives ? megabytes / rate : 24;
-        Assert.InRange((cluster.Now - start).TotalSeconds, least, arrives ? least + 1 : Math.Max(25, 2 * megabytes / 12.5) + 1);
+        float[] model = new float[(int)(megabytes * Megabytes) / sizeof(float)];
+        using var mesh = VirtualMesh.Published(
+            [model, model], new() { Timeout = TimeSpan.FromSeconds(0.1) }, new() { BytesPerSecond = rate * Megabytes });
+
+        mesh.Nodes[0].UpdateSend(model, 1);
+        TimeSpan took = mesh.RunUntil(() => Inside.IsIdle(mesh.Nodes[0]));
+
+        Assert.Equal(arrives ? UpdateOutcome.Averaged : UpdateOutcome.TimedOut, mesh.Nodes[0].UpdateWait(model, 1).Outcome);
+        Assert.Equal(arrives ? megabytes / rate : Math.Max(1, 2 * megabytes / 12.5), took.TotalSeconds, 0.02);
     }
 
     [Fact]
     public void A_deadline_that_is_given_holds_for_every_model()
     {
-        var options = new DpwaOptions { Method = "dpwa", ExchangeDeadline = TimeSpan.FromSeconds(40) };
+        var options = new DpwaOptions { ExchangeDeadline = TimeSpan.FromSeconds(40) };
         Assert.Equal(TimeSpan.FromSeconds(40), options.DeadlineFor(long.MaxValue));
         Assert.Equal(TimeSpan.FromSeconds(25), new DpwaOptions().DeadlineFor(156_000_000));
         Assert.Equal(TimeSpan.FromSeconds(32), new DpwaOptions().DeadlineFor(200_000_000));
-        Assert.Equal(TimeSpan.FromSeconds(50),
-            new DpwaOptions { Method = "dpwa", Timeout = TimeSpan.FromSeconds(5) }.DeadlineFor(200_000_000));
+        Assert.Equal(TimeSpan.FromSeconds(50), new DpwaOptions { Timeout = TimeSpan.FromSeconds(5) }.DeadlineFor(200_000_000));
     }
 
+    /// <summary>Only a pull ends with the last byte of the model. The time of a swap includes the round trip that confirms it.</summary>
     [Fact]
     public void The_latency_and_the_throughput_of_a_peer_are_measured_apart()
     {
@@ -107,11 +107,11 @@ public class AdaptiveTimeTests
             BytesPerSecond = values * sizeof(float),
             Latency = 0.05,
         };
-        var cluster = new VirtualCluster(GossipMethods.Options("dpwa").Nodes(2), ParameterLayout.Flat(values), seed: 1, network);
-        cluster.UpdateSend(1, 1);
-        cluster.UpdateSend(0, 1);
-        Assert.Equal(UpdateOutcome.Averaged, cluster.UpdateWait(0, 1).Outcome);
-        PeerStatus peer = cluster.Node(0).Worker.Peers.Statuses(cluster.Now).Single();
+        float[] model = new float[values];
+        using var mesh = VirtualMesh.Published([model, model], new() { Method = "dpwa" }, network);
+        mesh.Nodes[0].UpdateSend(model, 1);
+        mesh.RunUntil(() => Inside.IsIdle(mesh.Nodes[0]));
+        PeerStatus peer = mesh.Nodes[0].Peers.Single();
         Assert.Equal(0.1, peer.Latency!.Value.TotalSeconds, 1e-2);
         Assert.Equal(4 * Megabytes, peer.Throughput!.Value, 0.1 * Megabytes);
     }
@@ -119,6 +119,7 @@ public class AdaptiveTimeTests
     /// <summary>
     /// Tests unequal links with widely varying latency. Adaptive timeouts must not mistake a slow peer for a dead one.
     /// If all nodes send requests as fast as they can, transfers queue up, and a few steps move on to another peer.
+    /// With a pull, each step lasts as long as its transfer, and any number of peers may ask a worker at once.
     /// </summary>
     [Theory]
     [InlineData(1, 0.002)]
@@ -159,40 +160,36 @@ public class AdaptiveTimeTests
     }
 
     /// <summary>A worker with a peer that answers as late as the test says.</summary>
-    private sealed class Scene
+    private sealed class Scene(TimeSpan timeout) : IDisposable
     {
-        private readonly VirtualCluster _cluster;
-
-        public Scene(TimeSpan timeout) => _cluster = new VirtualCluster(
-            new DpwaOptions { Method = "dpwa", Timeout = timeout }.Nodes(2), ParameterLayout.Flat(100), seed: 1,
-            new() { Latency = 0.005 });
+        private readonly VirtualMesh _mesh = VirtualMesh.Published([[0], [0]], new() { Timeout = timeout }, new() { Latency = 0.005 });
 
         /// <summary>The time from a question to the answer, in seconds. The shortest is that of the network, 10 ms.</summary>
         public double Latency { get; set; } = 0.01;
 
-        /// <summary>The duration of the last step, in seconds.</summary>
+        /// <summary>The duration of the last exchange, in seconds.</summary>
         public double Waited { get; private set; }
 
-        public PeerStatus Peer => _cluster.Node(0).Worker.Peers.Statuses(_cluster.Now).Single();
+        public PeerStatus Peer => _mesh.Nodes[0].Peers.Single();
 
-        /// <summary>Runs a step, as soon as the peer has published and may be asked.</summary>
+        /// <summary>Runs a step until its exchange has ended, as soon as the peer may be asked.</summary>
         public UpdateResult Step()
         {
-            _cluster.UpdateSend(1, 1);
+            VirtualCluster cluster = _mesh.Cluster;
             do
-                _cluster.Run(TimeSpan.FromMilliseconds(100));
-            while (Peer.State == PeerState.BackingOff || _cluster.Node(1).Host.IsFrozen);
+                cluster.Run(TimeSpan.FromMilliseconds(100));
+            while (Peer.State == PeerState.BackingOff || cluster.Host(1)!.IsFrozen);
 
             // The peer is suspended until it may answer.
             if (Latency > 0.01)
-                _cluster.Freeze(1, true);
+                cluster.Freeze(1, true);
             if (double.IsFinite(Latency))
-                _cluster.After(TimeSpan.FromSeconds(Latency - 0.005), () => _cluster.Freeze(1, false));
-            TimeSpan start = _cluster.Now;
-            _cluster.UpdateSend(0, 1);
-            UpdateResult result = _cluster.UpdateWait(0, 1);
-            Waited = (_cluster.Now - start).TotalSeconds;
-            return result;
+                cluster.After(TimeSpan.FromSeconds(Latency - 0.005), () => cluster.Freeze(1, false));
+            _mesh.Nodes[0].UpdateSend([0], 1);
+            Waited = _mesh.RunUntil(() => Inside.IsIdle(_mesh.Nodes[0])).TotalSeconds;
+            return _mesh.Nodes[0].UpdateWait([0], 1);
         }
+
+        public void Dispose() => _mesh.Dispose();
     }
 }

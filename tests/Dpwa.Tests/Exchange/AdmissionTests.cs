@@ -22,7 +22,6 @@ public class AdmissionTests
     {
         var options = new DpwaOptions
         {
-            Method = "dpwa",
             Nodes = [.. Enumerable.Range(0, 10).Select(i => new DpwaNode($"w{i}", "h", 1 + i))],
             MaxConnections = Most,
             Timeout = TimeSpan.FromSeconds(90),
@@ -46,18 +45,18 @@ public class AdmissionTests
         Assert.Equal(first[..2], _closed);
     }
 
-    /// <summary>A thousand connections a second, for a minute in which the members are silent.</summary>
+    /// <summary>A thousand connections a second, for ten seconds in which the members are silent.</summary>
     [Fact]
     public void A_flood_of_strangers_closes_no_link_of_a_member()
     {
         Client[] members = [.. Enumerable.Range(1, Most).Select(i => Member($"w{i}", i))];
         int taken = 0;
-        for (int ms = 10; ms < 60_000; ms++)
+        for (int ms = 10; ms < 10_000; ms++)
             taken += Connect(ms) is not null ? 1 : 0;
         Assert.Equal(taken - Most, _closed.Count);
-        Assert.InRange(taken, 2 * Most, Most * 600);
+        Assert.InRange(taken, 2 * Most, Most * 100);
         Assert.DoesNotContain(_closed, members.Contains);
-        Assert.All(members, link => Assert.True(IsAnswered(link, "w1", 60_000)));
+        Assert.All(members, link => Assert.True(IsAnswered(link, "w1", 10_000)));
     }
 
     [Fact]

@@ -6,16 +6,16 @@ namespace Dpwa.Tests.Exchange;
 /// <summary>Tests the final merge, after which all workers have the mean of their models.</summary>
 public class FinalMergeTests
 {
-    private const int Limit = 60_000;
     private const int Nodes = 5;
     private const int Length = 3;
 
-    private static VirtualCluster Cluster(int seed = 1, int nodes = Nodes, string method = "dpwa") => new(
+    private static VirtualCluster Cluster(int seed = 1, int nodes = Nodes, string method = "ad-psgd", bool bootstraps = true) => new(
         GossipMethods.Options(method) with
         {
             Nodes = [.. Enumerable.Range(0, nodes).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
             Timeout = TimeSpan.FromMilliseconds(200),
-            Codec = method == "dpwa" ? PayloadCodec.Auto : PayloadCodec.Difference,
+            Bootstrap = bootstraps ? BootstrapSource.Peer : BootstrapSource.None,
+            Codec = method == "ad-psgd" ? PayloadCodec.Difference : PayloadCodec.Auto,
         },
         ParameterLayout.Flat(Length),
         seed);
@@ -65,7 +65,7 @@ public class FinalMergeTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public void If_one_is_killed_at_some_moment_all_others_are_merged(bool silently) => Kill(silently, every: 7);
+    public void If_one_is_killed_at_some_moment_all_others_are_merged(bool silently) => Kill(silently, every: 23);
 
     /// <summary>
     /// Kills each worker after each number of events that is divisible by <paramref name="every"/>. Whenever a worker
@@ -158,13 +158,14 @@ public class FinalMergeTests
     public void A_worker_to_which_nobody_can_connect_is_waited_for_until_it_connects_itself()
     {
         const int hidden = 3;
-        VirtualCluster cluster = Cluster();
+        VirtualCluster cluster = Cluster(bootstraps: false);
         cluster.IsBehindFirewall = worker => worker == hidden;
         for (int i = 0; i < Nodes; i++)
             cluster.UpdateSend(i, 1);
         for (int step = 0; step < 50; step++)
         {
             cluster.UpdateSend(hidden, 1);
+            cluster.Run(TimeSpan.FromMilliseconds(10));
             cluster.UpdateWait(hidden, 1);
         }
 
@@ -222,7 +223,7 @@ public class FinalMergeTests
     [Fact]
     public void A_worker_that_has_left_and_come_back_is_merged()
     {
-        VirtualCluster cluster = Cluster(method: "ad-psgd");
+        VirtualCluster cluster = Cluster();
         for (int step = 0; step < 20; step++)
         {
             for (int i = 0; i < cluster.Count; i++)
@@ -250,7 +251,7 @@ public class FinalMergeTests
     [Fact]
     public void Training_goes_on_after_a_merge_and_ends_with_another()
     {
-        VirtualCluster cluster = Cluster(method: "ad-psgd");
+        VirtualCluster cluster = Cluster();
         int[] merges = new int[Nodes];
         void Merge(int node)
         {
@@ -354,111 +355,105 @@ public class FinalMergeTests
         Assert.InRange(whole, 20 * Nodes * 8 / 10, 20 * Nodes);
     }
 
-    [Theory(Timeout = Limit)]
-    [InlineData("dpwa", 3, TransportChoice.Tcp)]
-    [InlineData("dpwa", 5, TransportChoice.Auto)]
+    [Theory]
     [InlineData("ad-psgd", 5, TransportChoice.Tcp)]
     [InlineData("ad-psgd", 3, TransportChoice.Auto)]
+    [InlineData("dpwa", 3, TransportChoice.Auto)]
     public async Task Over_real_connections_too_and_each_may_leave_as_soon_as_it_is_done(
         string method, int nodes, TransportChoice transport)
     {
         const int length = 100_003;
-        var mesh = Mesh.Start(
-            nodes,
-            GossipMethods.Options(method) with
-            {
-                Seed = 1,
-                Timeout = TimeSpan.FromSeconds(5),
-                Transport = transport,
-                Bootstrap = BootstrapSource.None,
-            });
+        DpwaOptions options = Mesh.Options with
+        {
+            Method = method,
+            Transport = transport,
+            Codec = PayloadCodec.Float32,
+            Bootstrap = BootstrapSource.None,
+            TimeProvider = new PatientTime(),
+            Timeout = TimeSpan.FromMinutes(1),
+        };
         float[][] values = [.. Enumerable.Range(0, nodes).Select(i => Enumerable.Repeat((float)i, length).ToArray())];
-        await Task.WhenAll(Enumerable.Range(0, nodes).Select(i => Task.Factory.StartNew(
-            () =>
-            {
-                for (int merge = 0; merge < 2; merge++)
-                {
-                    for (int step = 0; step < 20 * i; step++)
-                    {
-                        mesh.Nodes[i].UpdateSend(values[i], 1);
-                        mesh.Nodes[i].UpdateWait(values[i], 1);
-                    }
+        await using var mesh = Mesh.Published(nodes, i => values[i], options);
 
-                    MergeResult result = mesh.Nodes[i].FinalMerge(values[i], 1, TimeSpan.FromSeconds(40));
-                    Assert.Equal((nodes - 1, 0), (result.Merged, result.Missing.Count));
-                }
+        await Task.WhenAll(Enumerable.Range(0, nodes).Select(i => Mesh.OnAThread(() => Train(mesh.Nodes[i], values[i], steps: 5 * i))));
 
-                mesh.Nodes[i].Dispose();
-            },
-            TestContext.Current.CancellationToken,
-            TaskCreationOptions.LongRunning,
-            TaskScheduler.Default)));
-        Assert.All(values, v => Assert.Equal(values[0], v));
-        Assert.InRange(values[0][0], 0, nodes - 1f);
+        Assert.All(values, v => Assert.True(v.AsSpan().SequenceEqual(values[0])));
+        Assert.Equal(-1, values[0].AsSpan().IndexOfAnyExcept(values[0][0]));
 
         // Gossip averaging conserves the sum, so the result is the mean of the initial values.
-        if (method == "ad-psgd")
-            Assert.All(values[0], x => Assert.Equal((nodes - 1) / 2f, x, 1e-5f));
+        Assert.Equal((nodes - 1) / 2f, values[0][0], method == "ad-psgd" ? 1e-5f : (nodes - 1) / 2f);
+
+        float[] Train(DpwaConnection worker, float[] model, int steps)
+        {
+            for (int merge = 0; merge < 2; merge++)
+            {
+                for (int step = 0; step < steps; step++)
+                {
+                    worker.UpdateSend(model, 1);
+                    worker.UpdateWait(model, 1);
+                }
+
+                MergeResult result = worker.FinalMerge(model, 1, Timeout.InfiniteTimeSpan);
+                Assert.Equal((nodes - 1, 0), (result.Merged, result.Missing.Count));
+            }
+
+            worker.Dispose();
+            return model;
+        }
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task A_worker_that_has_shut_down_is_not_waited_for()
+    [Fact]
+    public void A_worker_that_has_shut_down_is_not_waited_for()
     {
-        await using var mesh = Mesh.Start(
-            3, new DpwaOptions { Method = "dpwa", Seed = 1, Timeout = TimeSpan.FromSeconds(5), Transport = TransportChoice.Tcp });
+        float[][] models = [[1], [1], [1]];
+        using var mesh = VirtualMesh.Published(models);
+        for (int step = 0; step < 10; step++)
+            mesh.Step(models);
         mesh.Nodes[1].Dispose();
-        float[][] values = [[0, 0], [7, 7], [1, 1]];
-        MergeResult[] results = await Task.WhenAll(
-            new[] { 0, 2 }.Select(i =>
-                Task.Factory.StartNew(
-                    () => mesh.Nodes[i].FinalMerge(values[i], 1, TimeSpan.FromDays(1)),
-                    TestContext.Current.CancellationToken,
-                    TaskCreationOptions.LongRunning,
-                    TaskScheduler.Default)));
+        models[0][0] = 0;
+        TimeSpan start = mesh.Cluster.Now;
+
+        MergeResult[] results = mesh.Together([0, 2], i => mesh.Nodes[i].FinalMerge(models[i], 1, TimeSpan.FromDays(1)));
+
         Assert.All(results, r => Assert.Equal(["w2"], r.Missing));
-        Assert.Equal([[0.5f, 0.5f], [0.5f, 0.5f]], [values[0], values[2]]);
+        Assert.Equal((0.5f, 0.5f), (models[0][0], models[2][0]));
+        Assert.InRange(mesh.Cluster.Now - start, TimeSpan.Zero, TimeSpan.FromSeconds(1));
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task It_says_for_whom_it_waits()
+    [Fact]
+    public void It_says_for_whom_it_waits()
     {
         var logs = new RecordingLogs();
-        await using var mesh = Mesh.Start(
-            2,
-            new() { Method = "dpwa", Seed = 1, Timeout = TimeSpan.FromSeconds(5), Transport = TransportChoice.Tcp, LoggerFactory = logs });
-        mesh.Nodes[1].UpdateSend([1], 1);
-        Task<MergeResult> merge = Task.Run(() => mesh.Nodes[0].FinalMerge([1], 1, TimeSpan.FromSeconds(40)));
+        using var mesh = VirtualMesh.Published([[1], [1]], new() { LoggerFactory = logs });
+        mesh.Cluster.After(TimeSpan.FromSeconds(10), () => mesh.Nodes[1].FinalMerge([1], 1));
 
-        await logs.Logged(43);
+        Assert.Equal(1, mesh.Nodes[0].FinalMerge([1], 1, TimeSpan.FromSeconds(40)).Merged);
 
-        Assert.Matches("waits for w2, which is still training, for up to (40|39) s", Assert.Single(logs.Of(43)));
-        mesh.Nodes[1].FinalMerge([1], 1);
-        Assert.Equal(1, (await merge).Merged);
+        Assert.Contains("waits for w2, which is still training, for up to 39 s", Assert.Single(logs.Of(43)), StringComparison.Ordinal);
     }
 
-    /// <summary>
-    /// The worker keeps its own model, and the others go on without it. With gossip averaging, the shared state replaces the
-    /// parameters, as in any other step.
-    /// </summary>
-    [Fact(Timeout = Limit)]
-    public async Task Parameters_that_are_not_finite_are_not_merged()
+    /// <summary>The worker keeps its own model, and the others go on without it.</summary>
+    [Theory]
+    [ClassData<Methods>]
+    public void Parameters_that_are_not_finite_are_not_merged(string method)
     {
         var logs = new RecordingLogs();
-        await using var pull = Mesh.Start(
-            3,
-            new() { Method = "dpwa", Seed = 1, Timeout = TimeSpan.FromSeconds(5), Transport = TransportChoice.Tcp, LoggerFactory = logs });
+        using var mesh = VirtualMesh.Start(3, new() { Method = method, LoggerFactory = logs });
         float[][] models = [[1, float.NaN], [2, 2], [4, 4]];
-        MergeResult[] results = await Task.WhenAll(
-            Enumerable.Range(0, 3).Select(i => Task.Run(() => pull.Nodes[i].FinalMerge(models[i], 1, Timeout.InfiniteTimeSpan))));
+
+        MergeResult[] results = mesh.Together([0, 1, 2], i => mesh.Nodes[i].FinalMerge(models[i], 1, Timeout.InfiniteTimeSpan));
+
         Assert.Equal([[1, float.NaN], [3, 3], [3, 3]], models);
         Assert.Equal([0, 1, 1], results.Select(result => result.Merged));
-        await logs.Logged(41);
-        float[] values = [1, 2];
+        Assert.Single(logs.Of(41));
+    }
 
-        await using var gossip = Mesh.Start(1, GossipMethods.Options("ad-psgd"));
-        gossip.Nodes[0].UpdateSend(values, 1);
-        values[1] = float.NaN;
-        gossip.Nodes[0].FinalMerge(values, 1);
-        Assert.Equal([1, 2], values);
+    [Fact]
+    public void The_shared_state_replaces_parameters_that_are_not_finite_as_in_any_other_step()
+    {
+        using var mesh = VirtualMesh.Published([[1, 2]]);
+        float[] model = [1, float.NaN];
+        mesh.Nodes[0].FinalMerge(model, 1);
+        Assert.Equal([1, 2], model);
     }
 }

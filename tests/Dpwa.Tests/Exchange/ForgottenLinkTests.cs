@@ -1,6 +1,5 @@
 using Dpwa.Simulation;
-using Dpwa.Tests.Hostile;
-using Answers = Dpwa.Tests.Hostile.Answers;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Exchange;
 
@@ -11,10 +10,8 @@ public class ForgottenLinkTests
 {
     private const int Nodes = 3;
 
-    public static TheoryData<string> Methods => [.. GossipMethods.Names];
-
     [Theory]
-    [MemberData(nameof(Methods))]
+    [ClassData<Methods>]
     public void Every_exchange_succeeds_and_no_peer_is_blamed(string method)
     {
         DpwaOptions options = GossipMethods.Options(method) with
@@ -47,23 +44,17 @@ public class ForgottenLinkTests
             Assert.Equal(1, Enumerable.Range(0, Nodes).Sum(i => cluster.Node(i).Worker.Weight), 12);
     }
 
-    /// <summary>Tests a real socket on which nothing arrives anymore.</summary>
-    [Fact(Timeout = 60_000)]
-    public async Task An_idle_connection_that_has_gone_silent_is_replaced_within_the_step()
+    [Fact]
+    public void An_idle_connection_that_has_gone_silent_is_replaced_within_the_exchange()
     {
-        await using var scene = new HostileScene(
-            new HostilePeer(async visit =>
-            {
-                await visit.Send(Answers.Good(await visit.Request()));
-                await visit.Stall();
-            }),
-            HostileScene.Impatient);
+        using var mesh = VirtualMesh.Published([[1], [1]]);
+        mesh.Cluster.Faults = _ => new() { ForgottenAfter = TimeSpan.FromSeconds(5) };
+        DpwaConnection worker = mesh.Nodes[0];
         for (int step = 0; step < 3; step++)
         {
-            UpdateResult result = await scene.Step();
-            Assert.True(result.Outcome == UpdateOutcome.Averaged, result.Reason);
-            Assert.Equal(0, scene.Evil.Failures);
-            scene.Skip(TimeSpan.FromSeconds(5));
+            worker.UpdateSend([1], 1);
+            mesh.Cluster.Run(TimeSpan.FromSeconds(10));
+            Assert.Equal((UpdateOutcome.Averaged, 0), (worker.UpdateWait([1], 1).Outcome, worker.Peers[0].Failures));
         }
     }
 }

@@ -1,5 +1,4 @@
 using Dpwa.Simulation;
-using Dpwa.Tests.Network;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Exchange;
@@ -70,25 +69,23 @@ public class PushSumWeightTests
     /// How much a gift counts depends on this worker's weight. If it gave some of that away meanwhile, the weighted mean of all models
     /// would move.
     /// </summary>
-    [Fact(Timeout = 60_000)]
+    [Fact]
     public async Task No_weight_is_given_away_while_a_gift_is_averaged()
     {
-        await using var receiver = new NetworkWorker("gosgd", "w1", encrypts: false, value: 1, [new("w2", "127.0.0.1", 1)]);
-        await using var giver = new NetworkWorker("gosgd", "w2", encrypts: false, value: 5, [receiver.Node]);
-        receiver.Step();
-        await Task.Run(() =>
+        DpwaOptions options = Mesh.Options with { Method = "gosgd", FetchProbability = 1, TimeProvider = new PatientTime() };
+        await using var mesh = Mesh.Published(2, i => [i], options);
+        DpwaConnection giver = mesh.Nodes[0], receiver = mesh.Nodes[1];
+        lock (Inside.WriterOf(giver))
         {
-            giver.Step();
-            lock (giver.Writer)
-            {
-                // The worker may already have given some of its weight.
-                double before = giver.Weight;
-                Thread.Sleep(200);
-                Assert.Equal(before, giver.Weight);
-            }
-        });
-        await Eventually.Is(() => receiver.Weight > 0.7, "the weight is given as soon as the worker does not average");
-        Assert.Equal(1, giver.Weight + receiver.Weight, 1e-9);
+            giver.UpdateSend([0], 1);
+
+            // The latency is known once the receiver has accepted. Then only the lock holds the gift back.
+            SpinWait.SpinUntil(() => giver.Peers[0].Latency is not null);
+            Assert.Equal(1, giver.Status.Weight);
+        }
+
+        Eventually.Idle(giver, receiver);
+        Assert.Equal((0.5, 1.5), (giver.Status.Weight, receiver.Status.Weight));
     }
 
     /// <summary>Returns the number of steps that the first worker takes while the others take one.</summary>

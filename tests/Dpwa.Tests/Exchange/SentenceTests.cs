@@ -1,7 +1,6 @@
 using Dpwa.Protocol;
-using Dpwa.Tests.Hostile;
+using Dpwa.Rpc;
 using Dpwa.Tests.Support;
-using Answers = Dpwa.Tests.Hostile.Answers;
 
 namespace Dpwa.Tests.Exchange;
 
@@ -11,159 +10,122 @@ namespace Dpwa.Tests.Exchange;
 /// </summary>
 public class SentenceTests
 {
-    private const int Limit = 60_000;
+    private const string Peer = "w2 at virtual";
 
-    /// <summary>
-    /// The script of the peer for each kind of failure, and how the reason must describe the problem and the remedy.
-    /// </summary>
-    private static readonly Dictionary<FailureKind, (Func<Visit, Task> Script, string What, string Do)> Scenarios = new()
+    /// <summary>The answer of the peer for each kind of failure, and how the reason must describe the problem and the remedy.</summary>
+    private static readonly Dictionary<FailureKind, (Func<MessageHeader, byte[]> Answer, string What, string Do)> Scenarios = new()
     {
-        [FailureKind.Closed] = (_ => Task.CompletedTask, "the connection", "see its log"),
-        [FailureKind.Broken] = (
-            async visit =>
-            {
-                await visit.Send(Answers.Part(await visit.Request(), -8));
-            },
-            "in the middle of an exchange",
-            "see its log and check the network"),
-        [FailureKind.TimedOut] = (visit => visit.Stall(), "did not answer", "raise 'timeout_ms'"),
+        [FailureKind.Closed] = (_ => [], "the connection", "see its log"),
+        [FailureKind.Broken] = (request => Snapshot(request)[..^8], "in the middle of an exchange", "see its log and check the network"),
+        [FailureKind.TimedOut] = (_ => [], "did not answer", "raise 'timeout_ms'"),
         [FailureKind.Protocol] = (
-            visit => visit.Send(Enumerable.Repeat((byte)'H', MessageHeader.Size).ToArray()),
-            "uses another protocol",
-            "same version of Dpwa"),
-        [FailureKind.Checksum] = (
-            Answer(request =>
-            {
-                byte[] answer = Answers.Good(request);
-                answer[^1] ^= 1;
-                return answer;
-            }),
-            "damaged in transit",
-            "test the memory"),
-        [FailureKind.NotFinite] = (
-            Answer(request => Answers.Snapshot(request, h => h, Frames.Payload([.. Answers.Values[1..], float.NaN]))),
-            "a NaN or an infinity",
-            "lower its learning rate"),
-        [FailureKind.BadState] = (
-            Answer(request => Answers.Snapshot(request, h => h with { Clock = -1 })), "has the clock -1", "check its loss"),
-        [FailureKind.OtherModel] = (
-            async visit =>
-            {
-                await Refuse(visit, RefusalReason.OtherModel, h => h with { Fingerprint = 5 });
-                await visit.Send(
-                    Frames.Of(Frames.Reply(await visit.Request(), MessageType.Layout, HostilePeer.Name), ParameterLayout.Flat(7).Encode()));
-            },
-            "runs another model: tensor",
-            "build the same model"),
-        [FailureKind.OtherCluster] = (
-            visit => Refuse(visit, RefusalReason.OtherCluster), "belongs to another cluster", "the same 'cluster'"),
+            _ => [.. Enumerable.Repeat((byte)'H', MessageHeader.Size)], "uses another protocol", "same version of Dpwa"),
+        [FailureKind.Checksum] = (request => [.. Snapshot(request)[..^8], .. new byte[8]], "damaged in transit", "test the memory"),
+        [FailureKind.NotFinite] = (request => Snapshot(request, float.NaN), "a NaN or an infinity", "lower its learning rate"),
+        [FailureKind.BadState] = (request => Snapshot(request, clock: -1), "has the clock -1", "check its loss"),
+        [FailureKind.OtherCluster] = (Refusal(RefusalReason.OtherCluster), "belongs to another cluster", "the same 'cluster'"),
         [FailureKind.OtherNode] = (
-            visit => Refuse(visit, RefusalReason.OtherNode),
-            "another worker answers at the address of",
-            "same configuration for all workers"),
-        [FailureKind.NotReady] = (visit => Refuse(visit, RefusalReason.NotReady), "has published nothing yet", "with its first UpdateSend"),
-        [FailureKind.Busy] = (visit => Refuse(visit, RefusalReason.Busy), "is busy", "is exchanging at this moment"),
-        [FailureKind.Leaving] = (visit => Refuse(visit, RefusalReason.Leaving), "is shutting down", "restart it"),
+            Refusal(RefusalReason.OtherNode), "another worker answers at the address of", "same configuration for all workers"),
+        [FailureKind.NotReady] = (Refusal(RefusalReason.NotReady), "has published nothing yet", "with its first UpdateSend"),
+        [FailureKind.Busy] = (Refusal(RefusalReason.Busy), "is busy", "is exchanging at this moment"),
+        [FailureKind.Leaving] = (Refusal(RefusalReason.Leaving), "is shutting down", "restart it"),
         [FailureKind.NotAuthenticated] = (
-            visit => Refuse(visit, RefusalReason.NotAuthenticated, h => h with { Flags = (uint)IdentityFault.Expired }),
-            "has expired",
-            "'dpwa cert --renew'"),
+            Refusal(RefusalReason.NotAuthenticated, (uint)IdentityFault.Expired), "has expired", "'dpwa cert --renew'"),
     };
 
     /// <summary>
-    /// The kinds that no script on a TCP connection can cause, and <see cref="FailureKind.NothingNewer"/>, which
+    /// The kinds that no single answer can cause, and <see cref="FailureKind.NothingNewer"/>, which
     /// concerns all peers together.
     /// </summary>
     private static readonly FailureKind[] OnTheirOwn =
-    [FailureKind.None, FailureKind.Unreachable, FailureKind.ConnectTimedOut, FailureKind.NotShared, FailureKind.NothingNewer];
+    [
+        FailureKind.None, FailureKind.Unreachable, FailureKind.ConnectTimedOut, FailureKind.NotShared, FailureKind.OtherModel,
+        FailureKind.NothingNewer,
+    ];
 
     public static TheoryData<FailureKind> Kinds => [.. Enum.GetValues<FailureKind>().Except(OnTheirOwn)];
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [MemberData(nameof(Kinds))]
-    public async Task Every_kind_of_failure(FailureKind kind)
+    public void Every_kind_of_failure(FailureKind kind)
     {
-        (Func<Visit, Task> Script, string What, string Do) scenario = Scenarios.GetValueOrDefault(kind);
-        Assert.True(scenario != default, $"{kind} is new: say what to do about it, and bring it about here");
-        await using var scene = new HostileScene(
-            new HostilePeer(async visit =>
-            {
-                await scenario.Script(visit);
-                if (kind is not (FailureKind.Closed or FailureKind.Broken))
-                    await visit.UntilClosed();
-            }),
-            o => kind == FailureKind.TimedOut ? HostileScene.Impatient(o) : o);
-        UpdateResult result = await scene.Step();
-        Says(result, new Failure(kind, "").Outcome, $"{HostilePeer.Name} at 127.0.0.1", scenario.What, scenario.Do);
+        Assert.True(Scenarios.ContainsKey(kind), $"{kind} is new: say what to do about it, and bring it about here");
+        (Func<MessageHeader, byte[]> answer, string what, string toDo) = Scenarios[kind];
+
+        // Only with a pull are the parameters a part of the first answer.
+        bool hasPayload = kind is FailureKind.Broken or FailureKind.Checksum or FailureKind.NotFinite or FailureKind.BadState;
+        UpdateResult result = StepWith(answer, hasPayload ? "dpwa" : "ad-psgd", closes: kind is FailureKind.Closed or FailureKind.Broken);
+
+        Says(result, new Failure(kind, "").Outcome, Peer, what, toDo);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task A_peer_that_is_not_there()
+    [Fact]
+    public void A_peer_that_is_not_there()
     {
-        using var closed = new ClosedPort();
-        await using var scene = new HostileScene(evil: null);
-        scene.Node.AddPeer(new DpwaNode(HostilePeer.Name, "127.0.0.1", closed.Number));
-        Says(await scene.Step(), UpdateOutcome.NoPeer, $"{HostilePeer.Name} at 127.0.0.1", "cannot be reached", "check that it is running");
+        using var mesh = new VirtualMesh(2);
+        DpwaConnection worker = mesh.Connect(0);
+        worker.UpdateSend([1], 1);
+        mesh.RunUntil(() => Inside.IsIdle(worker));
+        Says(worker.UpdateWait([1], 1), UpdateOutcome.NoPeer, Peer, "cannot be reached", "check that it is running");
 
         // No peer is available now, and the reason still names the peer and its problem.
-        UpdateResult again = await scene.Step();
-        Says(again, UpdateOutcome.NoPeer, $"{HostilePeer.Name} at 127.0.0.1", "no peer is available", "check that it is running");
+        Says(mesh.Step(0, [1]), UpdateOutcome.NoPeer, Peer, "no peer is available", "check that it is running");
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
+    public void A_peer_with_another_model()
+    {
+        using var mesh = VirtualMesh.Published([[1], [1, 2]]);
+        Says(mesh.Step(0, [1]), UpdateOutcome.Rejected, Peer, "runs another model: tensor", "build the same model");
+    }
+
+    [Fact]
     public async Task No_shared_memory_where_nothing_else_may_be_used()
     {
         Assert.SkipUnless(OperatingSystem.IsLinux(), "Shared memory is Linux's.");
-        await using var scene = new HostileScene(new HostilePeer(async visit =>
-        {
-            await Refuse(visit, RefusalReason.NotShared);
-            await visit.UntilClosed();
-        }), o => o with { Transport = TransportChoice.SharedMemory });
-        Says(
-            await scene.Step(),
-            UpdateOutcome.Rejected,
-            $"{HostilePeer.Name} at 127.0.0.1",
-            "shared memory",
-            "'transport: auto'");
+        await using var sharing = Mesh.Start(1, Mesh.Options with { Transport = TransportChoice.SharedMemory });
+        DpwaNode peer = new("w2", "127.0.0.1", 0);
+        await using var other = new DpwaConnection("w2", Mesh.Options with { Nodes = [peer] });
+        other.UpdateSend([1], 1);
+        other.AddPeer(new("w1", "127.0.0.1", Pair.PortOf(sharing.Nodes[0].ListenEndPoint)));
+        sharing.Nodes[0].AddPeer(peer with { Port = Pair.PortOf(other.ListenEndPoint) });
+        Says(sharing.Step(0, [1]), UpdateOutcome.Rejected, "w2 at 127.0.0.1", "shared memory", "'transport: auto'");
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task Nobody_else_in_the_configuration()
+    [Fact]
+    public void Nobody_else_in_the_configuration()
     {
-        await using var scene = new HostileScene(evil: null);
+        using var mesh = VirtualMesh.Start(1);
         Says(
-            await scene.Step(),
+            mesh.Step(0, [1]),
             UpdateOutcome.NoPeer,
             "there are no peers",
             "this worker is the only one in its configuration",
             "add others under 'nodes'");
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task A_rule_that_gives_no_factor()
+    [Fact]
+    public void A_rule_that_gives_a_pull_no_factor()
     {
-        await using var scene = new HostileScene(new HostilePeer(Answer(request => Answers.Good(request))), o =>
-            o with { Rule = new FactorRule(_ => 2) });
-        Says(await scene.Step(), UpdateOutcome.Rejected, HostilePeer.Name, "the rule FactorRule returned 2", "must be between 0 and 1");
+        using var mesh = VirtualMesh.Published([[1], [2]], new() { Method = "dpwa", Rule = new FactorRule(_ => 2) });
+        Says(mesh.Step(0, [1]), UpdateOutcome.Rejected, "w2", "the rule FactorRule returned 2", "must be between 0 and 1");
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task A_rule_that_chooses_no_peer_is_no_failure()
+    [Fact]
+    public void A_rule_that_chooses_no_peer_is_no_failure()
     {
-        await using var scene = new HostileScene(new HostilePeer(Answer(request => Answers.Good(request))), o =>
-            o with { Rule = new ChoosingRule(() => null) });
-        Assert.Equal(UpdateOutcome.Skipped, (await scene.Step()).Outcome);
+        using var mesh = VirtualMesh.Start(2, new() { Rule = new ChoosingRule(() => null) });
+        Assert.Equal(UpdateOutcome.Skipped, mesh.Step(0, [1]).Outcome);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task A_rule_that_fails_is_logged_once()
+    [Fact]
+    public void A_rule_that_fails_is_logged_once()
     {
         using var logs = new RecordingLogs();
-        await using var scene = new HostileScene(new HostilePeer(Answer(request => Answers.Good(request))), o =>
-            o with { Rule = new ChoosingRule(() => "w7"), LoggerFactory = logs });
+        using var mesh = VirtualMesh.Start(2, new() { Rule = new ChoosingRule(() => "w7"), LoggerFactory = logs });
         for (int step = 0; step < 2; step++)
             Says(
-                await scene.Step(),
+                mesh.Step(0, [1]),
                 UpdateOutcome.NoPeer,
                 "the rule ChoosingRule failed",
                 "it chose 'w7', which is not a worker",
@@ -182,17 +144,13 @@ public class SentenceTests
     public static TheoryData<object> Refusals =>
         [.. Enum.GetValues<RefusalReason>().Except([RefusalReason.None, RefusalReason.Unsupported])];
 
-    [Fact(Timeout = Limit)]
-    public async Task A_refusal_of_what_the_peer_does_not_know()
-    {
-        await using var scene = new HostileScene(new HostilePeer(visit => Refuse(visit, RefusalReason.Unsupported)));
-        Says(
-            await scene.Step(),
-            UpdateOutcome.Rejected,
-            $"{HostilePeer.Name} at 127.0.0.1",
-            "does not support this exchange",
-            "same version of Dpwa");
-    }
+    [Fact]
+    public void A_refusal_of_what_the_peer_does_not_know() => Says(
+        StepWith(Refusal(RefusalReason.Unsupported)),
+        UpdateOutcome.Rejected,
+        Peer,
+        "does not support this exchange",
+        "same version of Dpwa");
 
     /// <summary>
     /// An unreachable peer is logged once when it fails and once when it recovers, however its failures change.
@@ -220,12 +178,29 @@ public class SentenceTests
         Assert.DoesNotContain("\n", result.Reason, StringComparison.Ordinal);
     }
 
-    private static Func<Visit, Task> Answer(Func<MessageHeader, byte[]> answer) =>
-        async visit => await visit.Send(answer(await visit.Request()));
-
-    private static async Task Refuse(Visit visit, RefusalReason reason, Func<MessageHeader, MessageHeader>? change = null)
+    /// <summary>Runs a step until its exchange with a scripted peer has ended.</summary>
+    private static UpdateResult StepWith(Func<MessageHeader, byte[]> answer, string method = "ad-psgd", bool closes = false)
     {
-        MessageHeader refusal = Frames.Reply(await visit.Request(), MessageType.Refusal, HostilePeer.Name) with { Reason = reason };
-        await visit.Send(Frames.Of(change?.Invoke(refusal) ?? refusal));
+        using var mesh = VirtualMesh.Start(2, new() { Method = method });
+        mesh.Cluster.Host(1)!.Accept = AnswerAsync;
+        mesh.Nodes[0].UpdateSend([1], 1);
+        mesh.RunUntil(() => Inside.IsIdle(mesh.Nodes[0]));
+        return mesh.Nodes[0].UpdateWait([1], 1);
+
+        async ValueTask AnswerAsync(IDuplex connection)
+        {
+            byte[] question = new byte[MessageHeader.Size];
+            await connection.MoveAsync(default, question);
+            Assert.Equal(HeaderFault.None, MessageHeader.TryRead(question, out MessageHeader request));
+            connection.Post(answer(request));
+            if (closes)
+                connection.Dispose();
+        }
     }
+
+    private static byte[] Snapshot(MessageHeader request, float value = 2, double clock = 1) =>
+        Frames.Of(Frames.Reply(request, MessageType.Snapshot, "w2") with { Clock = clock }, Frames.Payload(value));
+
+    private static Func<MessageHeader, byte[]> Refusal(RefusalReason reason, uint flags = 0) =>
+        request => Frames.Of(Frames.Reply(request, MessageType.Refusal, "w2") with { Reason = reason, Flags = flags });
 }

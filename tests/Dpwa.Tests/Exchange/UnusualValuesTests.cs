@@ -7,27 +7,20 @@ namespace Dpwa.Tests.Exchange;
 /// <summary>Values that cannot be averaged, or only with care, must not cost what the rest of the model has learned.</summary>
 public class UnusualValuesTests
 {
-    private const int Limit = 60_000;
-
-    [Theory(Timeout = Limit)]
-    [InlineData("ad-psgd")]
-    [InlineData("dpwa")]
-    public async Task Infinities_that_never_change_stay_and_the_rest_is_averaged(string method)
+    [Theory]
+    [ClassData<Methods>]
+    public void Infinities_that_never_change_stay_and_the_rest_is_averaged(string method)
     {
-        await using var mesh = Mesh.Start(2, GossipMethods.Options(method) with { Seed = 1, Timeout = TimeSpan.FromSeconds(5) });
         float[][] models = [[1, float.NegativeInfinity], [3, float.NegativeInfinity]];
-        for (bool hasAveraged = false; !hasAveraged;)
-        {
-            for (int i = 0; i < 2; i++)
-                mesh.Nodes[i].UpdateSend(models[i], 1);
-            for (int i = 0; i < 2; i++)
-                hasAveraged |= mesh.Nodes[i].UpdateWait(models[i], 1).Outcome == UpdateOutcome.Averaged;
-        }
+        using var mesh = VirtualMesh.Published(models, Methods.Options(method));
+        mesh.Step(0, models[0]);
+        mesh.Step(1, models[1]);
+        mesh.Nodes[0].UpdateWait(models[0], 1);
+        Assert.All(models, model => Assert.InRange(model[0], 1.1, 2.9));
 
-        await Task.WhenAll(Enumerable.Range(0, 2).Select(i => Task.Run(() => mesh.Nodes[i].FinalMerge(models[i], 1))));
+        mesh.Together([0, 1], i => mesh.Nodes[i].FinalMerge(models[i], 1));
 
         Assert.Equal(models[0], models[1]);
-        Assert.InRange(models[0][0], 1, 3);
         Assert.Equal(float.NegativeInfinity, models[0][1]);
     }
 
@@ -35,7 +28,8 @@ public class UnusualValuesTests
     public void An_infinity_ends_when_the_training_gives_it_a_value()
     {
         float[] model = [1, float.NegativeInfinity];
-        using var worker = new DpwaConnection("w1", GossipMethods.Options("ad-psgd") with { Nodes = [new("w1", "127.0.0.1", 0)] });
+        using var mesh = VirtualMesh.Start(1);
+        DpwaConnection worker = mesh.Nodes[0];
         for (int step = 0; step < 3; step++)
         {
             worker.UpdateSend(model, 1);
@@ -50,7 +44,8 @@ public class UnusualValuesTests
     public void A_running_variance_that_has_become_infinite_does_not_cost_the_last_step()
     {
         var model = new NormalizedModel();
-        using var worker = new DpwaConnection("w1", GossipMethods.Options("ad-psgd") with { Nodes = [new("w1", "127.0.0.1", 0)] }, model);
+        using var mesh = new VirtualMesh(1);
+        DpwaConnection worker = mesh.Connect(0, model);
         worker.UpdateSend(1);
         (model.Weight, model.Variance) = (5, float.PositiveInfinity);
 

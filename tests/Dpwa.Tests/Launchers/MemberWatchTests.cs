@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Net;
 using Dpwa.Launchers;
+using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 using Microsoft.Extensions.Time.Testing;
 
@@ -11,6 +12,7 @@ public sealed class MemberWatchTests : IDisposable
 {
     private readonly DirectoryInfo _directory = Directory.CreateTempSubdirectory("dpwa-members-");
     private readonly ConcurrentQueue<string> _warnings = [];
+    private readonly FakeTimeProvider _time = new();
 
     public void Dispose()
     {
@@ -24,15 +26,15 @@ public sealed class MemberWatchTests : IDisposable
         var peers = new ConcurrentDictionary<string, string>();
         var folder = new MemberFolder(_directory.FullName);
         DpwaNode first = new("a b/c", "10.0.0.1", 1), back = first with { Host = "fd00::2", Port = 2 };
+        folder.Join(first);
         await using (Watch(new("self", "10.0.0.9", 9), peers))
         {
-            folder.Join(first);
-            await Eventually.Is(() => peers.GetValueOrDefault(first.Name) == "10.0.0.1:1", "it is known");
+            await Later(() => peers.GetValueOrDefault(first.Name) == "10.0.0.1:1", "it is known");
             folder.Join(back);
-            await Eventually.Is(() => peers.GetValueOrDefault(first.Name) == "[fd00::2]:2", "it is known at its new address");
+            await Later(() => peers.GetValueOrDefault(first.Name) == "[fd00::2]:2", "it is known at its new address");
             Assert.Equal(2, (await folder.ReadAsync(default)).Count);
             folder.Leave(back);
-            await Eventually.Is(() => peers.IsEmpty, "it is gone");
+            await Later(() => peers.IsEmpty, "it is gone");
         }
 
         // The last worker removes the folder, without a long wait.
@@ -45,7 +47,7 @@ public sealed class MemberWatchTests : IDisposable
     public async Task Two_workers_with_one_name_are_reported()
     {
         await using MemberWatch first = Watch(new("w1", "10.0.0.1", 1), new()), second = Watch(new("w1", "10.0.0.2", 1), new());
-        await Eventually.Is(
+        await Later(
             () => _warnings.Any(warning => warning.StartsWith("another worker is also called w1, at 10.0.0.", StringComparison.Ordinal)),
             "there is a warning");
     }
@@ -101,18 +103,13 @@ public sealed class MemberWatchTests : IDisposable
     public async Task A_place_that_cannot_be_read_is_reported_once_and_keeps_the_peers()
     {
         var peers = new ConcurrentDictionary<string, string>();
-        var time = new FakeTimeProvider();
         int failures = 0;
         await using MemberWatch watch = Watch(new("w1", "h", 1), peers, new FixedList(() =>
         {
             if (!peers.IsEmpty)
                 throw new IOException($"failure {++failures}");
-        }), time);
-        await Eventually.Is(() =>
-        {
-            time.Advance(TimeSpan.FromSeconds(2));
-            return failures > 3;
-        }, "it has been read several times");
+        }));
+        await Later(() => failures > 3, "it has been read several times");
         Assert.Equal(["failure 1"], _warnings);
         Assert.Single(peers);
     }
@@ -124,7 +121,7 @@ public sealed class MemberWatchTests : IDisposable
         MemberWatch watch = Watch(new("w1", "h", 1), new(), new FixedList(() => throw new IOException("no list")));
         Assert.False(watch.FirstLook.IsCompleted);
         await watch.DisposeAsync();
-        await watch.FirstLook.WaitAsync(TimeSpan.FromSeconds(20), TestContext.Current.CancellationToken);
+        await watch.FirstLook.WaitAsync(TestContext.Current.CancellationToken);
     }
 
     /// <summary>A name server returns all addresses of a name. localhost has one or two.</summary>
@@ -143,21 +140,20 @@ public sealed class MemberWatchTests : IDisposable
     [Fact]
     public async Task Workers_that_know_nothing_but_a_folder_train_one_model()
     {
-        var options = DpwaOptions.Parse($"members: {{folder: '{_directory.FullName}'}}");
+        DpwaOptions options = DpwaOptions.Parse($"members: {{folder: '{_directory.FullName}'}}") with { TimeProvider = _time };
         await using DpwaConnection one = Join("one"), two = Join("two"), three = Join("three");
         DpwaConnection[] all = [one, two, three];
         float[][] models = [[0], [3], [6]];
-        await Eventually.Is(() => all.All(connection => connection.Peers.Count == 2), "all know each other");
-        await Eventually.Is(() =>
+        await Later(() => all.All(connection => connection.Peers.Count == 2), "all know each other");
+        for (int step = 0; !models.All(model => Math.Abs(model[0] - 3) < 0.1); step++)
         {
-            for (int i = 0; i < all.Length; i++)
-            {
-                all[i].UpdateSend(models[i], 1);
-                all[i].UpdateWait(models[i], 1);
-            }
-
-            return models.All(model => Math.Abs(model[0] - 3) < 0.1);
-        }, "all have one model");
+            DpwaConnection worker = all[step % all.Length];
+            worker.UpdateSend(models[step % all.Length], 1);
+            Eventually.Idle([worker, .. all]);
+            worker.UpdateWait(models[step % all.Length], 1);
+            _time.Advance(TimeSpan.FromMilliseconds(100));
+            TestContext.Current.CancellationToken.ThrowIfCancellationRequested();
+        }
 
         DpwaConnection Join(string name) => new(name, options with { Nodes = [new(name, "127.0.0.1", 0)] });
     }
@@ -171,15 +167,10 @@ public sealed class MemberWatchTests : IDisposable
     [InlineData(2, null)]
     public async Task Missing_workers_are_reported_once(int workers, string? warning)
     {
-        var time = new FakeTimeProvider();
         int looks = 0;
         await using MemberWatch watch = new(
-            new FixedList(() => looks++), new("w1", "h", 1), workers, _ => { }, _ => { }, _warnings.Enqueue, time);
-        await Eventually.Is(() =>
-        {
-            time.Advance(TimeSpan.FromSeconds(2));
-            return looks > 60;
-        }, "it has looked for two minutes");
+            new FixedList(() => looks++), new("w1", "h", 1), workers, _ => { }, _ => { }, _warnings.Enqueue, _time);
+        await Later(() => looks > 60, "it has looked for two minutes");
         Assert.Equal(warning is null ? [] : [warning], _warnings);
     }
 
@@ -187,19 +178,23 @@ public sealed class MemberWatchTests : IDisposable
     public async Task A_worker_that_comes_back_waits_for_the_first_list_of_members()
     {
         string list = Path.Combine(_directory.FullName, "list");
-        var options = DpwaOptions.Parse($"members: {{command: 'cat {list} 2> /dev/null'}}");
+        DpwaOptions options = DpwaOptions.Parse($"members: {{command: 'cat {list} 2> /dev/null'}}") with { TimeProvider = _time };
         await using DpwaConnection other = new("other", options with { Nodes = [new("other", "127.0.0.1", 0)] });
-        float[] trained = [7], own = [0];
+        float[] trained = [7];
         other.UpdateSend(trained, 1);
         other.UpdateWait(trained, 1);
-        await using DpwaConnection back = new("back", options with { Nodes = [new("back", "127.0.0.1", 0)] });
-        Task<BootstrapResult> bootstrap = Task.Run(() => back.Bootstrap(own));
-        await Task.Delay(500);
+        var own = new VirtualModel(ParameterLayout.Flat(1));
+        await using DpwaConnection back = new("back", options with { Nodes = [new("back", "127.0.0.1", 0)] }, own);
+        var wait = TimeSpan.FromDays(1);
+        Assert.Null(back.Bootstrap(wait, limit: TimeSpan.Zero));
+
         File.WriteAllLines(
             $"{list}.new",
             [$"other 127.0.0.1 {((IPEndPoint)other.ListenEndPoint).Port}", $"back 127.0.0.1 {((IPEndPoint)back.ListenEndPoint).Port}"]);
         File.Move($"{list}.new", list);
-        Assert.True((await bootstrap).HasModel, (await bootstrap).Reason);
+        await Later(() => back.Peers.Count == 1 && other.Peers.Count == 1, "both have read the list");
+
+        Assert.Equal(("other", 7), (back.Bootstrap(wait).Peer, own.Values()[0]));
     }
 
     private sealed class FixedList(Action looked) : IMemberList
@@ -211,8 +206,18 @@ public sealed class MemberWatchTests : IDisposable
         }
     }
 
-    private MemberWatch Watch(
-        DpwaNode self, ConcurrentDictionary<string, string> peers, IMemberList? list = null, TimeProvider? time = null) =>
+    /// <summary>Waits for a condition, and skips the pauses between two looks at the list meanwhile.</summary>
+    private Task Later(Func<bool> condition, string what) => Eventually.Is(
+        () =>
+        {
+            if (condition())
+                return true;
+            _time.Advance(TimeSpan.FromSeconds(2));
+            return false;
+        },
+        what);
+
+    private MemberWatch Watch(DpwaNode self, ConcurrentDictionary<string, string> peers, IMemberList? list = null) =>
         new(
             list ?? new MemberFolder(_directory.FullName),
             self,
@@ -220,5 +225,5 @@ public sealed class MemberWatchTests : IDisposable
             node => peers[node.Name] = node.Address,
             name => peers.TryRemove(name, out _),
             _warnings.Enqueue,
-            time ?? TimeProvider.System);
+            _time);
 }

@@ -7,39 +7,26 @@ namespace Dpwa.Tests.Peers;
 public class DuplicateNameTests
 {
     [Theory]
-    [InlineData(ExchangeKind.Pull)]
-    [InlineData(ExchangeKind.PushSum)]
-    [InlineData(ExchangeKind.Swap)]
-    public async Task Two_processes_with_one_name_are_reported_by_every_worker(ExchangeKind kind)
+    [ClassData<Methods>]
+    public void Two_processes_with_one_name_are_reported_by_every_worker(string method)
     {
-        DpwaOptions options = new() { Method = "dpwa", Transport = TransportChoice.Tcp, Exchange = kind };
+        using var mesh = new VirtualMesh(2, Methods.Options(method));
         RecordingLogs[] logs = [new(), new(), new()];
         DpwaConnection[] workers =
-        [
-            .. ((string[])["w1", "w2", "w2"]).Select(
-                (name, i) => new DpwaConnection(name, options with { Nodes = [new(name, "127.0.0.1", 0)], LoggerFactory = logs[i] })),
-        ];
-        DpwaNode AddressOf(int index, string name) => new(name, "127.0.0.1", Pair.PortOf(workers[index].ListenEndPoint));
-        workers[0].AddPeer(AddressOf(1, "w2"));
-        workers[1].AddPeer(AddressOf(0, "w1"));
-        workers[2].AddPeer(AddressOf(0, "w1"));
-
-        float[][] values = [new float[10], new float[10], new float[10]];
-        while (!workers.All(worker => worker.Status.DuplicateNames.Contains("w2")))
+            [.. logs.Select((log, i) => mesh.Connect(Math.Min(i, 1), null, mesh.Options with { LoggerFactory = log }))];
+        for (int step = 0; step < 10; step++)
         {
-            for (int i = 0; i < workers.Length; i++)
-                workers[i].UpdateSend(values[i], 1);
-            await Task.WhenAll(workers.Select((worker, i) => Task.Run(() => worker.UpdateWait(values[i], 1))));
-            TestContext.Current.CancellationToken.ThrowIfCancellationRequested();
+            foreach (DpwaConnection worker in workers)
+            {
+                worker.UpdateSend([0], 1);
+                mesh.Cluster.Run(VirtualMesh.Batch);
+                worker.UpdateWait([0], 1);
+            }
         }
 
-        foreach (RecordingLogs log in logs)
-        {
-            await log.Logged(18);
-            Assert.Equal("two processes use the name w2: stop one of them, or start it with another name", Assert.Single(log.Of(18)));
-        }
-
-        await Task.WhenAll(workers.Select(worker => worker.DisposeAsync().AsTask()));
+        Assert.All(workers, worker => Assert.Equal(["w2"], worker.Status.DuplicateNames));
+        Assert.All(
+            logs, log => Assert.Equal(["two processes use the name w2: stop one of them, or start it with another name"], log.Of(18)));
     }
 
     [Fact]

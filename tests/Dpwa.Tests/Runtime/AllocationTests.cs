@@ -1,6 +1,5 @@
 using System.Diagnostics;
 using System.Reflection;
-using Dpwa.Protocol;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Runtime;
@@ -9,7 +8,6 @@ namespace Dpwa.Tests.Runtime;
 [Collection(AloneCollection.Name)]
 public class AllocationTests
 {
-    private const int Limit = 120_000;
     private const int Warm = 30;
     private const int Measured = 51;
 
@@ -20,86 +18,54 @@ public class AllocationTests
     private static bool IsOptimized =>
         typeof(DpwaConnection).Assembly.GetCustomAttribute<DebuggableAttribute>() is not { IsJITOptimizerDisabled: true };
 
-    [Fact(Timeout = Limit)]
-    public async Task A_warm_step_allocates_nothing_on_the_trainers_thread()
-    {
-        await using var mesh = Mesh.Published(2, i => Filled(1000, i), Options(TransportChoice.Tcp));
-        long median = Median(await OnAThread(() => Steps(mesh, 1000, GC.GetAllocatedBytesForCurrentThread)));
-        Assert.InRange(median, 0, IsOptimized ? 0 : 1024);
-    }
-
-    /// <summary>Measures the whole process: both workers, on all threads.</summary>
-    [Theory(Timeout = Limit)]
-    [InlineData(TransportChoice.Tcp, false)]
-    [InlineData(TransportChoice.SharedMemory, false)]
-    [InlineData(TransportChoice.Tcp, true)]
-    [InlineData(TransportChoice.SharedMemory, true)]
-    public async Task A_warm_step_allocates_nothing_in_the_whole_process(TransportChoice transport, bool encrypts)
+    [Theory]
+    [InlineData("ad-psgd", TransportChoice.Tcp, false, PayloadCodec.Float32)]
+    [InlineData("ad-psgd", TransportChoice.Tcp, false, PayloadCodec.Difference)]
+    [InlineData("ad-psgd", TransportChoice.Tcp, true, PayloadCodec.Float32)]
+    [InlineData("ad-psgd", TransportChoice.SharedMemory, false, PayloadCodec.Float32)]
+    [InlineData("ad-psgd", TransportChoice.SharedMemory, true, PayloadCodec.Float32)]
+    [InlineData("dpwa", TransportChoice.Tcp, false, PayloadCodec.Auto)]
+    [InlineData("dpwa", TransportChoice.SharedMemory, false, PayloadCodec.Auto)]
+    public async Task A_warm_step_allocates_nothing_in_the_whole_process(
+        string method, TransportChoice transport, bool encrypts, PayloadCodec codec)
     {
         Assert.SkipUnless(transport == TransportChoice.Tcp || OperatingSystem.IsLinux(), "Shared memory is Linux's.");
-        await using var mesh = Mesh.Published(
-            2, i => Filled(1000, i), Options(transport) with { ClusterKey = encrypts ? Identities.Source : null });
-        long median = Median(await OnAThread(() => Steps(mesh, 1000, () => GC.GetTotalAllocatedBytes(precise: true))));
-        Assert.InRange(median, 0, IsOptimized ? 0 : 16 * 1024);
-    }
-
-    /// <summary>
-    /// Gossip averaging goes on after the step, so only the sum of many steps says what one allocates. A busy machine may cause more, such
-    /// as the thread for a connection that has waited long, so the best of some rounds counts.
-    /// </summary>
-    [Theory(Timeout = Limit)]
-    [InlineData(TransportChoice.Tcp, PayloadCodec.Float32)]
-    [InlineData(TransportChoice.Tcp, PayloadCodec.Difference)]
-    [InlineData(TransportChoice.SharedMemory, PayloadCodec.Float32)]
-    public async Task Gossip_averaging_allocates_nothing(TransportChoice transport, PayloadCodec codec)
-    {
-        Assert.SkipUnless(transport == TransportChoice.Tcp || OperatingSystem.IsLinux(), "Shared memory is Linux's.");
-        const int steps = 100, rounds = 5;
-        DpwaOptions options = GossipMethods.Options("ad-psgd") with
+        DpwaOptions options = Mesh.Options with
         {
-            Seed = 1,
-            Timeout = TimeSpan.FromSeconds(20),
+            Method = method,
             Transport = transport,
+            ClusterKey = encrypts ? Identities.Source : null,
             Codec = codec,
         };
-        await using var mesh = Mesh.Published(2, i => Filled(1000, i), options);
-        long[] allocated = await OnAThread(() => [.. Enumerable.Range(0, rounds).Select(_ => Train())]);
-        Assert.InRange(allocated.Min() / steps, 0, IsOptimized ? 10 : 16 * 1024);
+        Assert.InRange(await MedianOfSteps(1000, options), 0, IsOptimized ? 0 : 16 * 1024);
+    }
 
-        long Train()
+    /// <summary>Only with a pull does <c>UpdateWait</c> block the thread.</summary>
+    [Fact]
+    public async Task A_trainer_that_waits_allocates_nothing()
+    {
+        await using var mesh = Mesh.Published(2, _ => [1], Mesh.Options with { Method = "dpwa" });
+        float[] model = [1];
+        long median = await Median(GC.GetAllocatedBytesForCurrentThread, worker =>
         {
-            float[] values = new float[1000];
-            long before = GC.GetTotalAllocatedBytes(precise: true);
-            for (int step = 0; step < steps; step++)
-            {
-                DpwaConnection node = mesh.Nodes[step % 2];
-                node.UpdateSend(values, 1);
-                Thread.Sleep(1);
-                node.UpdateWait(values, 1);
-            }
-
-            return GC.GetTotalAllocatedBytes(precise: true) - before;
-        }
+            mesh.Nodes[worker].UpdateSend(model, 1);
+            return mesh.Nodes[worker].UpdateWait(model, 1);
+        });
+        Assert.InRange(median, 0, IsOptimized ? 0 : 1024);
     }
 
     /// <summary>
     /// The reason why no peer could be asked is formatted only if it is needed. Once, every step after a peer's failure
     /// formatted it, which allocated 896 bytes.
     /// </summary>
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task A_warm_step_allocates_nothing_after_a_peer_has_failed()
     {
-        await using var mesh = Mesh.Start(2, Options(TransportChoice.Tcp, TimeProvider.System));
-        float[] values = Filled(1000, 1);
-        Assert.NotEqual(UpdateOutcome.Averaged, Step(mesh.Nodes[0], values).Outcome);
-        Assert.Equal(UpdateOutcome.Averaged, Step(mesh.Nodes[1], values).Outcome);
-        while (Step(mesh.Nodes[0], values).Outcome != UpdateOutcome.Averaged)
-        {
-            // Back-off: the peer had nothing to send at first.
-        }
-
-        Step(mesh.Nodes[1], values);
-        long median = Median(await OnAThread(() => Steps(mesh, 1000, GC.GetAllocatedBytesForCurrentThread)));
+        await using var mesh = Mesh.Start(2);
+        float[][] models = [[1], [1]];
+        Assert.Equal(UpdateOutcome.NoPeer, mesh.Step(0, models[0]).Outcome);
+        mesh.Step(1, models[1]);
+        long median = await Median(GC.GetAllocatedBytesForCurrentThread, worker => mesh.Step(worker, models[worker]));
         Assert.InRange(median, 0, IsOptimized ? 0 : 1024);
     }
 
@@ -107,25 +73,23 @@ public class AllocationTests
     /// A bug of the Python library dpwa: it copies its buffer again for each chunk received, so throughput falls as
     /// models grow.
     /// </summary>
-    [Fact(Timeout = Limit)]
-    public async Task An_exchange_of_16_MB_allocates_no_more_than_one_of_1_MB()
+    [Theory]
+    [InlineData("ad-psgd")]
+    [InlineData("dpwa")]
+    public async Task An_exchange_of_4_MB_allocates_nothing(string method)
     {
-        long small = await MedianOfExchanges(1 << 18);
-        long large = await MedianOfExchanges(1 << 22);
-
-        // A debug build allocates an object for each call and chunk. One copy of the model would still be sixty times
-        // larger.
-        Assert.InRange(large, 0, small + (IsOptimized ? 16 * 1024 : 256 * 1024));
+        // A debug build allocates an object for each call and chunk, but far less than a copy of the model.
+        Assert.InRange(await MedianOfSteps(1 << 20, Mesh.Options with { Method = method }), 0, IsOptimized ? 0 : 256 * 1024);
     }
 
     /// <summary>A program may train one model after the other. A pool of the process once kept the snapshots of earlier ones.</summary>
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task Nothing_keeps_a_closed_worker_in_memory()
     {
         WeakReference state = await Task.Run(async () =>
         {
-            await using var mesh = Mesh.Published(2, i => Filled(1000, i), Options(TransportChoice.Tcp));
-            Steps(mesh, 1000, () => 0);
+            await using var mesh = Mesh.Published(2, _ => [1]);
+            await Median(() => 0, worker => mesh.Step(worker, [1]));
             return new WeakReference(Inside.StateOf(mesh.Nodes[0]));
         });
         await Eventually.Is(IsCollected, "the snapshots are collected");
@@ -137,52 +101,29 @@ public class AllocationTests
         }
     }
 
-    private static async Task<long> MedianOfExchanges(int length)
+    /// <summary>Measures whole exchanges: both workers, on all threads.</summary>
+    private static async Task<long> MedianOfSteps(int length, DpwaOptions options)
     {
-        await using var mesh = Mesh.Published(2, i => Filled(length, i), Options(TransportChoice.Tcp));
-        return Median(await OnAThread(() => Steps(mesh, length, () => GC.GetTotalAllocatedBytes(precise: true))));
+        float[][] models = [new float[length], new float[length]];
+        await using var mesh = Mesh.Published(2, i => models[i], options);
+        return await Median(() => GC.GetTotalAllocatedBytes(precise: true), worker => mesh.Step(worker, models[worker]));
     }
 
-    private static DpwaOptions Options(TransportChoice transport, TimeProvider? time = null) =>
-        new()
-        {
-            Method = "dpwa",
-            Seed = 1,
-            Timeout = TimeSpan.FromSeconds(20),
-            Transport = transport,
-            TimeProvider = time ?? new StandingTime(),
-        };
-
-    /// <summary>Returns the number of bytes that each step allocates. The workers take turns.</summary>
-    private static long[] Steps(Mesh mesh, int length, Func<long> allocated)
+    /// <summary>
+    /// Returns the bytes that a typical step allocates, while two workers take turns. A sum would include what the test runner allocates
+    /// now and then. The steps have a thread of their own, because waiting on the thread pool needs a task.
+    /// </summary>
+    private static Task<long> Median(Func<long> allocated, Func<int, UpdateResult> stepOf) => Mesh.OnAThread(() =>
     {
-        float[] values = Filled(length, 1);
         long[] steps = new long[Warm + Measured];
         for (int step = 0; step < steps.Length; step++)
         {
-            DpwaConnection node = mesh.Nodes[step % 2];
             long before = allocated();
-            UpdateResult result = Step(node, values);
+            UpdateResult result = stepOf(step % 2);
             steps[step] = allocated() - before;
             Assert.Equal(UpdateOutcome.Averaged, result.Outcome);
         }
 
-        return steps[Warm..];
-    }
-
-    private static UpdateResult Step(DpwaConnection node, float[] values)
-    {
-        node.UpdateSend(values, 1);
-        return node.UpdateWait(values, 1);
-    }
-
-    /// <summary>
-    /// Runs the steps on a thread of their own, like a trainer's. On the thread pool, waiting would need a task.
-    /// </summary>
-    private static Task<long[]> OnAThread(Func<long[]> steps) =>
-        Task.Factory.StartNew(steps, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
-
-    private static long Median(long[] steps) => steps.Order().ElementAt(steps.Length / 2);
-
-    private static float[] Filled(int length, float value) => [.. Enumerable.Repeat(value, length)];
+        return steps[Warm..].Order().ElementAt(Measured / 2);
+    });
 }

@@ -1,4 +1,3 @@
-using Dpwa.Protocol;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Runtime;
@@ -9,57 +8,41 @@ namespace Dpwa.Tests.Runtime;
 /// </summary>
 public class ConservationTests
 {
-    private const int Limit = 120_000;
-
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(2, TransportChoice.Tcp)]
     [InlineData(4, TransportChoice.Tcp)]
     [InlineData(4, TransportChoice.Auto)]
     public async Task What_has_been_learned_is_conserved(int workers, TransportChoice transport)
     {
-        const int length = 300_001, steps = 150;
-        await using var mesh = Mesh.Published(
-            workers,
-            _ => new float[length],
-            GossipMethods.Options("ad-psgd") with
-            {
-                Transport = transport,
-                Codec = PayloadCodec.Float32,
-                TimeProvider = new StandingTime(),
-                Bootstrap = BootstrapSource.None,
-            });
+        const int length = 100_001, exchanges = 40;
+        DpwaOptions options = Mesh.Options with { Transport = transport, Codec = PayloadCodec.Float32, Bootstrap = BootstrapSource.None };
         float[][] models = [.. Enumerable.Range(0, workers).Select(_ => new float[length])];
-        int exchanges = 0;
-        double[] learned = await Task.WhenAll(
-            Enumerable
-                .Range(0, workers)
-                .Select(i =>
-                    Task.Factory.StartNew(
-                        () => Train(i), TestContext.Current.CancellationToken, TaskCreationOptions.LongRunning, TaskScheduler.Default)));
+        await using var mesh = Mesh.Published(workers, i => models[i], options);
+
+        double[] learned = await Task.WhenAll(Enumerable.Range(0, workers).Select(i => Mesh.OnAThread(() => Train(i))));
 
         // Messages that are still on their way arrive, and all workers apply them.
-        await Eventually.NothingIsLeased(mesh.Nodes);
+        Eventually.Idle(mesh.Nodes);
         for (int i = 0; i < workers; i++)
             mesh.Nodes[i].UpdateWait(models[i], 1);
-
-        Assert.True(exchanges > 10, $"{exchanges}");
         Assert.All(models, model => Assert.Equal(-1, model.AsSpan().IndexOfAnyExcept(model[0])));
         Assert.Equal(learned.Sum(), models.Sum(model => (double)model[0]), 1e-3);
 
         double Train(int worker)
         {
+            DpwaConnection node = mesh.Nodes[worker];
             var random = new Random(worker);
             double sum = 0;
-            for (int step = 0; step < steps; step++)
+            while (node.Peers.Sum(peer => peer.Exchanges) < exchanges)
             {
-                mesh.Nodes[worker].UpdateSend(models[worker], 1);
-                float what = random.Next(-8, 9) / 8f;
+                // The end of the step races with the exchange. The next step does not, so that a starved thread causes no outlier.
+                node.UpdateSend(models[worker], 1);
+                float what = random.Next(4, 9) / 8f * (sum > 0 ? -1 : 1);
                 sum += what;
                 foreach (ref float value in models[worker].AsSpan())
                     value += what;
-                Thread.Sleep(random.Next(3 * (worker + 1)));
-                if (mesh.Nodes[worker].UpdateWait(models[worker], 1).Outcome == UpdateOutcome.Averaged)
-                    Interlocked.Increment(ref exchanges);
+                node.UpdateWait(models[worker], 1);
+                Eventually.Idle(node);
             }
 
             return sum;

@@ -1,141 +1,114 @@
 using System.Net;
+using System.Net.Sockets;
 using Dpwa.Cli.Run.Machine;
-using Dpwa.Network;
 using Dpwa.Protocol;
-using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
-using Answers = Dpwa.Tests.Hostile.Answers;
 
 namespace Dpwa.Tests.Runtime;
 
 /// <summary>Tests the shutdown of a worker. The Python library dpwa has none, so its process never exits.</summary>
 public class DisposeTests
 {
-    private const int Limit = 60_000;
+    /// <summary>More than the buffers of two sockets hold.</summary>
     private const int Large = 4_000_000;
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task The_port_is_free_at_once_even_after_connections_on_it()
     {
-        await using var other = Mesh.Start(1);
-        var self = new DpwaNode("w9", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
-        other.Nodes[0].AddPeer(self);
+        // The port is outside the dynamic range, so no outgoing connection can take it between two lives.
+        var self = new DpwaNode("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
         for (int life = 0; life < 3; life++)
         {
-            var node = new DpwaConnection("w9", new DpwaOptions { Method = "dpwa", Nodes = [self] });
-            node.UpdateSend([2], 1);
-            float[] values = [1];
-            other.Nodes[0].UpdateSend(values, 1);
-            UpdateResult result = await Task.Run(() => other.Nodes[0].UpdateWait(values, 1));
-            Assert.True(life > 0 || result.Outcome == UpdateOutcome.Averaged, result.Reason);
+            var node = new DpwaConnection("w1", Mesh.Options with { Nodes = [self] });
+            using var client = new TcpClient(self.Host, self.Port);
+            client.Client.Send(Frames.Of(Frames.Request(MessageType.Ping, "client")));
+            Assert.NotEqual(0, client.Client.Receive(new byte[1024]));
             await node.DisposeAsync();
         }
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task The_port_is_taken_while_a_node_lives_and_the_error_says_so()
     {
         await using var mesh = Mesh.Start(1);
         int port = Pair.PortOf(mesh.Nodes[0].ListenEndPoint);
         DpwaBindException e = Assert.Throws<DpwaBindException>(() =>
-            new DpwaConnection("w1", new DpwaOptions { Method = "dpwa", Nodes = [new DpwaNode("w1", "127.0.0.1", port)] }));
+            new DpwaConnection("w1", new DpwaOptions { Nodes = [new DpwaNode("w1", "127.0.0.1", port)] }));
         Assert.True(e.IsTransient);
         Assert.Contains($"port {port} of 127.0.0.1 is in use", e.Message, StringComparison.Ordinal);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task Disposing_releases_a_trainer_that_waits()
+    /// <summary>Only with a pull does <c>UpdateWait</c> wait for the whole exchange. Here, only the shutdown ends it.</summary>
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Disposing_releases_a_trainer_that_waits_for_a_silent_peer(bool awaits)
     {
-        var asked = new TaskCompletionSource();
-        await using var scene = new HostileScene(
-            new HostilePeer(async visit =>
-            {
-                await visit.Request();
-                asked.SetResult();
-                await visit.Stall();
-            }),
-            o => o with { Timeout = TimeSpan.FromSeconds(50) });
-        scene.Node.UpdateSend(scene.Values, 1);
-        await asked.Task;
-        Task<UpdateResult> waiting = Task.Run(() => scene.Node.UpdateWait(scene.Values, 1));
-        await scene.Node.DisposeAsync();
-        UpdateResult result = default;
-        try
-        {
-            result = await waiting;
-        }
-        catch (ObjectDisposedException)
-        {
-            // The thread pool had not started the call yet.
-            result = result with { Outcome = UpdateOutcome.Skipped };
-        }
+        using var silent = new TcpListener(IPAddress.Loopback, 0);
+        silent.Start();
+        await using var mesh = Mesh.Start(1, Mesh.Options with { Method = "dpwa" });
+        DpwaConnection node = mesh.Nodes[0];
+        node.AddPeer(new("silent", "127.0.0.1", Pair.PortOf(silent.LocalEndpoint)));
+        float[] model = [1];
+        node.UpdateSend(model, 1);
+        Task<UpdateResult> waiting = awaits ? node.UpdateWaitAsync(model, 1).AsTask() : Mesh.OnAThread(() => node.UpdateWait(model, 1));
+        await Eventually.Is(() => Inside.IsInUse(node) && Inside.Open(node) == 1, "the trainer waits");
 
-        Assert.Equal(UpdateOutcome.Skipped, result.Outcome);
-        Assert.All(scene.Values, v => Assert.Equal(1f, v));
+        await node.DisposeAsync();
+
+        Assert.Equal((UpdateOutcome.Skipped, 1), ((await waiting).Outcome, model[0]));
+        await NothingIsLeft(node);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task Disposing_releases_a_trainer_that_awaits()
-    {
-        await using var scene = new HostileScene(new HostilePeer(visit => visit.Stall()), o =>
-            o with { Timeout = TimeSpan.FromSeconds(2) });
-        scene.Node.UpdateSend(scene.Values, 1);
-        ValueTask<UpdateResult> waiting = scene.Node.UpdateWaitAsync(scene.Values, 1);
-        await scene.Node.DisposeAsync();
-        Assert.Equal(UpdateOutcome.Skipped, (await waiting).Outcome);
-    }
-
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task Disposing_completes_while_a_client_is_stuck_and_every_lease_ends()
     {
-        float[] values = new float[Large];
-        HostileScene scene = await HostileScene.Published(values);
-        using RawClient client = await RawClient.Connect(scene.Port);
-        await client.Send(Frames.Request(MessageType.Fetch, "client", fingerprint: ParameterLayout.Flat(Large).Fingerprint));
-        await Eventually.Is(() => Inside.HoldsLeases(scene.Node), "the client is being served");
-        await scene.DisposeAsync();
-        await NothingIsLeft(scene.Node);
+        await using var mesh = Mesh.Published(1, _ => new float[Large]);
+        DpwaConnection node = mesh.Nodes[0];
+        using var client = new TcpClient("127.0.0.1", Pair.PortOf(node.ListenEndPoint));
+        client.Client.Send(Frames.Of(Frames.Request(MessageType.Fetch, "client", fingerprint: node.Status.Fingerprint)));
+        await Eventually.Is(() => Inside.HoldsLeases(node), "the client is being served");
+
+        await node.DisposeAsync();
+
+        await NothingIsLeft(node);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task Disposing_completes_while_a_peer_is_stuck_in_every_phase()
+    [Theory]
+    [ClassData<Methods>]
+    public void Disposing_completes_while_a_peer_is_stuck_in_every_phase(string method)
     {
-        foreach (int part in new[] { 0, 64, 128, 300 })
+        foreach (int part in (int[])[0, MessageHeader.Size / 2, MessageHeader.Size, MessageHeader.Size + 200])
         {
-            await using var evil = new HostilePeer(async visit =>
-            {
-                await visit.Send(Answers.Part(await visit.Request(), part));
-                await visit.Stall();
-            });
-            var options = new DpwaOptions
-            {
-                Method = "dpwa",
-                Nodes = [new("w1", "127.0.0.1", 0)],
-                Timeout = TimeSpan.FromSeconds(50),
-                Transport = TransportChoice.Tcp,
-            };
-            var network = new ChaosNetwork(new SocketHost(options, "w1"));
-            var node = new DpwaConnection("w1", options, parameters: null, network);
-            node.AddPeer(evil.Node);
-            node.UpdateSend(new float[HostileScene.Length], 1);
-            await Eventually.Is(() => network.Received >= part, "the part has come");
-            await node.DisposeAsync();
-            await NothingIsLeft(node);
+            float[][] models = [new float[100], new float[100]];
+            using var mesh = VirtualMesh.Published(models, Methods.Options(method));
+            DpwaConnection node = mesh.Nodes[0];
+            mesh.Cluster.Faults = _ => new() { SilentFrom = part };
+            node.UpdateSend(models[0], 1);
+            mesh.Cluster.Run(VirtualMesh.Batch);
+            Assert.False(Inside.IsIdle(node));
+            TimeSpan start = mesh.Cluster.Now;
+
+            node.Dispose();
+
+            Assert.Equal((TimeSpan.FromMilliseconds(200), 0, 0), (mesh.Cluster.Now - start, Inside.Leased(node), Inside.Open(node)));
         }
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task Disposing_while_an_exchange_is_ready_and_nobody_took_it()
+    [Theory]
+    [ClassData<Methods>]
+    public void Disposing_while_an_exchange_is_ready_and_nobody_took_it(string method)
     {
-        await using var mesh = Mesh.Start(2);
-        mesh.Nodes[1].UpdateSend([2], 1);
+        using var mesh = VirtualMesh.Published([[1], [2]], Methods.Options(method));
         mesh.Nodes[0].UpdateSend([1], 1);
-        await Eventually.Is(() => mesh.Nodes[0].Peers[0].Exchanges == 1, "the exchange is ready");
-        await mesh.Nodes[0].DisposeAsync();
-        await Eventually.NothingIsLeased(mesh.Nodes);
+        mesh.Cluster.Run(VirtualMesh.Batch);
+
+        mesh.Nodes[0].Dispose();
+
+        Assert.DoesNotContain(mesh.Nodes, Inside.HoldsLeases);
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task Disposing_twice_and_from_several_threads_at_once()
     {
         var mesh = Mesh.Start(2);
@@ -144,12 +117,12 @@ public class DisposeTests
         await mesh.DisposeAsync();
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task After_disposing_every_update_says_so()
     {
-        var mesh = Mesh.Start(1);
-        await mesh.DisposeAsync();
+        using var mesh = VirtualMesh.Start(1);
         DpwaConnection node = mesh.Nodes[0];
+        node.Dispose();
         Assert.Throws<ObjectDisposedException>(() => node.UpdateSend([1], 1));
         Assert.Throws<ObjectDisposedException>(() => node.UpdateWait(new float[1], 1));
         await Assert.ThrowsAsync<ObjectDisposedException>(() => node.UpdateWaitAsync(new float[1], 1).AsTask());
@@ -158,34 +131,32 @@ public class DisposeTests
     }
 
     /// <summary>Whole clusters start and stop under load. Nothing is left behind, and nothing deadlocks.</summary>
-    [Fact(Timeout = Limit)]
-    public async Task Disposing_in_the_middle_of_everything()
+    [Theory]
+    [ClassData<Methods>]
+    public async Task Disposing_in_the_middle_of_everything(string method)
     {
-        for (int round = 0; round < 10; round++)
+        const int length = 50_000;
+        foreach (int exchanges in (int[])[0, 3, 20])
         {
-            var mesh = Mesh.Start(3,
-                new DpwaOptions { Method = "dpwa", Timeout = TimeSpan.FromMilliseconds(500), Transport = TransportChoice.Tcp });
-            Task[] trainers = [.. mesh.Nodes.Select(node => Task.Run(() =>
-            {
-                float[] values = new float[50_000];
-                try
-                {
-                    while (true)
-                    {
-                        node.UpdateSend(values, 1);
-                        node.UpdateWait(values, 1);
-                    }
-                }
-                catch (ObjectDisposedException)
-                {
-                    // Expected: the connection was disposed.
-                }
-            }))];
-            await Eventually.Is(() => mesh.Nodes.Sum(n => n.Peers.Sum(p => p.Exchanges)) > 10 * round, "they work");
+            await using var mesh = Mesh.Published(3, _ => new float[length], Mesh.Options with { Method = method });
+            Task[] trainers =
+                [.. mesh.Nodes.Select(node => Mesh.OnAThread(() => Assert.Throws<ObjectDisposedException>(() => Train(node))))];
+            await Eventually.Is(() => mesh.Nodes.Sum(n => n.Peers.Sum(p => p.Exchanges)) >= exchanges, "they work");
             foreach (DpwaConnection node in mesh.Nodes)
                 await node.DisposeAsync();
             await Task.WhenAll(trainers);
             await NothingIsLeft(mesh.Nodes);
+        }
+
+        static void Train(DpwaConnection node)
+        {
+            float[] model = new float[length];
+            while (true)
+            {
+                node.UpdateSend(model, 1);
+                Thread.Yield();
+                node.UpdateWait(model, 1);
+            }
         }
     }
 

@@ -14,7 +14,7 @@ public partial class OneCoreTests
     /// </summary>
     public const string Marker = "DPWA_TEST_ONE_CORE";
 
-    [Fact(Timeout = 240_000)]
+    [Fact]
     public async Task Nothing_lags_or_locks_up_on_one_pinned_core()
     {
         Assert.SkipUnless(OperatingSystem.IsLinux(), "a child inherits the affinity of a thread only on Linux");

@@ -1,6 +1,4 @@
-using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
-using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Tests.Runtime;
 
@@ -9,17 +7,13 @@ namespace Dpwa.Tests.Runtime;
 /// </summary>
 public class SickWorkerTests
 {
-    private const int Limit = 60_000;
-    private static readonly DpwaOptions Patient = GossipMethods.Options("ad-psgd") with { Timeout = TimeSpan.FromMinutes(1) };
-
-    [Fact(Timeout = Limit)]
-    public async Task A_worker_whose_parameters_become_NaN_continues_from_the_shared_state_and_says_so()
+    [Fact]
+    public void A_worker_whose_parameters_become_NaN_continues_from_the_shared_state_and_says_so()
     {
         using var logs = new RecordingLogs();
-        await using var mesh = Mesh.Start(2, Patient with { LoggerFactory = logs });
+        using var mesh = VirtualMesh.Start(2, new() { LoggerFactory = logs });
         float[][] models = [[1, 1, 1], [3, 3, 3]];
-        while (models[0][0] != models[1][0])
-            await Step();
+        mesh.Step(models);
 
         models[0][1] = float.NaN;
         models[0][2] = 100;
@@ -34,62 +28,46 @@ public class SickWorkerTests
             Assert.Single(logs.Of(23)),
             StringComparison.Ordinal);
         for (int step = 0; step < 5; step++)
-        {
-            UpdateResult[] results = await Step();
-            Assert.DoesNotContain(results, result => result.ModelWasReplaced);
-        }
+            Assert.DoesNotContain(mesh.Step(models), result => result.ModelWasReplaced);
 
         Assert.Equal([2, 2, 2], models[0]);
         Assert.Equal([2, 2, 2], models[1]);
         Assert.Null(mesh.Nodes[1].Status.ModelReplacements);
-
-        async Task<UpdateResult[]> Step()
-        {
-            for (int i = 0; i < 2; i++)
-                mesh.Nodes[i].UpdateSend(models[i], 1);
-            await Task.Delay(1);
-            return [.. Enumerable.Range(0, 2).Select(i => mesh.Nodes[i].UpdateWait(models[i], 1))];
-        }
     }
 
     /// <summary>A flipped bit in an exponent makes a number enormous, but it is still finite.</summary>
-    [Fact(Timeout = Limit)]
-    public async Task A_worker_with_a_flipped_bit_is_rejected_and_named_once()
+    [Fact]
+    public void A_worker_with_a_flipped_bit_is_rejected_and_named_once()
     {
         using var logs = new RecordingLogs();
-        await using var mesh = Mesh.Start(2, Patient with { LoggerFactory = logs });
+        using var mesh = VirtualMesh.Start(2, new() { LoggerFactory = logs });
         float[][] models = [[1, 1, 1], [1, 1, 1]];
-        for (int averages = 0; averages < 20;)
-            averages += (await Step()) is { Outcome: UpdateOutcome.Averaged } or { Incoming: not null } ? 1 : 0;
+        Train(steps: 20);
 
         models[0][1] = 1e30f;
-        while (logs.Of(16).Count == 0)
-            await Step();
-        for (int step = 0; step < 20; step++)
-            await Step();
+        Train(steps: 20);
 
         Assert.All(models[1], value => Assert.InRange(value, 0, 2));
         Assert.StartsWith(
             "the model of w1 is suddenly millions of times further away", Assert.Single(logs.Of(16)), StringComparison.Ordinal);
 
-        async Task<UpdateResult> Step()
+        void Train(int steps)
         {
-            for (int i = 0; i < 2; i++)
-                mesh.Nodes[i].UpdateSend(models[i], 1);
-            await Task.Delay(1);
-            models[0][0] += 0.001f;
-            models[1][0] -= 0.001f;
-            mesh.Nodes[0].UpdateWait(models[0], 1);
-            return mesh.Nodes[1].UpdateWait(models[1], 1);
+            for (int step = 0; step < steps; step++)
+            {
+                models[0][0] += 0.001f;
+                models[1][0] -= 0.001f;
+                mesh.Step(models);
+            }
         }
     }
 
     /// <summary>After a NaN, the momentum of an optimizer is NaN too, so each later step is lost.</summary>
-    [Fact(Timeout = Limit)]
-    public async Task A_worker_that_loses_one_step_after_another_warns_again()
+    [Fact]
+    public void A_worker_that_loses_one_step_after_another_warns_again()
     {
         using var logs = new RecordingLogs();
-        await using var mesh = Mesh.Start(1, Patient with { LoggerFactory = logs });
+        using var mesh = VirtualMesh.Start(1, new() { LoggerFactory = logs });
         float[] model = [1];
         mesh.Nodes[0].UpdateSend(model, 1);
         for (int step = 0; step < 50; step++)
@@ -104,60 +82,35 @@ public class SickWorkerTests
     }
 
     /// <summary>Nothing can replace a model that was never finite. The worker shares it as soon as it is.</summary>
-    [Fact(Timeout = Limit)]
-    public async Task A_worker_that_begins_with_NaN_shares_nothing_until_its_parameters_are_finite()
+    [Fact]
+    public void A_worker_that_begins_with_NaN_shares_nothing_until_its_parameters_are_finite()
     {
-        await using var mesh = Mesh.Start(2, Patient);
-        float[] sick = [float.NaN], well = [5];
+        using var mesh = VirtualMesh.Start(2);
+        float[][] models = [[float.NaN], [5]];
         for (int step = 0; step < 5; step++)
-        {
-            mesh.Nodes[0].UpdateSend(sick, 1);
-            mesh.Nodes[1].UpdateSend(well, 1);
-            await Task.Delay(1);
-            Assert.False(mesh.Nodes[0].UpdateWait(sick, 1).ModelWasReplaced);
-            mesh.Nodes[1].UpdateWait(well, 1);
-        }
+            Assert.False(mesh.Step(models)[0].ModelWasReplaced);
+        Assert.Equal(5, models[1][0]);
 
-        Assert.Equal(5, well[0]);
-        sick[0] = 1;
-        while (sick[0] != 3 || well[0] != 3)
-        {
-            mesh.Nodes[0].UpdateSend(sick, 1);
-            mesh.Nodes[1].UpdateSend(well, 1);
-            await Task.Delay(1);
-            mesh.Nodes[0].UpdateWait(sick, 1);
-            mesh.Nodes[1].UpdateWait(well, 1);
-        }
+        models[0][0] = 1;
+        mesh.Step(models);
+
+        Assert.Equal([[3], [3]], models);
     }
 
-    /// <summary>
-    /// The worker's clock stands still, so nothing can time out. If the trainer waited at all, it would wait forever.
-    /// </summary>
-    [Fact(Timeout = Limit)]
-    public async Task The_trainer_does_not_wait_for_peers_that_are_silent()
+    [Fact]
+    public void The_trainer_does_not_wait_for_peers_that_are_silent()
     {
-        await using var first = new HostilePeer(visit => visit.Stall());
-        await using var second = new HostilePeer(visit => visit.Stall());
-        var time = new FakeTimeProvider();
-        var node = new DpwaConnection(
-            "w1", GossipMethods.Options("ad-psgd") with { Nodes = [new("w1", "127.0.0.1", 0)], TimeProvider = time });
-        node.AddPeer(first.Node);
-        node.AddPeer(second.Node with { Name = "other" });
-        float[] model = new float[1000];
+        float[] model = [0];
+        using var mesh = VirtualMesh.Published([model, [0], [0]]);
+        mesh.Cluster.Freeze(1, true);
+        mesh.Cluster.Freeze(2, true);
         for (int step = 1; step <= 200; step++)
         {
-            node.UpdateSend(model, 1);
-            model.AsSpan().Fill(step);
-            UpdateResult result = node.UpdateWait(model, 1);
-            Assert.Equal(UpdateOutcome.InProgress, result.Outcome);
+            model[0]++;
+            Assert.Equal((TimeSpan.Zero, step), (mesh.Step(0, model).Waited, model[0]));
         }
 
-        Assert.All(model, value => Assert.Equal(200, value));
-        Task leaves = node.DisposeAsync().AsTask();
-        while (!leaves.IsCompleted)
-        {
-            time.Advance(TimeSpan.FromSeconds(1));
-            await Task.Delay(1, TestContext.Current.CancellationToken);
-        }
+        Assert.Equal(200 * VirtualMesh.Batch, mesh.Cluster.Now);
+        Assert.All(mesh.Nodes[0].Peers, peer => Assert.Equal(FailureKind.TimedOut, peer.LastFailure));
     }
 }

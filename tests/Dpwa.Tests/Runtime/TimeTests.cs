@@ -1,186 +1,108 @@
-using Dpwa.Network;
 using Dpwa.Protocol;
-using Dpwa.Tests.Hostile;
+using Dpwa.Rpc;
 using Dpwa.Tests.Support;
-using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Tests.Runtime;
 
-/// <summary>Tests timeouts and deadlines on a clock that the test controls.</summary>
+/// <summary>Tests timeouts and deadlines, to the millisecond.</summary>
 public class TimeTests
 {
-    private const int Limit = 60_000;
-    private const int Piece = 64 * 1024;
-    private static readonly TimeSpan Timeout = TimeSpan.FromMilliseconds(2500);
+    private const int Piece = 64 * 1024, Length = 400_000;
+    private static readonly TimeSpan Timeout = new DpwaOptions().Timeout, Millisecond = TimeSpan.FromMilliseconds(1);
+    private static readonly TimeSpan RoundTrip = 2 * Millisecond;
 
-    [Fact(Timeout = Limit)]
-    public async Task A_peer_that_does_not_answer_costs_one_time_out_to_the_millisecond()
+    [Theory]
+    [ClassData<Methods>]
+    public void A_peer_that_does_not_answer_costs_one_timeout(string method)
     {
-        var asked = new TaskCompletionSource();
-        await using Scene scene = new(new HostilePeer(async visit =>
-        {
-            await visit.Request();
-            asked.TrySetResult();
-            await visit.Stall();
-        }));
-        Task<UpdateResult> step = scene.Step();
-        await asked.Task;
-        scene.Time.Advance(Timeout - TimeSpan.FromMilliseconds(1));
-        Assert.False(step.IsCompleted);
-        scene.Time.Advance(TimeSpan.FromMilliseconds(1));
-        Assert.Equal(UpdateOutcome.TimedOut, (await step).Outcome);
+        float[][] models = [[1], [3]];
+        using var mesh = VirtualMesh.Published(models, Methods.Options(method));
+        mesh.Cluster.Freeze(1, true);
+
+        mesh.Nodes[0].UpdateSend(models[0], 1);
+
+        Assert.Equal(RoundTrip + Timeout, mesh.RunUntil(() => Inside.IsIdle(mesh.Nodes[0])));
+        Assert.Equal(UpdateOutcome.TimedOut, mesh.Nodes[0].UpdateWait(models[0], 1).Outcome);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task Progress_of_64_KiB_a_time_out_is_enough_and_a_byte_less_is_not()
+    [Fact]
+    public void Progress_of_64_KiB_a_timeout_is_enough_and_a_byte_less_is_not()
     {
-        var more = new SemaphoreSlim(0);
-        int next = Piece;
-        await using Scene scene = new(new HostilePeer(async visit =>
-        {
-            byte[] answer = Scene.Answer(await visit.Request());
-            await visit.Send(answer.AsMemory(0, MessageHeader.Size));
-            for (int at = MessageHeader.Size; ; at += next)
-            {
-                await more.WaitAsync(visit.Ended);
-                await visit.Send(answer.AsMemory(at, next));
-            }
-        }));
-        Task<UpdateResult> step = scene.Step();
-        long due = MessageHeader.Size;
-        for (int i = 0; i < 4; i++)
-        {
-            await Send(Piece);
-            scene.Time.Advance(Timeout - TimeSpan.FromMilliseconds(1));
-            Assert.False(step.IsCompleted);
-        }
+        TimeSpan pause = Timeout - Millisecond;
 
-        await Send(Piece - 1);
-        scene.Time.Advance(Timeout);
-        UpdateResult result = await step;
-        Assert.Equal(UpdateOutcome.TimedOut, result.Outcome);
+        UpdateResult result = FetchFromSlowPeer(pause, [Piece, Piece, Piece, Piece, Piece - 1]);
+
+        Assert.Equal((UpdateOutcome.TimedOut, 2 * RoundTrip + 4 * pause + Timeout), (result.Outcome, result.Waited));
         Assert.Matches("too slow,? within 2.5 s", result.Reason);
-
-        async Task Send(int count)
-        {
-            next = count;
-            due += count;
-            more.Release();
-            await Eventually.Is(() => scene.Network.Received == due, "the piece has come");
-        }
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task An_exchange_never_takes_longer_than_its_deadline_however_it_progresses()
+    [Fact]
+    public void An_exchange_never_takes_longer_than_its_deadline_however_it_progresses()
     {
-        var more = new SemaphoreSlim(0);
-        await using Scene scene = new(new HostilePeer(async visit =>
-        {
-            byte[] answer = Scene.Answer(await visit.Request());
-            await visit.Send(answer.AsMemory(0, MessageHeader.Size));
-            for (int at = MessageHeader.Size; ; at += Piece)
-            {
-                await more.WaitAsync(visit.Ended);
-                await visit.Send(answer.AsMemory(at, Piece));
-            }
-        }));
-        Task<UpdateResult> step = scene.Step();
-        for (int i = 1; i <= 20; i++)
-        {
-            Assert.False(step.IsCompleted);
-            more.Release();
-            await Eventually.Is(() => scene.Network.Received == MessageHeader.Size + i * Piece, "the piece has come");
-            scene.Time.Advance(Timeout / 2);
-        }
+        UpdateResult result = FetchFromSlowPeer(Timeout / 2, [.. Enumerable.Repeat(Piece, 22)]);
 
-        UpdateResult result = await step;
         Assert.Equal(UpdateOutcome.TimedOut, result.Outcome);
+        Assert.InRange(result.Waited, 10 * Timeout, 10 * Timeout + 2 * RoundTrip);
         Assert.Contains("within 25 s", result.Reason, StringComparison.Ordinal);
     }
 
-    /// <summary>
-    /// The same rule applies to clients that read slowly. In the Python library dpwa, they block the training thread.
-    /// </summary>
-    [Fact(Timeout = Limit)]
-    public async Task A_client_that_takes_too_long_over_a_snapshot_is_cut_off_and_its_lease_ends()
+    /// <summary>In the Python library dpwa, such clients block the training thread.</summary>
+    [Theory]
+    [InlineData("ad-psgd")]
+    [InlineData("dpwa")]
+    public void A_client_that_takes_too_long_over_a_snapshot_is_cut_off_and_its_lease_ends(string method)
     {
-        await using Scene scene = new(evil: null);
-        scene.Node.UpdateSend(scene.Values, 1);
-        using RawClient client = await RawClient.Connect(Pair.PortOf(scene.Node.ListenEndPoint));
-        await client.Send(Frames.Request(MessageType.Fetch, "client", fingerprint: Scene.Layout.Fingerprint));
-        await Eventually.Is(() => Inside.HoldsLeases(scene.Node), "the client is being served");
-        while (Inside.HoldsLeases(scene.Node))
-        {
-            scene.Time.Advance(Timeout);
-            await Task.Yield();
-        }
+        float[][] models = [new float[Length], new float[Length]];
+        using var mesh = VirtualMesh.Published(models, Methods.Options(method));
+        mesh.Cluster.Faults = _ => new() { Window = Piece };
+        mesh.Nodes[1].UpdateSend(models[1], 1);
+        mesh.RunUntil(() => Inside.HoldsLeases(mesh.Nodes[0]));
 
-        await Eventually.Is(() => Inside.Open(scene.Node) == 0, "the connection is closed");
+        mesh.Cluster.Freeze(1, true);
+
+        // The side that is asked waits twice as long, so that the other one gives up first.
+        Assert.Equal(2 * Timeout, mesh.RunUntil(() => !Inside.HoldsLeases(mesh.Nodes[0])));
+        Assert.Equal(0, Inside.Open(mesh.Nodes[0]));
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task A_snapshot_tells_its_age()
+    [Theory]
+    [InlineData("ad-psgd")]
+    [InlineData("dpwa")]
+    public void A_snapshot_tells_its_age(string method)
     {
-        await using Scene scene = new(evil: null);
-        scene.Node.UpdateSend(scene.Values, 1);
-        scene.Time.Advance(TimeSpan.FromSeconds(7));
-        using RawClient client = await RawClient.Connect(Pair.PortOf(scene.Node.ListenEndPoint));
-        await client.Send(Frames.Request(MessageType.Fetch, "client", fingerprint: Scene.Layout.Fingerprint));
-        Assert.Equal(7_000_000UL, (await client.Receive()).Header.AgeMicroseconds);
+        float[][] models = [[1], [3]];
+        using var mesh = VirtualMesh.Published(models, Methods.Options(method));
+        mesh.Cluster.Run(TimeSpan.FromSeconds(7));
+
+        UpdateResult result = mesh.Step(0, models[0]);
+
+        // The request arrives after a round trip to connect, and one more way.
+        Assert.Equal(TimeSpan.FromSeconds(7) + RoundTrip + Millisecond, result.Age - result.Transfer);
     }
 
-    private sealed class Scene : IAsyncDisposable
+    /// <summary>Runs a step with a peer that pauses before each piece of its snapshot. A pull's answer is the simplest to script.</summary>
+    private static UpdateResult FetchFromSlowPeer(TimeSpan pause, int[] pieces)
     {
-        private readonly HostilePeer? _evil;
+        using var mesh = VirtualMesh.Start(2, new() { Method = "dpwa" });
+        mesh.Cluster.Host(1)!.Accept = AnswerAsync;
+        float[] model = new float[Length];
+        mesh.Nodes[0].UpdateSend(model, 1);
+        return mesh.Nodes[0].UpdateWait(model, 1);
 
-        public Scene(HostilePeer? evil)
+        async ValueTask AnswerAsync(IDuplex connection)
         {
-            _evil = evil;
-            var options = new DpwaOptions
+            byte[] question = new byte[MessageHeader.Size];
+            await connection.MoveAsync(default, question);
+            Assert.Equal(HeaderFault.None, MessageHeader.TryRead(question, out MessageHeader request));
+            byte[] answer = Frames.Of(Frames.Reply(request, MessageType.Snapshot, "w2"), Frames.Payload(new float[Length]));
+            int sent = MessageHeader.Size;
+            connection.Post(answer.AsSpan(0, sent));
+            foreach (int piece in pieces)
             {
-                Method = "dpwa",
-                Nodes = [new DpwaNode("w1", "127.0.0.1", 0)],
-                Timeout = Timeout,
-                TimeProvider = Time,
-                Transport = TransportChoice.Tcp,
-            };
-            Network = new ChaosNetwork(new SocketHost(options, "w1"));
-            Node = new DpwaConnection("w1", options, parameters: null, Network);
-            if (evil is not null)
-                Node.AddPeer(evil.Node);
-        }
-
-        public static ParameterLayout Layout { get; } = ParameterLayout.Flat(5_000_000);
-
-        public FakeTimeProvider Time { get; } = new();
-
-        public ChaosNetwork Network { get; }
-
-        public DpwaConnection Node { get; }
-
-        public float[] Values { get; } = new float[5_000_000];
-
-        public static byte[] Answer(in MessageHeader request) =>
-            Frames.Of(Frames.Reply(request, MessageType.Snapshot, HostilePeer.Name), new byte[Layout.PayloadLength]);
-
-        public Task<UpdateResult> Step()
-        {
-            Node.UpdateSend(Values, 1);
-            return Task.Run(() => Node.UpdateWait(Values, 1));
-        }
-
-        public async ValueTask DisposeAsync()
-        {
-            ValueTask ending = Node.DisposeAsync();
-            while (!ending.IsCompleted)
-            {
-                Time.Advance(Timeout);
-                await Task.Yield();
+                await mesh.Cluster.Events.Until(mesh.Cluster.Now + pause);
+                connection.Post(answer.AsSpan(sent, piece));
+                sent += piece;
             }
-
-            await ending;
-            if (_evil is not null)
-                await _evil.DisposeAsync();
         }
     }
 }

@@ -8,12 +8,12 @@ public class TrainingCheckTests
     [Theory]
     [InlineData(300_000, true)]
     [InlineData(200_000, false)]
-    public async Task Parameters_that_never_change_are_reported_if_they_are_most_of_the_model(int frozen, bool isReported)
+    public void Parameters_that_never_change_are_reported_if_they_are_most_of_the_model(int frozen, bool isReported)
     {
         using var logs = new RecordingLogs();
         var model = new FineTuned(frozen, trained: 250_000);
-        DpwaOptions options = GossipMethods.Options("ad-psgd") with { Nodes = [new("w1", "127.0.0.1", 0)], LoggerFactory = logs };
-        await using var node = new DpwaConnection("w1", options, model);
+        using var mesh = new VirtualMesh(1, new() { LoggerFactory = logs });
+        DpwaConnection node = mesh.Connect(0, model);
         for (int step = 0; step < 30; step++)
         {
             node.UpdateSend(1);

@@ -1,5 +1,3 @@
-using Dpwa.Protocol;
-using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Runtime;
@@ -7,168 +5,98 @@ namespace Dpwa.Tests.Runtime;
 /// <summary>Tests the calls of one trainer in every order.</summary>
 public class UpdateCallTests
 {
-    private const int Limit = 60_000;
+    /// <summary>Only with a pull does <c>UpdateWait</c> wait for the whole exchange.</summary>
+    private static readonly DpwaOptions Waiting = new() { Method = "dpwa" };
 
-    [Fact(Timeout = Limit)]
-    public async Task UpdateWait_without_UpdateSend_is_skipped()
+    private readonly float[][] _models = [[1, 2, 3], [5, 5, 5]];
+
+    [Theory]
+    [ClassData<Methods>]
+    public async Task UpdateWait_without_UpdateSend_is_skipped(string method)
     {
-        await using var mesh = Mesh.Start(2);
-        float[] values = [1, 2];
-        Assert.Equal(default(UpdateResult) with { Outcome = UpdateOutcome.Skipped }, mesh.Nodes[0].UpdateWait(values, 1));
-        mesh.Nodes[0].UpdateSend(values, 1);
-        mesh.Nodes[0].UpdateWait(values, 1);
-        Assert.Equal(UpdateOutcome.Skipped, mesh.Nodes[0].UpdateWait(values, 1).Outcome);
-        Assert.Equal(UpdateOutcome.Skipped, (await mesh.Nodes[0].UpdateWaitAsync(values, 1)).Outcome);
-        Assert.Equal([1f, 2f], values);
+        using var mesh = VirtualMesh.Start(2, Methods.Options(method));
+        Assert.Equal(default(UpdateResult) with { Outcome = UpdateOutcome.Skipped }, mesh.Nodes[0].UpdateWait(_models[0], 1));
+        mesh.Step(0, _models[0]);
+        Assert.Equal(UpdateOutcome.Skipped, mesh.Nodes[0].UpdateWait(_models[0], 1).Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, (await mesh.Nodes[0].UpdateWaitAsync(_models[0], 1)).Outcome);
+        Assert.Equal([1, 2, 3], _models[0]);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task A_step_that_is_not_drawn_fetches_nothing_but_publishes()
+    [Theory]
+    [ClassData<Methods>]
+    public void A_step_that_is_not_drawn_asks_nobody_but_publishes(string method)
     {
-        await using var mesh = Mesh.Start(2, new DpwaOptions { Method = "dpwa", FetchProbability = 0 });
-        float[] values = [1];
-        mesh.Nodes[0].UpdateSend(values, 1);
-        Assert.Equal(UpdateOutcome.Skipped, mesh.Nodes[0].UpdateWait(values, 1).Outcome);
+        using var mesh = VirtualMesh.Start(2, new() { Method = method, FetchProbability = 0 });
+        Assert.Equal(UpdateOutcome.Skipped, mesh.Step(0, _models[0]).Outcome);
         Assert.Equal(1, mesh.Nodes[0].Clock);
+        Assert.NotEqual(0, mesh.Nodes[0].Status.SnapshotBytes);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task UpdateSend_twice_replaces_what_is_published_and_keeps_the_fetch_under_way()
+    [Fact]
+    public void UpdateSend_twice_keeps_the_exchange_under_way()
     {
-        var answer = new TaskCompletionSource();
-        int requests = 0;
-        await using var scene = new HostileScene(
-            new HostilePeer(async visit =>
-            {
-                while (true)
-                {
-                    MessageHeader request = await visit.Request();
-                    Interlocked.Increment(ref requests);
-                    await answer.Task;
-                    await visit.Send(Answers.Good(request));
-                }
-            }),
-            o => o with { Timeout = TimeSpan.FromSeconds(30) });
-        scene.Node.UpdateSend(scene.Values, 1);
-        scene.Values.AsSpan().Fill(4);
-        scene.Node.UpdateSend(scene.Values, 1);
-        scene.Node.UpdateSend(scene.Values, 1);
-        using RawClient client = await RawClient.Connect(scene.Port);
-        await client.Send(Frames.Request(MessageType.Fetch, "client", fingerprint: ParameterLayout.Flat(HostileScene.Length).Fingerprint));
-        (MessageHeader header, byte[] body) = await client.Receive();
-        Assert.Equal((3UL, 3d), (header.Sequence, header.Clock));
-        Assert.Equal(Frames.Payload(scene.Values), body);
+        using var mesh = VirtualMesh.Published(_models);
+        mesh.Nodes[0].UpdateSend(_models[0], 1);
 
-        answer.SetResult();
-        UpdateResult result = await Task.Run(() => scene.Node.UpdateWait(scene.Values, 1));
-        Assert.Equal((UpdateOutcome.Averaged, 1), (result.Outcome, Volatile.Read(ref requests)));
-        Assert.All(scene.Values, v => Assert.Equal(3f, v));
+        Assert.Equal(UpdateOutcome.Averaged, mesh.Step(0, _models[0]).Outcome);
+
+        Assert.Equal([3, 3.5f, 4], _models[0]);
+        Assert.Equal(1, mesh.Nodes[0].Peers[0].Exchanges);
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task Cancelling_UpdateWaitAsync_keeps_the_exchange_for_the_next_call()
     {
-        var answer = new TaskCompletionSource();
-        await using var scene = new HostileScene(
-            new HostilePeer(async visit =>
-            {
-                MessageHeader request = await visit.Request();
-                await answer.Task;
-                await visit.Send(Answers.Good(request));
-                await visit.UntilClosed();
-            }),
-            o => o with { Timeout = TimeSpan.FromSeconds(30) });
-        scene.Node.UpdateSend(scene.Values, 1);
-        using (var cancelled = new CancellationTokenSource())
-        {
-            ValueTask<UpdateResult> waiting = scene.Node.UpdateWaitAsync(scene.Values, 1, cancelled.Token);
-            Assert.False(waiting.IsCompleted);
-            await cancelled.CancelAsync();
-            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => waiting.AsTask());
-        }
+        using var mesh = VirtualMesh.Published(_models, Waiting);
+        using var cancellation = new CancellationTokenSource();
+        DpwaConnection node = mesh.Nodes[0];
+        node.UpdateSend(_models[0], 1);
+        ValueTask<UpdateResult> waiting = node.UpdateWaitAsync(_models[0], 1, cancellation.Token);
+
+        mesh.Cluster.After(TimeSpan.Zero, cancellation.Cancel);
+        mesh.Cluster.Run(TimeSpan.Zero);
+
+        Assert.True(waiting.IsCanceled);
 
         // A call that is cancelled before it starts changes nothing either.
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() =>
-            scene.Node.UpdateWaitAsync(scene.Values, 1, new CancellationToken(canceled: true)).AsTask());
-        Assert.All(scene.Values, v => Assert.Equal(1f, v));
-        answer.SetResult();
-        Assert.Equal(UpdateOutcome.Averaged, (await scene.Node.UpdateWaitAsync(scene.Values, 1)).Outcome);
-        Assert.All(scene.Values, v => Assert.Equal(1.5f, v));
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => node.UpdateWaitAsync(_models[0], 1, cancellation.Token).AsTask());
+        Assert.Equal([1, 2, 3], _models[0]);
+        Assert.Equal(UpdateOutcome.Averaged, node.UpdateWait(_models[0], 1).Outcome);
+        Assert.Equal([3, 3.5f, 4], _models[0]);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task A_second_thread_inside_is_told_and_the_first_is_not_disturbed()
+    [Fact]
+    public async Task A_second_caller_is_told_and_the_first_is_not_disturbed()
     {
-        var asked = new TaskCompletionSource();
-        var answer = new TaskCompletionSource();
-        await using var scene = new HostileScene(
-            new HostilePeer(async visit =>
-            {
-                MessageHeader request = await visit.Request();
-                asked.SetResult();
-                await answer.Task;
-                await visit.Send(Answers.Good(request));
-                await visit.UntilClosed();
-            }),
-            o => o with { Timeout = TimeSpan.FromSeconds(30) });
-        scene.Node.UpdateSend(scene.Values, 1);
-        await asked.Task;
-        ValueTask<UpdateResult> waiting = scene.Node.UpdateWaitAsync(scene.Values, 1);
-        Assert.Throws<InvalidOperationException>(() => scene.Node.UpdateSend(scene.Values, 1));
-        Assert.Throws<InvalidOperationException>(() => scene.Node.UpdateWait(scene.Values, 1));
-        answer.SetResult();
+        using var mesh = VirtualMesh.Published(_models, Waiting);
+        DpwaConnection node = mesh.Nodes[0];
+        node.UpdateSend(_models[0], 1);
+        ValueTask<UpdateResult> waiting = node.UpdateWaitAsync(_models[0], 1);
+
+        Assert.Throws<InvalidOperationException>(() => node.UpdateSend(_models[0], 1));
+        Assert.Throws<InvalidOperationException>(() => node.UpdateWait(_models[0], 1));
+
+        mesh.RunUntil(() => waiting.IsCompleted);
         Assert.Equal(UpdateOutcome.Averaged, (await waiting).Outcome);
     }
 
-    [Fact(Timeout = Limit)]
-    public async Task Wrong_arguments_are_told_and_leave_the_connection_usable()
+    [Fact]
+    public void Wrong_arguments_are_told_and_leave_the_connection_usable()
     {
-        await using var mesh = Mesh.Start(2,
-            new DpwaOptions { Method = "dpwa", Interpolation = "loss", Timeout = TimeSpan.FromMinutes(1) });
+        using var mesh = VirtualMesh.Start(2);
         DpwaConnection node = mesh.Nodes[0];
-        float[] values = [1, 2, 3];
         Assert.Throws<ArgumentException>(() => node.UpdateSend([], 1));
-        mesh.Nodes[1].UpdateSend([5, 5, 5], 1);
-        node.UpdateSend(values, 1);
+        mesh.Step(1, _models[1]);
+        node.UpdateSend(_models[0], 1);
         Assert.Throws<ArgumentException>(() => node.UpdateSend(new float[4], 1));
         Assert.Throws<ArgumentException>(() => node.UpdateWait(new float[2], 1));
         Assert.Throws<InvalidOperationException>(() => node.UpdateSend(1));
         Assert.Throws<InvalidOperationException>(() => node.UpdateWait(1));
-        UpdateResult result = await Task.Run(() => node.UpdateWait(values, 1));
-        Assert.Equal((UpdateOutcome.Averaged, 0.5), (result.Outcome, result.Factor));
-        Assert.Equal([3f, 3.5f, 4f], values);
-        Assert.Equal(1, node.Clock);
-    }
+        mesh.Cluster.Run(VirtualMesh.Batch);
 
-    [Fact(Timeout = Limit)]
-    public async Task Values_that_are_not_finite_are_not_published_and_what_was_before_stays()
-    {
-        await using HostileScene scene = await HostileScene.Published();
-        float[] bad = [.. scene.Values];
-        bad[^1] = float.NaN;
-        for (int i = 0; i < 3; i++)
-            scene.Node.UpdateSend(bad, 1);
-        using RawClient client = await RawClient.Connect(scene.Port);
-        await client.Send(Frames.Request(MessageType.Fetch, "client", fingerprint: ParameterLayout.Flat(HostileScene.Length).Fingerprint));
-        (MessageHeader header, byte[] body) = await client.Receive();
-        Assert.Equal((1UL, 1d), (header.Sequence, header.Clock));
-        Assert.Equal(Frames.Payload(scene.Values), body);
-        Assert.Single(scene.Logs.Of(20));
-    }
+        UpdateResult result = node.UpdateWait(_models[0], 1);
 
-    /// <summary>An invalid loss causes one warning, and the training loop continues.</summary>
-    [Fact]
-    public async Task A_useless_loss_ends_the_exchange_of_its_step_only()
-    {
-        var logs = new RecordingLogs();
-        var options =
-            new DpwaOptions { Method = "dpwa", Nodes = [new DpwaNode("w1", "127.0.0.1", 0)], Interpolation = "loss", LoggerFactory = logs };
-        await using var connection = new DpwaConnection("w1", options);
-        connection.UpdateSend([1f, 2f], 1);
-        connection.UpdateSend([3f, 4f], double.NaN);
-        Assert.Equal(UpdateOutcome.Skipped, connection.UpdateWait([3f, 4f], double.NaN).Outcome);
-        connection.UpdateSend([5f, 6f], 1);
-        Assert.Contains(
-            "the loss is NaN, but interpolation 'loss' needs a finite number", Assert.Single(logs.Of(14)), StringComparison.Ordinal);
+        Assert.Equal((UpdateOutcome.Averaged, 0.5, 1), (result.Outcome, result.Factor, node.Status.Round));
+        Assert.Equal([3, 3.5f, 4], _models[0]);
     }
 }

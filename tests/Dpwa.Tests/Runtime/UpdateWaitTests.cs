@@ -9,10 +9,10 @@ namespace Dpwa.Tests.Runtime;
 /// </summary>
 public class UpdateWaitTests
 {
-    private const int Limit = 120_000;
     private const int Length = 10_000;
-    private static readonly DpwaOptions Options =
-        new() { Method = "dpwa", Seed = 1, Transport = TransportChoice.Tcp, TimeProvider = new StandingTime() };
+
+    /// <summary>Only with a pull does <c>UpdateWait</c> wait for the whole exchange.</summary>
+    private static readonly DpwaOptions Options = Mesh.Options with { Method = "dpwa" };
 
     public UpdateWaitTests()
     {
@@ -20,7 +20,7 @@ public class UpdateWaitTests
             Assert.Equal(1, Environment.ProcessorCount);
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task Many_trainers_on_the_thread_pool_of_one_process()
     {
         await using var mesh = Mesh.Published(12, Values, Options);
@@ -29,16 +29,15 @@ public class UpdateWaitTests
         await Eventually.NothingIsLeased(mesh.Nodes);
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task Many_trainers_on_threads_of_their_own()
     {
         await using var mesh = Mesh.Published(6, Values, Options);
-        int[] averaged = await Task.WhenAll(mesh.Nodes.Select((node, i) => Task.Factory.StartNew(
-            () => Train(node, i, steps: 30), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default)));
+        int[] averaged = await Task.WhenAll(mesh.Nodes.Select((node, i) => Mesh.OnAThread(() => Train(node, i, steps: 30))));
         EveryStepIsWell(mesh, averaged, 30);
     }
 
-    [Fact(Timeout = Limit)]
+    [Fact]
     public async Task Many_trainers_that_await()
     {
         await using var mesh = Mesh.Published(12, Values, Options);
@@ -57,7 +56,7 @@ public class UpdateWaitTests
         EveryStepIsWell(mesh, averaged, 20);
     }
 
-    [Theory(Timeout = Limit)]
+    [Theory]
     [InlineData(false)]
     [InlineData(true)]
     public async Task A_trainer_under_a_synchronization_context_of_one_thread(bool awaits)

@@ -64,7 +64,7 @@ public class SketchTests
             new TensorInfo("b", [2], ElementType.Float64, TensorRole.Parameter),
             new TensorInfo("c", [2], ElementType.BFloat16, TensorRole.Parameter),
             new TensorInfo("d", [2], ElementType.Float16, TensorRole.Parameter),
-            new TensorInfo("momentum_buffer of a", [3], ElementType.Float32, TensorRole.Parameter),
+            new TensorInfo("momentum_buffer of a", [3], ElementType.Float32, TensorRole.Momentum),
         ]);
         var snapshot = new Snapshot(layout);
         Write<float>(0, [1, 2, 3]);

@@ -27,8 +27,7 @@ public class StatusTests
         Assert.StartsWith("there are no peers", alone.Reason, StringComparison.Ordinal);
 
         mesh.Nodes[0].AddSamples(32);
-        mesh.Nodes[0].UpdateSend(values, 0.25);
-        Assert.Equal(UpdateOutcome.Averaged, (await Task.Run(() => mesh.Nodes[0].UpdateWait(values, 0.25))).Outcome);
+        Assert.Equal(UpdateOutcome.Averaged, mesh.Step(0, values, loss: 0.25).Outcome);
         NodeStatus second = await Ask(query, withSketch: true);
 
         Assert.Equal((2L, 0.25, 32L, 1L, 0L), (second.Round, second.Loss, second.Samples, second.Averaged, second.Failed));
@@ -45,9 +44,9 @@ public class StatusTests
     }
 
     [Fact]
-    public async Task A_loss_is_reported_from_the_first_batch_on()
+    public void A_loss_is_reported_from_the_first_batch_on()
     {
-        await using var mesh = Mesh.Start(1);
+        using var mesh = VirtualMesh.Start(1);
         DpwaConnection worker = mesh.Nodes[0];
         Assert.Equal((WorkerPhase.Starting, null), (worker.Status.Phase, worker.Status.Loss));
         worker.UpdateSend([1], 0.881);
@@ -58,14 +57,17 @@ public class StatusTests
     }
 
     [Fact]
-    public async Task A_worker_that_has_finished_says_that_it_waits_for_the_others()
+    public void A_worker_that_has_finished_says_that_it_waits_for_the_others()
     {
-        await using var mesh = Mesh.Published(2, i => [i]);
-        Task<MergeResult> first = Task.Run(() => mesh.Nodes[0].FinalMerge([0], 1, TimeSpan.FromSeconds(50)));
-        await Eventually.Is(() => mesh.Nodes[0].Status.Phase == WorkerPhase.Merging, "it waits in the final merge");
-        Assert.Equal(WorkerPhase.Training, mesh.Nodes[1].Status.Phase);
-        await Task.Run(() => mesh.Nodes[1].FinalMerge([1], 1, TimeSpan.FromSeconds(50)));
-        await first;
+        using var mesh = VirtualMesh.Published([[0], [1]]);
+        mesh.Cluster.After(TimeSpan.FromSeconds(5), () =>
+        {
+            Assert.Equal([WorkerPhase.Merging, WorkerPhase.Training], mesh.Nodes.Select(worker => worker.Status.Phase));
+            mesh.Nodes[1].FinalMerge([1], 1);
+        });
+
+        mesh.Nodes[0].FinalMerge([0], 1);
+
         Assert.All(mesh.Nodes, worker => Assert.Equal(WorkerPhase.Merged, worker.Status.Phase));
     }
 
@@ -73,7 +75,7 @@ public class StatusTests
     public async Task The_consensus_distance_is_that_of_the_workers_that_train()
     {
         await using var mesh = Mesh.Published(2, i => [i == 0 ? 1 : 4, 0, 0]);
-        await using var fresh = Mesh.Start(1);
+        await using var fresh = Mesh.Start(1, Mesh.Options with { TimeProvider = new PatientTime() });
         using NodeQuery one = Query(mesh.Nodes[0]), two = Query(mesh.Nodes[1]), three = Query(fresh.Nodes[0]);
         NodeStatus[] all = [await Ask(one, withSketch: true), await Ask(two, withSketch: true), await Ask(three, withSketch: true)];
         Assert.Equal(1.5, ConsensusDistance.Estimate(all)!.Value, 1e-6);
@@ -87,9 +89,9 @@ public class StatusTests
     }
 
     [Fact]
-    public async Task The_last_exchanges_are_kept()
+    public void The_last_exchanges_are_kept()
     {
-        await using var mesh = Mesh.Start(1);
+        using var mesh = VirtualMesh.Start(1);
         float[] values = [1];
         for (int step = 0; step < 600; step++)
         {
@@ -106,7 +108,8 @@ public class StatusTests
     public async Task A_worker_that_was_started_again_is_asked_on_a_new_connection_and_counts_from_1()
     {
         var node = new DpwaNode("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
-        var first = new DpwaConnection("w1", new DpwaOptions { Method = "dpwa", Nodes = [node] });
+        var options = new DpwaOptions { Nodes = [node], TimeProvider = new PatientTime() };
+        var first = new DpwaConnection("w1", options);
         using NodeQuery query = Query(first);
         first.UpdateSend([1], 1);
         first.UpdateWait([1], 1);
@@ -118,7 +121,7 @@ public class StatusTests
         for (int i = 0; i < 2; i++)
             Assert.Equal(FailureKind.Leaving, (await Assert.ThrowsAsync<TransportException>(() => Ask(query))).Failure.Kind);
 
-        await using var second = new DpwaConnection("w1", new DpwaOptions { Method = "dpwa", Nodes = [node] });
+        await using var second = new DpwaConnection("w1", options);
         Assert.True((await Ask(query)).Incarnation > before.Incarnation);
         second.UpdateSend([1], 1);
         second.UpdateWait([1], 1);
@@ -209,7 +212,7 @@ public class StatusTests
 
     private static NodeQuery Query(DpwaNode node)
     {
-        var options = new DpwaOptions { Method = "dpwa", Nodes = [node] };
+        DpwaOptions options = Mesh.Options with { Nodes = [node] };
         return new(new SocketHost(options, identity: null), identity: "", node, options);
     }
 }

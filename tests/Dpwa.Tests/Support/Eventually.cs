@@ -15,6 +15,16 @@ internal static class Eventually
         }
     }
 
+    /// <summary>Blocks until the exchanges of these workers have ended, one worker after the other. Allocates nothing.</summary>
+    public static void Idle(params ReadOnlySpan<DpwaConnection> workers)
+    {
+        foreach (DpwaConnection worker in workers)
+        {
+            for (SpinWait pause = default; !Inside.IsIdle(worker) || Inside.HasBusyLink(worker); pause.SpinOnce())
+                TestContext.Current.CancellationToken.ThrowIfCancellationRequested();
+        }
+    }
+
     /// <summary>Waits until no reader holds a snapshot of these connections.</summary>
     public static Task NothingIsLeased(params DpwaConnection[] connections) =>
         Is(() => !connections.Any(Inside.HoldsLeases), "every lease is given back");

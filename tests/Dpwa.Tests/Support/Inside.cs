@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Averaging;
 using Dpwa.Model;
+using Dpwa.Rpc;
 using Dpwa.Runtime;
 
 namespace Dpwa.Tests.Support;
@@ -22,8 +23,39 @@ internal static class Inside
     /// <summary>Returns the number of connections that the worker still serves.</summary>
     public static int Open(DpwaConnection connection) => RuntimeOf(connection).Worker.Connections.All().Length;
 
+    /// <summary>Returns true if no exchange of the worker is under way, its own or a peer's; otherwise, false.</summary>
+    public static bool IsIdle(DpwaConnection connection) => RuntimeOf(connection).Worker is { Layout: null } or { Exchange.IsIdle: true };
+
+    /// <summary>Returns true if a connection to a peer is in use, as it is for a moment after an exchange; otherwise, false.</summary>
+    public static bool HasBusyLink(DpwaConnection connection)
+    {
+        lock (RuntimeOf(connection).Worker.Gate)
+        {
+            // A query would allocate.
+            foreach (Link link in LinksOf(RuntimeOf(connection).Worker.Connections).Values)
+            {
+                if (!link.IsFree && !link.HasEnded)
+                    return true;
+            }
+        }
+
+        return false;
+    }
+
+    /// <summary>Returns true if a trainer is inside of a call; otherwise, false.</summary>
+    public static bool IsInUse(DpwaConnection connection) => Volatile.Read(ref InUseOf(connection)) != 0;
+
+    /// <summary>Returns the lock that the worker holds while it averages.</summary>
+    public static Lock WriterOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Writer;
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_inUse")]
+    private static extern ref int InUseOf(DpwaConnection connection);
+
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_runtime")]
     private static extern ref WorkerRuntime RuntimeOf(DpwaConnection connection);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_byPeer")]
+    private static extern ref Dictionary<ulong, Link> LinksOf(Connections connections);
 
     // The parameter of the constructor.
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<store>P")]

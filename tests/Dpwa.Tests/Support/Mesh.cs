@@ -1,9 +1,13 @@
 namespace Dpwa.Tests.Support;
 
 /// <summary>A cluster of workers that listen on free TCP ports and know each other.</summary>
+/// <remarks>Use it only for what needs sockets or threads. Tests of behavior use <see cref="VirtualMesh"/>.</remarks>
 internal sealed class Mesh : IAsyncDisposable
 {
     private Mesh(DpwaConnection[] nodes) => Nodes = nodes;
+
+    /// <summary>The default options. Nothing times out, however busy the machine is, and the pace does not select a codec.</summary>
+    public static DpwaOptions Options { get; } = new() { Seed = 1, Transport = TransportChoice.Tcp, TimeProvider = new StandingTime() };
 
     public DpwaConnection[] Nodes { get; }
 
@@ -24,18 +28,31 @@ internal sealed class Mesh : IAsyncDisposable
         for (int i = 0; i < count; i++)
         {
             nodes[i].UpdateSend(values(i), 1);
-            Assert.Equal(UpdateOutcome.NoPeer, nodes[i].UpdateWait(values(i), 1).Outcome);
+            nodes[i].UpdateWait(values(i), 1);
         }
 
         Introduce(nodes);
         return new Mesh(nodes);
     }
 
+    /// <summary>Runs a trainer on a thread of its own, as a process would.</summary>
+    public static Task<T> OnAThread<T>(Func<T> trainer) =>
+        Task.Factory.StartNew(trainer, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+
+    /// <summary>Runs a step of one worker whose batch lasts until the exchange has ended on both sides.</summary>
+    public UpdateResult Step(int index, float[] model, double loss = 1)
+    {
+        Nodes[index].UpdateSend(model, loss);
+        Eventually.Idle(Nodes[index]);
+        Eventually.Idle(Nodes);
+        return Nodes[index].UpdateWait(model, loss);
+    }
+
     public async ValueTask DisposeAsync() => await Task.WhenAll(Nodes.Select(n => n.DisposeAsync().AsTask()));
 
     private static DpwaConnection[] Strangers(int count, DpwaOptions? options)
     {
-        options ??= new DpwaOptions { Method = "dpwa", Seed = 1, Timeout = TimeSpan.FromSeconds(20), Transport = TransportChoice.Tcp };
+        options ??= Options;
         return [.. Enumerable.Range(0, count).Select(i => new DpwaConnection(Address(i).Name, options with { Nodes = [Address(i)] }))];
     }
 

@@ -1,0 +1,107 @@
+using Dpwa.Simulation;
+using Dpwa.Simulation.Network;
+using Dpwa.Tests.Simulation;
+
+namespace Dpwa.Tests.Support;
+
+/// <summary>
+/// The twin of <see cref="Mesh"/> in virtual time, where every run is the same. Worker <c>i</c> is named <c>w{i+1}</c>, and a message
+/// takes 1 ms.
+/// </summary>
+internal sealed class VirtualMesh : IDisposable
+{
+    /// <summary>The duration of a batch. An exchange with a healthy peer is so much shorter that it is not quantized.</summary>
+    public static readonly TimeSpan Batch = TimeSpan.FromMilliseconds(500);
+
+    private readonly List<DpwaConnection> _all = [];
+
+    /// <summary>Creates a cluster in which no worker runs yet.</summary>
+    public VirtualMesh(int count, DpwaOptions? options = null, VirtualNetworkSettings? network = null)
+    {
+        Options = (options ?? new()).Nodes(count);
+        (Cluster, Nodes) = (new(Options, seed: 1, network), new DpwaConnection[count]);
+    }
+
+    public DpwaOptions Options { get; }
+
+    public VirtualCluster Cluster { get; }
+
+    /// <summary>The newest connection of each worker.</summary>
+    public DpwaConnection[] Nodes { get; }
+
+    public static VirtualMesh Start(int count, DpwaOptions? options = null, VirtualNetworkSettings? network = null)
+    {
+        var mesh = new VirtualMesh(count, options, network);
+        for (int i = 0; i < count; i++)
+            mesh.Connect(i);
+        return mesh;
+    }
+
+    /// <summary>Starts a worker for each model. All have taken one step alone, so every exchange finds a peer that is ready.</summary>
+    public static VirtualMesh Published(float[][] models, DpwaOptions? options = null, VirtualNetworkSettings? network = null)
+    {
+        var mesh = new VirtualMesh(models.Length, options, network);
+        for (int i = 0; i < models.Length; i++)
+        {
+            mesh.Connect(i, options: mesh.Options with { Nodes = [mesh.Options.Nodes[i]] }).UpdateSend(models[i], 1);
+            mesh.Nodes[i].UpdateWait(models[i], 1);
+            foreach (DpwaNode peer in mesh.Options.Nodes.Where((_, other) => other != i))
+                mesh.Nodes[i].AddPeer(peer);
+        }
+
+        return mesh;
+    }
+
+    /// <inheritdoc cref="VirtualCluster.Connect"/>
+    public DpwaConnection Connect(int index, IParameterSet? parameters = null, DpwaOptions? options = null)
+    {
+        _all.Add(Nodes[index] = Cluster.Connect(index, parameters, options));
+        return Nodes[index];
+    }
+
+    /// <summary>Runs a step of one worker.</summary>
+    public UpdateResult Step(int index, float[] model, double loss = 1)
+    {
+        Nodes[index].UpdateSend(model, loss);
+        Cluster.Run(Batch);
+        return Nodes[index].UpdateWait(model, loss);
+    }
+
+    /// <summary>Runs a step of all workers at the same time.</summary>
+    public UpdateResult[] Step(float[][] models)
+    {
+        for (int i = 0; i < models.Length; i++)
+            Nodes[i].UpdateSend(models[i], 1);
+        Cluster.Run(Batch);
+        return [.. models.Select((model, i) => Nodes[i].UpdateWait(model, 1))];
+    }
+
+    /// <summary>Makes a blocking call for several workers at the same time. Each begins while the one before waits.</summary>
+    public T[] Together<T>(int[] workers, Func<int, T> call)
+    {
+        var results = new T[workers.Length];
+        foreach ((int place, int worker) in workers.Index())
+            Cluster.After(TimeSpan.Zero, () => results[place] = call(worker));
+        Cluster.Run(TimeSpan.Zero);
+        return results;
+    }
+
+    /// <summary>Runs the simulation up to the event after which a condition holds, and returns how long that took.</summary>
+    public TimeSpan RunUntil(Func<bool> condition)
+    {
+        TimeSpan start = Cluster.Now;
+        while (!condition())
+            Assert.True(Cluster.RunNext(), "the simulation has no more events");
+        return Cluster.Now - start;
+    }
+
+    /// <summary>Checks that no reader holds a snapshot of a running worker, once the last messages have arrived.</summary>
+    public void AssertNothingIsLeased()
+    {
+        Cluster.Run(Batch);
+        Assert.DoesNotContain(Nodes.Where((_, i) => Cluster.Host(i) is { IsDown: false }), Inside.HoldsLeases);
+    }
+
+    /// <summary>The meter of the process would otherwise keep the workers, and report them to other tests.</summary>
+    public void Dispose() => _all.ForEach(connection => connection.Dispose());
+}
