@@ -1,18 +1,22 @@
+using System.Net;
+using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
 using BenchmarkDotNet.Attributes;
+using Dpwa.Runtime;
+using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Benchmarks;
 
 /// <summary>
-/// A whole step of a worker that averages with a peer: publish, request, send, receive, verify, average. The model has
-/// 1 MB, and both workers run in this process. The baseline is only the passes over the parameters.
+/// A whole exchange of the default method: offer, swap, verify, average, and the update of both models. The model has 1 MB, and both
+/// workers run in this process. The baseline is three copies of the parameters.
 /// </summary>
 public class ExchangeBenchmarks
 {
     private const int Elements = 1 << 18;
 
     private readonly float[] _mine = new float[Elements];
-    private readonly float[] _copy = new float[Elements];
+    private readonly float[] _theirs = new float[Elements];
     private DpwaConnection[] _nodes = [];
 
     [GlobalSetup(Target = nameof(Tcp))]
@@ -33,7 +37,7 @@ public class ExchangeBenchmarks
     public void Copies()
     {
         for (int i = 0; i < 3; i++)
-            _mine.CopyTo(_copy, 0);
+            _mine.CopyTo(_theirs, 0);
     }
 
     [Benchmark]
@@ -44,9 +48,12 @@ public class ExchangeBenchmarks
 
     private UpdateOutcome Step()
     {
-        // A worker averages with each snapshot only once, so the peer must publish a new one.
-        _nodes[1].UpdateSend(_mine, 1);
         _nodes[0].UpdateSend(_mine, 1);
+
+        // A training step would run here. Polling with UpdateWait would add passes over the parameters.
+        while (!RuntimeOf(_nodes[0]).Worker.Exchange.IsIdle || !RuntimeOf(_nodes[1]).Worker.Exchange.IsIdle)
+            Thread.Yield();
+        _nodes[1].UpdateWait(_theirs, 1);
         UpdateResult result = _nodes[0].UpdateWait(_mine, 1);
         return result.Outcome == UpdateOutcome.Averaged
             ? result.Outcome
@@ -57,8 +64,17 @@ public class ExchangeBenchmarks
     private void Start(ClusterKeySource? key)
     {
         DpwaNode[] names = [new("w1", "127.0.0.1", 0), new("w2", "127.0.0.1", 0)];
-        DpwaOptions options =
-            new() { Method = "dpwa", Seed = 1, Timeout = TimeSpan.FromSeconds(20), Transport = TransportChoice.Tcp, ClusterKey = key };
+        var options = new DpwaOptions
+        {
+            Seed = 1,
+            Timeout = TimeSpan.FromSeconds(20),
+            Transport = TransportChoice.Tcp,
+            Codec = PayloadCodec.Float32,
+            ClusterKey = key,
+
+            // Otherwise, the library would warn that nothing is learned.
+            LoggerFactory = new LoggerFactory(),
+        };
         _nodes = [.. names.Select(n => new DpwaConnection(n.Name, options with { Nodes = [n] }))];
         foreach (DpwaConnection node in _nodes)
         {
@@ -66,12 +82,10 @@ public class ExchangeBenchmarks
             node.UpdateWait(_mine, 1);
         }
 
-        int port = _nodes[1].ListenEndPoint switch
-        {
-            System.Net.IPEndPoint ip => ip.Port,
-            System.Net.DnsEndPoint dns => dns.Port,
-            _ => throw new InvalidOperationException("an end point without a port"),
-        };
-        _nodes[0].AddPeer(names[1] with { Port = port });
+        for (int i = 0; i < 2; i++)
+            _nodes[1 - i].AddPeer(names[i] with { Port = ((IPEndPoint)_nodes[i].ListenEndPoint).Port });
     }
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_runtime")]
+    private static extern ref WorkerRuntime RuntimeOf(DpwaConnection connection);
 }

@@ -28,9 +28,10 @@ class Runs:
     def add(self, contender, megabytes, workers, round_, result):
         self.results.append({"contender": contender, "megabytes": megabytes, "workers": workers, "round": round_, **result})
 
-    def ours(self, name, megabytes, workers, *options):
+    def ours(self, name, megabytes, workers, *options, train_ms=0):
+        """The pull, because a step waits for it as for an all-reduce."""
         command = [*shlex.split(self.chosen.ours), "--size", f"{megabytes}MB", "--tensors", "60", "--workers", str(workers),
-                   "--steps", str(self.steps(megabytes)), *options, "--json"]
+                   "--steps", str(self.steps(megabytes)), "--method", "dpwa", "--train-ms", str(train_ms), *options, "--json"]
         return self.start(name, command)
 
     def mpi(self, megabytes, workers):
@@ -95,7 +96,7 @@ def measure(runs, chosen, keep):
                 ]
                 if workers == PAIR:
                     for transport, name in TRANSPORTS.items():
-                        contenders.append((f"{name}, training", lambda t=transport: runs.ours(f"{t}, training", mb, workers, "--transport", t, "--train-ms", str(TRAIN_MS))))
+                        contenders.append((f"{name}, training", lambda t=transport: runs.ours(f"{t}, training", mb, workers, "--transport", t, train_ms=TRAIN_MS)))
                 for name, start in contenders:
                     if name.split(",")[0] not in chosen.skip and (not chosen.only or name in chosen.only):
                         result = start()

@@ -9,9 +9,9 @@ public sealed class BenchTests : CommandTest
     private static readonly string[] Small = ["--size", "400kB", "--tensors", "7", "--steps", "6"];
 
     [Theory(Timeout = TestLimits.Milliseconds)]
-    [InlineData("tcp", "float32", 400_000, "dpwa", "--workers", "3", "--transport", "tcp")]
-    [InlineData("tcp", "difference", 50_000, "ad-psgd", "--method", "ad-psgd", "--codec", "difference", "--train-ms", "50")]
-    [InlineData("shared_memory", "float32", 400_000, "ad-psgd", "--method", "ad-psgd", "--train-ms", "50", "--transport", "shared_memory")]
+    [InlineData("tcp", "float32", 400_000, "dpwa", "--method", "dpwa", "--train-ms", "0", "--workers", "3", "--transport", "tcp")]
+    [InlineData("tcp", "difference", 50_000, "ad-psgd", "--codec", "difference", "--train-ms", "10")]
+    [InlineData("shared_memory", "float32", 400_000, "ad-psgd", "--train-ms", "10", "--transport", "shared_memory")]
     public async Task Programs_find_every_figure_that_they_rely_on(
         string transport, string codec, int bytes, string method, params string[] options)
     {
@@ -22,10 +22,7 @@ public sealed class BenchTests : CommandTest
         Assert.Equal((transport, codec, method), (Text("transport"), Text("codec"), Text("method")));
         Assert.Equal((400_000, 7, 6), (Number("bytes"), Number("tensors"), Number("steps")));
         Assert.InRange(Number("payload_bytes"), bytes, 1.1 * bytes);
-
-        // With training, a pull is measured twice: without training, and with it.
-        int parts = method == "dpwa" && Number("train_ms") > 0 ? 2 : 1;
-        Assert.Equal(parts * 6 * Number("workers"), Number("measured_exchanges") + Number("failed_exchanges"));
+        Assert.Equal(6 * Number("workers"), Number("measured_exchanges"));
         foreach (string name in new[] { "exchange_ms", "blocked_ms", "lost_ms" })
             Assert.True(
                 answer.GetProperty(name).GetProperty("median").GetDouble() <= answer.GetProperty(name).GetProperty("p99").GetDouble(),
@@ -44,8 +41,9 @@ public sealed class BenchTests : CommandTest
         await using DpwaProcess dpwa = await DpwaProcess.RunAsync(Folder.Location, ["bench", .. Small]);
 
         Assert.Equal(0, dpwa.ExitCode);
-        Assert.Contains("2 workers exchange 400.0 kB in 7 tensors", dpwa.OutputText);
-        Assert.Matches(@"\| exchange +\| +[\d.]+ ms \| +[\d.]+ ms \|", dpwa.OutputText);
+        Assert.Contains("2 workers exchange 400.0 kB in 7 tensors: method ad-psgd", dpwa.OutputText);
+        foreach (string row in new[] { "exchange in the background", "training blocked", "step takes longer by" })
+            Assert.Matches($@"\| {row} +\| +-?[\d.,]+ ms \| +-?[\d.,]+ ms \|", dpwa.OutputText);
     }
 
     [Theory(Timeout = TestLimits.Milliseconds)]
@@ -54,7 +52,7 @@ public sealed class BenchTests : CommandTest
     public async Task When_a_worker_or_the_command_ends_no_other_worker_stays(string signal, bool isWorker)
     {
         TestLimits.NeedsLinux();
-        await using DpwaProcess dpwa = StartDpwa("bench", "--size", "4MB", "--steps", "100000", "--train-ms", "100");
+        await using DpwaProcess dpwa = StartDpwa("bench", "--size", "4MB", "--steps", "100000");
         int[] workers = await Children.WaitAsync(dpwa.Id, 2, "--worker");
 
         await Signals.SendAsync(signal, isWorker ? workers[1] : dpwa.Id);

@@ -61,7 +61,7 @@ public sealed class CommandLineTests : CommandTest
     [InlineData("--workers must", "bench", "--workers", "1")]
     [InlineData("pigeon", "bench", "--transport", "pigeon")]
     [InlineData("--codec cannot be combined", "bench", "--transport", "shared_memory", "--codec", "difference")]
-    [InlineData("--train-ms", "bench", "--method", "ad-psgd")]
+    [InlineData("--train-ms 0 requires --method dpwa", "bench", "--train-ms", "0")]
     [InlineData("--set fetch_probabilty=1: ", "simulate", "--set", "fetch_probabilty=1")]
     [InlineData("--set seed=5: use the option --seed", "simulate", "--set", "seed=5")]
     [InlineData("--set tls=certs: tls has no effect in a simulation", "simulate", "--set", "tls=certs")]

@@ -46,7 +46,7 @@ internal sealed class BenchReport(BenchSettings settings, IReadOnlyList<List<Ste
     public int MeasuredExchanges => _all.Sum(part => part.Step.Count);
     public int FailedExchanges => _all.Sum(part => part.Failed);
     public string? LastFailure => _all.Select(part => part.LastFailure).LastOrDefault(failure => failure is not null);
-    public Spread? ExchangeMs => Spread.Of(_first.SelectMany(part => part.Blocked));
+    public Spread? ExchangeMs => Spread.Of(_first.SelectMany(part => settings.IsBackground ? part.Transfer : part.Blocked));
     public Spread? BlockedMs => Spread.Of(_last.SelectMany(part => part.Blocked));
     public Spread? LostMs => Spread.Of(_last.SelectMany(Lost));
     public double CpuMs => Median(_last.SelectMany(part => part.Cpu)) - Median(_last.SelectMany(part => part.CpuAlone));
@@ -59,9 +59,9 @@ internal sealed class BenchReport(BenchSettings settings, IReadOnlyList<List<Ste
         IAnsiConsole console = Screen.Create();
         console.WriteLine(
             $"{Workers} workers exchange {Numbers.Bytes(Bytes)} in {Screen.Plural(Tensors, "tensor")}: "
-            + $"method {Method}, transport {Transport}, codec {Codec}");
+            + $"method {Method}, transport {Transport}, codec {Codec}" + (TrainMs > 0 ? $", steps of {TrainMs} ms" : ""));
         Table table = Screen.Table("per step", "median", "99 %");
-        if (!settings.IsBackground) Add("exchange", ExchangeMs);
+        Add(settings.IsBackground ? "exchange in the background" : "exchange", ExchangeMs);
         if (TrainMs > 0) Add("training blocked", BlockedMs);
         if (TrainMs > 0) Add("step takes longer by", LostMs);
         table.AddRow("CPU time", $"{Numbers.Show(CpuMs)} ms");

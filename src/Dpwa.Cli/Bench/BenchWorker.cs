@@ -133,11 +133,7 @@ internal sealed class BenchWorker(BenchSettings settings, int index)
                 {
                     measures.Step.Add(whole);
                     measures.Blocked.Add(blocked);
-
-                    // Through shared memory, the averaging itself reads the peer's parameters.
-                    TimeSpan transfer = result.Transfer == TimeSpan.Zero && !settings.IsBackground ? result.Waited : result.Transfer;
-                    if (transfer > TimeSpan.Zero) measures.Transfer.Add(transfer.TotalMilliseconds);
-                    measures.PayloadBytes = Math.Max(measures.PayloadBytes, result.Bytes);
+                    NoteTransfer(result);
                 }
                 else
                 {
@@ -150,7 +146,18 @@ internal sealed class BenchWorker(BenchSettings settings, int index)
 
             measures.AllocatedBytes.Add((GC.GetTotalAllocatedBytes(precise: true) - allocated) / (double)steps);
             measures.Cpu.Add((Environment.CpuUsage.TotalTime - cpu).TotalMilliseconds / steps);
+
+            // An exchange in the background may take longer than all these steps, but the report needs at least one.
+            while (measures.Transfer.Count == 0) NoteTransfer(Step(connection, trainingRounds).Result);
             measures.Received += connection.Peers.Sum(peer => peer.Exchanges) - received;
+        }
+
+        void NoteTransfer(UpdateResult result)
+        {
+            // Through shared memory, the averaging of a pull itself reads the peer's parameters.
+            TimeSpan transfer = result.Transfer == TimeSpan.Zero && !settings.IsBackground ? result.Waited : result.Transfer;
+            if (transfer > TimeSpan.Zero) measures.Transfer.Add(transfer.TotalMilliseconds);
+            measures.PayloadBytes = Math.Max(measures.PayloadBytes, result.Bytes);
         }
 
         void TrainAlone(int steps)

@@ -13,13 +13,13 @@ internal sealed class BenchCommand : DpwaCommand
     private readonly Option<int> _workers = Value("--workers", "N", "The number of workers on this machine.", 2).AtLeast(2);
     private readonly Option<string> _method = Choice(
         "--method",
-        "dpwa: every step pulls and waits. ad-psgd: exchanges run in the background of a training step (--train-ms).",
-        "dpwa", "dpwa", "ad-psgd");
+        "ad-psgd: exchanges run in the background of a training step. dpwa: every step pulls and waits.",
+        "ad-psgd", "ad-psgd", "dpwa");
     private readonly Option<string> _transport = Choice("--transport", "The transport.", "auto", "auto", "shared_memory", "tcp");
     private readonly Option<string> _codec =
         Choice("--codec", "What crosses a network: whole models, or their difference.", "float32", "float32", "difference");
     private readonly Option<double> _trainMs =
-        Value("--train-ms", "MS", "The duration of a training step, which keeps the CPU busy.", 0.0).AtLeast(0).AtMost(3_600_000);
+        Value("--train-ms", "MS", "The duration of a training step, which keeps the CPU busy.", 100.0).AtLeast(0).AtMost(3_600_000);
     private readonly Option<int> _steps =
         Value("--steps", "N", "The number of steps that each worker measures, after a warm-up.", 50).AtLeast(1).AtMost(100_000);
     private readonly Option<bool> _json = JsonOption();
@@ -31,7 +31,7 @@ internal sealed class BenchCommand : DpwaCommand
             "Measures how long exchanges between workers on this machine take, and how much they slow down training.",
             "dpwa bench",
             "dpwa bench --size 200MB --workers 4 --transport tcp --json",
-            "dpwa bench --method ad-psgd --train-ms 100")
+            "dpwa bench --method dpwa --train-ms 0")
     {
         _all = all;
         AddOptions(_size, _tensors, _workers, _method, _transport, _codec, _trainMs, _steps, _json, _worker);
@@ -45,10 +45,9 @@ internal sealed class BenchCommand : DpwaCommand
             bool isShared = result.GetResult(_transport) is { Tokens: [{ Value: "shared_memory" }] };
             if (isShared && result.GetResult(_codec) is { Tokens: [{ Value: not "float32" }] })
                 result.AddError("--codec cannot be combined with --transport shared_memory, which encodes nothing.");
-            if (result.GetValue(_codec) == "difference" && result.GetValue(_method) != "ad-psgd")
+            bool isPull = result.GetResult(_method) is { Tokens: [{ Value: "dpwa" }] };
+            if (isPull && result.GetResult(_codec) is { Tokens: [{ Value: "difference" }] })
                 result.AddError("--codec difference requires --method ad-psgd, whose workers send each other their difference.");
-            if (result.GetResult(_method) is { Tokens: [{ Value: "ad-psgd" }] } && !(result.GetValue(_trainMs) > 0))
-                result.AddError("--method ad-psgd requires --train-ms, because its exchanges run in the background of training.");
         });
     }
 
@@ -81,6 +80,8 @@ internal sealed class BenchCommand : DpwaCommand
 
     private static void ThrowIfUnfit(BenchSettings settings)
     {
+        if (settings is { IsBackground: true, TrainMs: 0 })
+            throw new LaunchException("--train-ms 0 requires --method dpwa, because ad-psgd exchanges in the background of training.");
         if (settings.Bytes / sizeof(float) < settings.Tensors)
             throw new LaunchException($"{settings.Bytes} bytes are too few for {settings.Tensors} tensors. Change --size or --tensors.");
 
