@@ -27,7 +27,7 @@ internal static class MessageChecks
             throw new TransportException(IdentityFailures.Found(from.Remote, IdentityFault.OtherSender, name));
         }
 
-        if (header.BodyLength > 0 && (header.Type == MessageType.Refusal || header.Type.IsQuestion()))
+        if (header.BodyLength > 0 && (header.Type is MessageType.Refusal or MessageType.Accepted || header.Type.IsQuestion()))
             throw Wrong(FailureKind.Protocol, $"sent a body of {header.BodyLength:N0} bytes where none belongs");
         if (!(double.IsFinite(header.Clock) && header.Clock >= 0))
             throw Wrong(FailureKind.BadState, $"has the clock {header.Clock}, which is not a finite number ≥ 0");
@@ -45,6 +45,8 @@ internal static class MessageChecks
             return OfRefusal(link, RefusalReason.OtherCluster);
         if (question.Receiver != 0 && link.Theirs.Sender != question.Receiver)
             return OfRefusal(link, RefusalReason.OtherNode);
+        if (link.Theirs.Type == MessageType.Accepted && link.Theirs.Fingerprint != question.Fingerprint)
+            return OfRefusal(link, RefusalReason.OtherModel);
         return link.Theirs.Request == question.Request && link.Theirs.Type.Answers(question.Type)
             ? default
             : new(FailureKind.Protocol, $"{link.PeerName} sent an unexpected answer");
