@@ -32,7 +32,6 @@ public class FuzzTests
         string text = Settings.Write(
             new DpwaOptions
             {
-                Method = "dpwa",
                 Nodes = [new("w1", "a", 1)],
                 ExchangeDeadline = TimeSpan.FromMinutes(1),
                 Seed = 1,

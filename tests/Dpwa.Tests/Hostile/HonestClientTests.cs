@@ -7,62 +7,87 @@ namespace Dpwa.Tests.Hostile;
 /// <summary>Tests the response to each request, with a client that only relies on docs/protocol.md.</summary>
 public class HonestClientTests
 {
-    private static readonly ulong Fingerprint = ParameterLayout.Flat(HostileScene.Length).Fingerprint;
+    private static readonly ulong Fingerprint = ParameterLayout.Flat(Answers.Length).Fingerprint;
 
     [Fact]
     public async Task A_fetch_is_answered_with_the_snapshot_and_its_state()
     {
-        await using HostileScene scene = await HostileScene.Published();
-        scene.Node.UpdateSend(scene.Values, loss: 0.25);
-        (MessageHeader header, byte[] body) = await Ask(scene, Request(MessageType.Fetch) with { Request = 99 });
+        await using AttackedWorker worker = await AttackedWorker.Published();
+        worker.Node.UpdateSend(worker.Values, loss: 0.25);
+        worker.Values[0] = 5;
+        worker.Node.UpdateWait(worker.Values, loss: 0.25);
+        (MessageHeader header, byte[] body) = await Ask(worker, Request(MessageType.Fetch) with { Request = 99 });
 
         Assert.Equal(
-            (MessageType.Snapshot, 99UL, 2UL, 2d, 0.25, 1d),
-            (header.Type, header.Request, header.Sequence, header.Clock, header.Loss, header.Weight));
+            (MessageType.Snapshot, 99UL, 2d, 0.25, 1d),
+            (header.Type, header.Request, header.Clock, header.Loss, header.Weight));
         Assert.Equal(
             (MessageHeader.IdOf("w1"), MessageHeader.IdOf("client"), MessageHeader.IdOf("")),
             (header.Sender, header.Receiver, header.Cluster));
         Assert.Equal((Fingerprint, 0u), (header.Fingerprint, header.Flags));
         Assert.NotEqual(0UL, header.Incarnation);
-        Assert.Equal(Frames.Payload(scene.Values), body);
-        await Eventually.NothingIsLeased(scene.Node);
+        Assert.Equal(Frames.Payload(worker.Values), body);
+        await Eventually.NothingIsLeased(worker.Node);
+    }
+
+    [Fact]
+    public async Task An_offer_is_accepted_and_the_models_are_swapped_and_averaged()
+    {
+        await using AttackedWorker worker = await AttackedWorker.Published();
+        worker.Node.AddPeer(new DpwaNode("client", "127.0.0.1", 1));
+        using RawClient client = await RawClient.Connect(worker.Port);
+        MessageHeader answer = await client.Ask(Request(MessageType.Offer) with { Flags = (uint)ExchangeKind.Swap, Request = 99 });
+        Assert.Equal((MessageType.Accepted, 99UL, Fingerprint), (answer.Type, answer.Request, answer.Fingerprint));
+
+        byte[] mine = Answers.Model(Answers.Values), theirs = Answers.Model(worker.Values);
+        await client.Send(mine);
+        Assert.Equal(theirs, await client.Exactly(theirs.Length));
+        await client.Send(theirs.AsMemory(^MessageHeader.TrailerSize));
+        Assert.Equal(mine[^MessageHeader.TrailerSize..], await client.Exactly(MessageHeader.TrailerSize));
+
+        await Eventually.Is(() => worker.Node.UpdateWait(worker.Values, 1).Outcome == UpdateOutcome.Averaged, "the worker has averaged");
+        Assert.All(worker.Values, value => Assert.Equal(1.5f, value));
     }
 
     [Fact]
     public async Task A_layout_request_is_answered_with_the_layout()
     {
-        await using HostileScene scene = await HostileScene.Published();
-        (MessageHeader header, byte[] body) = await Ask(scene, Request(MessageType.LayoutRequest));
+        await using AttackedWorker worker = await AttackedWorker.Published();
+        (MessageHeader header, byte[] body) = await Ask(worker, Request(MessageType.LayoutRequest));
         Assert.Equal(MessageType.Layout, header.Type);
         Assert.True(ParameterLayout.TryDecode(body, out ParameterLayout? layout));
-        Assert.Equal(ParameterLayout.Flat(HostileScene.Length), layout);
+        Assert.Equal(ParameterLayout.Flat(Answers.Length), layout);
     }
 
     [Fact]
     public async Task A_ping_is_answered_with_the_name_before_anything_is_published()
     {
-        await using var scene = new HostileScene(evil: null);
-        (MessageHeader header, byte[] body) = await Ask(scene, Request(MessageType.Ping));
+        await using var worker = new AttackedWorker();
+        (MessageHeader header, byte[] body) = await Ask(worker, Request(MessageType.Ping));
         Assert.Equal((MessageType.Pong, "w1", 0UL), (header.Type, Encoding.UTF8.GetString(body), header.Fingerprint));
     }
 
     [Theory]
+    [InlineData(MessageType.Offer)]
     [InlineData(MessageType.Fetch)]
     [InlineData(MessageType.LayoutRequest)]
     public async Task Before_the_first_step_a_worker_is_not_ready(object type)
     {
-        await using var scene = new HostileScene(evil: null);
-        await IsRefused(scene, Request((MessageType)type), RefusalReason.NotReady);
+        await using var worker = new AttackedWorker();
+        await IsRefused(worker, Request((MessageType)type), RefusalReason.NotReady);
     }
 
-    [Fact]
-    public async Task Requests_for_another_worker_are_rejected_with_the_reason()
+    [Theory]
+    [InlineData(MessageType.Offer)]
+    [InlineData(MessageType.Fetch)]
+    public async Task Requests_for_another_worker_are_rejected_with_the_reason(object type)
     {
-        await using HostileScene scene = await HostileScene.Published();
-        using RawClient client = await RawClient.Connect(scene.Port);
-        await IsRefused(scene, Request(MessageType.Fetch) with { Fingerprint = 1 }, RefusalReason.OtherModel, client);
-        await IsRefused(scene, Request(MessageType.Fetch) with { Cluster = 1 }, RefusalReason.OtherCluster, client);
-        await IsRefused(scene, Request(MessageType.Fetch) with { Receiver = 1 }, RefusalReason.OtherNode, client);
+        await using AttackedWorker worker = await AttackedWorker.Published();
+        using RawClient client = await RawClient.Connect(worker.Port);
+        MessageHeader request = Request((MessageType)type);
+        await IsRefused(worker, request with { Fingerprint = 1 }, RefusalReason.OtherModel, client);
+        await IsRefused(worker, request with { Cluster = 1 }, RefusalReason.OtherCluster, client);
+        await IsRefused(worker, request with { Receiver = 1 }, RefusalReason.OtherNode, client);
         await client.Send(Request(MessageType.Fetch));
         Assert.Equal(MessageType.Snapshot, (await client.Receive()).Header.Type);
     }
@@ -70,11 +95,11 @@ public class HonestClientTests
     [Fact]
     public async Task A_worker_that_shuts_down_tells_every_client()
     {
-        HostileScene scene = await HostileScene.Published();
-        using RawClient client = await RawClient.Connect(scene.Port);
+        AttackedWorker worker = await AttackedWorker.Published();
+        using RawClient client = await RawClient.Connect(worker.Port);
         await client.Send(Request(MessageType.Ping));
         Assert.Equal(MessageType.Pong, (await client.Receive()).Header.Type);
-        await scene.DisposeAsync();
+        await worker.DisposeAsync();
         (MessageHeader header, _) = await client.Receive();
         Assert.Equal((MessageType.Goodbye, MessageHeader.IdOf("w1")), (header.Type, header.Sender));
         await client.UntilClosed();
@@ -82,16 +107,16 @@ public class HonestClientTests
 
     private static MessageHeader Request(MessageType type) => Frames.Request(type, "client", fingerprint: Fingerprint);
 
-    private static async Task<(MessageHeader Header, byte[] Body)> Ask(HostileScene scene, MessageHeader request)
+    private static async Task<(MessageHeader Header, byte[] Body)> Ask(AttackedWorker worker, MessageHeader request)
     {
-        using RawClient client = await RawClient.Connect(scene.Port);
+        using RawClient client = await RawClient.Connect(worker.Port);
         await client.Send(request);
         return await client.Receive();
     }
 
-    private static async Task IsRefused(HostileScene scene, MessageHeader request, RefusalReason reason, RawClient? client = null)
+    private static async Task IsRefused(AttackedWorker worker, MessageHeader request, RefusalReason reason, RawClient? client = null)
     {
-        using RawClient? own = client is null ? await RawClient.Connect(scene.Port) : null;
+        using RawClient? own = client is null ? await RawClient.Connect(worker.Port) : null;
         client ??= own!;
         await client.Send(request);
         MessageHeader header = (await client.Receive()).Header;

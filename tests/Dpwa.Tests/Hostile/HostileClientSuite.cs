@@ -1,5 +1,6 @@
 using System.Text;
 using Dpwa.Protocol;
+using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Hostile;
@@ -10,10 +11,12 @@ namespace Dpwa.Tests.Hostile;
 public abstract class HostileClientSuite
 {
     private const int Large = 4_000_000;
-    private static readonly ulong Fingerprint = ParameterLayout.Flat(HostileScene.Length).Fingerprint;
-    private static readonly byte[] Fetch = Frames.Of(Frames.Request(MessageType.Fetch, "client", fingerprint: Fingerprint));
+    private static readonly ulong Fingerprint = ParameterLayout.Flat(Answers.Length).Fingerprint;
+    private static readonly MessageHeader OfferHeader =
+        Frames.Request(MessageType.Offer, "client", fingerprint: Fingerprint) with { Flags = (uint)ExchangeKind.Swap };
+    private static readonly byte[] Offer = Frames.Of(OfferHeader);
 
-    private protected virtual Task<RawClient> Connect(HostileScene scene) => RawClient.Connect(scene.Port);
+    private protected virtual Task<RawClient> Connect(AttackedWorker worker) => RawClient.Connect(worker.Port);
 
     protected virtual DpwaOptions Secure(DpwaOptions options) => options;
 
@@ -23,10 +26,10 @@ public abstract class HostileClientSuite
     [InlineData("version 0", "Protocol", "uses version 0 of the protocol")]
     [InlineData("damage", "Checksum", "")]
     public Task A_client_that_sends_no_request_is_rejected(string what, string kind, string text) =>
-        IsTurnedAway(client => client.Send(what switch
+        IsRejected(client => client.Send(what switch
         {
-            "version 0" => Frames.Changed(Fetch, bytes => bytes[4] = 0),
-            "damage" => [.. Fetch[..20], (byte)~Fetch[20], .. Fetch[21..]],
+            "version 0" => Frames.Changed(Offer, bytes => bytes[4] = 0),
+            "damage" => [.. Offer[..20], (byte)~Offer[20], .. Offer[21..]],
             _ => Encoding.ASCII.GetBytes(what.PadRight(200)),
         }), kind, text);
 
@@ -36,65 +39,91 @@ public abstract class HostileClientSuite
     [Theory]
     [InlineData(1UL)]
     [InlineData(ulong.MaxValue)]
-    public Task A_request_that_announces_a_body_is_rejected(ulong length) =>
-        IsTurnedAway(
-            client => client.Send(Frames.Changed(Fetch, bytes => BitConverter.TryWriteBytes(bytes.AsSpan(112), length))),
-            "Protocol",
-            "where none belongs");
+    public Task A_request_that_announces_a_body_is_rejected(ulong length)
+    {
+        byte[] request = new byte[MessageHeader.Size];
+        (OfferHeader with { BodyLength = length }).Write(request);
+        return IsRejected(client => client.Send(request), "Protocol", "where none belongs");
+    }
 
     [Fact]
     public Task Parameters_that_nobody_asked_for_are_rejected() =>
-        IsTurnedAway(
+        IsRejected(
             client => client.Send(Frames.Request(MessageType.Snapshot, "client", fingerprint: Fingerprint), Frames.Payload(Answers.Values)),
             "Protocol",
             "sent an unexpected message");
 
-    [Fact]
-    public Task A_client_that_sends_nothing_is_disconnected_after_the_timeout() =>
-        IsTurnedAway(_ => Task.CompletedTask, "TimedOut", "sent no complete request", HostileScene.Impatient);
-
     /// <summary>In the Python library dpwa, a client that sent half a message blocked everyone.</summary>
     [Theory]
+    [InlineData(0, false)]
     [InlineData(1, false)]
-    [InlineData(127, false)]
+    [InlineData(MessageHeader.Size - 1, false)]
     [InlineData(30, true)]
-    public Task A_client_that_sends_half_a_request_is_disconnected_after_the_timeout(int length, bool afterWholeOne) => IsTurnedAway(
-        async client =>
+    public async Task A_client_that_sends_no_complete_request_is_disconnected_after_the_timeout(int length, bool afterWholeOne)
+    {
+        await using AttackedWorker worker = await Scene();
+        using RawClient client = await Connect(worker);
+        ManualTimer timeout = await worker.Time.RunningTimerAsync();
+        if (afterWholeOne)
         {
-            if (afterWholeOne)
-                await client.Ask(Request(HostileScene.Length));
-            await client.Send(Fetch.AsMemory(0, length));
-        },
-        "TimedOut", afterWholeOne ? "was too slow" : "sent no complete request", HostileScene.Impatient);
+            await client.Ask(Fetch(Answers.Length));
+            await Eventually.Is(() => timeout.Due is null, "the connection is idle");
+        }
+
+        await client.Send(Offer.AsMemory(0, length));
+        await worker.GoesOn();
+        await timeout.ExpireAsync();
+        await client.UntilClosed();
+        Assert.Matches($@"\(TimedOut\).*{(afterWholeOne ? "was too slow" : "sent no complete request")}", await worker.OfClient());
+    }
+
+    /// <summary>The client is a member here, because a worker accepts no offer of a stranger.</summary>
+    [Theory]
+    [InlineData("stalls")]
+    [InlineData("resets")]
+    public async Task A_peer_that_sends_half_its_model_changes_nothing(string then)
+    {
+        await using AttackedWorker worker = await Scene();
+        worker.Node.AddPeer(new DpwaNode("client", "127.0.0.1", 1));
+        using RawClient client = await Connect(worker);
+        ManualTimer timeout = await worker.Time.RunningTimerAsync();
+        Assert.Equal(MessageType.Accepted, (await client.Ask(OfferHeader)).Type);
+        await client.Send(Answers.Model(Answers.Values).AsMemory(0, 200));
+        if (then == "resets")
+            client.Reset();
+        else
+            await timeout.ExpireAsync();
+        await Eventually.Is(() => Inside.Open(worker.Node) == 0, "the connection is gone");
+        await worker.GoesOn();
+    }
 
     [Fact]
     public async Task A_client_that_resets_its_connection_is_not_logged()
     {
-        await using HostileScene scene = await Scene();
+        await using AttackedWorker worker = await Scene();
         for (int i = 0; i < 5; i++)
         {
-            using RawClient client = await Connect(scene);
-            await client.Send(Fetch);
+            using RawClient client = await Connect(worker);
+            await client.Send(Fetch(Answers.Length));
             client.Reset();
         }
 
-        await scene.GoesOn();
-        Assert.Empty(scene.Logs.Of(13));
+        await worker.GoesOn();
+        Assert.Empty(worker.Logs.Of(13));
     }
 
     [Fact]
     public async Task Many_clients_with_one_fault_are_one_line_in_the_log()
     {
-        await using HostileScene scene = await Scene();
+        await using AttackedWorker worker = await Scene();
         for (int i = 0; i < 20; i++)
         {
-            using RawClient client = await Connect(scene);
+            using RawClient client = await Connect(worker);
             await client.Send(new byte[MessageHeader.Size]);
             await client.UntilClosed();
         }
 
-        await scene.Logs.Logged(13);
-        Assert.Single(scene.Logs.Of(13));
+        await worker.OfClient();
     }
 
     /// <summary>In the Python library dpwa, too many idle clients silently killed the serving thread.</summary>
@@ -102,24 +131,23 @@ public abstract class HostileClientSuite
     public async Task Hundreds_of_idle_clients_displace_each_other_but_no_active_peer()
     {
         const int most = 16;
-        await using HostileScene scene = await Scene(
-            change: o => o with { MaxConnections = most, Timeout = TimeSpan.FromSeconds(20) });
+        await using AttackedWorker worker = await Scene(change: o => o with { MaxConnections = most });
         var clients = new List<RawClient>();
         try
         {
             for (int i = 0; i < 200; i++)
             {
                 // Give the earlier clients enough time to send a request, so that the node may close them.
-                scene.Skip(TimeSpan.FromMilliseconds(150));
-                clients.Add(await Connect(scene));
+                worker.Time.Skip(TimeSpan.FromMilliseconds(150));
+                clients.Add(await Connect(worker));
             }
 
             // A client can tell that its connection was closed by reading to the end.
             List<Task> ends = [.. clients.Select(client => client.UntilClosed())];
             await Eventually.Is(() => ends.Count(end => end.IsCompleted) >= 200 - most, "all but so many are closed");
-            scene.Skip(TimeSpan.FromSeconds(1));
-            await scene.GoesOn();
-            Assert.InRange(Inside.Open(scene.Node), 1, most + 2);
+            worker.Time.Skip(TimeSpan.FromSeconds(1));
+            await worker.GoesOn();
+            await Eventually.Is(() => Inside.Open(worker.Node) <= most + 1, "the threads of those that were closed have ended");
         }
         finally
         {
@@ -135,74 +163,72 @@ public abstract class HostileClientSuite
     public async Task A_client_that_stops_reading_delays_neither_training_nor_others()
     {
         float[] values = new float[Large];
-        await using HostileScene scene = await Scene(values, HostileScene.Impatient);
-        using RawClient client = await Connect(scene);
-        await client.Send(Request(Large));
-        await Eventually.Is(() => Inside.HoldsLeases(scene.Node), "it is being served");
+        await using AttackedWorker worker = await Scene(values);
+        using RawClient client = await Connect(worker);
+        ManualTimer timeout = await worker.Time.RunningTimerAsync();
+        await client.Send(Fetch(Large));
+        await client.Exactly(MessageHeader.Size);
         for (int step = 0; step < 3; step++)
         {
             values[0]++;
-            scene.Node.UpdateSend(values, 1);
-            Assert.Equal(UpdateOutcome.NoPeer, (await Task.Run(() => scene.Node.UpdateWait(values, 1))).Outcome);
+            Assert.Equal(UpdateOutcome.NoPeer, (await Exchanges.NextAsync(worker.Node, values)).Outcome);
         }
 
-        using RawClient other = await Connect(scene);
-        await other.Send(Request(Large));
-        Assert.Equal(ParameterLayout.Flat(Large).PayloadLength, (await other.Receive()).Body.Length);
-        await Eventually.NothingIsLeased(scene.Node);
-        await scene.Logs.Logged(13);
-        Assert.Contains("was too slow", Assert.Single(scene.Logs.Of(13)), StringComparison.Ordinal);
-        scene.Node.UpdateSend(values, 1);
-        await other.Send(Request(Large));
-        Assert.Equal(values[0], BitConverter.ToSingle((await other.Receive()).Body));
+        using RawClient other = await Connect(worker);
+        await other.Send(Fetch(Large));
+        Assert.Equal(3, BitConverter.ToSingle((await other.Receive()).Body));
+        await timeout.ExpireAsync();
+        await Eventually.NothingIsLeased(worker.Node);
+        Assert.Contains("was too slow", await worker.OfClient(), StringComparison.Ordinal);
     }
 
     [Fact]
-    public async Task A_flood_of_requests_without_reading_ends_by_itself()
+    public async Task A_flood_of_requests_without_reading_ends_after_the_timeout()
     {
-        float[] values = new float[Large];
-        await using HostileScene scene = await Scene(values, HostileScene.Impatient);
-        using RawClient client = await Connect(scene);
-        await client.Flood(Frames.Of(Request(Large)));
-        await Eventually.NothingIsLeased(scene.Node);
-        await Eventually.Is(() => Inside.Open(scene.Node) == 0, "the connection is gone");
-        await scene.Logs.Logged(13);
-        Assert.Single(scene.Logs.Of(13));
+        await using AttackedWorker worker = await Scene(new float[Large]);
+        using RawClient client = await Connect(worker);
+        ManualTimer timeout = await worker.Time.RunningTimerAsync();
+        Task flood = Task.Run(() => client.Flood(Frames.Of(Fetch(Large))));
+        await Eventually.Is(() => Inside.HoldsLeases(worker.Node), "it is being served");
+        await timeout.ExpireAsync();
+        await flood;
+        await Eventually.NothingIsLeased(worker.Node);
+        await Eventually.Is(() => Inside.Open(worker.Node) == 0, "the connection is gone");
+        await worker.OfClient();
     }
 
     [Fact]
     public async Task A_flood_on_a_small_model_does_not_keep_others_from_being_served()
     {
-        await using HostileScene scene = await Scene(change: HostileScene.Impatient);
-        using RawClient client = await Connect(scene);
-        Task flood = client.Flood(Fetch);
-        await scene.GoesOn();
+        await using AttackedWorker worker = await Scene();
+        using RawClient client = await Connect(worker);
+        ManualTimer timeout = await worker.Time.RunningTimerAsync();
+        Task flood = Task.Run(() => client.Flood(Frames.Of(Fetch(Answers.Length))));
+        await client.Exactly(MessageHeader.Size);
+        await worker.AveragesWithGoodPeer();
+        await timeout.ExpireAsync();
         await flood;
-        await Eventually.NothingIsLeased(scene.Node);
+        await Eventually.NothingIsLeased(worker.Node);
     }
 
-    private static MessageHeader Request(int length) =>
+    /// <summary>Returns the request with which a late joiner copies the model. Every worker answers it, also for a stranger.</summary>
+    private static MessageHeader Fetch(int length) =>
         Frames.Request(MessageType.Fetch, "client", fingerprint: ParameterLayout.Flat(length).Fingerprint);
 
-    private Task<HostileScene> Scene(float[]? values = null, Func<DpwaOptions, DpwaOptions>? change = null) =>
-        HostileScene.Published(values, o => Secure(change?.Invoke(o) ?? o));
+    private Task<AttackedWorker> Scene(float[]? values = null, Func<DpwaOptions, DpwaOptions>? change = null) =>
+        AttackedWorker.Published(values, o => Secure(change?.Invoke(o) ?? o));
 
     /// <summary>
     /// Checks that the node closes the connection of a misbehaving client, logs one line, and keeps serving others.
     /// </summary>
-    private async Task IsTurnedAway(
-        Func<RawClient, Task> misbehave, string kind, string? text = null, Func<DpwaOptions, DpwaOptions>? change = null)
+    private async Task IsRejected(Func<RawClient, Task> misbehave, string kind, string text)
     {
-        await using HostileScene scene = await Scene(change: change);
-        using RawClient client = await Connect(scene);
+        await using AttackedWorker worker = await Scene();
+        using RawClient client = await Connect(worker);
         await misbehave(client);
-        await scene.GoesOn();
+        await worker.GoesOn();
         await client.UntilClosed();
-        await scene.Logs.Logged(13);
-        string line = Assert.Single(scene.Logs.Of(13));
-        Assert.Contains($"({kind})", line, StringComparison.Ordinal);
-        if (text is not null)
-            Assert.Contains(text, line, StringComparison.Ordinal);
+        Assert.Matches($@"\({kind}\).*{text}", await worker.OfClient());
     }
 }
 
@@ -215,17 +241,17 @@ public class HostileClientTests : HostileClientSuite
     [Fact]
     public async Task A_forged_goodbye_is_undone_by_the_peers_next_request()
     {
-        await using HostileScene scene = await HostileScene.Published();
-        await scene.GoesOn();
-        using RawClient client = await RawClient.Connect(scene.Port);
+        await using AttackedWorker worker = await AttackedWorker.Published();
+        await worker.GoesOn();
+        using RawClient client = await RawClient.Connect(worker.Port);
         await client.Ask(Frames.Request(MessageType.Ping, "good"));
         await client.Send(Frames.Request(MessageType.Goodbye, "good"));
         await client.UntilClosed();
-        Assert.Equal(PeerState.Left, scene.Node.Peers.Single().State);
-        Assert.Equal(UpdateOutcome.NoPeer, (await scene.Step()).Outcome);
-        using RawClient good = await RawClient.Connect(scene.Port);
+        await Eventually.Is(() => worker.Node.Peers.Single().State == PeerState.Left, "the peer counts as gone");
+        Assert.Equal(UpdateOutcome.NoPeer, (await worker.Step()).Outcome);
+        using RawClient good = await RawClient.Connect(worker.Port);
         await good.Send(Frames.Request(MessageType.Ping, "good"));
         await good.Receive();
-        Assert.Equal(PeerState.Available, scene.Node.Peers.Single().State);
+        Assert.Equal(PeerState.Available, worker.Node.Peers.Single().State);
     }
 }

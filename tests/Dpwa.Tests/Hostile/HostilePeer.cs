@@ -74,6 +74,27 @@ internal sealed class HostilePeer : IAsyncDisposable
     }
 }
 
+/// <summary>A peer that accepts connections and never says anything.</summary>
+internal sealed class SilentPeer : IAsyncDisposable
+{
+    private readonly TaskCompletionSource _asked = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly HostilePeer _peer;
+
+    public SilentPeer() => _peer = new(async visit =>
+    {
+        await visit.Data();
+        _asked.TrySetResult();
+        await visit.Stall();
+    });
+
+    public DpwaNode Node => _peer.Node;
+
+    /// <summary>Completes when the first bytes have arrived, so that the worker waits for an answer.</summary>
+    public Task Asked => _asked.Task.WaitAsync(TestContext.Current.CancellationToken);
+
+    public ValueTask DisposeAsync() => _peer.DisposeAsync();
+}
+
 /// <summary>A connection to a <see cref="HostilePeer"/>. It is closed when the script returns.</summary>
 internal sealed class Visit(Socket socket, CancellationToken ended)
 {

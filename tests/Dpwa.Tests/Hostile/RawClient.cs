@@ -65,7 +65,7 @@ internal sealed class RawClient : IDisposable
         {
             await Send(bytes);
         }
-        catch (SocketException)
+        catch (IOException)
         {
             // The node has closed the connection.
         }
@@ -134,7 +134,7 @@ internal sealed class RawClient : IDisposable
         _socket.Dispose();
     }
 
-    private async Task<byte[]> Exactly(int count)
+    public async Task<byte[]> Exactly(int count)
     {
         byte[] bytes = new byte[count];
         Assert.True(await _stream.ReadAtLeastAsync(bytes, count, throwOnEndOfStream: false) == count, "the node closed the connection");

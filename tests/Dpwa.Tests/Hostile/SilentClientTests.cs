@@ -16,13 +16,15 @@ public class SilentClientTests
     public async Task A_client_that_starts_with_out_of_band_data_is_disconnected()
     {
         Assert.SkipUnless(OperatingSystem.IsLinux(), "Other systems do not show it so.");
-        await using HostileScene scene = await HostileScene.Published(change: HostileScene.Impatient);
+        await using AttackedWorker worker = await AttackedWorker.Published();
         using Socket hostile = RawClient.NewSocket();
-        await hostile.ConnectAsync(IPAddress.Loopback, scene.Port, TestContext.Current.CancellationToken);
+        await hostile.ConnectAsync(IPAddress.Loopback, worker.Port, TestContext.Current.CancellationToken);
+        ManualTimer timeout = await worker.Time.RunningTimerAsync();
         hostile.Send("!"u8, SocketFlags.OutOfBand);
         hostile.Send("?"u8);
-        using RawClient honest = await RawClient.Connect(scene.Port);
+        using RawClient honest = await RawClient.Connect(worker.Port);
         Assert.Equal(MessageType.Pong, (await honest.Ask(Frames.Request(MessageType.Ping, "client"))).Type);
-        await Eventually.Is(() => Inside.Open(scene.Node) == 1, "only the honest one is left");
+        await timeout.ExpireAsync();
+        await Eventually.Is(() => Inside.Open(worker.Node) == 1, "only the honest one is left");
     }
 }

@@ -1,5 +1,5 @@
-using System.Net;
 using Dpwa.Protocol;
+using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Hostile;
@@ -13,35 +13,23 @@ public class SlowReaderTests
     public async Task Clients_that_fetch_the_model_and_do_not_read_it_keep_nobody_from_exchanging()
     {
         // More than the buffers of a connection hold.
-        const int length = 10_000_000;
-        float[][] models = [new float[length], new float[length]];
-        await using var mesh = Mesh.Start(2, new() { Exchange = ExchangeKind.Swap, Transport = TransportChoice.Tcp, Seed = 1 });
-        await Eventually.Is(() => Step() == 2, "the two have averaged");
+        const int length = 4_000_000;
+        float[] model = new float[length];
+        DpwaOptions options = new() { Transport = TransportChoice.Tcp, Bootstrap = BootstrapSource.None, TimeProvider = new ManualTime() };
+        await using var mesh = Mesh.Published(2, _ => model, options);
+        DpwaConnection worker = mesh.Nodes[0];
         List<RawClient> slow = [];
         for (int i = 0; i < 8; i++)
         {
-            slow.Add(await RawClient.Connect(((IPEndPoint)mesh.Nodes[0].ListenEndPoint).Port));
+            slow.Add(await RawClient.Connect(Pair.PortOf(worker.ListenEndPoint)));
             await slow[^1].Send(Frames.Request(MessageType.Fetch, "client", fingerprint: ParameterLayout.Flat(length).Fingerprint));
-            Step();
+            await slow[^1].Exactly(MessageHeader.Size);
+
+            // No client times out, so this would wait forever if they held all snapshots.
+            model[0] += 1;
+            await Exchanges.UntilAveragedAsync(worker, model);
         }
 
-        await Eventually.Is(() => Step() == 2, "both average in one step, although the clients still wait");
         slow.ForEach(client => client.Dispose());
-
-        // The number of workers that have averaged.
-        int Step()
-        {
-            int averaged = 0;
-            for (int i = 0; i < 2; i++)
-                mesh.Nodes[i].UpdateSend(models[i], 1);
-            Thread.Sleep(100);
-            for (int i = 0; i < 2; i++)
-            {
-                models[i][0] += 1;
-                averaged += mesh.Nodes[i].UpdateWait(models[i], 1).Outcome == UpdateOutcome.Averaged ? 1 : 0;
-            }
-
-            return averaged;
-        }
     }
 }

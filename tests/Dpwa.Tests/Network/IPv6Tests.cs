@@ -1,3 +1,4 @@
+using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Network;
@@ -17,13 +18,13 @@ public class IPv6Tests
         server.UpdateSend([3], 1);
         await using DpwaConnection client = Worker(new DpwaNode("w2", reachedAt, 0));
         client.AddPeer(new DpwaNode("w1", reachedAt, Pair.PortOf(server.ListenEndPoint)));
+        server.AddPeer(new DpwaNode("w2", reachedAt, Pair.PortOf(client.ListenEndPoint)));
         float[] values = [1];
-        client.UpdateSend(values, 1);
-        UpdateResult result = await Task.Run(() => client.UpdateWait(values, 1));
+        UpdateResult result = await Exchanges.NextAsync(client, values);
         Assert.True(result.Outcome == UpdateOutcome.Averaged, result.Reason);
         Assert.Equal([2f], values);
 
         static DpwaConnection Worker(DpwaNode self) =>
-            new(self.Name, new DpwaOptions { Method = "dpwa", Nodes = [self], Timeout = TimeSpan.FromSeconds(20) });
+            new(self.Name, new DpwaOptions { Nodes = [self], Bootstrap = BootstrapSource.None, TimeProvider = new ManualTime() });
     }
 }

@@ -1,4 +1,5 @@
 using System.Net;
+using Dpwa.Cli.Run.Machine;
 using Dpwa.Network;
 using Dpwa.Tests.Support;
 
@@ -32,11 +33,9 @@ public class ListenerTests
     [Fact]
     public void A_port_is_free_as_soon_as_its_worker_no_longer_listens()
     {
-        var node = new DpwaNode("w1", "127.0.0.1", 0);
+        // Not port 0: the system could give such a port to a connection of another test meanwhile.
+        var node = new DpwaNode("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
         for (int i = 0; i < 20; i++)
-        {
-            using var listener = SocketListener.Listen(node, socket => socket.Dispose());
-            node = node with { Port = DuplexPair.PortOf(listener.EndPoints[0]) };
-        }
+            SocketListener.Listen(node, socket => socket.Dispose()).Dispose();
     }
 }

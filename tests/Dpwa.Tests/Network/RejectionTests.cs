@@ -18,6 +18,10 @@ public class RejectionTests
 {
     private const int Limit = 60_000;
 
+    private readonly ManualTime _time = new();
+
+    private DpwaOptions Options => new() { Timeout = TimeSpan.FromSeconds(20), TimeProvider = _time };
+
     [Theory(Timeout = Limit)]
     [InlineData("another authority", "has a certificate of another authority", "it is of another authority")]
     [InlineData("expired", "has a certificate that has expired (20", "it has expired")]
@@ -71,7 +75,7 @@ public class RejectionTests
     [Fact(Timeout = Limit)]
     public async Task A_client_without_a_certificate_is_rejected_and_both_say_why()
     {
-        await using var server = Server.Start(Identities.Member("w1"));
+        await using var server = Server.Start(Options, Identities.Member("w1"));
         using RawClient client = await RawClient.ConnectWithTls(server.Node.Port);
         MessageHeader answer = await client.Ask(Frames.Request(MessageType.Ping, "w2"));
         Assert.Equal(
@@ -87,7 +91,7 @@ public class RejectionTests
     [InlineData(false, (byte)22)]
     public async Task A_client_that_is_rejected_and_keeps_sending_is_disconnected(bool encrypts, byte first)
     {
-        await using var server = Server.Start(encrypts ? Identities.Member("w1") : null);
+        await using var server = Server.Start(Options, encrypts ? Identities.Member("w1") : null);
         using RawClient client = await RawClient.Connect(server.Node.Port);
         byte[] bytes = new byte[1024 * 1024];
         Array.Fill(bytes, first);
@@ -101,7 +105,7 @@ public class RejectionTests
     public async Task Another_protocol_is_named(bool encrypts)
     {
         byte[] http = Encoding.ASCII.GetBytes("GET / HTTP/1.1\r\nHost: w1\r\n\r\n".PadRight(MessageHeader.Size));
-        await using var server = Server.Start(encrypts ? Identities.Member("w1") : null);
+        await using var server = Server.Start(Options, encrypts ? Identities.Member("w1") : null);
         using RawClient client = await RawClient.Connect(server.Node.Port);
         await client.Send(http);
         Failure failure = await server.Failure;
@@ -121,12 +125,15 @@ public class RejectionTests
     }
 
     [Theory(Timeout = Limit)]
-    [InlineData(false, FailureKind.TimedOut, "evil at 127.0.0.1:* did not answer within 0.5 s")]
-    [InlineData(true, FailureKind.TimedOut, "evil at 127.0.0.1:* accepted a connection but did not encrypt it within 0.5 s")]
+    [InlineData(false, FailureKind.TimedOut, "evil at 127.0.0.1:* did not answer within 20 s")]
+    [InlineData(true, FailureKind.TimedOut, "evil at 127.0.0.1:* accepted a connection but did not encrypt it within 20 s")]
     public async Task A_silent_peer_is_named_after_the_timeout(bool encrypts, FailureKind kind, string text)
     {
-        await using var peer = new HostilePeer(visit => visit.Stall());
-        Failure failure = await Ask(peer.Node, encrypts ? Identities.Member("w2") : null, timeout: 0.5);
+        await using var peer = new SilentPeer();
+        Task<Failure> asking = Ask(peer.Node, encrypts ? Identities.Member("w2") : null);
+        await peer.Asked;
+        await _time.ExpireAsync();
+        Failure failure = await asking;
         Assert.Equal((kind, text.Replace("*", $"{peer.Node.Port}", StringComparison.Ordinal)), (failure.Kind, failure.Text));
     }
 
@@ -138,9 +145,10 @@ public class RejectionTests
     [InlineData(false, "DPWA")]
     public async Task A_client_that_sends_no_complete_message_is_disconnected_after_the_timeout(bool encrypts, string bytes)
     {
-        await using var server = Server.Start(encrypts ? Identities.Member("w1") : null, timeout: 0.5);
+        await using var server = Server.Start(Options, encrypts ? Identities.Member("w1") : null);
         using RawClient client = await RawClient.Connect(server.Node.Port);
         await client.Send(Encoding.Latin1.GetBytes(bytes));
+        await _time.ExpireAsync();
         Assert.Equal(new Failure(FailureKind.TimedOut, "a client connected but sent no complete request"), await server.Failure);
         Assert.Equal(0, await client.UntilClosed());
     }
@@ -164,15 +172,15 @@ public class RejectionTests
         using var first = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
         await first.ConnectAsync(listener.LocalEndPoint!, TestContext.Current.CancellationToken);
         var hidden = new DpwaNode("w1", "127.0.0.1", DuplexPair.PortOf(listener.LocalEndPoint!));
-        Assert.Equal(
-            new Failure(FailureKind.ConnectTimedOut, $"{hidden} did not accept a connection within 0.5 s"),
-            await Ask(hidden, null, timeout: 0.5));
+        Task<Failure> asking = Ask(hidden, null);
+        await _time.ExpireAsync();
+        Assert.Equal(new Failure(FailureKind.ConnectTimedOut, $"{hidden} did not accept a connection within 20 s"), await asking);
     }
 
     /// <summary>Connects w2 to w1, and checks what both say.</summary>
-    private static async Task Meet(NodeIdentity? server, NodeIdentity? client, string serverSays, string clientSays)
+    private async Task Meet(NodeIdentity? server, NodeIdentity? client, string serverSays, string clientSays)
     {
-        await using var w1 = Server.Start(server);
+        await using var w1 = Server.Start(Options, server);
         Failure ofClient = await Ask(w1.Node, client), ofServer = await w1.Failure;
         Assert.Contains(clientSays, ofClient.Text, StringComparison.Ordinal);
         Assert.Contains(serverSays, ofServer.Text, StringComparison.Ordinal);
@@ -180,9 +188,9 @@ public class RejectionTests
     }
 
     /// <summary>Asks as w2, and returns why there is no answer.</summary>
-    private static Task<Failure> Ask(DpwaNode peer, NodeIdentity? identity, double timeout = 20) => DuplexPair.OnAThread(async () =>
+    private Task<Failure> Ask(DpwaNode peer, NodeIdentity? identity) => DuplexPair.OnAThread(async () =>
     {
-        DpwaOptions options = Options(timeout);
+        DpwaOptions options = Options;
         await using var host = new SocketHost(options, identity);
         try
         {
@@ -200,8 +208,6 @@ public class RejectionTests
         }
     });
 
-    private static DpwaOptions Options(double timeout) => new() { Method = "dpwa", Timeout = TimeSpan.FromSeconds(timeout) };
-
     private static Worker Worker(string name, DpwaOptions options, SocketHost host) =>
         new(new(name, "127.0.0.1", 0), options, new Membership([]), new Random(1), incarnation: 1, host, new(NullLogger.Instance));
 
@@ -213,9 +219,8 @@ public class RejectionTests
         /// <summary>Why the connection has ended.</summary>
         public Task<Failure> Failure => failure;
 
-        public static Server Start(NodeIdentity? identity, double timeout = 20)
+        public static Server Start(DpwaOptions options, NodeIdentity? identity)
         {
-            DpwaOptions options = Options(timeout);
             var host = new SocketHost(options, identity);
             var failure = new TaskCompletionSource<Failure>(TaskCreationOptions.RunContinuationsAsynchronously);
             IReadOnlyList<EndPoint> there = host.Listen(new DpwaNode("w1", "127.0.0.1", 0), async duplex =>

@@ -1,4 +1,5 @@
 using Dpwa.Security;
+using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Security;
@@ -47,18 +48,16 @@ public sealed class ClusterKeyTests : IDisposable
     [Fact]
     public async Task Workers_with_the_same_key_exchange_even_if_their_clocks_differ()
     {
-        DpwaOptions fromFile = Options("w1") with
-        {
-            ClusterKey = new(File: _folder.Write("cluster.key", Base64)),
-            TimeProvider = new SkippingTime(TimeSpan.FromDays(40 * 365)),
-        };
+        var ahead = new ManualTime();
+        ahead.Skip(TimeSpan.FromDays(40 * 365));
+        DpwaOptions fromFile = Options("w1") with { ClusterKey = new(File: _folder.Write("cluster.key", Base64)), TimeProvider = ahead };
         await using var server = new DpwaConnection("w1", fromFile);
         server.UpdateSend([3], 1);
         await using var client = new DpwaConnection("w2", Options("w2") with { ClusterKey = Identities.Source });
         client.AddPeer(new("w1", "127.0.0.1", Pair.PortOf(server.ListenEndPoint)));
+        server.AddPeer(new("w2", "127.0.0.1", Pair.PortOf(client.ListenEndPoint)));
         float[] values = [1];
-        client.UpdateSend(values, 1);
-        UpdateResult result = await Task.Run(() => client.UpdateWait(values, 1));
+        UpdateResult result = await Exchanges.NextAsync(client, values);
         Assert.True(result.Outcome == UpdateOutcome.Averaged, result.Reason);
         Assert.Equal([2f], values);
     }
@@ -83,7 +82,7 @@ public sealed class ClusterKeyTests : IDisposable
     {
         await using var server = new TlsNode("w1", Identities.Of("w1"), 3);
         await using var posing = new TlsNode("w3", Identities.Of("w3"), 1);
-        Assert.Equal(UpdateOutcome.Averaged, (await posing.Step(server.Address)).Outcome);
+        Assert.Equal(UpdateOutcome.Averaged, (await posing.Step(server)).Outcome);
     }
 
     [Theory]

@@ -17,7 +17,7 @@ public class RefusalTests
     {
         await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
         await using var client = new TlsNode("w2", Identities.Member("w2"), 1);
-        UpdateResult result = await client.Step(server.Address);
+        UpdateResult result = await client.Step(server);
         Assert.True((UpdateOutcome.Averaged, "w1") == (result.Outcome, result.Peer), result.Reason);
         Assert.Equal(2, client.Value);
     }
@@ -91,6 +91,7 @@ public class RefusalTests
 
     /// <summary>Every request is refused, even one for the status or for the location of the shared memory.</summary>
     [Theory]
+    [InlineData(MessageType.Offer)]
     [InlineData(MessageType.Fetch)]
     [InlineData(MessageType.Ping)]
     [InlineData(MessageType.LayoutRequest)]
@@ -151,7 +152,7 @@ public class RefusalTests
         _ = Identities.Member("w2");
         await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
         await using var client = new TlsNode("w2", before, 1);
-        Assert.Equal(UpdateOutcome.Averaged, (await client.Step(server.Address)).Outcome);
+        Assert.Equal(UpdateOutcome.Averaged, (await client.Step(server)).Outcome);
     }
 
     /// <summary>
@@ -160,12 +161,11 @@ public class RefusalTests
     [Fact]
     public async Task A_connection_outlives_the_certificate_that_it_was_made_with()
     {
-        var time = new SkippingTime();
-        await using var server = new TlsNode("w1", Identities.Member("w1"), 3, o => o with { TimeProvider = time });
+        await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
         NodeIdentity w2 = Identities.Member("w2");
         using RawClient before = await RawClient.Connect(server.Address.Port, w2);
         Assert.Equal(MessageType.Pong, (await before.Ask(Frames.Request(MessageType.Ping, "w2"))).Type);
-        time.Skip(TimeSpan.FromDays(2));
+        server.Time.Skip(TimeSpan.FromDays(2));
         Assert.Equal(MessageType.Pong, (await before.Ask(Frames.Request(MessageType.Ping, "w2", request: 2))).Type);
         using RawClient after = await RawClient.Connect(server.Address.Port, w2);
         MessageHeader answer = await after.Ask(Frames.Request(MessageType.Ping, "w2"));

@@ -16,7 +16,8 @@ internal sealed class Tap : IAsyncDisposable
     private readonly Task _accepting;
 
     /// <param name="to">The port of the server.</param>
-    /// <param name="flipped">The index of the byte to change in the server's answers; null to change none.</param>
+    /// <param name="flipped">The index of the byte to change in the server's answers; null to change none. The headers of TLS records are
+    /// skipped: a changed length would only make the client wait.</param>
     public Tap(int to, int? flipped = null)
     {
         (_to, _flipped) = (to, flipped);
@@ -73,10 +74,15 @@ internal sealed class Tap : IAsyncDisposable
             try
             {
                 byte[] bytes = new byte[16 * 1024];
+                var records = new Records();
                 for (int at = 0, count; (count = await from.ReceiveAsync(bytes, _ended.Token)) > 0; at += count)
                 {
-                    if (flipped is { } place && place >= at && place < at + count)
-                        bytes[place - at] ^= 1;
+                    for (int i = 0; flipped is not null && i < count; i++)
+                    {
+                        if (records.IsContent(bytes[i]) && at + i >= flipped)
+                            (bytes[i], flipped) = ((byte)(bytes[i] ^ 1), null);
+                    }
+
                     lock (_gate)
                         _seen.Write(bytes, 0, count);
                     for (ReadOnlyMemory<byte> rest = bytes.AsMemory(0, count); !rest.IsEmpty;)
@@ -89,6 +95,24 @@ internal sealed class Tap : IAsyncDisposable
             {
                 to.Dispose();
             }
+        }
+    }
+
+    /// <summary>Follows a stream of TLS records. Each has a header of five bytes, of which the last two are its length.</summary>
+    private sealed class Records
+    {
+        private const int HeaderSize = 5;
+        private int _position;
+        private ushort _length;
+
+        public bool IsContent(byte next)
+        {
+            bool isContent = _position++ >= HeaderSize;
+            if (!isContent)
+                _length = (ushort)((_length << 8) | next);
+            if (_position == HeaderSize + _length)
+                _position = 0;
+            return isContent;
         }
     }
 }

@@ -1,5 +1,6 @@
 using Dpwa.Network;
 using Dpwa.Security;
+using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Security;
@@ -15,19 +16,22 @@ internal sealed class TlsNode : IAsyncDisposable
         _values = [.. Enumerable.Repeat(value, length)];
         var options = new DpwaOptions
         {
-            Method = "dpwa",
             Nodes = [new DpwaNode(name, "127.0.0.1", 0)],
             Seed = 1,
-            Timeout = TimeSpan.FromSeconds(20),
+            TimeProvider = Time,
+            Bootstrap = BootstrapSource.None,
             Transport = TransportChoice.Tcp,
             LoggerFactory = Logs,
         };
         options = change?.Invoke(options) ?? options;
         Node = new DpwaConnection(name, options, parameters: null, new SocketHost(options, identity));
         Node.UpdateSend(_values, 1);
+        Node.UpdateWait(_values, 1);
     }
 
     public string Name { get; }
+
+    public ManualTime Time { get; } = new();
 
     public RecordingLogs Logs { get; } = new();
 
@@ -37,13 +41,26 @@ internal sealed class TlsNode : IAsyncDisposable
 
     public float Value => _values[0];
 
-    public async Task<UpdateResult> Step(DpwaNode? peer = null)
+    /// <summary>Offers an exchange to whatever listens at an address.</summary>
+    public Task<UpdateResult> Step(DpwaNode peer)
     {
-        if (peer is not null)
-            Node.AddPeer(peer);
-        await Task.Run(() => Node.UpdateWait(_values, 1));
-        Node.UpdateSend(_values, 1);
-        return await Task.Run(() => Node.UpdateWait(_values, 1));
+        Node.AddPeer(peer);
+        return Exchanges.NextAsync(Node, _values);
+    }
+
+    /// <summary>Offers an exchange to a worker that knows this one, directly or through a tap.</summary>
+    public Task<UpdateResult> Step(TlsNode peer, Tap? through = null)
+    {
+        peer.Node.AddPeer(Address);
+        return Step(through is null ? peer.Address : peer.Address with { Port = through.Port });
+    }
+
+    /// <summary>Ends the back-off, and offers exchanges until the worker, which may still be busy with the last one, takes part.</summary>
+    public Task AveragesAgainWith(TlsNode peer)
+    {
+        Time.Skip(TimeSpan.FromMinutes(1));
+        Node.AddPeer(peer.Address);
+        return Exchanges.UntilAveragedAsync(Node, _values);
     }
 
     /// <summary>Waits for the log entry about the peer that this worker asked, and returns it.</summary>

@@ -12,6 +12,9 @@ namespace Dpwa.Tests.Security;
 /// </summary>
 public class WireTests
 {
+    /// <summary>The length of a model that takes more bytes than a handshake.</summary>
+    private const int Large = 16_000;
+
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
@@ -19,8 +22,8 @@ public class WireTests
     {
         await using var server = new TlsNode("server-name", encrypts ? Identities.Member("server-name") : null, 1234.5f);
         await using var tap = new Tap(server.Address.Port);
-        await using var client = new TlsNode("client-name", encrypts ? Identities.Member("client-name") : null, 1);
-        UpdateResult result = await client.Step(new DpwaNode("server-name", "127.0.0.1", tap.Port));
+        await using var client = new TlsNode("client-name", encrypts ? Identities.Member("client-name") : null, 1230);
+        UpdateResult result = await client.Step(server, tap);
         Assert.True(result.Outcome == UpdateOutcome.Averaged, result.Reason);
         byte[] seen = tap.Seen;
         float[] parameters = [1234.5f, 1234.5f];
@@ -32,24 +35,21 @@ public class WireTests
         Assert.True(seen.AsSpan().IndexOf("server-name"u8) < 0 && seen.AsSpan().IndexOf("client-name"u8) < 0);
     }
 
+    /// <summary>Changes the server hello, the encrypted handshake, and the model.</summary>
     [Theory]
     [InlineData(5)]
     [InlineData(600)]
-    [InlineData(1500)]
+    [InlineData(10_000)]
     public async Task Data_that_was_changed_on_its_way_is_rejected(int place)
     {
-        await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
+        await using var server = new TlsNode("w1", Identities.Member("w1"), 3, length: Large);
         await using var tap = new Tap(server.Address.Port, flipped: place);
-        await using var client = new TlsNode("w2", Identities.Member("w2"), 1);
-        UpdateResult result = await client.Step(new DpwaNode("w1", "127.0.0.1", tap.Port));
-        Assert.NotEqual(UpdateOutcome.Averaged, result.Outcome);
-        Assert.Equal(1, client.Value);
+        await using var client = new TlsNode("w2", Identities.Member("w2"), 1, length: Large);
+        UpdateResult result = await client.Step(server, tap);
+        Assert.Equal((UpdateOutcome.Rejected, 1f), (result.Outcome, client.Value));
 
-        // Without the tap, the exchange succeeds as soon as the back-off allows it.
-        do
-            result = await client.Step(server.Address);
-        while (result.Outcome != UpdateOutcome.Averaged && !TestContext.Current.CancellationToken.IsCancellationRequested);
-        Assert.Equal((UpdateOutcome.Averaged, 2f), (result.Outcome, client.Value));
+        await client.AveragesAgainWith(server);
+        Assert.Equal(2, client.Value);
     }
 
     [Fact]
@@ -75,58 +75,46 @@ public class WireTests
     [InlineData(int.MaxValue)]
     public async Task A_handshake_that_stalls_is_ended_after_the_timeout_and_delays_nobody(int length)
     {
-        await using HostileScene scene = await HostileScene.Published(change: o =>
-            o with { ClusterKey = Identities.Source, Timeout = TimeSpan.FromSeconds(1) });
-        using RawClient client = await RawClient.Connect(scene.Port);
+        await using AttackedWorker worker = await AttackedWorker.Published(change: o => o with { ClusterKey = Identities.Source });
+        using RawClient client = await RawClient.Connect(worker.Port);
+        ManualTimer timeout = await worker.Time.RunningTimerAsync();
         byte[] hello = await Hello();
         await client.Send(hello.AsMemory(0, Math.Min(length, hello.Length)));
-        await scene.GoesOn();
+        await worker.GoesOn();
+        await timeout.ExpireAsync();
         await client.UntilClosed();
-        await scene.Logs.Logged(13);
-        Assert.Contains(
-            "(TimedOut): a client connected but sent no complete request", Assert.Single(scene.Logs.Of(13)), StringComparison.Ordinal);
-        await Eventually.Is(() => Inside.Open(scene.Node) <= 2, "its thread has ended");
+        Assert.Contains("(TimedOut): a client connected but sent no complete request", await worker.OfClient(), StringComparison.Ordinal);
+        await Eventually.Is(() => Inside.Open(worker.Node) == 1, "only the good peer is connected");
     }
 
-    /// <summary>The bytes of a handshake do not count as progress, so sending one now and then gains no time.</summary>
+    /// <summary>The bytes of a handshake do not count as progress.</summary>
     [Fact]
-    public async Task A_handshake_that_arrives_byte_by_byte_is_ended_after_the_timeout()
+    public async Task A_handshake_that_arrives_byte_by_byte_gains_no_time()
     {
-        await using HostileScene scene = await HostileScene.Published(change: o =>
-            o with { ClusterKey = Identities.Source, Timeout = TimeSpan.FromMilliseconds(500) });
-        using RawClient client = await RawClient.Connect(scene.Port);
-        byte[] hello = await Hello();
-        Task closed = client.UntilClosed();
-        using var pause = new PeriodicTimer(TimeSpan.FromMilliseconds(50));
-        for (
-            int i = 0;
-            i < hello.Length && !closed.IsCompleted && await pause.WaitForNextTickAsync(TestContext.Current.CancellationToken);
-            i++)
+        await using AttackedWorker worker = await AttackedWorker.Published(change: o => o with { ClusterKey = Identities.Source });
+        using RawClient client = await RawClient.Connect(worker.Port);
+        ManualTimer timeout = await worker.Time.RunningTimerAsync();
+        TimeSpan? due = timeout.Due;
+        foreach (byte next in await Hello())
         {
-            try
-            {
-                await client.Send(hello.AsMemory(i, 1));
-            }
-            catch (IOException)
-            {
-                break;
-            }
+            worker.Time.Skip(TimeSpan.FromMilliseconds(1));
+            await client.Send(new[] { next });
         }
 
-        await closed;
-        await scene.Logs.Logged(13);
-        Assert.Contains(
-            "(TimedOut): a client connected but sent no complete request", Assert.Single(scene.Logs.Of(13)), StringComparison.Ordinal);
-        await scene.GoesOn();
+        // The worker answers only when it has read them all.
+        await client.Exactly(1);
+        Assert.Equal(due, timeout.Due);
     }
 
     [Fact]
     public async Task A_server_that_stalls_the_handshake_fails_after_the_timeout()
     {
-        await using var peer = new HostilePeer(visit => visit.Stall());
-        await using var client = new TlsNode("w2", Identities.Member("w2"), 1, o => o with { Timeout = TimeSpan.FromMilliseconds(500) });
-        UpdateResult result = await client.Step(peer.Node);
-        Assert.Equal((UpdateOutcome.TimedOut, 1f), (result.Outcome, client.Value));
+        await using var peer = new SilentPeer();
+        await using var client = new TlsNode("w2", Identities.Member("w2"), 1);
+        Task<UpdateResult> step = client.Step(peer.Node);
+        await peer.Asked;
+        await client.Time.ExpireAsync();
+        Assert.Equal((UpdateOutcome.TimedOut, 1f), ((await step).Outcome, client.Value));
     }
 
     [Fact]
@@ -149,7 +137,7 @@ public class WireTests
     public async Task Unfinished_handshakes_count_as_connections()
     {
         const int most = 16;
-        await using HostileScene scene = await HostileScene.Published(change: o =>
+        await using AttackedWorker worker = await AttackedWorker.Published(change: o =>
             o with { ClusterKey = Identities.Source, MaxConnections = most });
         byte[] hello = await Hello();
         var clients = new List<RawClient>();
@@ -157,7 +145,7 @@ public class WireTests
         {
             for (int i = 0; i < 200; i++)
             {
-                clients.Add(await RawClient.Connect(scene.Port));
+                clients.Add(await RawClient.Connect(worker.Port));
                 await clients[^1].TrySend(hello.AsMemory(0, i % 2 == 0 ? 50 : hello.Length));
             }
 
@@ -166,10 +154,9 @@ public class WireTests
             await Eventually.Is(() => ends.Count(end => end.IsCompleted) >= 200 - most, "all but so many are closed");
 
             // The time for the remaining handshakes has passed.
-            scene.Skip(TimeSpan.FromSeconds(1));
-            await scene.GoesOn();
-            Assert.InRange(Inside.Open(scene.Node), 1, most + 2);
-            await Eventually.Is(() => Inside.Open(scene.Node) <= most + 2, "the threads of those that were closed have ended");
+            worker.Time.Skip(TimeSpan.FromSeconds(1));
+            await worker.GoesOn();
+            await Eventually.Is(() => Inside.Open(worker.Node) <= most + 2, "the threads of those that were closed have ended");
         }
         finally
         {
@@ -189,26 +176,12 @@ public class WireTests
         TransportChoice transport, bool throughMemory)
     {
         Assert.SkipUnless(OperatingSystem.IsLinux(), "Shared memory is Linux's.");
-        const int length = 16_000;
-        using var closed = new ClosedPort();
-        await using var server = new TlsNode(
-            "w1", Identities.Member("w1"), 3, o => Swap(o, TransportChoice.Auto, new("w2", "127.0.0.1", closed.Number)), length);
+        await using var server = new TlsNode("w1", Identities.Member("w1"), 3, o => o with { Transport = TransportChoice.Auto }, Large);
         await using var tap = new Tap(server.Address.Port);
-        await using var client = new TlsNode(
-            "w2", Identities.Member("w2"), 1, o => Swap(o, transport, new("w1", "127.0.0.1", tap.Port)), length);
-        UpdateResult result;
-        do
-            result = await client.Step();
-        while (result.Outcome != UpdateOutcome.Averaged && !TestContext.Current.CancellationToken.IsCancellationRequested);
-        Assert.True(throughMemory == tap.Seen.Length < length * sizeof(float), $"{tap.Seen.Length} bytes were sent");
-
-        static DpwaOptions Swap(DpwaOptions options, TransportChoice choice, DpwaNode peer) => options with
-        {
-            Nodes = [.. options.Nodes, peer],
-            Exchange = ExchangeKind.Swap,
-            Bootstrap = BootstrapSource.None,
-            Transport = choice,
-        };
+        await using var client = new TlsNode("w2", Identities.Member("w2"), 1, o => o with { Transport = transport }, Large);
+        UpdateResult result = await client.Step(server, tap);
+        Assert.True(result.Outcome == UpdateOutcome.Averaged, result.Reason);
+        Assert.True(throughMemory == tap.Seen.Length < Large * sizeof(float), $"{tap.Seen.Length} bytes were sent");
     }
 
     /// <summary>Returns the first message of a TLS client, the client hello.</summary>

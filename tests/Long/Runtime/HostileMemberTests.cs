@@ -9,7 +9,7 @@ public class HostileMemberTests : HostileClientSuite
 {
     private static readonly NodeIdentity Client = Identities.Of("client");
 
-    private protected override Task<RawClient> Connect(HostileScene scene) => RawClient.Connect(scene.Port, Client);
+    private protected override Task<RawClient> Connect(AttackedWorker worker) => RawClient.Connect(worker.Port, Client);
 
     protected override DpwaOptions Secure(DpwaOptions options) => options with { ClusterKey = Identities.Source };
 }

@@ -1,0 +1,91 @@
+using Dpwa.Tests.Shared;
+using Dpwa.Tests.Support;
+
+namespace Dpwa.Tests.Hostile;
+
+/// <summary>A worker with the default method on a real socket. Its model is filled with 1, and its clock stands still.</summary>
+internal sealed class AttackedWorker : IAsyncDisposable
+{
+    private readonly DpwaOptions _options;
+    private DpwaConnection? _good;
+
+    public AttackedWorker(Func<DpwaOptions, DpwaOptions>? change = null)
+    {
+        _options = new DpwaOptions
+        {
+            Nodes = [new DpwaNode("w1", "127.0.0.1", 0)],
+            Timeout = TimeSpan.FromSeconds(20),
+            LoggerFactory = Logs,
+            Seed = 1,
+            TimeProvider = Time,
+            Transport = TransportChoice.Tcp,
+
+            // The number of steps before two workers meet depends on the machine, so it must not lead to a takeover.
+            Bootstrap = BootstrapSource.None,
+        };
+        _options = change?.Invoke(_options) ?? _options;
+        Node = new DpwaConnection("w1", _options);
+    }
+
+    public RecordingLogs Logs { get; } = new();
+
+    public ManualTime Time { get; } = new();
+
+    public DpwaConnection Node { get; }
+
+    public float[] Values { get; } = [.. Enumerable.Repeat(1f, Answers.Length)];
+
+    public int Port => Pair.PortOf(Node.ListenEndPoint);
+
+    /// <summary>Creates a worker that has published and has no peers.</summary>
+    public static async Task<AttackedWorker> Published(float[]? values = null, Func<DpwaOptions, DpwaOptions>? change = null)
+    {
+        var worker = new AttackedWorker(change);
+        Assert.Equal(UpdateOutcome.NoPeer, (await Exchanges.NextAsync(worker.Node, values ?? worker.Values)).Outcome);
+        return worker;
+    }
+
+    /// <summary>Starts an exchange, and returns its result.</summary>
+    public Task<UpdateResult> Step() => Exchanges.NextAsync(Node, Values);
+
+    /// <summary>Waits for the log entry about a client that misbehaves, checks that there is only one, and returns it.</summary>
+    public async Task<string> OfClient()
+    {
+        await Logs.Logged(13);
+        return Assert.Single(Logs.Of(13));
+    }
+
+    /// <summary>Checks that the worker averages with a good peer, leases no snapshot afterwards, and had no internal error.</summary>
+    public async Task GoesOn()
+    {
+        await AveragesWithGoodPeer();
+        await Eventually.NothingIsLeased(Node, _good!);
+        Assert.Empty(Logs.Of(90));
+    }
+
+    /// <summary>Checks that the worker accepts an offer, and then makes one. The mean proves that its model was unharmed.</summary>
+    public async Task AveragesWithGoodPeer()
+    {
+        float[] theirs = [.. Enumerable.Repeat(3f, Answers.Length)];
+        _good = new DpwaConnection(
+            "good",
+            _options with
+            {
+                Nodes = [new DpwaNode("good", "127.0.0.1", 0), new DpwaNode("w1", "127.0.0.1", Port)],
+                LoggerFactory = new RecordingLogs(),
+                TimeProvider = new ManualTime(),
+            });
+        Node.AddPeer(new DpwaNode("good", "127.0.0.1", Pair.PortOf(_good.ListenEndPoint)));
+        await Exchanges.UntilAveragedAsync(_good, theirs);
+        await Eventually.Is(() => Node.UpdateWait(Values, 1).Outcome == UpdateOutcome.Averaged, "the worker has averaged too");
+        Assert.All([.. Values, .. theirs], (float value) => Assert.Equal(2, value));
+        await Exchanges.UntilAveragedAsync(Node, Values);
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        if (_good is not null)
+            await _good.DisposeAsync();
+        await Node.DisposeAsync();
+    }
+}
