@@ -1,6 +1,7 @@
 using System.Net;
 using System.Text.Json;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Tests.Shared;
 
 namespace Dpwa.Cli.Tests;
 
@@ -22,9 +23,8 @@ public sealed class CertCommandTests : CommandTest
         w1.UpdateSend([3], loss: 1);
         await using DpwaConnection w2 = Start("w2");
         w2.AddPeer(new("w1", "127.0.0.1", PortOf(w1)));
-        float[] values = [1];
-        w2.UpdateSend(values, loss: 1);
-        UpdateResult result = await Task.Run(() => w2.UpdateWait(values, loss: 1));
+        w1.AddPeer(new("w2", "127.0.0.1", PortOf(w2)));
+        UpdateResult result = await Exchanges.NextAsync(w2, [1]);
         Assert.True(result.Outcome == UpdateOutcome.Averaged, result.Reason);
 
         Configure(PortOf(w1), PortOf(w2), "tls: certs\n");
@@ -41,7 +41,7 @@ public sealed class CertCommandTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task Check_says_why_it_is_not_let_in()
     {
-        await using var node = new DpwaConnection("w1", new DpwaOptions { Method = "dpwa", Nodes = [new("w1", "127.0.0.1", 0)] });
+        await using var node = new DpwaConnection("w1", new DpwaOptions { Nodes = [new("w1", "127.0.0.1", 0)] });
         Command made = await DpwaAsync("cert", "--cluster-key", "cluster.key");
         Folder.Write("dpwa.yaml", $"nodes: [{{name: w1, host: 127.0.0.1, port: {PortOf(node)}}}]\ncluster_key: {{file: cluster.key}}\n");
 
@@ -138,7 +138,6 @@ public sealed class CertCommandTests : CommandTest
 
     private DpwaConnection Start(string name) => new(name, new DpwaOptions
     {
-        Method = "dpwa",
         Nodes = [new(name, "127.0.0.1", 0)],
         Tls = TlsOptions.Folder(Folder["certs"]),
         Timeout = TimeSpan.FromSeconds(60),

@@ -1,4 +1,5 @@
 using System.Net;
+using Dpwa.Tests.Shared;
 
 namespace Dpwa.Monitoring.Tests;
 
@@ -18,14 +19,15 @@ internal sealed class Workers : IAsyncDisposable
                     $"w{i}",
                     new DpwaOptions
                     {
-                        Method = "dpwa",
                         Nodes = [new DpwaNode($"w{i}", "127.0.0.1", 0)],
                         Seed = 1,
+                        Bootstrap = BootstrapSource.None,
                         Transport = TransportChoice.Tcp,
                         Timeout = TimeSpan.FromSeconds(20),
                     })),
         ];
-        Step();
+        for (int i = 0; i < count; i++)
+            Nodes[i].UpdateSend(_values[i], 1);
         foreach (DpwaConnection node in Nodes)
         {
             for (int i = 0; i < count; i++)
@@ -38,13 +40,15 @@ internal sealed class Workers : IAsyncDisposable
 
     public DpwaConnection[] Nodes { get; }
 
-    /// <summary>Runs one step of each worker, one after the other.</summary>
-    public UpdateResult[] Step() => [.. Nodes.Select((node, i) =>
+    /// <summary>Runs steps of each worker until it has averaged, one worker after the other.</summary>
+    public void Average()
     {
-        node.AddSamples(10);
-        node.UpdateSend(_values[i], 0.5 + i);
-        return node.UpdateWait(_values[i], 0.5 + i);
-    })];
+        foreach ((DpwaConnection node, float[] values) in Nodes.Zip(_values))
+        {
+            node.AddSamples(10);
+            Exchanges.UntilAveragedAsync(node, values).GetAwaiter().GetResult();
+        }
+    }
 
     public async ValueTask DisposeAsync() => await Task.WhenAll(Nodes.Select(n => n.DisposeAsync().AsTask()));
 }

@@ -2,7 +2,7 @@
 // Its arguments choose what it does:
 //   [STEPS]
 //   mix LENGTH [PAUSE_MS [quiet]]
-//   hold PORT LENGTH [handled]
+//   endless [handled]
 //   learn [PAUSE_MS]
 //   teach STEPS
 //   flood silent|drip COUNT RENEWAL_MS ADDRESS:PORT...
@@ -15,14 +15,14 @@ using Dpwa.TestWorker;
 
 switch (args)
 {
-    case ["hold", var port, var length, .. var handled]:
+    case ["endless", .. var handled]:
         // Like a .NET host: the handler cancels the signal, and the program exits later.
         using (handled is [] ? null : PosixSignalRegistration.Create(PosixSignal.SIGTERM, static context =>
         {
             context.Cancel = true;
             _ = Task.Delay(500).ContinueWith(static _ => Environment.Exit(3), TaskScheduler.Default);
         }))
-            Holder.Run(Number(port), Number(length));
+            Endless.Run();
         return;
 
     case ["flood", var how, var count, var renewal, .. var targets]:

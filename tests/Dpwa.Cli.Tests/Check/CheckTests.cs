@@ -12,7 +12,6 @@ public sealed class CheckTests : CommandTest
 {
     private static readonly DpwaOptions Ours = new()
     {
-        Method = "dpwa",
         Nodes = [.. new[] { "up", "other", "theirs" }.Select(name => new DpwaNode(name, "127.0.0.1", 0))],
         Cluster = "ours",
     };
@@ -25,7 +24,7 @@ public sealed class CheckTests : CommandTest
         up.UpdateSend([1, 2, 3], loss: 1);
         byte[] http = "HTTP/1.1 400 Bad Request\r\n"u8.ToArray().Concat(new byte[200]).ToArray();
         await using OneAnswer web = new(http), half = new(http[..20]), closes = new([]);
-        await using OneAnswer newer = new(Pong(clock: 1, version: 3)), broken = new(Pong(clock: double.NaN, version: null));
+        await using OneAnswer newer = new(Pong(clock: 1, version: 200)), broken = new(Pong(clock: double.NaN, version: null));
         int free = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
         (string Name, string Place, string State, string Advice)[] workers =
         [
@@ -36,7 +35,7 @@ public sealed class CheckTests : CommandTest
             ("web", At(web.EndPoint), "stranger", "another protocol"),
             ("half", At(half.EndPoint), "stranger", "in the middle of an exchange"),
             ("closes", At(closes.EndPoint), "stranger", "has reached its maximum number of connections"),
-            ("newer", At(newer.EndPoint), "stranger", "version 3 of the protocol"),
+            ("newer", At(newer.EndPoint), "stranger", "version 200 of the protocol"),
             ("broken", At(broken.EndPoint), "stranger", "Another program or another version of Dpwa listens"),
             ("down", $"host: 127.0.0.1, port: {free}", "notRunning", ""),
             ("elsewhere", $"host: localhost, port: {free + 1}, listen: 192.0.2.1", "cannotListen", "is not an address of this machine"),

@@ -183,7 +183,6 @@ public sealed class DiagnosisTests
         new CertificateFolder(folder.Location, time).Fill(["w1"], days: 30, renew: false);
         var options = new DpwaOptions
         {
-            Method = "dpwa",
             Nodes = [.. _reports.Values.Select(report => report.Node)],
             Tls = new(folder["authority.pem"], folder["{name}.pem"], folder["{name}.key"]),
             TimeProvider = time,

@@ -27,7 +27,7 @@ internal static class DigitsRun
     }
 
     /// <summary>Returns the result of each worker.</summary>
-    public static async Task<JsonElement[]> RunAsync(TemporaryFolder folder, string setting, int pause)
+    public static async Task<JsonElement[]> RunAsync(TemporaryFolder folder, string setting, int pause, int steps = 600)
     {
         int port = FreePorts.FindRange(IPAddress.Loopback, Workers, new Random());
         string nodes = string.Concat(
@@ -38,7 +38,7 @@ internal static class DigitsRun
         // others.
         await using DpwaProcess run = await DpwaProcess.RunAsync(
             folder.Location,
-            ["run", "--", "dotnet", DpwaProcess.PathOf("Digits.dll"), "--non-iid", "--steps", "600", "--pause", $"{pause}", "--json"]);
+            ["run", "--", "dotnet", DpwaProcess.PathOf("Digits.dll"), "--non-iid", "--steps", $"{steps}", "--pause", $"{pause}", "--json"]);
 
         Assert.True(run.ExitCode == 0, run.OutputText + run.ErrorText);
         IEnumerable<IEnumerable<string>> logs = Enumerable.Range(1, Workers).Select(i => File.ReadLines(folder[$"dpwa-logs/w{i}.log"]));

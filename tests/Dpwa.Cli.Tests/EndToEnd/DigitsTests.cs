@@ -8,12 +8,16 @@ namespace Dpwa.Cli.Tests.EndToEnd;
 /// <summary>Runs examples/Digits as its users do. Does not check times.</summary>
 public sealed class DigitsTests : CommandTest
 {
-    /// <summary><c>tests/Long</c> has the other methods, and workers that do not exchange.</summary>
+    /// <summary>How much they learn depends on how many exchanges fit into the run, so <c>tests/Long</c> checks that.</summary>
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Workers_that_see_two_or_three_of_the_digits_learn_all_ten_from_each_other()
+    public async Task Workers_that_see_different_digits_end_with_the_same_model()
     {
         TestLimits.NeedsLinux();
-        await DigitsRun.LearnsAllTenAsync(Folder, "ad-psgd");
+
+        JsonElement[] results = await DigitsRun.RunAsync(Folder, setting: "", pause: 0, steps: 100);
+
+        Assert.All(results, result => Assert.InRange(result.GetProperty("labels").GetInt32(), 1, 4));
+        Assert.Single(results.Select(result => result.GetProperty("test_accuracy").GetDouble()).Distinct());
     }
 
     [Theory(Timeout = TestLimits.Milliseconds)]

@@ -52,8 +52,8 @@ public sealed class StopSignalTests : CommandTest
     public async Task A_program_that_knows_nothing_of_signals_ends_and_one_with_its_own_handler_in_its_own_time(
         bool isProcessOne, int exitCode, params string[] handled)
     {
-        await using DpwaProcess worker = Start(isProcessOne ? AsProcessOne : [], ["hold", "1", "10", .. handled]);
-        await worker.Output.FirstAsync(line => line.Contains("w1"));
+        await using DpwaProcess worker = Start(isProcessOne ? AsProcessOne : [], ["endless", .. handled]);
+        await worker.Output.FirstAsync(line => line == "training");
         int id = isProcessOne ? (await Children.WaitAsync(worker.Id, 1, DpwaProcess.Worker))[0] : worker.Id;
 
         await Signals.SendAsync("TERM", id);

@@ -2,6 +2,7 @@ using System.Net;
 using System.Text.Json;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Tests.Shared;
 
 namespace Dpwa.Cli.Tests.Output;
 
@@ -18,10 +19,10 @@ public sealed class JsonNamesTests : CommandTest
         int port = FreePorts.FindRange(IPAddress.Loopback, 4, new Random());
         var options = new DpwaOptions
         {
-            Method = "dpwa",
             Nodes = [.. Enumerable.Range(0, 3).Select(i => new DpwaNode($"w{i + 1}", "127.0.0.1", port + i))],
             Transport = TransportChoice.Tcp,
             Timeout = TimeSpan.FromMinutes(1),
+            Bootstrap = BootstrapSource.None,
         };
         Folder.Write(
             "dpwa.yaml",
@@ -31,18 +32,16 @@ public sealed class JsonNamesTests : CommandTest
         await using var one = new DpwaConnection("w1", options);
         await using var two = new DpwaConnection("w2", options);
         float[] x = [1, 2], y = [3, 4];
-        two.UpdateSend(y, 1);
+        await Exchanges.NextAsync(two, y);
         one.RemovePeer("w2");
-        await using (var three = new DpwaConnection("w3", options))
+        await using (var three = new DpwaConnection("w3", options with { Nodes = [options.Nodes[2]] }))
         {
             three.UpdateSend([5], 1);
-            one.UpdateSend(x, 1);
-            Assert.Equal(UpdateOutcome.Rejected, one.UpdateWait(x, 1).Outcome);
+            Assert.Equal(UpdateOutcome.Rejected, (await Exchanges.NextAsync(one, x)).Outcome);
         }
 
         one.AddPeer(options.Nodes[1]);
-        one.UpdateSend(x, 1);
-        Assert.Equal(UpdateOutcome.Averaged, one.UpdateWait(x, 1).Outcome);
+        await Exchanges.UntilAveragedAsync(one, x);
 
         Command status = await DpwaAsync("status", "--json", "--timeout", "60");
         Snapshot.Matches("json-status", Names(status.OutputText));

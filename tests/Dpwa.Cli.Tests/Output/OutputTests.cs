@@ -92,7 +92,8 @@ public sealed partial class OutputTests : CommandTest
 
         await using DpwaProcess top = await DpwaProcess.RunAsync(Folder.Location, ["top", "--json", "--rounds", "1", .. arguments]);
 
-        Assert.Contains($"did not answer within {seconds} s", top.OutputText);
+        // The time may run out before the connection is open, or afterwards.
+        Assert.Contains($" within {seconds} s", top.OutputText);
     }
 
     private static string Dpwa => DpwaProcess.PathOf("Dpwa.Cli.dll");

@@ -75,27 +75,19 @@ public sealed partial class LogTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task When_a_full_disk_has_room_again_the_log_says_how_many_lines_are_missing_there()
     {
-        var attempts = new Lines<string>();
         var written = new List<string>();
-        bool isFull = false;
+        int attempts = 0;
         var queue = new LineQueue<string>(Write, (count, why) => $"{count} missing: {why}");
 
-        for (int i = 0; i < 4; i++)
-        {
-            isFull = i is 1 or 2;
-            queue.Add([$"line {i}"]);
-            // The first attempt is before the first line.
-            await attempts.IndexAsync(_ => true, from: i + 1);
-        }
+        for (int i = 0; i < 4; i++) queue.Add([$"line {i}"]);
 
         await queue.CompleteAsync();
         Assert.Equal(["line 0", "2 missing: full", "line 3"], written);
 
         void Write(IReadOnlyList<string> lines)
         {
-            bool fails = isFull;
-            attempts.Add(string.Concat(lines));
-            if (fails) throw new IOException("full");
+            // The first attempt has no lines, and the second has line 0.
+            if (++attempts is 3 or 4) throw new IOException("full");
             written.AddRange(lines);
         }
     }

@@ -128,7 +128,7 @@ public sealed class StopTests : IAsyncDisposable
         signals.Handle(PosixSignal.SIGTERM);
         time.Advance(TimeSpan.FromSeconds(seconds));
         signals.Handle(second);
-        _folder.Write("go", "");
+        if (outcome == "Stopped") _folder.Write("go", "");
 
         Assert.Equal(outcome, Assert.Single(await running).Outcome.ToString());
     }

@@ -44,7 +44,7 @@ internal sealed class Lines<T>
         {
             for (int i = from; i < _all.Count; i++)
                 if (wanted(_all[i])) return Task.FromResult(i);
-            _waiting.Add((wanted, found));
+            _waiting.Add((line => _all.Count > from && wanted(line), found));
         }
 
         return found.Task.WaitAsync(TestContext.Current.CancellationToken);

@@ -12,6 +12,7 @@ public sealed class TrainingRunTests : IDisposable
     public void Dispose() => _folder.Dispose();
 
     [Theory]
+    [InlineData("ad-psgd")]
     [InlineData("dpwa")]
     [InlineData("gosgd")]
     public async Task Workers_that_see_two_or_three_of_the_digits_learn_all_ten_from_each_other(string method)
