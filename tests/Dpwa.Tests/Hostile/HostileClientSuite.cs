@@ -188,7 +188,7 @@ public abstract class HostileClientSuite
         await using AttackedWorker worker = await Scene(new float[Large]);
         using RawClient client = await Connect(worker);
         ManualTimer timeout = await worker.Time.RunningTimerAsync();
-        Task flood = Task.Run(() => client.Flood(Frames.Of(Fetch(Large))));
+        var flood = Task.Run(() => client.Flood(Frames.Of(Fetch(Large))));
         await Eventually.Is(() => Inside.HoldsLeases(worker.Node), "it is being served");
         await timeout.ExpireAsync();
         await flood;
@@ -203,7 +203,7 @@ public abstract class HostileClientSuite
         await using AttackedWorker worker = await Scene();
         using RawClient client = await Connect(worker);
         ManualTimer timeout = await worker.Time.RunningTimerAsync();
-        Task flood = Task.Run(() => client.Flood(Frames.Of(Fetch(Answers.Length))));
+        var flood = Task.Run(() => client.Flood(Frames.Of(Fetch(Answers.Length))));
         await client.Exactly(MessageHeader.Size);
         await worker.AveragesWithGoodPeer();
         await timeout.ExpireAsync();

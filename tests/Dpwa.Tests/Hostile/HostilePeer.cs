@@ -98,9 +98,6 @@ internal sealed class SilentPeer : IAsyncDisposable
 /// <summary>A connection to a <see cref="HostilePeer"/>. It is closed when the script returns.</summary>
 internal sealed class Visit(Socket socket, CancellationToken ended)
 {
-    /// <summary>Canceled when the test is over.</summary>
-    public CancellationToken Ended => ended;
-
     /// <summary>Reads one complete request.</summary>
     public async Task<MessageHeader> Request()
     {
