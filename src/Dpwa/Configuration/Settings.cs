@@ -49,7 +49,7 @@ internal static class Settings
         { More = "#codec" },
         new EnumSetting<BootstrapSource>("bootstrap", ["none", "peer"], o => o.Bootstrap, (o, v) => o with { Bootstrap = v },
             "Whether a worker that joins late takes over the model of a peer.")
-        { More = "reliability.md#joining-late" },
+        { More = "decisions.md#takeover" },
         new MapSetting<DpwaOptions, PolicyOptions>(
             "policies", "a map such as {outlier_filter: off}",
             new(

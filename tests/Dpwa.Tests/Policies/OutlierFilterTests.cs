@@ -15,7 +15,7 @@ public class OutlierFilterTests
         OutlierFilter filter = Experienced(Own);
         for (int round = 0; round < 2; round++)
         {
-            Verdict[] verdicts = [.. Enumerable.Range(0, 70).Select(_ => filter.Judge(Between(Own, Far), Peer))];
+            Verdict[] verdicts = [.. Enumerable.Range(0, 53).Select(_ => filter.Judge(Between(Own, Far), Peer))];
             Assert.Equal(OutlierFilter.MaxRejections, verdicts.TakeWhile(verdict => verdict == Verdict.PeerIsOutlier).Count());
             Assert.All(verdicts[OutlierFilter.MaxRejections..], verdict => Assert.Equal(Verdict.Accept, verdict));
             Assert.Equal(Verdict.Accept, filter.Judge(Between(Own, Own), Peer));

@@ -1,13 +1,13 @@
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 
-namespace Dpwa.Tests.Simulation;
+namespace Dpwa.Tests.Decisions;
 
 /// <summary>
 /// Tests what a worker does because it knows how long steps and exchanges take: it waits for exchanges if the workers' data differ, and
 /// takes smaller batches if it is slow.
 /// </summary>
-public class PaceTests
+public class StragglerTests
 {
     private const int Workers = 4, Length = 300, Steps = 300;
     private static readonly TimeSpan StepTime = TimeSpan.FromMilliseconds(200);
@@ -38,10 +38,10 @@ public class PaceTests
     public void If_data_differ_a_slow_worker_takes_batches_with_which_its_steps_are_as_short_as_the_others(
         bool differ, double slowdown, int expected)
     {
-        int[] sizes = new int[Workers];
-        Train(differ, slowdown, (worker, size, _) => sizes[worker] = size);
-        Assert.Equal([32, 32, 32], sizes[1..]);
-        Assert.InRange(sizes[0], 0.8 * expected, 1.2 * expected);
+        List<int>[] sizes = [.. Enumerable.Range(0, Workers).Select(_ => new List<int>())];
+        Train(differ, slowdown, (worker, size, _) => sizes[worker].Add(size));
+        Assert.Equal([32], sizes[1..].SelectMany(all => all).Distinct());
+        Assert.InRange(sizes[0].TakeLast(20).Average(), 0.8 * expected, 1.2 * expected);
     }
 
     /// <summary>Trains workers that have the same aim or, if their data differ, one each. The first may be slow.</summary>

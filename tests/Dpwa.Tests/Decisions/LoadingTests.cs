@@ -1,0 +1,84 @@
+namespace Dpwa.Tests.Decisions;
+
+/// <summary>Reading changes nothing, and loading is no step.</summary>
+public sealed class LoadingTests
+{
+    [Fact]
+    public void Saving_a_checkpoint_neither_changes_nor_publishes_the_model()
+    {
+        using var training = new Scenario(2);
+        training.Train(100);
+        (float[] own, double before) = (training[0].Weights, training.WorstAccuracy);
+
+        // The program swaps in other weights, such as a moving average, while its peer trains on.
+        float[] swapped = training[0].Weights = [.. own.Select(weight => -weight / 2)];
+        training.Train(10, only: [1]);
+        string path = Path.GetTempFileName();
+        DpwaCheckpoint.Save(path, training[0].Dpwa);
+        File.Delete(path);
+        Assert.Equal(swapped, training[0].Weights);
+        training.Train(10, only: [1]);
+        training[0].Weights = own;
+        training.Train(1);
+        Assert.InRange(training.WorstAccuracy, before - 0.02, 1);
+    }
+
+    [Theory]
+    [InlineData(ElementType.Float32, true)]
+    [InlineData(ElementType.BFloat16, true)]
+    [InlineData(ElementType.Float32, false)]
+    public void Workers_that_roll_back_some_steps_apart_end_with_their_checkpoint(ElementType type, bool isolates)
+    {
+        using var training = new Scenario(4) { Type = type, Options = new() { Policies = new() { LoadIsolation = isolates } } };
+        training.Train(100);
+        training.Train(20, worker => worker.Rate = 0);
+        float[] checkpoint = training[0].Weights;
+        training.Train(60, worker => (worker.Rate, worker.LossScale) = (0.002, -1));
+        double spoiled = Distance(training[0].Weights, checkpoint);
+        training.Train(80, worker =>
+        {
+            worker.Rate = 0;
+            if (worker.Step != 180 + 6 * worker.Index)
+                return;
+            worker.Weights = checkpoint;
+            worker.Dpwa.WeightsLoaded();
+        });
+        training.Merge();
+        Assert.InRange(Distance(training[0].Weights, checkpoint) / spoiled, isolates ? 0 : 0.1, isolates ? 0 : 1);
+        Assert.Empty(training.Warnings);
+    }
+
+    [Fact]
+    public void A_worker_that_loads_alone_is_isolated_for_50_steps_and_then_warns_and_averages()
+    {
+        using var training = new Scenario(3);
+        training.Train(100);
+        float[] loaded = training[0].Weights = [.. training[0].Weights.Select(weight => 0.7f * weight)];
+        training[0].Dpwa.WeightsLoaded();
+        training.Train(49, worker => worker.Rate = 0);
+        Assert.Equal(loaded, training[0].Weights);
+        Assert.True(training[0].Decisions.IsIsolated);
+
+        training.Train(30);
+        Assert.False(training[0].Decisions.IsIsolated);
+        Assert.Equal(training[1].Weights[0], training[0].Weights[0], 1e-4);
+        Assert.Contains("has not loaded weights as this worker has", Assert.Single(training.Warnings), StringComparison.Ordinal);
+    }
+
+    /// <summary>A program may load weights to apply a constraint, or to swap them back after a validation.</summary>
+    [Fact]
+    public void A_load_that_hardly_changes_the_weights_is_a_step()
+    {
+        using var training = new Scenario(4) { ByLabel = true };
+        training.Train(20);
+        training.Train(200, worker =>
+        {
+            worker.Weights = [.. worker.Weights.Select(weight => Math.Clamp(weight, -0.6f, 0.6f))];
+            worker.Dpwa.WeightsLoaded();
+        });
+        Assert.Empty(training.Said("has loaded weights"));
+        Assert.InRange(training.WorstAccuracy, 0.6, 1);
+    }
+
+    private static double Distance(float[] one, float[] other) => Math.Sqrt(one.Zip(other, (a, b) => (a - b) * (a - b)).Sum());
+}

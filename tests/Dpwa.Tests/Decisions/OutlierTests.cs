@@ -1,0 +1,187 @@
+namespace Dpwa.Tests.Decisions;
+
+/// <summary>
+/// A damaged or diverging model must not spoil the others, and healthy workers must never stay apart, however they train.
+/// </summary>
+public class OutlierTests
+{
+    private const string Rejected = "so it is rejected";
+
+    private static readonly string[] Ways =
+    [
+        "steadily", "with Adam", "with a warm-up", "10 times faster after a while", "in cycles", "by label", "with a slow worker",
+        "with a restarted worker", "with fresh weights", "with a paused worker", "with a second loss", "with gradient accumulation",
+    ];
+
+    public static TheoryData<string, int> Healthy => new(from way in Ways from workers in new[] { 2, 8 } select (way, workers));
+
+    public static TheoryData<int, int, ElementType> LastBatches => new(
+        from cluster in new (int Workers, int Bad)[] { (2, 0), (2, 1), (4, 0), (4, 3), (5, 1) }
+        from type in new[] { ElementType.Float32, ElementType.BFloat16 }
+        select (cluster.Workers, cluster.Bad, type));
+
+    [Theory]
+    [MemberData(nameof(Healthy))]
+    public void Healthy_workers_never_reject_each_other(string way, int workers)
+    {
+        using var training = new Scenario(workers)
+        {
+            UsesAdam = way is "with Adam" or "with a second loss" or "with gradient accumulation",
+            ByLabel = way is "by label" or "with a second loss",
+            Options = new() { Bootstrap = way == "with fresh weights" ? BootstrapSource.None : BootstrapSource.Peer },
+        };
+        double rate = training[0].Rate;
+        training[0].Slowdown = way == "with a slow worker" ? 10 : 1;
+        training.Train(40, Schedule);
+        training.Cluster.Freeze(0, way == "with a paused worker");
+        training.Train(160, Schedule, only: way == "with a paused worker" ? [.. Enumerable.Range(1, workers - 1)] : null);
+        training.Cluster.Freeze(0, frozen: false);
+        if (way is "with a restarted worker" or "with fresh weights")
+        {
+            training.Cluster.Kill(0);
+            training[0].Initialize(seed: 1000);
+            training.Connect(training[0]);
+        }
+
+        training.Train(200, Schedule);
+        Assert.All(training.Merge(), merge => Assert.Empty(merge.Missing));
+        Assert.Empty(training.Said("outlier"));
+        Assert.Empty(training.Said("undoes"));
+
+        void Schedule(Trainee worker)
+        {
+            worker.LossScale = way == "with a second loss" && worker.Step < 200 ? 0.01 : 1;
+            worker.Rate = rate * way switch
+            {
+                "with a warm-up" => Math.Min(1, (worker.Step + 1) / 100.0),
+                "10 times faster after a while" => worker.Step < 200 ? 1 : 10,
+                "in cycles" => 1 + Math.Cos(Math.PI * (worker.Step % 50) / 50),
+                "with gradient accumulation" => worker.Step % 16 == 15 ? 1 : 0,
+                _ => 1,
+            };
+        }
+    }
+
+    /// <summary>The first worker has a flipped bit in an exponent, or a learning rate that is 100 times too high.</summary>
+    [Theory]
+    [InlineData("with a flipped bit", PayloadCodec.Float32)]
+    [InlineData("with a flipped bit", PayloadCodec.Difference)]
+    [InlineData("with a learning rate that becomes wrong", PayloadCodec.Float32)]
+    public void A_bad_model_does_not_spoil_the_others(string way, PayloadCodec codec)
+    {
+        double without = Enumerable.Range(1, 8).Average(seed => Accuracy(seed, hasBadWorker: false));
+        double with = Enumerable.Range(1, 8).Average(seed => Accuracy(seed, hasBadWorker: true));
+        Assert.True(with > without - 0.02, $"the others classify {with:0.000} correctly, and {without:0.000} without the bad worker");
+
+        double Accuracy(int seed, bool hasBadWorker)
+        {
+            using var training = new Scenario(hasBadWorker ? 4 : 3)
+            {
+                Seed = seed,
+                Options = new() { Codec = codec },
+                Network = new() { Latency = 0.04 * Scenario.StepTime.TotalSeconds },
+            };
+            training.Train(200);
+            if (hasBadWorker && way == "with a flipped bit")
+                training[0].Weights = [.. training[0].Weights.Select((weight, i) => i == 7 ? 1e30f : weight)];
+            else if (hasBadWorker)
+                training[0].Rate *= 100;
+            training.Train(way == "with a flipped bit" ? 200 : 40);
+            Assert.Equal(hasBadWorker, training.Said(Rejected).Length > 0);
+            return training.Workers[1..].Min(worker => worker.Accuracy);
+        }
+    }
+
+    [Theory]
+    [MemberData(nameof(Scenario.Types), MemberType = typeof(Scenario))]
+    public void A_rejection_shows_in_the_status_and_in_the_log_until_the_peer_is_back(ElementType type)
+    {
+        using var training = new Scenario(2) { Type = type };
+        training.Train(100);
+        double before = training[0].Accuracy;
+        training[1].Weights = [.. training[1].Weights.Select(weight => -5 * weight)];
+        training.Train(3, worker => worker.Rate = 0);
+        Assert.Equal(["w2"], training[0].Decisions.RejectedPeers);
+        Assert.Contains("the model of w2 is an outlier", Assert.Single(training.Warnings), StringComparison.Ordinal);
+
+        training.Train(20);
+        Assert.Empty(training[0].Decisions.RejectedPeers);
+        Assert.Single(training[0].Said("accepts the model of w2 again"));
+        Assert.InRange(training.WorstAccuracy, before - 0.02, 1);
+    }
+
+    [Fact]
+    public void The_switch_lets_an_outlier_in()
+    {
+        using var training = new Scenario(2) { Options = new() { Policies = new() { OutlierFilter = false } } };
+        training.Train(100);
+        float own = training[0].Weights[0];
+        training[1].Weights = [.. training[1].Weights.Select(_ => 1000f)];
+        training.Train(5, worker => worker.Rate = 0);
+        Assert.Equal((own + 1000) / 2, training[0].Weights[0], 0.1);
+        Assert.Empty(training.Warnings);
+    }
+
+    /// <summary>Each of its steps takes one worker far away, although its model is not large.</summary>
+    [Fact]
+    public void What_one_worker_keeps_doing_becomes_normal()
+    {
+        using var training = new Scenario(2);
+        training.Train(100);
+        float[] offset = [.. training[1].Weights.Select(weight => 0.6f * weight)];
+        training.Train(100, worker => worker.Weights = worker.Index == 0 ? worker.Weights : Away(worker));
+        Assert.NotEmpty(training.Said(Rejected));
+        Assert.Equal(0, training[0].Count(UpdateOutcome.Rejected, from: 160));
+
+        float[] Away(Trainee worker) => [.. training[0].Weights.Zip(offset, (weight, more) => weight + (worker.Step < 150 ? 2 : 1) * more)];
+    }
+
+    /// <summary>Otherwise, one half would come over to the other, and lose what it has learned.</summary>
+    [Fact]
+    public void The_halves_of_a_long_partition_meet_in_the_middle()
+    {
+        using var training = new Scenario(4) { ByLabel = true, Network = Scenario.Partition(0, 1, from: 30, to: 600) };
+        training.Train(1000);
+        Assert.Empty(training.Said("outlier"));
+        Assert.Empty(training.Said("is replaced"));
+        Assert.InRange(training.WorstAccuracy, 0.6, 1);
+    }
+
+    [Theory]
+    [MemberData(nameof(LastBatches))]
+    public void The_final_merge_leaves_out_an_outlier_and_gives_it_the_mean_of_the_others(int workers, int bad, ElementType type)
+    {
+        foreach (int stepsLeft in new[] { 1, 3 })
+        {
+            using var training = new Scenario(workers) { Type = type };
+            training.Train(150);
+            double before = training.WorstAccuracy;
+            training.Train(stepsLeft, worker => worker.LossScale = worker.Index == bad && worker.Step == 150 ? 3000 : 1);
+            Assert.All(training.Merge(), merge => Assert.Equal([$"w{bad + 1}"], merge.Missing));
+            Assert.InRange(training.WorstAccuracy, before - 0.02, 1);
+            Assert.All(training.Workers, worker => Assert.Equal(training[0].Weights, worker.Weights));
+            Assert.Equal(workers, training.Said($"leaves out w{bad + 1} as an outlier").Length);
+        }
+    }
+
+    [Fact]
+    public void A_worker_that_has_trained_on_alone_is_no_outlier_in_the_final_merge()
+    {
+        using var training = new Scenario(2) { ByLabel = true, Network = Scenario.Partition(0, 0, from: 30, to: 500) };
+        training.Train(30);
+        training.Train(480, only: [1]);
+        Assert.All(training.Merge(), merge => Assert.Empty(merge.Missing));
+    }
+
+    /// <summary>The filter once dropped its verdict here, so that a worker lost its weight without a word.</summary>
+    [Fact]
+    public void Push_sum_averages_after_a_jump()
+    {
+        using var training = new Scenario(2) { Options = new() { Method = "gosgd" } };
+        training.Train(100);
+        training[1].Weights = [.. training[1].Weights.Select(weight => 5 * weight)];
+        training.Train(50, worker => worker.Rate = 0);
+        Assert.Equal(training[0].Weights[0], training[1].Weights[0], 1e-3);
+        Assert.All(training.Workers, worker => Assert.InRange(worker.Dpwa.Status.Weight, 0.01, 0.99));
+    }
+}

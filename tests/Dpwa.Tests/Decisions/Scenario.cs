@@ -1,0 +1,101 @@
+using Dpwa.Simulation;
+using Dpwa.Simulation.Network;
+using Dpwa.Tests.Simulation;
+using Microsoft.Extensions.Logging;
+
+namespace Dpwa.Tests.Decisions;
+
+/// <summary>Workers that train a small classifier through the public API, in virtual time. Every run is the same.</summary>
+internal sealed class Scenario(int workers) : IDisposable
+{
+    public static readonly TimeSpan StepTime = TimeSpan.FromMilliseconds(100);
+
+    private readonly List<DpwaConnection> _connections = [];
+
+    public static TheoryData<ElementType> Types => [.. Enum.GetValues<ElementType>()];
+
+    public int Seed { get; init; } = 1;
+
+    public ElementType Type { get; init; } = ElementType.Float32;
+
+    public bool UsesAdam { get; init; }
+
+    /// <summary>true if each worker has a class of its own; false for IID data.</summary>
+    public bool ByLabel { get; init; }
+
+    public DpwaOptions Options { get; init; } = new();
+
+    /// <summary>The network. By default, an exchange takes 2 % of a step.</summary>
+    public VirtualNetworkSettings Network { get; init; } = new() { Latency = 0.0005 };
+
+    public SmallData Data => field ??= new(Seed);
+
+    public VirtualCluster Cluster => field ??= new(Options.Nodes(workers), Seed, Network);
+
+    public Trainee[] Workers => field ??= [.. Enumerable.Range(0, workers).Select(index => new Trainee(this, index))];
+
+    public Trainee this[int index] => Workers[index];
+
+    public double WorstAccuracy => Workers.Min(worker => worker.Accuracy);
+
+    /// <summary>The warnings of all workers.</summary>
+    public string[] Warnings =>
+        [.. Workers.SelectMany(worker => worker.Logs.Lines).Where(line => line.Level >= LogLevel.Warning).Select(line => line.Text)];
+
+    /// <summary>Returns a network on which some workers cannot reach the others between two steps.</summary>
+    public static VirtualNetworkSettings Partition(int first, int last, int from, int to) =>
+        new() { Latency = 0.0005, Partitions = [new(first, last, from * StepTime, to * StepTime)] };
+
+    /// <summary>Returns the lines of all logs that contain a text.</summary>
+    public string[] Said(string text) => [.. Workers.SelectMany(worker => worker.Said(text))];
+
+    /// <summary>Gives a worker a new connection.</summary>
+    public void Connect(Trainee worker)
+    {
+        worker.Dpwa = Cluster.Connect(worker.Index, worker, Options.Nodes(workers) with { LoggerFactory = worker.Logs });
+        _connections.Add(worker.Dpwa);
+    }
+
+    /// <summary>Trains for as long as so many usual steps take.</summary>
+    /// <param name="steps">The number of steps.</param>
+    /// <param name="beforeBatch">Runs in each step between <c>UpdateSend</c> and the batch.</param>
+    /// <param name="only">The indices of the workers that train; null for all.</param>
+    public void Train(int steps, Action<Trainee>? beforeBatch = null, int[]? only = null)
+    {
+        Trainee[] training = only is null ? Workers : [.. only.Select(index => Workers[index])];
+        foreach (Trainee worker in training.Where(worker => worker.Dpwa is null))
+            Connect(worker);
+        int running = training.Length;
+        foreach (Trainee worker in training)
+            Cluster.After(worker.Index * StepTime / 7, () => Cluster.Events.Watch(LoopAsync(worker)));
+        while (running > 0)
+            Cluster.RunNext();
+
+        async ValueTask LoopAsync(Trainee worker)
+        {
+            for (double time = 0; time < steps; time += worker.Slowdown)
+            {
+                worker.Dpwa.UpdateSend(1);
+                await Cluster.Events.Until(Cluster.Now + StepTime * worker.Slowdown);
+                beforeBatch?.Invoke(worker);
+                worker.Learn();
+                worker.Results.Add(await worker.Dpwa.UpdateWaitAsync(1));
+            }
+
+            running--;
+        }
+    }
+
+    /// <summary>Calls <c>FinalMerge</c> in all workers, or in some.</summary>
+    public MergeResult[] Merge(int[]? only = null)
+    {
+        only ??= [.. Enumerable.Range(0, workers)];
+        var results = new MergeResult[only.Length];
+        foreach ((int place, int index) in only.Index())
+            Cluster.After(TimeSpan.Zero, () => results[place] = Workers[index].Dpwa.FinalMerge(1, 10 * StepTime));
+        Cluster.Run(TimeSpan.Zero);
+        return results;
+    }
+
+    public void Dispose() => _connections.ForEach(connection => connection.Dispose());
+}

@@ -1,0 +1,117 @@
+using System.Runtime.InteropServices;
+using Dpwa.Model;
+using Dpwa.Tests.Support;
+
+namespace Dpwa.Tests.Decisions;
+
+/// <summary>
+/// One worker of a <see cref="Scenario"/>: a <see cref="SmallNet"/> of any element type, and an optimizer that creates its state in its
+/// first step, as those of PyTorch do.
+/// </summary>
+internal sealed class Trainee : IParameterSet
+{
+    private readonly Scenario _scenario;
+    private readonly Random _random;
+    private readonly byte[] _weights;
+
+    public Trainee(Scenario scenario, int index)
+    {
+        (_scenario, Index, _random) = (scenario, index, new Random(scenario.Seed * 100 + index));
+        Rate = scenario.UsesAdam ? 0.003 : 0.02;
+        TensorInfo weights = new("w", [SmallNet.Length], scenario.Type, TensorRole.Parameter);
+        TensorInfo momentum = new("exp_avg of w", [SmallNet.Length], ElementType.Float32, TensorRole.Momentum);
+        TensorInfo square = momentum with { Name = "exp_avg_sq of w", Role = TensorRole.SecondMoment };
+        TensorInfo step = new("step of w", [], ElementType.Float32, TensorRole.StepCount);
+        Layout = new(scenario.UsesAdam ? [weights, momentum, square, step] : [weights, momentum]);
+        _weights = new byte[weights.ByteLength];
+        Initialize(scenario.Seed);
+    }
+
+    public int Index { get; }
+
+    public ParameterLayout Layout { get; }
+
+    public DpwaConnection Dpwa { get; set; } = null!;
+
+    public RecordingLogs Logs { get; } = new();
+
+    /// <summary>The results of all steps so far.</summary>
+    public List<UpdateResult> Results { get; } = [];
+
+    public int Step => Results.Count;
+
+    public double Rate { get; set; }
+
+    /// <summary>The factor of the loss, and so of the gradients.</summary>
+    public double LossScale { get; set; } = 1;
+
+    /// <summary>How many times longer than usual a step takes.</summary>
+    public double Slowdown { get; set; } = 1;
+
+    /// <summary>The optimizer's state: the two moments and the step count. null before the first step, and after a reset.</summary>
+    public float[][]? Optimizer { get; set; }
+
+    public WorkerDecisions Decisions => Dpwa.Status.Decisions;
+
+    public double Accuracy => _scenario.Data.Accuracy(Weights);
+
+    /// <summary>A copy of the weights.</summary>
+    public float[] Weights
+    {
+        get
+        {
+            ElementType type = _scenario.Type;
+            float[] values = new float[SmallNet.Length];
+            for (int i = 0; i < values.Length; i++)
+                values[i] = (float)type.Read(_weights.AsSpan(i * type.Size()));
+            return values;
+        }
+
+        set
+        {
+            if (_scenario.Type == ElementType.Float32)
+                MemoryMarshal.AsBytes<float>(value).CopyTo(_weights);
+            else if (_scenario.Type == ElementType.Float64)
+                MemoryMarshal.AsBytes<double>([.. value.Select(x => (double)x)]).CopyTo(_weights);
+            else
+                NarrowTypes.Narrow(_scenario.Type, value, _weights);
+        }
+    }
+
+    public Span<byte> Segment(int index) => index == 0 ? _weights : MemoryMarshal.AsBytes((Optimizer?[index - 1]).AsSpan());
+
+    /// <summary>Sets fresh weights, and resets the optimizer.</summary>
+    public void Initialize(int seed)
+    {
+        float[] values = new float[SmallNet.Length];
+        SmallNet.Initialize(values, new Random(seed));
+        (Weights, Optimizer) = (values, null);
+    }
+
+    /// <summary>Returns the lines of the log that contain a text.</summary>
+    public string[] Said(string text) =>
+        [.. Logs.Lines.Select(line => line.Text).Where(line => line.Contains(text, StringComparison.Ordinal))];
+
+    /// <summary>Returns the number of steps with an outcome, from a step on.</summary>
+    public int Count(UpdateOutcome outcome, int from = 0) => Results.Skip(from).Count(result => result.Outcome == outcome);
+
+    /// <summary>Trains on a batch. With the rate 0, nothing changes, as while gradients are accumulated.</summary>
+    public void Learn()
+    {
+        if (Rate == 0)
+            return;
+        float[] weights = Weights, gradient = SmallNet.Gradient(weights, _scenario.Data, _random, _scenario.ByLabel ? Index : null);
+        Optimizer ??= [new float[weights.Length], new float[weights.Length], [0]];
+        (float[] mean, float[] square, float steps) = (Optimizer[0], Optimizer[1], ++Optimizer[2][0]);
+        double firstBias = 1 - Math.Pow(0.9, steps), secondBias = 1 - Math.Pow(0.999, steps);
+        for (int i = 0; i < weights.Length; i++)
+        {
+            float g = (float)LossScale * gradient[i];
+            mean[i] = 0.9f * mean[i] + (_scenario.UsesAdam ? 0.1f : 1) * g;
+            square[i] = 0.999f * square[i] + 0.001f * g * g;
+            weights[i] -= (float)(Rate * mean[i] / (_scenario.UsesAdam ? firstBias * (Math.Sqrt(square[i] / secondBias) + 1e-8) : 1));
+        }
+
+        Weights = weights;
+    }
+}

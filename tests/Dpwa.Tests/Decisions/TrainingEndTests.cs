@@ -1,0 +1,58 @@
+namespace Dpwa.Tests.Decisions;
+
+/// <summary>A training ends with its final merge, not when a connection is closed.</summary>
+public class TrainingEndTests
+{
+    [Fact]
+    public void A_worker_that_retries_in_the_same_process_rejoins_and_says_so()
+    {
+        using var training = new Scenario(2);
+        training.Train(50);
+        training[1].Dpwa.Dispose();
+        training[1].Initialize(training.Seed);
+        training.Connect(training[1]);
+        training.Train(50);
+        Assert.Equal(49, training[1].Count(UpdateOutcome.Averaged, from: 51));
+        Assert.Single(training[1].Said("rejoins the training"));
+        Assert.All(training.Merge(), merge => Assert.Equal(1, merge.Merged));
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Nobody_copies_from_a_training_that_has_ended(bool isNewProcess)
+    {
+        using var training = new Scenario(2);
+        training.Train(50);
+        training.Merge();
+        training[1].Dpwa.Dispose();
+        if (isNewProcess)
+            training.Cluster.Kill(1);
+        training[1].Initialize(seed: 7);
+        float[] merged = training[0].Weights, fresh = training[1].Weights;
+        training.Connect(training[1]);
+        training.Train(20, worker => worker.Rate = 0, only: [1]);
+        Assert.Equal(fresh, training[1].Weights);
+        Assert.Equal(merged, training[0].Weights);
+    }
+
+    [Fact]
+    public void The_next_training_of_a_sweep_does_not_mix_with_a_peer_that_is_still_in_the_last_one()
+    {
+        using var training = new Scenario(2);
+        training.Train(50);
+        Assert.Equal(["w1"], training.Merge(only: [1])[0].Missing);
+        training[1].Dpwa.Dispose();
+        training[1].Initialize(seed: 7);
+        float[] fresh = training[1].Weights;
+        training.Connect(training[1]);
+        training.Train(20, worker => worker.Rate = 0);
+        Assert.Equal(fresh, training[1].Weights);
+
+        training.Merge(only: [0]);
+        training[0].Dpwa.Dispose();
+        training.Connect(training[0]);
+        training.Train(5);
+        Assert.Equal(fresh, training[0].Weights);
+    }
+}
