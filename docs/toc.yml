@@ -18,6 +18,7 @@
 
 - name: Concepts
 - { name: How it works, href: methods.md }
+- { name: Automatic decisions, href: decisions.md }
 - { name: Reliability, href: reliability.md }
 - { name: Security, href: ../SECURITY.md }
 - { name: Architecture, href: architecture.md }

@@ -13,7 +13,7 @@ using System.CommandLine;
 using Dpwa.Benchmarks.Learning;
 using static TorchSharp.torch;
 
-string[] names = [.. Table.All.Select(table => table.Name).Distinct()];
+string[] names = [.. Table.All.Select(table => table.Name).Distinct(), PolicyTable.Name];
 Argument<string[]> chosen = new("tables") { Description = $"The tables: {string.Join(", ", names)}", DefaultValueFactory = _ => names };
 chosen.AcceptOnlyFromAmong(names);
 Option<string> directory = new("--directory")
@@ -43,11 +43,12 @@ root.SetAction(parsed =>
 
     var results = new Results(parsed.GetValue(file)!);
     Table[] tables = [.. Table.All.Where(table => parsed.GetValue(chosen)!.Contains(table.Name, StringComparer.Ordinal))];
+    bool hasPolicies = parsed.GetValue(chosen)!.Contains(PolicyTable.Name, StringComparer.Ordinal);
     Trial[] missing =
     [
         .. Enumerable
             .Range(1, parsed.GetValue(seeds))
-            .SelectMany(seed => tables.SelectMany(table => table.Trials(seed)))
+            .SelectMany(seed => tables.SelectMany(table => table.Trials(seed)).Concat(hasPolicies ? PolicyTable.Trials(seed) : []))
             .Distinct()
             .Where(trial => results.Find(trial) is null),
     ];
@@ -63,6 +64,8 @@ root.SetAction(parsed =>
 
     foreach (Table table in tables)
         Console.WriteLine(table.Format(results, parsed.GetValue(seeds)));
+    if (hasPolicies)
+        Console.WriteLine(PolicyTable.Format(results, parsed.GetValue(seeds)));
     return 0;
 });
 return root.Parse(args).Invoke();

@@ -100,13 +100,14 @@ internal sealed record Table(string Name, string Title, Figure Figure, IReadOnly
                new Trial(Problem.Mnist, workers) { Slowdown = slowdown }),
     ];
 
-    private static string Spread(IEnumerable<double?> values, int digits)
+    /// <summary>Returns the median of some values, with the lowest and the highest.</summary>
+    public static string Spread(IEnumerable<double?> values, int digits)
     {
         double[] sorted = [.. values.OfType<double>().Order()];
         if (sorted.Length == 0)
             return "";
         string median = Text((sorted[(sorted.Length - 1) / 2] + sorted[sorted.Length / 2]) / 2);
-        return sorted.Length == 1 ? median : $"{median} ({Text(sorted[0])}–{Text(sorted[^1])})";
+        return sorted.Length == 1 ? median : $"{median} ({Text(sorted[0])}{(sorted[0] < 0 ? " to " : "–")}{Text(sorted[^1])})";
 
         string Text(double value) => double.IsFinite(value) ? value.ToString($"F{digits}", CultureInfo.InvariantCulture) : "never";
     }

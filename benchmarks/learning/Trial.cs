@@ -19,7 +19,7 @@ internal sealed record Trial(string Problem, int Workers)
 
     // At a constant learning rate, workers with different classes forget between two exchanges. So they train for a
     // fixed number of steps, and only the accuracy at the end counts.
-    private const int StepsByLabel = 800;
+    private const int FixedSteps = 800;
 
     // Models are copied often and tested rarely. Once a test succeeds, the copies since the last one are tested too.
     private const int StepsPerCopy = 5, CopiesPerTest = 5;
@@ -33,6 +33,15 @@ internal sealed record Trial(string Problem, int Workers)
 
     /// <summary>true if each worker has only samples of its own classes; false if each has a fair sample.</summary>
     public bool ByLabel { get; init; }
+
+    /// <summary>Whether a training with fair samples, too, takes 800 steps instead of running to its target.</summary>
+    public bool HasFixedSteps { get; init; }
+
+    /// <summary>The key of the policy that is switched off; null for none.</summary>
+    public string? Without { get; init; }
+
+    /// <summary>Whether the first worker's learning rate is 100 times too high from step 400 on.</summary>
+    public bool Diverges { get; init; }
 
     /// <summary>How many times slower the first worker is.</summary>
     public int Slowdown { get; init; } = 1;
@@ -55,19 +64,24 @@ internal sealed record Trial(string Problem, int Workers)
     /// <summary>The same training with equal workers and a fast network.</summary>
     public Trial Undelayed => this with { Slowdown = 1, StepTime = 100, Bandwidth = 1000, ModelSize = 0 };
 
+    private string Split =>
+        (ByLabel ? "by label" : HasFixedSteps ? "fair for 800 steps" : "fair") + (Diverges ? " with one diverging" : "");
+
     /// <summary>The cells of this trial in the results.</summary>
     public override string ToString() => string.Create(
         CultureInfo.InvariantCulture,
-        $"{Problem},{Workers},{Method},{Optimizer},{LearningRate},{(ByLabel ? "by label" : "fair")},"
+        $"{Problem},{Workers},{Method}{(Without is null ? "" : $" without {Without}")},{Optimizer},{LearningRate},{Split},"
             + $"{Slowdown},{StepTime},{Bandwidth},{ModelSize},{Seed}");
 
-    /// <summary>Trains until the model of every worker reaches the target, or for 800 steps if the classes differ.</summary>
+    /// <summary>Trains until the model of every worker reaches the target, or for 800 steps.</summary>
     public Outcome Run(Problem problem)
     {
         Learner[] learners = CreateLearners(problem);
         TrainingSimulation simulation = Simulate(problem, learners[0].Model, [.. learners.Select(learner => learner.Trainer)]);
         Model[] models = [.. learners.Select(learner => learner.Model).Distinct()];
-        return ByLabel ? TrainByLabel(problem, learners, models, simulation) : TrainToTarget(problem, learners, models, simulation);
+        return ByLabel || HasFixedSteps
+            ? TrainFixedSteps(problem, learners, models, simulation)
+            : TrainToTarget(problem, learners, models, simulation);
     }
 
     /// <summary>
@@ -111,20 +125,22 @@ internal sealed record Trial(string Problem, int Workers)
         return new(merged, worst);
     }
 
-    private Outcome TrainByLabel(Problem problem, Learner[] learners, Model[] models, TrainingSimulation simulation)
+    private Outcome TrainFixedSteps(Problem problem, Learner[] learners, Model[] models, TrainingSimulation simulation)
     {
-        while (simulation.Steps < StepsByLabel)
+        while (simulation.Steps < FixedSteps)
         {
             foreach (Learner learner in learners)
-                learner.LearningRate = LearningRate * (1 - (double)simulation.Steps / StepsByLabel);
+                learner.LearningRate = LearningRate * (1 - (double)simulation.Steps / FixedSteps);
+            if (Diverges && simulation.Steps >= FixedSteps / 2)
+                learners[0].LearningRate *= 100;
             Advance(simulation, learners);
         }
 
         var test = new ModelTest(problem);
         using Tensor copy = Copy(models);
         return new(
-            new(StepsByLabel, simulation.Time.TotalSeconds, test.Accuracy(copy.mean([0]))),
-            new(StepsByLabel, simulation.Time.TotalSeconds, copy.unbind().Min(model => test.Accuracy(model))));
+            new(FixedSteps, simulation.Time.TotalSeconds, test.Accuracy(copy.mean([0]))),
+            new(FixedSteps, simulation.Time.TotalSeconds, copy.unbind().Skip(Diverges ? 1 : 0).Min(model => test.Accuracy(model))));
     }
 
     /// <summary>Takes a few steps. A slow worker takes smaller batches.</summary>
@@ -166,6 +182,8 @@ internal sealed record Trial(string Problem, int Workers)
     private TrainingSimulation Simulate(Problem problem, Model model, IReadOnlyList<VirtualTrainer> trainers)
     {
         DpwaOptions? options = Method == AllReduce ? null : GossipMethods.Options(Gossip);
+        if (Without is not null)
+            options = DpwaOptions.Parse($"members: {{folder: .}}\npolicies: {{{Without}: off}}") with { Members = null };
         double scale = 1;
         if (ModelSize > 0)
         {

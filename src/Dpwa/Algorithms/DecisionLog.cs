@@ -15,6 +15,7 @@ internal sealed class DecisionLog(Worker worker)
 {
     private Toggle _nonIid, _waits, _optimizerState, _smallerBatches, _quantizes;
     private bool _averagesOptimizerState, _isIsolated;
+    private int _timesRejected;
     private (string? Peer, long Round, double Steps) _takeover;
 
     /// <summary>Whether this worker has loaded weights, and has not warned since that a peer has not.</summary>
@@ -115,10 +116,10 @@ internal sealed class DecisionLog(Worker worker)
             _takeover = (peer, worker.Round, own.Clock);
         if (own.Clock >= Takeover.FewSteps)
             Log.WorkDiscarded(worker.Name, own.Work, peer, theirs.Version.Work);
-        else if (hasOtherWeights)
-            Log.InitialWeightsDiscarded(worker.Name, peer, theirs.Clock);
         else if (IsRejoining)
             Log.Rejoined(peer, theirs.Clock);
+        else if (hasOtherWeights)
+            Log.InitialWeightsDiscarded(worker.Name, peer, theirs.Clock);
         else
             Log.TookOver(peer, theirs.Clock);
     }
@@ -133,6 +134,9 @@ internal sealed class DecisionLog(Worker worker)
             peer?.IsRejected = isRejected;
         }
 
+        _timesRejected = theirs.Rejects ? _timesRejected + 1 : 0;
+        if (_timesRejected == 2 * OutlierFilter.MaxRejections)
+            Log.Sometimes("own outlier")?.OwnModelIsRejected(_timesRejected);
         if (isRejected)
             DpwaMeter.PeerTooFar(worker.Name);
         if (isNews && isRejected)

@@ -242,4 +242,11 @@ internal static partial class LogMessages
         LogLevel.Warning,
         "the final merge leaves out {Workers} as an outlier. To merge all models, set 'policies: {{outlier_filter: off}}'")]
     public static partial void MergeWithoutOutliers(this ILogger logger, string workers);
+
+    [LoggerMessage(
+        115,
+        LogLevel.Warning,
+        "peers have rejected this worker's model {Count} times in a row, so its steps are lost: its training has diverged and does not "
+            + "recover. Restart this worker, which then continues from the model of a peer")]
+    public static partial void OwnModelIsRejected(this ILogger logger, int count);
 }

@@ -17,6 +17,9 @@ internal sealed class NonIidDetector(bool isOn)
     /// </summary>
     private const double Threshold = 0.12, QuantizedThreshold = 0.05;
 
+    /// <summary>Noise alone gives a ratio of up to this number divided by the count, because momentum makes corrections alike.</summary>
+    private const double Chance = 8;
+
     /// <summary>
     /// The number of steps without a verdict after a disturbance: gossip also pulls back a worker whose learning rate is suddenly wrong.
     /// </summary>
@@ -52,7 +55,8 @@ internal sealed class NonIidDetector(bool isOn)
         _squared += (squared - _squared) / _count;
 
         // The remedies make the bias smaller, which must not turn them off again.
-        double threshold = (_isQuantized ? QuantizedThreshold : Threshold) * (_isBiased ? 0.5 : 1);
+        double threshold = _isQuantized ? QuantizedThreshold : Threshold;
+        threshold = _isBiased ? threshold / 2 : Math.Max(threshold, Chance / _count);
         _isBiased = _count >= MinCount && TensorPrimitives.SumOfSquares<float>(_mean) > threshold * _squared;
     }
 

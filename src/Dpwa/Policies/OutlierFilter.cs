@@ -146,10 +146,10 @@ internal sealed class OutlierFilter
         _isOn && !(moments.PeerSize <= ManyTimesNorm * ManyTimesNorm * moments.OwnSize);
 
     /// <summary>Returns how many times larger than usual a distance is.</summary>
-    public double TimesUsual(double squared) => Math.Sqrt(squared / Usual());
+    public double TimesUsual(double squared) => Math.Sqrt(squared / Math.Max(Median(), _rounding * _normalSize));
 
     /// <summary>Returns true if a change of the model is as small as the distances between workers, so that averaging absorbs it.</summary>
-    public bool IsSmallChange(double squared) => _count >= MinHistory && squared <= 3 * 3 * Usual();
+    public bool IsSmallChange(double squared) => _count >= MinHistory && squared <= 3 * 3 * Median();
 
     private bool IsFar(in ModelDistance distance) => distance.Squared > _far * distance.OwnSize;
 
@@ -186,12 +186,12 @@ internal sealed class OutlierFilter
 
     private ReadOnlySpan<double> History => _history.AsSpan(0, Math.Min(_count, _history.Length));
 
-    /// <summary>Returns the median of the last squared distances, but at least one unit of rounding.</summary>
-    private double Usual()
+    /// <summary>Returns the median of the last squared distances.</summary>
+    private double Median()
     {
         Span<double> sorted = stackalloc double[History.Length];
         History.CopyTo(sorted);
         sorted.Sort();
-        return Math.Max(sorted[sorted.Length / 2], _rounding * _normalSize);
+        return sorted[sorted.Length / 2];
     }
 }

@@ -111,6 +111,18 @@ public class OutlierTests
     }
 
     [Fact]
+    public void A_worker_that_does_not_come_back_is_told_to_restart()
+    {
+        using var training = new Scenario(2);
+        training.Train(100);
+        float[] huge = [.. training[1].Weights.Select(weight => 100 * weight)];
+        training.Train(200, worker => worker.Weights = worker.Index == 1 ? huge : worker.Weights);
+        Assert.Single(training[1].Said("Restart this worker"));
+        Assert.Equal(["w2"], training[0].Decisions.RejectedPeers);
+        Assert.InRange(training[0].Accuracy, 0.7, 1);
+    }
+
+    [Fact]
     public void The_switch_lets_an_outlier_in()
     {
         using var training = new Scenario(2) { Options = new() { Policies = new() { OutlierFilter = false } } };
