@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using System.Text;
 using Microsoft.Win32.SafeHandles;
 
 namespace Dpwa.Checkpoints;
@@ -17,13 +18,13 @@ internal sealed partial class DurableFile : IDisposable
     private bool _isOpen = true;
 
     /// <summary>Starts a file, and deletes unfinished ones of killed processes.</summary>
-    /// <param name="path">The path of the file.</param>
+    /// <param name="path">The path of the file. A symbolic link stays, and the file that it names is written.</param>
     /// <param name="mode">The permissions; null for those of the earlier file, or the usual ones.</param>
     /// <exception cref="IOException">The file cannot be created.</exception>
     /// <exception cref="UnauthorizedAccessException">The file must not be created.</exception>
     public DurableFile(string path, UnixFileMode? mode = null)
     {
-        _path = Path.GetFullPath(path);
+        _path = TargetOf(Path.GetFullPath(path));
         _folder = Path.GetDirectoryName(_path) ?? throw new IOException("it names a folder, not a file");
         Directory.CreateDirectory(_folder);
         RemoveUnfinished(Path.GetFileName(_path));
@@ -81,6 +82,30 @@ internal sealed partial class DurableFile : IDisposable
         }
     }
 
+    /// <summary>Follows symbolic links, also to a file that does not exist yet. A rename would replace the link itself.</summary>
+    private static string TargetOf(string path)
+    {
+        const int maxLinks = 40;
+        for (int links = 0; new FileInfo(path).LinkTarget is { } target; links++)
+        {
+            if (links == maxLinks)
+                throw new IOException("its symbolic links form a loop");
+            path = WithRealFolder(Path.Combine(Path.GetDirectoryName(path)!, target));
+        }
+
+        return path;
+    }
+
+    /// <summary>.NET removes ".." from a path by its text, which is wrong after a folder that is a link itself.</summary>
+    private static string WithRealFolder(string path)
+    {
+        const int maxPathLength = 4096;
+        byte[] real = new byte[maxPathLength];
+        return OperatingSystem.IsWindows() || RealPath(Path.GetDirectoryName(path) ?? path, real) == 0
+            ? Path.GetFullPath(path)
+            : Path.Combine(Encoding.UTF8.GetString(real, 0, Array.IndexOf(real, (byte)0)), Path.GetFileName(path));
+    }
+
     private void RemoveUnfinished(string name)
     {
         // Compare the length too: "w1.best.….saving" starts like a file of "w1".
@@ -119,6 +144,10 @@ internal sealed partial class DurableFile : IDisposable
     [LibraryImport("libc", EntryPoint = "open", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
     private static partial int Open(string path, int flags);
+
+    [LibraryImport("libc", EntryPoint = "realpath", StringMarshalling = StringMarshalling.Utf8)]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial nint RealPath(string path, [Out] byte[] resolved);
 
     [LibraryImport("libc", EntryPoint = "fsync", SetLastError = true)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]

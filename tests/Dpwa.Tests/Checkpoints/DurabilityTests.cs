@@ -53,6 +53,37 @@ public sealed class DurabilityTests : IDisposable
         Assert.Equal([_scratch.Path, best], Directory.GetFiles(_scratch.Folder).Order());
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Saving_through_a_chain_of_symbolic_links_keeps_them_and_writes_the_file_at_their_end(bool exists)
+    {
+        Assert.SkipWhen(OperatingSystem.IsWindows(), "Symbolic links need a privilege.");
+        string disk = Path.Combine(_scratch.Folder, "disk");
+        string file = Path.Combine(disk, "model"), latest = Path.Combine(disk, "run", "latest");
+        Directory.CreateDirectory(Path.Combine(disk, "run"));
+        if (exists)
+            File.WriteAllText(file, "old");
+
+        // The second link is reached through a folder that is a link too, so its ".." is not the scratch folder.
+        Directory.CreateSymbolicLink(Path.Combine(_scratch.Folder, "run"), Path.Combine(disk, "run"));
+        File.CreateSymbolicLink(latest, "../model");
+        File.CreateSymbolicLink(_scratch.Path, "run/latest");
+        Save(1);
+
+        Assert.Equal(("run/latest", "../model"), (new FileInfo(_scratch.Path).LinkTarget, new FileInfo(latest).LinkTarget));
+        Assert.Equal([file], Directory.GetFiles(disk));
+        Assert.Equal(1, Load());
+    }
+
+    [Fact]
+    public void A_loop_of_symbolic_links_is_an_error()
+    {
+        Assert.SkipWhen(OperatingSystem.IsWindows(), "Symbolic links need a privilege.");
+        File.CreateSymbolicLink(_scratch.Path, _scratch.Path);
+        Assert.Contains("loop", Assert.Throws<DpwaCheckpointException>(() => Save(1)).Message, StringComparison.Ordinal);
+    }
+
     [Fact]
     public void Only_unfinished_files_of_the_same_name_are_removed()
     {
