@@ -6,14 +6,16 @@ import os
 import sys
 from ctypes import POINTER, c_char_p, c_double, c_int32, c_int64, c_uint8, c_uint32, c_void_p
 
-ABI = 1
+ABI = 2
 OK, PENDING, TENSORS, CONFIGURATION, ADDRESS, ARGUMENT, STATE, INTERNAL = range(8)
-PARAMETER, MOMENT, BUFFER = 1, 3, 4
+PARAMETER, FOREIGN, BUFFER = 1, 3, 4
+OWN, EXCHANGED, FROZEN = range(3)
 
 
 class Tensor(ctypes.Structure):
     _fields_ = [("size", c_uint32), ("kind", c_int32), ("name", c_char_p), ("type", c_char_p), ("shape", POINTER(c_int64)),
-                ("strides", POINTER(c_int64)), ("rank", c_int32), ("is_frozen", c_int32), ("data", c_void_p)]
+                ("strides", POINTER(c_int64)), ("rank", c_int32), ("is_frozen", c_int32), ("data", c_void_p),
+                ("problem", c_char_p), ("optimizer", c_char_p), ("optimizer_options", c_char_p)]
 
 
 class Options(ctypes.Structure):
@@ -37,6 +39,9 @@ def load() -> ctypes.CDLL:
     worker, tensors = c_int64, (POINTER(Memory), c_int32)
     for name, arguments in {
         "dpwa_open": (POINTER(Options), POINTER(Tensor), c_int32, POINTER(c_uint8), POINTER(c_int64)),
+        "dpwa_optimizer_state": (worker, c_int32, POINTER(c_int32), POINTER(c_char_p), POINTER(c_int32)),
+        "dpwa_accepts": (worker, c_char_p, POINTER(c_int32)),
+        "dpwa_weights_loaded": (worker, *tensors),
         "dpwa_close": (worker,),
         "dpwa_update_send": (worker, *tensors, c_double, c_int32),
         "dpwa_update_wait": (worker, *tensors, c_double, c_int32, POINTER(Result)),
@@ -44,12 +49,12 @@ def load() -> ctypes.CDLL:
         "dpwa_batch_size": (worker, c_int32, POINTER(c_int32)),
         "dpwa_final_merge": (worker, *tensors, c_double, c_double, c_int32, POINTER(c_int32), POINTER(c_char_p)),
         "dpwa_bootstrap": (worker, *tensors, c_int32, POINTER(Result)),
-        "dpwa_save": (worker, *tensors, c_void_p, POINTER(c_int64)),
+        "dpwa_save": (worker, c_void_p, POINTER(c_int64)),
         "dpwa_load": (worker, c_char_p, c_int64),
         "dpwa_shard": (worker, POINTER(c_int32), POINTER(c_int32)),
         "dpwa_samples": (worker, c_int32, c_int64, c_int32, POINTER(c_int32), POINTER(c_int32)),
         "dpwa_status": (worker, POINTER(c_char_p)),
-        "dpwa_log": (POINTER(c_int32),),
+        "dpwa_log": (POINTER(c_int32), POINTER(c_int32)),
         "dpwa_error": (),
     }.items():
         getattr(library, name).argtypes = arguments

@@ -19,6 +19,8 @@ OUTCOMES = ("averaged", "skipped", "no_peer", "timed_out", "rejected", "in_progr
 # Python handles Ctrl-C only between calls, so long waits are cut into pieces.
 PIECE_MS = 200
 
+# Log events with this id or a higher one are decisions about the model.
+FIRST_DECISION = 100
 
 T = TypeVar("T", bound="Worker")
 
@@ -69,6 +71,17 @@ class ModelTensor(NamedTuple):
     strides: Sequence[int]
     address: int
     is_frozen: bool = False
+    problem: str | None = None  #: why it cannot be averaged, such as "is sparse"
+    optimizer: str | None = None  #: the name of the optimizer that trains it
+    optimizer_options: Sequence[str] = ()  #: the options of that optimizer that are true or not 0
+
+
+class StateKey(NamedTuple):
+    """A value of the optimizer's state that is exchanged."""
+
+    parameter: str
+    key: str  #: such as "exp_avg"
+    is_number: bool  #: True for one float32; False for the shape and the type of the parameter
 
 
 class Worker:
@@ -93,16 +106,20 @@ class Worker:
         self._process, self._has_sent = os.getpid(), False
         described = (_library.Tensor * len(tensors))(*(
             _library.Tensor(ctypes.sizeof(_library.Tensor), t.kind, t.name.encode(), t.type.encode(), (ctypes.c_int64 * len(t.shape))(*t.shape),
-                            (ctypes.c_int64 * len(t.shape))(*t.strides), len(t.shape), t.is_frozen, t.address) for t in tensors))
+                            (ctypes.c_int64 * len(t.shape))(*t.strides), len(t.shape), t.is_frozen, t.address,
+                            t.problem and t.problem.encode(), t.optimizer and t.optimizer.encode(), _lines(t.optimizer_options).encode())
+            for t in tensors))
         options = _library.Options(ctypes.sizeof(_library.Options), include_frozen, *(
             None if text is None else os.fsencode(text) for text in (name, config_file, _lines(include), _lines(exclude))))
-        exchanged, number = (ctypes.c_uint8 * len(tensors))(), ctypes.c_int64()
-        self._open(number, options, described, len(tensors), exchanged, number)
+        uses, number = (ctypes.c_uint8 * len(tensors))(), ctypes.c_int64()
+        self._open(number, options, described, len(tensors), uses, number)
         self._number = number.value
-        self._names = [t.name for t, is_exchanged in zip(tensors, exchanged) if is_exchanged]
-        self._memory = (Memory * len(self._names))()
-        self._result = _library.Result(ctypes.sizeof(_library.Result))
         self._finalizer = weakref.finalize(self, _close, self._engine, self._number, self._process)
+        self._names = [t.name for t, use in zip(tensors, uses) if use == _library.EXCHANGED]
+        self._frozen_names = [t.name for t, use in zip(tensors, uses) if use == _library.FROZEN]
+        self._state_keys = self._read_state_keys(tensors)
+        self._memory = (Memory * (len(self._names) + len(self._state_keys)))()
+        self._result = _library.Result(ctypes.sizeof(_library.Result))
 
     @property
     def _engine(self) -> ctypes.CDLL:
@@ -127,6 +144,13 @@ class Worker:
         result = self.update_wait(loss)
         self.update_send(loss)
         return result
+
+    def weights_loaded(self) -> None:
+        """Call it after you have set the weights yourself, as in a roll-back. Otherwise, the change counts as a step of the training.
+
+        The PyTorch adapter notices ``load_state_dict`` without this call.
+        """
+        self._call(self._engine.dpwa_weights_loaded, writes=False)
 
     def batch_size(self, usual: int) -> int:
         """Returns the number of samples for this worker's next batch: the usual one, or less in a slow worker.
@@ -211,8 +235,21 @@ class Worker:
             raise
         self._raise(*results[0])
 
+    def _read_state_keys(self, tensors: Sequence[ModelTensor]) -> list[StateKey]:
+        keys: list[StateKey] = []
+        parameter, key, is_number = ctypes.c_int32(), ctypes.c_char_p(), ctypes.c_int32()
+        while name := self._check(self._engine.dpwa_optimizer_state(self._number, len(keys), parameter, key, is_number), lambda: key.value):
+            keys.append(StateKey(tensors[parameter.value].name, name.decode(), bool(is_number.value)))
+        return keys
+
+    def _accepts(self, name: str) -> bool:
+        """Whether the include and exclude patterns accept the name of a tensor."""
+        is_accepted = ctypes.c_int32()
+        self._check(self._engine.dpwa_accepts(self._number, name.encode(), is_accepted))
+        return bool(is_accepted.value)
+
     def _load(self) -> None:
-        """Sets ``self._memory`` to the host memory of the tensors ``self._names``."""
+        """Sets ``self._memory`` to the host memory of the tensors ``self._names`` and ``self._state_keys``."""
         raise NotImplementedError
 
     def _store(self) -> None:
@@ -220,9 +257,9 @@ class Worker:
 
     def _save_state(self) -> bytearray:
         length = ctypes.c_int64()
-        self._call(self._engine.dpwa_save, None, length)
+        self._check(self._engine.dpwa_save(self._number, None, length))
         state = bytearray(length.value)
-        self._call(self._engine.dpwa_save, (ctypes.c_char * len(state)).from_buffer(state), length)
+        self._check(self._engine.dpwa_save(self._number, (ctypes.c_char * len(state)).from_buffer(state), length))
         return state
 
     def _load_state(self, state: bytes) -> None:
@@ -258,14 +295,23 @@ class Worker:
         return result
 
     def _pass_messages(self) -> None:
-        level = ctypes.c_int32()
-        while message := self._engine.dpwa_log(level):
-            LOGGER.log(level.value, "%s", message.decode())
+        level, event = ctypes.c_int32(), ctypes.c_int32()
+        while message := self._engine.dpwa_log(level, event):
+            if event.value >= FIRST_DECISION and logging.lastResort and not _is_logging_configured():
+                # Python prints only warnings by default, with this handler.
+                logging.lastResort.handle(LOGGER.makeRecord(LOGGER.name, level.value, __file__, 0, "%s", (message.decode(),), None))
+            else:
+                LOGGER.log(level.value, "%s", message.decode())
 
     @staticmethod
     def _raise(status: int, error: str) -> None:
         if status != _library.OK:
             raise {_library.CONFIGURATION: ConfigurationError, _library.ADDRESS: OSError, _library.ARGUMENT: ValueError}.get(status, RuntimeError)(error)
+
+
+def _is_logging_configured() -> bool:
+    has_default_level = LOGGER.level == logging.NOTSET and logging.root.level == logging.WARNING and not logging.root.manager.disable
+    return LOGGER.hasHandlers() or LOGGER.disabled or not has_default_level
 
 
 def _listen_for_stop() -> None:

@@ -8,11 +8,11 @@ internal sealed class CallerLog : ILoggerFactory, ILogger
 {
     private const int MaxMessages = 1000;
 
-    private readonly ConcurrentQueue<(int Level, string Text)> _messages = new();
+    private readonly ConcurrentQueue<(int Level, int Event, string Text)> _messages = new();
 
     public static CallerLog Instance { get; } = new();
 
-    public bool TryNext(out (int Level, string Text) message) => _messages.TryDequeue(out message);
+    public bool TryNext(out (int Level, int Event, string Text) message) => _messages.TryDequeue(out message);
 
     public ILogger CreateLogger(string categoryName) => this;
 
@@ -28,7 +28,7 @@ internal sealed class CallerLog : ILoggerFactory, ILogger
     {
         // Python's log levels are ten times those of .NET.
         string text = formatter(state, exception) + (exception is null ? "" : $" ({exception.GetType().Name}: {exception.Message})");
-        _messages.Enqueue(((int)logLevel * 10, Texts.ForCallers(text)));
+        _messages.Enqueue(((int)logLevel * 10, eventId.Id, Texts.ForCallers(text)));
         while (_messages.Count > MaxMessages)
             _messages.TryDequeue(out _);
     }

@@ -2,6 +2,7 @@ using System.Runtime.InteropServices;
 using System.Text;
 using Dpwa.Algorithms;
 using Dpwa.Data;
+using Dpwa.Model;
 using Dpwa.Replicas;
 
 namespace Dpwa.Native;
@@ -9,7 +10,7 @@ namespace Dpwa.Native;
 /// <summary>Implements the functions of <c>dpwa.h</c>. Exceptions never reach the caller.</summary>
 internal static unsafe class Exports
 {
-    private const int Version = 1;
+    private const int Version = 2;
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_abi")]
     public static int Abi() => Version;
@@ -18,19 +19,40 @@ internal static unsafe class Exports
     public static byte* Error() => Texts.Error;
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_open")]
-    public static Status Open(NativeOptions* options, NativeTensor* tensors, int count, byte* exchanged, long* worker) => Call(() =>
+    public static Status Open(NativeOptions* options, NativeTensor* tensors, int count, TensorUse* uses, long* worker) => Call(() =>
     {
-        if (options is null || options->Size < sizeof(NativeOptions) || tensors is null || count < 1 || exchanged is null || worker is null)
+        if (options is null || options->Size < sizeof(NativeOptions) || tensors is null || count < 1 || uses is null || worker is null)
             throw new ArgumentException("An argument is missing, or the size of the options is not set.");
 
         // Structures of a later version may be longer.
         uint size = tensors->Size;
         if (size < sizeof(NativeTensor))
             throw new ArgumentException("The size of the first tensor's structure is not set.");
-        var read = new NativeTensor[count];
+        var read = new ModelTensor[count];
         for (int i = 0; i < count; i++)
-            read[i] = *(NativeTensor*)((byte*)tensors + i * (long)size);
-        *worker = NativeWorker.Open(*options, read, new(exchanged, count));
+            read[i] = ((NativeTensor*)((byte*)tensors + i * (long)size))->Read(i);
+        *worker = NativeWorker.Open(*options, read, new(uses, count));
+        return Status.Ok;
+    });
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_optimizer_state")]
+    public static Status GetOptimizerState(long worker, int index, int* parameter, byte** key, int* isNumber) => Call(() =>
+    {
+        ArgumentNullException.ThrowIfNull(parameter);
+        ArgumentNullException.ThrowIfNull(key);
+        ArgumentNullException.ThrowIfNull(isNumber);
+        (*parameter, OptimizerState? state) = NativeWorker.Of(worker).State.ElementAtOrDefault(index);
+        *key = Texts.Return(state?.Key);
+        *isNumber = state is { IsNumber: true } ? 1 : 0;
+        return Status.Ok;
+    });
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_accepts")]
+    public static Status Accepts(long worker, byte* name, int* isAccepted) => Call(() =>
+    {
+        ArgumentNullException.ThrowIfNull(name);
+        ArgumentNullException.ThrowIfNull(isAccepted);
+        *isAccepted = NativeWorker.Of(worker).Filter.Accepts(Texts.Read(name)!) ? 1 : 0;
         return Status.Ok;
     });
 
@@ -61,6 +83,15 @@ internal static unsafe class Exports
         if (own.Connection.UpdateWait(loss, Limit(maxWait), hasModel: tensors is not null) is not { } done)
             return Status.Pending;
         result->Set(done, own.Connection.Clock);
+        return Status.Ok;
+    });
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_weights_loaded")]
+    public static Status WeightsLoaded(long worker, TensorMemory* tensors, int count) => Call(worker, tensors, count, own =>
+    {
+        if (tensors is null && own.Connection.WeightsLoadedReadsModel)
+            return Status.Tensors;
+        own.Connection.WeightsLoaded();
         return Status.Ok;
     });
 
@@ -109,12 +140,9 @@ internal static unsafe class Exports
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_save")]
-    public static Status Save(
-        long worker, TensorMemory* tensors, int count, byte* buffer, long* length) => Call(worker, tensors, count, own =>
+    public static Status Save(long worker, byte* buffer, long* length) => Call(worker, null, 0, own =>
     {
         ArgumentNullException.ThrowIfNull(length);
-        if (tensors is null)
-            return Status.Tensors;
         WorkerState state = own.Connection.ExportState();
         if (buffer is not null)
         {
@@ -130,7 +158,10 @@ internal static unsafe class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_load")]
     public static Status Load(long worker, byte* buffer, long length) => Call(worker, null, 0, own =>
     {
-        own.Connection.ImportState(SavedState.Read(buffer, length));
+        // A worker that rolls back keeps its clock: with an earlier one, it would take over the model that it has just left.
+        WorkerState state = SavedState.Read(buffer, length);
+        if (!own.Connection.HasBegun)
+            own.Connection.ImportState(state);
         return Status.Ok;
     });
 
@@ -169,12 +200,14 @@ internal static unsafe class Exports
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_log")]
-    public static byte* Log(int* level)
+    public static byte* Log(int* level, int* eventId)
     {
-        if (!CallerLog.Instance.TryNext(out (int Level, string Text) message))
+        if (!CallerLog.Instance.TryNext(out (int Level, int Event, string Text) message))
             return null;
         if (level is not null)
             *level = message.Level;
+        if (eventId is not null)
+            *eventId = message.Event;
         return Texts.ReturnMessage(message.Text);
     }
 

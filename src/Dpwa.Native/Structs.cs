@@ -16,6 +16,14 @@ internal enum Status
     Internal = 7,
 }
 
+/// <summary><c>enum dpwa_use</c></summary>
+internal enum TensorUse : byte
+{
+    Own = 0,
+    Exchanged = 1,
+    Frozen = 2,
+}
+
 /// <summary><c>struct dpwa_tensor</c></summary>
 internal unsafe struct NativeTensor
 {
@@ -28,29 +36,33 @@ internal unsafe struct NativeTensor
     public int Rank;
     public int IsFrozen;
     public nint Data;
-
-    /// <summary>true for DPWA_MOMENT.</summary>
-    public readonly bool IsMoment => Kind == 3;
-
-    /// <summary>true for DPWA_BUFFER.</summary>
-    private readonly bool IsBuffer => Kind == 4;
+    public byte* Problem;
+    public byte* Optimizer;
+    public byte* OptimizerOptions;
 
     /// <exception cref="ArgumentException">A member is invalid.</exception>
     public readonly ModelTensor Read(int index)
     {
         const int maxRank = 64;
-        if (Name is null || Type is null || Rank is < 0 or > maxRank || (Shape is null && Rank > 0)
-            || !(IsMoment || IsBuffer || Kind is 1 or 2))
+        if (Name is null || Type is null || Rank is < 0 or > maxRank || (Shape is null && Rank > 0) || Kind is < 1 or > 4)
             throw new ArgumentException($"Tensor {index} has no name, type, kind or shape.");
         string name = Texts.Read(Name)!;
         long[] shape = [.. new ReadOnlySpan<long>(Shape, Rank)];
         if (shape.Any(dimension => dimension < 0))
             throw new ArgumentException($"Tensor '{name}' has a negative dimension.");
-        TensorRole? kind = IsMoment ? OptimizerState.RoleOf(OptimizerState.Split(name).Key)
-            : Kind == (int)TensorRole.Statistic ? TensorRole.Statistic
-            : ModelTensor.RoleOf(name, isTrained: IsFrozen == 0 && !IsBuffer, IsBuffer);
+        TensorKind kind = Kind switch
+        {
+            1 => IsFrozen == 0 ? TensorKind.Parameter : TensorKind.FrozenParameter,
+            2 => TensorKind.Statistic,
+            3 => TensorKind.Foreign,
+            _ => TensorKind.Buffer,
+        };
         long[] strides = Strides is null ? RowMajor(shape) : [.. new ReadOnlySpan<long>(Strides, Rank)];
-        return new(name, kind, Texts.Read(Type)!, shape, strides, Data);
+        return new(name, kind, Texts.Read(Type)!, shape, strides, Data)
+        {
+            FrameworkProblem = Texts.Read(Problem),
+            Optimizer = Texts.Read(Optimizer) is { } optimizer ? new(optimizer, Texts.ReadLines(OptimizerOptions)) : null,
+        };
     }
 
     private static long[] RowMajor(long[] shape)

@@ -65,6 +65,7 @@ internal static unsafe class Texts
     public static string ForCallers(string message) => message
         .Replace("UpdateSend", "update_send", StringComparison.Ordinal)
         .Replace("UpdateWait", "update_wait", StringComparison.Ordinal)
+        .Replace("WeightsLoaded", "weights_loaded", StringComparison.Ordinal)
         .Replace("FinalMerge", "final_merge", StringComparison.Ordinal)
         .Replace("Bootstrap ", "bootstrap ", StringComparison.Ordinal)
         .Replace("UpdateResult.ModelWasReplaced", "the result's model_was_replaced", StringComparison.Ordinal)

@@ -1,7 +1,7 @@
 /* Dpwa: training with several workers that average their models with random peers in the background.
- * The C interface, version 1.
+ * The C interface, version 2.
  *
- * Call dpwa_update_send before each batch and dpwa_update_wait after it.
+ * Call dpwa_open and dpwa_weights_loaded. Then call dpwa_update_send before each batch and dpwa_update_wait after it.
  *
  * - Functions return DPWA_OK or an error; dpwa_error() describes it. Incorrect use is an error, never a crash.
  * - A worker is identified by a number, not a pointer, so using a closed worker is an error too.
@@ -18,7 +18,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 1
+#define DPWA_ABI 2
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -34,8 +34,15 @@ enum dpwa_status {
 enum dpwa_kind {
   DPWA_PARAMETER = 1,
   DPWA_STATISTIC = 2, /* such as BatchNorm's mean */
-  DPWA_MOMENT = 3,    /* an optimizer's, called "exp_avg of 0.weight"; the filters for its parameter apply to it */
-  DPWA_BUFFER = 4     /* a statistic if it is called running_mean or running_var; otherwise skipped, and named in the log */
+  DPWA_FOREIGN = 3,   /* a tensor that the optimizer trains outside of the model; listed only to warn of master weights */
+  DPWA_BUFFER = 4     /* a statistic if it is called running_mean or running_var, or if an include pattern that does not end
+                         with * matches it; otherwise skipped, and named in the log */
+};
+
+enum dpwa_use {
+  DPWA_OWN = 0,       /* not exchanged */
+  DPWA_EXCHANGED = 1,
+  DPWA_FROZEN = 2     /* not exchanged, only because it is frozen: warn the user if it changes */
 };
 
 enum dpwa_outcome {
@@ -60,6 +67,9 @@ typedef struct dpwa_tensor {
   int32_t rank;
   int32_t is_frozen;      /* 1: it is not trained, so it is skipped unless include_frozen is set */
   const void *data;       /* finds tensors that share memory; NULL if unknown */
+  const char *problem;    /* why it cannot be exchanged, such as "is sparse": an error if it is selected; usually NULL */
+  const char *optimizer;  /* the optimizer that trains it, by its name in torch.optim, such as "AdamW"; NULL if none */
+  const char *optimizer_options; /* those that are true or not 0, one a line: momentum, amsgrad and centered matter */
 } dpwa_tensor;
 
 typedef struct dpwa_options {
@@ -71,7 +81,8 @@ typedef struct dpwa_options {
   const char *exclude; /* the same, for tensors to leave out */
 } dpwa_options;
 
-/* The row-major elements of a tensor in host memory. */
+/* The row-major elements of a tensor in host memory. data is NULL for optimizer state that does not exist at the moment,
+ * which must hold for all state of a parameter or for none. */
 typedef struct dpwa_memory {
   void *data;
   int64_t bytes;
@@ -79,9 +90,9 @@ typedef struct dpwa_memory {
 
 typedef struct dpwa_result {
   uint32_t size;
-  int32_t outcome;            /* dpwa_outcome; the tensors have changed only after DPWA_AVERAGED */
+  int32_t outcome;            /* dpwa_outcome; the tensors may have changed with any outcome */
   int32_t model_was_replaced; /* 1: the model was not finite and was replaced with the shared state of the workers.
-                                 Reset the optimizer unless its moments are exchanged. */
+                                 Reset the optimizer unless its state is exchanged. */
   int32_t reserved;
   double factor;              /* x = (1 - factor) * x + factor * peer */
   double clock;               /* of this worker: the number of steps, averaged like the model */
@@ -99,9 +110,17 @@ int32_t dpwa_abi(void);
 /* Describes the last failure on this thread. */
 const char *dpwa_error(void);
 
-/* Joins the cluster. exchanged[i] becomes 1 for each tensor that is exchanged: pass exactly these, in order, to the
- * functions below. */
-int32_t dpwa_open(const dpwa_options *options, const dpwa_tensor *tensors, int32_t count, uint8_t *exchanged, int64_t *worker);
+/* Joins the cluster. uses[i] becomes the dpwa_use of each tensor. Pass to the functions below exactly the exchanged
+ * ones, in order, followed by those of dpwa_optimizer_state. */
+int32_t dpwa_open(const dpwa_options *options, const dpwa_tensor *tensors, int32_t count, uint8_t *uses, int64_t *worker);
+
+/* Describes the exchanged optimizer state, for index 0, 1, ... until *key is NULL. key is as in PyTorch, such as "exp_avg";
+ * parameter is an index into the tensors of dpwa_open. If is_number is 1, as for "step", it is one float32; otherwise, it
+ * has the shape and the type of its parameter. */
+int32_t dpwa_optimizer_state(int64_t worker, int32_t index, int32_t *parameter, const char **key, int32_t *is_number);
+
+/* Returns 1 in is_accepted if the include and exclude patterns accept a name, such as that of a tensor that was added later. */
+int32_t dpwa_accepts(int64_t worker, const char *name, int32_t *is_accepted);
 
 /* Leaves the cluster. Takes a few seconds at most. */
 int32_t dpwa_close(int64_t worker);
@@ -113,6 +132,11 @@ int32_t dpwa_update_send(int64_t worker, const dpwa_memory *tensors, int32_t cou
 
 /* Ends a step: averages the tensors in place. Call it after the optimizer's step. tensors may be NULL, as above. */
 int32_t dpwa_update_wait(int64_t worker, const dpwa_memory *tensors, int32_t count, double loss, int32_t max_wait_ms, dpwa_result *result);
+
+/* Says that the program has set the weights: call it after dpwa_open, and whenever you load others. Before the first step,
+ * it notes the initial weights, to warn if those of the workers differ. Later, it keeps the load from being taken for a
+ * step. It never changes the tensors. They may be NULL, as above. */
+int32_t dpwa_weights_loaded(int64_t worker, const dpwa_memory *tensors, int32_t count);
 
 /* Counts training samples, so that commands such as `dpwa status` show samples per second. Pass the batch size in each
  * step. */
@@ -132,9 +156,9 @@ int32_t dpwa_bootstrap(int64_t worker, const dpwa_memory *tensors, int32_t count
 
 /* Writes the worker's state, which you save together with the model. Set *length to the size of the buffer; it becomes
  * the size of the state. Pass a NULL buffer to get only the size. */
-int32_t dpwa_save(int64_t worker, const dpwa_memory *tensors, int32_t count, void *buffer, int64_t *length);
+int32_t dpwa_save(int64_t worker, void *buffer, int64_t *length);
 
-/* Restores a state into a new worker. */
+/* Restores a state into a new worker. A worker that has started to train keeps its own. */
 int32_t dpwa_load(int64_t worker, const void *buffer, int64_t length);
 
 /* Returns the position of this worker, from 0, and the number of workers. */
@@ -148,8 +172,9 @@ int32_t dpwa_samples(int64_t worker, int32_t samples, int64_t seed, int32_t epoc
 int32_t dpwa_status(int64_t worker, const char **json);
 
 /* Returns the next log message of all workers of this process, or NULL. level is 20 (information), 30 (warning) or
- * 40 (error). The last 1000 messages are kept. */
-const char *dpwa_log(int32_t *level);
+ * 40 (error). event identifies the kind of message: from 100, it is a decision about the model, which users should see
+ * whatever its level. Both may be NULL. The last 1000 messages are kept. */
+const char *dpwa_log(int32_t *level, int32_t *event);
 
 #ifdef __cplusplus
 }

@@ -11,13 +11,14 @@ namespace Dpwa.TorchSharp;
 
 /// <summary>
 /// Trains a TorchSharp model together with other workers. Call <see cref="UpdateSend"/> before each batch and
-/// <see cref="UpdateWait"/> after it. Parameters, running means, running variances and the optimizer's moments are exchanged
+/// <see cref="UpdateWait"/> after it. Parameters, running means and running variances are exchanged
 /// in their own element types and averaged in place (see <see cref="ModuleParameterSet"/>).
 /// </summary>
 /// <remarks>Not thread-safe: call it from one thread at a time.</remarks>
 public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
 {
     private readonly ModuleParameterSet _parameters;
+    private readonly FrozenWatch _frozen;
     private double _lastLoss;
 
     /// <summary>
@@ -27,8 +28,8 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// </summary>
     /// <param name="net">The model, in its final types and shapes. The caller owns it and must keep it until the
     /// adapter is disposed.</param>
-    /// <param name="optimizer">The model's optimizer. Its moments are averaged together with the parameters: SGD's
-    /// momentum, or Adam's two means. Pass it in all workers or in none.</param>
+    /// <param name="optimizer">The model's optimizer. Its state, such as Adam's moments, is restored after a NaN, and
+    /// averaged if the workers' data are non-IID. Pass it in all workers or in none.</param>
     /// <param name="torchOptions">Selects the tensors to exchange; null for the defaults.</param>
     /// <exception cref="DpwaConfigurationException">The configuration is invalid, or does not determine which of its
     /// workers this process is.</exception>
@@ -41,7 +42,7 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
 
     /// <summary>
     /// Joins the cluster like <see cref="DpwaTorchAdapter(nn.Module, OptimizerHelper, DpwaTorchOptions)"/>, without
-    /// averaging an optimizer's moments.
+    /// an optimizer.
     /// </summary>
     /// <param name="net">The model, in its final types and shapes. The caller owns it and must keep it until the
     /// adapter is disposed.</param>
@@ -62,7 +63,7 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// </summary>
     /// <param name="nets">The networks, in the same order in every worker. Their tensors are named <c>0.…</c>,
     /// <c>1.…</c> and so on.</param>
-    /// <param name="optimizers">Their optimizers, in any order; null to average no moments.</param>
+    /// <param name="optimizers">Their optimizers, in any order; null for none.</param>
     /// <param name="torchOptions">Selects the tensors to exchange; null for the defaults.</param>
     public DpwaTorchAdapter(
         IReadOnlyList<nn.Module> nets, IReadOnlyList<OptimizerHelper>? optimizers = null, DpwaTorchOptions? torchOptions = null)
@@ -117,19 +118,21 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     {
     }
 
-    private DpwaTorchAdapter(
+    /// <summary>Joins the cluster with the connection that <paramref name="join"/> returns, such as a simulated one.</summary>
+    internal DpwaTorchAdapter(
         nn.Module net, IEnumerable<OptimizerHelper> optimizers, DpwaTorchOptions? torchOptions, Func<IParameterSet, DpwaConnection> join)
     {
         _parameters = new ModuleParameterSet(net, torchOptions, optimizers: optimizers);
+        _frozen = new(net, _parameters.Frozen);
         try
         {
             Connection = join(_parameters);
             _parameters.Log = Connection.Log;
-            if (_parameters.OwnBuffers.Count > 0)
-                Connection.Log.OwnBuffers(NameFilter.List(_parameters.OwnBuffers, most: 5));
+            WeightsLoaded();
         }
         catch
         {
+            Connection?.Dispose();
             _parameters.Dispose();
             throw;
         }
@@ -166,18 +169,33 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
 
     /// <summary>
     /// Copies the model, clock and round of a peer that is already training, if there is one. Call it in a worker that
-    /// joins late, before its first <see cref="UpdateSend"/>. With <c>bootstrap: peer</c> in the configuration, the
-    /// first <see cref="UpdateSend"/> does this.
+    /// joins late, before its first <see cref="UpdateSend"/>. By default (<c>bootstrap: peer</c>), the first
+    /// <see cref="UpdateSend"/> does this if a peer has trained much longer.
     /// </summary>
-    /// <param name="wait">The longest time to wait without any progress; null for the exchange deadline, which is ten
-    /// times <c>timeout_ms</c>.</param>
-    /// <exception cref="InvalidOperationException">The worker has already started to train, or the options exchange
-    /// only a subset of the parameters.</exception>
+    /// <param name="wait">The longest time to wait without any progress; null for the exchange deadline
+    /// (<see cref="DpwaOptions.DeadlineFor"/>).</param>
+    /// <exception cref="InvalidOperationException">The worker has already started to train.</exception>
     public BootstrapResult Bootstrap(TimeSpan? wait = null) => Connection.Bootstrap(wait);
+
+    /// <summary>
+    /// Tells the worker that you have set the weights yourself, for example with <c>net.load</c> in a roll-back. Otherwise,
+    /// the change counts as a step of the training, and what peers have sent meanwhile is added to the loaded weights.
+    /// <see cref="TorchCheckpoint.Load"/> calls it if it gets the adapter.
+    /// </summary>
+    public void WeightsLoaded()
+    {
+        _frozen.Forget();
+        Connection.WeightsLoaded();
+        _parameters.SearchNext();
+    }
 
     /// <summary>Starts a step, and an exchange with a peer in the background. Call it before each batch.</summary>
     /// <param name="loss">The last known loss. Some methods for the mixing factor use it.</param>
-    public void UpdateSend(double loss) => Connection.UpdateSend(loss);
+    public void UpdateSend(double loss)
+    {
+        Connection.UpdateSend(loss);
+        WarnOfFrozen(_frozen.Step());
+    }
 
     /// <summary>
     /// Shares what the model has learned and applies the results of exchanges, on the calling thread. Call it after
@@ -214,15 +232,14 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
 
     /// <summary>
     /// Replaces the model with the average of all workers' models at the end of a run. Every worker calls this once,
-    /// after its last <see cref="UpdateWait"/>.
+    /// after its last <see cref="UpdateWait"/>. A worker whose model is not finite keeps it and logs why.
     /// </summary>
     /// <param name="loss">The last loss.</param>
     /// <param name="wait">The longest time to wait for workers that are still training; null for the exchange deadline
     /// (<see cref="DpwaOptions.DeadlineFor"/>).</param>
-    /// <exception cref="InvalidOperationException">The options exchange only a subset of the parameters, or a parameter
-    /// is not finite.</exception>
     public MergeResult FinalMerge(double loss, TimeSpan? wait = null)
     {
+        WarnOfFrozen(_frozen.Changed());
         _parameters.SearchNext();
         return Connection.FinalMerge(loss, wait);
     }
@@ -243,8 +260,14 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
 
     private static DpwaConnection Launched(IParameterSet parameters) => new(WorkerPlace.Find(), parameters);
 
+    private void WarnOfFrozen(IReadOnlyList<string> changed)
+    {
+        if (changed.Count > 0)
+            Connection.Log.FrozenParametersChange(NameFilter.List(changed, most: 5));
+    }
+
     /// <summary>Several networks as one module. Never dispose it: that would dispose the networks.</summary>
-    private sealed class Networks : nn.Module
+    internal sealed class Networks : nn.Module
     {
         public Networks(IReadOnlyList<nn.Module> nets)
             : base(nameof(Networks))

@@ -29,7 +29,8 @@ public sealed class DpwaTorchOptions
     /// <summary>
     /// Globs for the names of the tensors to exchange, as in <c>named_parameters()</c>, and of running means and
     /// variances, as in <c>named_buffers()</c>. <c>*</c> matches any characters, including dots, and <c>?</c> matches one.
-    /// Empty by default, which selects all of them.
+    /// Empty by default, which selects all of them. A glob that does not end with <c>*</c> also selects other buffers with
+    /// floating-point elements, such as a codebook: <c>["*", "*.codebook"]</c>.
     /// </summary>
     public IReadOnlyList<string> Include { get; init; } = [];
 
@@ -40,13 +41,12 @@ public sealed class DpwaTorchOptions
 
     /// <summary>
     /// Specifies whether frozen parameters are exchanged. The default is <see cref="FrozenParameters.Exclude"/>: they
-    /// never change, so sending them would only cost traffic.
+    /// usually do not change, so sending them would only cost traffic. A warning says if they do.
     /// </summary>
     public FrozenParameters FrozenParameters { get; init; } = FrozenParameters.Exclude;
 
     /// <summary>
-    /// The optimizer whose moments are averaged together with the parameters, for constructors without an argument for
-    /// it. The default is null.
+    /// The model's optimizer, for constructors without an argument for it. The default is null.
     /// </summary>
     public OptimizerHelper? Optimizer { get; init; }
 }

@@ -8,9 +8,10 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp;
 
 /// <summary>
-/// The live parameters of a TorchSharp module, and its running means and variances. Contiguous tensors in host memory
-/// are read and averaged in place; others (on a device, or not in row-major order) are copied through one reused host
-/// buffer. Gradients and random number generators are not changed, and tensor objects of the module are not replaced.
+/// The live parameters of a TorchSharp module, its running means and variances, and the state of its optimizer.
+/// Contiguous tensors in host memory are read and averaged in place; others (on a device, or not in row-major order) are
+/// copied through reused host memory. Gradients and random number generators are not changed, and no tensor of the module
+/// or of the optimizer is created or replaced.
 /// </summary>
 /// <remarks>
 /// The model may change during the training: tensors that the module replaces are found again by their names. A warning
@@ -26,14 +27,19 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     /// <summary>The number of loads after which the module is searched for replaced tensors.</summary>
     private const int LoadsUntilSearch = 20;
 
+    private readonly nn.Module _net;
+    private readonly TensorSelector _selector;
     private readonly TensorSelection _selection;
-    private readonly bool _stageAll;
+    private readonly SplitLayout _segments;
+    private readonly bool _includesFrozen, _stageAll;
     private readonly ExchangedTensor[] _tensors;
+    private readonly (BoundState Bound, int Parameter)[] _state;
+    private readonly HashSet<string> _known;
     private readonly HashSet<string> _reported = new(StringComparer.Ordinal);
     private ModuleBinding _binding;
     private int _fingerprint;
     private int _loads;
-    private bool _disposed;
+    private bool _hasWarnedOfSelection, _hasWarnedOfOptimizer, _disposed;
 
     /// <summary>Binds the parameters and running statistics of <paramref name="net"/>.</summary>
     /// <param name="net">The model. The caller owns it and must keep it until this object is disposed.</param>
@@ -50,29 +56,55 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         nn.Module net, DpwaTorchOptions? options, bool stageAll = false, IEnumerable<OptimizerHelper>? optimizers = null)
     {
         ArgumentNullException.ThrowIfNull(net);
-        _selection = new TensorSelection(net, options ?? new DpwaTorchOptions(), optimizers ?? []);
-        _stageAll = stageAll;
-        _tensors = _selection.Select();
+        options ??= new();
+        (_net, _stageAll, _includesFrozen) = (net, stageAll, options.FrozenParameters == FrozenParameters.Include);
+        _selector = new(new(options.Include, options.Exclude), _includesFrozen);
+        TrainedTensor[] trained = [.. (optimizers ?? []).Append(options.Optimizer).OfType<OptimizerHelper>().SelectMany(TrainedTensor.Of)];
+        ILookup<nint, TrainedTensor> trainers = trained.ToLookup(t => t.Parameter.Handle);
+        (string Name, Tensor Tensor, TensorKind Kind)[] listed = [.. ModuleTensors.Of(net)];
+        _selection = _selector.Select(
+        [
+            .. from t in listed
+               let trainer = trainers[t.Tensor.Handle].FirstOrDefault()
+               select ModuleTensors.Describe(t.Name, t.Tensor, t.Kind) with { Optimizer = trainer?.Optimizer },
+            .. from t in trained.ExceptBy(listed.Select(t => t.Tensor.Handle), t => t.Parameter.Handle)
+               let elements = t.Parameter.IsInvalid ? 0 : t.Parameter.NumberOfElements
+               select new ModelTensor("", TensorKind.Foreign, "float32", [elements], [1], Address: 0),
+        ]);
+
+        Dictionary<string, Tensor> byName = ByName(listed);
+        _known = [.. byName.Keys];
+        _segments = new(_selection.Tensors);
+        _tensors = [.. _selection.Model.Select(s => new ExchangedTensor(byName[s.Info.Name], s.Info, byName[s.Info.Name].dtype))];
         _binding = new ModuleBinding(_tensors, stageAll);
+        _state =
+        [
+            .. from state in _selection.State
+               join parameter in _tensors.Index() on state.Parameter.Name equals parameter.Item.Info.Name
+               select (new BoundState(trainers[parameter.Item.Tensor.Handle].First(), state, stageAll), parameter.Index),
+        ];
+        LoadState();
     }
 
     /// <inheritdoc/>
-    public ParameterLayout Layout => _binding.Layout;
+    public ParameterLayout Layout => _segments.Layout;
 
     /// <summary>true if any tensor is averaged in a copy instead of its own memory; otherwise, false.</summary>
-    public bool IsStaged => _binding.IsStaged;
+    public bool IsStaged => _binding.IsStaged || Array.Exists(_state, state => state.Bound.IsStaged);
 
-    /// <summary>The names of the buffers that are not averaged.</summary>
-    internal IReadOnlyList<string> OwnBuffers => _selection.OwnBuffers;
+    /// <summary>The names of the parameters that are not averaged only because they were frozen.</summary>
+    internal IEnumerable<string> Frozen => _selection.Frozen.Select(tensor => tensor.Name);
 
     /// <summary>Writes warnings. The default is the standard error stream.</summary>
     internal ILogger Log { get; set; } = StandardError.Log;
 
     /// <inheritdoc/>
-    public Span<byte> Segment(int index)
+    public unsafe Span<byte> Segment(int index)
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
-        return _binding.Bytes(index);
+        (int tensor, long offset, int length) = _segments[index];
+        nint address = tensor < _tensors.Length ? _binding.Address(tensor) : _state[tensor - _tensors.Length].Bound.Address;
+        return address == 0 ? [] : new((byte*)address + offset, length);
     }
 
     /// <summary>
@@ -82,9 +114,13 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     public void Load()
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
+        if (!_hasWarnedOfSelection)
+            _selection.Warn(Log);
+        _hasWarnedOfSelection = true;
         bool isBound = _binding.TryRefresh();
         if (!isBound || _loads++ % LoadsUntilSearch == 0)
             FollowModel(isBound);
+        LoadState();
         _binding.ToHost();
     }
 
@@ -95,6 +131,8 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     public void Store()
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
+        foreach ((BoundState state, _) in _state)
+            state.Store();
         _binding.FromHost();
     }
 
@@ -103,29 +141,55 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     {
         _disposed = true;
         _binding.Dispose();
+        foreach ((BoundState state, _) in _state)
+            state.Dispose();
+    }
+
+    private static Dictionary<string, Tensor> ByName(IEnumerable<(string Name, Tensor Tensor, TensorKind Kind)> tensors) =>
+        tensors.DistinctBy(t => t.Name).ToDictionary(t => t.Name, t => t.Tensor, StringComparer.Ordinal);
+
+    private void LoadState()
+    {
+        bool isAnyStale = false;
+        foreach ((BoundState state, int parameter) in _state)
+        {
+            state.Load(_tensors[parameter].Tensor);
+            isAnyStale |= state.IsStale;
+        }
+
+        if (!isAnyStale || _hasWarnedOfOptimizer)
+            return;
+        _hasWarnedOfOptimizer = true;
+        Log.OptimizerIsStale(NameFilter.List([.. _state.Where(s => s.Bound.IsStale).Select(s => s.Bound.Parameter).Distinct()], most: 5));
     }
 
     /// <summary>Binds the tensors that the module holds now, and reports those that cannot be averaged.</summary>
     private void FollowModel(bool isBound)
     {
-        int fingerprint = _selection.Fingerprint;
+        int fingerprint = ModuleTensors.Fingerprint(_net);
         if (isBound && fingerprint == _fingerprint)
             return;
         _fingerprint = fingerprint;
-        Dictionary<string, SelectedTensor> present = _selection.Present();
+        (string Name, Tensor Tensor, TensorKind Kind)[] listed = [.. ModuleTensors.Of(_net)];
+        Dictionary<string, Tensor> byName = ByName(listed);
+        HashSet<string> frozen = [.. Frozen];
+        var present = _selector
+            .Usable(listed.Where(t => !frozen.Contains(t.Name)).Select(t => ModuleTensors.Describe(t.Name, t.Tensor, t.Kind)))
+            .ToDictionary(t => t.Name, StringComparer.Ordinal);
         var changes = new List<string>();
         for (int i = 0; i < _tensors.Length; i++)
         {
             (Tensor tensor, TensorInfo info, _) = _tensors[i];
-            if (present.Remove(info.Name, out SelectedTensor? now) && now.Tensor.shape.SequenceEqual(info.Shape))
+            if (present.Remove(info.Name, out ModelTensor? now) && now.Shape.SequenceEqual(info.Shape))
             {
-                isBound &= ReferenceEquals(now.Tensor, tensor);
-                _tensors[i] = _tensors[i] with { Tensor = now.Tensor };
+                isBound &= ReferenceEquals(byName[info.Name], tensor);
+                _tensors[i] = _tensors[i] with { Tensor = byName[info.Name] };
                 continue;
             }
 
             // Peers may still train this tensor. They continue to average with its last elements.
-            if (now is not null || !_selection.Has(info.Name))
+            // One that has been tied to another tensor is not removed.
+            if (now is not null || (_net.get_parameter(info.Name) ?? _net.get_buffer(info.Name)) is null)
                 changes.Add(now is null ? $"{info.Name} (removed)" : $"{info.Name} (another shape)");
             isBound = false;
             _tensors[i] = _tensors[i] with { Tensor = _binding.Elements(i).alias().DetachFromDisposeScope() };
@@ -138,9 +202,13 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
             previous.Dispose();
         }
 
-        changes.AddRange(present.Values.Where(_selection.IsTrained).Select(added => $"{added.Name} (new)"));
+        changes.AddRange(from added in present.Values
+                         where !_known.Contains(added.Name) && (_includesFrozen || !added.IsFrozen)
+                         select $"{added.Name} (new)");
         Report(changes, (log, names) => log.ModelHasChanged(names));
-        Report(_selection.Unfrozen(), (log, names) => log.UnfrozenParameters(names));
+        Report(
+            listed.Where(t => t.Kind == TensorKind.Parameter && frozen.Contains(t.Name)).Select(t => t.Name),
+            (log, names) => log.UnfrozenParameters(names));
     }
 
     /// <summary>Warns of tensors, each of them once.</summary>

@@ -35,8 +35,6 @@ public static class TorchCheckpoint
         IReadOnlyDictionary<string, string>? notes = null)
     {
         ArgumentNullException.ThrowIfNull(net);
-
-        // Exporting the worker's state brings the model up to date, so it comes first.
         Dictionary<string, string> worker = adapter is null ? [] : WorkerTexts.Of(adapter.Connection.ExportState());
         SavedOptimizer? saved = optimizer is null ? null : new(optimizer, net);
         LiveTensor[] tensors = [.. TorchTensors.Of(net), .. saved?.Tensors ?? [], TorchTensors.Random()];
@@ -51,28 +49,31 @@ public static class TorchCheckpoint
     /// <param name="net">The model to load into.</param>
     /// <param name="optimizer">The optimizer to load into; null if none was saved. Its options, such as the learning
     /// rate, are loaded too.</param>
-    /// <param name="adapter">The worker to load into, before its first <c>UpdateSend</c>; null to load none of its
-    /// state.</param>
+    /// <param name="adapter">The worker of the model; null if there is none. Before its first <c>UpdateSend</c>, it resumes
+    /// with its saved state. Later, the model rolls back, and the worker keeps its clock.</param>
     /// <exception cref="DpwaCheckpointException">The file is missing, damaged, or does not fit; the message names every
     /// tensor that differs. Nothing was changed.</exception>
-    /// <exception cref="InvalidOperationException">The worker has already started to train.</exception>
     public static IReadOnlyDictionary<string, string> Load(
         string path, nn.Module net, OptimizerHelper? optimizer = null, DpwaTorchAdapter? adapter = null)
     {
         ArgumentNullException.ThrowIfNull(net);
-        adapter?.Connection.ThrowIfBegun();
         using var file = new CheckpointFile(path);
-        WorkerState? worker = adapter is null ? null : WorkerTexts.Read(file);
+
+        // With an earlier clock, a worker that rolls back would take over the model that it has just left.
+        WorkerState? worker = adapter is { Connection.HasBegun: false } ? WorkerTexts.Read(file) : null;
         SavedOptimizer? saved = optimizer is null ? null : new(optimizer, net);
         TorchTensors.CheckRandom(file);
         file.Load([.. TorchTensors.Of(net), .. saved?.Check(file) ?? [], TorchTensors.Random()]);
         saved?.FinishLoading();
-        adapter?.Connection.ImportState(worker!);
+        if (worker is not null)
+            adapter!.Connection.ImportState(worker);
+        adapter?.WeightsLoaded();
         return file.Notes;
     }
 
     /// <summary>
     /// Loads only the model, for evaluation or inference, and skips everything else in the file. Returns the notes.
+    /// If the model has an adapter, call <see cref="DpwaTorchAdapter.WeightsLoaded"/> afterwards.
     /// </summary>
     /// <param name="path">The file.</param>
     /// <param name="net">The model to load into.</param>

@@ -50,7 +50,7 @@ public sealed record TensorInfo(string Name, ImmutableArray<long> Shape, Element
 
     /// <summary>Whether the values are variances or means of squares.</summary>
     internal bool IsNeverNegative =>
-        Role == TensorRole.SecondMoment || (Role == TensorRole.Statistic && Name.Contains("var", StringComparison.Ordinal));
+        Role == TensorRole.SecondMoment || (Role == TensorRole.Statistic && Name.EndsWith("running_var", StringComparison.Ordinal));
 
     /// <summary>Whether the tensor belongs to an optimizer instead of the model.</summary>
     internal bool IsOptimizerState => Role >= TensorRole.Momentum;

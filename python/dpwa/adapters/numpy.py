@@ -13,7 +13,8 @@ from ..worker import ModelTensor, Worker
 class DpwaNumpyAdapter(Worker):
     """Averages arrays in place with other workers. See :class:`dpwa.worker.Worker` for the methods.
 
-    :param arrays: the arrays by name, or a single one; C-contiguous and writeable. Change their values, not the arrays.
+    :param arrays: the arrays by name, or a single one; C-contiguous and writeable. Change their values, not the arrays,
+        and call ``weights_loaded`` after you have loaded others.
     :param name: the worker's name in the configuration; by default, found in the environment (``dpwa run`` sets it)
     :param config_file: the configuration; by default ``dpwa.yaml``. Without one, the worker trains alone.
     """
@@ -28,6 +29,7 @@ class DpwaNumpyAdapter(Worker):
                 raise ValueError(f"'{key}' is not contiguous, or cannot be written")
         super().__init__([ModelTensor(key, PARAMETER, a.dtype.name, a.shape, [s // a.itemsize for s in a.strides], a.ctypes.data)
                           for key, a in self._arrays.items()], name, config_file)
+        self.weights_loaded()
 
     def _load(self) -> None:
         for memory, name in zip(self._memory, self._names):

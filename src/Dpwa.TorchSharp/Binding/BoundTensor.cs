@@ -4,7 +4,7 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp.Binding;
 
 /// <summary>
-/// A tensor of the module and the host memory in which its elements are read and averaged: its own, or a copy if it is
+/// A tensor of the module or of its optimizer, and the host memory in which its elements are read and averaged: its own, or a copy if it is
 /// on a device, not in row-major order, or not of the type that is exchanged.
 /// </summary>
 internal sealed class BoundTensor : IDisposable
@@ -73,8 +73,16 @@ internal sealed class BoundTensor : IDisposable
     /// <summary>Copies the elements back from host memory.</summary>
     public void FromHost()
     {
-        if (_copy is not null)
+        if (_copy is null)
+            return;
+        if (_copy.dtype == Elements.dtype || _copy.ElementSize > Elements.ElementSize)
+        {
             Copy(_copy, Elements);
+            return;
+        }
+
+        using Tensor exact = WithLostDigits(_copy, Elements);
+        Copy(exact, Elements);
     }
 
     /// <summary>Releases what the binding allocated, not the module's tensor.</summary>
@@ -82,6 +90,19 @@ internal sealed class BoundTensor : IDisposable
     {
         Elements.Dispose();
         _copy?.Dispose();
+    }
+
+    /// <summary>
+    /// Adds what rounding to the exchanged type has removed. Otherwise, a model that was converted to a wider type would lose small steps.
+    /// </summary>
+    private static Tensor WithLostDigits(Tensor host, Tensor live)
+    {
+        using DisposeScope scope = NewDisposeScope();
+        Tensor next = host.to(live.dtype, live.device), old = live.to(host.dtype).to(live.dtype), lost = live - old;
+        double precision = Math.ScaleB(1, host.dtype switch { ScalarType.BFloat16 => -7, ScalarType.Float16 => -10, _ => -23 });
+
+        // The digits of a much larger value, or of a NaN, mean nothing for the new one.
+        return where(next.eq(old), live, where(lost.abs().le(next.abs() * precision), next + lost, next)).MoveToOuterDisposeScope();
     }
 
     /// <summary>Follows set_(), which gives the tensor other memory.</summary>

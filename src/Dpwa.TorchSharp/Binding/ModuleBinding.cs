@@ -12,43 +12,30 @@ internal sealed record ExchangedTensor(Tensor Tensor, TensorInfo Info, ScalarTyp
     public bool CanBeAveragedInPlace => Tensor.device_type == DeviceType.CPU && Tensor.is_contiguous() && Tensor.dtype == Type;
 }
 
-/// <summary>The tensors of a module, bound to host memory as the segments of a layout.</summary>
+/// <summary>The tensors of a module, bound to host memory.</summary>
 internal sealed class ModuleBinding : IDisposable
 {
     private readonly List<BoundTensor> _tensors = [];
     private readonly List<Device> _cudaDevices = [];
-    private readonly Segment[] _segments;
+    private readonly nint[] _addresses;
 
     /// <param name="exchanged">The tensors.</param>
     /// <param name="stageAll">Also copies tensors that could be averaged in place, as if they were on a device. For
     /// tests.</param>
     public ModuleBinding(IReadOnlyList<ExchangedTensor> exchanged, bool stageAll)
     {
-        var segments = new List<Segment>();
-        var tensors = new List<TensorInfo>();
-        for (int i = 0; i < exchanged.Count; i++)
+        foreach (ExchangedTensor one in exchanged)
         {
-            (Tensor tensor, TensorInfo info, _) = exchanged[i];
-            long offset = 0;
-            foreach (TensorInfo piece in ParameterLayout.Split(info))
-            {
-                tensors.Add(piece);
-                segments.Add(new(i, offset, checked((int)piece.ByteLength)));
-                offset += piece.ByteLength;
-            }
-
-            _tensors.Add(new BoundTensor(exchanged[i], stageAll || !exchanged[i].CanBeAveragedInPlace));
+            Tensor tensor = one.Tensor;
+            _tensors.Add(new BoundTensor(one, stageAll || !one.CanBeAveragedInPlace));
             if (tensor.device_type == DeviceType.CUDA && _cudaDevices.TrueForAll(d => d.index != tensor.device_index))
                 _cudaDevices.Add(tensor.device);
         }
 
-        _segments = [.. segments];
-        Layout = new ParameterLayout(tensors);
+        _addresses = new nint[exchanged.Count];
         if (!TryRefresh())
             throw new InvalidOperationException("The model changed while it was being bound.");
     }
-
-    public ParameterLayout Layout { get; }
 
     public bool IsStaged => _tensors.Exists(tensor => tensor.IsStaged);
 
@@ -58,19 +45,16 @@ internal sealed class ModuleBinding : IDisposable
     /// </summary>
     public bool TryRefresh()
     {
-        int segment = 0;
         for (int i = 0; i < _tensors.Count; i++)
         {
-            if (!_tensors[i].TryAddress(out nint address))
+            if (!_tensors[i].TryAddress(out _addresses[i]))
                 return false;
-            for (; segment < _segments.Length && _segments[segment].Tensor == i; segment++)
-                _segments[segment].Address = address + (nint)_segments[segment].Offset;
         }
 
         return true;
     }
 
-    /// <summary>Copies staged tensors to the host and waits for the copies.</summary>
+    /// <summary>Copies staged tensors to the host and waits for all copies of their devices.</summary>
     public void ToHost()
     {
         foreach (BoundTensor tensor in _tensors)
@@ -78,7 +62,7 @@ internal sealed class ModuleBinding : IDisposable
         Synchronize();
     }
 
-    /// <summary>Copies staged tensors back and waits for the copies.</summary>
+    /// <summary>Copies staged tensors back and waits for all copies of their devices.</summary>
     public void FromHost()
     {
         foreach (BoundTensor tensor in _tensors)
@@ -89,7 +73,7 @@ internal sealed class ModuleBinding : IDisposable
     /// <summary>Returns the elements of a tensor, also after the module has disposed it.</summary>
     public Tensor Elements(int tensor) => _tensors[tensor].Elements;
 
-    public unsafe Span<byte> Bytes(int segment) => new((void*)_segments[segment].Address, _segments[segment].Length);
+    public nint Address(int tensor) => _addresses[tensor];
 
     public void Dispose() => _tensors.ForEach(t => t.Dispose());
 
@@ -97,10 +81,5 @@ internal sealed class ModuleBinding : IDisposable
     {
         foreach (Device device in _cudaDevices)
             cuda.synchronize(device);
-    }
-
-    private record struct Segment(int Tensor, long Offset, int Length)
-    {
-        public nint Address { get; set; }
     }
 }

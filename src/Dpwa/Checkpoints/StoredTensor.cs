@@ -64,7 +64,9 @@ internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save
             ElementType.Float64 => StoredType.F64,
             _ => StoredType.F32,
         };
-        void Copy(CopyElements copy) => copy(parameters.Segment(i));
+
+        // Optimizer state that does not exist at the moment is saved as zeros, and skipped when it is loaded.
+        void Copy(CopyElements copy) => copy(parameters.Segment(i) is { IsEmpty: false } bytes ? bytes : new byte[tensor.ByteLength]);
         return new LiveTensor(new(tensor.Name, type, tensor.Shape), Copy, Copy);
     });
 }

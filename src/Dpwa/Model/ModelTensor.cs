@@ -1,18 +1,35 @@
 namespace Dpwa.Model;
 
-/// <summary>
-/// A tensor of a model as its framework describes it. The rules for which tensors are exchanged are here, so that
-/// workers of different frameworks select the same ones.
-/// </summary>
+/// <summary>What a tensor is to its framework.</summary>
+internal enum TensorKind
+{
+    Parameter,
+    FrozenParameter,
+    Buffer,
+
+    /// <summary>A buffer that the caller knows to be a running statistic, whatever its name.</summary>
+    Statistic,
+
+    /// <summary>A tensor that an optimizer trains, but that is no part of the model.</summary>
+    Foreign,
+}
+
+/// <summary>A tensor as an adapter lists it for the <see cref="TensorSelector"/>.</summary>
 /// <param name="Name">The name, as in PyTorch's <c>named_parameters()</c> and <c>named_buffers()</c>.</param>
-/// <param name="Role">How it is averaged; null for a buffer that belongs to its worker.</param>
+/// <param name="Kind">What it is to its framework.</param>
 /// <param name="Type">PyTorch's name of the element type, such as <c>float32</c>.</param>
 /// <param name="Shape">The dimensions.</param>
 /// <param name="Strides">The distances between neighbors in each dimension, in elements.</param>
 /// <param name="Address">The address of the first element; 0 if it is unknown.</param>
-internal sealed record ModelTensor(string Name, TensorRole? Role, string Type, long[] Shape, long[] Strides, nint Address)
+internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, long[] Shape, long[] Strides, nint Address)
 {
     private static readonly string[] Counting = ["bool", "uint8", "int8", "uint16", "int16", "uint32", "int32", "uint64", "int64"];
+
+    /// <summary>The optimizer that trains the tensor; null if the adapter knows none.</summary>
+    public OptimizerInfo? Optimizer { get; init; }
+
+    /// <summary>A <see cref="Problem"/> that only the framework can see, such as "is sparse".</summary>
+    public string? FrameworkProblem { get; init; }
 
     private ElementType? Element => Type switch
     {
@@ -23,65 +40,58 @@ internal sealed record ModelTensor(string Name, TensorRole? Role, string Type, l
         _ => null,
     };
 
-    private long Elements => Shape.Aggregate(1L, (product, dimension) => checked(product * dimension));
+    public long Elements => Shape.Aggregate(1L, (product, dimension) => checked(product * dimension));
 
     /// <summary>
     /// true if the tensor has something to average. Integers and Booleans (counters, masks) have no meaningful mean,
     /// and empty tensors none at all.
     /// </summary>
-    public bool IsCandidate => Role is not null && !Counting.Contains(Type) && Elements != 0;
+    public bool HasMean => !Counting.Contains(Type) && Elements != 0;
 
     /// <summary>
-    /// true for a buffer that is not averaged and that the worker names at its start. Nobody expects a mean of BatchNorm's
-    /// counters.
+    /// true for running means and variances, which describe the data of all workers. Frameworks and models give them the same names,
+    /// and some models register them as frozen parameters.
     /// </summary>
-    public bool IsOwnBuffer => Role is null && Elements != 0 && !Name.EndsWith("num_batches_tracked", StringComparison.Ordinal);
+    public bool IsStatistic =>
+        Kind == TensorKind.Statistic
+        || (Kind is TensorKind.Buffer or TensorKind.FrozenParameter
+            && Name[(Name.LastIndexOf('.') + 1)..] is "running_mean" or "running_var");
+
+    public bool IsFrozen => Kind == TensorKind.FrozenParameter && !IsStatistic;
+
+    /// <summary>true for a buffer that is worth a warning if it is not averaged. Nobody expects a mean of BatchNorm's counters.</summary>
+    public bool IsNotableBuffer =>
+        Kind == TensorKind.Buffer && Elements != 0 && !Name.EndsWith("num_batches_tracked", StringComparison.Ordinal);
 
     /// <summary>
     /// The reason why the tensor cannot be exchanged, as the end of a sentence; null if it can.
     /// </summary>
     public string? Problem =>
-        Element is null ? $"has elements of type {Type}, which Dpwa cannot exchange"
+        FrameworkProblem is not null ? FrameworkProblem
+        : Element is null ? $"has elements of type {Type}, which Dpwa cannot exchange"
         : Shape.Zip(Strides).Any(d => d.First > 1 && d.Second == 0) ? "is expanded: several of its elements share one place in memory"
         : null;
 
-    /// <summary>The description for the layout, before large tensors are split.</summary>
-    public TensorInfo Info => new(Name, [.. Shape], Element!.Value, Role!.Value);
+    /// <summary>Returns the description for the layout, before large tensors are split.</summary>
+    public TensorInfo Describe(TensorRole role) => new(Name, [.. Shape], Element!.Value, role);
 
     /// <summary>Throws if the tensor cannot be exchanged.</summary>
     /// <exception cref="ArgumentException">The message names the tensor and says why.</exception>
     public void ThrowIfUnusable()
     {
         if (Problem is { } problem)
-            throw Unusable(problem);
+            throw new ArgumentException($"Tensor '{Name}' {problem}. Change it, or exclude it.");
     }
 
     /// <summary>
-    /// Returns how a tensor is averaged; null for a buffer that belongs to its worker, such as a mask, a memory bank or a
-    /// counter. Only running means and variances describe the data of all workers. Frameworks and models give them the
-    /// same names, and some models register them as frozen parameters.
-    /// </summary>
-    /// <param name="name">The name of the tensor.</param>
-    /// <param name="isTrained">true for a parameter that is trained; false for a frozen one and for a buffer.</param>
-    /// <param name="isBuffer">true for a buffer.</param>
-    public static TensorRole? RoleOf(string name, bool isTrained, bool isBuffer) =>
-        !isTrained && name[(name.LastIndexOf('.') + 1)..] is "running_mean" or "running_var" ? TensorRole.Statistic
-        : isBuffer ? null
-        : TensorRole.Parameter;
-
-    /// <summary>Returns the exception for a tensor that cannot be exchanged.</summary>
-    /// <param name="problem">The reason, as the end of a sentence.</param>
-    public ArgumentException Unusable(string problem) => new($"Tensor '{Name}' {problem}. Change it, or exclude it.");
-
-    /// <summary>
-    /// Returns the indices of the tensors whose memory is not that of an earlier tensor and does not lie within another
-    /// one, so that tied weights and views are averaged once.
+    /// Returns the tensors whose memory is not that of an earlier tensor and does not lie within another one, so that
+    /// tied weights and views are averaged once.
     /// </summary>
     /// <param name="tensors">The tensors.</param>
     /// <param name="skipsOverlapping">true to leave out one of two tensors that overlap in part, instead of
     /// throwing.</param>
     /// <exception cref="ArgumentException">Two tensors overlap in part.</exception>
-    public static IReadOnlyList<int> WithoutRepeats(IReadOnlyList<ModelTensor> tensors, bool skipsOverlapping = false)
+    public static IReadOnlyList<ModelTensor> WithoutRepeats(IReadOnlyList<ModelTensor> tensors, bool skipsOverlapping = false)
     {
         Region?[] regions = [.. tensors.Select(Region.Of)];
         bool[] repeated = new bool[tensors.Count];
@@ -109,7 +119,7 @@ internal sealed record ModelTensor(string Name, TensorRole? Role, string Type, l
             kept.Remove(b);
         }
 
-        return kept;
+        return [.. kept.Select(i => tensors[i])];
     }
 
     /// <summary>
@@ -123,8 +133,8 @@ internal sealed record ModelTensor(string Name, TensorRole? Role, string Type, l
             if (tensor.Address == 0)
                 return null;
             long elements = 1 + tensor.Shape.Zip(tensor.Strides).Sum(d => (d.First - 1) * d.Second);
-            return new(
-                tensor.Address, tensor.Address + checked((nint)(elements * tensor.Info.Type.Size())), elements == tensor.Elements, tensor);
+            nint end = tensor.Address + checked((nint)(elements * tensor.Element!.Value.Size()));
+            return new(tensor.Address, end, elements == tensor.Elements, tensor);
         }
 
         public bool Covers(Region other) =>

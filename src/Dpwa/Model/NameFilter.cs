@@ -16,16 +16,23 @@ internal sealed class NameFilter(IReadOnlyList<string> include, IReadOnlyList<st
         (include.Count == 0 || include.Any(p => Matches(p, name))) && !exclude.Any(p => Matches(p, name));
 
     /// <summary>
+    /// Returns true if an include pattern names a tensor: it matches, and does not end with <c>*</c>. So <c>codes</c> and
+    /// <c>*.codes</c> name a buffer, while <c>*</c> and <c>encoder.*</c> do not.
+    /// </summary>
+    public bool Names(string name) => include.Any(p => !p.EndsWith('*') && Matches(p, name));
+
+    /// <summary>
     /// Rejects a glob that matches no name, and filters that select nothing: both are usually typing errors.
     /// </summary>
     /// <param name="names">The names of the tensors that can be exchanged.</param>
     /// <param name="ownBuffers">The names of buffers that belong to the worker. Excluding them changes nothing.</param>
+    /// <param name="frozen">The names of frozen parameters, which may be excluded too.</param>
     /// <exception cref="DpwaConfigurationException">Lists every such glob and the names that the model has.</exception>
-    public void ThrowIfUseless(IReadOnlyList<string> names, IReadOnlyList<string> ownBuffers)
+    public void ThrowIfUseless(IReadOnlyList<string> names, IReadOnlyList<string> ownBuffers, IReadOnlyList<string> frozen)
     {
         var errors = new List<ConfigurationError>();
         Check("Include", include, names);
-        Check("Exclude", exclude, [.. names, .. ownBuffers]);
+        Check("Exclude", exclude, [.. names, .. ownBuffers, .. frozen]);
         if (errors.Count == 0 && !names.Any(Accepts))
             errors.Add(new(null, 0, 0, $"The filters leave no tensor to exchange. The model has: {List(names)}."));
         if (errors.Count != 0)
@@ -34,7 +41,13 @@ internal sealed class NameFilter(IReadOnlyList<string> include, IReadOnlyList<st
         void Check(string side, IReadOnlyList<string> patterns, IReadOnlyList<string> all)
         {
             foreach (string pattern in patterns.Where(p => !all.Any(n => Matches(p, n))))
-                errors.Add(new(null, 0, 0, $"{side} '{pattern}' matches no tensor of the model. It has: {List(names)}."));
+            {
+                string problem = ownBuffers.FirstOrDefault(n => Matches(pattern, n)) is { } buffer
+                    ? $"matches only buffers that are not averaged, such as '{buffer}'. To average a buffer, it must have floating-point "
+                        + "elements, and the pattern must not end with '*'"
+                    : $"matches no tensor of the model. It has: {List(names)}";
+                errors.Add(new(null, 0, 0, $"{side} '{pattern}' {problem}."));
+            }
         }
     }
 

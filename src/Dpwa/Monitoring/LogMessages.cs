@@ -103,8 +103,38 @@ internal static partial class LogMessages
     [LoggerMessage(
         34,
         LogLevel.Warning,
-        "each worker keeps its own values of these buffers, because only running means and variances are averaged: {Names}")]
-    public static partial void OwnBuffers(this ILogger logger, string names);
+        "each worker keeps its own values of these buffers, because only running means and variances are averaged: {Names}. To average "
+            + "one that learns, such as a codebook, name it in 'include': [\"*\", \"{Example}\"]")]
+    public static partial void OwnBuffers(this ILogger logger, string names, string example);
+
+    [LoggerMessage(
+        60,
+        LogLevel.Warning,
+        "cannot use the state of the optimizer {Names}, so it is neither averaged nor restored after a NaN. Create a new optimizer when "
+            + "UpdateResult.ModelWasReplaced is true, or use a standard one such as SGD or AdamW")]
+    public static partial void UnknownOptimizer(this ILogger logger, string names);
+
+    [LoggerMessage(
+        61,
+        LogLevel.Warning,
+        "the optimizer trains other tensors instead of these parameters: {Names}. If they are copies (master weights), each step "
+            + "overwrites the average. Create the optimizer from the parameters of the finished model, or give the adapter a module that "
+            + "holds the copies")]
+    public static partial void OptimizerTrainsCopies(this ILogger logger, string names);
+
+    [LoggerMessage(
+        62,
+        LogLevel.Warning,
+        "the optimizer's state is no longer averaged or restored after a NaN, because the model has replaced its parameters: {Names}. "
+            + "Move or convert the model before you create the optimizer and the adapter")]
+    public static partial void OptimizerIsStale(this ILogger logger, string names);
+
+    [LoggerMessage(
+        63,
+        LogLevel.Warning,
+        "these parameters are frozen and therefore not averaged, but they change: {Names}. If all workers should have the same, as with "
+            + "a moving average of the weights, create the adapter with FrozenParameters.Include; otherwise, exclude them")]
+    public static partial void FrozenParametersChange(this ILogger logger, string names);
 
     [LoggerMessage(
         38, LogLevel.Warning, "the final merge is the mean of {Count} of {Workers} workers: the others were not found by {Place}")]

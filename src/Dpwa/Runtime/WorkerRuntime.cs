@@ -79,12 +79,15 @@ internal sealed class WorkerRuntime
         : Worker.HasTrained ? WorkerPhase.Training
         : WorkerPhase.Starting;
 
+    /// <summary>Whether the worker has made a step, or has taken a clock from a peer or a checkpoint.</summary>
+    public bool HasBegun => Worker.Round != 0 || Clock != 0;
+
     /// <summary>Throws if it is too late to restore a state.</summary>
     /// <exception cref="InvalidOperationException">Training has started, also if that was in an earlier run or by a peer.
     /// </exception>
     public void ThrowIfBegun()
     {
-        if (Worker.Round != 0 || Clock != 0)
+        if (HasBegun)
             throw new InvalidOperationException(
                 $"Training has already started (round {Worker.Round}, clock {Clock:0.###}). Restore a state before the first "
                     + "UpdateSend of a new connection, and before you copy the model of a peer.");

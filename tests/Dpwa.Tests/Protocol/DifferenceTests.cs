@@ -125,7 +125,10 @@ public class DifferenceTests
     {
         bool[] areMoments = [.. names.Select(name => name.Split(" of ") is [_, "w" or "b"])];
         TensorInfo[] tensors = [.. names.Zip(areMoments, (name, isMoment) => new TensorInfo(
-            name, [Length], ElementType.Float32, isMoment ? OptimizerState.RoleOf(OptimizerState.Split(name).Key) : TensorRole.Parameter))];
+            name,
+            [Length],
+            ElementType.Float32,
+            !isMoment ? TensorRole.Parameter : name == "exp_avg_sq of w" ? TensorRole.SecondMoment : TensorRole.Momentum))];
         VirtualCluster cluster = Cluster(PayloadCodec.Difference, 1, layout: new(tensors));
         for (int i = 0; i < cluster.Count; i++)
         {

@@ -1,0 +1,56 @@
+using TorchSharp;
+using TorchSharp.Modules;
+using static TorchSharp.torch;
+
+namespace Dpwa.TorchSharp.Binding;
+
+/// <summary>Notices frozen parameters that change, such as those of a teacher, by samples at the steps 1, 2, 4, 8 and so on.</summary>
+internal sealed class FrozenWatch(nn.Module module, IEnumerable<string> names)
+{
+    private const int Samples = 64;
+
+    /// <summary>A prime, so that the samples of a matrix do not lie in one column.</summary>
+    private const long Spread = 2654435761;
+
+    private readonly HashSet<string> _names = [.. names];
+    private readonly Dictionary<string, (ScalarType Type, double[] Values)> _samples = new(StringComparer.Ordinal);
+    private long _steps;
+
+    /// <summary>Counts a step. Returns the result of <see cref="Changed"/> if a check is due.</summary>
+    public IReadOnlyList<string> Step() => long.IsPow2(++_steps) || _samples.Count == 0 ? Changed() : [];
+
+    /// <summary>Returns the names of those that have changed since the last check. The first finding ends the checks.</summary>
+    public IReadOnlyList<string> Changed()
+    {
+        if (_names.Count == 0)
+            return [];
+        var changed = new List<string>();
+        foreach ((string name, Parameter parameter) in module.named_parameters())
+        {
+            if (!_names.Contains(name) || parameter.requires_grad || Sample(parameter) is not { } values)
+                continue;
+
+            // A conversion to another type is no change.
+            if (_samples.TryGetValue(name, out (ScalarType Type, double[] Values) old) && old.Type == parameter.dtype
+                && !old.Values.SequenceEqual(values))
+                changed.Add(name);
+            _samples[name] = (parameter.dtype, values);
+        }
+
+        if (changed.Count > 0 || _samples.Count == 0)
+            _names.Clear();
+        return changed;
+    }
+
+    /// <summary>Accepts the present values, because they have been loaded.</summary>
+    public void Forget() => _samples.Clear();
+
+    private static double[]? Sample(Tensor tensor)
+    {
+        if (tensor.is_sparse || tensor.device_type == DeviceType.META || !tensor.is_floating_point() || tensor.NumberOfElements == 0)
+            return null;
+        using DisposeScope scope = NewDisposeScope();
+        Tensor indices = (arange(Samples, ScalarType.Int64, tensor.device) * Spread).remainder(tensor.NumberOfElements);
+        return [.. tensor.detach().reshape(-1).index_select(0, indices).cpu().to(ScalarType.Float64).data<double>()];
+    }
+}
