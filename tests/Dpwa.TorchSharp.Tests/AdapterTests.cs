@@ -7,7 +7,7 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp.Tests;
 
 /// <summary>
-/// Tests the results that users see of an exchange between two workers. In each test, their models are full of 1 and of 4.
+/// Tests the results that users see of an exchange between two workers. Their models are full of 1 and of 4 at first.
 /// </summary>
 public sealed class AdapterTests : IDisposable
 {
@@ -27,27 +27,28 @@ public sealed class AdapterTests : IDisposable
     [InlineData(ScalarType.BFloat16)]
     public void Parameters_and_statistics_become_the_exact_mean(ScalarType type)
     {
-        using var pair = new Pair(_mine.to(type), _theirs.to(type));
+        using var pair = new Pair(_mine.Filled(2).to(type), _theirs.Filled(3).to(type));
 
         UpdateResult result = pair.Average();
 
         Assert.Equal(("w2", 0.5, 0.5), (result.Peer, result.Factor, result.PeerLoss));
         Assert.Equal(1, pair.Mine.Clock);
         AssertAll(2.5f, _mine);
-        AssertAll(4, _theirs);
+        AssertAll(2.5f, _theirs);
     }
 
     [Fact]
     public async Task Waiting_asynchronously_mixes_the_same()
     {
-        using var pair = new Pair(_mine, _theirs, factor: 0.25);
+        using var pair = new Pair(_mine, _theirs);
         pair.Theirs.UpdateSend(1);
         pair.Mine.UpdateSend(1);
+        pair.LetExchangeEnd();
 
         UpdateResult result = await pair.Mine.UpdateWaitAsync(1, TestContext.Current.CancellationToken);
 
         Assert.Equal(UpdateOutcome.Averaged, result.Outcome);
-        AssertAll(1.75f, _mine);
+        AssertAll(2.5f, _mine);
     }
 
     [Fact]
@@ -62,26 +63,28 @@ public sealed class AdapterTests : IDisposable
         UpdateResult result = pair.Mine.Step(() =>
         {
             clockInBatch = pair.Mine.Clock;
+            pair.LetExchangeEnd();
             AssertAll(1, _mine);
             return 0.25;
         });
 
-        Assert.Equal((UpdateOutcome.Averaged, 0.0, 1.0), (result.Outcome, result.PeerLoss, clockInBatch));
+        Assert.Equal((UpdateOutcome.Averaged, 0.5, 1.0), (result.Outcome, result.PeerLoss, clockInBatch));
         AssertAll(2.5f, _mine);
         Assert.Equal([result], told);
 
         // The loss of a step is sent with the next snapshot.
         pair.Theirs.Step(() => 0.125);
-        Assert.Equal(0.5, pair.Mine.Step(() => 0.25).PeerLoss);
+        Assert.Equal(0.125, pair.Average().PeerLoss);
     }
 
     [Fact]
-    public void A_batch_that_throws_mixes_nothing_and_the_next_step_finds_the_fetch()
+    public void A_batch_that_throws_mixes_nothing_and_the_next_step_finds_the_exchange()
     {
         using var pair = new Pair(_mine, _theirs);
         pair.Theirs.UpdateSend(1);
 
         Assert.Throws<InvalidDataException>(() => pair.Mine.Step(() => throw new InvalidDataException()));
+        pair.LetExchangeEnd();
 
         AssertAll(1, _mine);
         Assert.Equal(UpdateOutcome.Averaged, pair.Mine.Step(() => 1).Outcome);
@@ -111,7 +114,7 @@ public sealed class AdapterTests : IDisposable
             ("conv", nn.Conv2d(3, 4, 3)), ("bn", nn.BatchNorm2d(4)), ("flat", nn.Flatten()), ("fc", nn.Linear(16, 10)));
         using var pair = new Pair(_mine, theirs);
 
-        UpdateResult result = pair.Exchange();
+        UpdateResult result = pair.Step();
 
         Assert.Equal(UpdateOutcome.Rejected, result.Outcome);
         Assert.Contains("fc.weight float32[2,16]", result.Reason, StringComparison.Ordinal);
@@ -125,20 +128,10 @@ public sealed class AdapterTests : IDisposable
         using SGD optimizer = optim.SGD(_mine.parameters(), 0.1, momentum: 0.9);
         using var pair = new Pair(_mine, _theirs, new DpwaTorchOptions { Optimizer = optimizer }, theirOptions: new());
 
-        UpdateResult result = pair.Exchange();
+        UpdateResult result = pair.Step();
 
         Assert.Equal(UpdateOutcome.Rejected, result.Outcome);
-        Assert.Contains(
-            "the optimizer's moments are averaged only here, so pass the same optimizer", result.Reason, StringComparison.Ordinal);
-    }
-
-    [Fact]
-    public void An_optimizer_of_another_model_is_an_error()
-    {
-        using SGD optimizer = optim.SGD(_theirs.parameters(), 0.1, momentum: 0.9);
-        DpwaTorchOptions options = new() { Optimizer = optimizer };
-        DpwaConfigurationException error = Assert.Throws<DpwaConfigurationException>(() => new ModuleParameterSet(_mine, options));
-        Assert.Contains("The optimizer trains none of this model's parameters", error.Message, StringComparison.Ordinal);
+        Assert.Contains("only here, so pass the same optimizer", result.Reason, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -169,5 +162,5 @@ public sealed class AdapterTests : IDisposable
     }
 
     private static void AssertAll(float expected, nn.Module net) =>
-        Assert.All(net.Floating(), tensor => Assert.True(tensor.to(ScalarType.Float32).eq(expected).all().item<bool>()));
+        Assert.All(net.Floating(), tensor => Assert.Equal([expected], tensor.to(ScalarType.Float32).data<float>().Distinct()));
 }

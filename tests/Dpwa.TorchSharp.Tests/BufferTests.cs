@@ -4,7 +4,7 @@ using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Tests;
 
-/// <summary>Of a model's buffers, only running means and variances are averaged.</summary>
+/// <summary>Of a model's buffers, only running means and variances are averaged, and those that the user names.</summary>
 public sealed class BufferTests
 {
     [Fact]
@@ -15,11 +15,44 @@ public sealed class BufferTests
         pair.Average();
         pair.Merge();
 
-        Assert.Equal((2.5f, 2.5f), (Value(mine, "weight"), Value(theirs, "weight")));
-        Assert.Equal((2.5f, 2.5f), (Value(mine, "running_mean"), Value(theirs, "running_mean")));
+        Assert.Equal((2, 2), (Value(mine, "weight"), Value(theirs, "weight")));
+        Assert.Equal((2, 2), (Value(mine, "running_mean"), Value(theirs, "running_mean")));
         foreach (string name in new[] { "mask", "bank", "queue", "teacher_weight", "running_means" })
             Assert.Equal((1, 3), (Value(mine, name), Value(theirs, name)));
-        Assert.EndsWith("averaged: mask, bank, queue, teacher_weight, running_means", Assert.Single(pair.Log), StringComparison.Ordinal);
+        Assert.Contains(
+            "averaged: mask, bank, queue, teacher_weight, running_means. To average one that learns, such as a codebook, name it",
+            Assert.Single(pair.Log),
+            StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData(true, "*", "vq.codes")]
+    [InlineData(true, "*.weight", "*.codes")]
+    [InlineData(false, "*")]
+    [InlineData(false, "vq.*")]
+    [InlineData(false, "vq*")]
+    public void A_buffer_is_averaged_if_an_include_pattern_names_it(bool isAveraged, params string[] include)
+    {
+        using Bag one = new(("weight", new Parameter(ones(2))), ("codes", full(2, 1f)));
+        using Bag two = new(("weight", new Parameter(ones(2))), ("codes", full(2, 3f)));
+        using var pair = new Pair(nn.Sequential(("vq", one)), nn.Sequential(("vq", two)), new DpwaTorchOptions { Include = include });
+        pair.Average();
+        Assert.Equal(isAveraged ? 2 : 1, Value(one, "codes"));
+        Assert.Equal(isAveraged, pair.Mine.Layout.Tensors.Any(t => t is { Name: "vq.codes", Role: TensorRole.Statistic }));
+        Assert.Equal(isAveraged ? 0 : 1, pair.Log.Count);
+    }
+
+    [Theory]
+    [InlineData("ban*")]
+    [InlineData("queue")]
+    public void A_pattern_that_only_matches_buffers_without_selecting_them_says_why(string pattern)
+    {
+        using Bag net = WithBuffers(1);
+        DpwaTorchOptions options = new() { Include = ["*", pattern] };
+        Assert.Contains(
+            "it must have floating-point elements, and the pattern must not end with '*'",
+            Assert.Throws<DpwaConfigurationException>(() => new ModuleParameterSet(net, options)).Message,
+            StringComparison.Ordinal);
     }
 
     [Fact]

@@ -53,7 +53,7 @@ public sealed class ChangedModelTests : IDisposable
         pair.Average();
         _mine.Replace("head", nn.Linear(2, 2).Filled(7));
         pair.Merge();
-        Assert.Equal((5, 5), (_mine.Value("head.weight"), _theirs.Value("head.weight")));
+        Assert.Equal((4.5f, 4.5f), (_mine.Value("head.weight"), _theirs.Value("head.weight")));
         Assert.Empty(pair.Log);
     }
 
@@ -63,6 +63,7 @@ public sealed class ChangedModelTests : IDisposable
         using var pair = new Pair(_mine, _theirs);
         pair.Average();
         _mine.Replace("head", null);
+        _theirs.Head.Filled(3);
         pair.Merge();
         Assert.Contains("head.weight (removed), head.bias (removed)", Assert.Single(pair.Log), StringComparison.Ordinal);
 
@@ -120,16 +121,57 @@ public sealed class ChangedModelTests : IDisposable
     }
 
     [Fact]
-    public void An_optimizer_that_no_longer_fits_the_model_does_not_end_the_training()
+    public void An_optimizer_that_no_longer_fits_the_model_is_named_once_and_the_model_is_still_averaged()
     {
-        using SGD optimizer = optim.SGD(_mine.parameters(), 0.1, momentum: 0.9);
-        using var set = new ModuleParameterSet(_mine, new DpwaTorchOptions { Optimizer = optimizer });
-        using var log = new Lines();
-        set.Log = log;
-        set.Load();
+        using Adam mine = optim.Adam(_mine.parameters()), theirs = optim.Adam(_theirs.parameters());
+        using var pair = new Pair(_mine, _theirs, new() { Optimizer = mine }, new() { Optimizer = theirs });
         _mine.to(ScalarType.Float64);
-        set.Load();
-        Assert.Contains("momentum_buffer of body.weight (removed)", Assert.Single(log), StringComparison.Ordinal);
+        pair.Average();
+        pair.Merge();
+        Assert.Equal(2, _mine.Value("body.weight"));
+        Assert.Contains("the model has replaced its parameters: body.weight", Assert.Single(pair.Log), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void A_model_that_gets_a_wider_type_keeps_the_digits_that_the_exchanged_type_has_not()
+    {
+        using var pair = new Pair(_mine, _theirs);
+        _mine.to(ScalarType.Float64).Filled(1 + 1e-12);
+        pair.Average();
+        Assert.Equal(2 + 1e-12, _mine.Head.weight[0, 0].item<double>(), 1e-15);
+    }
+
+    [Theory]
+    [InlineData(1, false)]
+    [InlineData(37, false)]
+    [InlineData(1, true)]
+    public void Frozen_parameters_that_change_are_named_once_unless_they_are_excluded(int from, bool isExcluded)
+    {
+        SetTrained(_mine.Head, false);
+        SetTrained(_theirs.Head, false);
+        using var pair = new Pair(_mine, _theirs, new DpwaTorchOptions { Exclude = isExcluded ? ["head.*"] : [] });
+        for (int step = 1; step <= 40; step++)
+            pair.Step(() => _mine.Head.Filled(step < from ? 1 : 1 + step));
+        Assert.Equal(from == 1 && !isExcluded ? 1 : 0, pair.Log.Count);
+        pair.Merge();
+        Assert.Equal(isExcluded ? 0 : 1, pair.Log.Count);
+        Assert.All(pair.Log, line => Assert.Contains("but they change: head.weight, head.bias", line, StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public void Frozen_parameters_that_are_loaded_or_converted_have_not_changed()
+    {
+        SetTrained(_mine.Head, false);
+        SetTrained(_theirs.Head, false);
+        using var pair = new Pair(_mine, _theirs);
+        _mine.Head.Filled(0.1);
+        pair.Step();
+        _mine.Head.Filled(0.3);
+        pair.Mine.WeightsLoaded();
+        pair.Step();
+        _mine.to(ScalarType.BFloat16);
+        pair.Merge();
+        Assert.Empty(pair.Log);
     }
 
     [Fact]

@@ -31,7 +31,7 @@ public sealed class InfinityTests
         using var pair = new Pair(mine, theirs);
         pair.Average();
         pair.Merge();
-        Assert.All([mine, theirs], net => Assert.Equal(2.5f, net.get_parameter("weight")![0].item<float>()));
+        Assert.All([mine, theirs], net => Assert.Equal(2, net.get_parameter("weight")![0].item<float>()));
         Assert.Equal(float.NegativeInfinity, mine.get_buffer("mask")![0, 1].item<float>());
 
         static Bag Masked(float value) => new(

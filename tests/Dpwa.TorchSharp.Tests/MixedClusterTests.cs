@@ -25,12 +25,13 @@ public sealed class MixedClusterTests
         int port = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
         await File.WriteAllTextAsync(
             config,
-            $"nodes:\n  - {{name: python, host: 127.0.0.1, port: {port}}}\n  - {{name: net, host: 127.0.0.1, port: {port + 1}}}\n",
+            $"nodes:\n  - {{name: python, host: 127.0.0.1, port: {port}}}\n  - {{name: net, host: 127.0.0.1, port: {port + 1}}}\n"
+                + "timeout_ms: 60000\n",
             TestContext.Current.CancellationToken);
 
         _ = random.manual_seed(1);
         using Sequential net = nn.Sequential(nn.Linear(2, 64), nn.LayerNorm(64), nn.ReLU(), nn.Linear(64, 10));
-        using SGD optimizer = optim.SGD(net.parameters(), 0.01, momentum: 0.8);
+        using Adam optimizer = optim.Adam(net.parameters(), 0.003);
         using var dpwa = new DpwaTorchAdapter(net, "net", DpwaOptions.Load(config), new DpwaTorchOptions { Optimizer = optimizer });
         dpwa.Step(() => 0);
         var start = new ProcessStartInfo("/usr/bin/python3", script!)
@@ -65,7 +66,7 @@ public sealed class MixedClusterTests
         Assert.True(right.all().item<bool>(), string.Join(" ", right.data<bool>()));
     }
 
-    private static double Train(Sequential net, SGD optimizer, Tensor labels)
+    private static double Train(Sequential net, Adam optimizer, Tensor labels)
     {
         using DisposeScope scope = NewDisposeScope();
         Tensor loss = nn.functional.cross_entropy(net.forward(Points(labels) + 0.05 * randn(labels.shape[0], 2)), labels);

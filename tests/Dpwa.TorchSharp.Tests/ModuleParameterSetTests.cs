@@ -88,7 +88,8 @@ public sealed class ModuleParameterSetTests
     public void Once_bound_a_round_allocates_nothing()
     {
         using Sequential net = Nets.Convolutional();
-        using var set = new ModuleParameterSet(net);
+        using Adam optimizer = optim.Adam(net.parameters());
+        using var set = new ModuleParameterSet(net, new() { Optimizer = optimizer });
         Round();
         Assert.Equal(0, Round());
 
@@ -99,7 +100,7 @@ public sealed class ModuleParameterSetTests
             {
                 set.Load();
                 for (int s = 0; s < set.Layout.Tensors.Length; s++)
-                    set.Segment(s)[0] ^= 1;
+                    set.Segment(s)[0] ^= (byte)(set.Layout.Tensors[s].Role == TensorRole.StepCount ? 0 : 1);
                 set.Store();
             }
 

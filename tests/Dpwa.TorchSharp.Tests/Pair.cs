@@ -1,57 +1,52 @@
 using System.Collections.Concurrent;
-using System.Net;
+using Dpwa.Simulation;
 using Microsoft.Extensions.Logging;
 using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Tests;
 
-/// <summary>
-/// Two workers in one process. Only the first one requests models, so its model becomes the mean of both.
-/// </summary>
+/// <summary>Two workers with the default method, in virtual time. The first one starts the exchanges.</summary>
 internal sealed class Pair : IDisposable
 {
-    public Pair(
-        nn.Module mine, nn.Module theirs, DpwaTorchOptions? torchOptions = null, double factor = 0.5, DpwaTorchOptions? theirOptions = null)
+    private readonly VirtualCluster _cluster;
+
+    public Pair(nn.Module mine, nn.Module theirs, DpwaTorchOptions? torchOptions = null, DpwaTorchOptions? theirOptions = null)
     {
-        var options = new DpwaOptions
-        {
-            Method = "dpwa",
-            Nodes = [new("w1", "127.0.0.1", 0), new("w2", "127.0.0.1", 0)],
-            Timeout = TimeSpan.FromMinutes(1),
-            ConstantValue = factor,
-        };
-        Mine = new(mine, "w1", options with { LoggerFactory = Log }, torchOptions);
-        Theirs = new(theirs, "w2", options with { FetchProbability = 0 }, theirOptions ?? torchOptions);
-        Mine.Connection.AddPeer(new("w2", "127.0.0.1", ((IPEndPoint)Theirs.Connection.ListenEndPoint).Port));
-        Theirs.Connection.AddPeer(new("w1", "127.0.0.1", ((IPEndPoint)Mine.Connection.ListenEndPoint).Port));
+        // Tests fill models with any numbers, whenever they like.
+        var options = new DpwaOptions { Nodes = [new("w1", "w1", 1), new("w2", "w2", 1)], Policies = new() { OutlierFilter = false } };
+        _cluster = new(options, seed: 1);
+        Mine = new(mine, [], torchOptions, set => _cluster.Connect(0, set, options with { LoggerFactory = Log }));
+        Theirs = new(theirs, [], theirOptions ?? torchOptions, set => _cluster.Connect(1, set, options with { FetchProbability = 0 }));
     }
 
-    /// <summary>The worker that requests models.</summary>
     public DpwaTorchAdapter Mine { get; }
 
-    /// <summary>The worker that only answers.</summary>
     public DpwaTorchAdapter Theirs { get; }
 
-    /// <summary>What the first worker has logged.</summary>
+    /// <summary>The warnings of the first worker.</summary>
     public Lines Log { get; } = new();
 
-    /// <summary>Averages the model of the second worker into that of the first one.</summary>
+    /// <summary>Both models become the mean of both.</summary>
     public UpdateResult Average()
     {
-        UpdateResult result = Exchange();
+        UpdateResult result = Step();
         Assert.Equal(UpdateOutcome.Averaged, result.Outcome);
         return result;
     }
 
-    /// <summary>Both make a step, the second one with a loss of 0.5 and the first one with 0.25.</summary>
-    public UpdateResult Exchange()
+    /// <summary>Both make a step that is long enough for an exchange: the second with a loss of 0.5, the first with 0.25.</summary>
+    /// <param name="train">Trains both models.</param>
+    public UpdateResult Step(Action? train = null)
     {
         Theirs.UpdateSend(0.5);
         Mine.UpdateSend(0.25);
-        UpdateResult result = Mine.UpdateWait(0.25);
-        Assert.Equal(UpdateOutcome.Skipped, Theirs.UpdateWait(0.5).Outcome);
-        return result;
+        LetExchangeEnd();
+        train?.Invoke();
+        Theirs.UpdateWait(0.5);
+        return Mine.UpdateWait(0.25);
     }
+
+    public void LetExchangeEnd() => _cluster.Run(TimeSpan.FromSeconds(1));
 
     /// <summary>The first worker starts with the model of the second one, which has already trained.</summary>
     public void StartLate()
@@ -61,12 +56,12 @@ internal sealed class Pair : IDisposable
         Assert.Equal("w2", Mine.Bootstrap().Peer);
     }
 
-    /// <summary>Both models become the mean of both.</summary>
+    /// <summary>Both models become the mean of both, in the final merge.</summary>
     public void Merge()
     {
-        var results = new MergeResult[2];
-        Parallel.Invoke(() => results[0] = Mine.FinalMerge(1), () => results[1] = Theirs.FinalMerge(1));
-        Assert.All(results, result => Assert.Equal(1, result.Merged));
+        MergeResult? theirs = null;
+        _cluster.Events.At(_cluster.Now, EventPhase.Network, () => theirs = Theirs.FinalMerge(1));
+        Assert.Equal((1, 1), (Mine.FinalMerge(1).Merged, theirs?.Merged));
     }
 
     public void Dispose()
@@ -76,7 +71,7 @@ internal sealed class Pair : IDisposable
     }
 }
 
-/// <summary>Keeps warnings.</summary>
+/// <summary>Keeps warnings, except that the workers start from different weights, as they do in most tests.</summary>
 internal sealed class Lines : ConcurrentQueue<string>, ILoggerFactory, ILogger
 {
     public ILogger CreateLogger(string categoryName) => this;
@@ -89,8 +84,11 @@ internal sealed class Lines : ConcurrentQueue<string>, ILoggerFactory, ILogger
     public bool IsEnabled(LogLevel logLevel) => logLevel >= LogLevel.Warning;
 
     public void Log<TState>(
-        LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter) =>
-        Enqueue(formatter(state, exception));
+        LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
+    {
+        if (formatter(state, exception) is var text && !text.Contains("different weights", StringComparison.Ordinal))
+            Enqueue(text);
+    }
 
     public void Dispose()
     {

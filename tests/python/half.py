@@ -11,7 +11,7 @@ from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 
 torch.manual_seed(1)
 net = nn.Sequential(nn.Linear(2, 64), nn.LayerNorm(64), nn.ReLU(), nn.Linear(64, 10))
-optimizer = torch.optim.SGD(net.parameters(), lr=0.01, momentum=0.8)
+optimizer = torch.optim.Adam(net.parameters(), lr=0.003)
 with DpwaPyTorchAdapter(net, optimizer=optimizer) as dpwa:
     # Starts from the weights of the other worker, whose version of torch draws different random numbers.
     dpwa.bootstrap()

@@ -1,13 +1,22 @@
 """The Python package against PyTorch's own arithmetic, and against wrong use. tests/python.sh runs it."""
+import copy
+import gc
+import io
+import itertools
 import logging
 import os
+import random
 import signal
 import socket
+import struct
 import subprocess
 import sys
 import threading
 import unittest
 import warnings
+import weakref
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import numpy
 import torch
@@ -17,15 +26,24 @@ import dpwa
 from dpwa.adapters.numpy import DpwaNumpyAdapter
 from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 
+# With a pull, update_wait waits for the exchange, so a test knows its result.
 PULL = "method: dpwa\nconstant: {value: 0.3}\ndivergence_threshold: 0\nfetch_probability: 1\ntimeout_ms: 20000\n"
+
+# The default method. Tests fill models with any numbers, and wait for exchanges however long they take.
+DEFAULT = "timeout_ms: 60000\npolicies: {outlier_filter: false}\n"
+
+# Below the ports that the system gives to connections, one of which could take a free port before its worker does.
+PORTS = itertools.count(random.SystemRandom().randrange(10000, 20000))
 
 
 def free_ports(count):
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [s.getsockname()[1] for s in sockets]
-    for s in sockets:
-        s.close()
-    return ports
+    def is_free(port):
+        try:
+            socket.create_server(("127.0.0.1", port)).close()
+        except OSError:
+            return False
+        return True
+    return list(itertools.islice(filter(is_free, PORTS), count))
 
 
 def cluster(workers=2, settings=PULL, ports=None):
@@ -42,11 +60,37 @@ def convolutional(seed=1, **options):
 
 
 def together(*calls):
-    threads = [threading.Thread(target=call) for call in calls]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    with ThreadPoolExecutor(len(calls)) as threads:
+        return list(threads.map(lambda call: call(), calls))
+
+
+class Warnings(logging.Handler):
+    """Collects warnings, except that the workers start from different weights, as they do in most tests."""
+
+    def __enter__(self):
+        self.lines = []
+        logging.getLogger("dpwa").addHandler(self)
+        return self.lines
+
+    def __exit__(self, *exception):
+        logging.getLogger("dpwa").removeHandler(self)
+
+    def emit(self, record):
+        if record.levelno >= logging.WARNING and "different weights" not in record.getMessage():
+            self.lines.append(record.getMessage())
+
+
+def alone(net, **options):
+    return DpwaPyTorchAdapter(net, "w1", cluster(1, DEFAULT), **options)
+
+
+def train(net, optimizer, step=0, scale=1.0):
+    """Makes a step on a batch that depends only on its number."""
+    inputs = torch.arange(6.0).add(step).sin().view(2, 3).to(next(net.parameters()).dtype)
+    optimizer.zero_grad()
+    (net(inputs).square().sum() * scale).backward()
+    optimizer.step()
+    return 0
 
 
 class Averaging(unittest.TestCase):
@@ -97,10 +141,10 @@ class Averaging(unittest.TestCase):
         numpy.testing.assert_allclose(weight, 1.3, rtol=1e-6)
 
     def test_steps_and_final_merge(self):
-        config, nets = cluster(settings=""), [convolutional(), convolutional()]
+        config, nets = cluster(settings=DEFAULT + "bootstrap: none\n"), [convolutional(), convolutional()]
         workers = [DpwaPyTorchAdapter(net, f"w{i + 1}", config) for i, net in enumerate(nets)]
 
-        def train(worker, net):
+        def work(worker, net):
             optimizer = torch.optim.SGD(net.parameters(), 0.1)
             for _ in range(20):
                 optimizer.zero_grad()
@@ -109,10 +153,10 @@ class Averaging(unittest.TestCase):
                 optimizer.step()
                 worker.step(loss)
                 worker.add_samples(8)
-            self.assertEqual((1, []), worker.final_merge(wait=20))
+            self.assertEqual((1, []), worker.final_merge())
 
         self.assertEqual(8, workers[0].batch_size(8))  # no peer is known to be faster yet
-        together(*(lambda w=w, n=n: train(w, n) for w, n in zip(workers, nets)))
+        together(*(lambda w=w, n=n: work(w, n) for w, n in zip(workers, nets)))
         for a, b in zip(nets[0].parameters(), nets[1].parameters()):
             self.assertTrue(torch.equal(a, b))
         self.assertEqual(20, workers[0].status()["round"])
@@ -121,73 +165,151 @@ class Averaging(unittest.TestCase):
             worker.close()
 
 
-class Moments(unittest.TestCase):
-    """The optimizer's moments are averaged, and creating them early changes no step."""
+class Wrapper(torch.optim.Optimizer):
+    """Like the result of accelerate's prepare()."""
 
-    def train(self, net, optimizer, steps=3):
-        for step in range(steps):
-            optimizer.zero_grad()
-            net(torch.full((2, 3), 1.0 + step)).square().sum().backward()
-            optimizer.step()
+    def __init__(self, optimizer):
+        self.optimizer = optimizer
 
-    def check(self, create, moment):
-        torch.manual_seed(1)
-        nets = [nn.Linear(3, 2) for _ in range(3)]
-        nets[2].load_state_dict(nets[0].state_dict())
-        optimizers, config = [create(net.parameters()) for net in nets], cluster()
-        with DpwaPyTorchAdapter(nets[0], "w1", config, optimizer=optimizers[0]) as w1, \
-                DpwaPyTorchAdapter(nets[1], "w2", config, optimizer=optimizers[1]) as w2:
-            for net, optimizer in zip(nets, optimizers):
-                self.train(net, optimizer)
-            self.assertTrue(torch.equal(nets[0].weight, nets[2].weight))
-            mine, theirs = (optimizer.state[net.weight][moment].clone() for net, optimizer in zip(nets, optimizers[:2]))
-            w2.update_send(1)
-            w1.update_send(1)
-            self.assertEqual("averaged", w1.update_wait(1).outcome)
-        self.assertTrue(torch.equal(0.3 * theirs + (1 - 0.3) * mine, optimizers[0].state[nets[0].weight][moment]))
+    state = property(lambda self: self.optimizer.state)
+    param_groups = property(lambda self: self.optimizer.param_groups)
 
-    def test_sgd(self):
-        self.check(lambda parameters: torch.optim.SGD(parameters, 0.01, momentum=0.9, weight_decay=0.01), "momentum_buffer")
+    def zero_grad(self):
+        self.optimizer.zero_grad()
 
-    def test_adam(self):
-        self.check(lambda parameters: torch.optim.AdamW(parameters, 0.01), "exp_avg_sq")
+    def step(self):
+        self.optimizer.step()
 
-    def test_an_optimizer_state_without_some_parameters(self):
-        def create():
-            net = nn.ModuleDict({"used": nn.Linear(3, 2), "unused": nn.Linear(3, 2)})
-            return net, torch.optim.Adam(net.parameters())
-        net, optimizer = create()
-        self.train(net["used"], optimizer, 1)
-        saved = optimizer.state_dict()
-        net, optimizer = create()
-        with DpwaPyTorchAdapter(net, "w1", cluster(1), optimizer=optimizer) as worker:
-            optimizer.load_state_dict(saved)
-            self.train(net["used"], optimizer, 1)
+
+class Subclass(torch.optim.Adam):
+    pass
+
+
+OPTIMIZERS = {
+    "SGD": lambda p: torch.optim.SGD(p, 0.01, momentum=0.9, dampening=0.5),
+    "amsgrad": lambda p: torch.optim.Adam(p, 0.01, amsgrad=True),
+    "RMSprop": lambda p: torch.optim.RMSprop(p, momentum=0.9, centered=True),
+    "wrapped": lambda p: Wrapper(Wrapper(torch.optim.Adam(p, 0.01))),
+    "subclass": lambda p: Subclass(p, 0.01),
+    **{name: getattr(torch.optim, name) for name in ("Adam", "AdamW", "NAdam", "RAdam", "Adamax", "Adagrad", "Adadelta", "ASGD", "Rprop")},
+}
+
+
+class Optimizers(unittest.TestCase):
+    """The optimizer's state is used, but never created, converted or moved."""
+
+    def twins(self, create):
+        nets = [filled(nn.Linear(3, 2), 0.5) for _ in range(2)]
+        return nets[0], create(nets[0].parameters()), nets[1], create(nets[1].parameters())
+
+    def test_a_worker_trains_as_without_an_adapter_and_a_nan_costs_only_its_step(self):
+        for name, create in OPTIMIZERS.items():
+            net, optimizer, twin, twins = self.twins(create)
+            with self.subTest(name), Warnings() as lines, alone(net, optimizer=optimizer) as worker:
+                for step in range(3):
+                    worker.step(train(net, optimizer, step) + train(twin, twins, step))
+                self.assertEqual([], lines)
+                self.assertTrue(torch.equal(twin.weight, net.weight))
+                worker.step(train(net, optimizer, scale=torch.nan))
+                for step in range(3):
+                    worker.step(train(net, optimizer, step) + train(twin, twins, step))
+                torch.testing.assert_close(net.weight, twin.weight)
+
+    def test_a_model_that_is_converted_later_trains_as_without_an_adapter(self):
+        for before, after in (torch.float32, torch.bfloat16), (torch.float32, torch.float64), (torch.bfloat16, torch.float32):
+            net, optimizer, twin, twins = self.twins(torch.optim.AdamW)
+            with self.subTest(after), alone(net.to(before), optimizer=optimizer) as worker:
+                net.to(after), twin.to(after)
+                for step in range(5):
+                    worker.step(train(net, optimizer, step) + train(twin, twins, step))
+                worker.final_merge()
+                self.assertTrue(torch.equal(twin.weight, net.weight))
+                torch.testing.assert_close(optimizer.state_dict()["state"], twins.state_dict()["state"], rtol=0, atol=0)
+
+    def test_no_state_is_created_for_new_frozen_or_unused_parameters(self):
+        net = nn.ModuleDict({"used": nn.Linear(3, 2), "unused": nn.Linear(3, 2), "frozen": nn.Linear(3, 2).requires_grad_(False)})
+        optimizer = torch.optim.AdamW(net.parameters())
+        with alone(net, optimizer=optimizer, include_frozen=True) as worker:
             worker.step(0)
+            self.assertEqual({}, optimizer.state)
+            worker.step(train(net["used"], optimizer))
+            self.assertEqual(set(net["used"].parameters()), set(optimizer.state))
+            self.assertEqual(3 * 8 + 2 * (2 * 8 + 2), worker.status()["elements"])
 
-    def test_optimizers_without_moments_of_which_one_has_already_made_steps(self):
+    def test_state_that_is_cleared_stays_so_and_state_that_is_loaded_is_followed(self):
+        net, optimizer, _, _ = self.twins(torch.optim.Adam)
+        with alone(net, optimizer=optimizer) as worker:
+            worker.step(train(net, optimizer))
+            saved = copy.deepcopy(optimizer.state_dict())
+            worker.step(train(net, optimizer))
+            optimizer.state.clear()
+            worker.step(0)
+            self.assertEqual({}, optimizer.state)
+            optimizer.load_state_dict(copy.deepcopy(saved))
+            worker.step(0)
+            self.assertTrue(worker.step(train(net, optimizer, scale=torch.nan)).model_was_replaced)
+        torch.testing.assert_close(optimizer.state_dict()["state"], saved["state"], rtol=0, atol=0)
+
+    def test_a_late_worker_copies_the_moments_with_their_step_count_which_may_be_an_int(self):
+        def create(value):
+            net = filled(nn.Embedding(2, 2, sparse=True), value)
+            return net, torch.optim.SparseAdam(list(net.parameters()))
+
+        def step(net, optimizer):
+            optimizer.zero_grad()
+            net(torch.arange(2)).square().sum().backward()
+            optimizer.step()
+            return 0
+
+        (net, optimizer), (peer, peers), config = create(1), create(2), cluster(settings=DEFAULT)
+        step(net, optimizer)
+        with DpwaPyTorchAdapter(peer, "w2", config + "fetch_probability: 0\n", optimizer=peers) as first:
+            for _ in range(5):
+                first.step(step(peer, peers))
+            with DpwaPyTorchAdapter(net, "w1", config, optimizer=optimizer) as late:
+                self.assertEqual("w2", late.bootstrap().peer)
+        self.assertIs(5, optimizer.state[net.weight]["step"])
+        self.assertTrue(torch.equal(peers.state[peer.weight]["exp_avg_sq"], optimizer.state[net.weight]["exp_avg_sq"]))
+
+    def warnings(self, net, optimizer):
+        with Warnings() as lines, alone(net, optimizer=optimizer) as worker:
+            for _ in range(3):
+                worker.step(train(net, optimizer))
+        return lines
+
+    def test_an_optimizer_whose_state_cannot_be_used_is_named_once(self):
+        def step(optimizer):
+            for parameter in optimizer.param_groups[0]["params"]:
+                optimizer.state[parameter]["quantized"] = torch.zeros(1)
+
         net = nn.Linear(3, 2)
-        optimizers = [torch.optim.SGD(net.parameters(), 0.1), torch.optim.RMSprop(net.parameters(), 0.1)]
-        self.train(net, optimizers[1])
-        with DpwaPyTorchAdapter(net, "w1", cluster(1), optimizer=optimizers) as worker:
-            worker.update_send()
-            self.assertEqual(3 * 2 + 2, worker.status()["elements"])
+        for name, base, arguments in ("AdamW", torch.optim.Optimizer, [{}]), ("Quantized", torch.optim.Adam, []):
+            line, = self.warnings(net, type(name, (base,), {"step": step})(net.parameters(), *arguments))
+            self.assertRegex(line, f"cannot use the state of the optimizer .*{name}.*model_was_replaced")
+
+    def test_an_optimizer_of_copies_is_named_once(self):
+        net = nn.Linear(3, 2)
+        for tensors, names in (([torch.zeros(2, 3), torch.zeros(2)], "weight, bias."), ([torch.zeros(8)], "weight, bias."),
+                               ([net.weight, torch.zeros(2)], "bias.")):
+            line, = self.warnings(net, torch.optim.Adam(tensors))
+            self.assertIn(f"instead of these parameters: {names}", line)
+
+    def test_other_tensors_and_views_are_no_copies(self):
+        net = nn.Linear(3, 2)
+        for tensors in [*net.parameters(), torch.zeros(2)], [net.weight], [p.detach().float() for p in net.parameters()]:
+            self.assertEqual([], self.warnings(net, torch.optim.Adam(tensors)))
 
     def test_several_networks_with_an_optimizer_each(self):
         nets = [nn.Linear(3, 2), nn.Linear(2, 1)]
-        with DpwaPyTorchAdapter(nets, "w1", cluster(1), optimizer=[torch.optim.Adam(net.parameters()) for net in nets]) as worker:
+        with alone(nets, optimizer=[torch.optim.Adam(net.parameters()) for net in nets]) as worker:
             worker.update_send()
-            self.assertEqual(3 * (3 * 2 + 2 + 2 + 1), worker.status()["elements"])
+            self.assertEqual(3 * (3 * 2 + 2 + 2 + 1) + 4, worker.status()["elements"])
 
-    def test_filters_apply_to_the_moments_of_a_parameter(self):
-        net = nn.ModuleDict({"body": nn.Linear(4, 4, bias=False), "head": nn.Linear(4, 2, bias=False)})
-        with DpwaPyTorchAdapter(net, "w1", cluster(1), exclude=["head.*"], optimizer=torch.optim.Adam(net.parameters())) as worker:
+    def test_filters_apply_to_the_state_of_a_parameter_whatever_its_name(self):
+        net = nn.ModuleDict({"sum of head": nn.Linear(4, 4, bias=False), "head": nn.Linear(4, 2, bias=False)})
+        with alone(net, exclude=["head.*"], optimizer=torch.optim.Adagrad(net.parameters())) as worker:
             worker.update_send()
-            self.assertEqual(3 * 16, worker.status()["elements"])
-        net["head"].weight.requires_grad = False
-        with DpwaPyTorchAdapter(net, "w1", cluster(1), optimizer=torch.optim.Adagrad(net.parameters())) as worker:
-            worker.update_send()
-            self.assertEqual(2 * 16, worker.status()["elements"])
+            self.assertEqual(2 * 16 + 1, worker.status()["elements"])
 
 
 class Selection(unittest.TestCase):
@@ -230,13 +352,12 @@ class Selection(unittest.TestCase):
 
 
 class Pair:
-    """Two workers. Only the first one asks for models, so that its model becomes the mean of both."""
+    """Two workers with the default method. The first one starts the exchanges."""
 
-    def __init__(self, mine, theirs, **options):
-        settings = PULL.replace("0.3", "0.5")
-        self.config = cluster(settings=settings)
-        self.w1 = DpwaPyTorchAdapter(mine, "w1", self.config, **options)
-        self.w2 = DpwaPyTorchAdapter(theirs, "w2", self.config.replace("fetch_probability: 1", "fetch_probability: 0"), **options)
+    def __init__(self, mine, theirs, adapter=DpwaPyTorchAdapter, **options):
+        config = cluster(settings=DEFAULT)
+        self.w1 = adapter(mine, "w1", config, **options)
+        self.w2 = adapter(theirs, "w2", config + "fetch_probability: 0\n", **options)
 
     def __enter__(self):
         return self
@@ -245,16 +366,25 @@ class Pair:
         self.w1.close()
         self.w2.close()
 
-    def average(self):
+    def average(self, meanwhile=lambda: None):
+        """Returns when both have averaged. The second worker's step ends after the exchange and after `meanwhile`."""
+        before = self._exchanges()
         self.w2.update_send()
         self.w1.update_send()
-        result = self.w1.update_wait(0)
-        assert result.outcome == "averaged", result
+        while (result := self.w1.update_wait(0)).outcome != "averaged":
+            assert result.outcome in ("in_progress", "skipped", "no_peer"), result
+            if result.outcome != "in_progress":  # the exchange before had not quite ended
+                self.w1.update_send()
+        while self._exchanges() == before:
+            pass
+        meanwhile()
         self.w2.update_wait(0)
 
+    def _exchanges(self):
+        return self.w2.status()["peers"][0]["exchanges"]
+
     def merge(self):
-        merged = []
-        together(lambda: merged.append(self.w1.final_merge().merged), lambda: merged.append(self.w2.final_merge().merged))
+        merged = together(lambda: self.w1.final_merge().merged, lambda: self.w2.final_merge().merged)
         assert merged == [1, 1], merged
 
 
@@ -281,11 +411,18 @@ class Buffers(unittest.TestCase):
         with self.assertLogs("dpwa") as logs, Pair(mine, theirs) as pair:
             pair.average()
             pair.merge()
-        self.assertEqual((2.5, 2.5), (mine.weight[0, 0], mine.running_mean[0]))
+        self.assertEqual((2, 2), (mine.weight[0, 0], mine.running_mean[0]))
         for name in own:
             self.assertEqual((1, 3), (mine.get_buffer(name)[0], theirs.get_buffer(name)[0]), name)
         named = [line for line in logs.output if "mask, bank, queue, running_means" in line]
         self.assertEqual(2, len(named), logs.output)  # once for each worker
+
+    def test_a_buffer_is_averaged_if_an_include_pattern_names_it(self):
+        mine, theirs = (with_buffers(v, codes=torch.full((2,), v), mask=torch.full((2,), v)) for v in (1.0, 3.0))
+        with Warnings() as lines, Pair(mine, theirs, include=["*", "codes"]) as pair:
+            pair.average()
+        self.assertEqual((2, 1), (mine.codes[0], mine.mask[0]))
+        self.assertRegex(lines[0], r"averaged: mask\. .* name it in 'include'")
 
     def test_every_kind_of_normalization_has_statistics_that_are_averaged(self):
         own = nn.Module()
@@ -309,7 +446,7 @@ class Buffers(unittest.TestCase):
         with Pair(mine, theirs) as pair:
             pair.average()
             pair.merge()
-        self.assertEqual((2.5, 2.5), (mine.weight[0, 0], theirs.weight[0, 0]))
+        self.assertEqual((2, 2), (mine.weight[0, 0], theirs.weight[0, 0]))
         self.assertEqual(-torch.inf, mine.mask[0, 1])
 
     def test_infinities_of_a_parameter_are_left_alone_and_its_other_elements_are_averaged(self):
@@ -332,17 +469,15 @@ class ChangedModels(unittest.TestCase):
         self.mine, self.theirs = (filled(nn.ModuleDict({"body": nn.Linear(2, 2), "head": nn.Linear(2, 2)}), v) for v in (1.0, 3.0))
 
     def change(self, change, expected, **options):
-        """Averages before and after the change. Returns the warnings."""
-        with self.assertLogs("dpwa", "WARNING") as logs, Pair(self.mine, self.theirs, **options) as pair:
-            logging.getLogger("dpwa").warning("assertLogs wants a line")
+        """Averages before and after the change, and expects one warning with a text, or none."""
+        with Warnings() as lines, Pair(self.mine, self.theirs, **options) as pair:
             pair.average()
             change(self.mine)
             pair.average()
             pair.merge()
         self.assertEqual(self.mine["body"].weight.tolist(), self.theirs["body"].weight.tolist())
-        warnings = [record.getMessage() for record in logs.records[1:]]
-        self.assertEqual(1 if expected else 0, len(warnings), warnings)
-        self.assertIn(expected, "".join(warnings))
+        self.assertEqual(1 if expected else 0, len(lines), lines)
+        self.assertIn(expected, "".join(lines))
 
     def test_an_added_layer(self):
         self.change(lambda net: net.update({"extra": nn.Linear(2, 2)}), "extra.weight (new), extra.bias (new)")
@@ -372,6 +507,31 @@ class ChangedModels(unittest.TestCase):
             net["head"].requires_grad_(False)
         self.change(lambda net: net.requires_grad_(True), "head.weight, head.bias. Pass include_frozen=True")
 
+    def test_frozen_parameters_that_change_are_named_once(self):
+        head = self.mine["head"].requires_grad_(False)
+        changes = {"data": lambda: head.weight.data.add_(1), "load": lambda: head.load_state_dict({"weight": head.weight + 1}, False)}
+        for (name, change), first in itertools.product(changes.items(), (1, 37)):
+            with self.subTest(name, first=first), Warnings() as lines, alone(self.mine) as worker:
+                for step in range(40):
+                    if step >= first:
+                        change()
+                    worker.step(0)
+                self.assertEqual(1 if first == 1 else 0, len(lines))
+                worker.final_merge()
+                self.assertEqual(1, len(lines))
+                self.assertRegex(lines[0], r"frozen .* change: head.weight\. .* include_frozen=True")
+
+    def test_frozen_parameters_that_are_loaded_or_converted_have_not_changed(self):
+        self.mine["head"].requires_grad_(False)
+        with Warnings() as lines, alone(self.mine) as worker:
+            filled(self.mine, 0.1)
+            worker.step(0)
+            self.mine.load_state_dict(filled(self.theirs, 0.3).state_dict())
+            worker.step(0)
+            self.mine.bfloat16()
+            worker.final_merge()
+        self.assertEqual([], lines)
+
     @unittest.skipUnless(torch.__version__ >= (2, 6), "this PyTorch has no FSDP 2")
     def test_sharded_parameters(self):
         from torch.distributed.fsdp import fully_shard
@@ -379,7 +539,7 @@ class ChangedModels(unittest.TestCase):
         try:
             mesh = torch.distributed.device_mesh.init_device_mesh("cpu", (1,))
             sharded = fully_shard(nn.Linear(2, 2), mesh=mesh)
-            with self.assertRaisesRegex(ValueError, "Sharded parameters cannot be averaged, and 'weight' is one"):
+            with self.assertRaisesRegex(ValueError, "'weight' is sharded .* each worker needs the whole model"):
                 DpwaPyTorchAdapter(sharded, "w1", cluster(1))
             self.change(lambda net: fully_shard(net["head"], mesh=mesh), "sharded parameters cannot be averaged: head.weight, head.bias")
         finally:
@@ -496,11 +656,18 @@ class Processes(unittest.TestCase):
 
     def test_ctrl_c_ends_a_wait(self):
         with socket.create_server(("127.0.0.1", 0)) as silent:
-            config = cluster(ports=[*free_ports(1), silent.getsockname()[1]]).replace("20000", "3600000")
+            config = cluster(settings="timeout_ms: 3600000\n", ports=[*free_ports(1), silent.getsockname()[1]])
             worker = DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", config)
-            threading.Timer(0.5, os.kill, (os.getpid(), signal.SIGINT)).start()
+            connections = []
+
+            def interrupt():
+                connections.append(silent.accept()[0])
+                os.kill(os.getpid(), signal.SIGINT)
+
+            threading.Thread(target=interrupt).start()
             with self.assertRaises(KeyboardInterrupt):
                 worker.update_send()  # asks the peer for its model first
+            connections[0].close()
             worker.close()
 
     @unittest.skipUnless(os.geteuid() == 0, "only root may make process namespaces")
@@ -547,8 +714,9 @@ class Checkpoints(unittest.TestCase):
                 saved.step(0)
             state, clock = saved.state_dict(), saved.status()["clock"]
             self.assertEqual(3, clock)
-            with self.assertRaisesRegex(RuntimeError, "already started"):
-                saved.load_state_dict(state)
+            saved.step(0)
+            saved.load_state_dict(state)  # a roll-back
+            self.assertEqual(4, saved.status()["clock"])
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as resumed:
             resumed.load_state_dict(state)
             self.assertEqual(clock, resumed.status()["clock"])
@@ -556,12 +724,123 @@ class Checkpoints(unittest.TestCase):
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as other, self.assertRaises(ValueError):
             other.load_state_dict({"worker": state["worker"][:-1]})
 
+    def test_a_state_of_an_earlier_version_is_continued(self):
+        with alone(nn.Linear(2, 2)) as worker:
+            worker.load_state_dict({"worker": torch.tensor(list(struct.pack("<IdqdQ", 1, 7, 7, 1, 0)), dtype=torch.uint8)})
+            self.assertEqual(7, worker.status()["clock"])
+
+    def test_saving_does_not_touch_the_model(self):
+        with alone(nn.Linear(2, 2)) as worker:
+            worker.step(0)
+            with mock.patch.object(worker, "_load") as load:
+                worker.state_dict()
+            load.assert_not_called()
+
     def test_a_late_worker_copies_a_model(self):
-        config, nets = cluster(settings=""), [convolutional(1), convolutional(2)]
+        config, nets = cluster(settings=DEFAULT), [convolutional(1), convolutional(2)]
         with DpwaPyTorchAdapter(nets[0], "w1", config) as first, DpwaPyTorchAdapter(nets[1], "w2", config) as late:
             first.step(0)
             self.assertEqual("w1", late.bootstrap().peer)
             self.assertTrue(torch.equal(nets[0][0].weight, nets[1][0].weight))
+
+
+class Loading(unittest.TestCase):
+    """Weights that the program loads are no step."""
+
+    def setUp(self):
+        self.net = nn.Sequential(nn.Linear(2, 2), nn.Linear(2, 2).requires_grad_(False), nn.BatchNorm1d(2, affine=False))
+        self.worker = alone(self.net)
+        self.addCleanup(self.worker.close)
+
+    def loads(self, action):
+        """Returns how often an action tells the engine of a load."""
+        with mock.patch.object(dpwa.Worker, "weights_loaded") as told:
+            action()
+        return told.call_count
+
+    def test_what_a_peer_has_sent_is_not_added_to_loaded_weights(self):
+        mine, theirs = filled(nn.Linear(2, 2), 1), filled(nn.Linear(2, 2), 3)
+        with Pair(mine, theirs) as pair:
+            pair.average(meanwhile=lambda: theirs.load_state_dict(filled(nn.Linear(2, 2), 50).state_dict()))
+        self.assertEqual((2, 50), (mine.weight[0, 0], theirs.weight[0, 0]))
+
+    def test_the_initial_weights_are_those_of_the_last_load_before_the_training(self):
+        for loaded, warnings in (1, 0), (2, 1):
+            mine, theirs = filled(nn.Linear(2, 2), 1), filled(nn.Linear(2, 2), 3)
+            with self.assertLogs("dpwa") as logs, Pair(mine, theirs) as pair:
+                theirs.load_state_dict(filled(nn.Linear(2, 2), loaded).state_dict())
+                filled(mine, 1.5)  # the first batch comes before the first call
+                pair.average()
+            self.assertEqual(warnings, sum("and w2 started from different weights" in line for line in logs.output))
+
+    def test_a_program_says_itself_that_it_has_copied_weights(self):
+        def load():
+            theirs[:] = 50
+            pair.w2.weights_loaded()
+
+        mine, theirs = numpy.full(2, 1.0), numpy.full(2, 3.0)
+        with Pair(mine, theirs, DpwaNumpyAdapter) as pair:
+            pair.average(meanwhile=load)
+        self.assertEqual((2, 50), (mine[0], theirs[0]))
+
+    def test_the_engine_hears_once_of_a_load_of_the_model_of_a_part_or_of_a_wrapper(self):
+        for module in self.net, self.net[0], nn.ModuleList([self.net]):
+            self.assertEqual(1, self.loads(lambda: module.load_state_dict(module.state_dict())))
+
+    def test_a_load_without_a_trained_parameter_is_part_of_the_training(self):
+        self.assertEqual(0, self.loads(lambda: self.net[1:].load_state_dict(self.net[1:].state_dict())))
+        self.assertEqual(0, self.loads(lambda: self.net.load_state_dict({}, strict=False)))
+
+    def test_a_scripted_model(self):
+        net = torch.jit.trace(nn.Linear(2, 2), torch.ones(2))
+        with alone(net):
+            self.assertEqual(1, self.loads(lambda: net.load_state_dict(net.state_dict())))
+
+    def test_copies_of_the_model_are_not_watched_and_do_not_need_the_package(self):
+        file = io.BytesIO()
+        torch.save(self.net, file)
+        self.assertNotIn(b"dpwa.adapters", file.getvalue())
+        for other in copy.deepcopy(self.net), torch.load(io.BytesIO(file.getvalue()), weights_only=False):
+            self.assertEqual(0, self.loads(lambda: other.load_state_dict(self.net.state_dict())))
+
+    def test_a_forked_child_may_load(self):
+        child = os.fork()
+        if child == 0:
+            try:
+                self.net.load_state_dict(self.net.state_dict())
+                os._exit(0)
+            finally:
+                os._exit(1)
+        self.assertEqual(0, os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+
+    def test_the_hooks_end_with_the_worker_and_do_not_keep_it_alive(self):
+        self.worker.close()
+        forgotten = weakref.ref(alone(self.net))
+        gc.collect()
+        self.assertIsNone(forgotten())
+        self.assertFalse(any(module._load_state_dict_pre_hooks or module._load_state_dict_post_hooks for module in self.net.modules()))
+
+
+class Messages(unittest.TestCase):
+    def printed(self, setup):
+        """Returns the standard error of a worker that starts from a peer's model."""
+        code = f"""if True:
+            import logging, numpy
+            from dpwa.adapters.numpy import DpwaNumpyAdapter
+            {setup}
+            config = {cluster(settings=DEFAULT + "fetch_probability: 0")!r}
+            first, late = (DpwaNumpyAdapter(numpy.ones(2), name, config) for name in ("w1", "w2"))
+            first.step(0)
+            late.bootstrap()
+            """
+        return subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True).stderr
+
+    def test_decisions_are_shown_by_default_and_are_ordinary_records_if_logging_is_configured(self):
+        printed = self.printed("")
+        self.assertIn("the model of w1", printed)
+        self.assertNotIn("listens", printed)
+        self.assertNotIn("the model of w1", self.printed("logging.basicConfig()"))
+        self.assertRegex(self.printed("logging.basicConfig(level='INFO')"), "INFO:dpwa:.*the model of w1")
 
 
 if __name__ == "__main__":

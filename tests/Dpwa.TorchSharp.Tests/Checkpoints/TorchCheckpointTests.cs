@@ -1,6 +1,6 @@
 using System.Diagnostics;
-using System.Net;
 using Dpwa.Checkpoints;
+using Dpwa.Simulation;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -107,27 +107,21 @@ public sealed class TorchCheckpointTests : IDisposable
     public void A_worker_that_returns_takes_the_model_of_a_peer_or_else_its_checkpoint(bool peerTrains, float expected)
     {
         using Linear saved = Filled(1), theirs = Filled(2), own = Filled(0);
-        using (DpwaTorchAdapter before = Join(saved, "back", new("peer", "127.0.0.1", 1)))
+        var cluster = new VirtualCluster(new() { Nodes = [new("back", "back", 1), new("peer", "peer", 1)] }, seed: 1);
+        using (DpwaTorchAdapter before = Join(saved, 0))
             TorchCheckpoint.Save(File, saved, adapter: before);
-        using DpwaTorchAdapter peer = Join(theirs, "peer", new("back", "127.0.0.1", 1));
+        cluster.Kill(0);
+        using DpwaTorchAdapter peer = Join(theirs, 1);
         if (peerTrains)
             peer.UpdateSend(0);
-        using DpwaTorchAdapter back = Join(own, "back", new("peer", "127.0.0.1", ((IPEndPoint)peer.Connection.ListenEndPoint).Port));
+        using DpwaTorchAdapter back = Join(own, 0);
 
         if (!back.Bootstrap().HasModel)
             TorchCheckpoint.Load(File, own, adapter: back);
         back.UpdateSend(0);
         Assert.Equal(expected, own.bias!.detach()[0].item<float>());
 
-        static DpwaTorchAdapter Join(Linear net, string name, DpwaNode other)
-        {
-            DpwaOptions options = GossipMethods.Options("ad-psgd") with
-            {
-                Bootstrap = BootstrapSource.Peer,
-                Nodes = [new(name, "127.0.0.1", 0), other],
-            };
-            return new(net, name, options);
-        }
+        DpwaTorchAdapter Join(Linear net, int index) => new(net, [], null, set => cluster.Connect(index, set));
     }
 
     [Fact]
@@ -159,7 +153,7 @@ public sealed class TorchCheckpointTests : IDisposable
         Assert.Contains("its optimizer is SGD, not Adam", Refusal(() => TorchCheckpoint.Load(File, same, adam)), StringComparison.Ordinal);
         Assert.Contains(
             "would not be loaded: dpwa.optimizer.conv", Refusal(() => TorchCheckpoint.Load(File, same)), StringComparison.Ordinal);
-        using var worker = new DpwaTorchAdapter(same, "w1", new DpwaOptions { Method = "dpwa", Nodes = [new("w1", "127.0.0.1", 0)] });
+        using var worker = new DpwaTorchAdapter(same, "w1", new DpwaOptions { Nodes = [new("w1", "127.0.0.1", 0)] });
         using SGD right = optim.SGD(same.parameters(), 1, momentum: 0.5);
         Assert.Contains(
             "it has no worker's state", Refusal(() => TorchCheckpoint.Load(File, same, right, worker)), StringComparison.Ordinal);

@@ -1,31 +1,26 @@
-using System.Net;
+using Dpwa.Simulation;
 using Dpwa.Simulation.Training;
 
 namespace Dpwa.TorchSharp.Tests.Docs;
 
-/// <summary>Tests the ring of docs/methods.md between real workers and in a simulation.</summary>
+/// <summary>Tests the ring of docs/methods.md with connections and in a simulated training.</summary>
 public class OwnRuleTests
 {
     private static readonly string[] Names = ["w1", "w2", "w3"];
 
-    [Fact(Timeout = 60_000)]
-    public async Task A_ring_works_over_sockets()
+    [Fact]
+    public void In_a_ring_each_worker_asks_the_next_one()
     {
         DpwaOptions options = GossipMethods.Options("dpwa") with
         {
-            Nodes = [.. Names.Select(name => new DpwaNode(name, "127.0.0.1", 0))],
+            Nodes = [.. Names.Select(name => new DpwaNode(name, name, 1))],
             Rule = new Snippets.Ring(),
         };
-        DpwaConnection[] workers = [.. Names.Select(name => new DpwaConnection(name, options))];
+        var cluster = new VirtualCluster(options, seed: 1);
+        DpwaConnection[] workers = [.. Names.Select((_, index) => cluster.Connect(index))];
         var peers = new List<string>[] { [], [], [] };
-        foreach (DpwaConnection worker in workers)
-        {
-            foreach ((string name, DpwaConnection other) in Names.Zip(workers).Where(pair => pair.Second != worker))
-                worker.AddPeer(new(name, "127.0.0.1", ((IPEndPoint)other.ListenEndPoint).Port));
-        }
-
         float[][] models = [[0], [1], [2]];
-        while (peers.Any(seen => seen.Count < 5))
+        for (int step = 0; step < 10; step++)
         {
             for (int i = 0; i < workers.Length; i++)
                 workers[i].UpdateSend(models[i], 1);
@@ -39,7 +34,7 @@ public class OwnRuleTests
 
         Assert.Equal(["w2", "w3", "w1"], peers.Select(seen => seen.Distinct().Single()));
         foreach (DpwaConnection worker in workers)
-            await worker.DisposeAsync();
+            worker.Dispose();
     }
 
     [Fact]

@@ -1,0 +1,71 @@
+using TorchSharp.Modules;
+using static TorchSharp.torch;
+
+namespace Dpwa.TorchSharp.Tests.Checkpoints;
+
+/// <summary>Saving changes nothing, and loading is no step. Does not run in parallel, because loading sets torch's random state.</summary>
+[Collection(nameof(RandomStateTests))]
+public sealed class RollBackTests : IDisposable
+{
+    private readonly TemporaryDirectory _directory = new();
+    private readonly Linear _mine = nn.Linear(2, 2).Filled(1), _theirs = nn.Linear(2, 2).Filled(3);
+
+    private string File => _directory.File("w1.safetensors");
+
+    public void Dispose()
+    {
+        _mine.Dispose();
+        _theirs.Dispose();
+        _directory.Dispose();
+    }
+
+    [Fact]
+    public void Saving_other_weights_that_are_swapped_in_changes_no_model()
+    {
+        using var pair = new Pair(_mine, _theirs);
+        pair.Step(() =>
+        {
+            TorchCheckpoint.Save(File, _mine.Filled(50), adapter: pair.Mine);
+            Assert.Equal(50, Value(_mine));
+            _mine.Filled(1);
+        });
+        pair.Merge();
+        Assert.Equal((2, 2), (Value(_mine), Value(_theirs)));
+    }
+
+    [Fact]
+    public void What_a_peer_has_sent_is_not_added_to_loaded_weights()
+    {
+        using var pair = new Pair(_mine, _theirs);
+        pair.Step(() =>
+        {
+            _mine.Filled(50);
+            pair.Mine.WeightsLoaded();
+        });
+        Assert.Equal((50, 2), (Value(_mine), Value(_theirs)));
+    }
+
+    [Fact]
+    public void Workers_that_roll_back_some_steps_apart_keep_their_clocks_and_nothing_of_the_model_that_they_leave()
+    {
+        using var pair = new Pair(_mine, _theirs);
+        pair.Average();
+        TorchCheckpoint.Save(File, _mine, adapter: pair.Mine);
+        for (int step = 1; step <= 20; step++)
+            pair.Step(() => Array.ForEach([_mine, _theirs], net => net.Filled(2 + step)));
+
+        double clock = pair.Mine.Clock;
+        TorchCheckpoint.Load(File, _mine, adapter: pair.Mine);
+        Assert.Equal(clock, pair.Mine.Clock);
+        for (int step = 0; step < 6; step++)
+            pair.Step();
+        TorchCheckpoint.Load(File, _theirs, adapter: pair.Theirs);
+        for (int step = 0; step < 6; step++)
+            pair.Step();
+        pair.Merge();
+
+        Assert.Equal((2, 2), (Value(_mine), Value(_theirs)));
+    }
+
+    private static float Value(Linear net) => net.bias![0].item<float>();
+}

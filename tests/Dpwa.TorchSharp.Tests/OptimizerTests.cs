@@ -1,0 +1,198 @@
+using TorchSharp;
+using TorchSharp.Modules;
+using static TorchSharp.torch;
+
+namespace Dpwa.TorchSharp.Tests;
+
+/// <summary>The optimizer's state is used, but never created, converted or moved.</summary>
+public sealed class OptimizerTests : IDisposable
+{
+    private static readonly Dictionary<string, Func<IEnumerable<Parameter>, OptimizerHelper>> Made = new()
+    {
+        ["SGD"] = p => optim.SGD(p, 0.05, momentum: 0.9, dampening: 0.5),
+        ["Adam"] = p => optim.Adam(p, 0.01),
+        ["amsgrad"] = p => optim.AdamW(p, 0.01, amsgrad: true),
+        ["Adamax"] = p => optim.Adamax(p, 0.01),
+        ["NAdam"] = p => optim.NAdam(p, 0.01),
+        ["RAdam"] = p => optim.RAdam(p, 0.01),
+        ["Adagrad"] = p => optim.Adagrad(p, 0.01),
+        ["Adadelta"] = p => optim.Adadelta(p),
+        ["ASGD"] = p => optim.ASGD(p),
+        ["Rprop"] = p => optim.Rprop(p, 0.01),
+        ["RMSProp"] = p => optim.RMSProp(p, 0.01, momentum: 0.9),
+    };
+
+    private readonly Bag _net = new(("w", new Parameter(ones(2)))), _other = new(("w", new Parameter(ones(2))));
+
+    public static TheoryData<string> Optimizers => [.. Made.Keys];
+
+    public void Dispose()
+    {
+        _net.Dispose();
+        _other.Dispose();
+    }
+
+    [Theory]
+    [InlineData("SGD", "momentum_buffer Momentum")]
+    [InlineData("Adam", "step StepCount", "exp_avg Momentum", "exp_avg_sq SecondMoment")]
+    [InlineData("amsgrad", "step StepCount", "exp_avg Momentum", "exp_avg_sq SecondMoment", "max_exp_avg_sq SecondMoment")]
+    [InlineData("RMSProp", "step StepCount", "square_avg SecondMoment", "momentum_buffer Momentum")]
+    public void The_layout_has_the_state_that_the_optimizer_will_use(string kind, params string[] state)
+    {
+        using OptimizerHelper optimizer = Made[kind](_net.parameters());
+        using var set = new ModuleParameterSet(_net, new() { Optimizer = optimizer });
+        Assert.Equal(["w Parameter", .. state], set.Layout.Tensors.Select(t => $"{t.Name.Split(' ')[0]} {t.Role}"));
+    }
+
+    [Theory]
+    [MemberData(nameof(Optimizers))]
+    public void A_worker_trains_as_without_an_adapter_and_a_nan_costs_only_its_step(string kind)
+    {
+        using OptimizerHelper optimizer = Made[kind](_net.parameters()), twin = Made[kind](_other.parameters());
+        using var dpwa = new DpwaTorchAdapter(_net, optimizer);
+        for (int step = 1; step <= 3; step++)
+            dpwa.Step(() => Train(_net, optimizer, step) + Train(_other, twin, step));
+        Assert.Equal(Value(_other), Value(_net));
+
+        dpwa.Step(() => Train(_net, optimizer, double.NaN));
+        for (int step = 1; step <= 3; step++)
+            dpwa.Step(() => Train(_net, optimizer, step) + Train(_other, twin, step));
+        Assert.Equal(Value(_other), Value(_net), 1e-6);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void State_is_absent_until_the_optimizer_creates_it_and_is_followed_when_it_is_replaced(bool stageAll)
+    {
+        using SGD optimizer = optim.SGD(_net.parameters(), 0.1, momentum: 0.9);
+        using var set = new ModuleParameterSet(_net, new() { Optimizer = optimizer }, stageAll);
+        var state = (SGD.State)optimizer.state_dict().State[0];
+        set.Load();
+        set.Store();
+        Assert.True(set.Segment(1).IsEmpty && state.momentum_buffer is null);
+
+        foreach (float gradient in new[] { 3, 5 })
+        {
+            Train(_net, optimizer, gradient);
+            set.Load();
+            Assert.Equal([gradient, gradient], set.Floats(1).ToArray());
+            set.Floats(1).Fill(7);
+            set.Store();
+            Assert.Equal(7, state.momentum_buffer![0].item<float>());
+
+            state.Initialize(optimizer.state_dict().Options[0]);
+            set.Load();
+            Assert.True(set.Segment(1).IsEmpty);
+        }
+    }
+
+    [Fact]
+    public void A_checkpoint_of_the_connection_skips_state_that_does_not_exist()
+    {
+        using var directory = new TemporaryDirectory();
+        using SGD optimizer = optim.SGD(_net.parameters(), 0.1, momentum: 0.9);
+        using var dpwa = new DpwaTorchAdapter(_net, optimizer);
+        DpwaCheckpoint.Save(directory.File("w1"), dpwa.Connection);
+        _net.Filled(7);
+        DpwaCheckpoint.Load(directory.File("w1"), dpwa.Connection);
+        Assert.Equal(1, Value(_net));
+    }
+
+    [Fact]
+    public void A_late_worker_copies_the_moments_with_their_step_count()
+    {
+        using Adam mine = optim.Adam(_net.parameters()), theirs = optim.Adam(_other.parameters());
+        using var pair = new Pair(_net, _other, new() { Optimizer = mine }, new() { Optimizer = theirs });
+        for (int step = 1; step <= 5; step++)
+            pair.Theirs.Step(() => Train(_other, theirs, step));
+        pair.StartLate();
+
+        Assert.Equal(5, ((Adam.State)mine.state_dict().State[0]).step);
+        Train(_net, mine, 1);
+        Train(_other, theirs, 1);
+        Assert.Equal(Value(_other), Value(_net));
+    }
+
+    [Fact]
+    public void Frozen_and_excluded_parameters_and_plain_sgd_have_no_state_and_names_mean_nothing()
+    {
+        using var net = new Bag(
+            ("step of b", new Parameter(ones(2))), ("b", new Parameter(ones(2))), ("c", new Parameter(ones(2), requires_grad: false)));
+        using SGD plain = optim.SGD(net.parameters(), 0.1), withMomentum = optim.SGD(net.parameters(), 0.1, momentum: 0.9);
+        using var same = new ModuleParameterSet(net, new() { Optimizer = plain });
+        Assert.Equal([TensorRole.Parameter, TensorRole.Parameter], same.Layout.Tensors.Select(t => t.Role));
+        using var some = new ModuleParameterSet(
+            net, new() { Optimizer = withMomentum, Exclude = ["b"], FrozenParameters = FrozenParameters.Include });
+        Assert.Equal(["step of b", "c", "momentum_buffer of step of b"], some.Names());
+    }
+
+    [Fact]
+    public void The_adapter_takes_the_optimizer_as_its_second_argument_which_may_be_null()
+    {
+        using SGD optimizer = optim.SGD(_net.parameters(), 0.1, momentum: 0.9);
+        using (var dpwa = new DpwaTorchAdapter(_net, optimizer))
+            Assert.Equal(["w", "momentum_buffer of w"], dpwa.Layout.Tensors.Select(tensor => tensor.Name));
+        using (var dpwa = new DpwaTorchAdapter(_net, null))
+            Assert.Equal(["w"], dpwa.Layout.Tensors.Select(tensor => tensor.Name));
+    }
+
+    [Fact]
+    public void A_large_momentum_causes_no_warning()
+    {
+        using SGD mine = optim.SGD(_net.parameters(), 1e-4, momentum: 0.9), theirs = optim.SGD(_other.parameters(), 1e-4, momentum: 0.9);
+        using var pair = new Pair(_net, _other, new() { Optimizer = mine }, new() { Optimizer = theirs });
+        for (int step = 0; step < 5; step++)
+            pair.Step(() => _ = Train(_net, mine, 20) + Train(_other, theirs, -20));
+        Assert.Empty(pair.Log);
+    }
+
+    [Fact]
+    public void An_optimizer_whose_state_is_unknown_is_named_once()
+    {
+        using var optimizer = new Lion(_net.parameters());
+        Assert.Matches("cannot use the state of the optimizer .*Lion", Assert.Single(WarningsOf(_net, optimizer)));
+    }
+
+    [Theory]
+    [InlineData("weight, bias.", 0, 6, 2)]
+    [InlineData("weight, bias.", 0, 8)]
+    [InlineData("bias.", 1, 2)]
+    [InlineData(null, 2, 2)]
+    [InlineData(null, 1)]
+    public void An_optimizer_that_trains_copies_is_named_once(string? names, int originals, params int[] others)
+    {
+        using Linear net = nn.Linear(3, 2);
+        Parameter[] trained = [.. net.parameters().Take(originals), .. others.Select(length => new Parameter(zeros(length)))];
+        using Adam optimizer = optim.Adam(trained);
+        Lines warnings = WarningsOf(net, optimizer);
+        Assert.Equal(names is null ? 0 : 1, warnings.Count);
+        Assert.All(warnings, line => Assert.Contains($"instead of these parameters: {names}", line, StringComparison.Ordinal));
+    }
+
+    private static Lines WarningsOf(nn.Module net, OptimizerHelper optimizer)
+    {
+        var log = new Lines();
+        using var set = new ModuleParameterSet(net, new() { Optimizer = optimizer }) { Log = log };
+        set.Load();
+        set.Load();
+        return log;
+    }
+
+    private static double Train(Bag net, OptimizerHelper optimizer, double gradient)
+    {
+        using DisposeScope scope = NewDisposeScope();
+        optimizer.zero_grad();
+        (net.parameters().First() * gradient).sum().backward();
+        optimizer.step();
+        return 0;
+    }
+
+    private static float Value(Bag net) => net.parameters().First()[0].item<float>();
+
+    private sealed class Lion : OptimizerHelper
+    {
+        public Lion(IEnumerable<Parameter> parameters) =>
+            _parameter_groups = [new ParamGroup { Parameters = parameters, Options = new() }];
+    }
+}
