@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using Dpwa.Launchers;
 using Dpwa.Model;
+using Dpwa.Monitoring;
 
 namespace Dpwa.Native;
 
@@ -40,7 +41,7 @@ internal sealed unsafe class NativeWorker : IDisposable
             Filter = filter,
             State = [.. selection.State.Select(state => (indices[state.Parameter], state.State))],
         };
-        selection.Warn(worker.Connection.Log);
+        worker.Connection.Log.WarnOf(selection);
         uses.Clear();
         foreach (SelectedTensor selected in selection.Model)
             uses[indices[selected.Tensor]] = TensorUse.Exchanged;

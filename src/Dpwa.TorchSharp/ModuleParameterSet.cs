@@ -115,7 +115,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
         if (!_hasWarnedOfSelection)
-            _selection.Warn(Log);
+            Log.WarnOf(_selection);
         _hasWarnedOfSelection = true;
         bool isBound = _binding.TryRefresh();
         if (!isBound || _loads++ % LoadsUntilSearch == 0)

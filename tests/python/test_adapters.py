@@ -769,7 +769,8 @@ class Loading(unittest.TestCase):
             mine, theirs = filled(nn.Linear(2, 2), 1), filled(nn.Linear(2, 2), 3)
             with self.assertLogs("dpwa") as logs, Pair(mine, theirs) as pair:
                 theirs.load_state_dict(filled(nn.Linear(2, 2), loaded).state_dict())
-                filled(mine, 1.5)  # the first batch comes before the first call
+                filled(mine, 1.5)  # with step(), the first batch comes before the first call
+                pair.w1.update_wait(0)
                 pair.average()
             self.assertEqual(warnings, sum("and w2 started from different weights" in line for line in logs.output))
 

@@ -1,6 +1,3 @@
-using Dpwa.Monitoring;
-using Microsoft.Extensions.Logging;
-
 namespace Dpwa.Model;
 
 /// <summary>A tensor of the model that is exchanged, and its description for peers.</summary>
@@ -29,15 +26,4 @@ internal sealed class TensorSelection
 
     /// <summary>All exchanged tensors, in the order of the layout.</summary>
     public IReadOnlyList<TensorInfo> Tensors => [.. Model.Select(s => s.Info), .. State.Select(s => s.Info)];
-
-    /// <summary>Names what the user may expect to be averaged, but is not.</summary>
-    public void Warn(ILogger log)
-    {
-        if (OwnBuffers.Count > 0)
-            log.OwnBuffers(NameFilter.List(OwnBuffers, most: 5), OwnBuffers[0]);
-        if (UnknownOptimizers.Count > 0)
-            log.UnknownOptimizer(NameFilter.List(UnknownOptimizers));
-        if (TrainedAsCopies.Count > 0)
-            log.OptimizerTrainsCopies(NameFilter.List(TrainedAsCopies, most: 5));
-    }
 }

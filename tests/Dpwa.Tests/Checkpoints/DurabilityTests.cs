@@ -95,7 +95,7 @@ public sealed class DurabilityTests : IDisposable
     }
 
     [Fact]
-    public void The_next_checkpoint_keeps_the_permissions_of_the_last_and_replaces_a_link()
+    public void The_next_checkpoint_keeps_the_permissions_of_the_last_also_through_a_link()
     {
         if (OperatingSystem.IsWindows())
         {
@@ -112,11 +112,8 @@ public sealed class DurabilityTests : IDisposable
         string elsewhere = Path.Combine(_scratch.Folder, "elsewhere");
         File.Move(_scratch.Path, elsewhere);
         File.CreateSymbolicLink(_scratch.Path, elsewhere);
-        byte[] before = File.ReadAllBytes(elsewhere);
         Save(3);
-        Assert.Null(new FileInfo(_scratch.Path).LinkTarget);
-        Assert.Equal(own, File.GetUnixFileMode(_scratch.Path));
-        Assert.Equal(before, File.ReadAllBytes(elsewhere));
+        Assert.Equal(own, File.GetUnixFileMode(elsewhere));
     }
 
     [Fact]

@@ -16,7 +16,7 @@ public class BatchNormTests
     {
         ParameterLayout layout = new([
             new("weight", [Length], ElementType.Float32, TensorRole.Parameter),
-            new("other", [3], ElementType.Float32, role),
+            new("running_var", [3], ElementType.Float32, role),
         ]);
         var logs = new RecordingLogs();
         using var mesh = new VirtualMesh(2, new() { LoggerFactory = logs });
