@@ -49,8 +49,9 @@ public static class DpwaCheckpoint
 
     /// <summary>
     /// Loads a file of
-    /// <see cref="Save(string, DpwaConnection, ReadOnlyMemory{float}, IReadOnlyDictionary{string, string})"/>, before
-    /// the worker's first <c>UpdateSend</c>. Returns the notes.
+    /// <see cref="Save(string, DpwaConnection, ReadOnlyMemory{float}, IReadOnlyDictionary{string, string})"/>, and returns
+    /// the notes. Before the worker's first <c>UpdateSend</c>, it resumes with its saved state. Later, the parameters roll back,
+    /// and the worker keeps its clock.
     /// </summary>
     /// <param name="path">The file.</param>
     /// <param name="connection">The worker.</param>
@@ -58,7 +59,6 @@ public static class DpwaCheckpoint
     /// <exception cref="DpwaCheckpointException">The file does not exist, is damaged or does not fit. Nothing was
     /// changed, unless the disk failed after the file had been verified;
     /// <see cref="DpwaCheckpointException.IsTransient"/> is true then.</exception>
-    /// <exception cref="InvalidOperationException">Training has started.</exception>
     public static IReadOnlyDictionary<string, string> Load(string path, DpwaConnection connection, Memory<float> parameters)
     {
         ArgumentNullException.ThrowIfNull(connection);
@@ -66,15 +66,14 @@ public static class DpwaCheckpoint
     }
 
     /// <summary>
-    /// Loads a worker with its parameter set, before the worker's first <c>UpdateSend</c>. Returns the notes.
+    /// Loads a worker with its parameter set, to resume or to roll back as with a vector. Returns the notes.
     /// </summary>
     /// <param name="path">The file.</param>
     /// <param name="connection">The worker.</param>
     /// <exception cref="DpwaCheckpointException">The file does not exist, is damaged or belongs to another model.
     /// Nothing was changed, unless the disk failed after the file had been verified;
     /// <see cref="DpwaCheckpointException.IsTransient"/> is true then.</exception>
-    /// <exception cref="InvalidOperationException">Training has started, or the connection has no parameter
-    /// set.</exception>
+    /// <exception cref="InvalidOperationException">The connection has no parameter set.</exception>
     public static IReadOnlyDictionary<string, string> Load(string path, DpwaConnection connection)
     {
         IParameterSet set = SetOf(connection);
@@ -88,11 +87,13 @@ public static class DpwaCheckpoint
 
     private static IReadOnlyDictionary<string, string> Load(string path, DpwaConnection connection, LiveTensor[] tensors)
     {
-        connection.ThrowIfBegun();
         using var file = new CheckpointFile(path);
-        WorkerState state = WorkerTexts.Read(file);
+        WorkerState? state = connection.HasBegun ? null : WorkerTexts.Read(file);
         file.Load(tensors);
-        connection.ImportState(state);
+        if (state is null)
+            connection.WeightsLoaded();
+        else
+            connection.ImportState(state);
         return file.Notes;
     }
 

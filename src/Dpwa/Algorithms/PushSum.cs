@@ -24,7 +24,14 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
     /// <summary>The smallest weight that is given. Halving it further would end at 0.</summary>
     private const double MinWeight = 1e-100;
 
+    /// <summary>
+    /// The number of pushes in one step after which a worker accepts more only from heavier peers. A straggler would otherwise collect
+    /// most of the weight, and with it hold the others back.
+    /// </summary>
+    private const int MaxPushesPerStep = 2;
+
     private readonly ReceiveBuffers _buffers = new();
+    private (long Round, int Count) _pushes;
     private bool _isAnswering;
 
     /// <inheritdoc/>
@@ -155,8 +162,11 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
         lock (worker.Gate)
         {
             bool isFair = offer.Weight > 0 && offer.Weight <= MaxShare * worker.Weight;
-            if (_isAnswering || worker.IsFinal || worker.Newest is null || !isFair)
+            int pushes = _pushes.Round == worker.Round ? _pushes.Count : 0;
+            bool isSaturated = pushes >= MaxPushesPerStep && worker.Weight > 2 * offer.Weight;
+            if (_isAnswering || worker.IsFinal || worker.Newest is null || !isFair || isSaturated)
                 return false;
+            _pushes = (worker.Round, pushes + 1);
             if (worker.Peers.Record(offer.Sender) is { } peer)
                 peer.Weight = offer.Weight;
             return _isAnswering = true;

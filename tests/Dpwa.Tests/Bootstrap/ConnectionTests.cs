@@ -47,7 +47,7 @@ public class ConnectionTests
         Assert.Equal(("w1", 2d, 2L), (result.Peer, result.Clock, result.Round));
         Assert.Equal([1, 2, 3], mine);
         Assert.Equal((2, 2), (joiner.Clock, joiner.Status.Round));
-        Assert.Single(logs.Of(21));
+        Assert.Contains("is replaced with that of w1, which has trained 2 steps", Assert.Single(logs.Of(104)), StringComparison.Ordinal);
         mesh.AssertNothingIsLeased();
         mesh.Step(1, mine);
         Assert.NotEqual(0, joiner.Peers[0].BytesSent + joiner.Peers[0].Exchanges);

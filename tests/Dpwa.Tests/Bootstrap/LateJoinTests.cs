@@ -80,7 +80,8 @@ public class LateJoinTests
         Assert.All(results, r => Assert.EndsWith("has published nothing yet", r!.Value.Reason, StringComparison.Ordinal));
         Assert.Equal([1f, 2f, 3f], Enumerable.Range(0, 3).Select(i => cluster.Model(i).Values()[0]));
         Assert.All(
-            Enumerable.Range(0, 3), i => Assert.Equal((0.0, 0L), (cluster.Node(i).Worker.Clock.Version.Clock, cluster.Node(i).Worker.Round)));
+            Enumerable.Range(0, 3),
+            i => Assert.Equal((0.0, 0L), (cluster.Node(i).Worker.Clock.Version.Clock, cluster.Node(i).Worker.Round)));
     }
 
     [Fact]

@@ -41,7 +41,7 @@ public sealed class WorkerCheckpointTests : IDisposable
     public async Task Numbers_of_a_state_are_kept_exactly(double clock, long round, double weight)
     {
         await using var node = new DpwaConnection("w1", Alone);
-        WorkerState state = node.ExportState() with { Clock = clock, Round = round, Weight = weight };
+        WorkerState state = node.ExportState() with { Clock = clock, Round = round, Weight = weight, Work = float.MaxValue };
         node.ImportState(state);
         DpwaCheckpoint.Save(_scratch.Path, node, new float[1]);
         await using var next = new DpwaConnection("w1", Alone);
@@ -83,17 +83,14 @@ public sealed class WorkerCheckpointTests : IDisposable
     }
 
     [Fact]
-    public async Task A_worker_that_has_started_to_train_takes_no_state()
+    public async Task A_worker_that_has_started_to_train_rolls_back_and_keeps_its_clock()
     {
         await using var node = new DpwaConnection("w1", Alone);
         DpwaCheckpoint.Save(_scratch.Path, node, new float[] { 9 });
         float[] x = [1];
         Step(node, x);
-        Assert.Contains(
-            "before the first UpdateSend",
-            Assert.Throws<InvalidOperationException>(() => DpwaCheckpoint.Load(_scratch.Path, node, x)).Message,
-            StringComparison.Ordinal);
-        Assert.Equal([0.9f], x);
+        DpwaCheckpoint.Load(_scratch.Path, node, x);
+        Assert.Equal([9f], x);
         Assert.Equal(1, node.Clock);
     }
 

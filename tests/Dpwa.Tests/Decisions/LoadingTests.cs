@@ -33,7 +33,7 @@ public sealed class LoadingTests
         training.Train(100);
         training.Train(20, worker => worker.Rate = 0);
         float[] checkpoint = training[0].Weights;
-        training.Train(60, worker => (worker.Rate, worker.LossScale) = (0.002, -1));
+        training.Train(60, worker => (worker.Rate, worker.LossScale) = (0.008, -1));
         double spoiled = Distance(training[0].Weights, checkpoint);
         training.Train(80, worker =>
         {

@@ -143,7 +143,22 @@ public class SentenceTests
             $"{reason} is new: give it a kind of failure, and bring it about here");
 
     public static TheoryData<object> Refusals =>
-        [.. Enum.GetValues<RefusalReason>().Except([RefusalReason.None, RefusalReason.Unsupported])];
+        [.. Enum.GetValues<RefusalReason>().Except([RefusalReason.None, RefusalReason.Unsupported, .. OfPolicies.Keys])];
+
+    /// <summary>The refusals that are no failures, with what they say.</summary>
+    private static Dictionary<RefusalReason, string> OfPolicies => new()
+    {
+        [RefusalReason.Isolated] = "only one of the two workers has loaded weights",
+        [RefusalReason.Ended] = "has ended its training with the final merge",
+    };
+
+    [Fact]
+    public void A_refusal_by_a_policy_is_no_failure() => Assert.All(OfPolicies, refusal =>
+    {
+        UpdateResult result = StepWith(Refusal(refusal.Key));
+        Assert.Equal(UpdateOutcome.NoPeer, result.Outcome);
+        Assert.Contains(refusal.Value, result.Reason, StringComparison.Ordinal);
+    });
 
     [Fact]
     public void A_refusal_of_what_the_peer_does_not_know() => Says(

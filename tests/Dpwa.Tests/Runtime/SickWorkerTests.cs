@@ -49,7 +49,7 @@ public class SickWorkerTests
 
         Assert.All(models[1], value => Assert.InRange(value, 0, 2));
         Assert.StartsWith(
-            "the model of w1 is suddenly millions of times further away", Assert.Single(logs.Of(16)), StringComparison.Ordinal);
+            "the model of w1 is an outlier, millions of times further away", Assert.Single(logs.Of(100)), StringComparison.Ordinal);
 
         void Train(int steps)
         {
