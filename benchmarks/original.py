@@ -39,6 +39,7 @@ def work(name, configuration):
     from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 
     torch.set_num_threads(1)
+    torch.manual_seed(1)        # every worker starts from the same weights
     net = torch.nn.Sequential(*(torch.nn.Linear(1060, 1060) for _ in range(10)))
     worker = DpwaPyTorchAdapter(net, name, configuration)
     for training in (0, 0.2):

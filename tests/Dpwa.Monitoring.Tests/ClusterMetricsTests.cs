@@ -94,6 +94,15 @@ public sealed partial class ClusterMetricsTests
             Assert.Contains(ClusterMetrics.NameOf(metric), string.Join(' ', GrafanaQueries()), StringComparison.Ordinal));
     }
 
+    [Fact]
+    public void The_Grafana_dashboard_leaves_out_exactly_the_outcomes_that_are_neither_a_success_nor_a_failure()
+    {
+        IEnumerable<string> neutral = Enum.GetValues<UpdateOutcome>()
+            .Where(outcome => outcome is not UpdateOutcome.Averaged && !outcome.IsFailure()).Select(OutcomeNames.Of);
+        string filter = string.Join(' ', GrafanaQueries()).Split("dpwa_outcome!~\"")[1].Split('"')[0];
+        Assert.Equal(neutral.Order(StringComparer.Ordinal), filter.Split('|').Order(StringComparer.Ordinal));
+    }
+
     /// <summary>Returns all queries of docs/grafana/dpwa.json, including the one of the variable.</summary>
     internal static IReadOnlyList<string> GrafanaQueries()
     {

@@ -54,6 +54,18 @@ public sealed partial class RunTests : IDisposable
     }
 
     [Fact]
+    public void A_decision_is_on_the_page_while_it_lasts_and_stays_in_the_events()
+    {
+        const string rejects = "w1 rejects the model of w2 as an outlier";
+        JsonElement update = Add(0, Views.Running("w1").Deciding(new() { RejectedPeers = ["w2"] }), Views.Running("w2"));
+        Assert.Equal(rejects, Assert.Single(update.GetProperty("decisions").EnumerateArray()).GetProperty("text").GetString());
+        Assert.Empty(Add(1, Views.Running("w1"), Views.Running("w2")).GetProperty("decisions").EnumerateArray());
+        Assert.Equal(
+            [("w2", ClusterEventKind.DecisionWarning, rejects), ("w2", ClusterEventKind.Recovered, "w1 accepts the model of w2 again")],
+            History.Events.Select(what => (what.Node, what.Kind, what.Text)));
+    }
+
+    [Fact]
     public void Only_exchanges_since_the_last_update_that_ended_are_counted()
     {
         ExchangeRecord[] news =

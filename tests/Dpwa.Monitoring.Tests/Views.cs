@@ -39,6 +39,9 @@ internal static class Views
             Failure = new(FailureKind.Unreachable, why),
         };
 
+    public static NodeView Deciding(this NodeView node, WorkerDecisions decisions) =>
+        node with { Status = node.Status! with { Decisions = decisions } };
+
     public static ExchangeRecord Averaged(long number, string peer) =>
         new(number, Start, number, UpdateOutcome.Averaged, peer, 0.5, 100, 0, null);
 

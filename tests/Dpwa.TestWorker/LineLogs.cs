@@ -25,7 +25,12 @@ internal sealed class LineLogs : ILoggerFactory, ILogger
         TState state,
         Exception? exception,
         Func<TState, Exception?, string> formatter
-    ) => Say($"log {formatter(state, exception)}{(exception is null ? "" : $" {exception.GetType().Name}")}");
+    )
+    {
+        // The mixers start from different values by design.
+        if (eventId.Name is not "DifferentInitialWeights")
+            Say($"log {formatter(state, exception)}{(exception is null ? "" : $" {exception.GetType().Name}")}");
+    }
 
     public bool IsEnabled(LogLevel logLevel) => true;
 

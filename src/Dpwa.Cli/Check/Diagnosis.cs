@@ -24,6 +24,8 @@ internal enum FindingKind
     OnlyHere,
     // Two processes use the worker's name.
     DuplicateName,
+    // Workers have made a decision that affects the model.
+    Decision,
 }
 
 /// <param name="IsProblem">true if exchanges fail or will fail; false if the finding is only a warning.</param>
@@ -52,6 +54,7 @@ internal static class Diagnosis
             found.AddRange(seen.OfType<Finding>());
             found.AddRange([.. DuplicateNames(view), .. Versions(view), .. Clocks(view), .. Configurations(view)]);
             found.AddRange([.. Links.Failures(view, links), .. Links.Slow(view, links), .. NotFinite(view), .. Failing(view)]);
+            found.AddRange(Decisions(view));
         }
 
         var places = reports.Select((report, place) => (report.Node.Name, place)).ToDictionary(StringComparer.Ordinal);
@@ -199,6 +202,10 @@ internal static class Diagnosis
             yield return Warning(node.Node.Name, FindingKind.Failing, $"Of its last {tried:N0} exchanges, {failed:N0} failed.{last}");
         }
     }
+
+    private static IEnumerable<Finding> Decisions(ClusterView view) =>
+        from decision in ClusterDecision.Of(view)
+        select Warning(decision.Node, FindingKind.Decision, $"{decision.Text}. {decision.Advice}".TrimEnd());
 
     private static Finding Warning(string node, FindingKind kind, string text) => new(node, kind, IsProblem: false, text);
 }

@@ -35,7 +35,7 @@ internal sealed class StatusCommand : DpwaCommand
         return view.Nodes.All(node => node.State is WatchState.Running or WatchState.Left) ? ExitCode.Ok : ExitCode.Failed;
     }
 
-    /// <summary>Prints a table of the workers, their problems, and a summary of the cluster.</summary>
+    /// <summary>Prints a table of the workers, their problems and decisions, and a summary of the cluster.</summary>
     internal static void Print(ClusterView view)
     {
         IAnsiConsole console = Screen.Create();
@@ -44,6 +44,8 @@ internal sealed class StatusCommand : DpwaCommand
             console.MarkupLineInterpolated($"[{(isBad ? "red" : "yellow")}]{name}:[/] {text}");
         foreach (Finding duplicate in Diagnosis.DuplicateNames(view))
             console.MarkupLineInterpolated($"[red]{duplicate.Node}:[/] {duplicate.Text}");
+        if (ClusterDecision.Of(view) is { Count: > 0 } decisions)
+            console.Write(new Rows(Text.Empty, DecisionLines.Full(decisions), Text.Empty));
         console.WriteLine(Summary(view));
     }
 

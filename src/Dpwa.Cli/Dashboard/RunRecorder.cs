@@ -69,6 +69,7 @@ internal sealed class RunRecorder
             Cluster = cluster,
             Exchanges = known.OrderBy(exchange => exchange.Ago).Take(MaxExchanges)
                 .Select(exchange => new { From = _places[exchange.From], To = _places[exchange.To], exchange.Ok, exchange.Ago }),
+            Decisions = ClusterDecision.Of(view),
             Events = events,
             NotKept = trouble,
         };

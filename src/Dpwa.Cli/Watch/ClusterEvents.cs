@@ -2,15 +2,19 @@ using Dpwa.Cli.Output;
 
 namespace Dpwa.Cli.Watch;
 
+/// <summary>The kinds of events. Stored runs contain their numbers, so add new ones at the end.</summary>
 internal enum ClusterEventKind
 {
     Started,
-    // A worker answers again, or others exchange with it again.
+    // A worker answers again, others exchange with it again, or a decision has ended.
     Recovered,
     Left,
     // Other workers fail to exchange with a worker that answers this process.
     Failing,
     Silent,
+    Decision,
+    // A decision that costs trained work.
+    DecisionWarning,
 }
 
 /// <summary>A change between two updates.</summary>
@@ -21,8 +25,8 @@ internal sealed record ClusterEvent(DateTimeOffset At, string Node, ClusterEvent
 
 /// <summary>
 /// Finds changes between updates. A problem causes one event when it starts and one when it ends, however often workers
-/// retry. The state at the first update is not an event. If a worker stops answering, the failures of its peers are not
-/// reported separately.
+/// retry. Of the state at the first update, only decisions are events. If a worker stops answering, the failures of its
+/// peers are not reported separately.
 /// </summary>
 internal sealed class ClusterEvents
 {
@@ -31,13 +35,15 @@ internal sealed class ClusterEvents
 
     // Reported failures that have not ended.
     private readonly HashSet<(string Asker, string Peer)> _failing = [];
+    private readonly DecisionEvents _decisions = new();
     private ClusterView? _before;
 
     public IReadOnlyList<ClusterEvent> Next(ClusterView view)
     {
         (ClusterView? before, _before) = (_before, view);
-        if (before is null) return [];
-        return [.. before.Nodes.Zip(view.Nodes).SelectMany(pair => OfNode(pair.First, pair.Second, view.At)), .. OfLinks(before, view)];
+        if (before is null) return _decisions.Next(view);
+        IEnumerable<ClusterEvent> ofNodes = before.Nodes.Zip(view.Nodes).SelectMany(pair => OfNode(pair.First, pair.Second, view.At));
+        return [.. ofNodes, .. OfLinks(before, view), .. _decisions.Next(view)];
     }
 
     private static IEnumerable<ClusterEvent> OfNode(NodeView before, NodeView after, DateTimeOffset at)

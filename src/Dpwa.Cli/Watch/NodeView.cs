@@ -52,6 +52,9 @@ internal sealed record NodeView(DpwaNode Node, WatchState State, DateTimeOffset 
     /// <summary>How far the worker's clock is ahead of this machine's. The error is at most half of <see cref="RoundTrip"/>.</summary>
     public TimeSpan? ClockOffset { get; init; }
 
+    /// <summary>The time for which the worker had been running at its last answer.</summary>
+    public TimeSpan? Uptime => Status?.Now - Status?.Started;
+
     // Rates are null unless the worker trains, and until there is enough data. See Rates.
     public double? StepsPerSecond { get; init; }
     public double? SamplesPerSecond { get; init; }

@@ -7,8 +7,8 @@ using Spectre.Console.Rendering;
 namespace Dpwa.Cli.Watch;
 
 /// <summary>
-/// The screen of <c>dpwa top</c>: figures of the cluster, a table of the workers, and the latest events. It draws on the
-/// terminal's alternate screen, so that the previous content returns afterwards.
+/// The screen of <c>dpwa top</c>: figures of the cluster, a table of the workers, their decisions, and the latest events. It
+/// draws on the terminal's alternate screen, so that the previous content returns afterwards.
 /// </summary>
 internal sealed class TopScreen : IDisposable
 {
@@ -63,7 +63,11 @@ internal sealed class TopScreen : IDisposable
     /// <summary>Builds the lines that fill a terminal of this size.</summary>
     private Rows Build(ClusterView view, int width, int height)
     {
-        int[] rows = Choose(view, height - HeadLines - TableHead - MinEvents - 2);
+        // Decisions get a quarter of the screen at most. The important ones come first.
+        IRenderable[] decisions = [.. DecisionLines.Short(ClusterDecision.Of(view), width).Take(height / 4)];
+        if (decisions.Length > 0) decisions = [Text.Empty, .. decisions];
+        int room = height - HeadLines - TableHead - decisions.Length - 2;
+        int[] rows = Choose(view, room - MinEvents);
         int hidden = view.Nodes.Count - rows.Length;
         var lines = new List<IRenderable>
         {
@@ -74,7 +78,8 @@ internal sealed class TopScreen : IDisposable
             NodeTable.Build(view, rows, width, _history),
         };
         if (hidden > 0) lines.Add(new Markup($"[dim]and {Screen.Plural(hidden, "more worker")}[/]"));
-        int left = height - HeadLines - TableHead - rows.Length - (hidden > 0 ? 1 : 0) - 2;
+        lines.AddRange(decisions);
+        int left = room - rows.Length - (hidden > 0 ? 1 : 0);
         if (left > 0)
         {
             lines.Add(Text.Empty);
@@ -139,7 +144,8 @@ internal sealed class TopScreen : IDisposable
     private static Text Line(ClusterEvent what, int width)
     {
         string text = $"{Time(what.At)}  {what.Text}";
-        return new(text.Length <= width ? text : $"{text[..(width - 1)]}…", new Style(what.IsBad ? Color.Red : null));
+        Color? colour = what.IsBad ? Color.Red : what.Kind is ClusterEventKind.DecisionWarning ? Color.Yellow : null;
+        return new(text.Length <= width ? text : $"{text[..(width - 1)]}…", new Style(colour));
     }
 
     private static string Time(DateTimeOffset at) => at.ToLocalTime().ToString("HH:mm:ss", CultureInfo.InvariantCulture);

@@ -16,6 +16,7 @@ internal static class ViewJson
         view.StepsPerSecond,
         view.SamplesPerSecond,
         Nodes = view.Nodes.Select(Of),
+        Decisions = ClusterDecision.Of(view),
         Events = events,
     };
 
@@ -44,6 +45,7 @@ internal static class ViewJson
         node.Score,
         node.Status?.BlockedSeconds,
         node.Status?.ModelReplacements,
+        node.Status?.Decisions,
         RoundTripSeconds = node.RoundTrip?.TotalSeconds,
         ClockOffsetSeconds = node.ClockOffset?.TotalSeconds,
         FailureKind = node.Failure?.Kind,

@@ -34,6 +34,13 @@ public sealed class DiagnosisTests
     }
 
     [Fact]
+    public void A_rejected_model_is_a_warning_about_its_worker()
+    {
+        foreach (string name in Names[..2]) Change(name, status => status with { Decisions = new() { RejectedPeers = ["w3"] } });
+        Check(("w3", false, "w1 and w2 reject the model of w3 as an outlier. Check its data and its learning rate."));
+    }
+
+    [Fact]
     public void A_healthy_cluster_has_no_findings()
     {
         Check();

@@ -88,6 +88,28 @@ public sealed class PastTests(Chromium chromium) : IClassFixture<Chromium>
     }
 
     [Fact(Timeout = 120_000)]
+    public async Task Decisions_have_a_card_while_they_last_and_stay_in_the_events()
+    {
+        using var folder = new TemporaryFolder();
+        await using DashboardServer server = await Start(folder);
+        await server.WatchAsync(Rounds(1, 0), TestContext.Current.CancellationToken);
+        IPage page = await chromium.OpenAsync(server.Address.AbsoluteUri, _complaints);
+        await Expect(page.Locator("#live")).ToHaveTextAsync("Live");
+        await Expect(page.Locator("#decisions")).ToBeHiddenAsync();
+
+        NodeView w1 = Views.Running("w1").Deciding(new() { RejectedPeers = ["w2"], IsNonIid = true, WaitsForExchanges = true });
+        await server.WatchAsync(new[] { Views.At(1, w1, Views.Running("w2")) }.ToAsyncEnumerable(), TestContext.Current.CancellationToken);
+        await Expect(page.Locator("#decisions dt")).ToHaveTextAsync(["outlier", "non-IID"]);
+        await Expect(page.Locator("#decisions dt.warning + dd")).ToContainTextAsync("w1 rejects the model of w2");
+
+        await server.WatchAsync(Rounds(1, 2), TestContext.Current.CancellationToken);
+        await Expect(page.Locator("#decisions")).ToBeHiddenAsync();
+        await page.ReloadAsync();
+        await Expect(page.Locator("#events li[data-kind=decisionWarning]")).ToContainTextAsync("w1 rejects the model of w2");
+        Assert.Empty(_complaints);
+    }
+
+    [Fact(Timeout = 120_000)]
     public async Task What_the_past_has_already_is_not_added_again()
     {
         using var folder = new TemporaryFolder();

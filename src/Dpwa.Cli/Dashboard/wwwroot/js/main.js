@@ -1,6 +1,7 @@
 // The page: loads the stored data of a run, and adds live data.
 
 import { Charts } from "./charts.js";
+import { Decisions } from "./decisions.js";
 import { Events } from "./events.js";
 import { count, duration } from "./format.js";
 import { draw } from "./frame.js";
@@ -12,7 +13,7 @@ import { Tiles } from "./tiles.js";
 import { Workers } from "./workers.js";
 
 const find = (id) => document.getElementById(id);
-const [tiles, charts, events] = [new Tiles(), new Charts(), new Events()];
+const [tiles, decisions, charts, events] = [new Tiles(), new Decisions(), new Charts(), new Events()];
 const [graph, workers] = [new Graph("exchanges", select), new Workers(select)];
 let cluster = { title: "", nodes: [], runs: [], interval: 1 };
 let run = nothing(), other = null, selected = null;
@@ -48,6 +49,7 @@ function nodesOf() {
 function show() {
   const nodes = nodesOf();
   tiles.set(run, nodes, isPast() || hasEnded());
+  decisions.set(isPast() ? [] : run.last?.decisions ?? []);
   charts.set(run, other, Number(find("span").value), selected);
   graph.set(nodes, [...run.edges.values()], selected);
   workers.set(nodes, selected, run.hasSamples);

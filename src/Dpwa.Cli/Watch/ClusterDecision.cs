@@ -1,0 +1,38 @@
+using Dpwa.Cli.Output;
+
+namespace Dpwa.Cli.Watch;
+
+/// <summary>A decision with all workers that have made it, so that a large cluster needs only one line for it.</summary>
+/// <param name="Node">The worker that it concerns most: the rejected one, or else the first that has made it.</param>
+/// <param name="Advice">The sentence that says what to do if the decision costs trained work; otherwise, null.</param>
+internal sealed record ClusterDecision(
+    DecisionKind Kind, string Topic, string Node, IReadOnlyList<string> Workers, string Text, string? Advice)
+{
+    private const int MaxCount = 100;
+
+    public bool IsWarning => Advice is not null;
+
+    /// <summary>Returns the present decisions of the running workers.</summary>
+    public static IReadOnlyList<ClusterDecision> Of(ClusterView view) =>
+        Group(from node in view.Running from decision in Decision.Of(node, view) select (node.Node.Name, decision), view);
+
+    /// <summary>Groups equal decisions, and describes them or their end.</summary>
+    public static IReadOnlyList<ClusterDecision> Group(
+        IEnumerable<(string Worker, Decision Decision)> made, ClusterView view, bool hasEnded = false)
+    {
+        return [.. made.GroupBy(one => one.Decision, one => one.Worker).OrderBy(same => same.Key.Kind).Take(MaxCount)
+            .Select(same => Describe(same.Key, [.. same]))];
+
+        ClusterDecision Describe(Decision decision, string[] workers)
+        {
+            string names = workers.Length > 2 && workers.Length == view.Nodes.Count
+                ? $"All {workers.Length} workers"
+                : Screen.Names(workers);
+            bool isOne = workers.Length == 1;
+            bool isAboutPeer = decision.Kind is DecisionKind.Rejection && view.Nodes.Any(node => node.Node.Name == decision.Peer);
+            string text = hasEnded ? decision.DescribeEnd(names, isOne) : decision.Describe(names, isOne);
+            return new(
+                decision.Kind, decision.Topic, isAboutPeer ? decision.Peer! : workers[0], workers, text, hasEnded ? null : decision.Advice);
+        }
+    }
+}

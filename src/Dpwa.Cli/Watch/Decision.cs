@@ -1,0 +1,102 @@
+using Dpwa.Cli.Output;
+using Dpwa.Policies;
+
+namespace Dpwa.Cli.Watch;
+
+/// <summary>The decisions that affect the model, in the order in which they are shown.</summary>
+internal enum DecisionKind
+{
+    Rejection,
+    Takeover,
+    Isolation,
+    NonIid,
+    Waiting,
+    OptimizerState,
+    SmallerBatches,
+}
+
+/// <summary>A decision that a worker has made by itself. All commands and the dashboard use these words for it.</summary>
+/// <param name="Peer">The peer whose model is rejected or was taken over; null for the other kinds.</param>
+internal sealed record Decision(DecisionKind Kind, string? Peer = null)
+{
+    // A faulty worker could report any number of names.
+    private const int MaxRejected = 100;
+
+    private static readonly TimeSpan StartupSkew = TimeSpan.FromSeconds(5);
+
+    /// <summary>The worker's step after a takeover.</summary>
+    public long Step { get; init; }
+
+    public long DiscardedSteps { get; init; }
+
+    public int BatchSize { get; init; }
+
+    /// <summary>The heading under which the decision is shown.</summary>
+    public string Topic => Kind switch
+    {
+        DecisionKind.Rejection => "outlier",
+        DecisionKind.Takeover => "takeover",
+        DecisionKind.Isolation => "loading",
+        _ => "non-IID",
+    };
+
+    /// <summary>The sentence that says what to do if the decision costs trained work; otherwise, null.</summary>
+    public string? Advice => Kind switch
+    {
+        DecisionKind.Rejection => "Check its data and its learning rate.",
+        DecisionKind.Takeover when DiscardedSteps >= Takeover.FewSteps => "To average instead, set 'bootstrap: none'.",
+        _ => null,
+    };
+
+    /// <summary>Returns the present decisions of a running worker.</summary>
+    public static IEnumerable<Decision> Of(NodeView node, ClusterView view)
+    {
+        WorkerDecisions made = node.Status!.Decisions;
+        foreach (string peer in made.RejectedPeers.Distinct(StringComparer.Ordinal).Take(MaxRejected))
+            yield return new(DecisionKind.Rejection, peer);
+
+        // In most healthy runs, a worker starts a moment after the first one and copies its model. That is no news.
+        if (made.TookOverFrom is { } source && (made.DiscardedSteps >= Takeover.FewSteps || HasJoinedLate(node, view)))
+            yield return new(DecisionKind.Takeover, source) { Step = made.TookOverAtRound, DiscardedSteps = (long)made.DiscardedSteps };
+        if (made.IsIsolated) yield return new(DecisionKind.Isolation);
+        if (made.IsNonIid) yield return new(DecisionKind.NonIid);
+        if (made.WaitsForExchanges) yield return new(DecisionKind.Waiting);
+        if (made.AveragesOptimizerState) yield return new(DecisionKind.OptimizerState);
+        if (made.SmallerBatch is { } size) yield return new(DecisionKind.SmallerBatches) { BatchSize = size };
+    }
+
+    /// <summary>Returns a sentence without its period, such as <c>w1 and w2 reject the model of w3 as an outlier</c>.</summary>
+    public string Describe(string workers, bool isOne)
+    {
+        string s = isOne ? "s" : "";
+        return Kind switch
+        {
+            DecisionKind.Rejection => $"{workers} reject{s} the model of {Peer} as an outlier",
+            DecisionKind.Takeover => $"{workers} took over the model of {Peer} at step {Numbers.Count(Step)}, and discarded "
+                + (DiscardedSteps <= 0 ? "no steps" : DiscardedSteps == 1 ? "1 step" : $"{Numbers.Count(DiscardedSteps)} steps"),
+            DecisionKind.Isolation => $"{workers} loaded weights, and average{s} only with peers that have loaded too",
+            DecisionKind.NonIid => $"{workers} see{s} signs of non-IID data",
+            DecisionKind.Waiting => $"{workers} wait{s} for short exchanges",
+            DecisionKind.OptimizerState => $"{workers} average{s} the optimizer state too",
+            _ => $"{workers} take{s} smaller batches of {Numbers.Count(BatchSize)} to keep up with faster peers",
+        };
+    }
+
+    /// <summary>Returns the sentence for the end of the decision. A takeover has none.</summary>
+    public string DescribeEnd(string workers, bool isOne)
+    {
+        string s = isOne ? "s" : "";
+        return Kind switch
+        {
+            DecisionKind.Rejection => $"{workers} accept{s} the model of {Peer} again",
+            DecisionKind.Isolation => $"{workers} average{s} with all peers again",
+            DecisionKind.NonIid => $"{workers} no longer see{s} signs of non-IID data",
+            DecisionKind.Waiting => $"{workers} no longer wait{s} for exchanges",
+            DecisionKind.OptimizerState => $"{workers} no longer average{s} the optimizer state",
+            _ => $"{workers} take{s} batches of the usual size again",
+        };
+    }
+
+    private static bool HasJoinedLate(NodeView node, ClusterView view) =>
+        view.Running.Any(other => other.Uptime > node.Uptime + StartupSkew);
+}

@@ -1,0 +1,62 @@
+namespace Dpwa.Cli.Watch;
+
+/// <summary>
+/// Finds the decisions that have begun or ended since the last update. Those of the first update are events too, so that a stored run
+/// has them even if the dashboard was started late.
+/// </summary>
+internal sealed class DecisionEvents
+{
+    /// <summary>
+    /// The time for which non-IID data or one of its remedies must be absent before it has ended. They depend on thresholds and on
+    /// timing, and may change with each exchange.
+    /// </summary>
+    private static readonly TimeSpan Debounce = TimeSpan.FromSeconds(30);
+
+    // For each worker, the reported decisions that have not ended, and when each was last seen.
+    private readonly Dictionary<string, (ulong Incarnation, Dictionary<Decision, DateTimeOffset> Seen)> _workers = [];
+
+    public IReadOnlyList<ClusterEvent> Next(ClusterView view)
+    {
+        List<(string, Decision)> begun = [], ended = [];
+        foreach (NodeView node in view.Running)
+        {
+            Dictionary<Decision, DateTimeOffset> seen = SeenOf(node);
+            HashSet<Decision> present = [];
+            foreach (Decision decision in Decision.Of(node, view))
+            {
+                // The batch size follows the speed of the peers. Only its first value is an event.
+                Decision key = decision with { BatchSize = 0 };
+                if (!seen.ContainsKey(key)) begun.Add((node.Node.Name, decision));
+                present.Add(key);
+                seen[key] = view.At;
+            }
+
+            foreach (Decision decision in seen.Keys.Except(present).ToArray())
+            {
+                if (decision.Kind >= DecisionKind.NonIid && view.At - seen[decision] < Debounce) continue;
+                seen.Remove(decision);
+                if (decision.Kind is not DecisionKind.Takeover && !HasLeft(decision.Peer, node)) ended.Add((node.Node.Name, decision));
+            }
+        }
+
+        return
+        [
+            .. ClusterDecision.Group(ended, view, hasEnded: true).Select(one => Event(one, ClusterEventKind.Recovered)),
+            .. ClusterDecision.Group(begun, view).Select(one =>
+                Event(one, one.IsWarning ? ClusterEventKind.DecisionWarning : ClusterEventKind.Decision)),
+        ];
+
+        ClusterEvent Event(ClusterDecision decision, ClusterEventKind kind) => new(view.At, decision.Node, kind, decision.Text);
+    }
+
+    /// <summary>A peer that has shut down is no longer listed as rejected, but its model has not been accepted.</summary>
+    private static bool HasLeft(string? peer, NodeView node) =>
+        node.Status!.Peers.Any(known => known.Name == peer && known.State is PeerState.Left);
+
+    private Dictionary<Decision, DateTimeOffset> SeenOf(NodeView node)
+    {
+        (string name, ulong incarnation) = (node.Node.Name, node.Status!.Incarnation);
+        if (!_workers.ContainsKey(name) || _workers[name].Incarnation != incarnation) _workers[name] = (incarnation, []);
+        return _workers[name].Seen;
+    }
+}

@@ -1,0 +1,38 @@
+using Spectre.Console;
+using Spectre.Console.Rendering;
+
+namespace Dpwa.Cli.Watch;
+
+/// <summary>Lays out decisions for <c>dpwa status</c> and <c>dpwa top</c>: each topic once, and its sentences beside it.</summary>
+internal static class DecisionLines
+{
+    private const int TopicWidth = 10;
+    private static readonly Style Warning = new(Color.Yellow), Note = new(Color.Aqua), Dim = new(decoration: Decoration.Dim);
+
+    /// <summary>Returns the decisions with their advice. Long sentences wrap.</summary>
+    public static IRenderable Full(IReadOnlyList<ClusterDecision> decisions)
+    {
+        var grid = new Grid();
+        grid.AddColumn(new GridColumn { Width = TopicWidth, NoWrap = true, Padding = new(0, 0, 0, 0) });
+        grid.AddColumn(new GridColumn { Padding = new(0, 0, 0, 0) });
+        foreach ((int i, ClusterDecision decision) in decisions.Index())
+        {
+            Paragraph text = new Paragraph($"{decision.Text}.").Append(decision.IsWarning ? $" {decision.Advice}" : "", Dim);
+            grid.AddRow(Topic(decisions, i), text);
+        }
+
+        return grid;
+    }
+
+    /// <summary>Returns exactly one line for each decision, without advice.</summary>
+    public static IEnumerable<IRenderable> Short(IReadOnlyList<ClusterDecision> decisions, int width) =>
+        width <= TopicWidth + 1 ? [] : decisions.Select((decision, i) => Topic(decisions, i).Append(
+            decision.Text.Length <= width - TopicWidth ? decision.Text : $"{decision.Text[..(width - TopicWidth - 1)]}…"));
+
+    private static Paragraph Topic(IReadOnlyList<ClusterDecision> decisions, int index)
+    {
+        ClusterDecision decision = decisions[index];
+        bool isRepeated = index > 0 && decisions[index - 1].Topic == decision.Topic && !decision.IsWarning;
+        return new((isRepeated ? "" : decision.Topic).PadRight(TopicWidth), decision.IsWarning ? Warning : Note);
+    }
+}

@@ -1,0 +1,103 @@
+using Dpwa.Cli.Watch;
+using static Dpwa.Cli.Watch.ClusterEventKind;
+
+namespace Dpwa.Cli.Tests.Watch;
+
+/// <summary>Four workers have started together. Each test sets their decisions, and reads the sentences and the events.</summary>
+public sealed class DecisionTests : IDisposable
+{
+    private readonly FakeCluster _cluster = new(4);
+    private readonly ClusterEvents _events = new();
+
+    public void Dispose() => _cluster.Dispose();
+
+    [Fact]
+    public async Task A_healthy_cluster_shows_nothing_even_if_a_worker_has_copied_a_model_at_the_start()
+    {
+        Decide(new() { Quantizes = true }, 0);
+        Decide(new() { TookOverFrom = "w1", TookOverAtRound = 30, DiscardedSteps = 2 }, 1);
+        Assert.Empty(await ShownAsync());
+        await ExpectAsync();
+    }
+
+    [Fact]
+    public async Task Equal_decisions_share_a_sentence_and_those_that_cost_work_are_warnings()
+    {
+        var nonIid = new WorkerDecisions { IsNonIid = true, AveragesOptimizerState = true };
+        Decide(nonIid with { RejectedPeers = ["w3"], WaitsForExchanges = true }, 0, 1);
+        Decide(nonIid with { TookOverFrom = "w1", TookOverAtRound = 1200, DiscardedSteps = 85.4 }, 2);
+        Decide(nonIid with { SmallerBatch = 8, IsIsolated = true }, 3);
+        Assert.Equal(
+            [
+                ("w3", true, "w1 and w2 reject the model of w3 as an outlier"),
+                ("w3", true, "w3 took over the model of w1 at step 1,200, and discarded 85 steps"),
+                ("w4", false, "w4 loaded weights, and averages only with peers that have loaded too"),
+                ("w1", false, "All 4 workers see signs of non-IID data"),
+                ("w1", false, "w1 and w2 wait for short exchanges"),
+                ("w1", false, "All 4 workers average the optimizer state too"),
+                ("w4", false, "w4 takes smaller batches of 8 to keep up with faster peers"),
+            ],
+            await ShownAsync());
+    }
+
+    [Fact]
+    public async Task The_takeover_of_a_restarted_worker_is_one_event_and_no_warning()
+    {
+        await ExpectAsync();
+        _cluster.Time.Advance(TimeSpan.FromMinutes(1));
+        _cluster.Nodes[1].Status = FakeNode.Fresh("w2", _cluster.Time, incarnation: 2);
+        Decide(new() { TookOverFrom = "w1", TookOverAtRound = 600 }, 1);
+        await ExpectAsync(
+            (Started, "w2 restarted (process 100)"),
+            (ClusterEventKind.Decision, "w2 took over the model of w1 at step 600, and discarded no steps"));
+        await ExpectAsync();
+        Decide(new() { TookOverFrom = "w3", TookOverAtRound = 700, DiscardedSteps = 690 }, 1);
+        await ExpectAsync((DecisionWarning, "w2 took over the model of w3 at step 700, and discarded 690 steps"));
+    }
+
+    [Fact]
+    public async Task A_rejection_is_an_event_when_it_is_first_seen_and_when_the_model_is_accepted_again()
+    {
+        Decide(new() { RejectedPeers = ["w3", "w4"] }, 0);
+        await ExpectAsync(
+            (DecisionWarning, "w1 rejects the model of w3 as an outlier"), (DecisionWarning, "w1 rejects the model of w4 as an outlier"));
+        await ExpectAsync();
+        Decide(new(), 0);
+        _cluster.Nodes[0].Knows("w4", 1000, PeerState.Left);
+        await ExpectAsync((Recovered, "w1 accepts the model of w3 again"));
+    }
+
+    [Fact]
+    public async Task A_remedy_that_keeps_changing_is_one_event_until_it_has_been_off_for_a_while()
+    {
+        Decide(new() { SmallerBatch = 8 }, 0);
+        await ExpectAsync((ClusterEventKind.Decision, "w1 takes smaller batches of 8 to keep up with faster peers"));
+        foreach (int? size in (int?[])[null, 9, null, 7, null])
+        {
+            _cluster.Time.Advance(TimeSpan.FromSeconds(20));
+            Decide(new() { SmallerBatch = size }, 0);
+            await ExpectAsync();
+        }
+
+        _cluster.Time.Advance(TimeSpan.FromSeconds(20));
+        await ExpectAsync((Recovered, "w1 takes batches of the usual size again"));
+    }
+
+    [Fact]
+    public async Task Invented_names_cause_a_limited_number_of_sentences_about_the_worker_that_reports_them()
+    {
+        Decide(new() { RejectedPeers = [.. Enumerable.Range(0, 1000).Select(i => $"x{i}")] }, 1);
+        Assert.Equal(Enumerable.Repeat("w2", 100), (await ShownAsync()).Select(decision => decision.Node));
+    }
+
+    private void Decide(WorkerDecisions decisions, params int[] workers)
+    {
+        foreach (int i in workers) _cluster.Nodes[i].Status = _cluster.Nodes[i].Status! with { Decisions = decisions };
+    }
+
+    private async Task<(string Node, bool IsWarning, string Text)[]> ShownAsync() =>
+        [.. ClusterDecision.Of(await _cluster.AskAsync()).Select(decision => (decision.Node, decision.IsWarning, decision.Text))];
+
+    private async Task ExpectAsync(params (ClusterEventKind, string)[] expected) =>
+        Assert.Equal(expected, _events.Next(await _cluster.AskAsync()).Select(what => (what.Kind, what.Text)));
+}
