@@ -28,7 +28,7 @@ for (int workers = 1; workers <= most; workers *= 2)
         LeNet[] nets = [.. Enumerable.Range(0, workers).Select(_ => NewNet())];
         var settings = new TrainingSettings { Options = options, Stragglers = workers > 1 ? new(Count: 1, Slowdown: 5) : null };
         var simulation = new TrainingSimulation(settings, [.. nets.Select((net, i) => Trainer(net, new DataShard(i, workers)))]);
-        int? steps = simulation.StepsUntil(() => Evaluation.Accuracy(nets[^1], test) >= 0.9, every: 10, most: 500);
+        int? steps = simulation.StepsUntil(() => Evaluation.Accuracy(nets[^1], test) >= 0.9, every: 10, maxSteps: 500);
         Console.WriteLine(
             $"{workers} workers, {method,-10}: {(steps is null ? "not 90 %" : "90 %")} after {simulation.Steps} steps, "
                 + $"{simulation.Time.TotalSeconds:0} s");

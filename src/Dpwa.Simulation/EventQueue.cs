@@ -4,7 +4,7 @@ using System.Runtime.InteropServices;
 
 namespace Dpwa.Simulation;
 
-/// <summary>The virtual time of a cluster, and the events to come. All of them run on one thread.</summary>
+/// <summary>The virtual time of a cluster, and its future events. All of them run on one thread.</summary>
 internal sealed class EventQueue
 {
     private const int None = -1, Phases = (int)EventPhase.Send + 1;
@@ -56,14 +56,14 @@ internal sealed class EventQueue
     /// <summary>Adds to the argument of an event that has not run yet.</summary>
     public void Extend(int index, int more) => EventAt(index).Argument += more;
 
-    /// <summary>Lets an event that has not run yet do nothing.</summary>
+    /// <summary>Cancels an event that has not run yet.</summary>
     public void Cancel(int index) => (EventAt(index).Action, EventAt(index).Target) = (static (_, _) => { }, this);
 
-    /// <summary>Lets a flow of work continue in an event, on the thread of the simulation.</summary>
+    /// <summary>Returns an awaitable whose continuation runs in an event, on the thread of the simulation.</summary>
     public Moment Until(TimeSpan time, EventPhase phase = EventPhase.Network) => new(this, time, phase);
 
-    /// <summary>Ends the simulation if a flow of work fails.</summary>
-    public void Watch(ValueTask flow) => _ = WatchAsync(flow);
+    /// <summary>Ends the simulation if a task fails.</summary>
+    public void Watch(ValueTask task) => _ = WatchAsync(task);
 
     /// <summary>Runs the next event. Returns false if there is none.</summary>
     public bool RunNext()
@@ -80,7 +80,7 @@ internal sealed class EventQueue
         Now = TimeOf(instant);
         Enter();
 
-        // With a context, such as that of a window, .NET would continue the flows of workers on the thread pool.
+        // With a synchronization context, .NET would run the continuations of workers on the thread pool.
         SynchronizationContext? callers = SynchronizationContext.Current;
         SynchronizationContext.SetSynchronizationContext(null);
         try
@@ -129,11 +129,11 @@ internal sealed class EventQueue
 
     private ref Event EventAt(int index) => ref CollectionsMarshal.AsSpan(_events)[index];
 
-    private async Task WatchAsync(ValueTask flow)
+    private async Task WatchAsync(ValueTask task)
     {
         try
         {
-            await flow.ConfigureAwait(false);
+            await task.ConfigureAwait(false);
         }
         catch (Exception e)
         {
@@ -144,7 +144,7 @@ internal sealed class EventQueue
     private record struct Event(Action<object, int> Action, object Target, int Argument, int Next);
 }
 
-/// <summary>A time and phase for which a flow of work can wait.</summary>
+/// <summary>A time and phase that can be awaited.</summary>
 internal readonly struct Moment(EventQueue events, TimeSpan time, EventPhase phase) : ICriticalNotifyCompletion
 {
     public bool IsCompleted => false;

@@ -26,7 +26,7 @@ internal struct NormalStream(long seed, params ReadOnlySpan<long> uses)
     /// <summary>Returns the uniform number in (0, 1) for a seed and a purpose. It does not depend on earlier calls.</summary>
     public static double Uniform(long seed, params ReadOnlySpan<long> uses) => ToUniform(Key(seed, uses));
 
-    /// <summary>Returns a number for a seed and for what tells its uses apart, such as a repetition or a worker.</summary>
+    /// <summary>Returns a number for a seed and for the keys that distinguish its uses, such as a repetition or a worker.</summary>
     public static ulong Key(long seed, params ReadOnlySpan<long> uses)
     {
         const ulong golden = 0x9E3779B97F4A7C15;

@@ -5,8 +5,8 @@ using Dpwa.Simulation.Network;
 namespace Dpwa.Simulation;
 
 /// <summary>
-/// One end of a virtual connection. It carries real bytes, and hands them over when they arrive. The only call that waits continues inside
-/// of the event that ends it. A large cluster has many connections, so each is a single object.
+/// One end of a virtual connection. It carries real bytes, and hands them over when they arrive. The continuation of its single pending
+/// call runs inside the event that completes it. A large cluster has many connections, so each is a single object.
 /// </summary>
 internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
 {
@@ -33,10 +33,10 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     private long _total;
     private bool _isClosed, _isCut, _hasEnded, _isForgotten;
 
-    // The call that waits.
+    // The pending call.
     private ReadOnlyMemory<byte> _send;
     private Memory<byte> _receive;
-    private Action<object?>? _continue;
+    private Action<object?>? _continuation;
     private object? _state;
     private Moved _moved;
 
@@ -108,7 +108,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
 
     void IValueTaskSource<Moved>.OnCompleted(
         Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags) =>
-        (_continue, _state) = (continuation, state);
+        (_continuation, _state) = (continuation, state);
 
     private Moved? TryMove(ReadOnlyMemory<byte> send, Memory<byte> receive)
     {
@@ -122,7 +122,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
             if (_filled == 0)
                 Return();
 
-            // There is room to send more. The other end need not learn that behind what is under way on the links.
+            // There is room to send more. This window update does not queue behind the data in flight.
             if (_window < int.MaxValue)
                 _other.WakeLater();
         }
@@ -134,7 +134,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
         return sent > 0 || received > 0 ? new(sent, received) : null;
     }
 
-    /// <summary>The other end sends. Returns how many bytes it gets rid of.</summary>
+    /// <summary>Accepts bytes from the other end. Returns how many fit into the window.</summary>
     private int Put(ReadOnlySpan<byte> bytes, int window)
     {
         if (_isClosed)
@@ -149,10 +149,10 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
         if (_fault.DamagedAt >= _total && _fault.DamagedAt < _total + count)
             _bytes[_head + _filled + (int)(_fault.DamagedAt - _total)] ^= 0x10;
         _isForgotten |= Cluster.Now - _incoming.LastSent > _fault.ForgottenAfter;
-        int heard = _isForgotten ? 0 : (int)Math.Clamp(_fault.SilentFrom - _total, 0, count);
+        int delivered = _isForgotten ? 0 : (int)Math.Clamp(_fault.SilentFrom - _total, 0, count);
         (_filled, _total) = (_filled + count, _total + count);
-        for (int packet = Cluster.Network.LongestPacket; heard > 0; heard -= packet)
-            Arrive(Math.Min(heard, packet));
+        for (int packet = Cluster.Network.MaxPacket; delivered > 0; delivered -= packet)
+            Arrive(Math.Min(delivered, packet));
         if (_total == _fault.CutAt)
             Cut();
         return count;
@@ -206,16 +206,16 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
         Wake();
     }
 
-    /// <summary>Continues the call that waits, if it can go on.</summary>
+    /// <summary>Resumes the pending call if it can make progress.</summary>
     private void Wake()
     {
         if (_owner.IsFrozen)
         {
             _owner.Deliver(Wake);
         }
-        else if (!_owner.IsDown && _continue is { } next && TryMove(_send, _receive) is { } moved)
+        else if (!_owner.IsDown && _continuation is { } next && TryMove(_send, _receive) is { } moved)
         {
-            (_continue, _moved) = (null, moved);
+            (_continuation, _moved) = (null, moved);
             next(_state);
         }
     }
@@ -240,7 +240,7 @@ internal sealed record ConnectionFault
     /// <summary>The time without a byte after which nothing arrives any more.</summary>
     public TimeSpan ForgottenAfter { get; init; } = TimeSpan.MaxValue;
 
-    /// <summary>The most bytes under way.</summary>
+    /// <summary>The maximum number of bytes in flight.</summary>
     public int Window { get; init; } = int.MaxValue;
 
     /// <summary>

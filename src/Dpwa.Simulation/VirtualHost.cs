@@ -5,7 +5,7 @@ using Dpwa.Rpc;
 namespace Dpwa.Simulation;
 
 /// <summary>The machine of a virtual worker, as the worker sees it: its clock, its timers and its connections.</summary>
-internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode node, ulong life) : TimeProvider, INetwork
+internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode node, ulong incarnation) : TimeProvider, INetwork
 {
     private readonly Queue<Action> _waiting = new();
     private readonly List<VirtualDuplex> _connections = [];
@@ -23,7 +23,7 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
     /// <summary>Whether the process has ended.</summary>
     public bool IsDown { get; private set; }
 
-    /// <summary>Whether the process is suspended: what happens to it waits.</summary>
+    /// <summary>Whether the process is suspended, so that its events are queued.</summary>
     public bool IsFrozen { get; private set; }
 
     public int Connections => _connections.Count;
@@ -35,7 +35,7 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
     public override long GetTimestamp() => cluster.Now.Ticks;
 
     /// <summary>Returns the date. That of a later process is a little ahead, because a worker's start time is its incarnation.</summary>
-    public override DateTimeOffset GetUtcNow() => DateTimeOffset.UnixEpoch + cluster.Now + TimeSpan.FromTicks((long)life);
+    public override DateTimeOffset GetUtcNow() => DateTimeOffset.UnixEpoch + cluster.Now + TimeSpan.FromTicks((long)incarnation);
 
     public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
     {
@@ -80,13 +80,13 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
         return default;
     }
 
-    /// <summary>Lets something happen to this worker, unless its process is suspended or has ended.</summary>
-    public void Deliver(Action what)
+    /// <summary>Runs an event of this worker, unless its process is suspended or has ended.</summary>
+    public void Deliver(Action action)
     {
         if (IsFrozen)
-            _waiting.Enqueue(what);
+            _waiting.Enqueue(action);
         else if (!IsDown)
-            what();
+            action();
     }
 
     public void Freeze(bool isFrozen)
@@ -109,7 +109,7 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
 
     public void Remove(VirtualDuplex connection) => _connections.Remove(connection);
 
-    /// <summary>A timer with at most one event in the queue, so that to prolong it costs nothing.</summary>
+    /// <summary>A timer with at most one event in the queue, so that extending it costs nothing.</summary>
     private sealed class VirtualTimer(VirtualHost host, TimerCallback callback, object? state) : ITimer
     {
         private static readonly TimeSpan Never = TimeSpan.MaxValue;

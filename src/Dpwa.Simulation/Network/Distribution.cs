@@ -6,27 +6,27 @@ namespace Dpwa.Simulation.Network;
 /// </summary>
 public sealed class Distribution
 {
-    private readonly double _least, _most, _sigma;
+    private readonly double _min, _max, _sigma;
 
-    private Distribution(double least, double most, double sigma = 0)
+    private Distribution(double min, double max, double sigma = 0)
     {
-        ArgumentOutOfRangeException.ThrowIfNegative(least);
-        ArgumentOutOfRangeException.ThrowIfGreaterThan(least, most);
-        ArgumentOutOfRangeException.ThrowIfEqual(double.IsFinite(most), false, nameof(most));
-        (_least, _most, _sigma) = (least, most, sigma);
+        ArgumentOutOfRangeException.ThrowIfNegative(min);
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(min, max);
+        ArgumentOutOfRangeException.ThrowIfEqual(double.IsFinite(max), false, nameof(max));
+        (_min, _max, _sigma) = (min, max, sigma);
     }
 
     /// <summary>The mean.</summary>
-    public double Mean => (_least + _most) / 2 * Math.Exp(_sigma * _sigma / 2);
+    public double Mean => (_min + _max) / 2 * Math.Exp(_sigma * _sigma / 2);
 
     /// <summary>Creates a distribution with a single value.</summary>
     /// <exception cref="ArgumentOutOfRangeException">The value is negative or not finite.</exception>
     public static implicit operator Distribution(double value) => Uniform(value, value);
 
     /// <summary>Creates a uniform distribution between two values.</summary>
-    /// <exception cref="ArgumentOutOfRangeException">A value is negative or not finite, or <paramref name="least"/> is greater than
-    /// <paramref name="most"/>.</exception>
-    public static Distribution Uniform(double least, double most) => new(least, most);
+    /// <exception cref="ArgumentOutOfRangeException">A value is negative or not finite, or <paramref name="min"/> is greater than
+    /// <paramref name="max"/>.</exception>
+    public static Distribution Uniform(double min, double max) => new(min, max);
 
     /// <summary>
     /// Creates a lognormal distribution, which resembles measured latencies and bandwidths: most values are near the median, and a few are
@@ -45,7 +45,7 @@ public sealed class Distribution
     }
 
     internal double Draw(ref NormalStream random) =>
-        _sigma > 0 ? _least * Math.Exp(_sigma * random.NextNormal())
-        : _most > _least ? _least + (_most - _least) * random.NextUniform()
-        : _least;
+        _sigma > 0 ? _min * Math.Exp(_sigma * random.NextNormal())
+        : _max > _min ? _min + (_max - _min) * random.NextUniform()
+        : _min;
 }

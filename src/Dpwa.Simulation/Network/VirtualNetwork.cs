@@ -12,10 +12,10 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int nodes,
     private NormalStream _random = new(seed, -1);
 
     /// <summary>
-    /// The most bytes that arrive together: with a limited bandwidth, a long message shows progress. On very slow links, such as those of
-    /// a small model that stands for a large one, they are what arrives in a tenth of a second.
+    /// The maximum number of bytes that arrive together: with a limited bandwidth, a long message shows progress. On very slow links,
+    /// such as those of a small model that stands for a large one, it is the bytes of a tenth of a second.
     /// </summary>
-    public int LongestPacket { get; } = settings.BytesPerSecond is { } rates
+    public int MaxPacket { get; } = settings.BytesPerSecond is { } rates
         ? (int)Math.Clamp(0.1 * Rates(rates, nodes, seed).Min(), 256, 64 * 1024)
         : int.MaxValue;
 
@@ -23,8 +23,8 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int nodes,
     public long BytesBetweenHosts { get; private set; }
 
     /// <summary>
-    /// Returns the most bytes under way on a connection. As TCP does, a worker can send what the slower link carries in the time of an
-    /// answer and a tenth of a second; then it waits.
+    /// Returns the maximum number of bytes in flight on a connection. As in TCP, a worker can send as much as the slower link carries in
+    /// one round trip and a tenth of a second; then it waits.
     /// </summary>
     public int WindowBetween(int from, int to)
     {
@@ -32,7 +32,7 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int nodes,
             return int.MaxValue;
         double seconds = 2 * settings.Latency.Mean + 0.1;
         double slower = Math.Min(_rates[from / settings.WorkersPerHost], _rates[to / settings.WorkersPerHost]);
-        return (int)Math.Clamp(slower * seconds, 4 * LongestPacket, int.MaxValue);
+        return (int)Math.Clamp(slower * seconds, 4 * MaxPacket, int.MaxValue);
     }
 
     /// <summary>Draws the time that a message without a body takes.</summary>

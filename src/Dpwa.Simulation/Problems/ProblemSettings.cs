@@ -43,7 +43,7 @@ internal sealed record ProblemSettings
     public LabelledData? Data { get; init; }
 
     /// <summary>
-    /// Gets whether workers have different data. For logistic regression, each worker has only a few of the labels. For the quadratic
+    /// Whether the workers' data are non-IID. For logistic regression, each worker has only a few of the labels. For the quadratic
     /// function, each has its own optimum, with variance 1 around the common one.
     /// </summary>
     public bool NonIid { get; init; }

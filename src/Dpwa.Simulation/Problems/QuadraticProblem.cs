@@ -2,7 +2,7 @@ namespace Dpwa.Simulation.Problems;
 
 /// <summary>
 /// The loss <c>½·c·‖x − optimum‖²</c> with gradients <c>c·(x − optimum) + σ·noise</c>. All workers start at 1, and the optimum is 0. With
-/// different data, each worker has its own optimum, and the average of them counts for the common loss.
+/// non-IID data, each worker has its own optimum, and the average of them counts for the common loss.
 /// </summary>
 internal sealed class QuadraticProblem : IProblem
 {

@@ -91,7 +91,7 @@ internal sealed class GossipRun
         {
             await _cluster.Events.Until(_settings.StepTime * _rounds.Count, EventPhase.Between);
             Measure();
-            ChangeWhoIsUp(_rounds.Count - 1);
+            ApplyChurn(_rounds.Count - 1);
         }
     }
 
@@ -110,7 +110,7 @@ internal sealed class GossipRun
             up.Length > 0 ? _ensemble.Look(Model, up, _losses, figures) : _rounds[^1] with { Round = figures.Round, Time = figures.Time });
     }
 
-    private void ChangeWhoIsUp(int round)
+    private void ApplyChurn(int round)
     {
         if (_settings.Churn is not { } churn)
             return;

@@ -11,7 +11,7 @@ namespace Dpwa.Simulation.Training;
 /// <example><code>
 /// var settings = new TrainingSettings { Options = DpwaOptions.Load("dpwa.yaml"), Stragglers = new(1, 10) };
 /// var simulation = new TrainingSimulation(settings, trainers);
-/// int? steps = simulation.StepsUntil(() => Accuracy(nets[^1]) >= 0.965, every: 25, most: 2000);
+/// int? steps = simulation.StepsUntil(() => Accuracy(nets[^1]) >= 0.965, every: 25, maxSteps: 2000);
 /// </code></example>
 public sealed class TrainingSimulation
 {
@@ -96,7 +96,7 @@ public sealed class TrainingSimulation
     /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
     public void Advance(int steps, CancellationToken ct = default)
     {
-        // Within a task of another scheduler, .NET would continue the flows of workers on the thread pool.
+        // Within a task of another scheduler, .NET would run the continuations of workers on the thread pool.
         if (TaskScheduler.Current != TaskScheduler.Default)
         {
             var outside = new Task(() => Advance(steps, ct));
@@ -118,17 +118,17 @@ public sealed class TrainingSimulation
     /// <summary>Trains until a condition is met, such as an accuracy.</summary>
     /// <param name="reached">Returns true if the condition is met. You can evaluate your models here.</param>
     /// <param name="every">The number of steps between two evaluations.</param>
-    /// <param name="most">The number of steps after which the simulation gives up.</param>
+    /// <param name="maxSteps">The number of steps after which the simulation gives up.</param>
     /// <param name="ct">Stops the simulation between two events.</param>
-    /// <returns>The number of steps of the last worker; null if <paramref name="most"/> steps were not enough.</returns>
+    /// <returns>The number of steps of the last worker; null if <paramref name="maxSteps"/> steps were not enough.</returns>
     /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
-    public int? StepsUntil(Func<bool> reached, int every = 25, int most = 10_000, CancellationToken ct = default)
+    public int? StepsUntil(Func<bool> reached, int every = 25, int maxSteps = 10_000, CancellationToken ct = default)
     {
         ArgumentNullException.ThrowIfNull(reached);
         ArgumentOutOfRangeException.ThrowIfLessThan(every, 1);
-        while (Steps < most)
+        while (Steps < maxSteps)
         {
-            Advance(Math.Min(every, most - Steps), ct);
+            Advance(Math.Min(every, maxSteps - Steps), ct);
             if (reached())
                 return Steps;
         }

@@ -138,7 +138,7 @@ internal sealed class DecisionLog(Worker worker)
         if (_timesRejected == 2 * OutlierFilter.MaxRejections)
             Log.Sometimes("own outlier")?.OwnModelIsRejected(_timesRejected);
         if (isRejected)
-            DpwaMeter.PeerTooFar(worker.Name);
+            DpwaMeter.OutlierRejected(worker.Name);
         if (isNews && isRejected)
             Log.Sometimes("rejected", worker.NameOf(theirs.Sender))?.PeerRejected(WhyNotApplied(theirs, result));
         else if (isNews)

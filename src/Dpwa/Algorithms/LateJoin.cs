@@ -8,31 +8,31 @@ using Dpwa.Rpc;
 namespace Dpwa.Algorithms;
 
 /// <summary>
-/// Copies the model of a random peer to a worker that joins late. It ends when the model is here, when no peer has one that has
-/// been trained longer, or after a time.
+/// Copies the model of a random peer to a worker that joins late. It ends when the model has arrived, when no peer has one that has
+/// been trained longer, or after a timeout.
 /// </summary>
 internal sealed class LateJoin(Worker worker)
 {
     private const int MaxFailures = 3;
 
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
     private volatile bool _isOver;
 
     public bool IsOver => _isOver;
 
-    /// <summary>The model of the peer, which the trainer copies and disposes, or why there is none.</summary>
+    /// <summary>The model of the peer, which the trainer copies and disposes, or the failure.</summary>
     public Response Result { get; private set; }
 
     /// <summary>Fetches a model, and takes over its clock and round.</summary>
-    /// <param name="wait">How long to try.</param>
+    /// <param name="timeout">The timeout.</param>
     /// <param name="isOptional">true to ask each peer only once, and to copy only a model that has been trained much longer: when
     /// all workers start together, none of them waits.</param>
-    public async Task RunAsync(TimeSpan wait, bool isOptional)
+    public async Task RunAsync(TimeSpan timeout, bool isOptional)
     {
         try
         {
-            Result = await FindModelAsync(wait, isOptional).ConfigureAwait(false);
+            Result = await FindModelAsync(timeout, isOptional).ConfigureAwait(false);
         }
         catch (Exception e)
         {
@@ -52,9 +52,9 @@ internal sealed class LateJoin(Worker worker)
         worker.Changed?.Invoke();
     }
 
-    private async ValueTask<Response> FindModelAsync(TimeSpan wait, bool isOptional)
+    private async ValueTask<Response> FindModelAsync(TimeSpan timeout, bool isOptional)
     {
-        TimeSpan end = worker.Now + wait;
+        TimeSpan end = worker.Now + timeout;
         string why = "there is no peer";
         Dictionary<ulong, int> failures = worker.PeerIds().ToDictionary(peer => peer, _ => 0);
         while (worker.Now < end && failures.Count > 0 && !worker.IsClosing)
@@ -76,7 +76,7 @@ internal sealed class LateJoin(Worker worker)
                     response.Failure.Kind is FailureKind.Closed or FailureKind.Broken or FailureKind.TimedOut or FailureKind.Checksum;
                 if (!isOptional && (isBusy || (mayRetry && ++failures[id] < MaxFailures)))
                 {
-                    await worker.PauseAsync(Pause).ConfigureAwait(false);
+                    await worker.PauseAsync(RetryDelay).ConfigureAwait(false);
                     continue;
                 }
             }
@@ -91,11 +91,11 @@ internal sealed class LateJoin(Worker worker)
     {
         if (isOnlyIfNewer)
         {
-            Response greeting = await worker.Client.AskAsync(peer, worker.Message(MessageType.Ping, peer.Id)).ConfigureAwait(false);
-            greeting.Body?.Dispose();
-            if (!greeting.IsSuccess)
-                return greeting;
-            if (!Takeover.IsWorthCopy(worker.Clock.Version, greeting.Header.Version))
+            Response pong = await worker.Client.AskAsync(peer, worker.Message(MessageType.Ping, peer.Id)).ConfigureAwait(false);
+            pong.Body?.Dispose();
+            if (!pong.IsSuccess)
+                return pong;
+            if (!Takeover.IsWorthCopy(worker.Clock.Version, pong.Header.Version))
                 return new(new(FailureKind.NothingNewer, $"the model of {worker.Describe(peer.Id)} is not newer"));
         }
 

@@ -9,19 +9,19 @@ using Dpwa.Rpc;
 namespace Dpwa.Algorithms;
 
 /// <summary>
-/// Gives a peer this worker's state together with half of its weight (GoSGD, arXiv 1611.09726). The peer averages in proportion to
+/// Pushes this worker's state to a peer, together with half of its weight (GoSGD, arXiv 1611.09726). The peer averages in proportion to
 /// the weights: <c>s ← s + (ŝ − s)·ŵ/(w + ŵ)</c> and <c>w ← w + ŵ</c>. So the sum of all weights stays the same, and that of all
 /// weighted models.
 /// </summary>
 internal sealed class PushSum(Worker worker, Replica replica) : IExchange
 {
     /// <summary>
-    /// The largest ratio of a gift's weight to the receiver's. A gift then moves the receiver by 80 % at most, and never replaces its
-    /// model.
+    /// The maximum ratio of a pushed weight to the receiver's. A pushed model then moves the receiver by 80 % at most, and never replaces
+    /// its model.
     /// </summary>
     private const double MaxShare = 4;
 
-    /// <summary>The smallest weight that is given. Halving it further would end at 0.</summary>
+    /// <summary>The minimum weight that is pushed. Halving it further would end at 0.</summary>
     private const double MinWeight = 1e-100;
 
     private readonly ReceiveBuffers _buffers = new();
@@ -39,8 +39,8 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<Failure> ExchangeAsync(PeerRecord peer)
     {
-        // A worker that is much faster than its peers would otherwise give away all of its weight, and the next gift replace its model.
-        // After a while it asks again, because the peer may have given its weight to others.
+        // A worker that is much faster than its peers would otherwise give away all of its weight, and the next push would replace its
+        // model. After a while it asks again, because the peer may have given its weight to others.
         if (worker.Weight * MaxShare < peer.Weight && worker.Now < peer.AnsweredAt + worker.Options.Timeout)
             return new(FailureKind.Busy, "the peer has much more weight than this worker, so it gives first; this is normal");
         double part = PartFor(peer);
@@ -62,10 +62,10 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
         try
         {
             TimeSpan began = worker.Now;
-            using IncomingPayload gift = _buffers.Rent(worker.Layout!, Range);
+            using IncomingPayload pushed = _buffers.Rent(worker.Layout!, Range);
             link.Answer(worker.Message(MessageType.Accepted, link.Peer) with { Weight = worker.Weight });
-            Failure failure = await link.Transfer.MoveAsync(give: null, gift).ConfigureAwait(false);
-            bool isGood = failure.Text is null && Take(link, gift, began);
+            Failure failure = await link.Transfer.MoveAsync(outgoing: null, pushed).ConfigureAwait(false);
+            bool isGood = failure.Text is null && TryCommit(link, pushed, began);
             await link.Transfer.ConfirmAsync(isGood).ConfigureAwait(false);
         }
         finally
@@ -76,55 +76,55 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
     }
 
     /// <summary>
-    /// Sends the newest state, with a part of the weight. That comes back only if the peer surely has not averaged: if its receipt is
-    /// lost, the weight is too, which is better than counting it twice.
+    /// Sends the newest state, with a part of the weight. The in-flight weight comes back only if the peer surely has not averaged: if
+    /// its receipt is lost, the weight is too, which is better than counting it twice.
     /// </summary>
     private async ValueTask<Failure> GiveAsync(Link link, double part)
     {
-        // Not while a gift of another peer is averaged: that depends on this worker's weight.
-        Snapshot gift;
+        // Not while a model that another peer has pushed is averaged: that depends on this worker's weight.
+        Snapshot pushed;
         lock (replica.Writer)
         {
             lock (worker.Gate)
             {
-                gift = worker.Newest!.Lease();
+                pushed = worker.Newest!.Lease();
                 worker.Weight -= part;
             }
         }
 
-        using (gift)
+        using (pushed)
         {
-            bool isGiven = false;
+            bool isDelivered = false;
             try
             {
-                await link.Transfer.SendAsync(gift, Range).ConfigureAwait(false);
-                isGiven = true;
-                isGiven = await link.Transfer.ConfirmAsync(isGood: true).ConfigureAwait(false);
-                return isGiven ? default : new(FailureKind.Busy, $"{link.PeerName} could not use the parameters");
+                await link.Transfer.SendAsync(pushed, Range).ConfigureAwait(false);
+                isDelivered = true;
+                isDelivered = await link.Transfer.ConfirmAsync(isGood: true).ConfigureAwait(false);
+                return isDelivered ? default : new(FailureKind.Busy, $"{link.PeerName} could not use the parameters");
             }
             finally
             {
                 lock (replica.Writer)
                 {
                     lock (worker.Gate)
-                        worker.Weight += isGiven ? 0 : part;
+                        worker.Weight += isDelivered ? 0 : part;
                 }
             }
         }
     }
 
-    /// <summary>Averages this worker's state with a gift, and takes over its weight.</summary>
-    private bool Take(Link link, IncomingPayload gift, TimeSpan began)
+    /// <summary>Averages this worker's state with a pushed model, and adds its weight.</summary>
+    private bool TryCommit(Link link, IncomingPayload pushed, TimeSpan began)
     {
         MessageHeader offer = link.Theirs;
         ModelVersion before;
         lock (replica.Writer)
         {
-            // No outlier filter applies: a gift that is refused would leave the receiver without weight, and the sender with all of it.
+            // No outlier filter applies: a rejected push would leave the receiver without weight, and the sender with all of it.
             Snapshot own = worker.Newest!;
             before = own.Version;
             var plan = new ExchangePlan(ExchangeAction.Mix, Range) { Factor = offer.Weight / (worker.Weight + offer.Weight) };
-            if (!replica.Commit(plan, gift, offer, own, encounter: default).IsApplied)
+            if (!replica.Commit(plan, pushed, offer, own, encounter: default).IsApplied)
                 return false;
             lock (worker.Gate)
             {

@@ -6,7 +6,7 @@ using Dpwa.Rpc;
 
 namespace Dpwa.Algorithms;
 
-/// <summary>Answers the questions of peers and tools. It never waits for training, and training never waits for it.</summary>
+/// <summary>Answers the requests of peers and tools. It never waits for training, and training never waits for it.</summary>
 internal sealed class RequestHandler(Worker worker)
 {
     private static readonly ulong Operator = MessageHeader.IdOf(DpwaNode.Operator);
@@ -16,62 +16,62 @@ internal sealed class RequestHandler(Worker worker)
 
     public ValueTask AnswerAsync(Link link)
     {
-        MessageHeader question = link.Theirs;
-        if (WhyNot(question) is { } reason)
+        MessageHeader request = link.Theirs;
+        if (RefusalFor(request) is { } reason)
             return Refuse(link, reason);
-        return question.Type switch
+        return request.Type switch
         {
             MessageType.Offer => worker.Method!.AnswerAsync(link),
-            MessageType.Fetch => ServeAsync(link, question),
+            MessageType.Fetch => ServeAsync(link, request),
             MessageType.MapRequest => MemorySharing.AnswerAsync(worker, link),
             MessageType.Ping => link.AnswerAsync(worker.Message(MessageType.Pong, link.Peer), Encoding.UTF8.GetBytes(worker.Name)),
             MessageType.LayoutRequest => link.AnswerAsync(worker.Message(MessageType.Layout, link.Peer), worker.Layout!.Encode()),
-            MessageType.StatusRequest => link.AnswerAsync(worker.Message(MessageType.Status, link.Peer), worker.Status(question)),
-            MessageType.MergeRequest when worker.Merge is { } merge && merge.TryJoin(question) => merge.AnswerAsync(link),
+            MessageType.StatusRequest => link.AnswerAsync(worker.Message(MessageType.Status, link.Peer), worker.Status(request)),
+            MessageType.MergeRequest when worker.Merge is { } merge && merge.TryJoin(request) => merge.AnswerAsync(link),
             _ => Refuse(link, RefusalReason.NotReady),
         };
     }
 
-    /// <summary>Returns why a question is refused, or null.</summary>
-    private RefusalReason? WhyNot(in MessageHeader question)
+    /// <summary>Returns the reason to refuse a request, or null.</summary>
+    private RefusalReason? RefusalFor(in MessageHeader request)
     {
-        bool isTools = question.Type is MessageType.Ping or MessageType.StatusRequest;
-        if (question.Cluster != worker.Cluster)
+        bool isMonitoring = request.Type is MessageType.Ping or MessageType.StatusRequest;
+        if (request.Cluster != worker.Cluster)
             return RefusalReason.OtherCluster;
-        if (question.Receiver != 0 && question.Receiver != worker.Id)
+        if (request.Receiver != 0 && request.Receiver != worker.Id)
             return RefusalReason.OtherNode;
-        if (isTools)
+        if (isMonitoring)
             return null;
-        if (question.Sender == Operator && worker.Peers.Find(Operator) is null)
+        if (request.Sender == Operator && worker.Peers.Find(Operator) is null)
             return RefusalReason.Unsupported;
         if (worker.IsClosing)
             return RefusalReason.Leaving;
-        if (worker.Lineage.IsApartFrom(question.Lineage))
-            return WhyApart(question);
+        if (worker.Lineage.IsApartFrom(request.Lineage))
+            return RefusalForOtherTraining(request);
         if (worker.Layout is not { } layout || worker.Method is null)
             return RefusalReason.NotReady;
-        if (question.Type == MessageType.LayoutRequest)
+        if (request.Type == MessageType.LayoutRequest)
             return null;
-        if (question.Fingerprint != layout.Fingerprint)
+        if (request.Fingerprint != layout.Fingerprint)
             return RefusalReason.OtherModel;
 
-        // If workers find each other at run time, a stranger is soon known.
-        if (question.Type != MessageType.Fetch && worker.Peers.Find(question.Sender) is null)
+        // If workers find each other at run time, an unknown sender soon becomes a peer.
+        if (request.Type != MessageType.Fetch && worker.Peers.Find(request.Sender) is null)
             return worker.Options.Members is null ? RefusalReason.OtherCluster : RefusalReason.Busy;
 
         // The merge itself names the snapshot that it fetches, and a straggler of the same training may still pull.
-        bool isStranger = question.Lineage.IsNew || question.Lineage != worker.Lineage;
-        if (question is { Type: MessageType.Fetch, Wanted: 0 } && worker.IsFinal && isStranger)
+        bool isOtherLineage = request.Lineage.IsNew || request.Lineage != worker.Lineage;
+        if (request is { Type: MessageType.Fetch, Wanted: 0 } && worker.IsFinal && isOtherLineage)
             return RefusalReason.Ended;
-        if (question.Type != MessageType.Offer)
+        if (request.Type != MessageType.Offer)
             return null;
-        return question.Flags != (uint)worker.Options.Exchange ? RefusalReason.Unsupported : worker.IsFinal ? RefusalReason.Busy : null;
+        return request.Flags != (uint)worker.Options.Exchange ? RefusalReason.Unsupported : worker.IsFinal ? RefusalReason.Busy : null;
     }
 
-    /// <summary>Sends the newest parameters, or those that the question names if they are still the newest.</summary>
-    private async ValueTask ServeAsync(Link link, MessageHeader question)
+    /// <summary>Sends the newest parameters, or those that the request names if they are still the newest.</summary>
+    private async ValueTask ServeAsync(Link link, MessageHeader request)
     {
-        using Snapshot? snapshot = TryBeginToServe(question, out RefusalReason reason);
+        using Snapshot? snapshot = TryBeginToServe(request, out RefusalReason reason);
         if (snapshot is null)
         {
             link.Refuse(reason);
@@ -80,9 +80,9 @@ internal sealed class RequestHandler(Worker worker)
 
         try
         {
-            ModelRange range = snapshot.Layout.Range(question.WithOptimizerState);
+            ModelRange range = snapshot.Layout.Range(request.WithOptimizerState);
             link.Answer(worker.Message(MessageType.Snapshot, link.Peer, snapshot) with { BodyLength = (ulong)range.Length });
-            await link.Transfer.CopyAsync(snapshot, take: null, range).ConfigureAwait(false);
+            await link.Transfer.CopyAsync(snapshot, incoming: null, range).ConfigureAwait(false);
         }
         finally
         {
@@ -91,13 +91,13 @@ internal sealed class RequestHandler(Worker worker)
         }
     }
 
-    private Snapshot? TryBeginToServe(in MessageHeader question, out RefusalReason reason)
+    private Snapshot? TryBeginToServe(in MessageHeader request, out RefusalReason reason)
     {
         lock (worker.Gate)
         {
             Snapshot? newest = worker.Newest;
-            reason = newest is null || (question.Wanted != 0 && question.Wanted != newest.Sequence) ? RefusalReason.NotReady
-                : question.HasSeen(worker.Incarnation, newest.Sequence) ? RefusalReason.NothingNewer
+            reason = newest is null || (request.Wanted != 0 && request.Wanted != newest.Sequence) ? RefusalReason.NotReady
+                : request.HasSeen(worker.Incarnation, newest.Sequence) ? RefusalReason.NothingNewer
                 : !MayServe(newest.Sequence) ? RefusalReason.Busy
                 : RefusalReason.None;
             if (reason != RefusalReason.None)
@@ -108,7 +108,7 @@ internal sealed class RequestHandler(Worker worker)
     }
 
     /// <summary>
-    /// Whether another peer may receive a snapshot. Slow receivers must not hold the memory that exchanges need for the next state.
+    /// Returns true if another peer may receive a snapshot. Slow receivers must not hold the memory that exchanges need for the next state.
     /// </summary>
     private bool MayServe(ulong snapshot)
     {
@@ -118,13 +118,13 @@ internal sealed class RequestHandler(Worker worker)
     }
 
     /// <summary>
-    /// The answer to a worker whose program trains an earlier or a later model. For an earlier one, this worker has left.
+    /// Returns the refusal for a worker whose program trains an earlier or a later model. For an earlier one, this worker has left.
     /// </summary>
-    private RefusalReason WhyApart(in MessageHeader question)
+    private RefusalReason RefusalForOtherTraining(in MessageHeader request)
     {
-        string peer = worker.NameOf(question.Sender);
+        string peer = worker.NameOf(request.Sender);
         worker.Log.Visible.Once("other training", peer)?.OtherTraining(peer);
-        return question.Lineage.Number < worker.Lineage.Number ? RefusalReason.Leaving : RefusalReason.NotReady;
+        return request.Lineage.Number < worker.Lineage.Number ? RefusalReason.Leaving : RefusalReason.NotReady;
     }
 
     private static ValueTask Refuse(Link link, RefusalReason reason)

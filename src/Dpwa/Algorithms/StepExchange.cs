@@ -38,7 +38,7 @@ internal sealed class StepExchange(Worker worker)
     /// <summary>Whether the exchange of this step, or of an earlier one, has not ended yet.</summary>
     public bool IsUnderWay => _isUnderWay;
 
-    /// <summary>Whether nothing is under way that this worker has begun, or a peer with it.</summary>
+    /// <summary>Whether no exchange and no connection attempt is in progress, in either direction.</summary>
     public bool IsIdle
     {
         get
@@ -66,7 +66,7 @@ internal sealed class StepExchange(Worker worker)
         }
     }
 
-    /// <summary>Opens a connection for a later exchange. Peers close those on which nobody says anything.</summary>
+    /// <summary>Opens a connection for a later exchange. It sends a ping, because peers close connections without a request.</summary>
     public async Task ConnectAsync(PeerRecord peer)
     {
         lock (worker.Gate)
@@ -76,12 +76,12 @@ internal sealed class StepExchange(Worker worker)
         }
 
         TimeSpan began = worker.Now;
-        Response greeting = await worker.Client.AskAsync(peer, worker.Message(MessageType.Ping, peer.Id)).ConfigureAwait(false);
-        greeting.Body?.Dispose();
+        Response pong = await worker.Client.AskAsync(peer, worker.Message(MessageType.Ping, peer.Id)).ConfigureAwait(false);
+        pong.Body?.Dispose();
         lock (worker.Gate)
             _connecting.Remove(peer.Id);
-        if (!greeting.IsSuccess && !(peer.Left && greeting.Failure.IsAway))
-            Note(peer, greeting.Failure, cost: worker.Now - began);
+        if (!pong.IsSuccess && !(peer.Left && pong.Failure.IsAway))
+            Note(peer, pong.Failure, cost: worker.Now - began);
     }
 
     /// <summary>Asks one peer after the other. Returns whether one has taken part.</summary>
@@ -166,7 +166,7 @@ internal sealed class StepExchange(Worker worker)
             return !_connecting.Contains(peer.Id) && worker.Connections.Find(peer) is not null;
     }
 
-    /// <summary>Chooses a peer that this exchange has not tried yet. Returns null, and why, if there is none.</summary>
+    /// <summary>Chooses a peer that this exchange has not tried yet. Returns null and a reason if there is none.</summary>
     private PeerRecord? Choose(out string? why)
     {
         // The user's rule alone decides, so it is asked until it names a connected peer or none.
@@ -228,7 +228,7 @@ internal sealed class StepExchange(Worker worker)
         if (failure.Kind is FailureKind.Busy or FailureKind.NothingNewer)
             return;
         Failure before;
-        bool isNews = false, hasRecovered = false;
+        bool isFirstOfKind = false, hasRecovered = false;
         lock (worker.Gate)
         {
             before = peer.LastFailure;
@@ -238,17 +238,17 @@ internal sealed class StepExchange(Worker worker)
             }
             else
             {
-                isNews = peer.Failed(worker.Now, failure, cost, worker.Random);
+                isFirstOfKind = peer.Failed(worker.Now, failure, cost, worker.Random);
                 _whyNoneIsAvailable = $"{NoneAvailable}; the last failure: {failure.Sentence}";
             }
 
             if (failure.Kind == FailureKind.TimedOut)
-                peer.Pace.TimedOut(worker.Options.Timeout);
+                peer.Estimate.TimedOut(worker.Options.Timeout);
         }
 
-        if (isNews && failure.IsNormal)
+        if (isFirstOfKind && failure.IsNormal)
             worker.Log.PeerNotAvailable(worker.NameOf(peer.Id), failure.Kind, failure.Sentence);
-        else if (isNews)
+        else if (isFirstOfKind)
             worker.Log.PeerFailed(worker.NameOf(peer.Id), failure.Kind, failure.Sentence);
         else if (hasRecovered && !before.IsNormal)
             worker.Log.PeerRecovered(worker.NameOf(peer.Id));

@@ -13,10 +13,10 @@ internal sealed class StepResults(Worker worker)
     private (IncomingResult Result, TimeSpan Age)? _incoming;
 
     /// <summary>Notes an exchange that has changed this worker's state.</summary>
-    /// <param name="link">The connection, with the message with which the peer has agreed.</param>
+    /// <param name="link">The connection, with the peer's last header.</param>
     /// <param name="factor">The mixing factor.</param>
-    /// <param name="began">When this worker has asked, or was asked.</param>
-    /// <param name="bytes">How many bytes have arrived.</param>
+    /// <param name="began">The time of the request.</param>
+    /// <param name="bytes">The number of bytes received.</param>
     /// <param name="isOwn">true if this worker has asked.</param>
     public void Averaged(Link link, double factor, TimeSpan began, long bytes, bool isOwn)
     {
@@ -30,7 +30,7 @@ internal sealed class StepResults(Worker worker)
             _incoming = (new(result.Peer!, factor, theirs.Clock, theirs.Loss, bytes), result.Age);
     }
 
-    /// <summary>Notes why this worker's last question has led to nothing.</summary>
+    /// <summary>Notes the failure of this worker's last request.</summary>
     public void Failed(string? peer, in Failure failure, bool hasNeverMet = false)
     {
         // Workers do not all start at the same moment.

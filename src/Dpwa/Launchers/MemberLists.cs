@@ -50,10 +50,10 @@ internal sealed class MemberFolder(string path) : IMemberList
 
     /// <summary>
     /// The age, relative to this worker's own file, at which a file belongs to a failed worker. Workers update their
-    /// files at least every <see cref="MemberWatch.Longest"/>, and a network file system may show the update with the
+    /// files at least every <see cref="MemberWatch.MaxInterval"/>, and a network file system may show the update with the
     /// same delay again.
     /// </summary>
-    public static readonly TimeSpan Lifetime = 2 * MemberWatch.Longest;
+    public static readonly TimeSpan Lifetime = 2 * MemberWatch.MaxInterval;
 
     private string? _own;
 
@@ -159,7 +159,7 @@ internal sealed class MemberAddresses(string host, int port) : IMemberList
 /// <summary>A command that prints a line <c>NAME HOST PORT</c> for each worker.</summary>
 internal sealed class MemberCommand(string command) : IMemberList
 {
-    private static readonly TimeSpan LongestRun = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(30);
 
     /// <summary>
     /// Returns this worker's entry in the command's output, so that it listens on the port that its peers connect to;
@@ -195,7 +195,7 @@ internal sealed class MemberCommand(string command) : IMemberList
         using Process process = Process.Start(shell)!;
         process.StandardInput.Close();
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(ct);
-        limit.CancelAfter(LongestRun);
+        limit.CancelAfter(CommandTimeout);
         try
         {
             Task<string> errors = process.StandardError.ReadToEndAsync(limit.Token);
@@ -212,7 +212,7 @@ internal sealed class MemberCommand(string command) : IMemberList
         }
         catch (OperationCanceledException e) when (!ct.IsCancellationRequested)
         {
-            throw new IOException($"it did not end within {LongestRun.TotalSeconds:0} s", e);
+            throw new IOException($"it did not end within {CommandTimeout.TotalSeconds:0} s", e);
         }
         finally
         {

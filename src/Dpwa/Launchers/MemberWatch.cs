@@ -10,14 +10,14 @@ namespace Dpwa.Launchers;
 internal sealed class MemberWatch : IAsyncDisposable
 {
     /// <summary>The maximum time between two reads of the list.</summary>
-    public static readonly TimeSpan Longest = TimeSpan.FromMinutes(1);
+    public static readonly TimeSpan MaxInterval = TimeSpan.FromMinutes(1);
 
-    private static readonly TimeSpan Shortest = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan MinInterval = TimeSpan.FromSeconds(1);
 
     /// <summary>The time after which a warning is logged if workers are still missing.</summary>
-    private static readonly TimeSpan TimeToMeet = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan DiscoveryTimeout = TimeSpan.FromSeconds(30);
 
-    private static readonly TimeSpan TimeToLeave = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan LeaveTimeout = TimeSpan.FromSeconds(2);
 
     private readonly CancellationTokenSource _stop = new();
     private readonly Dictionary<string, DpwaNode> _known = new(StringComparer.Ordinal);
@@ -28,7 +28,7 @@ internal sealed class MemberWatch : IAsyncDisposable
     private readonly Action<string> _warn;
     private readonly TimeProvider _time;
     private readonly Random _random = new();
-    private readonly TaskCompletionSource _firstLook = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource _firstRead = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly Task _running;
     private readonly int _workers;
 
@@ -50,7 +50,7 @@ internal sealed class MemberWatch : IAsyncDisposable
     /// <summary>
     /// A task that completes when the list has been read for the first time. Until then, no peer is known.
     /// </summary>
-    public Task FirstLook => _firstLook.Task;
+    public Task FirstRead => _firstRead.Task;
 
     /// <summary>
     /// Returns true if two workers are peers. In a large cluster, each has about 64 to 128: enough to keep the cluster
@@ -77,14 +77,14 @@ internal sealed class MemberWatch : IAsyncDisposable
     /// </summary>
     public static TimeSpan Interval(int members, Random random) =>
         (0.5 + random.NextDouble())
-        * TimeSpan.FromMilliseconds(Math.Clamp(members * 5, Shortest.TotalMilliseconds, Longest.TotalMilliseconds / 2));
+        * TimeSpan.FromMilliseconds(Math.Clamp(members * 5, MinInterval.TotalMilliseconds, MaxInterval.TotalMilliseconds / 2));
 
     /// <summary>Removes this worker from the list. Does not wait for a file server that does not respond.</summary>
     [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     public async ValueTask DisposeAsync()
     {
         await _stop.CancelAsync().ConfigureAwait(false);
-        if (await Task.WhenAny(_running, Task.Delay(TimeToLeave)).ConfigureAwait(false) == _running)
+        if (await Task.WhenAny(_running, Task.Delay(LeaveTimeout)).ConfigureAwait(false) == _running)
             _stop.Dispose();
     }
 
@@ -105,14 +105,14 @@ internal sealed class MemberWatch : IAsyncDisposable
                     hasWarnedOfDuplicate = true;
                 }
 
-                members = await LookAsync().ConfigureAwait(false);
-                _firstLook.TrySetResult();
+                members = await RefreshAsync().ConfigureAwait(false);
+                _firstRead.TrySetResult();
 
                 // Once all have met, missing workers are normal: they have finished or are restarting.
                 haveMet |= members >= Math.Max(_workers, 2);
-                if (!haveMet && _time.GetElapsedTime(start) > TimeToMeet)
+                if (!haveMet && _time.GetElapsedTime(start) > DiscoveryTimeout)
                     problem = $"{(_workers == 0 ? "no other worker was" : $"only {members} of {_workers} workers were")} there after "
-                        + $"{TimeToMeet.TotalSeconds:0} s. Have all started, and can all reach it?";
+                        + $"{DiscoveryTimeout.TotalSeconds:0} s. Have all started, and can all reach it?";
             }
             catch (Exception e)
             {
@@ -127,12 +127,12 @@ internal sealed class MemberWatch : IAsyncDisposable
         }
 
         // Nobody waits for a list that will not be read any more.
-        _firstLook.TrySetResult();
+        _firstRead.TrySetResult();
         Leave();
     }
 
     /// <summary>Reads the list and updates the peers. Returns the number of members.</summary>
-    private async Task<int> LookAsync()
+    private async Task<int> RefreshAsync()
     {
         IReadOnlyList<DpwaNode> members = await _list.ReadAsync(_stop.Token).ConfigureAwait(false);
         ulong id = MessageHeader.IdOf(_self.Name);

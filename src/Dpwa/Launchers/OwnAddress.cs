@@ -11,7 +11,7 @@ internal static class OwnAddress
     /// Returns the address that the machine's host name resolves to. If that is a loopback address, as on Debian,
     /// returns the address of the network interface with a gateway; without a network, 127.0.0.1.
     /// </summary>
-    public static string Find() => (OfName() ?? OfCards() ?? IPAddress.Loopback).ToString();
+    public static string Find() => (OfName() ?? OfInterfaces() ?? IPAddress.Loopback).ToString();
 
     private static IPAddress? OfName()
     {
@@ -28,7 +28,7 @@ internal static class OwnAddress
     }
 
     // Interfaces with a gateway come first: the bridges of Docker and virtual machines have an address, but no gateway.
-    private static IPAddress? OfCards() => NetworkInterface.GetAllNetworkInterfaces()
+    private static IPAddress? OfInterfaces() => NetworkInterface.GetAllNetworkInterfaces()
         .Where(card => card.OperationalStatus == OperationalStatus.Up)
         .Select(card => card.GetIPProperties())
         .OrderBy(card => card.GatewayAddresses.Count == 0)

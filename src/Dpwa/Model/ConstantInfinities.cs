@@ -3,7 +3,7 @@ using System.Runtime.InteropServices;
 namespace Dpwa.Model;
 
 /// <summary>
-/// Values that a model has been created with and that are no numbers to average: −∞ in a parameter that masks an output, or
+/// Infinities that a model has been created with, and that must not be averaged: −∞ in a parameter that masks an output, or
 /// in a running variance. Peers see a harmless number in their place. They stay what they are in each worker until its
 /// training gives them a finite value.
 /// </summary>

@@ -14,7 +14,7 @@ internal static unsafe class FiniteCopy
     /// <param name="source">The values.</param>
     /// <param name="destination">The destination, of the same length, at a multiple of 64 bytes.</param>
     /// <param name="type">The element type.</param>
-    /// <param name="nonTemporal">true to write past the caches, for copies that do not fit into them; otherwise,
+    /// <param name="nonTemporal">true to bypass the caches, for copies that do not fit into them; otherwise,
     /// false.</param>
     public static bool Copy(ReadOnlySpan<byte> source, Span<byte> destination, ElementType type, bool nonTemporal = false) => type switch
     {
@@ -35,7 +35,7 @@ internal static unsafe class FiniteCopy
     };
 
     /// <summary>
-    /// Stores past the caches have no order. This makes them visible before any later store, such as a publication.
+    /// Non-temporal stores are not ordered. This makes them visible before any later store, such as a publication.
     /// </summary>
     public static void Fence() => Interlocked.MemoryBarrier();
 

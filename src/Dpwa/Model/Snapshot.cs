@@ -25,8 +25,8 @@ internal sealed class Snapshot : IPayload
     public ParameterLayout Layout { get; }
 
     /// <summary>
-    /// The number of the snapshot, counted from the start of the worker. It is set as soon as the parameters are written, before any
-    /// peer hears of it.
+    /// The number of the snapshot, counted from the start of the worker. It is set as soon as the parameters are written, before any peer
+    /// is told.
     /// </summary>
     public ulong Sequence
     {

@@ -58,8 +58,8 @@ internal static class DpwaMeter
         "dpwa.clients.rejected", "{connection}", "The number of incoming connections that were rejected, by kind of failure.");
     private static readonly Counter<long> OneSided = Meter.CreateCounter<long>(
         "dpwa.swaps.one_sided", "{swap}", "The number of swaps that this worker had accepted but could not apply; the peer may have.");
-    private static readonly Counter<long> TooFar = Meter.CreateCounter<long>(
-        "dpwa.mixes.limited", "{mix}", "The number of times that a peer was rejected because its model was suddenly far away.");
+    private static readonly Counter<long> Outliers = Meter.CreateCounter<long>(
+        "dpwa.mixes.limited", "{mix}", "The number of times that a peer's model was rejected as an outlier.");
 
     static DpwaMeter()
     {
@@ -103,7 +103,7 @@ internal static class DpwaMeter
 
     public static void OneSidedSwap(string node) => Count(OneSided, Of(node));
 
-    public static void PeerTooFar(string node) => Count(TooFar, Of(node));
+    public static void OutlierRejected(string node) => Count(Outliers, Of(node));
 
     public static void ClientRejected(string node, string kind) => Count(Rejected, Of(node), new("error.type", kind));
 

@@ -24,7 +24,7 @@ internal static class ParameterSketch
 
     /// <summary>
     /// Returns the sketch of the parameters in a snapshot; empty if they are too large for it. Statistics are left out, and
-    /// so are the moments of an optimizer, which differ between workers whose models are close together.
+    /// so is the optimizer state, which differs between workers whose models are close together.
     /// </summary>
     public static float[] Of(Snapshot snapshot)
     {

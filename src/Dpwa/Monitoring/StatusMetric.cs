@@ -78,8 +78,8 @@ internal sealed class StatusMetric
             "{attempt}",
             "The number of failed attempts with a peer. A peer that is busy, starting or shut down has not failed.",
             p => p.Failures),
-        new("dpwa.peer.score", StatusMetricKind.Gauge, null, "The flow-control score of a peer, from 10 to 1000.", "dpwa.peer", (s, most) =>
-            s.Peers.Take(most).Select(p => new StatusReading(p.Score, p.Name))
+        new("dpwa.peer.score", StatusMetricKind.Gauge, null, "The flow-control score of a peer, from 10 to 1000.", "dpwa.peer", (s, max) =>
+            s.Peers.Take(max).Select(p => new StatusReading(p.Score, p.Name))
         ) { IsOfPeers = true },
     ];
 
@@ -124,10 +124,10 @@ internal sealed class StatusMetric
         (s, _) => value(s) is { } known ? [new(known)] : [];
 
     private static StatusMetric PeerCounter(string name, string unit, string description, Func<PeerStatus, double> value) =>
-        new(name, StatusMetricKind.Counter, unit, description, "dpwa.peer", (s, most) =>
+        new(name, StatusMetricKind.Counter, unit, description, "dpwa.peer", (s, maxPeers) =>
         {
-            IEnumerable<StatusReading> own = s.Peers.Take(most).Select(p => new StatusReading(value(p), p.Name));
-            return s.Peers.Count <= most ? own : own.Append(new(s.Peers.Skip(most).Sum(value), OtherPeers));
+            IEnumerable<StatusReading> own = s.Peers.Take(maxPeers).Select(p => new StatusReading(value(p), p.Name));
+            return s.Peers.Count <= maxPeers ? own : own.Append(new(s.Peers.Skip(maxPeers).Sum(value), OtherPeers));
         })
         { IsOfPeers = true };
 }

@@ -4,7 +4,7 @@ using System.Net.Sockets;
 namespace Dpwa.Network;
 
 /// <summary>
-/// One thread that waits for all connections of the process on which nothing happens, so that each costs no more than its socket.
+/// One thread that waits for all idle connections of the process, so that each costs no more than its socket.
 /// </summary>
 /// <remarks>
 /// Asynchronous sockets are no alternative: after the first asynchronous call, .NET also runs the other calls of a socket on more
@@ -19,7 +19,7 @@ internal static class IdleSockets
     private static readonly Socket Waker = NewWaker();
     private static bool _hasStarted;
 
-    /// <summary>Continues a connection as soon as something has come, or it has ended.</summary>
+    /// <summary>Resumes a connection as soon as data has arrived, or it has ended.</summary>
     public static void Add(NonBlockingSocket socket)
     {
         lock (Gate)
@@ -33,7 +33,7 @@ internal static class IdleSockets
         Wake();
     }
 
-    /// <summary>Lets the thread look at what has changed.</summary>
+    /// <summary>Wakes the thread, so that it reads the list of sockets again.</summary>
     public static void Wake() => Waker.Send([0], SocketFlags.None, out _);
 
     private static void Watch()
@@ -48,7 +48,7 @@ internal static class IdleSockets
                 ready.AddRange(Idle.Keys);
             Socket.Select(ready, null, null, Timeout.InfiniteTimeSpan);
 
-            // Before looking at the connections: what changes from now on wakes the thread again.
+            // Before the list is read, so that any later change wakes the thread again.
             while (Waker.Receive(wakes, SocketFlags.None, out _) > 0)
             {
             }

@@ -5,21 +5,21 @@ using Dpwa.Rpc;
 namespace Dpwa.Network;
 
 /// <summary>
-/// A connected socket that sends what the system takes, and receives what has come. Waiting is a separate call, so that one
-/// thread can move both directions, and a connection on which nothing happens needs none.
+/// A connected socket whose sends and receives never block. Waiting is a separate call, so that one
+/// thread can move both directions, and an idle connection needs no thread.
 /// </summary>
 internal sealed class NonBlockingSocket : IDisposable
 {
     private const int TcpProtocol = 6;
     private const int TcpCongestion = 13;
 
-    /// <summary>The number of bytes that a rejected peer may still send: the rest of a handshake, and a question.</summary>
+    /// <summary>The number of bytes that a rejected peer may still send: the rest of a handshake, and a request.</summary>
     private const int LingerBytes = 64 * 1024;
 
-    /// <summary>The time that a rejected peer has to read why, and to close the connection.</summary>
+    /// <summary>The time that a rejected peer has to read the reason, and to close the connection.</summary>
     private static readonly TimeSpan LingerTime = TimeSpan.FromSeconds(1);
 
-    /// <summary>How long a thread waits for a connection. Starting one costs little, but not nothing.</summary>
+    /// <summary>The maximum time that a thread waits for data. Starting one costs little, but not nothing.</summary>
     private static readonly TimeSpan MaxPollTime = TimeSpan.FromSeconds(2);
 
     private readonly Socket _socket;
@@ -58,7 +58,7 @@ internal sealed class NonBlockingSocket : IDisposable
     /// <summary>Ends the connection when its host shuts down.</summary>
     public void EndWith(CancellationToken host) => _end = host.Register(Abort);
 
-    /// <summary>Sends what the system takes. Returns false if the connection has ended.</summary>
+    /// <summary>Sends as many bytes as fit into the socket's buffer. Returns false if the connection has ended.</summary>
     public bool TrySend(ReadOnlySpan<byte> bytes, out int sent)
     {
         sent = 0;
@@ -73,7 +73,7 @@ internal sealed class NonBlockingSocket : IDisposable
         }
     }
 
-    /// <summary>Receives what has come. Returns false if the connection has ended.</summary>
+    /// <summary>Receives the available bytes. Returns false if the connection has ended.</summary>
     public bool TryReceive(Span<byte> bytes, out int received, SocketFlags flags = SocketFlags.None)
     {
         received = 0;
@@ -105,7 +105,7 @@ internal sealed class NonBlockingSocket : IDisposable
     }
 
     /// <summary>
-    /// Waits until something has come, or the connection has ended. After two seconds it no longer blocks the thread, and
+    /// Waits until data has arrived, or the connection has ended. After two seconds it no longer blocks the thread, and
     /// continues on another one.
     /// </summary>
     public ValueTask WhenReadableAsync()
@@ -115,7 +115,7 @@ internal sealed class NonBlockingSocket : IDisposable
         return !isSilent && (_socket.Poll(MaxPollTime, SelectMode.SelectRead) || _isAborted) ? default : _arrival.WaitAsync();
     }
 
-    /// <summary>Continues the work that waits for data, on a new thread.</summary>
+    /// <summary>Runs the continuation that waits for data, on a new thread.</summary>
     public void Continue() => ConnectionThread.Start(() =>
     {
         Accepting.Enter();
@@ -124,8 +124,8 @@ internal sealed class NonBlockingSocket : IDisposable
     });
 
     /// <summary>
-    /// Ends sending, and waits a moment for the peer to close the connection. Closing it while data arrives would destroy what was
-    /// sent last.
+    /// Ends sending, and waits a moment for the peer to close the connection. Closing it while data arrives would discard the last bytes
+    /// sent.
     /// </summary>
     public void Linger()
     {
@@ -145,7 +145,7 @@ internal sealed class NonBlockingSocket : IDisposable
         _isAborted = true;
         Shutdown(SocketShutdown.Both);
 
-        // Not every system tells those who wait that this side has ended the connection.
+        // Not every system wakes waiting threads when this side ends the connection.
         IdleSockets.Wake();
     }
 

@@ -4,7 +4,7 @@ using Dpwa.Security;
 
 namespace Dpwa.Network;
 
-/// <summary>The name in a peer's certificate, or what is wrong with it.</summary>
+/// <summary>The name in a peer's certificate, or the certificate's fault.</summary>
 /// <param name="remote">A description of the peer.</param>
 /// <param name="expected">The name that the certificate must have; null for any.</param>
 /// <param name="time">The clock for its validity.</param>

@@ -7,7 +7,7 @@ namespace Dpwa.Network;
 /// <summary>Resolves names and connects, blocking the calling thread. Supports IPv4 and IPv6.</summary>
 internal static class SocketConnector
 {
-    private static readonly TimeSpan OneOfSeveral = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan PerAddressTimeout = TimeSpan.FromMilliseconds(500);
 
     /// <exception cref="TransportException">The worker cannot be reached, or the attempt was cancelled.</exception>
     public static NonBlockingSocket Connect(DpwaNode node, CancellationToken cancellationToken)
@@ -48,7 +48,7 @@ internal static class SocketConnector
     private static Socket? TryConnect(DpwaNode node, IPAddress address, CancellationToken cancellationToken)
     {
         using var soon = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        soon.CancelAfter(OneOfSeveral);
+        soon.CancelAfter(PerAddressTimeout);
         try
         {
             return Connect(node, address, soon.Token);

@@ -8,8 +8,8 @@ namespace Dpwa.Network;
 /// <summary>Runs a worker with sockets and threads. With an identity, all connections are encrypted.</summary>
 internal sealed class SocketHost(DpwaOptions options, NodeIdentity? identity) : INetwork
 {
-    /// <summary>How long connections may take to end when the worker shuts down.</summary>
-    private static readonly TimeSpan TimeToEnd = TimeSpan.FromSeconds(2);
+    /// <summary>The timeout for connections to end when the worker shuts down.</summary>
+    private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(2);
 
     private readonly List<SocketListener> _listeners = [];
     private readonly CancellationTokenSource _closing = new();
@@ -71,7 +71,7 @@ internal sealed class SocketHost(DpwaOptions options, NodeIdentity? identity) : 
         _listeners.ForEach(listener => listener.Dispose());
         await _closing.CancelAsync().ConfigureAwait(false);
         Ended();
-        await Task.WhenAny(_over.Task, Task.Delay(TimeToEnd)).ConfigureAwait(false);
+        await Task.WhenAny(_over.Task, Task.Delay(ShutdownTimeout)).ConfigureAwait(false);
     }
 
     /// <summary>Begins work, and returns when it waits. An exception would be a bug, and ends the process.</summary>

@@ -17,7 +17,7 @@ internal sealed class SocketListener : IDisposable
     /// <summary>The first port that Linux uses for outgoing connections. Other systems begin at 49152.</summary>
     private const int FirstOutgoingPort = 32_768;
 
-    private static readonly TimeSpan AfterTrouble = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
     /// <summary>
     /// The address of the machine's own name in Debian's /etc/hosts. Other machines resolve that name to another
@@ -121,7 +121,7 @@ internal sealed class SocketListener : IDisposable
                 // disposed.
                 client?.Dispose();
                 if (!_isDisposed)
-                    await Task.Delay(AfterTrouble).ConfigureAwait(false);
+                    await Task.Delay(RetryDelay).ConfigureAwait(false);
             }
         }
     }

@@ -6,7 +6,7 @@ namespace Dpwa.Network;
 
 /// <summary>
 /// The socket as <see cref="System.Net.Security.SslStream"/> sees it. Only the synchronous read, for the handshake, blocks the
-/// thread. An asynchronous one waits for <see cref="Continue"/>, and what is written waits for <see cref="TryFlush"/>.
+/// thread. An asynchronous one waits for <see cref="Continue"/>, and writes are buffered until <see cref="TryFlush"/>.
 /// </summary>
 internal sealed class SocketStream(NonBlockingSocket socket) : Stream
 {
@@ -36,10 +36,10 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
         set => throw new NotSupportedException();
     }
 
-    /// <summary>Lets a read that waits look whether something has come.</summary>
+    /// <summary>Resumes a pending read, which checks for data again.</summary>
     public void Continue() => _arrival.Resume();
 
-    /// <summary>Sends what was written. Returns false if the system does not take all of it yet.</summary>
+    /// <summary>Sends the buffered bytes. Returns false if the socket has not accepted all of them yet.</summary>
     /// <exception cref="IOException">The connection has ended.</exception>
     public bool TryFlush()
     {

@@ -4,8 +4,8 @@ using Dpwa.Security;
 namespace Dpwa.Network;
 
 /// <summary>
-/// An unencrypted connection. It moves both directions on one thread: it sends what the system takes, receives what has come, and
-/// waits only if neither is possible.
+/// An unencrypted connection. It moves both directions on one thread: it sends and receives without blocking, and waits only if neither
+/// makes progress.
 /// </summary>
 internal sealed class TcpDuplex(NonBlockingSocket socket, string remote) : IDuplex
 {

@@ -9,7 +9,7 @@ namespace Dpwa.Network;
 
 /// <summary>
 /// A connection with TLS 1.3 and certificates on both sides. <see cref="SslStream"/> has no call that moves both directions, but it
-/// reads and writes independently. So a read is always begun, and continues whenever something has come.
+/// reads and writes independently. So a read is always pending, and is resumed whenever data arrives.
 /// </summary>
 [SuppressMessage("Reliability", "CA2012", Justification = "The result of each read is taken once, after it has ended.")]
 internal sealed class TlsDuplex : IDuplex
@@ -67,7 +67,7 @@ internal sealed class TlsDuplex : IDuplex
         }
         catch (Exception e) when (TlsHandshake.IsEnd(e))
         {
-            // The next call of MoveAsync tells.
+            // The next call of MoveAsync reports the end.
         }
     }
 
@@ -114,7 +114,7 @@ internal sealed class TlsDuplex : IDuplex
     }
 
     /// <summary>
-    /// Encrypts a piece, and returns how much of it the system has taken, so that a slow network shows progress. The caller passes the
+    /// Encrypts a piece, and returns how much of it the socket has accepted, so that a slow network shows progress. The caller passes the
     /// rest again, which is already encrypted then.
     /// </summary>
     private int Send(ReadOnlyMemory<byte> bytes)

@@ -16,17 +16,17 @@ internal sealed class HostRule : GossipRule
     public override string? ChoosePeer(PeerChoice peers)
     {
         string[] neighbors = [.. peers.Neighbors];
-        bool isFar = peers.Generator.Next(neighbors.Length + 1) == 0;
-        return (isFar ? Far(peers, neighbors) : Near(peers, neighbors)) ?? peers.Random();
+        bool isRemote = peers.Generator.Next(neighbors.Length + 1) == 0;
+        return (isRemote ? Remote(peers, neighbors) : Local(peers, neighbors)) ?? peers.Random();
     }
 
-    private static string? Near(PeerChoice peers, string[] neighbors)
+    private static string? Local(PeerChoice peers, string[] neighbors)
     {
         string[] available = [.. neighbors.Where(peers.IsAvailable)];
         return available.Length == 0 ? null : available[peers.Generator.Next(available.Length)];
     }
 
-    private static string? Far(PeerChoice peers, string[] neighbors)
+    private static string? Remote(PeerChoice peers, string[] neighbors)
     {
         for (int i = 0; i < MaxDraws; i++)
         {

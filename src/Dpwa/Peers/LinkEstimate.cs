@@ -3,8 +3,8 @@ using Dpwa.Rpc;
 namespace Dpwa.Peers;
 
 /// <summary>
-/// The speed of a peer, and the timeout for its answers that follows from it, as in TCP (RFC 6298): the smoothed latency, from
-/// a request to the start of its answer, plus four times its mean deviation. In single precision, because a large simulation
+/// The speed of a peer, and the timeout for its responses that follows from it, as in TCP (RFC 6298): the smoothed latency, from
+/// a request to the start of its response, plus four times its mean deviation. In single precision, because a large simulation
 /// has a million of them.
 /// </summary>
 internal struct LinkEstimate
@@ -14,10 +14,10 @@ internal struct LinkEstimate
 
     /// <summary>
     /// The minimum margin beyond the smoothed latency, in seconds, as in RFC 6298. A garbage collection, a busy machine
-    /// or a packet lost twice delays an answer by some tenths of a second, and a false timeout costs more than a second
+    /// or a packet lost twice delays a response by some tenths of a second, and a false timeout costs more than a second
     /// of waiting.
     /// </summary>
-    private const float Slack = 1;
+    private const float MinMargin = 1;
 
     private float _latency;
     private float _deviation;
@@ -27,7 +27,7 @@ internal struct LinkEstimate
     private float _countedAt;
     private uint _counted;
 
-    /// <summary>The smoothed latency; null before the first answer.</summary>
+    /// <summary>The smoothed latency; null before the first response.</summary>
     public readonly TimeSpan? Latency => _hasAnswered ? TimeSpan.FromSeconds(_latency) : null;
 
     /// <summary>The throughput of bodies in bytes per second; null before the first that is long enough.</summary>
@@ -36,13 +36,13 @@ internal struct LinkEstimate
     /// <summary>The time from one step of the peer to the next; null before it has taken ten.</summary>
     public readonly TimeSpan? Step => _step > 0 ? TimeSpan.FromSeconds(_step) : null;
 
-    private readonly float Longest => _latency + Math.Max(Slack, 4 * _deviation);
+    private readonly float EstimatedTimeout => _latency + Math.Max(MinMargin, 4 * _deviation);
 
-    /// <summary>Returns the timeout for the start of an answer: the given one, or less if the peer is known to be faster.</summary>
-    public readonly TimeSpan Answer(TimeSpan bound) =>
-        _hasAnswered && Longest < bound.TotalSeconds ? TimeSpan.FromSeconds(Longest) : bound;
+    /// <summary>Returns the timeout for the start of a response: the given one, or less if the peer is known to be faster.</summary>
+    public readonly TimeSpan ResponseTimeout(TimeSpan bound) =>
+        _hasAnswered && EstimatedTimeout < bound.TotalSeconds ? TimeSpan.FromSeconds(EstimatedTimeout) : bound;
 
-    /// <summary>Notes the latency of an answer.</summary>
+    /// <summary>Notes the latency of a response.</summary>
     public void Answered(TimeSpan latency)
     {
         float seconds = (float)latency.TotalSeconds;
@@ -68,17 +68,16 @@ internal struct LinkEstimate
     {
         if (bytes < MinBytes || time <= TimeSpan.Zero)
             return;
-        float pace = (float)(time.TotalSeconds / bytes);
-        _secondsPerByte = _secondsPerByte > 0 ? 0.875f * _secondsPerByte + 0.125f * pace : pace;
+        float secondsPerByte = (float)(time.TotalSeconds / bytes);
+        _secondsPerByte = _secondsPerByte > 0 ? 0.875f * _secondsPerByte + 0.125f * secondsPerByte : secondsPerByte;
     }
 
     /// <summary>
-    /// Notes a request without an answer. The real latency is unknown, so the next timeout is twice as long. Answers
-    /// reduce it again.
+    /// Notes a request without a response. The real latency is unknown, so the next timeout is twice as long. Responses reduce it again.
     /// </summary>
     public void TimedOut(TimeSpan bound)
     {
-        if (_hasAnswered && Longest < bound.TotalSeconds)
-            _deviation = (2 * Longest - _latency) / 4;
+        if (_hasAnswered && EstimatedTimeout < bound.TotalSeconds)
+            _deviation = (2 * EstimatedTimeout - _latency) / 4;
     }
 }

@@ -3,14 +3,14 @@ namespace Dpwa.Peers;
 /// <summary>
 /// The failures of a peer. Its flow-control score is from 10 to 1000: +10 for a success, −100 for a failure, and every
 /// 30 s, half of the difference to the maximum is restored. After a failure it is not asked for a while (exponential back-off with
-/// jitter), but it is never given up permanently.
+/// jitter), but it is never dropped.
 /// </summary>
 internal sealed class PeerHealth
 {
-    public const double HighestScore = 1000;
-    public static readonly TimeSpan LongestBackOff = TimeSpan.FromSeconds(30);
+    public const double MaxScore = 1000;
+    public static readonly TimeSpan MaxBackOff = TimeSpan.FromSeconds(30);
 
-    private const double LowestScore = 10;
+    private const double MinScore = 10;
     private const double Reward = 10;
     private const double Penalty = 100;
     private static readonly TimeSpan ScoreHalfLife = TimeSpan.FromSeconds(30);
@@ -23,12 +23,12 @@ internal sealed class PeerHealth
     private const int MinReturnsOfDuplicate = 3;
     public static readonly TimeSpan DuplicateNameMemory = TimeSpan.FromMinutes(1);
 
-    private double _score = HighestScore;
+    private double _score = MaxScore;
     private TimeSpan _scoredAt;
     private TimeSpan _retryAt = TimeSpan.MinValue;
     private int _backOffs;
     private uint _kindsReported;
-    private ulong _formerLife;
+    private ulong _formerIncarnation;
     private int _returns;
     private TimeSpan _returnedAt;
 
@@ -41,7 +41,7 @@ internal sealed class PeerHealth
     public long Failures { get; private set; }
 
     /// <summary>
-    /// The number of attempts in vain since the last success. The back-off has its own counter, which is reset whenever the
+    /// The number of failed attempts since the last success. The back-off has its own counter, which is reset whenever the
     /// peer sends a message.
     /// </summary>
     public long FailuresInARow { get; private set; }
@@ -50,7 +50,7 @@ internal sealed class PeerHealth
     public long BadPayloads { get; private set; }
 
     public double Score(TimeSpan now) =>
-        _score == HighestScore ? HighestScore : HighestScore - (HighestScore - _score) * Math.Pow(2, -((now - _scoredAt) / ScoreHalfLife));
+        _score == MaxScore ? MaxScore : MaxScore - (MaxScore - _score) * Math.Pow(2, -((now - _scoredAt) / ScoreHalfLife));
 
     public bool IsAvailable(TimeSpan now) => now >= _retryAt;
 
@@ -61,7 +61,7 @@ internal sealed class PeerHealth
     public bool Succeeded(TimeSpan now)
     {
         bool hasRecovered = LastFailure.Kind != FailureKind.None;
-        (_score, _scoredAt) = (Math.Min(HighestScore, Score(now) + Reward), now);
+        (_score, _scoredAt) = (Math.Min(MaxScore, Score(now) + Reward), now);
         (LastFailure, FailuresInARow, _kindsReported) = (default, 0, 0);
         EndBackOff();
         return hasRecovered;
@@ -74,9 +74,9 @@ internal sealed class PeerHealth
     public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, Random random)
     {
         uint kind = 1u << (int)(failure.IsAway ? FailureKind.Unreachable : failure.Kind);
-        bool isNews = (_kindsReported & kind) == 0;
+        bool isFirstOfKind = (_kindsReported & kind) == 0;
         _kindsReported |= kind;
-        (_score, _scoredAt) = (Math.Max(LowestScore, Score(now) - Penalty), now);
+        (_score, _scoredAt) = (Math.Max(MinScore, Score(now) - Penalty), now);
         LastFailure = failure;
         Failures += failure.IsNormal ? 0 : 1;
         BadPayloads += failure.IsBadPayload ? 1 : 0;
@@ -84,10 +84,10 @@ internal sealed class PeerHealth
 
         // A fast failure costs little, so it is retried soon. After a timeout, the peer is skipped for at least as long
         // again.
-        TimeSpan first = cost > FirstBackOff ? cost : FirstBackOff, longest = cost > LongestBackOff ? cost : LongestBackOff;
+        TimeSpan first = cost > FirstBackOff ? cost : FirstBackOff, max = cost > MaxBackOff ? cost : MaxBackOff;
         TimeSpan next = first * Math.Pow(2, Math.Min(_backOffs++, 10));
-        BackOff(now, next < longest ? next : longest, random);
-        return isNews;
+        BackOff(now, next < max ? next : max, random);
+        return isFirstOfKind;
     }
 
     /// <summary>
@@ -96,19 +96,19 @@ internal sealed class PeerHealth
     public void SaidGoodbye(TimeSpan now, Random random)
     {
         Left = true;
-        BackOff(now, LongestBackOff, random);
+        BackOff(now, MaxBackOff, random);
     }
 
     /// <summary>Notes that a message came from another incarnation of the peer than the one before.</summary>
     public void Restarted(TimeSpan now, ulong before, ulong incarnation)
     {
-        if (incarnation == _formerLife)
+        if (incarnation == _formerIncarnation)
             (_returns, _returnedAt) = (now < _returnedAt + DuplicateNameMemory ? _returns + 1 : 1, now);
-        _formerLife = before;
+        _formerIncarnation = before;
     }
 
-    /// <summary>Notes a message of the peer. If it was restarted, its failures are no longer held against it.</summary>
-    public void Heard(TimeSpan now, bool isRenewed)
+    /// <summary>Notes a message of the peer. If it was restarted, its score and its back-off are reset.</summary>
+    public void MessageReceived(TimeSpan now, bool isRenewed)
     {
         bool wasAway =
             Left
@@ -119,12 +119,12 @@ internal sealed class PeerHealth
                     or FailureKind.Leaving
                     or FailureKind.NotReady;
         if (isRenewed)
-            (_score, _scoredAt) = (HighestScore, now);
+            (_score, _scoredAt) = (MaxScore, now);
         if (isRenewed || wasAway)
             EndBackOff();
     }
 
-    /// <summary>A failure after a goodbye does not make it shorter.</summary>
+    /// <summary>Starts a back-off. A failure after a goodbye does not shorten it.</summary>
     private void BackOff(TimeSpan now, TimeSpan delay, Random random)
     {
         TimeSpan next = now + delay * (0.75 + 0.5 * random.NextDouble());

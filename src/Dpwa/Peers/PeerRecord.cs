@@ -1,7 +1,7 @@
 namespace Dpwa.Peers;
 
 /// <summary>
-/// The state of a peer, as this worker sees it. A large simulation has a million of them, so what only a few peers need is in
+/// The state of a peer, as this worker sees it. A large simulation has a million of them, so the fields that few peers need are in
 /// <see cref="Health"/>.
 /// </summary>
 internal sealed class PeerRecord(ulong id)
@@ -9,7 +9,7 @@ internal sealed class PeerRecord(ulong id)
     private static readonly PeerHealth None = new();
 
     private PeerHealth? _health;
-    private LinkEstimate _pace;
+    private LinkEstimate _estimate;
     private TimeSpan _renewedAt;
 
     public ulong Id => id;
@@ -25,9 +25,9 @@ internal sealed class PeerRecord(ulong id)
     public Failure LastFailure => Health.LastFailure;
 
     /// <summary>The speed of the peer, which determines its timeouts.</summary>
-    public ref LinkEstimate Pace => ref _pace;
+    public ref LinkEstimate Estimate => ref _estimate;
 
-    /// <summary>When the peer's last answer has begun to arrive.</summary>
+    /// <summary>The time at which the peer's last response began to arrive.</summary>
     public TimeSpan AnsweredAt { get; set; }
 
     /// <summary>Whether the last attempt to connect to the peer has failed. Perhaps only the peer can connect.</summary>
@@ -68,7 +68,7 @@ internal sealed class PeerRecord(ulong id)
     {
         Exchanges++;
         BytesReceived += bytes;
-        Pace.Moved(bytes, time);
+        Estimate.Moved(bytes, time);
     }
 
     /// <summary>Notes a successful exchange. Returns whether the peer had failed before.</summary>
@@ -85,11 +85,11 @@ internal sealed class PeerRecord(ulong id)
     /// Notes a message of the peer. If it was restarted, had shut down or was unreachable, it is asked again at once.
     /// If it was only slow or sent bad data, its requests do not reset its back-off.
     /// </summary>
-    public void Heard(TimeSpan now, ulong incarnation)
+    public void MessageReceived(TimeSpan now, ulong incarnation)
     {
         // A restart ends a back-off only once in a while, so that a peer cannot escape it by claiming one with each request.
         bool isFirst = Incarnation == 0, isOther = incarnation != Incarnation;
-        bool isRenewed = isFirst || (isOther && now >= _renewedAt + PeerHealth.LongestBackOff);
+        bool isRenewed = isFirst || (isOther && now >= _renewedAt + PeerHealth.MaxBackOff);
         if (isRenewed)
             _renewedAt = now;
 
@@ -97,7 +97,7 @@ internal sealed class PeerRecord(ulong id)
         IsUnreachable &= !isOther;
         if (isOther && !isFirst)
             (_health ??= new()).Restarted(now, Incarnation, incarnation);
-        _health?.Heard(now, isRenewed);
+        _health?.MessageReceived(now, isRenewed);
         Incarnation = incarnation;
     }
 }

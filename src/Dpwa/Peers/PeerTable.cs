@@ -125,14 +125,15 @@ internal sealed class PeerTable
     public DpwaNode? DrawByScore()
     {
         const int maxTries = 64;
-        const double low = 10, high = PeerHealth.HighestScore;
+        const double low = 10, high = PeerHealth.MaxScore;
 
-        // The largest of n uniform numbers is distributed as U^(1/n). A peer reaches that as often as it would win against flawless ones.
-        double least = low + (high - low) * Math.Pow(Random.NextDouble(), 1.0 / Count);
+        // The largest of n uniform numbers is distributed as U^(1/n). A peer reaches that as often as it would win against peers without
+        // failures.
+        double threshold = low + (high - low) * Math.Pow(Random.NextDouble(), 1.0 / Count);
         for (int tries = 0; tries < maxTries && Count > 0; tries++)
         {
             int index = Random.Next(MemberCount);
-            if (ScoreOf(index) >= least)
+            if (ScoreOf(index) >= threshold)
                 return _members.Nodes[index];
         }
 
@@ -150,9 +151,9 @@ internal sealed class PeerTable
     /// <summary>The ids of all peers.</summary>
     public IEnumerable<ulong> Ids => _members.Ids.Where((_, index) => index != Self);
 
-    /// <summary>How long the steps of the peers take that are training.</summary>
+    /// <summary>The step durations of the peers that are training.</summary>
     public IEnumerable<TimeSpan> Steps =>
-        _records.Values.Where(record => !record.Left).Select(record => record.Pace.Step).OfType<TimeSpan>();
+        _records.Values.Where(record => !record.Left).Select(record => record.Estimate.Step).OfType<TimeSpan>();
 
     /// <summary>The ids of the peers whose models are rejected as outliers.</summary>
     public IEnumerable<ulong> Rejected => _records.Values.Where(record => record is { IsRejected: true, Left: false }).Select(r => r.Id);
@@ -179,17 +180,17 @@ internal sealed class PeerTable
             if (index == Self)
                 continue;
             PeerRecord record = _records.GetValueOrDefault(_members.Ids[index], Unknown);
-            PeerHealth troubles = record.Health;
-            PeerState state = troubles.Left ? PeerState.Left : troubles.IsAvailable(now) ? PeerState.Available : PeerState.BackingOff;
+            PeerHealth health = record.Health;
+            PeerState state = health.Left ? PeerState.Left : health.IsAvailable(now) ? PeerState.Available : PeerState.BackingOff;
             statuses.Add(new PeerStatus(
-                node.Name, node.Address, troubles.Score(now), state, troubles.LastFailure.Text,
-                record.BytesReceived, record.BytesSent, record.Exchanges, troubles.Failures)
+                node.Name, node.Address, health.Score(now), state, health.LastFailure.Text,
+                record.BytesReceived, record.BytesSent, record.Exchanges, health.Failures)
             {
-                LastFailure = troubles.LastFailure.Kind,
-                FailuresInARow = troubles.FailuresInARow,
-                BadPayloads = troubles.BadPayloads,
-                Latency = record.Pace.Latency,
-                Throughput = record.Pace.Throughput,
+                LastFailure = health.LastFailure.Kind,
+                FailuresInARow = health.FailuresInARow,
+                BadPayloads = health.BadPayloads,
+                Latency = record.Estimate.Latency,
+                Throughput = record.Estimate.Throughput,
             });
         }
 
@@ -201,7 +202,7 @@ internal sealed class PeerTable
     /// <summary>Returns the score of a worker; null if this exchange cannot ask it.</summary>
     private double? ScoreOf(int index) =>
         index == Self ? null
-        : !_records.TryGetValue(_members.Ids[index], out PeerRecord? peer) ? PeerHealth.HighestScore
+        : !_records.TryGetValue(_members.Ids[index], out PeerRecord? peer) ? PeerHealth.MaxScore
         : IsEligible(peer) ? peer.Health.Score(_now)
         : null;
 

@@ -2,7 +2,7 @@ using System.IO.Hashing;
 
 namespace Dpwa.Protocol;
 
-/// <summary>The XXH3-64 hash of a body. One in a single piece needs no state, which is larger than the models of a simulation.</summary>
+/// <summary>The XXH3-64 hash of a body. A body in a single piece needs no state, which is larger than the models of a simulation.</summary>
 internal struct Checksum
 {
     private XxHash3? _pieces;

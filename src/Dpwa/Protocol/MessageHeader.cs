@@ -27,7 +27,7 @@ internal readonly record struct MessageHeader
 
     public MessageType Type { get; init; }
 
-    /// <summary>How the sender wants the models of a swap to be sent.</summary>
+    /// <summary>The codec that the sender asks for in a swap.</summary>
     public PayloadCodec Codec { get; init; }
 
     public RefusalReason Reason { get; init; }
@@ -80,7 +80,7 @@ internal readonly record struct MessageHeader
     /// <summary>A number that differs each time the sender is started.</summary>
     public ulong Incarnation { get; init; }
 
-    /// <summary>The number of a request, which its answer repeats.</summary>
+    /// <summary>The number of a request, which its response repeats.</summary>
     public ulong Request { get; init; }
 
     /// <summary>The number of a snapshot, counted from the start of the sender.</summary>

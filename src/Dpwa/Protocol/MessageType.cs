@@ -75,8 +75,8 @@ internal enum MessageType : byte
 /// <summary>Extensions of <see cref="MessageType"/>.</summary>
 internal static class MessageTypes
 {
-    /// <summary>Whether a message expects an answer.</summary>
-    public static bool IsQuestion(this MessageType type) =>
+    /// <summary>Returns true if a message expects a response.</summary>
+    public static bool IsRequest(this MessageType type) =>
         type
             is MessageType.Fetch
                 or MessageType.LayoutRequest
@@ -86,9 +86,9 @@ internal static class MessageTypes
                 or MessageType.StatusRequest
                 or MessageType.MergeRequest;
 
-    /// <summary>Whether a message may be the answer to a question. The number of an answer follows that of its question.</summary>
-    public static bool Answers(this MessageType type, MessageType question) =>
-        type == MessageType.Refusal || type == question + 1;
+    /// <summary>Returns true if a message is a valid response to a request: a refusal, or the type with the next number.</summary>
+    public static bool Answers(this MessageType type, MessageType request) =>
+        type == MessageType.Refusal || type == request + 1;
 }
 
 /// <summary>The reason of a refusal. The values are part of the protocol.</summary>

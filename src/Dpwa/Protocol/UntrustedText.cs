@@ -6,7 +6,7 @@ namespace Dpwa.Protocol;
 /// <summary>Makes text from a peer or a file safe for terminals and logs.</summary>
 internal static class UntrustedText
 {
-    private const int Longest = 400;
+    private const int MaxLength = 400;
 
     /// <summary>
     /// Returns the text on one line, shortened, without characters that control a terminal or change the reading
@@ -14,10 +14,10 @@ internal static class UntrustedText
     /// </summary>
     public static string Printable(string text)
     {
-        if (text.Length <= Longest && text.AsSpan().IndexOfAnyExceptInRange(' ', '~') < 0)
+        if (text.Length <= MaxLength && text.AsSpan().IndexOfAnyExceptInRange(' ', '~') < 0)
             return text;
         var printable = new StringBuilder();
-        foreach (Rune rune in text.EnumerateRunes().Take(Longest))
+        foreach (Rune rune in text.EnumerateRunes().Take(MaxLength))
             printable.Append(IsPrintable(rune) ? rune.ToString() : " ");
         return printable.ToString();
     }

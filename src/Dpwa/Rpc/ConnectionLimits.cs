@@ -1,33 +1,33 @@
 namespace Dpwa.Rpc;
 
 /// <summary>
-/// Limits the number of connections. One that a client has opened counts as a stranger until its first question. Strangers have a limit of
-/// their own, so that a flood of them never closes a connection on which models are exchanged. The caller of each method holds
+/// Limits the number of connections. An accepted connection is pending until its first request. Pending ones have a limit of their own,
+/// so that a flood of them never closes a connection on which models are exchanged. The caller of each method holds
 /// <see cref="RpcEndpoint.Gate"/>.
 /// </summary>
 internal sealed class ConnectionLimits(RpcEndpoint worker)
 {
     private const int ManyPeers = 50;
 
-    /// <summary>The time that a new connection has for its first question before it may be closed for another one.</summary>
-    private static readonly TimeSpan TimeToSpeak = TimeSpan.FromMilliseconds(100);
+    /// <summary>The time that a new connection has for its first request before it may be closed for another one.</summary>
+    private static readonly TimeSpan FirstRequestGrace = TimeSpan.FromMilliseconds(100);
 
-    // Each in the order of the last use.
-    private readonly LinkedList<Link> _strangers = [], _guests = [], _members = [];
+    // Accepted connections, each list in LRU order: without a request yet, from tools and unknown workers, and from members.
+    private readonly LinkedList<Link> _pending = [], _guests = [], _members = [];
 
     // In the order in which this worker has opened them.
-    private readonly LinkedList<Link> _mine = [];
+    private readonly LinkedList<Link> _outgoing = [];
 
-    // Those that have lost their place, until they have ended.
-    private readonly LinkedList<Link> _ending = [];
+    // Evicted connections, until they have ended.
+    private readonly LinkedList<Link> _evicted = [];
 
-    public Link[] All => [.. _mine, .. _members, .. _guests, .. _strangers, .. _ending];
+    public Link[] All => [.. _outgoing, .. _members, .. _guests, .. _pending, .. _evicted];
 
     /// <summary>Whether this worker rarely meets the same peer again, because it draws from a large cluster.</summary>
     public bool RarelyMeetsAgain => worker.Peers.Count > ManyPeers && worker.Options is { Topology: Topology.Random, Rule: null };
 
     /// <summary>The few connections that this worker has opened and kept, the newest first.</summary>
-    public IEnumerable<Link> Kept => _mine.Reverse();
+    public IEnumerable<Link> Kept => _outgoing.Reverse();
 
     private int MaxKept => worker.ConnectsAhead ? Connections.MaxConnecting : RarelyMeetsAgain ? 1 : 8;
 
@@ -35,48 +35,48 @@ internal sealed class ConnectionLimits(RpcEndpoint worker)
     /// <returns>The connection that must be closed, or null.</returns>
     public Link? Opened(Link link)
     {
-        Place(link, _mine);
+        Place(link, _outgoing);
 
-        // One that has just been opened is about to be used.
-        Link oldest = _mine.First!.Value;
-        return _mine.Count > MaxKept && oldest.IsUsed ? Evict(oldest) : null;
+        // A connection that has just been opened is about to be used.
+        Link oldest = _outgoing.First!.Value;
+        return _outgoing.Count > MaxKept && oldest.IsUsed ? Evict(oldest) : null;
     }
 
     /// <summary>
-    /// Adds a new connection. At the limit, the one that has been silent longest must go, if it had time for a question; otherwise the new
-    /// one, so that a client that connects quickly cannot keep all others from asking.
+    /// Adds a new connection. At the limit, the oldest pending one is evicted if it had time for a request; otherwise the new one, so
+    /// that a client that connects quickly cannot keep all others from asking.
     /// </summary>
     /// <returns>The connection that must be closed, or null.</returns>
-    public Link? Accepted(Link stranger)
+    public Link? Accepted(Link link)
     {
-        Link? oldest = _strangers.Count < worker.Options.MaxConnections ? null : _strangers.First!.Value;
-        Place(stranger, _strangers);
-        return oldest is null ? null : Evict(worker.Now - oldest.LastUsed < TimeToSpeak ? stranger : oldest);
+        Link? oldest = _pending.Count < worker.Options.MaxConnections ? null : _pending.First!.Value;
+        Place(link, _pending);
+        return oldest is null ? null : Evict(worker.Now - oldest.LastUsed < FirstRequestGrace ? link : oldest);
     }
 
     /// <summary>
-    /// Notes a question. At the limit, the connection that has been idle longest must go; those of workers last, and only for another
-    /// worker. If all are in use, that is the one with the question.
+    /// Notes a request. At the limit, the least recently used idle connection is evicted; that of a member last, and only for another
+    /// member. If all are in use, the new one is evicted.
     /// </summary>
     /// <returns>The connection that must be closed, or null.</returns>
     public Link? Used(Link link)
     {
-        if (link.IsMine || link.Place.List == _ending)
+        if (link.IsMine || link.Place.List == _evicted)
             return null;
-        bool isMember = worker.Peers.Find(link.Peer) is not null, isNew = link.Place.List == _strangers;
+        bool isMember = worker.Peers.Find(link.Peer) is not null, isNew = link.Place.List == _pending;
         Place(link, isMember ? _members : _guests);
         if (!isNew || _guests.Count + _members.Count <= worker.Options.MaxConnections)
             return null;
-        return Evict(Idlest(_guests) ?? (isMember ? Idlest(_members) : null) ?? link);
+        return Evict(OldestIdle(_guests) ?? (isMember ? OldestIdle(_members) : null) ?? link);
     }
 
     public void Remove(Link link) => link.Place.List?.Remove(link.Place);
 
-    private static Link? Idlest(LinkedList<Link> links) => links.FirstOrDefault(link => link.IsFree);
+    private static Link? OldestIdle(LinkedList<Link> links) => links.FirstOrDefault(link => link.IsFree);
 
     private Link Evict(Link link)
     {
-        Place(link, _ending);
+        Place(link, _evicted);
         return link;
     }
 

@@ -6,8 +6,7 @@ using Dpwa.Protocol;
 namespace Dpwa.Rpc;
 
 /// <summary>
-/// The connections to peers. A peer to which nobody can connect takes full part: the others ask it on the connection that it has
-/// opened.
+/// The connections to peers. A peer behind a firewall takes full part: the others send their requests on the connection that it has opened.
 /// </summary>
 internal sealed class Connections(RpcEndpoint worker)
 {
@@ -22,19 +21,19 @@ internal sealed class Connections(RpcEndpoint worker)
     public IEnumerable<PeerRecord> Kept => _limits.Kept.Select(link => worker.Peers.Record(link.Peer)).OfType<PeerRecord>();
 
     /// <summary>
-    /// Asks a peer, on an open connection or else on a new one. The caller disposes the answer when the conversation is over.
+    /// Sends a request on an open connection, or else on a new one. The caller disposes the response to end the call.
     /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<ResponseLease> AskAsync(PeerRecord peer, MessageHeader question)
+    public async ValueTask<ResponseLease> AskAsync(PeerRecord peer, MessageHeader request)
     {
-        TimeSpan timeout = peer.Pace.Answer(worker.Options.Timeout), asked = worker.Now;
-        Link? link = Find(peer, isForExchange: question.Type is MessageType.Offer or MessageType.MapRequest);
+        TimeSpan timeout = peer.Estimate.ResponseTimeout(worker.Options.Timeout), asked = worker.Now;
+        Link? link = Find(peer, isForExchange: request.Type is MessageType.Offer or MessageType.MapRequest);
         if (link is not null)
         {
             TimeSpan idle = asked - link.LastUsed;
-            await link.AskAsync(question, timeout).ConfigureAwait(false);
+            await link.AskAsync(request, timeout).ConfigureAwait(false);
             if (!WasStale(link, idle) || worker.IsClosing)
-                return AnswerOn(link, peer, question, asked);
+                return ResponseOn(link, peer, request, asked);
         }
 
         try
@@ -54,13 +53,13 @@ internal sealed class Connections(RpcEndpoint worker)
         if (worker.IsClosing)
             return new(null, new(FailureKind.Leaving, "nobody waits for the answer any more"));
         asked = worker.Now;
-        await link.AskAsync(question, timeout).ConfigureAwait(false);
-        return AnswerOn(link, peer, question, asked);
+        await link.AskAsync(request, timeout).ConfigureAwait(false);
+        return ResponseOn(link, peer, request, asked);
     }
 
     /// <summary>
-    /// Whether a question has failed because of the connection's age: the peer was restarted, or a firewall has forgotten the connection
-    /// while it was idle, and drops all packets.
+    /// Returns true if a request has failed because its connection was stale: the peer was restarted, or a firewall has dropped the state
+    /// of the idle connection.
     /// </summary>
     private bool WasStale(Link link, TimeSpan idle) => link.HasEnded && link.Error?.Failure.Kind switch
     {
@@ -70,25 +69,25 @@ internal sealed class Connections(RpcEndpoint worker)
         _ => false,
     };
 
-    /// <summary>Returns the answer that a question has got, or why there is none.</summary>
-    private ResponseLease AnswerOn(Link link, PeerRecord peer, in MessageHeader question, TimeSpan asked)
+    /// <summary>Returns the validated response to a request, or the failure.</summary>
+    private ResponseLease ResponseOn(Link link, PeerRecord peer, in MessageHeader request, TimeSpan asked)
     {
         if (link.HasEnded)
             return new(null, link.Error?.Failure ?? new(FailureKind.Closed, $"{link.PeerName} closed the connection"));
         if (!link.HasAnswer)
             return new(null, link.Busy);
-        if (MessageChecks.OfAnswer(link, question) is { Text: not null } fault)
+        if (MessageChecks.OfAnswer(link, request) is { Text: not null } fault)
         {
             link.Abort();
             link.Release();
             return new(null, fault);
         }
 
-        link.Record = worker.Heard(link.Theirs);
+        link.Record = worker.MessageReceived(link.Theirs);
         lock (worker.Gate)
         {
             peer.AnsweredAt = worker.Now;
-            peer.Pace.Answered(peer.AnsweredAt - asked);
+            peer.Estimate.Answered(peer.AnsweredAt - asked);
         }
 
         return new(link, link.Theirs.Type == MessageType.Refusal ? MessageChecks.OfRefusal(link, link.Theirs.Reason) : default);
@@ -108,19 +107,19 @@ internal sealed class Connections(RpcEndpoint worker)
     public async ValueTask AcceptedAsync(IDuplex duplex)
     {
         var link = new Link(duplex, worker);
-        Link? tooMany;
+        Link? evicted;
         lock (worker.Gate)
-            tooMany = _limits.Accepted(link);
-        tooMany?.Abort();
+            evicted = _limits.Accepted(link);
+        evicted?.Abort();
         await link.ServeAsync(_answer ??= AnswerAsync).ConfigureAwait(false);
         Ended(link);
     }
 
-    /// <summary>Answers a question. From now on, this worker can ask the peer on the same connection, too.</summary>
+    /// <summary>Answers a request. From now on, this worker can ask the peer on the same connection, too.</summary>
     private ValueTask AnswerAsync(Link link)
     {
-        link.Record = worker.Heard(link.Theirs);
-        Link? tooMany;
+        link.Record = worker.MessageReceived(link.Theirs);
+        Link? evicted;
         lock (worker.Gate)
         {
             ulong sender = link.Theirs.Sender;
@@ -129,18 +128,18 @@ internal sealed class Connections(RpcEndpoint worker)
             link.Peer = sender;
             if (link.Record is not null && _byPeer.GetValueOrDefault(sender) is not { HasEnded: false })
                 _byPeer[sender] = link;
-            tooMany = _limits.Used(link);
+            evicted = _limits.Used(link);
         }
 
-        if (tooMany == link)
+        if (evicted == link)
             link.Abort();
         else
-            tooMany?.Retire();
+            evicted?.Retire();
         return worker.AnswerAsync(link);
     }
 
     /// <summary>
-    /// Tells the peers that this worker shuts down, and ends the connections. Returns false if something is under way on one: call it again
+    /// Tells the peers that this worker shuts down, and ends the connections. Returns false if a call is still in progress; call it again
     /// then.
     /// </summary>
     public bool TryClose()
@@ -151,7 +150,7 @@ internal sealed class Connections(RpcEndpoint worker)
         return areClosed;
     }
 
-    /// <summary>Ends the connections on which something is under way.</summary>
+    /// <summary>Aborts the connections with a call in progress.</summary>
     public void AbortBusy()
     {
         foreach (Link link in All().Where(link => !link.IsFree))
@@ -200,19 +199,19 @@ internal sealed class Connections(RpcEndpoint worker)
             }
             catch (Exception e)
             {
-                // Whatever it is, somebody waits for the connection.
+                // The caller waits for the connection, so every exception must reach it.
                 opened.SetException(e as TransportException ?? new(worker.Unexpected(e)));
                 return;
             }
 
-            Link? tooMany;
+            Link? evicted;
             lock (worker.Gate)
             {
                 (peer.HasAccepted, peer.IsUnreachable, _byPeer[peer.Id]) = (true, false, link);
-                tooMany = _limits.Opened(link);
+                evicted = _limits.Opened(link);
             }
 
-            tooMany?.Retire();
+            evicted?.Retire();
             opened.SetResult(link);
             await link.ServeAsync(_answer ??= AnswerAsync).ConfigureAwait(false);
             Ended(link);
@@ -246,17 +245,17 @@ internal sealed class Connections(RpcEndpoint worker)
 
     private void SaidGoodbye(Link link)
     {
-        bool isNews;
+        bool isFirstNotice;
         lock (worker.Gate)
         {
             // If the peer has already been restarted, this goodbye is an old one.
             PeerRecord? record = worker.Peers.Record(link.Peer);
-            isNews = record is { Left: false } && (record.Incarnation == 0 || record.Incarnation == link.Theirs.Incarnation);
-            if (isNews)
+            isFirstNotice = record is { Left: false } && (record.Incarnation == 0 || record.Incarnation == link.Theirs.Incarnation);
+            if (isFirstNotice)
                 record!.SaidGoodbye(worker.Now, worker.Random);
         }
 
-        if (isNews)
+        if (isFirstNotice)
             worker.Log.PeerLeft(worker.NameOf(link.Peer));
     }
 
@@ -267,12 +266,12 @@ internal sealed class Connections(RpcEndpoint worker)
     }
 }
 
-/// <summary>The answer of a peer, on a connection that the two then use for their conversation.</summary>
-/// <param name="Link">The connection; null if there is no answer.</param>
-/// <param name="Failure">Why the peer does not agree, or has not answered; no text if it agrees.</param>
-/// <param name="Cause">The exception of the system behind the failure, if any.</param>
+/// <summary>The response of a peer. Its holder owns the connection for the transfer that follows.</summary>
+/// <param name="Link">The connection; null if there is no response.</param>
+/// <param name="Failure">The refusal or the failure; without a text if the peer has accepted.</param>
+/// <param name="Cause">The underlying exception, if any.</param>
 internal readonly record struct ResponseLease(Link? Link, Failure Failure, Exception? Cause = null) : IDisposable
 {
-    /// <summary>Ends the conversation.</summary>
+    /// <summary>Ends the call.</summary>
     public void Dispose() => Link?.Release();
 }

@@ -2,7 +2,7 @@ using System.Net;
 
 namespace Dpwa.Rpc;
 
-/// <summary>The surroundings of a worker: threads and sockets, or the simulator.</summary>
+/// <summary>The environment of a worker: threads and sockets, or the simulator.</summary>
 internal interface IHost
 {
     /// <summary>The clock and the timers.</summary>
@@ -16,7 +16,7 @@ internal interface IHost
     ValueTask<IDuplex> ConnectAsync(DpwaNode peer);
 }
 
-/// <summary>A connection: bytes in both directions at once. It is all that an exchange knows of a network.</summary>
+/// <summary>A full-duplex byte stream. It is all that an exchange knows of a network.</summary>
 internal interface IDuplex : IDisposable
 {
     /// <summary>A description of the other side, for messages.</summary>
@@ -27,15 +27,15 @@ internal interface IDuplex : IDisposable
 
     /// <summary>
     /// Sends a short message without waiting, while nothing else is being sent; another call may be receiving. If the
-    /// connection has ended, the message is lost, and the next <see cref="MoveAsync"/> tells.
+    /// connection has ended, the message is lost, and the next <see cref="MoveAsync"/> reports the end.
     /// </summary>
     void Post(ReadOnlySpan<byte> message);
 
-    /// <summary>Waits until something has come, or the connection has ended. That may take hours, and holds no thread.</summary>
+    /// <summary>Waits until data has arrived, or the connection has ended. That may take hours, and holds no thread.</summary>
     ValueTask WhenReadableAsync();
 
     /// <summary>
-    /// Sends some of the first and receives some of the second. Waits until at least one byte has moved. If none has, the
+    /// Sends a part of one buffer and receives into a part of the other. Waits until at least one byte has moved. If none has, the
     /// connection has ended.
     /// </summary>
     /// <exception cref="TransportException">The peer was rejected when it sent its first bytes.</exception>
@@ -48,7 +48,7 @@ internal interface IDuplex : IDisposable
 /// <summary>The bytes that a call of <see cref="IDuplex.MoveAsync"/> has moved.</summary>
 internal readonly record struct Moved(int Sent, int Received);
 
-/// <summary>A host that peers can connect to. Disposing it ends what it has begun, within a few seconds.</summary>
+/// <summary>A host that peers can connect to. Disposing it ends its connections and threads, within a few seconds.</summary>
 internal interface INetwork : IHost, IAsyncDisposable
 {
     /// <summary>Listens on a worker's address, and returns all addresses on which it does.</summary>

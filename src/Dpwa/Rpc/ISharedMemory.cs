@@ -9,20 +9,20 @@ internal interface ISharedMemory
     byte[] Ticket { get; }
 
     /// <summary>Opens the memory of a peer. Returns null if that is not possible.</summary>
-    /// <param name="ticket">What the peer has sent; untrusted.</param>
-    /// <param name="problem">Why it is not possible, as the rest of a sentence about the memory.</param>
+    /// <param name="ticket">The peer's ticket; untrusted.</param>
+    /// <param name="problem">The reason of a failure, as the rest of a sentence about the memory.</param>
     IPeerMemory? TryOpen(ReadOnlySpan<byte> ticket, out string problem);
 }
 
-/// <summary>The memory with a peer's snapshots. Dispose it only when nobody reads any more.</summary>
+/// <summary>The memory with a peer's snapshots. Dispose it only after the last read.</summary>
 internal interface IPeerMemory : IDisposable
 {
     /// <summary>
-    /// Returns the snapshot with this number; null if it is not there any more. The peer may overwrite it at any time, so what was
-    /// read counts only if it <see cref="IsIntact"/> afterwards.
+    /// Returns the snapshot with this number; null if it is not there any more. The peer may overwrite it at any time, so a read is valid
+    /// only if it <see cref="IsIntact"/> afterwards.
     /// </summary>
     IPayload? Snapshot(ulong sequence);
 
-    /// <summary>Whether the peer has not begun to overwrite the snapshot before all that was read until now.</summary>
+    /// <summary>Returns true if the peer has not begun to overwrite the snapshot, so that all reads so far are valid.</summary>
     bool IsIntact(ulong sequence);
 }

@@ -3,41 +3,39 @@ using System.Threading.Tasks.Sources;
 namespace Dpwa.Rpc;
 
 /// <summary>
-/// Lets a flow of work continue where something ends: inside of <see cref="Resume"/>, on the thread that calls it. Nothing is
-/// allocated, and only one flow may wait at a time, and one thread resume it.
+/// A single-waiter signal that runs its continuation inline, on the thread that calls <see cref="Resume"/>. It allocates nothing. Only
+/// one thread at a time may set it.
 /// </summary>
-/// <param name="begin">Called when the flow has begun to wait, so that the end cannot come before; null if there is nothing to
-/// do.</param>
-/// <param name="host">Runs the waiting flow instead of the caller of <see cref="Resume"/>, who then goes on at once; null for the
-/// caller.</param>
+/// <param name="begin">Called once the continuation is registered, so that the signal cannot come first; or null.</param>
+/// <param name="host">Runs the continuation, so that <see cref="Resume"/> returns at once; null to run it inline.</param>
 internal class InlineSignal(Action? begin = null, IHost? host = null) : IValueTaskSource
 {
-    private static readonly Action<object?> Ended = static _ => { };
+    private static readonly Action<object?> Signaled = static _ => { };
 
-    // The flow that waits; or Ended if the end has come first.
-    private Action<object?>? _continue;
+    // The continuation, or Signaled if the signal has come first.
+    private Action<object?>? _continuation;
     private object? _state;
 
-    /// <summary>Whether the end has come before a flow has begun to wait.</summary>
-    protected bool HasEnded => Volatile.Read(ref _continue) == Ended;
+    /// <summary>Whether the signal was set before a continuation was registered.</summary>
+    protected bool IsSet => Volatile.Read(ref _continuation) == Signaled;
 
-    /// <summary>Waits for the end. If that has come already, the flow simply goes on.</summary>
-    public ValueTask WaitAsync() => TakeEnd() ? default : new(this, token: 0);
+    /// <summary>Waits for the signal. Completes synchronously if it is already set.</summary>
+    public ValueTask WaitAsync() => TryReset() ? default : new(this, token: 0);
 
-    /// <summary>Continues the waiting flow, until it waits again; or the next one that waits, if none does.</summary>
+    /// <summary>Runs the continuation until its next await. Without one, the signal stays set for the next waiter.</summary>
     public void Resume()
     {
-        if (Interlocked.CompareExchange(ref _continue, Ended, null) is { } next && next != Ended)
+        if (Interlocked.CompareExchange(ref _continuation, Signaled, null) is { } next && next != Signaled)
             Continue(next);
     }
 
-    /// <summary>Returns <see cref="HasEnded"/>, and resets it.</summary>
-    protected bool TakeEnd() => Interlocked.Exchange(ref _continue, null) == Ended;
+    /// <summary>Returns <see cref="IsSet"/>, and resets it.</summary>
+    protected bool TryReset() => Interlocked.Exchange(ref _continuation, null) == Signaled;
 
     private void Continue(Action<object?> next)
     {
         (object? state, _state) = (_state, null);
-        Volatile.Write(ref _continue, null);
+        Volatile.Write(ref _continuation, null);
         if (host is null)
             next(state);
         else
@@ -60,7 +58,7 @@ internal class InlineSignal(Action? begin = null, IHost? host = null) : IValueTa
     public void OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
     {
         _state = state;
-        if (Interlocked.CompareExchange(ref _continue, continuation, null) == Ended)
+        if (Interlocked.CompareExchange(ref _continuation, continuation, null) == Signaled)
             Continue(continuation);
         else
             begin?.Invoke();

@@ -7,40 +7,40 @@ using Dpwa.Protocol;
 namespace Dpwa.Rpc;
 
 /// <summary>
-/// A connection to a peer, on which either side may ask. One conversation follows the other: a question, an answer, and what the
-/// two agree on. If both ask at the same moment, the question of the side that has opened the connection counts.
+/// A connection to a peer, on which either side may send requests. It carries one call at a time: a request, a response, and the transfer
+/// that they agree on. If two requests collide, that of the side that has opened the connection wins.
 /// </summary>
 /// <remarks>
-/// One flow, <see cref="ServeAsync"/>, hears all messages. If this worker asks,
+/// One loop, <see cref="ServeAsync"/>, receives all headers. In a call of this worker,
 /// <list type="number">
-/// <item><see cref="AskAsync"/> sends the question and waits;</item>
-/// <item><see cref="ServeAsync"/> hears the answer, continues the caller of <see cref="AskAsync"/>, and waits itself;</item>
+/// <item><see cref="AskAsync"/> sends the request and waits;</item>
+/// <item><see cref="ServeAsync"/> receives the response, resumes the caller of <see cref="AskAsync"/>, and waits itself;</item>
 /// <item>the caller moves the models (<see cref="PayloadTransfer"/>) and calls <see cref="Release"/>;</item>
-/// <item><see cref="ServeAsync"/> hears the next message.</item>
+/// <item><see cref="ServeAsync"/> receives the next message.</item>
 /// </list>
 /// </remarks>
 internal sealed class Link : IDisposable
 {
-    private readonly byte[] _heard = new byte[MessageHeader.Size];
-    private readonly Lock _turn = new();
-    private volatile Use _use;
+    private readonly byte[] _header = new byte[MessageHeader.Size];
+    private readonly Lock _stateLock = new();
+    private volatile LinkState _state;
     private MessageHeader _theirs;
     private PayloadTransfer? _transfer;
     private string? _busy;
     private bool _isRetired;
 
     // Only for a connection on which this worker asks.
-    private InlineSignal? _answer, _release;
-    private byte[]? _question;
+    private InlineSignal? _response, _release;
+    private byte[]? _request;
     private TimeSpan _responseTimeout;
-    private bool _insists;
+    private bool _queuesIfBusy;
     private bool _isQueued;
-    private bool _hasAsker;
+    private bool _hasCaller;
 
     /// <param name="duplex">The connection.</param>
     /// <param name="worker">This worker.</param>
-    /// <param name="peer">The id of the peer that this worker has connected to; 0 if the peer has opened the connection, until it
-    /// says who it is.</param>
+    /// <param name="peer">The id of the peer that this worker has connected to; 0 for an accepted connection, until its first
+    /// request.</param>
     public Link(IDuplex duplex, RpcEndpoint worker, ulong peer = 0)
     {
         (Duplex, Worker, Peer, IsMine) = (duplex, worker, peer, peer != 0);
@@ -48,7 +48,7 @@ internal sealed class Link : IDisposable
         Watchdog = new(duplex, worker, isAsking: IsMine);
     }
 
-    private enum Use
+    private enum LinkState
     {
         Free,
         Asking,
@@ -64,13 +64,13 @@ internal sealed class Link : IDisposable
 
     public ulong Peer { get; set; }
 
-    /// <summary>The record of the peer, as of its last message; null for a tool or a stranger.</summary>
+    /// <summary>The record of the peer, as of its last message; null for a tool or an unknown worker.</summary>
     public PeerRecord? Record { get; set; }
 
     /// <summary>The name and address of the peer, for messages.</summary>
     public string PeerName => Worker.Describe(Peer);
 
-    /// <summary>The failure of a question for which the peer has no time. That happens often, so the text is kept.</summary>
+    /// <summary>The failure of a request to a busy peer. That happens often, so the text is cached.</summary>
     public Failure Busy => new(
         FailureKind.Busy, _busy ??= $"{PeerName} is busy; this is normal: it is exchanging at this moment, or has finished its training");
 
@@ -80,7 +80,7 @@ internal sealed class Link : IDisposable
     /// <summary>The peer's last message.</summary>
     public ref readonly MessageHeader Theirs => ref _theirs;
 
-    /// <summary>Moves payloads, until the conversation has ended.</summary>
+    /// <summary>Moves payloads, until the call has ended.</summary>
     public PayloadTransfer Transfer => _transfer ??= PayloadTransfer.Begin(this);
 
     /// <summary>The place in a list of <see cref="ConnectionLimits"/>.</summary>
@@ -91,57 +91,57 @@ internal sealed class Link : IDisposable
     /// <summary>The memory with the peer's snapshots, if the two read each other's instead of sending them; otherwise, null.</summary>
     public IPeerMemory? Memory { get; set; }
 
-    /// <summary>Why the two do not read each other's memory; null if they do, or have not talked about it.</summary>
+    /// <summary>The reason why shared memory is not used; null if it is, or has not been negotiated.</summary>
     public string? WhyNoMemory { get; set; }
 
-    /// <summary>Whether a conversation has ended on it. The network may have forgotten such a connection meanwhile.</summary>
+    /// <summary>Whether a call has ended on it. Such a connection may have become stale.</summary>
     public bool IsUsed { get; private set; }
 
-    /// <summary>Whether the answer to this worker's question is here, until <see cref="Release"/>.</summary>
+    /// <summary>Whether the response to this worker's request has arrived, until <see cref="Release"/>.</summary>
     public bool HasAnswer { get; private set; }
 
     /// <summary>Whether both have asked for an exchange, and the peer's takes place instead of this worker's.</summary>
     public bool IsAskedInstead { get; private set; }
 
-    /// <summary>Why the connection has ended; null until then, and if it was closed between two conversations.</summary>
+    /// <summary>The error that has ended the connection; null until then, and if it was closed between two calls.</summary>
     public TransportException? Error { get; private set; }
 
-    /// <summary>Whether the connection has ended in a conversation that this worker had begun. It then knows why that has failed.</summary>
+    /// <summary>Whether the connection has ended in a call of this worker, whose caller reports the failure.</summary>
     public bool IsFailureKnown { get; private set; }
 
-    /// <summary>Whether no conversation is under way.</summary>
-    public bool IsFree => _use == Use.Free;
+    /// <summary>Whether no call is under way.</summary>
+    public bool IsFree => _state == LinkState.Free;
 
-    public bool HasEnded => _use == Use.Ended;
+    public bool HasEnded => _state == LinkState.Ended;
 
     /// <summary>
-    /// Asks the peer, and waits. If the link then <see cref="HasAnswer"/>, the caller has it until it calls <see cref="Release"/>.
-    /// Otherwise, the peer is asking this worker, or the connection has ended. Only one flow may ask at a time.
+    /// Sends a request, and waits. If the link then <see cref="HasAnswer"/>, the caller owns it until it calls <see cref="Release"/>.
+    /// Otherwise, the peer is asking this worker, or the connection has ended. Only one request may be pending.
     /// </summary>
-    /// <param name="question">The question.</param>
-    /// <param name="timeout">How long to wait for the answer.</param>
-    public ValueTask AskAsync(in MessageHeader question, TimeSpan timeout)
+    /// <param name="request">The request.</param>
+    /// <param name="timeout">The timeout for the response.</param>
+    public ValueTask AskAsync(in MessageHeader request, TimeSpan timeout)
     {
-        question.Write(_question ??= new byte[MessageHeader.Size]);
+        request.Write(_request ??= new byte[MessageHeader.Size]);
 
-        // If both ask, one exchange is enough. Any other question is asked after the peer's.
-        (_responseTimeout, _insists) = (timeout, question.Type != MessageType.Offer);
+        // If two offers collide, one exchange is enough. Any other request is queued behind the peer's.
+        (_responseTimeout, _queuesIfBusy) = (timeout, request.Type != MessageType.Offer);
 
-        // The next message may come in hours. The thread that has ended a conversation must not wait for it.
+        // The next message may come in hours. The thread that has ended a call must not wait for it.
         _release ??= new(host: Worker.Host);
-        _answer ??= new();
-        lock (_turn)
+        _response ??= new();
+        lock (_stateLock)
         {
-            _isQueued = _insists && !HasEnded;
-            _hasAsker = TrySendQuestion() || _isQueued;
-            if (!_hasAsker)
+            _isQueued = _queuesIfBusy && !HasEnded;
+            _hasCaller = TrySendRequest() || _isQueued;
+            if (!_hasCaller)
                 return default;
         }
 
-        return _answer.WaitAsync();
+        return _response.WaitAsync();
     }
 
-    /// <summary>Ends a conversation that this worker has begun.</summary>
+    /// <summary>Ends a call that this worker has begun.</summary>
     public void Release()
     {
         (HasAnswer, IsFailureKnown) = (false, IsFailureKnown || Watchdog.HasExpired);
@@ -150,14 +150,14 @@ internal sealed class Link : IDisposable
     }
 
     /// <summary>Serves the connection until it ends.</summary>
-    /// <param name="answer">Answers a question of the peer.</param>
+    /// <param name="answer">Answers a request of the peer.</param>
     public async ValueTask ServeAsync(Func<Link, ValueTask> answer)
     {
         try
         {
-            while (await HearAsync().ConfigureAwait(false))
+            while (await ReceiveHeaderAsync().ConfigureAwait(false))
             {
-                if (!_theirs.Type.IsQuestion())
+                if (!_theirs.Type.IsRequest())
                 {
                     await HandOverAsync().ConfigureAwait(false);
                 }
@@ -170,45 +170,45 @@ internal sealed class Link : IDisposable
         }
         catch (Exception e)
         {
-            // Whatever it is, it must end this connection, or the peer would wait.
+            // Every exception must end this connection, or the peer would wait.
             Error = e as TransportException ?? new(Worker.Unexpected(e));
         }
 
-        lock (_turn)
-            (IsFailureKnown, _use) = (IsFailureKnown || _use == Use.Asking, Use.Ended);
-        ContinueAsker();
+        lock (_stateLock)
+            (IsFailureKnown, _state) = (IsFailureKnown || _state == LinkState.Asking, LinkState.Ended);
+        ResumeCaller();
     }
 
-    /// <summary>Answers the peer's question.</summary>
+    /// <summary>Answers the peer's request.</summary>
     public void Answer(in MessageHeader answer)
     {
         Watchdog.Restart();
-        Say(answer with { Request = _theirs.Request });
+        Send(answer with { Request = _theirs.Request });
         if (!IsAskedInstead)
             return;
 
         // Now that it is known whether this worker takes part in the peer's exchange, it need not look for another one.
         IsAskedInstead = false;
-        ContinueAsker();
+        ResumeCaller();
     }
 
-    /// <summary>Answers the peer's question with a small body.</summary>
+    /// <summary>Answers the peer's request with a small body.</summary>
     public async ValueTask AnswerAsync(MessageHeader answer, byte[] body)
     {
         Answer(answer with { BodyLength = (ulong)body.Length });
         if (body.Length > 0)
-            await Transfer.MoveAsync(new BytesPayload(body), take: null).ConfigureAwait(false);
+            await Transfer.MoveAsync(new BytesPayload(body), incoming: null).ConfigureAwait(false);
     }
 
     public void Refuse(RefusalReason reason) => Answer(Worker.Message(MessageType.Refusal, Peer) with { Reason = reason });
 
-    /// <summary>Notes what a call of the connection has moved, and returns that.</summary>
+    /// <summary>Reports the bytes of a send or receive to the watchdog, and returns them.</summary>
     /// <exception cref="TransportException">Nothing has moved: the connection has ended.</exception>
     public Moved Checked(Moved moved)
     {
         if (moved == default)
         {
-            // ServeAsync may still hear the rest of the payload. That is no fault of the peer.
+            // ServeAsync may still receive the rest of the payload. That is no fault of the peer.
             IsFailureKnown = HasAnswer;
             throw Broken(isSilent: false);
         }
@@ -217,21 +217,21 @@ internal sealed class Link : IDisposable
         return moved;
     }
 
-    /// <summary>Says that this worker shuts down, and ends the connection. Returns false if it is in use.</summary>
+    /// <summary>Sends a goodbye, and ends the connection. Returns false if it is in use.</summary>
     public bool TrySayGoodbye()
     {
-        if (!TryUse(Use.Ended))
+        if (!TryEnter(LinkState.Ended))
             return HasEnded;
-        Say(Worker.Message(MessageType.Goodbye, Peer));
+        Send(Worker.Message(MessageType.Goodbye, Peer));
         Abort();
         return true;
     }
 
-    /// <summary>Ends the connection, now or after the conversation that is under way.</summary>
+    /// <summary>Ends the connection, now or after the call that is under way.</summary>
     public void Retire()
     {
         _isRetired = true;
-        if (TryUse(Use.Ended))
+        if (TryEnter(LinkState.Ended))
             Abort();
     }
 
@@ -247,13 +247,13 @@ internal sealed class Link : IDisposable
 
     /// <summary>Waits for the peer's next message, for hours if nobody asks. Returns false if the connection has ended.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<bool> HearAsync()
+    private async ValueTask<bool> ReceiveHeaderAsync()
     {
         for (int have = 0; have < MessageHeader.Size;)
         {
             await Duplex.WhenReadableAsync().ConfigureAwait(false);
-            int count = (await Duplex.MoveAsync(default, _heard.AsMemory(have)).ConfigureAwait(false)).Received;
-            if (count == 0 && (have > 0 || Watchdog.HasExpired || _use == Use.Asking))
+            int count = (await Duplex.MoveAsync(default, _header.AsMemory(have)).ConfigureAwait(false)).Received;
+            if (count == 0 && (have > 0 || Watchdog.HasExpired || _state == LinkState.Asking))
                 throw Broken(isSilent: have == 0);
             if (count == 0)
                 return false;
@@ -262,50 +262,50 @@ internal sealed class Link : IDisposable
             have += count;
         }
 
-        _theirs = MessageChecks.Read(_heard, Duplex);
+        _theirs = MessageChecks.Read(_header, Duplex);
         if (_theirs.Type == MessageType.Goodbye)
             throw new TransportException(new(FailureKind.Leaving, $"{Duplex.Remote} has shut down"));
         return true;
     }
 
-    /// <summary>Continues the flow that waits for the answer, and waits until that has released the connection.</summary>
+    /// <summary>Resumes the caller that waits for the response, and waits until it has released the connection.</summary>
     private ValueTask HandOverAsync()
     {
-        if (_use != Use.Asking)
+        if (_state != LinkState.Asking)
             throw new TransportException(new(FailureKind.Protocol, $"{Duplex.Remote} sent an unexpected message"));
-        Watchdog.BeginConversation(isAsking: true);
+        Watchdog.BeginCall(isAsking: true);
         HasAnswer = true;
-        ContinueAsker();
+        ResumeCaller();
         return _release!.WaitAsync();
     }
 
-    /// <summary>Returns false if the peer's question does not count, because this worker has asked on its own connection.</summary>
+    /// <summary>Returns false if the peer's request has lost a collision, or the connection has ended.</summary>
     private bool TryBeginToAnswer()
     {
-        lock (_turn)
+        lock (_stateLock)
         {
-            bool haveBothAsked = _use == Use.Asking;
+            bool haveBothAsked = _state == LinkState.Asking;
             if (HasEnded || (haveBothAsked && IsMine))
                 return false;
             if (haveBothAsked)
-                (_isQueued, IsAskedInstead) = (_insists, !_insists);
-            _use = Use.Answering;
+                (_isQueued, IsAskedInstead) = (_queuesIfBusy, !_queuesIfBusy);
+            _state = LinkState.Answering;
         }
 
-        Watchdog.BeginConversation(isAsking: false);
+        Watchdog.BeginCall(isAsking: false);
         return true;
     }
 
     private void EndConversation()
     {
-        Watchdog.EndConversation();
+        Watchdog.EndCall();
         _transfer?.End();
         (_transfer, IsUsed, LastUsed) = (null, true, Worker.Now);
-        lock (_turn)
+        lock (_stateLock)
         {
-            _use = Use.Free;
+            _state = LinkState.Free;
             if (_isQueued)
-                TrySendQuestion();
+                TrySendRequest();
         }
 
         // The two have opened their memory for an exchange that follows at once.
@@ -313,43 +313,43 @@ internal sealed class Link : IDisposable
             Retire();
     }
 
-    /// <summary>Continues the caller of <see cref="AskAsync"/>, if one waits.</summary>
-    private void ContinueAsker()
+    /// <summary>Resumes the caller of <see cref="AskAsync"/>, if one waits.</summary>
+    private void ResumeCaller()
     {
-        lock (_turn)
+        lock (_stateLock)
         {
-            if (!_hasAsker)
+            if (!_hasCaller)
                 return;
-            _hasAsker = false;
+            _hasCaller = false;
         }
 
         Worker.WaitUntilDispatched();
-        _answer!.Resume();
+        _response!.Resume();
     }
 
-    /// <summary>Sends the question, unless the connection is in use. The caller holds the turn, so nothing else is sent.</summary>
-    private bool TrySendQuestion()
+    /// <summary>Sends the request, unless the connection is in use. The caller holds the lock, so nothing else is sent.</summary>
+    private bool TrySendRequest()
     {
-        if (!TryUse(Use.Asking))
+        if (!TryEnter(LinkState.Asking))
             return false;
         _isQueued = false;
         Watchdog.Start(_responseTimeout);
-        Duplex.Post(_question);
+        Duplex.Post(_request);
         return true;
     }
 
-    private bool TryUse(Use use)
+    private bool TryEnter(LinkState state)
     {
-        lock (_turn)
+        lock (_stateLock)
         {
             if (!IsFree)
                 return false;
-            _use = use;
+            _state = state;
             return true;
         }
     }
 
-    private void Say(in MessageHeader message)
+    private void Send(in MessageHeader message)
     {
         Span<byte> bytes = stackalloc byte[MessageHeader.Size];
         message.Write(bytes);

@@ -6,13 +6,12 @@ using Dpwa.Protocol;
 namespace Dpwa.Rpc;
 
 /// <summary>
-/// Agrees with a peer, once on each connection, to read each other's states in memory instead of sending them. Whether both are on
-/// one host shows when each opens the other's memory.
+/// Negotiates shared memory with a peer, once on each connection. The two are on one host if each can open the other's memory.
 /// </summary>
 internal sealed class MemorySharing(RpcEndpoint worker)
 {
     /// <summary>
-    /// Asks a peer, unless the two have already talked about it. Returns a failure if the peer does not answer, or if the options
+    /// Negotiates with a peer, unless that is already done. Returns a failure if the peer does not answer, or if the options
     /// demand shared memory and there is none.
     /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
@@ -38,7 +37,7 @@ internal sealed class MemorySharing(RpcEndpoint worker)
             : new(FailureKind.NotShared, $"{worker.Describe(peer.Id)} and this worker cannot use shared memory: {problem}");
     }
 
-    /// <summary>Answers a peer that has asked.</summary>
+    /// <summary>Answers a peer's request for shared memory.</summary>
     public static async ValueTask AnswerAsync(RpcEndpoint worker, Link link)
     {
         if (worker.Memory is null)
@@ -53,8 +52,8 @@ internal sealed class MemorySharing(RpcEndpoint worker)
 
     private async ValueTask<Failure> AskAsync(PeerRecord peer)
     {
-        MessageHeader question = worker.Message(MessageType.MapRequest, peer.Id);
-        using ResponseLease answer = await worker.Connections.AskAsync(peer, question).ConfigureAwait(false);
+        MessageHeader request = worker.Message(MessageType.MapRequest, peer.Id);
+        using ResponseLease answer = await worker.Connections.AskAsync(peer, request).ConfigureAwait(false);
         if (answer.Link is not { } link)
             return answer.Failure;
         if (answer.Failure.Text is null)
@@ -62,11 +61,11 @@ internal sealed class MemorySharing(RpcEndpoint worker)
         else if (link.Theirs.Reason is RefusalReason.NotShared or RefusalReason.Unsupported)
             link.WhyNoMemory = "the peer has none";
 
-        // For any other reason, it refuses an exchange too, which tells more about it.
+        // For any other reason, it refuses an exchange too, and that refusal is reported.
         return default;
     }
 
-    /// <summary>Both sides do this: they open each other's memory, and use it only if both could.</summary>
+    /// <summary>Opens the peer's memory. Both sides do this, and use shared memory only if both succeed.</summary>
     private static async ValueTask OpenAsync(Link link, ISharedMemory memory)
     {
         using var mine = new BytesPayload(memory.Ticket);
@@ -75,7 +74,7 @@ internal sealed class MemorySharing(RpcEndpoint worker)
         string problem = failure.Text;
         IPeerMemory? opened = problem is null ? memory.TryOpen(theirs.Segment(0).Span, out problem) : null;
 
-        // If both have asked, they agree twice. If the connection ends now, this is disposed with it.
+        // If both have asked, they negotiate twice. If the connection ends now, this is disposed with it.
         link.Memory?.Dispose();
         link.Memory = opened;
         bool canPeer = await link.Transfer.ConfirmAsync(opened is not null, changesPeer: false).ConfigureAwait(false);

@@ -4,11 +4,11 @@ using Dpwa.Security;
 
 namespace Dpwa.Rpc;
 
-/// <summary>Checks the messages of peers before anything is done with them, and puts their faults and refusals into words.</summary>
+/// <summary>Validates the messages of peers before they are used, and describes their faults and refusals.</summary>
 internal static class MessageChecks
 {
     /// <summary>Reads a header from untrusted bytes.</summary>
-    /// <exception cref="TransportException">No worker sends such a header, or one side does not accept the other's identity.</exception>
+    /// <exception cref="TransportException">The header is invalid, or one side does not accept the other's identity.</exception>
     public static MessageHeader Read(ReadOnlySpan<byte> bytes, IDuplex from)
     {
         HeaderFault fault = MessageHeader.TryRead(bytes, out MessageHeader header);
@@ -27,7 +27,7 @@ internal static class MessageChecks
             throw new TransportException(IdentityFailures.Found(from.Remote, IdentityFault.OtherSender, name));
         }
 
-        if (header.BodyLength > 0 && (header.Type is MessageType.Refusal or MessageType.Accepted || header.Type.IsQuestion()))
+        if (header.BodyLength > 0 && (header.Type is MessageType.Refusal or MessageType.Accepted || header.Type.IsRequest()))
             throw Wrong(FailureKind.Protocol, $"sent a body of {header.BodyLength:N0} bytes where none belongs");
         if (!(double.IsFinite(header.Clock) && header.Clock >= 0))
             throw Wrong(FailureKind.BadState, $"has the clock {header.Clock}, which is not a finite number ≥ 0");
@@ -40,16 +40,16 @@ internal static class MessageChecks
         TransportException Wrong(FailureKind kind, string what) => new(new(kind, $"{from.Remote} {what}"));
     }
 
-    /// <summary>Returns a failure if the last message on a link is not the answer to a question.</summary>
-    public static Failure OfAnswer(Link link, in MessageHeader question)
+    /// <summary>Returns a failure if the last message on a link is not the response to a request.</summary>
+    public static Failure OfAnswer(Link link, in MessageHeader request)
     {
-        if (link.Theirs.Cluster != question.Cluster)
+        if (link.Theirs.Cluster != request.Cluster)
             return OfRefusal(link, RefusalReason.OtherCluster);
-        if (question.Receiver != 0 && link.Theirs.Sender != question.Receiver)
+        if (request.Receiver != 0 && link.Theirs.Sender != request.Receiver)
             return OfRefusal(link, RefusalReason.OtherNode);
-        if (link.Theirs.Type == MessageType.Accepted && link.Theirs.Fingerprint != question.Fingerprint)
+        if (link.Theirs.Type == MessageType.Accepted && link.Theirs.Fingerprint != request.Fingerprint)
             return OfRefusal(link, RefusalReason.OtherModel);
-        return link.Theirs.Request == question.Request && link.Theirs.Type.Answers(question.Type)
+        return link.Theirs.Request == request.Request && link.Theirs.Type.Answers(request.Type)
             ? default
             : new(FailureKind.Protocol, $"{link.PeerName} sent an unexpected answer");
     }

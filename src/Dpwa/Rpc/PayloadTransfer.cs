@@ -7,26 +7,26 @@ using static System.Buffers.Binary.BinaryPrimitives;
 namespace Dpwa.Rpc;
 
 /// <summary>
-/// Moves what follows a question and its answer: one payload, or one in each direction at the same time. Each is followed by
+/// Transfers the payloads of a call: one payload, or one in each direction at the same time. Each is followed by
 /// its checksum. A model is averaged in the memory in which it arrives.
 /// </summary>
 internal sealed class PayloadTransfer
 {
     private const int ChecksumSize = MessageHeader.TrailerSize;
 
-    // Few connections are in a conversation at a time, so they share these objects.
+    // Few connections transfer at a time, so they share these objects.
     private static readonly Pool<PayloadTransfer> Free = new(static () => new());
 
-    private readonly byte[] _tails = new byte[4 * ChecksumSize];
+    private readonly byte[] _trailers = new byte[4 * ChecksumSize];
     private readonly RawCodec _raw = new();
     private Checksum _sent, _received;
     private Link _link = null!;
-    private IPayload? _give;
-    private IncomingPayload? _take;
+    private IPayload? _outgoing;
+    private IncomingPayload? _incoming;
     private ICodec _codec = null!;
     private ReadOnlyMemory<byte> _next;
     private bool _hasSentAll;
-    private int _tail;
+    private int _trailerOffset;
 
     public static PayloadTransfer Begin(Link link)
     {
@@ -35,36 +35,37 @@ internal sealed class PayloadTransfer
         return transfer;
     }
 
-    /// <summary>Ends the conversation. The pool outlives the worker, and must not keep its models in memory.</summary>
+    /// <summary>Ends the transfer. The pool outlives the worker, and must not keep its models in memory.</summary>
     public void End()
     {
-        (_link, _give, _take, _next, _codec) = (null!, null, null, default, _raw.Begin(null, null, default));
+        (_link, _outgoing, _incoming, _next, _codec) = (null!, null, null, default, _raw.Begin(null, null, default));
         Free.Return(this);
     }
 
-    private Memory<byte> Given => _tails.AsMemory(0, ChecksumSize);
+    private Memory<byte> SentChecksum => _trailers.AsMemory(0, ChecksumSize);
 
-    private Memory<byte> Taken => _tails.AsMemory(ChecksumSize, ChecksumSize);
+    private Memory<byte> ReceivedChecksum => _trailers.AsMemory(ChecksumSize, ChecksumSize);
 
-    private Memory<byte> MyReceipt => _tails.AsMemory(2 * ChecksumSize, ChecksumSize);
+    private Memory<byte> MyReceipt => _trailers.AsMemory(2 * ChecksumSize, ChecksumSize);
 
-    private Memory<byte> TheirReceipt => _tails.AsMemory(3 * ChecksumSize, ChecksumSize);
+    private Memory<byte> TheirReceipt => _trailers.AsMemory(3 * ChecksumSize, ChecksumSize);
 
-    /// <summary>Gives one payload and takes another. Returns what is wrong with the one that it has taken, if anything.</summary>
-    /// <param name="give">The payload to send; null to send nothing.</param>
-    /// <param name="take">The memory for the other one, or null. Its range is the part that crosses in both directions.</param>
-    /// <exception cref="TransportException">The connection has ended before.</exception>
-    public ValueTask<Failure> MoveAsync(IPayload? give, IncomingPayload? take) =>
-        MoveAsync(give, take, _raw.Begin(give, take, take?.Range ?? new(0, 0, 0, give!.Length)));
+    /// <summary>Sends one payload and receives another. Returns a failure if the received one is damaged or not finite.</summary>
+    /// <param name="outgoing">The payload to send; null to send nothing.</param>
+    /// <param name="incoming">The memory to receive into, or null. Its range applies to both directions.</param>
+    /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
+    public ValueTask<Failure> MoveAsync(IPayload? outgoing, IncomingPayload? incoming) =>
+        MoveAsync(outgoing, incoming, _raw.Begin(outgoing, incoming, incoming?.Range ?? new(0, 0, 0, outgoing!.Length)));
 
-    /// <summary>Gives a range of a model.</summary>
-    /// <exception cref="TransportException">The connection has ended before.</exception>
-    public ValueTask<Failure> SendAsync(Snapshot give, ModelRange range) => MoveAsync(give, take: null, _raw.Begin(give, null, range));
+    /// <summary>Sends a range of a model.</summary>
+    /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
+    public ValueTask<Failure> SendAsync(Snapshot outgoing, ModelRange range) =>
+        MoveAsync(outgoing, incoming: null, _raw.Begin(outgoing, null, range));
 
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<Failure> MoveAsync(IPayload? give, IncomingPayload? take, ICodec codec)
+    private async ValueTask<Failure> MoveAsync(IPayload? outgoing, IncomingPayload? incoming, ICodec codec)
     {
-        Begin(give, take, codec);
+        Begin(outgoing, incoming, codec);
         while (!_next.IsEmpty || NextToReceive() is { IsEmpty: false })
         {
             Moved moved = _link.Checked(await _link.Duplex.MoveAsync(_next, NextToReceive()).ConfigureAwait(false));
@@ -75,70 +76,72 @@ internal sealed class PayloadTransfer
                 _next = NextToSend();
         }
 
-        if (give is Snapshot)
+        if (outgoing is Snapshot)
             _link.Worker.Sent(_link.Record, codec.EncodedLength);
-        return take is null ? default : Judge(take, IsIntact());
+        return incoming is null ? default : Validate(incoming, IsIntact());
     }
 
     /// <summary>
-    /// Gives one model and takes another, through the memory that the two workers share, if they do. Both keep what they give until
+    /// Sends one model and receives another, through shared memory if the link has it. Both sides keep their snapshots leased until
     /// <see cref="ConfirmAsync"/> has ended.
     /// </summary>
-    /// <param name="give">This worker's model.</param>
-    /// <param name="take">The memory for the peer's.</param>
-    /// <param name="codec">The codec that has begun with the two; null for raw values.</param>
-    /// <exception cref="TransportException">The connection has ended before.</exception>
-    public ValueTask<Failure> SwapAsync(Snapshot give, IncomingPayload take, ICodec? codec) =>
-        _link.Memory is { } memory ? new(Read(memory, give, take)) : MoveAsync(give, take, codec ?? _raw.Begin(give, take, take.Range));
+    /// <param name="outgoing">This worker's model.</param>
+    /// <param name="incoming">The memory for the peer's.</param>
+    /// <param name="codec">The codec, already set up for both; null for raw values.</param>
+    /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
+    public ValueTask<Failure> SwapAsync(Snapshot outgoing, IncomingPayload incoming, ICodec? codec) =>
+        _link.Memory is { } memory
+            ? new(Read(memory, outgoing, incoming))
+            : MoveAsync(outgoing, incoming, codec ?? _raw.Begin(outgoing, incoming, incoming.Range));
 
-    /// <summary>Gives a range of a model, or takes one. The side that gives it from shared memory hears when it has been read.</summary>
-    /// <exception cref="TransportException">The connection has ended before.</exception>
-    public async ValueTask<Failure> CopyAsync(Snapshot? give, IncomingPayload? take, ModelRange range)
+    /// <summary>Sends or receives a range of a model. With shared memory, a receipt tells the sender that it has been read.</summary>
+    /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
+    public async ValueTask<Failure> CopyAsync(Snapshot? outgoing, IncomingPayload? incoming, ModelRange range)
     {
         if (_link.Memory is not { } memory)
-            return await MoveAsync(give, take, _raw.Begin(give, take, range)).ConfigureAwait(false);
-        Failure failure = Read(memory, give, take);
+            return await MoveAsync(outgoing, incoming, _raw.Begin(outgoing, incoming, range)).ConfigureAwait(false);
+        Failure failure = Read(memory, outgoing, incoming);
         await ConfirmAsync(isGood: failure.Text is null, changesPeer: false).ConfigureAwait(false);
         return failure;
     }
 
     /// <summary>
-    /// Takes the peer's snapshot from its memory, while the peer takes this worker's. The receipts have the numbers of the snapshots
+    /// Reads the peer's snapshot from shared memory, while the peer reads this worker's. The receipts have the numbers of the snapshots
     /// instead of checksums.
     /// </summary>
-    private Failure Read(IPeerMemory memory, Snapshot? give, IncomingPayload? take)
+    private Failure Read(IPeerMemory memory, Snapshot? outgoing, IncomingPayload? incoming)
     {
         ulong wanted = _link.Theirs.Sequence;
-        (_give, _take) = (give, take);
-        WriteUInt64LittleEndian(Given.Span, give?.Sequence ?? 0);
-        WriteUInt64LittleEndian(Taken.Span, wanted);
-        if (take is null)
+        (_outgoing, _incoming) = (outgoing, incoming);
+        WriteUInt64LittleEndian(SentChecksum.Span, outgoing?.Sequence ?? 0);
+        WriteUInt64LittleEndian(ReceivedChecksum.Span, wanted);
+        if (incoming is null)
             return default;
 
         if (memory.Snapshot(wanted) is { } theirs)
         {
             _link.Watchdog.Stop();
-            take.Read(theirs);
+            incoming.Read(theirs);
             _link.Watchdog.Restart();
         }
 
-        return Judge(take, memory.IsIntact(wanted));
+        return Validate(incoming, memory.IsIntact(wanted));
     }
 
     /// <summary>
-    /// Tells the peer whether its payload has arrived, and returns whether this worker's has. A side without the other's receipt does
-    /// not apply what it has taken, but the other one may: nobody can exclude that.
+    /// Tells the peer whether its payload has arrived, and returns whether this worker's has. A side without the other's receipt does not
+    /// commit, but the other side may: no protocol can rule that out.
     /// </summary>
-    /// <param name="isGood">Whether this worker can use what it has taken.</param>
+    /// <param name="isGood">Whether this worker can use the received payload.</param>
     /// <param name="changesPeer">Whether a model depends on the receipts, so that a missing one is reported.</param>
-    /// <exception cref="TransportException">The receipt has not come, or was damaged, so that nobody knows.</exception>
+    /// <exception cref="TransportException">The receipt is missing or damaged, so the peer's outcome is unknown.</exception>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<bool> ConfirmAsync(bool isGood, bool changesPeer = true)
     {
-        // Each side repeats the checksum of what it has taken, or the complement if it cannot use that.
-        ulong taken = ReadUInt64LittleEndian(Taken.Span);
-        WriteUInt64LittleEndian(MyReceipt.Span, isGood ? taken : ~taken);
-        Memory<byte> send = _take is null ? default : MyReceipt, receive = _give is null ? default : TheirReceipt;
+        // Each side repeats the checksum of the received payload, or its complement if the payload is unusable.
+        ulong received = ReadUInt64LittleEndian(ReceivedChecksum.Span);
+        WriteUInt64LittleEndian(MyReceipt.Span, isGood ? received : ~received);
+        Memory<byte> send = _incoming is null ? default : MyReceipt, receive = _outgoing is null ? default : TheirReceipt;
         try
         {
             while (!send.IsEmpty || !receive.IsEmpty)
@@ -147,10 +150,10 @@ internal sealed class PayloadTransfer
                 (send, receive) = (send[moved.Sent..], receive[moved.Received..]);
             }
 
-            ulong given = ReadUInt64LittleEndian(Given.Span), receipt = ReadUInt64LittleEndian(TheirReceipt.Span);
-            if (_give is not null && receipt != given && receipt != ~given)
+            ulong sent = ReadUInt64LittleEndian(SentChecksum.Span), receipt = ReadUInt64LittleEndian(TheirReceipt.Span);
+            if (_outgoing is not null && receipt != sent && receipt != ~sent)
                 throw new TransportException(new(FailureKind.Checksum, $"{_link.PeerName} sent a receipt that was damaged in transit"));
-            return _give is null || receipt == given;
+            return _outgoing is null || receipt == sent;
         }
         catch (TransportException e) when (changesPeer && isGood && send.IsEmpty)
         {
@@ -159,9 +162,9 @@ internal sealed class PayloadTransfer
         }
     }
 
-    private void Begin(IPayload? give, IncomingPayload? take, ICodec codec)
+    private void Begin(IPayload? outgoing, IncomingPayload? incoming, ICodec codec)
     {
-        (_give, _take, _codec, _tail, _hasSentAll) = (give, take, codec, 0, give is null);
+        (_outgoing, _incoming, _codec, _trailerOffset, _hasSentAll) = (outgoing, incoming, codec, 0, outgoing is null);
         _received.Reset();
         _sent.Reset();
         _next = NextToSend();
@@ -180,17 +183,18 @@ internal sealed class PayloadTransfer
         }
 
         _hasSentAll = true;
-        WriteUInt64LittleEndian(Given.Span, _sent.Value);
-        return Given;
+        WriteUInt64LittleEndian(SentChecksum.Span, _sent.Value);
+        return SentChecksum;
     }
 
-    private Memory<byte> NextToReceive() => _take is null ? default : _codec.Input is { IsEmpty: false } next ? next : Taken[_tail..];
+    private Memory<byte> NextToReceive() =>
+        _incoming is null ? default : _codec.Input is { IsEmpty: false } next ? next : ReceivedChecksum[_trailerOffset..];
 
     private void Arrived(int count)
     {
         if (_codec.Input is not { IsEmpty: false } chunk)
         {
-            _tail += count;
+            _trailerOffset += count;
             return;
         }
 
@@ -200,10 +204,10 @@ internal sealed class PayloadTransfer
         _codec.Decode(count);
     }
 
-    private bool IsIntact() => _received.Value == ReadUInt64LittleEndian(Taken.Span);
+    private bool IsIntact() => _received.Value == ReadUInt64LittleEndian(ReceivedChecksum.Span);
 
-    private Failure Judge(IncomingPayload taken, bool isIntact) =>
+    private Failure Validate(IncomingPayload received, bool isIntact) =>
         !isIntact ? new(FailureKind.Checksum, $"{_link.PeerName} sent something that was damaged in transit")
-        : !taken.IsFinite ? new(FailureKind.NotFinite, $"{_link.PeerName} sent parameters with a NaN or an infinity")
+        : !received.IsFinite ? new(FailureKind.NotFinite, $"{_link.PeerName} sent parameters with a NaN or an infinity")
         : default;
 }

@@ -69,8 +69,8 @@ internal struct ReusingMethodBuilder<TResult>
     }
 
     /// <summary>
-    /// If a method ends just while its caller begins to wait, <see cref="ManualResetValueTaskSourceCore{TResult}"/> would continue that on
-    /// the thread pool, which the user's program may keep busy.
+    /// If a method ends just while its caller begins to wait, <see cref="ManualResetValueTaskSourceCore{TResult}"/> would run the
+    /// continuation on the thread pool, which the user's program may keep busy.
     /// </summary>
     private abstract class Frame : InlineSignal, IValueTaskSource<TResult>
     {
@@ -87,7 +87,7 @@ internal struct ReusingMethodBuilder<TResult>
         }
 
         public ValueTaskSourceStatus GetStatus(short token) =>
-            !HasEnded ? ValueTaskSourceStatus.Pending
+            !IsSet ? ValueTaskSourceStatus.Pending
             : _end.Failure is null ? ValueTaskSourceStatus.Succeeded
             : ValueTaskSourceStatus.Faulted;
 
@@ -95,7 +95,7 @@ internal struct ReusingMethodBuilder<TResult>
         {
             (TResult? result, Exception? failure) = _end;
             _end = default;
-            TakeEnd();
+            TryReset();
             Return();
             if (failure is not null)
                 ExceptionDispatchInfo.Throw(failure);

@@ -5,35 +5,35 @@ using Dpwa.Protocol;
 
 namespace Dpwa.Rpc;
 
-/// <summary>The answer of a peer to a question, or why there is none.</summary>
-/// <param name="Failure">Why there is no answer; no text if there is one.</param>
-/// <param name="Header">The header of the answer.</param>
+/// <summary>The response of a peer to a request, or the failure.</summary>
+/// <param name="Failure">The failure; without a text on success.</param>
+/// <param name="Header">The header of the response.</param>
 /// <param name="Body">The body, leased and checked; null if there is none.</param>
 internal readonly record struct Response(Failure Failure, MessageHeader Header = default, IncomingPayload? Body = null)
 {
     public bool IsSuccess => Failure.Text is null;
 
-    /// <summary>The exception of the system behind the failure, if any.</summary>
+    /// <summary>The underlying exception, if any.</summary>
     public Exception? Cause { get; init; }
 }
 
-/// <summary>Asks peers for what they answer with a body: a model, a layout, or the state of the final merge.</summary>
+/// <summary>Sends the requests whose response has a body: a model, a layout, or the state of the final merge.</summary>
 internal sealed class RpcClient(RpcEndpoint worker)
 {
     private const long MaxText = 4 * 1024;
 
     private readonly ReceiveBuffers _buffers = new();
 
-    /// <summary>Asks a peer. The caller disposes the body.</summary>
+    /// <summary>Sends a request. The caller disposes the body.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<Response> AskAsync(PeerRecord peer, MessageHeader question)
+    public async ValueTask<Response> AskAsync(PeerRecord peer, MessageHeader request)
     {
-        using ResponseLease answer = await worker.Connections.AskAsync(peer, question).ConfigureAwait(false);
-        if (answer.Failure.Text is not null)
-            return new(answer.Failure) { Cause = answer.Cause };
-        Link link = answer.Link!;
+        using ResponseLease response = await worker.Connections.AskAsync(peer, request).ConfigureAwait(false);
+        if (response.Failure.Text is not null)
+            return new(response.Failure) { Cause = response.Cause };
+        Link link = response.Link!;
         MessageHeader header = link.Theirs;
-        if (Check(question, header, link) is { Text: not null } fault)
+        if (Check(request, header, link) is { Text: not null } fault)
         {
             link.Abort();
             return new(fault);
@@ -41,14 +41,14 @@ internal sealed class RpcClient(RpcEndpoint worker)
 
         bool isModel = header.Type == MessageType.Snapshot;
         IncomingPayload body = isModel
-            ? _buffers.Rent(worker.Layout!, worker.Layout!.Range(question.WithOptimizerState))
+            ? _buffers.Rent(worker.Layout!, worker.Layout!.Range(request.WithOptimizerState))
             : ReceiveBuffers.Small((long)header.BodyLength);
         Failure failure;
         try
         {
             failure = isModel
-                ? await link.Transfer.CopyAsync(give: null, body, body.Range).ConfigureAwait(false)
-                : await link.Transfer.MoveAsync(give: null, body).ConfigureAwait(false);
+                ? await link.Transfer.CopyAsync(outgoing: null, body, body.Range).ConfigureAwait(false)
+                : await link.Transfer.MoveAsync(outgoing: null, body).ConfigureAwait(false);
         }
         catch (TransportException e)
         {
@@ -61,26 +61,26 @@ internal sealed class RpcClient(RpcEndpoint worker)
         return new(failure);
     }
 
-    /// <summary>Returns a failure if the body of an answer must not be received.</summary>
-    private Failure Check(in MessageHeader question, in MessageHeader answer, Link link)
+    /// <summary>Returns a failure if the body of a response must not be received.</summary>
+    private Failure Check(in MessageHeader request, in MessageHeader response, Link link)
     {
-        if (answer.Type == MessageType.Snapshot && answer.Fingerprint != worker.Layout!.Fingerprint)
+        if (response.Type == MessageType.Snapshot && response.Fingerprint != worker.Layout!.Fingerprint)
             return new(FailureKind.OtherModel, $"{link.PeerName} sent the parameters of another model");
-        if (answer.Type == MessageType.Snapshot && question.Wanted != 0 && question.Wanted != answer.Sequence)
+        if (response.Type == MessageType.Snapshot && request.Wanted != 0 && request.Wanted != response.Sequence)
             return new(FailureKind.Protocol, $"{link.PeerName} sent other parameters than requested");
-        long longest = answer.Type switch
+        long maxLength = response.Type switch
         {
-            MessageType.Snapshot => worker.Layout!.Range(question.WithOptimizerState).Length,
+            MessageType.Snapshot => worker.Layout!.Range(request.WithOptimizerState).Length,
             MessageType.Layout => 4L * worker.Layout!.EncodedLength + 64 * 1024,
             MessageType.Status => NodeStatus.MaxBytes(worker.Options.Nodes.Count),
             MessageType.MergeState => 2L * sizeof(ulong) * worker.Peers.MemberCount,
             _ => MaxText,
         };
-        bool fits = answer.Type == MessageType.Snapshot
-            ? answer.BodyLength == (ulong)longest
-            : answer.BodyLength > 0 && answer.BodyLength <= (ulong)longest;
+        bool fits = response.Type == MessageType.Snapshot
+            ? response.BodyLength == (ulong)maxLength
+            : response.BodyLength > 0 && response.BodyLength <= (ulong)maxLength;
         return fits
             ? default
-            : new(FailureKind.Protocol, $"{link.PeerName} announced a body of {answer.BodyLength:N0} bytes; expected {longest:N0}");
+            : new(FailureKind.Protocol, $"{link.PeerName} announced a body of {response.BodyLength:N0} bytes; expected {maxLength:N0}");
     }
 }

@@ -102,8 +102,8 @@ internal class RpcEndpoint
     }
 
     /// <summary>
-    /// Waits until the trainer's thread has sent its question. A thread that has the answer, or anything else that continues the
-    /// worker's own work, calls this first: otherwise, the trainer's thread could have to carry out the exchange.
+    /// Waits until the trainer's thread has sent its request. Every thread calls this before it runs a continuation of the worker's own
+    /// exchange. Otherwise, the exchange could continue synchronously on the trainer's thread.
     /// </summary>
     public void WaitUntilDispatched()
     {
@@ -131,7 +131,7 @@ internal class RpcEndpoint
     /// Notes a message: its sender is alive. If two processes use the sender's name or, as the sender says, this worker's, that is
     /// reported once. Returns the sender's record, if it is a peer.
     /// </summary>
-    public PeerRecord? Heard(in MessageHeader message)
+    public PeerRecord? MessageReceived(in MessageHeader message)
     {
         string? duplicate = null;
         PeerRecord? peer;
@@ -139,8 +139,8 @@ internal class RpcEndpoint
         {
             // Tools may have the certificate of a worker, but no incarnation.
             peer = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
-            peer?.Heard(Now, message.Incarnation);
-            peer?.Pace.Reached(message.Round, Now);
+            peer?.MessageReceived(Now, message.Incarnation);
+            peer?.Estimate.Reached(message.Round, Now);
             if (message.HasDuplicateName && message.Receiver == Id)
                 (_toldOfDuplicateName, duplicate) = (Now, Name);
             else if (peer?.Health.HasDuplicateName(Now) is true)
@@ -169,7 +169,7 @@ internal class RpcEndpoint
         Log.OneSidedSwap(NameOf(peer), why);
     }
 
-    /// <summary>Logs an exception that nobody expects, and returns it as a failure.</summary>
+    /// <summary>Logs an unexpected exception, and returns it as a failure.</summary>
     public Failure Unexpected(Exception error)
     {
         Log.InternalError(error);

@@ -1,9 +1,9 @@
 namespace Dpwa.Rpc;
 
-/// <summary>Ends a connection on which the peer does not answer, sends too little, or needs too long for a whole conversation.</summary>
+/// <summary>Ends a connection on which the peer does not answer, sends too little, or needs too long for a whole call.</summary>
 internal sealed class Watchdog : IDisposable
 {
-    /// <summary>The fewest bytes that must move within a timeout.</summary>
+    /// <summary>The minimum number of bytes that must move within a timeout.</summary>
     private const int MinBytes = 64 * 1024;
 
     private readonly IDuplex _duplex;
@@ -27,15 +27,15 @@ internal sealed class Watchdog : IDisposable
     public TimeSpan Allowed => _worker.Now >= _deadline ? _worker.Deadline : _timeout;
 
     /// <summary>Sets a deadline: a peer that sends 64 KiB now and then must not hold this worker for hours.</summary>
-    public void BeginConversation(bool isAsking)
+    public void BeginCall(bool isAsking)
     {
         TimeSpan timeout = TimeoutOf(isAsking);
         _deadline = _worker.Now + _worker.Deadline + timeout - _worker.Options.Timeout;
         Start(timeout);
     }
 
-    /// <summary>After a conversation, the peer may be silent for hours.</summary>
-    public void EndConversation()
+    /// <summary>After a call, the peer may be silent for hours.</summary>
+    public void EndCall()
     {
         _deadline = TimeSpan.MaxValue;
         Stop();
@@ -61,7 +61,7 @@ internal sealed class Watchdog : IDisposable
 
     public void Dispose() => _timer.Dispose();
 
-    /// <summary>The side that asks gives up first, and so knows why.</summary>
+    /// <summary>The caller times out first, so that it reports a timeout and not a closed connection.</summary>
     private TimeSpan TimeoutOf(bool isAsking) => _worker.Options.Timeout * (isAsking ? 1 : 2);
 
     private void Expire()

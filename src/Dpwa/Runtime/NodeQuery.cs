@@ -100,7 +100,7 @@ internal sealed class NodeQuery : INodeQuery
     private async Task<Response> AskAsync(MessageHeader question, CancellationToken ct)
     {
         // Nobody else waits for the worker, so it has all the time for each answer.
-        (_self.IsClosing, _worker.Pace) = (false, default);
+        (_self.IsClosing, _worker.Estimate) = (false, default);
         using CancellationTokenRegistration hangUp = ct.Register(HangUp);
         Response response = await _self.Client.AskAsync(_worker, question).ConfigureAwait(false);
 

@@ -177,7 +177,7 @@ public class ConnectionTests
 
         VirtualDuplex Client(int worker)
         {
-            VirtualHost client = new(mesh.Cluster, worker, mesh.Options.Nodes[worker], life: 0), server = mesh.Cluster.Host(0)!;
+            VirtualHost client = new(mesh.Cluster, worker, mesh.Options.Nodes[worker], incarnation: 0), server = mesh.Cluster.Host(0)!;
             (VirtualDuplex mine, VirtualDuplex theirs) = VirtualDuplex.Pair(client, server);
             server.Run(() => server.Accept!(theirs));
             return mine;

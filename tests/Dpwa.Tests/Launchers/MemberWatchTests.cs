@@ -119,9 +119,9 @@ public sealed class MemberWatchTests : IDisposable
     public async Task Nobody_waits_for_a_list_that_is_not_read_any_more()
     {
         MemberWatch watch = Watch(new("w1", "h", 1), new(), new FixedList(() => throw new IOException("no list")));
-        Assert.False(watch.FirstLook.IsCompleted);
+        Assert.False(watch.FirstRead.IsCompleted);
         await watch.DisposeAsync();
-        await watch.FirstLook.WaitAsync(TestContext.Current.CancellationToken);
+        await watch.FirstRead.WaitAsync(TestContext.Current.CancellationToken);
     }
 
     /// <summary>A name server returns all addresses of a name. localhost has one or two.</summary>

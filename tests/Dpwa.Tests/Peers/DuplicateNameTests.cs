@@ -36,7 +36,7 @@ public class DuplicateNameTests
         for (ulong life = 1; life < 20; life++)
         {
             foreach (ulong heard in (ulong[])[life, life + 1, life, life + 1])
-                peer.Heard(TimeSpan.FromMinutes(2 * life), heard);
+                peer.MessageReceived(TimeSpan.FromMinutes(2 * life), heard);
             Assert.False(peer.Health.HasDuplicateName(TimeSpan.FromMinutes(2 * life)));
         }
     }
@@ -46,7 +46,7 @@ public class DuplicateNameTests
     {
         var peer = new PeerRecord(1);
         for (ulong i = 0; i < 10; i++)
-            peer.Heard(TimeSpan.Zero, 1 + i % 2);
+            peer.MessageReceived(TimeSpan.Zero, 1 + i % 2);
         Assert.True(peer.Health.HasDuplicateName(TimeSpan.FromSeconds(10)));
         Assert.False(peer.Health.HasDuplicateName(TimeSpan.FromSeconds(61)));
     }

@@ -29,9 +29,9 @@ public class LinkEstimateTests
                         pace.TimedOut(bound);
                 }
 
-                Assert.InRange(pace.Answer(bound), bound.TotalSeconds < 1 ? bound : TimeSpan.FromSeconds(1), bound);
+                Assert.InRange(pace.ResponseTimeout(bound), bound.TotalSeconds < 1 ? bound : TimeSpan.FromSeconds(1), bound);
 
                 pace.Answered(time);
-                Assert.InRange(pace.Answer(TimeSpan.MaxValue), time, TimeSpan.MaxValue);
+                Assert.InRange(pace.ResponseTimeout(TimeSpan.MaxValue), time, TimeSpan.MaxValue);
             });
 }

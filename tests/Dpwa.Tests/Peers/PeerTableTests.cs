@@ -36,7 +36,7 @@ public class PeerTableTests
         for (ulong life = 1; life <= 3; life++)
         {
             record.Failed(TimeSpan.Zero, new(FailureKind.Unreachable, "down"), TimeSpan.Zero, table.Random);
-            record.Heard(TimeSpan.Zero, life);
+            record.MessageReceived(TimeSpan.Zero, life);
         }
 
         Assert.Equal((FailureKind.Unreachable, 3L), LastFailure());
@@ -53,8 +53,8 @@ public class PeerTableTests
     {
         long before = GC.GetAllocatedBytesForCurrentThread();
         var record = new PeerRecord(1);
-        record.Heard(TimeSpan.Zero, incarnation: 1);
-        record.Pace.Answered(TimeSpan.Zero);
+        record.MessageReceived(TimeSpan.Zero, incarnation: 1);
+        record.Estimate.Answered(TimeSpan.Zero);
         record.Succeeded(TimeSpan.Zero);
         Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 1, 160);
     }
@@ -93,20 +93,20 @@ public class PeerTableTests
         PeerRecord late = Record(table, "w1");
         for (int i = 0; i < 10; i++)
             late.Failed(TimeSpan.Zero, new(FailureKind.Unreachable, "not started"), TimeSpan.Zero, table.Random);
-        late.Heard(Seconds(1), incarnation: 5);
+        late.MessageReceived(Seconds(1), incarnation: 5);
         Assert.True(late.Health.IsAvailable(Seconds(1)));
         Assert.Equal(1000, late.Health.Score(Seconds(1)));
 
         late.Failed(Seconds(2), TimedOut, Timeout, table.Random);
-        late.Heard(Seconds(2), incarnation: 5);
+        late.MessageReceived(Seconds(2), incarnation: 5);
         Assert.False(late.Health.IsAvailable(Seconds(2)));
 
         // A new incarnation ends the back-off only as often as a failing peer would be retried anyway. Otherwise, a
         // peer could bypass it by claiming a new incarnation with each request.
-        late.Heard(Seconds(2), incarnation: 6);
+        late.MessageReceived(Seconds(2), incarnation: 6);
         Assert.False(late.Health.IsAvailable(Seconds(2)));
         late.Failed(Seconds(31), TimedOut, Timeout, table.Random);
-        late.Heard(Seconds(31), incarnation: 7);
+        late.MessageReceived(Seconds(31), incarnation: 7);
         Assert.True(late.Health.IsAvailable(Seconds(31)));
     }
 

@@ -73,7 +73,7 @@ public class GoldenFrameTests
     private static async Task<byte[]> Sent(MessageHeader header, byte[] body)
     {
         var duplex = new RecordingDuplex(Frames.Of(GoldenFrames.All[0].Header));
-        if (header.Type.IsQuestion() || header.Type == MessageType.Goodbye || header.Reason == RefusalReason.NotAuthenticated)
+        if (header.Type.IsRequest() || header.Type == MessageType.Goodbye || header.Reason == RefusalReason.NotAuthenticated)
         {
             duplex.Post(Frames.Of(header));
             return [.. duplex.Sent];

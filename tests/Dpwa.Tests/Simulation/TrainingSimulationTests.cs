@@ -96,7 +96,7 @@ public sealed class TrainingSimulationTests
         TrainingSimulation simulation = Simulation(new() { Options = Gossip }, models);
         int evaluations = 0;
         Assert.Equal(30, simulation.StepsUntil(() => ++evaluations == 3, every: 10));
-        Assert.Null(simulation.StepsUntil(() => false, every: 10, most: 45));
+        Assert.Null(simulation.StepsUntil(() => false, every: 10, maxSteps: 45));
         Assert.Equal(45, simulation.Steps);
     }
 

@@ -217,7 +217,7 @@ internal static class Snippets
         VirtualTrainer[] trainers = [.. nets.Select(net => new VirtualTrainer(new ModuleParameterSet(net), () => Train(net)))];
         var settings = new TrainingSettings { Options = GossipMethods.Options("ad-psgd"), Stragglers = new(Count: 1, Slowdown: 10) };
         var simulation = new TrainingSimulation(settings, trainers);
-        int? steps = simulation.StepsUntil(() => Accuracy(nets[^1]) >= 0.965, every: 25, most: 2000);
+        int? steps = simulation.StepsUntil(() => Accuracy(nets[^1]) >= 0.965, every: 25, maxSteps: 2000);
         Console.WriteLine($"{steps} steps, {simulation.Time.TotalSeconds} s");
     }
 

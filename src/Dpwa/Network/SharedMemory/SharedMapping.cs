@@ -7,8 +7,8 @@ namespace Dpwa.Network.SharedMemory;
 
 /// <summary>
 /// A shared file that is mapped into this process. Its first page has the random number that identifies the file, and the number of
-/// each snapshot: 0 while it is written. The snapshots follow, each from the start of a page. It ends when nobody refers to it
-/// or its snapshots any more, or with <see cref="Dispose"/>, which is only for when nobody uses them.
+/// each snapshot: 0 while it is written. The snapshots follow, each from the start of a page. The garbage collector unmaps it. Call
+/// <see cref="Dispose"/> only if no snapshot is in use.
 /// </summary>
 internal sealed unsafe class SharedMapping : IDisposable
 {

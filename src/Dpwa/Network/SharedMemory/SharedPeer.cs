@@ -24,7 +24,7 @@ internal sealed class SharedPeer : IPeerMemory
     /// <summary>Opens a peer's memory. Returns null if that is not possible.</summary>
     /// <param name="bytes">The encoded ticket; untrusted.</param>
     /// <param name="layout">The layout of the model, which the peer shares.</param>
-    /// <param name="problem">Why it is not possible.</param>
+    /// <param name="problem">The reason of a failure.</param>
     [SupportedOSPlatform("linux")]
     public static SharedPeer? TryOpen(ReadOnlySpan<byte> bytes, ParameterLayout layout, out string problem)
     {

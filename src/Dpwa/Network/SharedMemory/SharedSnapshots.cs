@@ -8,9 +8,9 @@ using Microsoft.Win32.SafeHandles;
 namespace Dpwa.Network.SharedMemory;
 
 /// <summary>
-/// A worker's snapshots in memory that other processes of the same user on this host can read. Who may read which snapshot is agreed
-/// on the connection, and the worker keeps it until the peer has confirmed. Only a peer that was paused until this worker has given
-/// up can read what is being overwritten. It notices, because the number of the snapshot has changed (a seqlock).
+/// A worker's snapshots in memory that other processes of the same user on this host can read. The two agree on a snapshot over their
+/// connection, and the worker keeps it leased until the peer has confirmed. Only a peer that was paused until this worker has timed out
+/// can read a snapshot while it is overwritten. It notices, because the number of the snapshot has changed (a seqlock).
 /// </summary>
 [SupportedOSPlatform("linux")]
 internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
@@ -50,7 +50,7 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
 
     /// <summary>Creates the memory. Returns null if the system does not provide it.</summary>
     /// <param name="layout">The layout of the model.</param>
-    /// <param name="problem">Why the system does not provide it.</param>
+    /// <param name="problem">The reason of a failure.</param>
     public static SharedSnapshots? TryCreate(ParameterLayout layout, out string problem)
     {
         problem = "";
@@ -90,13 +90,13 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
         Volatile.Write(ref _mapping.Sequence(index), 0);
 
         // A reader that sees any of the new values must also see the 0. Processors may reorder two writes: ARM all of them, x64
-        // those past the caches. This prevents both, which Volatile.WriteBarrier would not do on x64.
+        // non-temporal ones. This prevents both, which Volatile.WriteBarrier would not do on x64.
         Interlocked.MemoryBarrier();
     }
 
     /// <inheritdoc/>
     public void EndWrite(int index, ulong sequence) =>
-        // A volatile write comes after all values, on ARM too. The writer has already waited for those past the caches.
+        // A volatile write comes after all values, on ARM too. The writer has already fenced its non-temporal stores.
         Volatile.Write(ref _mapping.Sequence(index), sequence);
 
     /// <summary>
