@@ -12,8 +12,7 @@ internal sealed class DecisionEvents
     /// </summary>
     private static readonly TimeSpan Debounce = TimeSpan.FromSeconds(30);
 
-    // For each worker, the reported decisions that have not ended, and when each was last seen.
-    private readonly Dictionary<string, (ulong Incarnation, Dictionary<Decision, DateTimeOffset> Seen)> _workers = [];
+    private readonly Dictionary<string, Reported> _workers = [];
 
     public IReadOnlyList<ClusterEvent> Next(ClusterView view)
     {
@@ -56,7 +55,11 @@ internal sealed class DecisionEvents
     private Dictionary<Decision, DateTimeOffset> SeenOf(NodeView node)
     {
         (string name, ulong incarnation) = (node.Node.Name, node.Status!.Incarnation);
-        if (!_workers.ContainsKey(name) || _workers[name].Incarnation != incarnation) _workers[name] = (incarnation, []);
-        return _workers[name].Seen;
+        if (!_workers.TryGetValue(name, out Reported? reported) || reported.Incarnation != incarnation)
+            _workers[name] = reported = new(incarnation, []);
+        return reported.Seen;
     }
+
+    /// <summary>The reported decisions of a worker that have not ended, and when each was last seen.</summary>
+    private sealed record Reported(ulong Incarnation, Dictionary<Decision, DateTimeOffset> Seen);
 }

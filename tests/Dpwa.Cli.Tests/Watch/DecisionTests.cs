@@ -1,3 +1,4 @@
+using Dpwa.Cli.Commands;
 using Dpwa.Cli.Watch;
 using static Dpwa.Cli.Watch.ClusterEventKind;
 
@@ -38,6 +39,32 @@ public sealed class DecisionTests : IDisposable
                 ("w4", false, "w4 takes smaller batches of 8 to keep up with faster peers"),
             ],
             await ShownAsync());
+    }
+
+    [Fact]
+    public async Task Status_names_each_topic_once_and_gives_advice_for_warnings()
+    {
+        Decide(new() { RejectedPeers = ["w3"], IsNonIid = true, WaitsForExchanges = true }, 0);
+        ClusterView view = await _cluster.AskAsync();
+        TextWriter console = Console.Out;
+        using var output = new StringWriter();
+        Console.SetOut(output);
+        try
+        {
+            StatusCommand.Print(view);
+        }
+        finally
+        {
+            Console.SetOut(console);
+        }
+
+        Assert.Equal(
+            [
+                "outlier   w1 rejects the model of w3 as an outlier. Check its data and its learning rate.",
+                "non-IID   w1 sees signs of non-IID data.",
+                "          w1 waits for short exchanges.",
+            ],
+            output.ToString().Split('\n')[6..9].Select(line => line.TrimEnd()));
     }
 
     [Fact]
