@@ -47,7 +47,8 @@ internal sealed class DecisionLog(Worker worker)
         (WorkerPolicies policies, long round) = (worker.Policies!, worker.Round);
         bool isNonIid = policies.NonIid.IsNonIid, waits = policies.Wait.NextWait(isNonIid) is not null;
         if (_nonIid.Changes(isNonIid, round))
-            Log.DataDistribution(isNonIid ? "non-IID: each worker's steps pull its model another way" : "IID again");
+            Log.DataDistribution(
+                isNonIid ? "the data seem to be non-IID: each worker's steps go another way" : "non-IID data are no longer evident");
         if (_waits.Changes(waits, round))
             worker.Log.Switched(_waits.Verb, "waiting for short exchanges", "wait_for_exchange");
         if (_optimizerState.Changes(_averagesOptimizerState, round))
@@ -139,10 +140,15 @@ internal sealed class DecisionLog(Worker worker)
             Log.Sometimes("own outlier")?.OwnModelIsRejected(_timesRejected);
         if (isRejected)
             DpwaMeter.OutlierRejected(worker.Name);
-        if (isNews && isRejected)
-            Log.Sometimes("rejected", worker.NameOf(theirs.Sender))?.PeerRejected(WhyNotApplied(theirs, result));
-        else if (isNews)
-            Log.Sometimes("accepted", worker.NameOf(theirs.Sender))?.PeerAccepted(worker.NameOf(theirs.Sender));
+        if (!isNews)
+            return;
+        string name = worker.NameOf(theirs.Sender);
+        if (isRejected)
+            Log.Sometimes("rejected", name)?.PeerRejected(WhyNotApplied(theirs, result));
+        else if (result.Outcome == CommitOutcome.Tolerated)
+            Log.Sometimes("tolerated", name)?.OutlierTolerated(name, Times(result.TimesUsual));
+        else
+            Log.Sometimes("accepted", name)?.PeerAccepted(name);
     }
 
     /// <summary>The logged state of a decision. One that keeps changing is logged more and more rarely.</summary>

@@ -277,12 +277,12 @@ internal sealed class FinalMerge(Worker worker)
         if (worker.Record(peer.Id) is not { Left: false } record)
             return new(new(FailureKind.Leaving, "the peer has shut down"));
         TimeSpan left = _trainersUntil > worker.Now ? _trainersUntil - worker.Now : TimeSpan.Zero;
-        MessageHeader question = worker.Message(MessageType.MergeRequest, peer.Id) with
+        MessageHeader request = worker.Message(MessageType.MergeRequest, peer.Id) with
         {
             Sequence = Number,
             Flags = (uint)left.TotalMilliseconds,
         };
-        Response response = await worker.Client.AskAsync(record, question).ConfigureAwait(false);
+        Response response = await worker.Client.AskAsync(record, request).ConfigureAwait(false);
         if (response.IsSuccess)
             peer.Answered(response);
         else
@@ -302,8 +302,8 @@ internal sealed class FinalMerge(Worker worker)
             return true;
         if (worker.Record(peer.Id) is not { Left: false } record)
             return false;
-        MessageHeader question = worker.Message(MessageType.Fetch, peer.Id) with { Sequence = peer.Sequence };
-        Response response = await worker.Client.AskAsync(record, question).ConfigureAwait(false);
+        MessageHeader request = worker.Message(MessageType.Fetch, peer.Id) with { Sequence = peer.Sequence };
+        Response response = await worker.Client.AskAsync(record, request).ConfigureAwait(false);
         if (!response.IsSuccess)
         {
             // A peer that is not ready has published its next mean meanwhile.

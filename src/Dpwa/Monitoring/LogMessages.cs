@@ -231,8 +231,8 @@ internal static partial class LogMessages
             + "new training instead, as in a sweep, end each one with FinalMerge, or give each its own 'cluster'")]
     public static partial void Rejoined(this ILogger logger, string peer, double steps);
 
-    [LoggerMessage(107, LogLevel.Information, "the data seem to be {Distribution}")]
-    public static partial void DataDistribution(this ILogger logger, string distribution);
+    [LoggerMessage(107, LogLevel.Information, "{Finding}")]
+    public static partial void DataDistribution(this ILogger logger, string finding);
 
     [LoggerMessage(108, LogLevel.Information, "{Change} {What} ('policies: {{{Key}: off}}' prevents it)")]
     public static partial void SwitchedForModel(this ILogger logger, string change, string what, string key);
@@ -279,4 +279,11 @@ internal static partial class LogMessages
         "peers have rejected this worker's model {Count} times in a row, so its steps are lost: its training has diverged and does not "
             + "recover. Restart this worker, which then continues from the model of a peer")]
     public static partial void OwnModelIsRejected(this ILogger logger, int count);
+
+    [LoggerMessage(
+        116,
+        LogLevel.Warning,
+        "the model of {Peer} stays {HowFar} further away than usual, so that is taken as normal, and it is averaged again. If its training "
+            + "diverges, stop it now")]
+    public static partial void OutlierTolerated(this ILogger logger, string peer, string howFar);
 }

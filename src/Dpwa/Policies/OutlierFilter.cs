@@ -7,6 +7,9 @@ namespace Dpwa.Policies;
 internal enum Verdict
 {
     Accept,
+
+    /// <summary>The peer is still an outlier, but its rejection has ended.</summary>
+    Tolerate,
     PeerIsOutlier,
     OwnIsOutlier,
 }
@@ -84,7 +87,7 @@ internal sealed class OutlierFilter
     }
 
     /// <summary>
-    /// Judges a model that is about to be averaged. Both verdicts but <see cref="Verdict.PeerIsOutlier"/> let that happen.
+    /// Judges a model that is about to be averaged. All verdicts but <see cref="Verdict.PeerIsOutlier"/> let that happen.
     /// </summary>
     public Verdict Judge(in ModelDistance distance, in Encounter encounter)
     {
@@ -110,7 +113,7 @@ internal sealed class OutlierFilter
         if (isFar && !isLarger && ++_asOutlier <= MaxRejections)
             return Verdict.OwnIsOutlier;
         Remember(distance.Squared);
-        return Verdict.Accept;
+        return rejections >= MaxRejections ? Verdict.Tolerate : Verdict.Accept;
     }
 
     /// <summary>

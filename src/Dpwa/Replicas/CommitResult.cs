@@ -8,6 +8,9 @@ internal enum CommitOutcome
     /// <summary>Applied, but it is this worker's own model that is the outlier. In the final merge, the peer's has replaced it.</summary>
     AppliedToOutlier,
 
+    /// <summary>Applied, although the peer's model is an outlier, because its rejection has ended.</summary>
+    Tolerated,
+
     /// <summary>The peer's model is an outlier.</summary>
     Rejected,
 
@@ -23,7 +26,7 @@ internal enum CommitOutcome
 /// <param name="TimesUsual">For an outlier, how many times larger than usual the distance is.</param>
 internal readonly record struct CommitResult(CommitOutcome Outcome, double TimesUsual = 0)
 {
-    public bool IsApplied => Outcome is CommitOutcome.Applied or CommitOutcome.AppliedToOutlier;
+    public bool IsApplied => Outcome is CommitOutcome.Applied or CommitOutcome.AppliedToOutlier or CommitOutcome.Tolerated;
 }
 
 /// <summary>The result of <see cref="Replica.Sync"/>.</summary>

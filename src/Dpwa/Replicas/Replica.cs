@@ -175,11 +175,14 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             ExchangeAction.Merge when filter.CanJudge && plan.Factor > 0 => filter.JudgeFinal(average.Measure(), encounter),
             _ => Verdict.Accept,
         };
-        return verdict == Verdict.Accept
-            ? new(CommitOutcome.Applied)
-            : new(
-                verdict == Verdict.PeerIsOutlier ? CommitOutcome.Rejected : CommitOutcome.AppliedToOutlier,
-                filter.TimesUsual(average.SquaredDistance));
+        CommitOutcome outcome = verdict switch
+        {
+            Verdict.Accept => CommitOutcome.Applied,
+            Verdict.Tolerate => CommitOutcome.Tolerated,
+            Verdict.OwnIsOutlier => CommitOutcome.AppliedToOutlier,
+            _ => CommitOutcome.Rejected,
+        };
+        return new(outcome, verdict == Verdict.Accept ? 0 : filter.TimesUsual(average.SquaredDistance));
     }
 
     private CommitResult Apply(in ExchangePlan plan, in MessageHeader theirs, Snapshot own, Snapshot? next, CommitResult result)

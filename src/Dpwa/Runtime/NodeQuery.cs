@@ -49,12 +49,12 @@ internal sealed class NodeQuery : INodeQuery
     /// <inheritdoc/>
     public async Task<NodeStatus> AskAsync(bool withSketch, CancellationToken ct = default)
     {
-        MessageHeader question = _self.Message(MessageType.StatusRequest, _worker.Id) with
+        MessageHeader request = _self.Message(MessageType.StatusRequest, _worker.Id) with
         {
             Sequence = _after,
             Flags = withSketch ? MessageHeader.WithSketch : 0,
         };
-        Response response = await AskAsync(question, ct).ConfigureAwait(false);
+        Response response = await AskAsync(request, ct).ConfigureAwait(false);
         using IPayload body = response.Body!;
         if (NodeStatus.TryDecode(body.Segment(0).Span) is not { } status)
             throw new TransportException(new(FailureKind.Protocol, $"{_node} sent an invalid status"));
@@ -97,12 +97,12 @@ internal sealed class NodeQuery : INodeQuery
     }
 
     [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
-    private async Task<Response> AskAsync(MessageHeader question, CancellationToken ct)
+    private async Task<Response> AskAsync(MessageHeader request, CancellationToken ct)
     {
         // Nobody else waits for the worker, so it has all the time for each answer.
         (_self.IsClosing, _worker.Estimate) = (false, default);
         using CancellationTokenRegistration hangUp = ct.Register(HangUp);
-        Response response = await _self.Client.AskAsync(_worker, question).ConfigureAwait(false);
+        Response response = await _self.Client.AskAsync(_worker, request).ConfigureAwait(false);
 
         // The answer comes on the thread of the connection, which the caller must not use.
         await Task.Yield();

@@ -174,11 +174,11 @@ internal sealed class WorkerRuntime
     /// Before and after the training there is no sketch: the distance between a model in training and a mean of the final merge says
     /// nothing about either.
     /// </summary>
-    private byte[] StatusFor(MessageHeader question)
+    private byte[] StatusFor(MessageHeader request)
     {
-        NodeStatus status = Status(after: question.Sequence);
+        NodeStatus status = Status(after: request.Sequence);
         Snapshot? snapshot = null;
-        if (question.Flags == MessageHeader.WithSketch && Phase == WorkerPhase.Training)
+        if (request.Flags == MessageHeader.WithSketch && Phase == WorkerPhase.Training)
         {
             lock (Worker.Gate)
                 snapshot = Worker.Newest?.Lease();

@@ -142,10 +142,11 @@ public class OutlierTests
         training.Train(100);
         float[] offset = [.. training[1].Weights.Select(weight => 0.6f * weight)];
         training.Train(100, worker => worker.Weights = worker.Index == 0 ? worker.Weights : Away(worker));
-        Assert.NotEmpty(training.Said(Rejected));
+        Assert.Single(training.Said(Rejected));
+        Assert.Single(training.Said("is taken as normal"));
         Assert.Equal(0, training[0].Count(UpdateOutcome.Rejected, from: 160));
 
-        float[] Away(Trainee worker) => [.. training[0].Weights.Zip(offset, (weight, more) => weight + (worker.Step < 150 ? 2 : 1) * more)];
+        float[] Away(Trainee worker) => [.. training[0].Weights.Zip(offset, (weight, more) => weight + more)];
     }
 
     /// <summary>Otherwise, one half would come over to the other, and lose what it has learned.</summary>

@@ -17,7 +17,7 @@ public class OutlierFilterTests
         {
             Verdict[] verdicts = [.. Enumerable.Range(0, 53).Select(_ => filter.Judge(Between(Own, Far), Peer))];
             Assert.Equal(OutlierFilter.MaxRejections, verdicts.TakeWhile(verdict => verdict == Verdict.PeerIsOutlier).Count());
-            Assert.All(verdicts[OutlierFilter.MaxRejections..], verdict => Assert.Equal(Verdict.Accept, verdict));
+            Assert.All(verdicts[OutlierFilter.MaxRejections..], verdict => Assert.Equal(Verdict.Tolerate, verdict));
             Assert.Equal(Verdict.Accept, filter.Judge(Between(Own, Own), Peer));
         }
     }
