@@ -12,6 +12,7 @@ internal sealed class PeerTable
     private static readonly PeerRecord Unknown = new(0);
 
     private readonly Dictionary<ulong, PeerRecord> _records = [];
+    private readonly List<TimeSpan> _steps = [];
     private readonly ulong _self;
     private readonly PeerChoice _choice;
     private Membership _members;
@@ -151,9 +152,19 @@ internal sealed class PeerTable
     /// <summary>The ids of all peers.</summary>
     public IEnumerable<ulong> Ids => _members.Ids.Where((_, index) => index != Self);
 
-    /// <summary>The step durations of the peers that are training.</summary>
-    public IEnumerable<TimeSpan> Steps =>
-        _records.Values.Where(record => !record.Left).Select(record => record.Estimate.Step).OfType<TimeSpan>();
+    /// <summary>Returns the median duration of the steps of the peers that are training; null if none is known.</summary>
+    public TimeSpan? MedianStep()
+    {
+        _steps.Clear();
+        foreach (PeerRecord record in _records.Values)
+        {
+            if (record is { Left: false, Estimate.Step: { } step })
+                _steps.Add(step);
+        }
+
+        _steps.Sort();
+        return _steps.Count == 0 ? null : _steps[_steps.Count / 2];
+    }
 
     /// <summary>The ids of the peers whose models are rejected as outliers.</summary>
     public IEnumerable<ulong> Rejected => _records.Values.Where(record => record is { IsRejected: true, Left: false }).Select(r => r.Id);

@@ -42,16 +42,15 @@ internal sealed class BatchSizer(bool isOn)
 
     /// <summary>Returns the size of the next batch, at most <paramref name="usual"/>. That of equal workers does not change.</summary>
     /// <param name="usual">The size that the program would use.</param>
-    /// <param name="peers">The durations of the peers' steps; empty if the data are IID, where small batches would only add noise.</param>
-    public int Next(int usual, IEnumerable<TimeSpan> peers)
+    /// <param name="peerStep">The median duration of the peers' steps; null if the data are IID, where small batches would only add noise.</param>
+    public int Next(int usual, TimeSpan? peerStep)
     {
         // Otherwise, workers that have all become faster again would go on with the batches that fit each other.
         const double reserve = 1.1, nearlyEqual = 0.8;
-        TimeSpan[] steps = [.. peers.Order()];
         _usual = usual;
-        if (!isOn || _pause > 0 || steps.Length == 0 || _usualStep == TimeSpan.Zero)
+        if (!isOn || _pause > 0 || peerStep is null || _usualStep == TimeSpan.Zero)
             return _batch = usual;
-        double size = Math.Max(reserve * (steps[steps.Length / 2] / _perSample), MinThroughput * usual * (_smallStep / _usualStep));
+        double size = Math.Max(reserve * (peerStep.Value / _perSample), MinThroughput * usual * (_smallStep / _usualStep));
 
         // BatchNorm cannot use a single sample.
         return _batch = size > nearlyEqual * usual ? usual : Math.Max(Math.Min(usual, 2), (int)Math.Round(size));

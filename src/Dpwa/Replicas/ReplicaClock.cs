@@ -46,7 +46,8 @@ internal sealed class ReplicaClock(ulong incarnation)
             ExchangeAction.Donate => now with { Lineage = Joined(own.Lineage, theirs) },
             ExchangeAction.Average => now with
             {
-                Clock = now.Clock + a * (peer.Clock - own.Clock),
+                // Other exchanges may have lowered the clock since this one began.
+                Clock = Math.Max(0, now.Clock + a * (peer.Clock - own.Clock)),
                 Work = Math.Max(0, now.Work + (float)a * (peer.Work - own.Work)),
                 Lineage = Joined(Later(own.Lineage, peer.Lineage), theirs),
                 Loads = peer.IsLoadedAfter(now) ? peer.Loads : now.Loads,

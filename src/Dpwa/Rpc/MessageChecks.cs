@@ -49,6 +49,8 @@ internal static class MessageChecks
             return OfRefusal(link, RefusalReason.OtherNode);
         if (link.Theirs.Type == MessageType.Accepted && link.Theirs.Fingerprint != request.Fingerprint)
             return OfRefusal(link, RefusalReason.OtherModel);
+        if (link.Theirs.Type is MessageType.Accepted or MessageType.Snapshot && request.Lineage.IsApartFrom(link.Theirs.Lineage))
+            return new(FailureKind.Protocol, $"{link.PeerName} answered with the model of another training");
         return link.Theirs.Request == request.Request && link.Theirs.Type.Answers(request.Type)
             ? default
             : new(FailureKind.Protocol, $"{link.PeerName} sent an unexpected answer");

@@ -190,7 +190,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
     public int BatchSize(int usual)
     {
         lock (worker.Gate)
-            return worker.Policies?.Batches.Next(usual, worker.Policies.NonIid.PeerSeesBias ? worker.Peers.Steps : []) ?? usual;
+            return worker.Policies?.Batches.Next(usual, worker.Policies.NonIid.PeerSeesBias ? worker.Peers.MedianStep() : null) ?? usual;
     }
 
     /// <summary>Frees the snapshots.</summary>

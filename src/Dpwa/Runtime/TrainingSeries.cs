@@ -10,20 +10,20 @@ namespace Dpwa.Runtime;
 /// </summary>
 internal sealed class TrainingSeries
 {
-    /// <summary>For each worker that has trained, the lineage of its next connection. The default joins any training.</summary>
-    private readonly ConcurrentDictionary<(string Cluster, string Worker), Lineage> _next = new();
+    /// <summary>For each worker that has trained, the lineage of its next connection, and whether that rejoins a training.</summary>
+    private readonly ConcurrentDictionary<(string Cluster, string Worker), (Lineage, bool)> _next = new();
 
     public static TrainingSeries OfThisProcess { get; } = new();
 
-    /// <summary>Returns the lineage with which a new connection begins; null if it is the worker's first.</summary>
-    public Lineage? Next(DpwaOptions options, DpwaNode self) => _next.TryGetValue(Key(options, self), out Lineage next) ? next : null;
+    /// <summary>Returns how a new connection begins. The first one of a process joins any training.</summary>
+    public (Lineage Lineage, bool IsRejoining) Next(DpwaOptions options, DpwaNode self) => _next.GetValueOrDefault(Key(options, self));
 
     /// <summary>Notes that a worker's connection has been closed.</summary>
     public void Closed(DpwaOptions options, DpwaNode self, Lineage lineage, bool hasMerged)
     {
         // Without a fixed address or a common place, nobody can tell whether the next connection is the same worker.
         if (self.Port != 0 || options.Members is not null)
-            _next[Key(options, self)] = hasMerged ? lineage.Following() : default;
+            _next[Key(options, self)] = hasMerged ? (lineage.Following(), false) : (lineage with { Origin = 0 }, true);
     }
 
     private static (string, string) Key(DpwaOptions options, DpwaNode self) => (options.Cluster, $"{self} {options.Members}");

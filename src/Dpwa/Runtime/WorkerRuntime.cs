@@ -97,10 +97,9 @@ internal sealed class WorkerRuntime
     public void Follow(TrainingSeries series)
     {
         _series = series;
-        Lineage? next = series.Next(_options, _self);
-        Worker.Decisions.IsRejoining = next == default(Lineage);
+        (Lineage lineage, Worker.Decisions.IsRejoining) = series.Next(_options, _self);
         lock (Worker.Gate)
-            Worker.Clock.Begin(next ?? default);
+            Worker.Clock.Begin(lineage);
     }
 
     /// <summary>Sets the layout of the model, once.</summary>

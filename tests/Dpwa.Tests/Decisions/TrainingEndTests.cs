@@ -17,6 +17,25 @@ public class TrainingEndTests
         Assert.All(training.Merge(), merge => Assert.Equal(1, merge.Merged));
     }
 
+    [Fact]
+    public void Workers_that_retry_in_a_later_training_stay_in_it_even_if_they_meet_each_other_first()
+    {
+        using var training = new Scenario(3) { Network = Scenario.Partition(2, 2, from: 60, to: 100) };
+        training.Train(20);
+        training.Merge();
+        Reconnect(training.Workers);
+        training.Train(45);
+        Reconnect(training.Workers[..2]);
+        training.Train(100);
+        Assert.All(training.Merge(), merge => Assert.Equal(2, merge.Merged));
+
+        void Reconnect(Trainee[] workers)
+        {
+            Array.ForEach(workers, worker => worker.Dpwa.Dispose());
+            Array.ForEach(workers, training.Connect);
+        }
+    }
+
     [Theory]
     [InlineData(false)]
     [InlineData(true)]

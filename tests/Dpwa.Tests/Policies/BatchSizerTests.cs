@@ -42,7 +42,7 @@ public class BatchSizerTests
         int[] sizes = new int[500];
         for (int step = 0; step < sizes.Length; step++)
         {
-            sizes[step] = sizer.Next(32, isNonIid(step) ? [PeerStep] : []);
+            sizes[step] = sizer.Next(32, isNonIid(step) ? PeerStep : null);
             sizer.Stepped(step == 0 ? null : Duration(sizes[step - 1], fixedPart));
         }
 
