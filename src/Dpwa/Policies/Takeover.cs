@@ -29,9 +29,14 @@ internal static class Takeover
             : ExchangeAction.Average;
     }
 
-    /// <summary>Returns the action in the final merge. Workers that have all trained alone merge what each has learned.</summary>
+    /// <summary>
+    /// Returns the action in the final merge. Workers that have all trained alone merge what each has learned. In a push-sum, a new lineage
+    /// does not mean that a worker has trained alone.
+    /// </summary>
     public static ExchangeAction DecideInMerge(in ModelVersion own, in ModelVersion peer, DpwaOptions options) =>
-        own.Lineage.IsNew == peer.Lineage.IsNew ? ExchangeAction.Average : Decide(own, peer, options);
+        own.Lineage.IsNew == peer.Lineage.IsNew || options.Exchange == ExchangeKind.PushSum
+            ? ExchangeAction.Average
+            : Decide(own, peer, options);
 
     /// <summary>Returns true if a worker should copy a peer's model before its first step; otherwise, false.</summary>
     public static bool IsWorthCopy(in ModelVersion own, in ModelVersion peer) =>
