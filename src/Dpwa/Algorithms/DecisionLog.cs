@@ -103,7 +103,7 @@ internal sealed class DecisionLog(Worker worker)
     {
         CommitOutcome.Rejected =>
             $"the model of {worker.NameOf(theirs.Sender)} is an outlier, {Times(result.TimesUsual)} further away than usual",
-        CommitOutcome.Stale => "this worker's model has been replaced meanwhile",
+        CommitOutcome.Stale => "this worker's model has been replaced meanwhile, or has overtaken the peer's",
         _ => "the average could not be written: readers hold every snapshot, or a value was not finite",
     };
 

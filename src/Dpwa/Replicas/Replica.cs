@@ -75,6 +75,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         {
             if (own.Sequence < _replacedAt)
                 return new(CommitOutcome.Stale);
+            if (plan.Action == ExchangeAction.Adopt && JoinsIfOvertaken(theirs))
+                return new(CommitOutcome.Stale);
             if (plan.Action == ExchangeAction.Donate)
                 return Apply(plan, theirs, own, next: null, new(CommitOutcome.Applied));
 
@@ -163,6 +165,21 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (Writer)
             store.Dispose();
+    }
+
+    /// <summary>
+    /// Returns true if this worker's model has gained more work during the transfer than the one that should replace it. It then only joins
+    /// the peer's lineage, so that the two average from now on: on a slow network, each further takeover would be overtaken too.
+    /// </summary>
+    private bool JoinsIfOvertaken(in MessageHeader theirs)
+    {
+        lock (gate)
+        {
+            bool isOvertaken = clock.Version.Work > theirs.Version.Work;
+            if (isOvertaken)
+                clock.JoinLineage(theirs);
+            return isOvertaken;
+        }
     }
 
     private CommitResult Judge(in ExchangePlan plan, StreamingAverage average, in Encounter encounter)

@@ -67,6 +67,9 @@ internal sealed class ReplicaClock(ulong incarnation)
     public void Meet(in MessageHeader theirs) =>
         Version = Version with { Lineage = Joined(Later(Version.Lineage, theirs.Version.Lineage), theirs) };
 
+    /// <summary>Joins the lineage of a peer without taking over its model.</summary>
+    public void JoinLineage(in MessageHeader theirs) => Version = Version with { Lineage = Joined(theirs.Version.Lineage, theirs) };
+
     /// <summary>Continues from the model of a peer that was copied before the first step.</summary>
     public void JoinLate(in MessageHeader theirs) =>
         (Version, Round) = (theirs.Version with { Lineage = Joined(theirs.Version.Lineage, theirs) }, (long)theirs.Round);
