@@ -335,9 +335,15 @@ internal sealed class FinalMerge(Worker worker)
             Factor = action == ExchangeAction.Average ? share : action == ExchangeAction.Adopt ? 1 : 0,
         };
 
-        // Several workers that agree with each other and not with this one are right.
+        // A jump speaks only against this worker's own model, not against a mean with others or a model that has replaced it. All workers
+        // must end alike, so a mean on which several have agreed is not judged again by each one's own history.
         Encounter encounter = worker.EncounterWith(theirs, [.. mean.Included]);
-        encounter = encounter with { HasJumped = encounter.HasJumped || (mean.Outliers.Contains(worker.Id) && mean.Included.Count > 1) };
+        encounter = encounter with
+        {
+            HasJumped = encounter.HasJumped && _mean.Included.Count == 1 && _mean.Included.Contains(worker.Id),
+            IsAgreed = overlaps && mean.Included.Count > 1,
+            Majority = mean.Included.Count - _mean.Included.Count,
+        };
         CommitResult result = worker.Replica!.Commit(plan, payload, theirs, own, encounter);
         if (result.Outcome == CommitOutcome.Unwritable)
             return false;

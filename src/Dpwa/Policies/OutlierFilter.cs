@@ -19,7 +19,14 @@ internal enum Verdict
 /// <param name="StepsApart">The number of steps for which the two models have been trained without each other.</param>
 /// <param name="ClockRatio">The peer's clock divided by this worker's.</param>
 /// <param name="HasJumped">Whether this worker has reason to distrust its own model; see <see cref="JumpDetector"/>.</param>
-internal readonly record struct Encounter(ulong Peer, double StepsApart = 0, double ClockRatio = 1, bool HasJumped = false);
+internal readonly record struct Encounter(ulong Peer, double StepsApart = 0, double ClockRatio = 1, bool HasJumped = false)
+{
+    /// <summary>Whether the model is a mean of several workers in the final merge that has already considered this worker's.</summary>
+    public bool IsAgreed { get; init; }
+
+    /// <summary>In the final merge, how many more workers the peer's mean includes than this worker's; negative for fewer.</summary>
+    public int Majority { get; init; }
+}
 
 /// <summary>
 /// Decides whether a model is rejected, because one of its numbers is damaged or its training diverges. An outlier is many times further
@@ -93,7 +100,9 @@ internal sealed class OutlierFilter
     {
         if (!IsUnusual(distance.Squared, encounter))
         {
-            _normalSize = distance.OwnSize;
+            // After a jump, a distance may only seem usual: a difference that is too large to be quantized counts as 0.
+            if (!encounter.HasJumped || _normalSize == 0)
+                _normalSize = distance.OwnSize;
             AcceptUsual(distance.Squared, encounter.Peer);
             return Verdict.Accept;
         }
@@ -124,20 +133,21 @@ internal sealed class OutlierFilter
 
     /// <summary>
     /// Judges a model in the final merge, where nothing brings an outlier back, so one of the two is left out. A worker gives up its own
-    /// model only if it has reason to distrust it.
+    /// model only to more workers, or if it has reason to distrust it.
     /// </summary>
     public Verdict JudgeFinal(in ModelDistance distance, in Encounter encounter)
     {
         if (!IsUnusual(distance.Squared, encounter))
             return Verdict.Accept;
-        if (distance.OwnSize > ManyTimesNorm * ManyTimesNorm * Math.Max(distance.PeerSize, _normalSize))
+        if (encounter.Majority >= 0 && distance.OwnSize > ManyTimesNorm * ManyTimesNorm * Math.Max(distance.PeerSize, _normalSize))
             return Verdict.OwnIsOutlier;
         bool wasRejected = _rejections.TryGetValue(encounter.Peer, out int rejections);
         bool isNewNormal = rejections >= MaxRejections || _asOutlier > MaxRejections;
-        bool isOneOutlier = !isNewNormal && (IsFar(distance) || wasRejected || _asOutlier > 0);
+        bool isOneOutlier = !isNewNormal && !encounter.IsAgreed && (IsFar(distance) || wasRejected || _asOutlier > 0);
+        bool distrustsOwn = encounter.Majority == 0 && (encounter.HasJumped || _asOutlier > 0) && !wasRejected && !HasPeerMoved(distance);
         return IsHuge(distance, 1) ? Verdict.PeerIsOutlier
             : !isOneOutlier ? Verdict.Accept
-            : encounter.HasJumped && !wasRejected ? Verdict.OwnIsOutlier
+            : encounter.Majority > 0 || distrustsOwn ? Verdict.OwnIsOutlier
             : Verdict.PeerIsOutlier;
     }
 
@@ -155,6 +165,10 @@ internal sealed class OutlierFilter
     public bool IsSmallChange(double squared) => _count >= MinHistory && squared <= 3 * 3 * Median();
 
     private bool IsFar(in ModelDistance distance) => distance.Squared > _far * distance.OwnSize;
+
+    /// <summary>Whether the peer's norm is clearly further from the normal one than this worker's, whose jump may be long over.</summary>
+    private bool HasPeerMoved(in ModelDistance distance) =>
+        Math.Abs(Math.Log(distance.PeerSize / _normalSize)) > Math.Abs(Math.Log(distance.OwnSize / _normalSize)) + Math.Log(2);
 
     private bool IsHuge(in ModelDistance distance, double growth) =>
         !(distance.PeerSize <= Math.Pow(ManyTimesNorm * growth, 2) * Math.Max(distance.OwnSize, _normalSize));
