@@ -28,6 +28,9 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
     private bool _hasAnswer;
     private bool _isAnswering;
 
+    /// <summary>Called for tests after each commit, applied or not, with the peer's message and the own state.</summary>
+    public Action<MessageHeader, Snapshot, CommitOutcome>? Decided { get; set; }
+
     /// <inheritdoc/>
     public bool IsAnswering => _isAnswering;
 
@@ -121,6 +124,7 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
             return new(FailureKind.Checksum, $"{link.PeerName} could not use the parameters: they were damaged in transit");
 
         CommitResult result = replica.Commit(plan, theirs, link.Theirs, own, worker.EncounterWith(link.Theirs, link.Peer));
+        Decided?.Invoke(link.Theirs, own, result.Outcome);
         Note(link, plan, result, codec, began, isOwn);
         worker.Decisions.Exchanged(plan, own.Version, link.Theirs, result);
         return default;

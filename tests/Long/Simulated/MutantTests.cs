@@ -1,4 +1,4 @@
-using Dpwa.Tests.Conversations;
+using Dpwa.Tests.Faults;
 
 namespace Dpwa.Long.Tests.Simulated;
 

@@ -1,4 +1,4 @@
-using Dpwa.Tests.Conversations;
+using Dpwa.Tests.Faults;
 
 namespace Dpwa.Long.Tests.Simulated;
 
@@ -10,11 +10,7 @@ public class SeedTests
     private static readonly int First = Number("DPWA_FAULT_FIRST", 1);
 
     [Fact]
-    public void Whatever_goes_wrong_models_are_whole_and_every_exchange_follows_the_equation()
-    {
-        string? failure = Sweep.FirstFailure(First, Seeds, hasFaults: true);
-        Assert.True(failure is null, failure);
-    }
+    public void Whatever_goes_wrong_models_are_whole_and_every_exchange_follows_the_equation() => Sweep.AssertAllPass(First, Seeds);
 
     private static int Number(string name, int otherwise) =>
         int.TryParse(Environment.GetEnvironmentVariable(name), out int number) ? number : otherwise;

@@ -1,16 +1,16 @@
+using Dpwa.Protocol;
 using Dpwa.Simulation;
+using Dpwa.Tests.Faults.Judges;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
 
-namespace Dpwa.Tests.Conversations;
+namespace Dpwa.Tests.Faults;
 
 /// <summary>Cuts, damages or silences one exchange of two workers at each of its bytes, in each direction.</summary>
 public class EveryByteTests
 {
-    private const int OneSidedSwap = 15;
-
     /// <summary>More than a header, the model, its checksum and a receipt.</summary>
-    private const int Bytes = 450;
+    private const int Bytes = MessageHeader.Size + 322;
 
     private static readonly ParameterLayout Layout = new(
         [new("weight", [16], ElementType.Float32, TensorRole.Parameter), new("mean", [5], ElementType.Float32, TensorRole.Statistic)]);
@@ -45,13 +45,13 @@ public class EveryByteTests
             if (!models.SequenceEqual(before))
             {
                 oneSided++;
-                Assert.True(scene.Logs.Of(OneSidedSwap).Count > 0, $"{where}: nobody has reported that only one side has averaged");
+                Assert.True(scene.Logs.Of(LogIds.OneSidedSwap).Count > 0, $"{where}: nobody has reported that only one side has averaged");
             }
 
             Assert.False(scene.Exchange().SequenceEqual(models), $"{where}: the next exchange has failed, too");
         }
 
-        Assert.InRange(failures, 2 * 128, 2 * Bytes);
+        Assert.InRange(failures, 2 * MessageHeader.Size, 2 * Bytes);
 
         // Only the eight bytes of each receipt can leave one side alone.
         Assert.InRange(oneSided, 0, 2 * 8);

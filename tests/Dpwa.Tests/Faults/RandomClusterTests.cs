@@ -1,24 +1,24 @@
-namespace Dpwa.Tests.Conversations;
+namespace Dpwa.Tests.Faults;
 
 /// <summary>Tests exchanges of random simulated clusters; <c>bash tests/faults.sh</c> runs more of them.</summary>
-public class ConversationTests
+public class RandomClusterTests
 {
     [Fact]
-    public void Without_faults_every_exchange_counts_for_both() => Assert.Null(Sweep.FirstFailure(first: 1, seeds: 100, hasFaults: false));
+    public void Without_faults_every_exchange_counts_for_both() => Assert.Null(Sweep.FirstFailure(first: 1, seeds: 50, hasFaults: false));
 
     [Fact]
     public void Whatever_goes_wrong_models_are_whole_and_every_exchange_follows_the_equation() =>
-        Assert.Null(Sweep.FirstFailure(first: 1, seeds: 150, hasFaults: true));
+        Assert.Null(Sweep.FirstFailure(first: 1, seeds: 80, hasFaults: true));
 
     [Fact]
     public void The_same_seed_leads_to_the_same_run()
     {
-        for (int seed = 1; seed <= 20; seed++)
+        for (int seed = 1; seed <= 6; seed++)
             Assert.Equal(Trace(seed), Trace(seed));
 
         static ulong Trace(int seed)
         {
-            var cluster = new RandomCluster(seed, hasFaults: true);
+            var cluster = new RandomCluster(new(seed, hasFaults: true));
             cluster.Run();
             return cluster.Trace;
         }

@@ -1,0 +1,66 @@
+using Dpwa.Model;
+using Dpwa.Policies;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Simulation;
+
+namespace Dpwa.Tests.Faults.Judges;
+
+/// <summary>Judges takeovers and rejections: work is discarded only for more work, and nothing is decided in silence.</summary>
+internal sealed class DecisionJudge(Evidence evidence)
+{
+    /// <summary>The peers that each process has rejected.</summary>
+    private readonly HashSet<(ulong Incarnation, string Peer)> _rejections = [];
+    private int _takeovers;
+
+    public void Committing(VirtualNode node, in ExchangePlan plan, in MessageHeader theirs, Snapshot own)
+    {
+        if (plan.Action == ExchangeAction.Donate)
+            Assert.True(own.Version.Work > theirs.Version.Work, "a worker wants to replace a model that has more work");
+        if (plan.Action != ExchangeAction.Adopt)
+            return;
+
+        // The model may have changed since the plan was made.
+        TookOver(node.Worker.Clock.Version.Work, theirs.Version.Work);
+        evidence.Count(Occurrence.TakeoverOfSlowerClock, theirs.Clock < own.Version.Clock);
+    }
+
+    public void TookOver(float work, float peerWork)
+    {
+        Assert.True(peerWork >= work, $"a takeover has lowered the work of a model from {work} to {peerWork}");
+        evidence.Count(Occurrence.Takeover);
+        _takeovers++;
+    }
+
+    /// <summary>A late joiner has a model that a peer has published, or still its own.</summary>
+    public void Joined(int worker, double[] own, in BootstrapResult result)
+    {
+        (double[] now, int count) = (evidence.Model(worker), evidence.Values.ModelCount);
+        IEnumerable<double[]> sources = result.HasModel ? evidence.Published.Values : [own];
+        Assert.True(sources.Any(source => source.AsSpan(0, count).SequenceEqual(now.AsSpan(0, count))), "a late joiner has a torn model");
+        evidence.Count(Occurrence.LateJoin, result.HasModel);
+        _takeovers += result.HasModel ? 1 : 0;
+    }
+
+    public void Decided(VirtualNode node, in MessageHeader theirs, CommitOutcome outcome)
+    {
+        Assert.True(evidence.Plan.HasFaults || outcome == CommitOutcome.Applied, $"without faults, a commit is {outcome}");
+        evidence.Count(Occurrence.StalePlan, outcome == CommitOutcome.Stale);
+        evidence.Count(Occurrence.OwnOutlier, outcome == CommitOutcome.AppliedToOutlier);
+        evidence.Count(Occurrence.NewNormal, outcome == CommitOutcome.Tolerated);
+        if (outcome != CommitOutcome.Rejected)
+            return;
+        _rejections.Add((node.Worker.Incarnation, node.Worker.NameOf(theirs.Sender)));
+        evidence.Count(Occurrence.Rejection);
+    }
+
+    /// <summary>Each takeover has its line. Repeated rejections are logged more and more rarely, but each peer's first one is.</summary>
+    public void Finish()
+    {
+        Assert.True(
+            LogIds.Takeovers.Sum(id => evidence.Plan.Logs.Of(id).Count) == _takeovers, $"the log does not have {_takeovers} takeovers");
+        IReadOnlyList<string> lines = evidence.Plan.Logs.Of(LogIds.PeerRejected);
+        foreach ((string peer, int processes) in _rejections.CountBy(key => key.Peer))
+            Assert.True(lines.Count(line => line.Contains(peer, StringComparison.Ordinal)) >= processes, $"{peer} was rejected in silence");
+    }
+}

@@ -1,0 +1,159 @@
+using Dpwa.Model;
+using Dpwa.Policies;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Simulation;
+
+namespace Dpwa.Tests.Faults.Judges;
+
+/// <summary>Compares each element of each commit with the equation of its method, so that a torn or damaged model shows.</summary>
+internal sealed class ExchangeJudge(Evidence evidence)
+{
+    private readonly ModelValues _values = evidence.Values;
+
+    /// <summary>The swaps that only one side has decided so far, by the snapshots that have crossed.</summary>
+    private readonly Dictionary<(ulong, ulong, ulong, ulong), Side> _halves = [];
+
+    public void Committing(VirtualNode node, in ExchangePlan plan, in MessageHeader theirs, Snapshot own, Snapshot? next)
+    {
+        if (plan.Action == ExchangeAction.Merge)
+            return;
+        Assert.Equal(plan.Action != ExchangeAction.Donate, next is not null);
+        double[] before = evidence.Of(node, node.Worker.Newest!), after = next is null ? before : _values.Of(next);
+        int end = plan.Range == _values.Layout.Range(withOptimizerState: false) ? _values.ModelCount : _values.Count;
+        _values.Same(before, after, end.., "a state has changed outside of the range of the exchange");
+        if (plan.Action == ExchangeAction.Mix)
+        {
+            JudgeGift(node, theirs, before, after);
+            return;
+        }
+
+        var side = new Side(node.Host.Index, plan.Action == ExchangeAction.Average, evidence.Of(node, own), before, after);
+        if (plan.Action == ExchangeAction.Adopt)
+            _values.Same(evidence.Of(theirs), after, ..end, "a state that was taken over is not the peer's");
+        else if (plan.Action == ExchangeAction.Average)
+            JudgeAverage(side, evidence.Of(theirs), end, plan.IsQuantized);
+        Match(node, theirs, own, side);
+    }
+
+    /// <summary>Notes the side of a swap that has arrived whole and was not applied.</summary>
+    public void Decided(VirtualNode node, in MessageHeader theirs, Snapshot own, CommitOutcome outcome)
+    {
+        if (!new CommitResult(outcome).IsApplied)
+            Match(node, theirs, own, new(node.Host.Index, HasAveraged: false, [], [], []));
+    }
+
+    /// <summary>Counts the swaps of which one side has never learned the end.</summary>
+    public void Finish()
+    {
+        Assert.True(evidence.Plan.HasFaults || _halves.Count == 0, "without faults, an exchange has changed only one side");
+        evidence.Occurrences[Occurrence.OneSidedExchange] = _halves.Count;
+    }
+
+    /// <summary>The state moves by half of the difference of the two that have crossed.</summary>
+    private void JudgeAverage(Side side, double[] theirs, int end, bool isQuantized)
+    {
+        (_, _, double[] own, double[] before, double[] after) = side;
+        for (int first = 0, last; first < end; first = last)
+        {
+            last = _values.EndOfBlock(first);
+            double error = isQuantized ? QuantizationError(side, theirs, first, last) : 0;
+            for (int i = first; i < last; i++)
+            {
+                double expected = before[i] + 0.5 * (theirs[i] - own[i]), rounding = Rounding(side, theirs, i);
+                if (i >= _values.ModelCount)
+                    _values.MeanOfOptimizers(i, after[i], own[i], before[i], theirs[i], error);
+                else
+                    _values.Near(i, expected, after[i], error + rounding, "a state has not moved half-way");
+            }
+        }
+
+        if (end > _values.ModelCount)
+        {
+            evidence.Count(isQuantized ? Occurrence.OptimizerStateQuantized : Occurrence.OptimizerStateAveraged);
+            evidence.Count(Occurrence.OptimizerStateAbsent, own[^1] == 0);
+        }
+
+        bool hasMoved = isQuantized && _values.Distance(before, after) > 0.01;
+        bool isAuto = evidence.Plan.Options.Codec == PayloadCodec.Auto;
+        evidence.Count(isAuto ? Occurrence.QuantizedByAuto : Occurrence.QuantizedExchange, hasMoved);
+    }
+
+    /// <summary>
+    /// Returns the bound of the quantizer for a block. A difference is a whole number of steps and is wrong by less
+    /// than one, so the smallest move is at least as large as the error of any. If the difference is too large, nothing moves.
+    /// </summary>
+    private double QuantizationError(Side side, double[] theirs, int first, int last)
+    {
+        // Momentum that is averaged with a newer state too moves by no whole steps. A step is at most as large as the values can be.
+        if (first >= _values.ModelCount && !side.Own.AsSpan(first..last).SequenceEqual(side.Before.AsSpan(first..last)))
+            return 1;
+        double smallest = double.PositiveInfinity;
+        for (int i = first; i < last; i++)
+        {
+            double move = Math.Abs(side.After[i] - side.Before[i]), rounding = Rounding(side, theirs, i);
+            smallest = move > rounding ? Math.Min(smallest, move + rounding) : smallest;
+        }
+
+        return smallest;
+    }
+
+    private double Rounding(Side side, double[] theirs, int i) =>
+        _values.Rounding(i, ModelValues.Largest(side.Own[i], side.Before[i], side.After[i], theirs[i]));
+
+    /// <summary>Finds the other side of a swap. If both have averaged, the sum of their states is conserved, quantized or not.</summary>
+    private void Match(VirtualNode node, in MessageHeader theirs, Snapshot own, Side side)
+    {
+        evidence.Active.Add(side.Worker);
+        evidence.Count(Occurrence.Exchange);
+        if (!_halves.Remove((theirs.Incarnation, theirs.Sequence, node.Worker.Incarnation, own.Sequence), out Side? other))
+        {
+            _halves[(node.Worker.Incarnation, own.Sequence, theirs.Incarnation, theirs.Sequence)] = side;
+            return;
+        }
+
+        if (!side.HasAveraged || !other.HasAveraged)
+            return;
+        for (int i = 0; i < _values.ModelCount; i++)
+        {
+            double rounding = Math.Max(Rounding(side, other.Own, i), Rounding(other, side.Own, i));
+            _values.Near(i, side.Before[i] + other.Before[i], side.After[i] + other.After[i], rounding, "a swap has changed the sum");
+        }
+
+        // If a difference is too large to be quantized, both sides commit and the weights stay apart.
+        if (Math.Abs(side.After[0] - side.Before[0]) < 0.25 * Math.Abs(side.Own[0] - other.Own[0]) - Rounding(side, other.Own, 0))
+            return;
+        evidence.Averaged.UnionWith([(side.Worker, other.Worker), (other.Worker, side.Worker)]);
+        ElementType type = _values.Tensors[0].Type;
+        bool isMixed = _values.Tensors[_values.ModelCount - 1].Type != type;
+        evidence.Count(Occurrence.MixedTypesExchange, isMixed);
+        evidence.Count(Occurrence.Float64Exchange, type == ElementType.Float64);
+        evidence.Count(Occurrence.Float16Exchange, type == ElementType.Float16);
+        evidence.Count(Occurrence.BFloat16Exchange, type == ElementType.BFloat16);
+    }
+
+    /// <summary>
+    /// A gift moves the state by its share of the weight. The giver may have published again since its offer, and then gives that.
+    /// </summary>
+    private void JudgeGift(VirtualNode node, in MessageHeader theirs, double[] before, double[] after)
+    {
+        double factor = theirs.Weight / (node.Worker.Weight + theirs.Weight);
+        bool isRight = false;
+        for (ulong sequence = theirs.Sequence; !isRight; sequence++)
+        {
+            Assert.True(
+                evidence.Published.TryGetValue((theirs.Incarnation, sequence), out double[]? gift),
+                "a gift has not moved the state by its share of the weight");
+            isRight = Enumerable.Range(0, _values.ModelCount).All(i =>
+                Math.Abs(before[i] + factor * (gift[i] - before[i]) - after[i])
+                <= _values.Rounding(i, ModelValues.Largest(before[i], gift[i])));
+        }
+
+        evidence.Active.Add(node.Host.Index);
+        evidence.Averaged.Add((node.Host.Index, evidence.IndexOf(node.Worker.NameOf(theirs.Sender))));
+        evidence.Count(Occurrence.Gift);
+    }
+
+    /// <summary>One side of a swap: the state that the peer has got, and the newest ones before and after the commit.</summary>
+    private sealed record Side(int Worker, bool HasAveraged, double[] Own, double[] Before, double[] After);
+}

@@ -1,0 +1,10 @@
+namespace Dpwa.Tests.Faults.Judges;
+
+/// <summary>The ids of the log messages that the judges look for.</summary>
+internal static class LogIds
+{
+    public const int PeerFailed = 10, OneSidedSwap = 15, PeerRejected = 100, MergeWithoutOutliers = 114;
+
+    /// <summary>A takeover is logged with one of these, depending on what it discards.</summary>
+    public static readonly int[] Takeovers = [102, 103, 104];
+}

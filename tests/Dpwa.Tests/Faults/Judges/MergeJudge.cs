@@ -1,0 +1,82 @@
+using Dpwa.Policies;
+
+namespace Dpwa.Tests.Faults.Judges;
+
+/// <summary>Runs and judges the final merge: all workers end alike, with the mean of all models that are no outliers.</summary>
+internal sealed class MergeJudge(Evidence evidence)
+{
+    private readonly ModelValues _values = evidence.Values;
+    private readonly int[] _workers = [.. Enumerable.Range(0, evidence.Plan.Workers)];
+
+    /// <summary>The first worker's model when all had recovered from the faults.</summary>
+    private readonly double[] _recovered = evidence.Model(0);
+
+    /// <summary>Merges all models, of which some may be far away.</summary>
+    public void Merge(int[] outliers)
+    {
+        double[][] before = [.. _workers.Select(evidence.Model)];
+        var results = new MergeResult?[_workers.Length];
+        foreach (int worker in _workers)
+            evidence.Cluster.FinalMerge(worker, TimeSpan.FromSeconds(20), result => results[worker] = result);
+        evidence.Cluster.Run(TimeSpan.FromSeconds(60));
+        Assert.All(results, Assert.NotNull);
+
+        double[][] after = [.. _workers.Select(evidence.Model)];
+        int[][] missing = [.. results.Select(result => result!.Missing.Select(evidence.IndexOf).Order().ToArray())];
+        bool isObvious = outliers is [int outlier] && IsObvious(before, outlier);
+        bool mustBeAlike = isObvious || outliers.Length == 0 || !MayDisagree(after, missing);
+        foreach (int worker in _workers)
+        {
+            IsMean([.. _workers.Except(missing[worker]).Select(included => before[included])], after[worker]);
+            _values.Same(before[worker], after[worker], _values.ModelCount.., "the merge has changed the optimizer's state");
+            if (mustBeAlike)
+                _values.Same(after[0], after[worker], .._values.ModelCount, $"w{worker} ends the merge with another model than w0");
+            Assert.True(
+                (outliers.Length > 0 && !isObvious) || missing[worker].SequenceEqual(outliers),
+                $"the merge leaves out [{string.Join(' ', missing[worker])}] instead of [{string.Join(' ', outliers)}]");
+        }
+
+        Assert.Equal(missing.Count(some => some.Length > 0), evidence.Plan.Logs.Of(LogIds.MergeWithoutOutliers).Count);
+        evidence.Count(Occurrence.OutlierInMerge, isObvious);
+    }
+
+    private void IsMean(double[][] models, double[] merged)
+    {
+        for (int i = 0; i < _values.ModelCount; i++)
+        {
+            double rounding = _values.Rounding(i, models.Max(model => Math.Abs(model[i])));
+            _values.Near(i, models.Average(model => model[i]), merged[i], rounding, "the merged model is not the mean");
+        }
+    }
+
+    /// <summary>
+    /// Returns true if workers are right to keep different models, because ending alike could cost the only good one: the other is that of
+    /// a single worker, or it has many times the norm because a worker without a history has let an outlier in.
+    /// </summary>
+    private bool MayDisagree(double[][] merged, int[][] missing) =>
+        (missing.All(some => some.Length > 0) && missing.Any(some => some.Length == _workers.Length - 1))
+        || merged.Max(_values.Norm) > 3 * merged.Min(_values.Norm);
+
+    /// <summary>
+    /// Returns true if an outlier must be left out. That needs healthy workers that it has not moved, a history in which such a distance
+    /// is unusual, and a model that is far away for its size. Without takeovers, late workers bring independent weights, so only a huge
+    /// model is.
+    /// </summary>
+    private bool IsObvious(double[][] models, int outlier)
+    {
+        double[][] healthy = [.. models.Where((_, worker) => worker != outlier)];
+        double distance = _values.Distance(models[outlier], healthy[0]);
+        double size = _values.Norm(models[outlier]), healthySize = _values.Norm(healthy[0]);
+        bool isFar = evidence.Plan.Options.Bootstrap != BootstrapSource.None && distance > 0.55 * Math.Max(size, healthySize);
+
+        // If the norms are about the same, or there is no third worker, only a jump tells which model has moved.
+        int[] jumped = [.. _workers.Where(worker => Policies(worker).Jumps.HasJumped)];
+        bool haveSameNorm = Math.Max(size, healthySize) < 2 * Math.Min(size, healthySize);
+        bool isAmbiguous = (haveSameNorm && jumped.Any(worker => worker != outlier)) || (healthy.Length == 1 && !jumped.Contains(outlier));
+        return ((isFar && !isAmbiguous) || size > 4 * healthySize)
+            && healthy.All(model => _values.Distance(model, _recovered) < 0.1 * healthySize)
+            && _workers.All(worker => Policies(worker).Outliers.CanJudge && Policies(worker).Outliers.TimesUsual(distance * distance) > 50);
+    }
+
+    private WorkerPolicies Policies(int worker) => evidence.Cluster.Node(worker).Worker.Policies!;
+}

@@ -1,0 +1,103 @@
+using Dpwa.Model;
+using Dpwa.Policies;
+using Dpwa.Simulation;
+
+namespace Dpwa.Tests.Faults.Judges;
+
+/// <summary>
+/// Judges the live model of one process. It is the sum of all changes, by steps and by exchanges, since a takeover or a load last
+/// replaced it.
+/// </summary>
+internal sealed class ModelJudge(Evidence evidence, VirtualNode node)
+{
+    private readonly ModelValues _values = evidence.Values;
+    private readonly double _epsilon = evidence.Plan.Layout.Tensors.Max(tensor => tensor.Type.Epsilon());
+
+    /// <summary>The shared state, and the one that the live model has last got.</summary>
+    private double[]? _newest, _synced;
+    private bool _isCommitting, _isTakenOver, _isLoaded;
+    private byte _loads;
+
+    /// <summary>The number of the last snapshot that does not continue the one before.</summary>
+    private ulong _replacedAt;
+
+    /// <summary>The largest distance at which this worker has averaged. A load that changes much more is no small one.</summary>
+    private double _largestDistance;
+
+    /// <summary>The live model after its last known change.</summary>
+    public double[] Live { get; private set; } = evidence.Values.Of(node.Model);
+
+    /// <summary>Notes that the program has changed the model.</summary>
+    public void Trained() => Live = _values.Of(node.Model);
+
+    public void Loaded() => _isLoaded = node.Worker.Method is not Algorithms.Pull;
+
+    /// <summary>Judges what has happened to the live model since its last known change.</summary>
+    public void Check()
+    {
+        // If readers hold every snapshot, or after a takeover, the model gets its changes without publishing.
+        if (_newest != _synced && !node.Worker.Replica!.HasRemoteUpdates)
+            Synced(isPublishedAsLoad: false);
+        else
+            _values.Same(Live, _values.Of(node.Model), .., "a model has changed without an exchange");
+    }
+
+    public void Committing(in ExchangePlan plan, Snapshot own, Snapshot? next)
+    {
+        _isCommitting = next is not null;
+        if (plan.Action == ExchangeAction.Merge)
+            return;
+        Check();
+        Assert.True(own.Sequence >= _replacedAt, "a plan was committed although the model has been replaced since");
+        if (plan.Action == ExchangeAction.Adopt)
+            (_isTakenOver, _replacedAt) = (true, node.Worker.Newest!.Sequence + 1);
+        if (plan.Action == ExchangeAction.Average)
+        {
+            double distance = 2 * _values.Distance(_newest!, _values.Of(next!));
+            _largestDistance = Math.Max(_largestDistance, distance + _epsilon * _values.Norm(_newest!));
+        }
+    }
+
+    public void Published(Snapshot next)
+    {
+        double[] published = evidence.Published[(node.Worker.Incarnation, next.Sequence)] = _values.Of(next);
+        if (!_isCommitting)
+        {
+            bool isLoad = _newest is not null && next.Version.Loads != _loads;
+            if (_newest is not null)
+                Synced(isLoad);
+            _values.Same(Live, published, .., "the trainer has published something else than its model");
+            (_synced, _replacedAt) = (published, isLoad ? next.Sequence : _replacedAt);
+        }
+
+        (_newest, _loads, _isCommitting) = (published, next.Version.Loads, false);
+    }
+
+    private void Synced(bool isPublishedAsLoad)
+    {
+        double[] now = _values.Of(node.Model), newest = _newest!, synced = _synced!;
+        if (isPublishedAsLoad)
+        {
+            _values.Same(Live, now, .., "loaded weights have changed");
+            evidence.Count(Occurrence.Load);
+            evidence.Count(Occurrence.LoadDropsUpdates, newest != synced);
+        }
+        else
+        {
+            Assert.False(_isLoaded && _values.Distance(Live, synced) > 4 * _largestDistance, "a load was treated as a step");
+            evidence.Count(Occurrence.SmallLoad, _isLoaded);
+            if (_isTakenOver)
+                _values.Same(newest, now, .._values.ModelCount, "the model is not the one that was taken over");
+            for (int i = 0; i < _values.ModelCount && !_isTakenOver; i++)
+            {
+                double rounding = _values.Rounding(i, ModelValues.Largest(Live[i], newest[i], synced[i], now[i]));
+                _values.Near(i, Live[i] + (newest[i] - synced[i]), now[i], rounding, "the model is not the sum of all changes");
+            }
+
+            for (int i = _values.ModelCount; i < _values.Count; i++)
+                _values.MeanOfOptimizers(i, now[i], Live[i], newest[i], newest[i]);
+        }
+
+        (Live, _synced, _isTakenOver, _isLoaded) = (now, newest, false, false);
+    }
+}

@@ -1,0 +1,129 @@
+using System.Numerics.Tensors;
+using System.Runtime.InteropServices;
+using Dpwa.Codecs;
+using Dpwa.Model;
+
+namespace Dpwa.Tests.Faults;
+
+/// <summary>Treats all tensors of a layout as one vector of doubles, so that judges can compare each element.</summary>
+internal sealed class ModelValues(ParameterLayout layout)
+{
+    /// <summary>The relative error that rounding explains. 16-bit values are computed in float32, and rounded only once.</summary>
+    private readonly double[] _errors = [.. PerElement(layout).Select(t => t.Type.Epsilon() * (t.Type.Size() == 2 ? 3 : 16))];
+
+    public ParameterLayout Layout => layout;
+
+    /// <summary>The tensor of each element.</summary>
+    public TensorInfo[] Tensors { get; } = [.. PerElement(layout)];
+
+    public int Count => Tensors.Length;
+
+    /// <summary>The number of elements before the optimizer's state.</summary>
+    public int ModelCount { get; } = PerElement(layout).Count(tensor => !tensor.IsOptimizerState);
+
+    public static double Largest(double a, double b, double c = 0, double d = 0) =>
+        Math.Max(Math.Max(Math.Abs(a), Math.Abs(b)), Math.Max(Math.Abs(c), Math.Abs(d)));
+
+    /// <summary>Reads a live model. Optimizer state that is absent counts as zeros.</summary>
+    public double[] Of(IParameterSet model)
+    {
+        double[] values = new double[Count];
+        for (int index = 0, at = 0; index < layout.Tensors.Length; at += (int)layout.Tensors[index++].Elements)
+            Read(model.Segment(index), layout.Tensors[index].Type, values.AsSpan(at));
+        return values;
+    }
+
+    public double[] Of(Snapshot snapshot)
+    {
+        double[] values = new double[Count];
+        for (int index = 0, at = 0; index < layout.Tensors.Length; at += (int)layout.Tensors[index++].Elements)
+        {
+            TensorInfo tensor = layout.Tensors[index];
+            Read(snapshot.Piece(layout.Offset(index), tensor.ByteLength).Span, tensor.Type, values.AsSpan(at));
+        }
+
+        return values;
+    }
+
+    public void Write(IParameterSet model, double[] values)
+    {
+        for (int index = 0, at = 0; index < layout.Tensors.Length; at += (int)layout.Tensors[index++].Elements)
+            Write(values.AsSpan(at), layout.Tensors[index].Type, model.Segment(index));
+    }
+
+    /// <summary>Returns the Euclidean distance of two models, without the optimizer's state.</summary>
+    public double Distance(double[] one, double[] other) =>
+        TensorPrimitives.Distance<double>(one.AsSpan(0, ModelCount), other.AsSpan(0, ModelCount));
+
+    public double Norm(double[] model) => TensorPrimitives.Norm<double>(model.AsSpan(0, ModelCount));
+
+    /// <summary>Returns the element after the quantizer's block that begins with an element.</summary>
+    public int EndOfBlock(int first) =>
+        Math.Min(first + Quantizer.Block, Array.FindLastIndex(Tensors, tensor => ReferenceEquals(tensor, Tensors[first])) + 1);
+
+    /// <summary>Returns the largest error that rounding explains.</summary>
+    public double Rounding(int element, double magnitude) => Math.Max(1, magnitude) * _errors[element];
+
+    /// <summary>Fails unless an element is within a tolerance of its expected value.</summary>
+    public void Near(int element, double expected, double actual, double tolerance, string problem)
+    {
+        if (!(Math.Abs(expected - actual) <= tolerance))
+            Fail(element, expected, actual, tolerance, problem);
+    }
+
+    /// <summary>Fails unless some elements of two models are exactly equal.</summary>
+    public void Same(double[] expected, double[] actual, Range elements, string problem)
+    {
+        if (expected.AsSpan(elements).SequenceEqual(actual.AsSpan(elements)))
+            return;
+        for (int i = elements.Start.GetOffset(Count), end = elements.End.GetOffset(Count); i < end; i++)
+            Near(i, expected[i], actual[i], tolerance: 0, problem);
+    }
+
+    /// <summary>
+    /// Fails unless an element of the optimizer's state is a mean of some states. By induction, it then stays within the range of what
+    /// optimizers have produced.
+    /// </summary>
+    public void MeanOfOptimizers(int element, double actual, double a, double b, double c, double quantization = 0)
+    {
+        double low = Math.Min(a, Math.Min(b, c)), high = Math.Max(a, Math.Max(b, c));
+        double tolerance = quantization + Rounding(element, Largest(low, high));
+        Near(element, Math.Clamp(actual, low, high), actual, tolerance, "the optimizer's state is no mean of valid states");
+        if (Tensors[element].Role == TensorRole.StepCount)
+            Near(element, Math.Round(actual), actual, tolerance: 0, "a step count is not whole");
+    }
+
+    private void Fail(int element, double expected, double actual, double tolerance, string problem) =>
+        Assert.Fail($"{problem}: element {element}, in {Tensors[element]}, is {actual} instead of {expected} ± {tolerance:G3}");
+
+    private static IEnumerable<TensorInfo> PerElement(ParameterLayout layout) =>
+        layout.Tensors.SelectMany(tensor => Enumerable.Repeat(tensor, (int)tensor.Elements));
+
+    private static void Read(ReadOnlySpan<byte> bytes, ElementType type, Span<double> values)
+    {
+        if (type == ElementType.Float32)
+        {
+            TensorPrimitives.ConvertTruncating(MemoryMarshal.Cast<byte, float>(bytes), values);
+            return;
+        }
+
+        for (int i = 0, size = type.Size(); i * size < bytes.Length; i++)
+            values[i] = type.Read(bytes[(i * size)..]);
+    }
+
+    private static void Write(ReadOnlySpan<double> values, ElementType type, Span<byte> bytes)
+    {
+        for (int i = 0, size = type.Size(); i * size < bytes.Length; i++)
+        {
+            Span<byte> to = bytes.Slice(i * size, size);
+            if (type == ElementType.Float32)
+                MemoryMarshal.Write(to, (float)values[i]);
+            else if (type == ElementType.Float64)
+                MemoryMarshal.Write(to, values[i]);
+            else if (type == ElementType.Float16)
+                MemoryMarshal.Write(to, (Half)values[i]);
+            else
+                MemoryMarshal.Write(to, (ushort)((BitConverter.SingleToUInt32Bits((float)values[i]) + 0x8000) >> 16));
+        }
+    }
+}

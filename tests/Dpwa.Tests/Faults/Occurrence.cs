@@ -1,0 +1,30 @@
+namespace Dpwa.Tests.Faults;
+
+/// <summary>The things that random clusters must really do, or their judges would have nothing to judge; see <see cref="Sweep"/>.</summary>
+internal enum Occurrence
+{
+    Exchange,
+    OneSidedExchange,
+    Pull,
+    Gift,
+    QuantizedExchange,
+    QuantizedByAuto,
+    Float64Exchange,
+    Float16Exchange,
+    BFloat16Exchange,
+    MixedTypesExchange,
+    OptimizerStateAveraged,
+    OptimizerStateQuantized,
+    OptimizerStateAbsent,
+    Rejection,
+    OwnOutlier,
+    NewNormal,
+    Takeover,
+    TakeoverOfSlowerClock,
+    LateJoin,
+    StalePlan,
+    Load,
+    LoadDropsUpdates,
+    SmallLoad,
+    OutlierInMerge,
+}

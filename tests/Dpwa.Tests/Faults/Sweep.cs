@@ -1,0 +1,46 @@
+namespace Dpwa.Tests.Faults;
+
+/// <summary>Runs many random clusters.</summary>
+internal static class Sweep
+{
+    /// <summary>Returns what is wrong with the first seed that fails; null if all are right.</summary>
+    public static string? FirstFailure(int first, int seeds, bool hasFaults) => Run(first, seeds, hasFaults, []);
+
+    /// <summary>Fails if a seed does, or if an <see cref="Occurrence"/> is too rare for the judges to mean much.</summary>
+    public static void AssertAllPass(int first, int seeds)
+    {
+        Dictionary<Occurrence, int> seedsWith = [];
+        string? failure = Run(first, seeds, hasFaults: true, seedsWith);
+        TestContext.Current.TestOutputHelper?.WriteLine($"Of {seeds} seeds: {string.Join(", ", seedsWith.OrderBy(pair => pair.Key))}");
+        Assert.True(failure is null, failure);
+
+        // The rarest ones are in two or three of a hundred seeds.
+        Assert.All(Enum.GetValues<Occurrence>(), what => Assert.InRange(seedsWith.GetValueOrDefault(what), seeds / 100, seeds));
+    }
+
+    private static string? Run(int first, int seeds, bool hasFaults, Dictionary<Occurrence, int> seedsWith)
+    {
+        int exchanges = 0, oneSided = 0;
+        for (int seed = first; seed < first + seeds; seed++)
+        {
+            var plan = new ClusterPlan(seed, hasFaults);
+            var cluster = new RandomCluster(plan);
+            try
+            {
+                cluster.Run();
+            }
+            catch (Exception e)
+            {
+                return $"Seed {seed} ({plan}): {e}";
+            }
+
+            foreach (Occurrence what in cluster.Occurrences.Where(pair => pair.Value > 0).Select(pair => pair.Key))
+                seedsWith[what] = seedsWith.GetValueOrDefault(what) + 1;
+            exchanges += cluster.Occurrences.GetValueOrDefault(Occurrence.Exchange);
+            oneSided += cluster.Occurrences.GetValueOrDefault(Occurrence.OneSidedExchange);
+        }
+
+        // If a connection breaks between the two receipts, only one side can know that the exchange counts.
+        return oneSided <= 5 + exchanges / 1000 ? null : $"{oneSided} of {exchanges} exchanges have changed only one side.";
+    }
+}
