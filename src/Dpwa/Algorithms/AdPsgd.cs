@@ -123,10 +123,11 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
         if (!isConfirmed)
             return new(FailureKind.Checksum, $"{link.PeerName} could not use the parameters: they were damaged in transit");
 
+        ModelVersion before = worker.Version;
         CommitResult result = replica.Commit(plan, theirs, link.Theirs, own, worker.EncounterWith(link.Theirs, link.Peer));
         Decided?.Invoke(link.Theirs, own, result.Outcome);
         Note(link, plan, result, codec, began, isOwn);
-        worker.Decisions.Exchanged(plan, own.Version, link.Theirs, result);
+        worker.Decisions.Exchanged(plan, before, link.Theirs, result);
         return default;
     }
 

@@ -356,6 +356,8 @@ internal sealed class FinalMerge(Worker worker)
     private void Report(in CommitResult result, ExchangeAction action, in ModelVersion own, in MessageHeader theirs, MergeMembers mean)
     {
         string names = string.Join(", ", mean.Included.Select(worker.NameOf).Order(StringComparer.Ordinal));
+        if (result.IsApplied && own.Loads != theirs.Version.Loads)
+            worker.Log.Visible.Once("merged load")?.MergeMixesLoaded(own.IsLoadedAfter(theirs.Version) ? worker.Name : names);
         if (result.Outcome == CommitOutcome.Rejected)
             worker.Log.Visible.MergeRejects(names, DecisionLog.Times(result.TimesUsual));
         else if (result.Outcome == CommitOutcome.AppliedToOutlier)

@@ -42,7 +42,7 @@ internal sealed class LateJoin(Worker worker)
 
         if (Result is { IsSuccess: true, Header: var header })
         {
-            ModelVersion own = worker.Clock.Version;
+            ModelVersion own = worker.Version;
             lock (worker.Gate)
                 worker.Clock.JoinLate(header);
             worker.Decisions.Met(ExchangeAction.Adopt, own, header);
@@ -95,7 +95,7 @@ internal sealed class LateJoin(Worker worker)
             pong.Body?.Dispose();
             if (!pong.IsSuccess)
                 return pong;
-            if (!Takeover.IsWorthCopy(worker.Clock.Version, pong.Header.Version))
+            if (!Takeover.IsWorthCopy(worker.Version, pong.Header.Version))
                 return new(new(FailureKind.NothingNewer, $"the model of {worker.Describe(peer.Id)} is not newer"));
         }
 

@@ -63,7 +63,7 @@ internal sealed class Pull(Worker worker) : IExchange
     /// </summary>
     public UpdateResult Take(double loss, out IncomingPayload? theirs)
     {
-        (Response response, ModelVersion own, theirs) = (_fetched!.Value, worker.Clock.Version, null);
+        (Response response, ModelVersion own, theirs) = (_fetched!.Value, worker.Version, null);
         ExchangePlan plan = new(Takeover.Decide(own, response.Header.Version, worker.Options), response.Body!.Range);
         UpdateResult result;
         lock (worker.Gate)

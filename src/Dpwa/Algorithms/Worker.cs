@@ -49,6 +49,16 @@ internal sealed class Worker : RpcEndpoint
     /// <summary>The state that peers get; null before the first.</summary>
     public Snapshot? Newest => Replica?.Newest;
 
+    /// <summary>The present version of the model.</summary>
+    public ModelVersion Version
+    {
+        get
+        {
+            lock (Gate)
+                return Clock.Version;
+        }
+    }
+
     /// <summary>The number of steps that have started.</summary>
     public long Round => Clock.Round;
 

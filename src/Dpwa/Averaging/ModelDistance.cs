@@ -32,6 +32,15 @@ internal readonly record struct ModelDistance(double Squared, double OwnSize, do
         return sum;
     }
 
+    /// <summary>Compares two snapshots in the same way.</summary>
+    public static ModelDistance Between(Snapshot other, Snapshot own)
+    {
+        ModelDistance sum = default;
+        foreach (Piece piece in own.Layout.Range(withOptimizerState: false).PiecesOf(own.Layout))
+            sum += FromAverage(other, own, own, factor: 1, piece);
+        return sum;
+    }
+
     public static ModelDistance operator +(ModelDistance one, ModelDistance other) =>
         new(one.Squared + other.Squared, one.OwnSize + other.OwnSize, one.PeerSize + other.PeerSize);
 

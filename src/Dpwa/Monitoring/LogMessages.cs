@@ -111,7 +111,8 @@ internal static partial class LogMessages
         60,
         LogLevel.Warning,
         "cannot use the state of the optimizer {Names}, so it is neither averaged nor restored after a NaN. Create a new optimizer when "
-            + "UpdateResult.ModelWasReplaced is true, or use a standard one such as SGD or AdamW")]
+            + "UpdateResult.ModelWasReplaced is true. If the state has a copy of the weights, as in schedule-free optimizers, that undoes "
+            + "the averaging little by little: with non-IID data, use a standard one such as SGD or AdamW")]
     public static partial void UnknownOptimizer(this ILogger logger, string names);
 
     [LoggerMessage(
@@ -286,4 +287,11 @@ internal static partial class LogMessages
         "the model of {Peer} stays {HowFar} further away than usual, so that is taken as normal, and it is averaged again. If its training "
             + "diverges, stop it now")]
     public static partial void OutlierTolerated(this ILogger logger, string peer, string howFar);
+
+    [LoggerMessage(
+        117,
+        LogLevel.Warning,
+        "the final merge averages weights that {Workers} has loaded with those of workers that have not loaded. To end with a checkpoint, "
+            + "load it in every worker, or after FinalMerge")]
+    public static partial void MergeMixesLoaded(this ILogger logger, string workers);
 }

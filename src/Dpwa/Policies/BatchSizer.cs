@@ -42,7 +42,7 @@ internal sealed class BatchSizer(bool isOn)
 
     /// <summary>Returns the size of the next batch, at most <paramref name="usual"/>. That of equal workers does not change.</summary>
     /// <param name="usual">The size that the program would use.</param>
-    /// <param name="peerStep">The median duration of the peers' steps; null if the data are IID, where small batches would only add noise.</param>
+    /// <param name="peerStep">The median duration of the peers' steps; null with IID data, where small batches only add noise.</param>
     public int Next(int usual, TimeSpan? peerStep)
     {
         // Otherwise, workers that have all become faster again would go on with the batches that fit each other.

@@ -85,11 +85,11 @@ internal sealed class OutlierFilter
     public bool CanJudge => _isOn && _count >= MinHistory;
 
     /// <summary>Accepts a model at a usual distance, which needs no second pass over it. Returns false if it must be judged.</summary>
-    public bool TryAccept(double squared, in Encounter encounter)
+    public bool TryAccept(double squared, ulong peer)
     {
-        if (_sinceMeasured % _history.Length == 0 || IsUnusual(squared, encounter))
+        if (_sinceMeasured % _history.Length == 0 || IsBeyond(squared, ManyTimesUsual))
             return false;
-        AcceptUsual(squared, encounter.Peer);
+        AcceptUsual(squared, peer);
         return true;
     }
 
@@ -98,7 +98,7 @@ internal sealed class OutlierFilter
     /// </summary>
     public Verdict Judge(in ModelDistance distance, in Encounter encounter)
     {
-        if (!IsUnusual(distance.Squared, encounter))
+        if (!IsUnusual(distance, encounter))
         {
             // After a jump, a distance may only seem usual: a difference that is too large to be quantized counts as 0.
             if (!encounter.HasJumped || _normalSize == 0)
@@ -112,14 +112,15 @@ internal sealed class OutlierFilter
 
         // On its way back, an outlier can become smaller than a healthy model, because noise cancels out.
         bool isSuspect = wasRejected ? isLarger || _asOutlier == 0 : isFar && isLarger;
-        bool isHuge = IsHuge(distance, 1);
+        bool isHuge = IsHuge(distance, encounter);
         if (isHuge || (isSuspect && !encounter.HasJumped && rejections < MaxRejections))
         {
             CollectionsMarshal.GetValueRefOrAddDefault(_rejections, encounter.Peer, out _) += isHuge ? 0 : 1;
             return Verdict.PeerIsOutlier;
         }
 
-        if (isFar && !isLarger && ++_asOutlier <= MaxRejections)
+        _asOutlier += isFar && !isLarger ? 1 : 0;
+        if (IsOwnHuge(distance) || (isFar && !isLarger && _asOutlier <= MaxRejections))
             return Verdict.OwnIsOutlier;
         Remember(distance.Squared);
         return rejections >= MaxRejections ? Verdict.Tolerate : Verdict.Accept;
@@ -129,7 +130,7 @@ internal sealed class OutlierFilter
     /// Judges a model that is about to be taken over. It is far away by nature, and its norm may have grown with its steps.
     /// </summary>
     public Verdict JudgeTakeover(in ModelDistance distance, in Encounter encounter) =>
-        CanJudge && IsHuge(distance, Math.Max(1, encounter.ClockRatio)) ? Verdict.PeerIsOutlier : Verdict.Accept;
+        CanJudge && IsHuge(distance, encounter) ? Verdict.PeerIsOutlier : Verdict.Accept;
 
     /// <summary>
     /// Judges a model in the final merge, where nothing brings an outlier back, so one of the two is left out. A worker gives up its own
@@ -137,15 +138,15 @@ internal sealed class OutlierFilter
     /// </summary>
     public Verdict JudgeFinal(in ModelDistance distance, in Encounter encounter)
     {
-        if (!IsUnusual(distance.Squared, encounter))
+        if (!IsUnusual(distance, encounter))
             return Verdict.Accept;
-        if (encounter.Majority >= 0 && distance.OwnSize > ManyTimesNorm * ManyTimesNorm * Math.Max(distance.PeerSize, _normalSize))
+        if (encounter.Majority >= 0 && IsOwnHuge(distance))
             return Verdict.OwnIsOutlier;
         bool wasRejected = _rejections.TryGetValue(encounter.Peer, out int rejections);
         bool isNewNormal = rejections >= MaxRejections || _asOutlier > MaxRejections;
         bool isOneOutlier = !isNewNormal && !encounter.IsAgreed && (IsFar(distance) || wasRejected || _asOutlier > 0);
         bool distrustsOwn = encounter.Majority == 0 && (encounter.HasJumped || _asOutlier > 0) && !wasRejected && !HasPeerMoved(distance);
-        return IsHuge(distance, 1) ? Verdict.PeerIsOutlier
+        return IsHuge(distance, encounter) ? Verdict.PeerIsOutlier
             : !isOneOutlier ? Verdict.Accept
             : encounter.Majority > 0 || distrustsOwn ? Verdict.OwnIsOutlier
             : Verdict.PeerIsOutlier;
@@ -170,13 +171,25 @@ internal sealed class OutlierFilter
     private bool HasPeerMoved(in ModelDistance distance) =>
         Math.Abs(Math.Log(distance.PeerSize / _normalSize)) > Math.Abs(Math.Log(distance.OwnSize / _normalSize)) + Math.Log(2);
 
-    private bool IsHuge(in ModelDistance distance, double growth) =>
-        !(distance.PeerSize <= Math.Pow(ManyTimesNorm * growth, 2) * Math.Max(distance.OwnSize, _normalSize));
-
-    private bool IsUnusual(double squared, in Encounter encounter)
+    /// <summary>Whether the peer's norm is many times this worker's. It may have grown with its steps, but a clock proves little.</summary>
+    private bool IsHuge(in ModelDistance distance, in Encounter encounter)
     {
-        // Each step without the other may add about a usual distance on either side.
-        double limit = Math.Max(ManyTimesUsual, 2 * encounter.StepsApart), explained = squared / (limit * limit);
+        const double maxGrowth = 100;
+        double times = ManyTimesNorm * Math.Clamp(encounter.ClockRatio, 1, maxGrowth);
+        return !(distance.PeerSize <= times * times * Math.Max(distance.OwnSize, _normalSize));
+    }
+
+    private bool IsOwnHuge(in ModelDistance distance) =>
+        distance.OwnSize > ManyTimesNorm * ManyTimesNorm * Math.Max(distance.PeerSize, _normalSize);
+
+    /// <summary>Each step without the other may add about a usual distance on either side. That does not excuse a huge norm.</summary>
+    private bool IsUnusual(in ModelDistance distance, in Encounter encounter) =>
+        IsBeyond(distance.Squared, ManyTimesUsual) && (IsBeyond(distance.Squared, 2 * encounter.StepsApart) || IsHuge(distance, encounter));
+
+    /// <summary>Whether a distance is more than so many times the usual one, and than rounding explains.</summary>
+    private bool IsBeyond(double squared, double times)
+    {
+        double explained = squared / (times * times);
         if (!CanJudge || explained <= _rounding * _normalSize)
             return false;
 

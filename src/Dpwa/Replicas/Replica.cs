@@ -123,7 +123,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (Writer)
         {
-            if (store.TryWrite(kept: _mayBeLoaded ? _synced : null) is not { } next)
+            if (store.TryWrite(kept: _synced) is not { } next)
                 return new(IsPublished: false, IsFinite: true, HasChangedModel: false);
             if (!ModelUpdate.Publish(model, next))
                 return new(IsPublished: false, IsFinite: false, HasChangedModel: false);
@@ -151,6 +151,23 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (Writer)
             _mayBeLoaded = _synced is not null;
+    }
+
+    /// <summary>
+    /// Publishes the live model for the final merge as it is, if the program has changed it since the last step, as with a constraint or a
+    /// mask. The last exchanges would undo that, so they are dropped if they are small. Returns false if a sync is needed instead.
+    /// </summary>
+    public bool TryPublishConstrained(IParameterSet model, double loss)
+    {
+        lock (Writer)
+        {
+            if (_synced is null || _replacesModel || _mayBeLoaded || !(ModelDistance.Between(model, _synced).Squared > 0))
+                return false;
+            if (!policies.Outliers.IsSmallChange(ModelDistance.Between(Newest!, _synced).Squared) || !PublishCopy(model, loss).IsPublished)
+                return false;
+            _replacedAt = Newest!.Sequence;
+            return true;
+        }
     }
 
     /// <summary>Lets the next sync replace the live model with the state, which only the final merge changes until then.</summary>
@@ -187,7 +204,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         OutlierFilter filter = policies.Outliers;
         Verdict verdict = plan.Action switch
         {
-            ExchangeAction.Average when !filter.TryAccept(average.SquaredDistance, encounter) => filter.Judge(average.Measure(), encounter),
+            ExchangeAction.Average when !filter.TryAccept(average.SquaredDistance, encounter.Peer) =>
+                filter.Judge(average.Measure(), encounter),
             ExchangeAction.Adopt when filter.CanJudge => filter.JudgeTakeover(average.Measure(), encounter),
             ExchangeAction.Merge when filter.CanJudge && plan.Factor > 0 => filter.JudgeFinal(average.Measure(), encounter),
             _ => Verdict.Accept,

@@ -78,6 +78,9 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
     /// </summary>
     public bool? TryPublishLast()
     {
+        // With local steps, a change since the last sync is training.
+        if (worker.Options is { Exchange: ExchangeKind.Swap, ExchangeEvery: 1 } && TryPublishConstrained())
+            return true;
         SyncResult result = worker.Method is Pull ? PublishCopy(Loss) : Sync();
         if (result.IsFinite)
             return result.IsPublished ? true : null;
@@ -93,6 +96,14 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
         while (index < Layout.Tensors.Length - 1 && FiniteCopy.IsFinite(model.Segment(index), Layout.Tensors[index].Type))
             index++;
         return NameOf(Layout.Tensors[index].Name);
+    }
+
+    private bool TryPublishConstrained()
+    {
+        Hide();
+        bool isPublished = Replica.TryPublishConstrained(model, Loss);
+        _infinities!.Restore(model);
+        return isPublished;
     }
 
     private static string NameOf(string tensor) => tensor.Length > 0 ? tensor : "the vector of parameters";

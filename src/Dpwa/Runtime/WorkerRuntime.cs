@@ -56,14 +56,7 @@ internal sealed class WorkerRuntime
     /// <summary>The results of the steps.</summary>
     public StepHistory StepHistory { get; }
 
-    public double Clock
-    {
-        get
-        {
-            lock (Worker.Gate)
-                return Worker.Clock.Version.Clock;
-        }
-    }
+    public double Clock => Worker.Version.Clock;
 
     public IReadOnlyList<PeerStatus> Peers
     {

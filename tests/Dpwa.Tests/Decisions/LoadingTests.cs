@@ -80,5 +80,36 @@ public sealed class LoadingTests
         Assert.InRange(training.WorstAccuracy, 0.6, 1);
     }
 
+    [Fact]
+    public void The_final_merge_warns_if_only_one_worker_has_loaded()
+    {
+        using var training = new Scenario(3);
+        training.Train(100);
+        training[1].Weights = [.. training[1].Weights.Select(weight => 0.8f * weight)];
+        training[1].Dpwa.WeightsLoaded();
+        training.Merge();
+        Assert.NotEmpty(training.Said("averages weights that w2 has loaded"));
+    }
+
+    /// <summary>The exchange of the last step carries weights from before the constraint, and must not reach the merged model.</summary>
+    [Theory]
+    [InlineData(2)]
+    [InlineData(5)]
+    public void The_final_merge_keeps_a_mask_that_was_applied_after_the_last_step(int workers)
+    {
+        using var training = new Scenario(workers);
+        training.Train(100);
+        foreach (Trainee worker in training.Workers)
+        {
+            worker.Dpwa.UpdateSend(1);
+            worker.Weights = [.. worker.Weights.Select((weight, i) => i % 40 == 0 ? 0 : weight)];
+            training.Cluster.Run(Scenario.StepTime / 10);
+            worker.Dpwa.FinalMerge(1, wait: 10 * Scenario.StepTime, limit: TimeSpan.Zero);
+        }
+
+        training.Merge();
+        Assert.Equal([0f], training.Workers.SelectMany(worker => worker.Weights.Where((_, i) => i % 40 == 0)).Distinct());
+    }
+
     private static double Distance(float[] one, float[] other) => Math.Sqrt(one.Zip(other, (a, b) => (a - b) * (a - b)).Sum());
 }

@@ -177,6 +177,22 @@ public class OutlierTests
         }
     }
 
+    /// <summary>Whether it leads the merge depends on its id. Its jump is long over, and it has been rejected ever since.</summary>
+    [Theory]
+    [InlineData(0)]
+    [InlineData(1)]
+    [InlineData(2)]
+    [InlineData(3)]
+    public void The_final_merge_leaves_out_a_worker_that_has_diverged_long_ago(int bad)
+    {
+        using var training = new Scenario(4);
+        training.Train(100);
+        float[] huge = [.. training[bad].Weights.Select(weight => 100 * weight)];
+        training.Train(250, worker => worker.Weights = worker.Index == bad ? huge : worker.Weights);
+        Assert.All(training.Merge(), merge => Assert.Equal([$"w{bad + 1}"], merge.Missing));
+        Assert.InRange(training.WorstAccuracy, 0.7, 1);
+    }
+
     [Fact]
     public void A_worker_that_has_trained_on_alone_is_no_outlier_in_the_final_merge()
     {

@@ -28,6 +28,7 @@ public class OutlierFilterTests
         OutlierFilter filter = Experienced(Own);
         Assert.All(Enumerable.Range(0, 1000), _ => Assert.Equal(Verdict.PeerIsOutlier, filter.Judge(Between(Own, Huge), Peer)));
         Assert.Equal(Verdict.PeerIsOutlier, filter.Judge(Between(Own, Huge), Peer with { HasJumped = true }));
+        Assert.Equal(Verdict.PeerIsOutlier, filter.Judge(Between(Own, [1e4, 0, 0]), Peer with { StepsApart = 1e30, ClockRatio = 1e30 }));
         Assert.Equal(Verdict.PeerIsOutlier, filter.JudgeTakeover(Between(Own, Huge), Peer));
         Assert.Equal(Verdict.PeerIsOutlier, filter.JudgeFinal(Between(Own, Huge), Peer));
     }
