@@ -192,6 +192,7 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
                 WithOptimizerState = worker.Options.Policies.AverageOptimizerState,
                 IsNonIid = policies.NonIid.SeesBias,
                 IsIsolated = policies.Isolation.IsActive(worker.Round),
+                HasJumped = policies.Jumps.HasJumped,
                 Rejects = peer.IsRejected,
             };
         }

@@ -99,7 +99,10 @@ internal sealed class Worker : RpcEndpoint
             double clock = Clock.Version.Clock, apart = Math.Abs(theirs.Clock - clock);
             foreach (ulong peer in peers)
                 apart = Math.Max(apart, (Round - (Peers.Record(peer)?.MetInRound ?? Round)) / Math.Max(1.0, Peers.Count));
-            return new(theirs.Sender, apart, theirs.Clock / Math.Max(1, clock), Policies!.Jumps.HasJumped);
+            return new(theirs.Sender, apart, theirs.Clock / Math.Max(1, clock), Policies!.Jumps.HasJumped)
+            {
+                PeerHasJumped = theirs.HasJumped,
+            };
         }
     }
 

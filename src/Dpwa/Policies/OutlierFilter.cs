@@ -21,6 +21,9 @@ internal enum Verdict
 /// <param name="HasJumped">Whether this worker has reason to distrust its own model; see <see cref="JumpDetector"/>.</param>
 internal readonly record struct Encounter(ulong Peer, double StepsApart = 0, double ClockRatio = 1, bool HasJumped = false)
 {
+    /// <summary>Whether the peer says that it has jumped.</summary>
+    public bool PeerHasJumped { get; init; }
+
     /// <summary>Whether the model is a mean of several workers in the final merge that has already considered this worker's.</summary>
     public bool IsAgreed { get; init; }
 
@@ -51,6 +54,9 @@ internal sealed class OutlierFilter
     /// <summary>The square of the distance, relative to the norm, that float32's rounding explains.</summary>
     private const double Negligible = 1e-6 * 1e-6;
 
+    /// <summary>The square of the distance, relative to the norm, from which a peer that is known to diverge is an outlier.</summary>
+    private const double Noticeable = 0.1 * 0.1;
+
     private readonly bool _isOn;
 
     /// <summary>The squares of the distance that is far, and of one unit of rounding, both relative to the norm.</summary>
@@ -68,6 +74,7 @@ internal sealed class OutlierFilter
     /// is of no use before it has arrived.
     /// </summary>
     private readonly Dictionary<ulong, int> _rejections = [];
+    private readonly HashSet<ulong> _formerOutliers = [];
 
     /// <summary>The number of exchanges for which this worker's own model has been the outlier.</summary>
     private int _asOutlier;
@@ -110,12 +117,17 @@ internal sealed class OutlierFilter
         bool isFar = IsFar(distance), isLarger = distance.PeerSize > distance.OwnSize;
         bool wasRejected = _rejections.TryGetValue(encounter.Peer, out int rejections);
 
+        // A diverging worker does harm before it is far away. Only it knows that it has jumped, and one that has diverged will again.
+        bool isKnown = encounter.PeerHasJumped || (isLarger && _formerOutliers.Contains(encounter.Peer));
+        bool isDiverging = isKnown && IsNoticeable(distance);
+
         // On its way back, an outlier can become smaller than a healthy model, because noise cancels out.
-        bool isSuspect = wasRejected ? isLarger || _asOutlier == 0 : isFar && isLarger;
+        bool isSuspect = wasRejected ? isLarger || _asOutlier == 0 : (isFar && isLarger) || isDiverging;
         bool isHuge = IsHuge(distance, encounter);
         if (isHuge || (isSuspect && !encounter.HasJumped && rejections < MaxRejections))
         {
             CollectionsMarshal.GetValueRefOrAddDefault(_rejections, encounter.Peer, out _) += isHuge ? 0 : 1;
+            _formerOutliers.Add(encounter.Peer);
             return Verdict.PeerIsOutlier;
         }
 
@@ -123,7 +135,11 @@ internal sealed class OutlierFilter
         if (IsOwnHuge(distance) || (isFar && !isLarger && _asOutlier <= MaxRejections))
             return Verdict.OwnIsOutlier;
         Remember(distance.Squared);
-        return rejections >= MaxRejections ? Verdict.Tolerate : Verdict.Accept;
+        if (rejections < MaxRejections)
+            return Verdict.Accept;
+        _formerOutliers.Remove(encounter.Peer);
+        _history.AsSpan().Fill(distance.Squared);
+        return Verdict.Tolerate;
     }
 
     /// <summary>
@@ -144,8 +160,12 @@ internal sealed class OutlierFilter
             return Verdict.OwnIsOutlier;
         bool wasRejected = _rejections.TryGetValue(encounter.Peer, out int rejections);
         bool isNewNormal = rejections >= MaxRejections || _asOutlier > MaxRejections;
-        bool isOneOutlier = !isNewNormal && !encounter.IsAgreed && (IsFar(distance) || wasRejected || _asOutlier > 0);
-        bool distrustsOwn = encounter.Majority == 0 && (encounter.HasJumped || _asOutlier > 0) && !wasRejected && !HasPeerMoved(distance);
+        bool isNotBack = (wasRejected || _asOutlier > 0) && IsNoticeable(distance);
+        bool isOneOutlier = !isNewNormal && !encounter.IsAgreed && (IsFar(distance) || isNotBack);
+
+        // The norms tell which model has moved. If they do not, this worker's last steps and exchanges do.
+        bool wasUnwell = (encounter.HasJumped || _asOutlier > 0) && !wasRejected && !IsLessNormal(distance.PeerSize, distance.OwnSize);
+        bool distrustsOwn = encounter.Majority == 0 && (wasUnwell || IsLessNormal(distance.OwnSize, distance.PeerSize));
         return IsHuge(distance, encounter) ? Verdict.PeerIsOutlier
             : !isOneOutlier ? Verdict.Accept
             : encounter.Majority > 0 || distrustsOwn ? Verdict.OwnIsOutlier
@@ -165,11 +185,13 @@ internal sealed class OutlierFilter
     /// <summary>Returns true if a change of the model is as small as the distances between workers, so that averaging absorbs it.</summary>
     public bool IsSmallChange(double squared) => _count >= MinHistory && squared <= 3 * 3 * Median();
 
+    private static bool IsNoticeable(in ModelDistance distance) => distance.Squared > Noticeable * distance.OwnSize;
+
     private bool IsFar(in ModelDistance distance) => distance.Squared > _far * distance.OwnSize;
 
-    /// <summary>Whether the peer's norm is clearly further from the normal one than this worker's, whose jump may be long over.</summary>
-    private bool HasPeerMoved(in ModelDistance distance) =>
-        Math.Abs(Math.Log(distance.PeerSize / _normalSize)) > Math.Abs(Math.Log(distance.OwnSize / _normalSize)) + Math.Log(2);
+    /// <summary>Whether one squared norm is clearly further from the normal one than another.</summary>
+    private bool IsLessNormal(double size, double other) =>
+        Math.Abs(Math.Log(size / _normalSize)) > Math.Abs(Math.Log(other / _normalSize)) + Math.Log(2);
 
     /// <summary>Whether the peer's norm is many times this worker's. It may have grown with its steps, but a clock proves little.</summary>
     private bool IsHuge(in ModelDistance distance, in Encounter encounter)

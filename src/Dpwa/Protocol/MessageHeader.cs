@@ -21,7 +21,7 @@ internal readonly record struct MessageHeader
     public const byte CurrentVersion = 3;
 
     private const int FieldsOffset = 5, ChecksumOffset = Size - 8;
-    private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, OptimizerStateBit = 8, IsolatedBit = 16;
+    private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, OptimizerStateBit = 8, IsolatedBit = 16, JumpedBit = 32;
 
     private static ReadOnlySpan<byte> Magic => "DPWA"u8;
 
@@ -65,6 +65,9 @@ internal readonly record struct MessageHeader
 
     /// <summary>Whether the sender has just loaded weights, and averages only with peers that have loaded as often.</summary>
     public bool IsIsolated { get => (_bits & IsolatedBit) != 0; init => _bits = BitsWith(IsolatedBit, value); }
+
+    /// <summary>Whether one of the sender's last steps was suddenly much larger than usual.</summary>
+    public bool HasJumped { get => (_bits & JumpedBit) != 0; init => _bits = BitsWith(JumpedBit, value); }
 
     /// <summary>The lineage of the sender's model.</summary>
     public Lineage Lineage { get => new(_lineageOrigin, _trainingNumber); init => (_lineageOrigin, _trainingNumber) = value; }

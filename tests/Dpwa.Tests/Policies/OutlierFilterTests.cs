@@ -10,16 +10,12 @@ public class OutlierFilterTests
     private static readonly Encounter Peer = new(Peer: 1);
 
     [Fact]
-    public void A_rejection_ends_until_the_peer_has_been_near_again()
+    public void A_rejection_ends_and_its_distance_becomes_normal()
     {
         OutlierFilter filter = Experienced(Own);
-        for (int round = 0; round < 2; round++)
-        {
-            Verdict[] verdicts = [.. Enumerable.Range(0, 53).Select(_ => filter.Judge(Between(Own, Far), Peer))];
-            Assert.Equal(OutlierFilter.MaxRejections, verdicts.TakeWhile(verdict => verdict == Verdict.PeerIsOutlier).Count());
-            Assert.All(verdicts[OutlierFilter.MaxRejections..], verdict => Assert.Equal(Verdict.Tolerate, verdict));
-            Assert.Equal(Verdict.Accept, filter.Judge(Between(Own, Own), Peer));
-        }
+        Verdict[] verdicts = [.. Enumerable.Range(0, OutlierFilter.MaxRejections + 2).Select(_ => filter.Judge(Between(Own, Far), Peer))];
+        Assert.Equal(
+            [.. Enumerable.Repeat(Verdict.PeerIsOutlier, OutlierFilter.MaxRejections), Verdict.Tolerate, Verdict.Accept], verdicts);
     }
 
     [Fact]
@@ -53,6 +49,20 @@ public class OutlierFilterTests
         Assert.Equal(Verdict.Accept, Experienced(Own).Judge(Between(wiped, Own), Peer with { HasJumped = true }));
         Assert.Equal(Verdict.OwnIsOutlier, Experienced(Own).JudgeFinal(Between(wiped, Own), Peer with { HasJumped = true }));
         Assert.Equal(Verdict.PeerIsOutlier, Experienced(Own).JudgeFinal(Between(Own, wiped), Peer));
+    }
+
+    [Fact]
+    public void A_peer_that_has_jumped_alone_or_was_an_outlier_before_is_rejected_sooner()
+    {
+        ModelDistance nearer = Between(Own, [1.3, 1, 1]);
+        Assert.Equal(Verdict.Accept, Experienced(Own).Judge(nearer, Peer));
+        Assert.Equal(Verdict.PeerIsOutlier, Experienced(Own).Judge(nearer, Peer with { PeerHasJumped = true }));
+        Assert.Equal(Verdict.Accept, Experienced(Own).Judge(nearer, Peer with { PeerHasJumped = true, HasJumped = true }));
+
+        OutlierFilter filter = Experienced(Own);
+        filter.Judge(Between(Own, Far), Peer);
+        Assert.Equal(Verdict.Accept, filter.Judge(Between(Own, Own), Peer));
+        Assert.Equal(Verdict.PeerIsOutlier, filter.Judge(nearer, Peer));
     }
 
     [Fact]
