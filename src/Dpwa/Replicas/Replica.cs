@@ -109,7 +109,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (Writer)
         {
-            _mayBeLoaded = _mayBeLoaded && !policies.Outliers.IsSmallChange(ModelDistance.Between(model, _synced!).Squared);
+            double moved = _mayBeLoaded ? ModelDistance.Between(model, _synced!).Squared : 0;
+            _mayBeLoaded = moved != 0 && !policies.Outliers.IsSmallChange(moved);
             SyncResult result =
                 Newest is null || _mayBeLoaded ? PublishCopy(model, loss)
                 : _replacesModel ? ReplaceModel(model, isFinite: true)
