@@ -155,16 +155,22 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     }
 
     /// <summary>
-    /// Publishes the live model for the final merge as it is, if the program has changed it since the last step, as with a constraint or a
-    /// mask. The last exchanges would undo that, so they are dropped if they are small. Returns false if a sync is needed instead.
+    /// Publishes the live model for the final merge as it is, if the program has changed it a little since the last step, as a constraint
+    /// or a mask does. The last exchanges would undo that, so they are dropped if they are small. Returns false if a sync is needed
+    /// instead.
     /// </summary>
     public bool TryPublishConstrained(IParameterSet model, double loss)
     {
         lock (Writer)
         {
-            if (_synced is null || _replacesModel || _mayBeLoaded || !(ModelDistance.Between(model, _synced).Squared > 0))
+            if (_synced is null || _replacesModel || _mayBeLoaded)
                 return false;
-            if (!policies.Outliers.IsSmallChange(ModelDistance.Between(Newest!, _synced).Squared) || !PublishCopy(model, loss).IsPublished)
+
+            // A larger change may be a jump, which a sync notes.
+            double changed = ModelDistance.Between(model, _synced).Squared;
+            bool isConstrained = changed > 0 && policies.Outliers.IsSmallChange(changed)
+                && policies.Outliers.IsSmallChange(ModelDistance.Between(Newest!, _synced).Squared);
+            if (!isConstrained || !PublishCopy(model, loss).IsPublished)
                 return false;
             _replacedAt = Newest!.Sequence;
             return true;

@@ -98,17 +98,19 @@ public sealed class LoadingTests
     public void The_final_merge_keeps_a_mask_that_was_applied_after_the_last_step(int workers)
     {
         using var training = new Scenario(workers);
-        training.Train(100);
+        training.Train(100, Mask);
         foreach (Trainee worker in training.Workers)
         {
             worker.Dpwa.UpdateSend(1);
-            worker.Weights = [.. worker.Weights.Select((weight, i) => i % 40 == 0 ? 0 : weight)];
+            Mask(worker);
             training.Cluster.Run(Scenario.StepTime / 10);
             worker.Dpwa.FinalMerge(1, wait: 10 * Scenario.StepTime, limit: TimeSpan.Zero);
         }
 
         training.Merge();
-        Assert.Equal([0f], training.Workers.SelectMany(worker => worker.Weights.Where((_, i) => i % 40 == 0)).Distinct());
+        Assert.Equal([0f], training.Workers.SelectMany(worker => worker.Weights.Where((_, i) => i % 2 == 0)).Distinct());
+
+        static void Mask(Trainee worker) => worker.Weights = [.. worker.Weights.Select((weight, i) => i % 2 == 0 ? 0 : weight)];
     }
 
     private static double Distance(float[] one, float[] other) => Math.Sqrt(one.Zip(other, (a, b) => (a - b) * (a - b)).Sum());
