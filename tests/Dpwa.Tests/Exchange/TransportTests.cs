@@ -57,14 +57,19 @@ public class TransportTests
     }
 
     /// <summary>Between workers of one Linux machine, <see cref="TransportChoice.Auto"/> is shared memory.</summary>
-    private static DpwaOptions Options(TransportChoice transport, bool encrypts, string method) => Mesh.Options with
+    private static DpwaOptions Options(TransportChoice transport, bool encrypts, string method)
     {
-        Method = method,
-        FetchProbability = 1,
-        Transport = transport,
-        ClusterKey = encrypts ? Identities.Source : null,
-        TimeProvider = new PatientTime(),
-    };
+        bool hasTls13 = OperatingSystem.IsLinux() || OperatingSystem.IsWindowsVersionAtLeast(10, 0, 20348);
+        Assert.SkipWhen(encrypts && !hasTls13, ".NET has no TLS 1.3 on this system.");
+        return Mesh.Options with
+        {
+            Method = method,
+            FetchProbability = 1,
+            Transport = transport,
+            ClusterKey = encrypts ? Identities.Source : null,
+            TimeProvider = new PatientTime(),
+        };
+    }
 
     private static float[] Filled(int length, float value) => [.. Enumerable.Repeat(value, length)];
 }
