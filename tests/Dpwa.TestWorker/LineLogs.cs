@@ -15,9 +15,10 @@ internal sealed class LineLogs : ILoggerFactory, ILogger
         Console.Out.Flush();
     }
 
-    /// <summary>Returns the peers in quarantine, as the end of a step's line.</summary>
+    /// <summary>Returns the peers in quarantine and their last failures, as the end of a step's line.</summary>
     public static string Away(DpwaConnection node) =>
-        string.Concat(node.Peers.Where(peer => peer.State == PeerState.BackingOff).Select(peer => $" without {peer.Name}"));
+        string.Concat(
+            node.Peers.Where(peer => peer.State == PeerState.BackingOff).Select(peer => $" without {peer.Name} ({peer.LastFailure})"));
 
     public void Log<TState>(
         LogLevel logLevel,

@@ -10,9 +10,12 @@ internal sealed class Listener(Lines<string> said)
     /// <summary>Waits for a step in which the worker averaged with this peer.</summary>
     public Task AveragedWithAsync(string peer) => HearAsync(line => line.Contains($" Averaged {peer} "));
 
-    /// <summary>Waits for a log message that an exchange with this peer failed, for one of these reasons.</summary>
+    /// <summary>
+    /// Waits for a step in which this peer is in quarantine for one of these reasons. The log will not do: if only the peer has asked
+    /// since an earlier failure, such as one before it had started, the log does not repeat that it is away.
+    /// </summary>
     public Task FailedAsync(string peer, params string[] kinds) =>
-        HearAsync(line => kinds.Any(kind => line.StartsWith($"log {peer} failed ({kind})", StringComparison.Ordinal)));
+        HearAsync(line => kinds.Any(kind => line.Contains($" without {peer} ({kind})", StringComparison.Ordinal)));
 
     /// <summary>Waits for a step in which this peer is in quarantine after a failure.</summary>
     public Task WithoutAsync(string peer) => HearAsync(line => line.Contains($" without {peer}"));
