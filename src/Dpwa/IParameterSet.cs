@@ -25,4 +25,21 @@ public interface IParameterSet
     void Store()
     {
     }
+
+    /// <summary>
+    /// Does the same as <see cref="Load()"/> for parts of the tensors. Until the next call, only these parts are read or written. A step
+    /// of a large model needs few of them, so implement this if copying takes time.
+    /// </summary>
+    /// <param name="ranges">The parts, in ascending order and without overlaps.</param>
+    void Load(ReadOnlySpan<TensorRange> ranges) => Load();
+
+    /// <summary>Does the same as <see cref="Store()"/> for the parts that were written. The last load has covered all of them.</summary>
+    /// <param name="ranges">The parts, in ascending order and without overlaps.</param>
+    void Store(ReadOnlySpan<TensorRange> ranges) => Store();
 }
+
+/// <summary>Consecutive elements of a tensor, in row-major order.</summary>
+/// <param name="Tensor">The index of the tensor in the layout.</param>
+/// <param name="Start">The offset of the first element in bytes.</param>
+/// <param name="Length">The length in bytes.</param>
+public readonly record struct TensorRange(int Tensor, int Start, int Length);

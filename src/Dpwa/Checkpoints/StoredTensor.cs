@@ -54,7 +54,7 @@ internal delegate void CopyElements(Span<byte> elements);
 /// <param name="Load">Lets the function replace all elements, in the same way.</param>
 internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save, Action<CopyElements> Load)
 {
-    /// <summary>Returns the tensors of a parameter set, after its <see cref="IParameterSet.Load"/>.</summary>
+    /// <summary>Returns the tensors of a parameter set, after its <see cref="IParameterSet.Load()"/>.</summary>
     public static IEnumerable<LiveTensor> Of(IParameterSet parameters) => parameters.Layout.Tensors.Select((tensor, i) =>
     {
         StoredType type = tensor.Type switch
