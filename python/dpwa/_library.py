@@ -6,7 +6,7 @@ import os
 import sys
 from ctypes import POINTER, c_char_p, c_double, c_int32, c_int64, c_uint8, c_uint32, c_void_p
 
-ABI = 2
+ABI = 3
 OK, PENDING, TENSORS, CONFIGURATION, ADDRESS, ARGUMENT, STATE, INTERNAL = range(8)
 PARAMETER, FOREIGN, BUFFER = 1, 3, 4
 OWN, EXCHANGED, FROZEN = range(3)
@@ -27,6 +27,16 @@ class Memory(ctypes.Structure):
     _fields_ = [("data", c_void_p), ("bytes", c_int64)]
 
 
+Copy = ctypes.CFUNCTYPE(None, c_void_p)
+
+
+class Staging(ctypes.Structure):
+    # A range is three numbers.
+    _fields_ = [("size", c_uint32), ("count", c_int32), ("tensors", POINTER(Memory)), ("copy", Copy), ("context", c_void_p),
+                ("ranges", POINTER(c_int64)), ("range_count", c_int32), ("is_store", c_int32), ("is_done", c_int32),
+                ("reserved", c_int32)]
+
+
 class Result(ctypes.Structure):
     _fields_ = [("size", c_uint32), ("outcome", c_int32), ("model_was_replaced", c_int32), ("reserved", c_int32),
                 ("factor", c_double), ("clock", c_double), ("peer_clock", c_double), ("peer_loss", c_double),
@@ -36,11 +46,14 @@ class Result(ctypes.Structure):
 def load() -> ctypes.CDLL:
     """Loads the engine."""
     library = ctypes.CDLL(os.environ.get("DPWA_LIBRARY") or _path())
+    if library.dpwa_abi() != ABI:
+        raise ImportError(f"{library._name} has version {library.dpwa_abi()} of the interface, but this package needs {ABI}")
     worker, tensors = c_int64, (POINTER(Memory), c_int32)
     for name, arguments in {
         "dpwa_open": (POINTER(Options), POINTER(Tensor), c_int32, POINTER(c_uint8), POINTER(c_int64)),
         "dpwa_optimizer_state": (worker, c_int32, POINTER(c_int32), POINTER(c_char_p), POINTER(c_int32)),
         "dpwa_accepts": (worker, c_char_p, POINTER(c_int32)),
+        "dpwa_set_staging": (worker, POINTER(Staging)),
         "dpwa_weights_loaded": (worker, *tensors),
         "dpwa_close": (worker,),
         "dpwa_update_send": (worker, *tensors, c_double, c_int32),
@@ -59,8 +72,6 @@ def load() -> ctypes.CDLL:
     }.items():
         getattr(library, name).argtypes = arguments
     library.dpwa_error.restype = library.dpwa_log.restype = c_char_p
-    if library.dpwa_abi() != ABI:
-        raise ImportError(f"{library._name} has version {library.dpwa_abi()} of the interface, but this package needs {ABI}")
     return library
 
 

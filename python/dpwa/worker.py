@@ -11,6 +11,7 @@ import weakref
 from typing import Any, Callable, Iterable, NamedTuple, Sequence, TypeVar
 
 from . import _library
+from ._callback import Range, StagingCallback
 from ._library import Memory
 
 LOGGER = logging.getLogger("dpwa")
@@ -103,7 +104,7 @@ class Worker:
         elif Worker._loaded_by != os.getpid():
             raise RuntimeError("This process was forked from one that had already created a worker. Start processes with "
                                "multiprocessing's 'spawn' method, or create the workers after the fork.")
-        self._process, self._has_sent = os.getpid(), False
+        self._process, self._is_closing = os.getpid(), False
         described = (_library.Tensor * len(tensors))(*(
             _library.Tensor(ctypes.sizeof(_library.Tensor), t.kind, t.name.encode(), t.type.encode(), (ctypes.c_int64 * len(t.shape))(*t.shape),
                             (ctypes.c_int64 * len(t.shape))(*t.strides), len(t.shape), t.is_frozen, t.address,
@@ -120,6 +121,8 @@ class Worker:
         self._state_keys = self._read_state_keys(tensors)
         self._memory = (Memory * (len(self._names) + len(self._state_keys)))()
         self._result = _library.Result(ctypes.sizeof(_library.Result))
+        self._callback = StagingCallback(self._memory, self._copy)
+        self._check(self._engine.dpwa_set_staging(self._number, self._callback.request))
 
     @property
     def _engine(self) -> ctypes.CDLL:
@@ -130,9 +133,7 @@ class Worker:
 
     def update_send(self, loss: Any = 0.0) -> None:
         """Starts an exchange with a random peer in the background. Call it before each batch, with the last loss."""
-        # Only the first call may write: it copies the model of a peer that has trained much longer.
-        self._call(self._engine.dpwa_update_send, _number(loss), PIECE_MS, writes=not self._has_sent)
-        self._has_sent = True
+        self._call(self._engine.dpwa_update_send, _number(loss), PIECE_MS)
 
     def update_wait(self, loss: Any) -> UpdateResult:
         """Averages the model with the peer's, in place. Call it after the optimizer's step, with the loss of the batch."""
@@ -150,7 +151,7 @@ class Worker:
 
         The PyTorch adapter notices ``load_state_dict`` without this call.
         """
-        self._call(self._engine.dpwa_weights_loaded, writes=False)
+        self._call(self._engine.dpwa_weights_loaded)
 
     def batch_size(self, usual: int) -> int:
         """Returns the number of samples for this worker's next batch: the usual one, or less in a slow worker.
@@ -204,8 +205,12 @@ class Worker:
         return self._check(self._engine.dpwa_status(self._number, text), lambda: json.loads(text.value or b"{}"))
 
     def close(self) -> None:
-        """Leaves the cluster. The model keeps its parameters."""
-        self._finalizer()
+        """Leaves the cluster, and frees the worker's memory. The model keeps its parameters."""
+        # A signal handler may run inside a call of the engine, which must end first.
+        self._is_closing = self._callback.is_running
+        if not self._is_closing:
+            self._finalizer()
+            self._free()
 
     def __enter__(self: T) -> T:
         return self
@@ -248,12 +253,18 @@ class Worker:
         self._check(self._engine.dpwa_accepts(self._number, name.encode(), is_accepted))
         return bool(is_accepted.value)
 
-    def _load(self) -> None:
-        """Sets ``self._memory`` to the host memory of the tensors ``self._names`` and ``self._state_keys``."""
+    def _copy(self, ranges: Sequence[Range], is_store: bool) -> None:
+        (self._store if is_store else self._load)(ranges)
+
+    def _load(self, ranges: Sequence[Range]) -> None:
+        """Sets ``self._memory`` to the host memory of the tensors in the ranges: ``self._names``, and then ``self._state_keys``."""
         raise NotImplementedError
 
-    def _store(self) -> None:
-        """Copies the host memory back, if the tensors are elsewhere."""
+    def _store(self, ranges: Sequence[Range]) -> None:
+        """Copies ranges of the host memory back, if the tensors are elsewhere."""
+
+    def _free(self) -> None:
+        """Frees what the adapter holds, after the engine has ended."""
 
     def _save_state(self) -> bytearray:
         length = ctypes.c_int64()
@@ -265,21 +276,18 @@ class Worker:
     def _load_state(self, state: bytes) -> None:
         self._check(self._engine.dpwa_load(self._number, state, len(state)))
 
-    def _call(self, function: Any, *arguments: Any, read: Callable[[], Any] = lambda: None, writes: bool = True) -> Any:
-        """Calls a function until it has finished, and returns what `read` makes of its results. The tensors are read only if it needs them."""
-        memory, count = None, 0
+    def _call(self, function: Any, *arguments: Any, read: Callable[[], Any] = lambda: None) -> Any:
+        """Calls a function that may ask for tensors until it has finished, and returns what `read` makes of its results."""
         try:
-            while True:
-                status = function(self._number, memory, count, *arguments)
-                if status == _library.TENSORS:
-                    self._load()
-                    memory, count = self._memory, len(self._memory)
-                elif status != _library.PENDING:
-                    break
+            status = _library.PENDING
+            while status == _library.PENDING:
+                status = self._callback.call(function, self._number, None, 0, *arguments)
+                if self._is_closing and status == _library.PENDING:
+                    self.close()
+            return self._check(status, read)
         finally:
-            if memory is not None and writes:
-                self._store()
-        return self._check(status, read)
+            if self._is_closing:
+                self.close()
 
     def _read_result(self) -> UpdateResult:
         r = self._result

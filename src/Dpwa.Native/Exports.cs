@@ -10,7 +10,7 @@ namespace Dpwa.Native;
 /// <summary>Implements the functions of <c>dpwa.h</c>. Exceptions never reach the caller.</summary>
 internal static unsafe class Exports
 {
-    private const int Version = 2;
+    private const int Version = 3;
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_abi")]
     public static int Abi() => Version;
@@ -56,6 +56,13 @@ internal static unsafe class Exports
         return Status.Ok;
     });
 
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_set_staging")]
+    public static Status SetStaging(long worker, NativeStaging* staging) => Call(worker, null, 0, own =>
+    {
+        own.Memory.SetStaging(staging);
+        return Status.Ok;
+    });
+
     [UnmanagedCallersOnly(EntryPoint = "dpwa_close")]
     public static Status Close(long worker) => Caught(() =>
     {
@@ -68,7 +75,7 @@ internal static unsafe class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_update_send")]
     public static Status UpdateSend(
         long worker, TensorMemory* tensors, int count, double loss, int maxWait) => Call(worker, tensors, count, own =>
-        tensors is null && own.Connection.SendReadsModel ? Status.Tensors
+        !own.Memory.IsAvailable && own.Connection.SendReadsModel ? Status.Tensors
         : own.Connection.UpdateSend(loss, Limit(maxWait)) ? Status.Ok
         : Status.Pending);
 
@@ -78,9 +85,9 @@ internal static unsafe class Exports
         Call(worker, tensors, count, own =>
     {
         NativeResult.Check(result);
-        if (tensors is null && own.Connection.WaitReadsModel)
+        if (!own.Memory.IsAvailable && own.Connection.WaitReadsModel)
             return Status.Tensors;
-        if (own.Connection.UpdateWait(loss, Limit(maxWait), hasModel: tensors is not null) is not { } done)
+        if (own.Connection.UpdateWait(loss, Limit(maxWait), hasModel: own.Memory.IsAvailable) is not { } done)
             return Status.Pending;
         result->Set(done, own.Connection.Clock);
         return Status.Ok;
@@ -89,7 +96,7 @@ internal static unsafe class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_weights_loaded")]
     public static Status WeightsLoaded(long worker, TensorMemory* tensors, int count) => Call(worker, tensors, count, own =>
     {
-        if (tensors is null && own.Connection.WeightsLoadedReadsModel)
+        if (!own.Memory.IsAvailable && own.Connection.WeightsLoadedReadsModel)
             return Status.Tensors;
         own.Connection.WeightsLoaded();
         return Status.Ok;
@@ -117,7 +124,7 @@ internal static unsafe class Exports
     {
         ArgumentNullException.ThrowIfNull(merged);
         ArgumentNullException.ThrowIfNull(missing);
-        if (tensors is null)
+        if (!own.Memory.IsAvailable)
             return Status.Tensors;
         if (own.Connection.FinalMerge(loss, wait < 0 ? null : TimeSpan.FromSeconds(wait), Limit(maxWait)) is not { } done)
             return Status.Pending;
@@ -131,7 +138,7 @@ internal static unsafe class Exports
         long worker, TensorMemory* tensors, int count, int maxWait, NativeResult* result) => Call(worker, tensors, count, own =>
     {
         NativeResult.Check(result);
-        if (tensors is null)
+        if (!own.Memory.IsAvailable)
             return Status.Tensors;
         if (own.Connection.Bootstrap(wait: null, Limit(maxWait)) is not { } done)
             return Status.Pending;
@@ -140,10 +147,10 @@ internal static unsafe class Exports
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_save")]
-    public static Status Save(long worker, byte* buffer, long* length) => Call(worker, null, 0, own =>
+    public static Status Save(long worker, byte* buffer, long* length) => Call(() =>
     {
         ArgumentNullException.ThrowIfNull(length);
-        WorkerState state = own.Connection.ExportState();
+        WorkerState state = NativeWorker.Of(worker).ExportState();
         if (buffer is not null)
         {
             if (*length < SavedState.Length)
@@ -215,13 +222,12 @@ internal static unsafe class Exports
         milliseconds < 0 ? Timeout.InfiniteTimeSpan : TimeSpan.FromMilliseconds(milliseconds);
 
     /// <summary>
-    /// Calls a function that uses the worker and its tensors. They may be null if it does not need them.
+    /// Calls a function that uses the worker and its tensors. They may be null if it does not need them, or with a staging callback.
     /// </summary>
     private static Status Call(long worker, TensorMemory* tensors, int count, Func<NativeWorker, Status> function) => Call(() =>
     {
         var own = NativeWorker.Of(worker);
-        if (!Monitor.TryEnter(own))
-            throw new InvalidOperationException("Another thread is using this worker. Use it from one thread at a time.");
+        own.Enter();
         try
         {
             if (tensors is not null)
@@ -230,8 +236,7 @@ internal static unsafe class Exports
         }
         finally
         {
-            own.Memory.Release();
-            Monitor.Exit(own);
+            own.Exit();
         }
     });
 

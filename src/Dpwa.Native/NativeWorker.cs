@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using Dpwa.Launchers;
 using Dpwa.Model;
 using Dpwa.Monitoring;
+using Dpwa.Replicas;
 
 namespace Dpwa.Native;
 
@@ -10,6 +11,9 @@ internal sealed unsafe class NativeWorker : IDisposable
 {
     private static readonly ConcurrentDictionary<long, NativeWorker> All = new();
     private static long s_last;
+
+    private readonly Lock _call = new();
+    private WorkerState? _stateBeforeCall;
 
     public required DpwaConnection Connection { get; init; }
 
@@ -55,13 +59,65 @@ internal sealed unsafe class NativeWorker : IDisposable
     /// <summary>Leaves the cluster. If another thread is using the worker, waits until that call has ended.</summary>
     public static void Close(long number)
     {
+        Of(number).ThrowIfInCallback();
         if (!All.TryRemove(number, out NativeWorker? worker))
             throw Closed();
-        lock (worker)
+        lock (worker._call)
             worker.Dispose();
     }
 
+    /// <summary>Begins a call that may use the model. <see cref="Exit"/> ends it.</summary>
+    /// <exception cref="InvalidOperationException">Another call is running.</exception>
+    public void Enter()
+    {
+        ThrowIfInCallback();
+        if (!_call.TryEnter())
+            throw new InvalidOperationException("Another thread is using this worker. Use it from one thread at a time.");
+        try
+        {
+            if (Memory.HasStaging)
+                _stateBeforeCall = Connection.ExportState();
+        }
+        catch (InvalidOperationException)
+        {
+            // This call continues a pending one, whose state stays.
+        }
+    }
+
+    public void Exit()
+    {
+        Memory.Release();
+        _call.Exit();
+    }
+
+    /// <summary>
+    /// Returns the state for a checkpoint. Python runs signal handlers inside the staging callback too, and those may save one.
+    /// </summary>
+    public WorkerState ExportState()
+    {
+        if (_call.IsHeldByCurrentThread && _stateBeforeCall is { } state)
+            return state;
+        Enter();
+        try
+        {
+            return Connection.ExportState();
+        }
+        finally
+        {
+            Exit();
+        }
+    }
+
     public void Dispose() => Connection.Dispose();
+
+    private void ThrowIfInCallback()
+    {
+        if (_call.IsHeldByCurrentThread)
+        {
+            throw new InvalidOperationException("The worker is copying tensors for another call on this thread. "
+                + "In a signal handler, set a flag, and use the worker after the step.");
+        }
+    }
 
     private static ObjectDisposedException Closed() => new(nameof(NativeWorker));
 

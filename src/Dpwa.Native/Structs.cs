@@ -97,6 +97,24 @@ internal unsafe struct TensorMemory
     public long Bytes;
 }
 
+/// <summary><c>struct dpwa_range</c></summary>
+internal readonly record struct NativeRange(long Tensor, long Start, long Bytes);
+
+/// <summary><c>struct dpwa_staging</c></summary>
+internal unsafe struct NativeStaging
+{
+    public uint Size;
+    public int Count;
+    public TensorMemory* Tensors;
+    public delegate* unmanaged<NativeStaging*, void> Copy;
+    public void* Context;
+    public NativeRange* Ranges;
+    public int RangeCount;
+    public int IsStore;
+    public int IsDone;
+    public int Reserved;
+}
+
 /// <summary><c>struct dpwa_result</c></summary>
 internal unsafe struct NativeResult
 {

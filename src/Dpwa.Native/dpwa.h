@@ -1,5 +1,5 @@
 /* Dpwa: training with several workers that average their models with random peers in the background.
- * The C interface, version 2.
+ * The C interface, version 3.
  *
  * Call dpwa_open and dpwa_weights_loaded. Then call dpwa_update_send before each batch and dpwa_update_wait after it.
  *
@@ -7,7 +7,8 @@
  * - A worker is identified by a number, not a pointer, so using a closed worker is an error too.
  * - Texts are UTF-8. Texts that a function returns are valid until the same thread calls the next function
  *   (dpwa_error and dpwa_log do not count).
- * - Use a worker from one thread at a time. The library never calls back and installs no signal handler.
+ * - Use a worker from one thread at a time. The library installs no signal handler, and calls back only if you
+ *   use dpwa_set_staging.
  * - After fork(), do not call any function in the child: it has none of the library's threads.
  * - Set the member `size` of each structure to its sizeof. Later versions only add members at the end.
  */
@@ -18,16 +19,17 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 2
+#define DPWA_ABI 3
 
 enum dpwa_status {
   DPWA_OK = 0,
   DPWA_PENDING = 1,       /* not finished within max_wait_ms: call the same function again */
-  DPWA_TENSORS = 2,       /* nothing was done: call the function again with the tensors */
+  DPWA_TENSORS = 2,       /* nothing was done: call the function again with the tensors; never with a staging callback */
   DPWA_CONFIGURATION = 3, /* the configuration or a filter is invalid: one line for each error */
   DPWA_ADDRESS = 4,       /* the worker cannot listen on its address; a retry may help */
   DPWA_ARGUMENT = 5,      /* an argument is invalid, or the size of a tensor has changed */
-  DPWA_STATE = 6,         /* not possible now: the worker is closed or in use, or has already started to train */
+  DPWA_STATE = 6,         /* not possible now: the worker is closed or in use, has already started to train,
+                             or its staging callback has failed */
   DPWA_INTERNAL = 7       /* a bug in the library; please report it */
 };
 
@@ -88,6 +90,27 @@ typedef struct dpwa_memory {
   int64_t bytes;
 } dpwa_memory;
 
+/* Consecutive whole elements of a tensor, in row-major order. */
+typedef struct dpwa_range {
+  int64_t tensor; /* an index into the tensors of dpwa_staging */
+  int64_t start;  /* in bytes */
+  int64_t bytes;
+} dpwa_range;
+
+/* Provides the parts of the tensors that a call needs; see dpwa_set_staging. */
+typedef struct dpwa_staging {
+  uint32_t size;
+  int32_t count;
+  dpwa_memory *tensors;     /* an entry for each tensor, in the order that dpwa_open describes */
+  void (*copy)(struct dpwa_staging *staging);
+  void *context;            /* yours */
+  const dpwa_range *ranges; /* set by the library for each callback: ascending, without overlaps */
+  int32_t range_count;      /* set by the library */
+  int32_t is_store;         /* set by the library: 0 to load the ranges, 1 to store them */
+  int32_t is_done;          /* set it to 1 in the callback; otherwise, the call fails with DPWA_STATE */
+  int32_t reserved;
+} dpwa_staging;
+
 typedef struct dpwa_result {
   uint32_t size;
   int32_t outcome;            /* dpwa_outcome; the tensors may have changed with any outcome */
@@ -122,11 +145,21 @@ int32_t dpwa_optimizer_state(int64_t worker, int32_t index, int32_t *parameter, 
 /* Returns 1 in is_accepted if the include and exclude patterns accept a name, such as that of a tensor that was added later. */
 int32_t dpwa_accepts(int64_t worker, const char *name, int32_t *is_accepted);
 
+/* Sets a callback for tensors on a device, so that you copy only the ranges that a call needs. Then pass NULL as the
+ * tensors of the functions below. They call staging->copy on your thread, any number of times:
+ * - To load: set the entries of staging->tensors that the ranges name, each to memory for the whole tensor, and copy the
+ *   ranges there. The memory must stay valid until the function returns. The library touches nothing outside of the ranges.
+ * - To store: copy the ranges back. The last load has covered them.
+ * In the callback, functions that take tensors, dpwa_load, dpwa_set_staging and dpwa_close fail for this worker, and
+ * dpwa_save writes the state from before the call.
+ * The structure and its tensors must live until you close the worker or set another one. NULL removes the callback. */
+int32_t dpwa_set_staging(int64_t worker, dpwa_staging *staging);
+
 /* Leaves the cluster. Takes a few seconds at most. */
 int32_t dpwa_close(int64_t worker);
 
 /* Starts a step and an exchange with a peer in the background. Pass the last loss, or 0.
- * tensors may be NULL: DPWA_TENSORS then says that they are needed. This saves copies if the model is on a device.
+ * tensors may be NULL: the staging callback then provides them. Without one, DPWA_TENSORS says that they are needed.
  * max_wait_ms: with `bootstrap: peer` the first call copies a peer's model; negative: no limit. */
 int32_t dpwa_update_send(int64_t worker, const dpwa_memory *tensors, int32_t count, double loss, int32_t max_wait_ms);
 

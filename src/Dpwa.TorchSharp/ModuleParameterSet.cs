@@ -9,9 +9,9 @@ namespace Dpwa.TorchSharp;
 
 /// <summary>
 /// The live parameters of a TorchSharp module, its running means and variances, and the state of its optimizer.
-/// Contiguous tensors in host memory are read and averaged in place; others (on a device, or not in row-major order) are
-/// copied through reused host memory. Gradients and random number generators are not changed, and no tensor of the module
-/// or of the optimizer is created or replaced.
+/// Contiguous tensors in host memory are read and averaged in place; of others (on a device, or not in row-major order),
+/// the ranges that are needed are copied through host memory, which is allocated at their first use. Gradients and random
+/// number generators are not changed, and no tensor of the module or of the optimizer is created or replaced.
 /// </summary>
 /// <remarks>
 /// The model may change during the training: tensors that the module replaces are found again by their names. A warning
@@ -31,12 +31,13 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     private readonly TensorSelector _selector;
     private readonly TensorSelection _selection;
     private readonly SplitLayout _segments;
-    private readonly bool _includesFrozen, _stageAll;
+    private readonly bool _includesFrozen;
     private readonly ExchangedTensor[] _tensors;
     private readonly (BoundState Bound, int Parameter)[] _state;
     private readonly HashSet<string> _known;
     private readonly HashSet<string> _reported = new(StringComparer.Ordinal);
-    private ModuleBinding _binding;
+    private readonly TensorRange[] _whole;
+    private BoundTensor[] _bound = [];
     private int _fingerprint;
     private int _loads;
     private bool _hasWarnedOfSelection, _hasWarnedOfOptimizer, _disposed;
@@ -57,7 +58,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     {
         ArgumentNullException.ThrowIfNull(net);
         options ??= new();
-        (_net, _stageAll, _includesFrozen) = (net, stageAll, options.FrozenParameters == FrozenParameters.Include);
+        (_net, Staging, _includesFrozen) = (net, new(stageAll), options.FrozenParameters == FrozenParameters.Include);
         _selector = new(new(options.Include, options.Exclude), _includesFrozen);
         TrainedTensor[] trained = [.. (optimizers ?? []).Append(options.Optimizer).OfType<OptimizerHelper>().SelectMany(TrainedTensor.Of)];
         ILookup<nint, TrainedTensor> trainers = trained.ToLookup(t => t.Parameter.Handle);
@@ -76,24 +77,26 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         _known = [.. byName.Keys];
         _segments = new(_selection.Tensors);
         _tensors = [.. _selection.Model.Select(s => new ExchangedTensor(byName[s.Info.Name], s.Info, byName[s.Info.Name].dtype))];
-        _binding = new ModuleBinding(_tensors, stageAll);
+        _whole = [.. Layout.Tensors.Select((tensor, i) => new TensorRange(i, 0, (int)tensor.ByteLength))];
+        Bind();
         _state =
         [
             .. from state in _selection.State
                join parameter in _tensors.Index() on state.Parameter.Name equals parameter.Item.Info.Name
-               select (new BoundState(trainers[parameter.Item.Tensor.Handle].First(), state, stageAll), parameter.Index),
+               select (new BoundState(trainers[parameter.Item.Tensor.Handle].First(), state, Staging), parameter.Index),
         ];
-        LoadState();
     }
 
     /// <inheritdoc/>
     public ParameterLayout Layout => _segments.Layout;
 
     /// <summary>true if any tensor is averaged in a copy instead of its own memory; otherwise, false.</summary>
-    public bool IsStaged => _binding.IsStaged || Array.Exists(_state, state => state.Bound.IsStaged);
+    public bool IsStaged => Array.Exists(_bound, tensor => tensor.IsStaged) || Array.Exists(_state, state => state.Bound.IsStaged);
 
     /// <summary>The names of the parameters that are not averaged only because they were frozen.</summary>
     internal IEnumerable<string> Frozen => _selection.Frozen.Select(tensor => tensor.Name);
+
+    internal Staging Staging { get; }
 
     /// <summary>Writes warnings. The default is the standard error stream.</summary>
     internal ILogger Log { get; set; } = StandardError.Log;
@@ -103,44 +106,54 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
         (int tensor, long offset, int length) = _segments[index];
-        nint address = tensor < _tensors.Length ? _binding.Address(tensor) : _state[tensor - _tensors.Length].Bound.Address;
+        nint address = tensor < _tensors.Length ? _bound[tensor].Address : _state[tensor - _tensors.Length].Bound.Address;
         return address == 0 ? [] : new((byte*)address + offset, length);
     }
 
+    /// <summary>Loads all tensors; see <see cref="Load(ReadOnlySpan{TensorRange})"/>.</summary>
+    public void Load() => Load(_whole);
+
     /// <summary>
-    /// Finds the present memory of the tensors, also after the module has replaced them, and copies staged tensors to
-    /// the host.
+    /// Finds the present memory of the tensors in the ranges, also after the module has replaced them, and copies the ranges of staged
+    /// tensors to the host.
     /// </summary>
-    public void Load()
+    /// <param name="ranges">The parts, in ascending order and without overlaps.</param>
+    public void Load(ReadOnlySpan<TensorRange> ranges)
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
         if (!_hasWarnedOfSelection)
             Log.WarnOf(_selection);
         _hasWarnedOfSelection = true;
-        bool isBound = _binding.TryRefresh();
+        bool isBound = TryRefresh(ranges);
         if (!isBound || _loads++ % LoadsUntilSearch == 0)
+        {
             FollowModel(isBound);
-        LoadState();
-        _binding.ToHost();
+            TryRefresh(ranges);
+            WarnOfOptimizer();
+        }
+
+        Copy(ranges, toHost: true);
     }
 
-    /// <summary>Lets the next <see cref="Load"/> search the module for replaced tensors.</summary>
+    /// <summary>Lets the next load search the module for replaced tensors.</summary>
     internal void SearchNext() => _loads = 0;
 
-    /// <summary>Copies staged tensors back to the module.</summary>
-    public void Store()
+    /// <summary>Copies all staged tensors back to the module, after <see cref="Load()"/>.</summary>
+    public void Store() => Store(_whole);
+
+    /// <summary>Copies ranges of staged tensors back to the module.</summary>
+    /// <param name="ranges">The parts, in ascending order and without overlaps. The last load must have covered them.</param>
+    public void Store(ReadOnlySpan<TensorRange> ranges)
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
-        foreach ((BoundState state, _) in _state)
-            state.Store();
-        _binding.FromHost();
+        Copy(ranges, toHost: false);
     }
 
-    /// <summary>Releases the host buffer. The module keeps its parameters.</summary>
+    /// <summary>Frees the host memory of staged tensors. The module keeps its parameters.</summary>
     public void Dispose()
     {
         _disposed = true;
-        _binding.Dispose();
+        Array.ForEach(_bound, tensor => tensor.Dispose());
         foreach ((BoundState state, _) in _state)
             state.Dispose();
     }
@@ -148,19 +161,60 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     private static Dictionary<string, Tensor> ByName(IEnumerable<(string Name, Tensor Tensor, TensorKind Kind)> tensors) =>
         tensors.DistinctBy(t => t.Name).ToDictionary(t => t.Name, t => t.Tensor, StringComparer.Ordinal);
 
-    private void LoadState()
+    /// <summary>Finds the present memory of the tensors in the ranges. Returns false if the module has replaced one of them.</summary>
+    private bool TryRefresh(ReadOnlySpan<TensorRange> ranges)
     {
-        bool isAnyStale = false;
-        foreach ((BoundState state, int parameter) in _state)
+        int previous = -1;
+        foreach (TensorRange range in ranges)
         {
-            state.Load(_tensors[parameter].Tensor);
-            isAnyStale |= state.IsStale;
+            int tensor = _segments[range.Tensor].Tensor;
+            if (tensor == previous)
+                continue;
+            previous = tensor;
+            if (tensor >= _tensors.Length)
+            {
+                (BoundState state, int parameter) = _state[tensor - _tensors.Length];
+                state.Refresh(_tensors[parameter].Tensor);
+            }
+            else if (!_bound[tensor].TryRefresh())
+            {
+                return false;
+            }
         }
 
-        if (!isAnyStale || _hasWarnedOfOptimizer)
+        return true;
+    }
+
+    private void Copy(ReadOnlySpan<TensorRange> ranges, bool toHost)
+    {
+        foreach (TensorRange range in ranges)
+        {
+            (int tensor, long offset, _) = _segments[range.Tensor];
+            if (tensor < _tensors.Length)
+                _bound[tensor].Copy(offset + range.Start, range.Length, toHost);
+            else
+                _state[tensor - _tensors.Length].Bound.Copy(offset + range.Start, range.Length, toHost);
+        }
+
+        Staging.Synchronize();
+    }
+
+    private void Bind()
+    {
+        Array.ForEach(_bound, tensor => tensor.Dispose());
+        _bound = [.. _tensors.Select(tensor => new BoundTensor(tensor, Staging))];
+        if (!Array.TrueForAll(_bound, tensor => tensor.TryRefresh()))
+            throw new InvalidOperationException("The model changed while it was being bound.");
+    }
+
+    private void WarnOfOptimizer()
+    {
+        if (_hasWarnedOfOptimizer)
             return;
-        _hasWarnedOfOptimizer = true;
-        Log.OptimizerIsStale(NameFilter.List([.. _state.Where(s => s.Bound.IsStale).Select(s => s.Bound.Parameter).Distinct()], most: 5));
+        string[] stale = [.. _state.Where(s => s.Bound.IsStale(_tensors[s.Parameter].Tensor)).Select(s => s.Bound.Parameter).Distinct()];
+        _hasWarnedOfOptimizer = stale.Length > 0;
+        if (_hasWarnedOfOptimizer)
+            Log.OptimizerIsStale(NameFilter.List(stale, most: 5));
     }
 
     /// <summary>Binds the tensors that the module holds now, and reports those that cannot be averaged.</summary>
@@ -192,16 +246,11 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
             if (now is not null || (_net.get_parameter(info.Name) ?? _net.get_buffer(info.Name)) is null)
                 changes.Add(now is null ? $"{info.Name} (removed)" : $"{info.Name} (another shape)");
             isBound = false;
-            _tensors[i] = _tensors[i] with { Tensor = _binding.Elements(i).alias().DetachFromDisposeScope() };
+            _tensors[i] = _tensors[i] with { Tensor = _bound[i].Elements.alias().DetachFromDisposeScope() };
         }
 
         if (!isBound)
-        {
-            ModuleBinding previous = _binding;
-            _binding = new ModuleBinding(_tensors, _stageAll);
-            previous.Dispose();
-        }
-
+            Bind();
         changes.AddRange(from added in present.Values
                          where !_known.Contains(added.Name) && (_includesFrozen || !added.IsFrozen)
                          select $"{added.Name} (new)");

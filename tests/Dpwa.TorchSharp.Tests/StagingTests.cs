@@ -28,6 +28,81 @@ public sealed class StagingTests
         Assert.Equal([0f, -1, 2, 3, -1, 5], whole.data<float>().ToArray());
     }
 
+    [Theory]
+    [InlineData("row-major")]
+    [InlineData("permuted")]
+    [InlineData("gaps")]
+    [InlineData("wider")]
+    public void Exactly_the_ranges_are_copied_and_all_else_keeps_the_trainers_values(string form)
+    {
+        using DisposeScope scope = NewDisposeScope();
+        Tensor values = arange(24, dtype: ScalarType.Float32).view(2, 3, 4);
+        using var net = new Bag(("w", new Parameter(form switch
+        {
+            "permuted" => zeros(4, 2, 3).permute(1, 2, 0),
+            "gaps" => zeros(2, 3, 8).slice(2, 0, 8, 2),
+            _ => zeros(2, 3, 4),
+        })));
+        using var set = new ModuleParameterSet(net, options: null, stageAll: true);
+        Tensor live = (form == "wider" ? net.to(ScalarType.Float64) : net).parameters().First().detach();
+        for (int start = 0; start < 24; start++)
+        {
+            for (int end = start + 1; end <= 24; end++)
+            {
+                live.copy_(values);
+                long before = set.Staging.CopiedBytes;
+                set.Load([Floats(0, start, end)]);
+                Assert.Equal(values.data<float>().ToArray()[start..end], set.Floats(0)[start..end].ToArray());
+
+                int written = (start + end) / 2;
+                set.Floats(0).Fill(-1);
+                set.Store([Floats(0, written, end)]);
+                Assert.Equal(4 * (end - start + end - written), set.Staging.CopiedBytes - before);
+                Assert.Equal(
+                    Enumerable.Range(0, 24).Select(i => i >= written && i < end ? -1f : i),
+                    live.to(ScalarType.Float32).contiguous().data<float>().ToArray());
+            }
+        }
+    }
+
+    [Fact]
+    public void A_tensor_has_staging_memory_only_from_its_first_range_until_the_end()
+    {
+        using DisposeScope scope = NewDisposeScope();
+        using Linear net = nn.Linear(10, 10);
+        using Adam optimizer = optim.Adam(net.parameters());
+        using var set = new ModuleParameterSet(net, new() { Optimizer = optimizer }, stageAll: true);
+        Assert.Equal(0, set.Staging.MemoryBytes);
+        set.Load([Floats(0, 0, 1), Floats(0, 50, 70), Floats(1, 9, 10)]);
+        set.Store([Floats(0, 50, 70)]);
+        Assert.Equal((4 * 110, 4 * (22 + 20)), (set.Staging.MemoryBytes, set.Staging.CopiedBytes));
+
+        int moment = set.IndexOf("exp_avg of bias");
+        set.Load([Floats(moment, 1, 3)]);
+        set.Floats(moment).Fill(7);
+        set.Store([Floats(moment, 1, 3)]);
+        Assert.Equal([0f, 7, 7, 0], ((Adam.State)optimizer.state_dict().State[1]).exp_avg.data<float>().Take(4));
+        Assert.Equal(4 * 120, set.Staging.MemoryBytes);
+        set.Dispose();
+        Assert.Equal(0, set.Staging.MemoryBytes);
+    }
+
+    [Fact]
+    public void A_range_in_a_later_piece_of_a_large_tensor_is_copied_from_its_place()
+    {
+        Assert.SkipUnless(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes > 4L << 30, "Needs memory for two tensors beyond 1 GiB.");
+
+        // Pages that are never touched take no physical memory.
+        using var net = new Bag(("big", new Parameter(empty((ParameterLayout.MaxTensorBytes / 4) + 10))));
+        using var set = new ModuleParameterSet(net, options: null, stageAll: true);
+        using DisposeScope scope = NewDisposeScope();
+        Tensor last = net.parameters().First().detach().narrow(0, ParameterLayout.MaxTensorBytes / 4, 4).fill_(3);
+        set.Load([Floats(1, 1, 3)]);
+        set.Floats(1)[2]++;
+        set.Store([Floats(1, 1, 3)]);
+        Assert.Equal([3f, 3, 4, 3], last.data<float>().ToArray());
+    }
+
     [Fact]
     public void All_element_types_pass_the_host_buffer()
     {
@@ -76,4 +151,6 @@ public sealed class StagingTests
         Assert.All(mine.Floating(), t => Assert.Equal(DeviceType.CUDA, t.device_type));
         Assert.All(mine.Floating(), t => Assert.Equal(2.5f, t.flatten()[0].cpu().to(ScalarType.Float32).item<float>()));
     }
+
+    private static TensorRange Floats(int tensor, int start, int end) => new(tensor, 4 * start, 4 * (end - start));
 }

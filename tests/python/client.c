@@ -14,6 +14,21 @@ static dpwa_tensor tensor(const char *name, const char *type, void *data) {
   return (dpwa_tensor){.size = sizeof(dpwa_tensor), .kind = DPWA_PARAMETER, .name = name, .type = type, .shape = shape, .rank = 2, .data = data};
 }
 
+/* A worker whose tensors the library cannot reach. */
+typedef struct { float (*values)[6], host[2][6]; int64_t worker, bytes; int fails; } device;
+
+static void copy(dpwa_staging *staging) {
+  device *own = staging->context;
+  EXPECT(dpwa_update_send(own->worker, NULL, 0, 0, -1) == DPWA_STATE && dpwa_close(own->worker) == DPWA_STATE);
+  for (const dpwa_range *r = staging->ranges; r < staging->ranges + staging->range_count; r++) {
+    if (r->tensor == 2) continue; /* the momentum */
+    char *there = (char *)own->values[r->tensor] + r->start, *here = (char *)own->host[r->tensor] + r->start;
+    memcpy(staging->is_store ? there : here, staging->is_store ? here : there, r->bytes);
+    staging->tensors[r->tensor] = (dpwa_memory){own->host[r->tensor], own->bytes};
+  }
+  staging->is_done = !own->fails;
+}
+
 int main(int argc, char **argv) {
   EXPECT(argc == 3 && dpwa_abi() == DPWA_ABI);
   char config[500];
@@ -51,6 +66,23 @@ int main(int argc, char **argv) {
   EXPECT(dpwa_update_wait(worker[0], memory[0], 3, 0.5, -1, &result) == DPWA_OK);
   EXPECT(result.outcome == DPWA_AVERAGED && strcmp(result.peer, "w2") == 0 && result.factor == 0.25);
   for (int i = 0; i < 6; i++) EXPECT(values[0][0][i] == 2 && values[0][1][i] == 2 && values[1][0][i] == 5);
+
+  /* The same with a staging callback, which must succeed and give memory of the right size. */
+  device own = {.values = values[0], .worker = worker[0], .bytes = sizeof values[0][0]};
+  dpwa_memory staged[3] = {{0}};
+  dpwa_staging staging = {.size = sizeof staging, .count = 2, .tensors = staged, .copy = copy, .context = &own};
+  EXPECT(dpwa_set_staging(worker[0], &staging) == DPWA_ARGUMENT);
+  staging.count = 3;
+  EXPECT(dpwa_set_staging(worker[0], &staging) == DPWA_OK);
+  EXPECT(dpwa_update_send(worker[1], memory[1], 3, 0.5, -1) == DPWA_OK);
+  EXPECT(dpwa_update_send(worker[0], NULL, 0, 0.5, -1) == DPWA_OK);
+  EXPECT(dpwa_update_wait(worker[0], NULL, 0, 0.5, -1, &result) == DPWA_OK && result.outcome == DPWA_AVERAGED);
+  for (int i = 0; i < 6; i++) EXPECT(values[0][0][i] == 2.75 && values[0][1][i] == 2.75);
+  own.bytes = 8;
+  EXPECT(dpwa_update_send(worker[0], NULL, 0, 0, -1) == DPWA_ARGUMENT && strstr(dpwa_error(), "'a' had 24 bytes"));
+  own.fails = 1;
+  EXPECT(dpwa_update_send(worker[0], NULL, 0, 0, -1) == DPWA_STATE && strstr(dpwa_error(), "callback has failed"));
+  EXPECT(dpwa_set_staging(worker[0], NULL) == DPWA_OK && dpwa_update_send(worker[0], NULL, 0, 0, -1) == DPWA_TENSORS);
 
   /* Invalid use. */
   const char *text;

@@ -1,9 +1,13 @@
 """The Python package against PyTorch's own arithmetic, and against wrong use. tests/python.sh runs it."""
+import contextlib
 import copy
+import ctypes
+import functools
 import gc
 import io
 import itertools
 import logging
+import operator
 import os
 import random
 import signal
@@ -23,6 +27,7 @@ import torch
 from torch import nn
 
 import dpwa
+from dpwa._callback import Range
 from dpwa.adapters.numpy import DpwaNumpyAdapter
 from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 
@@ -544,6 +549,188 @@ class ChangedModels(unittest.TestCase):
             self.change(lambda net: fully_shard(net["head"], mesh=mesh), "sharded parameters cannot be averaged: head.weight, head.bias")
         finally:
             torch.distributed.destroy_process_group()
+
+
+def elements(tensor, start, end):
+    """Returns a range of float32 elements."""
+    return Range(tensor, 4 * start, 4 * (end - start))
+
+
+def host(worker, tensor):
+    """Returns the float32 memory that the engine gets for a tensor."""
+    memory = worker._memory[tensor]
+    return torch.frombuffer((ctypes.c_char * memory.bytes).from_address(memory.data), dtype=torch.float32)
+
+
+@contextlib.contextmanager
+def copies():
+    """Collects the number of elements of each copy between tensors."""
+    counts, original = [], torch.Tensor.copy_
+
+    def counted(target, source, **options):
+        counts.append(target.numel())
+        return original(target, source, **options)
+
+    with mock.patch.object(torch.Tensor, "copy_", counted):
+        yield counts
+
+
+class Ranges(unittest.TestCase):
+    """The tests ask for ranges as the engine does. Tensors of another type or order are staged like those on a device."""
+
+    def test_exactly_the_ranges_are_copied_and_all_else_keeps_the_trainers_values(self):
+        values = torch.arange(24.0).view(2, 3, 4)
+        forms = {"type": lambda: values.double(), "order": lambda: values.permute(2, 0, 1).contiguous().permute(1, 2, 0),
+                 "gaps": lambda: values.repeat_interleave(2, dim=2)[:, :, ::2]}
+        net = nn.ParameterList([nn.Parameter(values.clone())])
+        with alone(net) as worker:
+            for (name, form), (start, end) in itertools.product(forms.items(), itertools.combinations(range(25), 2)):
+                with self.subTest(name, start=start, end=end):
+                    net[0].data, written = form(), (start + end) // 2
+                    with copies() as counts:
+                        worker._load([elements(0, start, end)])
+                    self.assertEqual(end - start, sum(counts))
+                    self.assertEqual(list(range(start, end)), host(worker, 0)[start:end].tolist())
+                    host(worker, 0).fill_(-1)
+                    with copies() as counts:
+                        worker._store([elements(0, written, end)])
+                    self.assertEqual(end - written, sum(counts))
+                    self.assertEqual([-1 if written <= i < end else i for i in range(24)], net[0].flatten().tolist())
+
+    def test_optimizer_state_has_staging_memory_only_from_its_first_range_until_close(self):
+        net = nn.Linear(3, 2, bias=False)
+        optimizer = torch.optim.Adam(net.parameters())
+        worker = alone(net, optimizer=optimizer)
+        train(net.double(), optimizer)
+        with copies() as counts, mock.patch.object(optimizer, "state", None):
+            worker._load([elements(0, 0, 1), elements(0, 3, 5)])
+            worker._store([elements(0, 3, 5)])
+        self.assertEqual(([1, 2, 2], {0}), (counts, set(worker._staging._hosts)))
+
+        moment = optimizer.state[net.weight]["exp_avg"].flatten()
+        expected = [moment[0].item(), 7, 7, *moment[3:].tolist()]
+        worker._load([elements(2, 1, 3)])
+        host(worker, 2).fill_(7)
+        worker._store([elements(2, 1, 3)])
+        numpy.testing.assert_allclose(moment.tolist(), expected, rtol=1e-6)
+        memory = {index: weakref.ref(tensor) for index, tensor in worker._staging._hosts.items()}
+        worker.close()
+        self.assertEqual({0: None, 2: None}, {index: tensor() for index, tensor in memory.items()})
+
+    def test_a_step_does_not_walk_the_model(self):
+        with alone(nn.Sequential(nn.Linear(2, 2), nn.Linear(2, 2).requires_grad_(False))) as worker:
+            for _ in range(256):
+                worker.step(0)
+            with mock.patch.object(nn.Module, "named_modules", autospec=True, side_effect=nn.Module.named_modules) as walk:
+                for _ in range(127):
+                    worker.step(0)
+                walk.assert_not_called()
+                worker.step(0)
+                walk.assert_called()
+
+    def test_a_change_of_a_tensor_is_noticed_by_its_next_range(self):
+        def load():
+            worker._load([elements(0, 0, 4)])
+            return worker._memory[0].data
+
+        net = nn.Sequential(nn.Sequential(nn.Linear(2, 2)))
+        changes = {"memory": lambda: setattr(net[0][0].weight, "data", torch.ones(2, 2)),
+                   "parameter": lambda: setattr(net[0][0], "weight", nn.Parameter(torch.ones(2, 2))),
+                   "outer module": lambda: net.add_module("0", nn.Sequential(nn.Linear(2, 2)))}
+        with Warnings() as lines, alone(net) as worker:
+            for name, change in changes.items():
+                before = load()
+                change()
+                self.assertEqual(net[0][0].weight.data_ptr(), load(), name)
+                self.assertNotEqual(before, load(), name)
+            before = load()
+            net[0][0].weight.data = torch.ones(4, 1)
+            self.assertEqual(before, load())
+            self.assertIn("0.0.weight (another shape)", lines[0])
+            net[0][0].weight.data = torch.ones(2, 2)
+            self.assertEqual(net[0][0].weight.data_ptr(), load())
+
+
+class Callbacks(unittest.TestCase):
+    """Python handles signals inside the engine's callback too."""
+
+    def setUp(self):
+        self.mine, self.theirs, config = filled(nn.Linear(2, 2), 1), filled(nn.Linear(2, 2), 11), cluster()
+        self.worker, self.peer = DpwaPyTorchAdapter(self.mine, "w1", config), DpwaPyTorchAdapter(self.theirs, "w2", config)
+        self.addCleanup(self.worker.close)
+        self.addCleanup(self.peer.close)
+        self.mine.double()
+        self.peer.update_send(1)
+        self.worker.update_send(1)
+
+    def during_store(self, action):
+        """Ends the step, with an action in the middle of the first store."""
+        actions, store = [action], self.worker._store
+
+        def disturbed(ranges):
+            store(ranges[:1])
+            while actions:
+                actions.pop()()
+            store(ranges)
+
+        with mock.patch.object(self.worker, "_store", disturbed):
+            return self.worker.update_wait(1)
+
+    def assert_averaged(self):
+        self.assertEqual([4] * 6, [round(x, 5) for p in self.mine.parameters() for x in p.flatten().tolist()])
+
+    @unittest.skipUnless(sys.platform == "linux", "needs the C library")
+    def test_a_signal_that_arrives_while_the_engine_works_is_raised_after_the_copy(self):
+        # The C library's raise leaves the signal pending. Like the engine, map then calls back without any Python code in between.
+        callback, libc = self.worker._callback, ctypes.CDLL(None)
+        numbers = (ctypes.c_int64 * 3)(*elements(0, 0, 4))
+        callback.request.ranges, callback.request.range_count, callback.request.is_store, callback.request.is_done = numbers, 1, 0, 0
+        calls = [functools.partial(libc["raise"], signal.SIGINT), functools.partial(callback.request.copy, None)]
+        filled(self.mine, 5)
+        with self.assertRaises(KeyboardInterrupt):
+            callback.call(list, map(operator.methodcaller("__call__"), calls))
+        self.assertEqual((1, [5] * 4), (callback.request.is_done, host(self.worker, 0).tolist()))
+
+    def test_ctrl_c_during_a_store_is_raised_after_the_whole_model_is_averaged(self):
+        with self.assertRaises(KeyboardInterrupt):
+            self.during_store(lambda: signal.raise_signal(signal.SIGINT))
+        self.assert_averaged()
+        self.worker.step(1)
+
+    def test_a_signal_handler_may_save_close_and_exit(self):
+        before, saved = self.worker.state_dict(), []
+
+        def handler():
+            saved.append(self.worker.state_dict())
+            with self.assertRaisesRegex(RuntimeError, "In a signal handler, set a flag"):
+                self.worker.final_merge()
+            self.worker.close()
+            sys.exit()
+
+        with self.assertRaises(SystemExit):
+            self.during_store(handler)
+        self.assert_averaged()
+        self.assertTrue(torch.equal(before["worker"], saved[0]["worker"]))
+        with self.assertRaisesRegex(RuntimeError, "closed"):
+            self.worker.update_send()
+
+    def test_an_error_of_the_copy_fails_the_call_with_its_own_exception_and_the_worker_goes_on(self):
+        with mock.patch.object(torch.Tensor, "copy_", side_effect=MemoryError("no room")), self.assertRaisesRegex(MemoryError, "no room"):
+            self.worker.update_wait(1)
+        self.assertEqual(1, self.mine.weight[0, 0])
+        self.peer.update_send(1)
+        self.worker.update_send(1)
+        self.assertEqual("averaged", self.worker.update_wait(1).outcome)
+        self.assert_averaged()
+
+    def test_a_worker_that_is_forgotten_ends_without_the_garbage_collector(self):
+        gc.disable()
+        self.addCleanup(gc.enable)
+        worker = alone(nn.Linear(2, 2))
+        worker.step(0)
+        references = weakref.ref(worker), weakref.ref(worker._callback._generator)
+        del worker
+        self.assertEqual([None, None], [reference() for reference in references])
 
 
 class WrongUse(unittest.TestCase):

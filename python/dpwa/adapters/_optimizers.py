@@ -1,7 +1,7 @@
 """Finds the state of PyTorch's optimizers. The state is theirs: nothing here creates, converts or moves it."""
 from __future__ import annotations
 
-from typing import Any, Mapping, Sequence
+from typing import Any, Iterable, Mapping, Sequence
 
 import torch
 
@@ -21,11 +21,9 @@ class Optimizers:
     def __init__(self, optimizers: Any, parameters: Mapping[str, torch.Tensor]) -> None:
         #: the tensors that are trained, but are no part of the model
         self.foreign: list[torch.Tensor] = []
-        #: the names of subclasses whose state has turned out to differ from that of their base class
-        self.unusable: set[str] = set()
         self._trained: dict[str, tuple[Any, dict[str, Any], torch.Tensor]] = {}
         self._keys: dict[str, list[StateKey]] = {}
-        self._numbers: list[tuple[dict[str, Any], str, torch.Tensor, float]] = []
+        self._numbers: dict[StateKey, tuple[dict[str, Any], torch.Tensor, float]] = {}
         names = {_identity(parameter): name for name, parameter in parameters.items()}
         for optimizer in optimizers if isinstance(optimizers, (list, tuple)) else [] if optimizers is None else [optimizers]:
             optimizer = _unwrap(optimizer)
@@ -49,37 +47,45 @@ class Optimizers:
         for key in keys:
             self._keys.setdefault(key.parameter, []).append(key)
 
-    def load(self, parameters: Mapping[str, torch.Tensor]) -> list[torch.Tensor | None]:
-        """Returns a tensor for each selected key; None for all keys of a parameter that has no state at the moment."""
-        self._numbers = []
-        tensors: list[torch.Tensor | None] = []
-        for name, keys in self._keys.items():
-            state = self._state(name, parameters[name]) if name in parameters else None
-            tensors += [None if state is None else self._tensor(state, key.key) for key in keys]
-        return tensors
+    def load(self, keys: Sequence[StateKey], parameters: Mapping[str, torch.Tensor]) -> list[torch.Tensor | None]:
+        """Returns a tensor for each key; None for all keys of a parameter that has no state at the moment."""
+        self._numbers = {}
+        states = {name: self._state(name, parameters[name]) for name in {key.parameter for key in keys} if name in parameters}
+        return [self._tensor(state, key) if (state := states.get(key.parameter)) else None for key in keys]
 
-    def store(self) -> None:
+    def store(self, keys: Iterable[StateKey]) -> None:
         """Writes back the numbers that the engine has changed."""
-        for state, key, tensor, loaded in self._numbers:
+        for key in self._numbers.keys() & keys:
+            state, tensor, loaded = self._numbers[key]
             if tensor.item() != loaded:
-                state[key] = type(state[key])(tensor.item())
+                state[key.key] = type(state[key.key])(tensor.item())
 
-    def _state(self, name: str, parameter: torch.Tensor) -> dict[str, Any] | None:
+    def unusable(self, parameters: Mapping[str, torch.Tensor]) -> list[str]:
+        """Returns the names of subclasses whose state differs from that of their base class."""
+        names = set()
+        for name in self._keys.keys() & parameters.keys():
+            kind = type(self._trained[name][0])
+            if (not kind.__module__.startswith("torch.optim") and self._state(name, parameters[name]) is None
+                    and any(isinstance(value, torch.Tensor) for value in self._any_state(name, parameters[name]).values())):
+                names.add(kind.__qualname__)
+        return sorted(names)
+
+    def _any_state(self, name: str, parameter: torch.Tensor) -> dict[str, Any]:
         optimizer, _, trained = self._trained[name]
         # optimizer.state is a defaultdict, and load_state_dict replaces it.
-        state = optimizer.state.get(parameter) or optimizer.state.get(trained) or {}
-        if all(_fits(state.get(key.key), key, parameter) for key in self._keys[name]):
-            return state
-        if not type(optimizer).__module__.startswith("torch.optim") and any(isinstance(value, torch.Tensor) for value in state.values()):
-            self.unusable.add(type(optimizer).__qualname__)
-        return None
+        return optimizer.state.get(parameter) or optimizer.state.get(trained) or {}
 
-    def _tensor(self, state: dict[str, Any], key: str) -> torch.Tensor:
-        if isinstance(state[key], torch.Tensor):
-            return state[key].detach()
+    def _state(self, name: str, parameter: torch.Tensor) -> dict[str, Any] | None:
+        state = self._any_state(name, parameter)
+        return state if all(_fits(state.get(key.key), key, parameter) for key in self._keys[name]) else None
+
+    def _tensor(self, state: dict[str, Any], key: StateKey) -> torch.Tensor:
+        value = state[key.key]
+        if isinstance(value, torch.Tensor):
+            return value.detach()
         # Some optimizers count their steps in an int.
-        tensor = torch.tensor(state[key], dtype=torch.float32, device="cpu")
-        self._numbers.append((state, key, tensor, tensor.item()))
+        tensor = torch.tensor(value, dtype=torch.float32, device="cpu")
+        self._numbers[key] = state, tensor, tensor.item()
         return tensor
 
 

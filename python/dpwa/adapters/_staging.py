@@ -1,46 +1,86 @@
 """Host memory for tensors that the engine cannot average in place."""
 from __future__ import annotations
 
-from typing import Sequence
+from typing import Iterator, Mapping, Sequence
 
 import torch
 
+from .._callback import Range
+
 
 class Staging:
-    """Copies tensors that are on a device, not in row-major order, or not of the type that is exchanged.
+    """Copies ranges of tensors that are on a device, not in row-major order, or not of the type that is exchanged.
 
     :param types: the type in which each tensor is exchanged
     """
 
     def __init__(self, types: Sequence[torch.dtype]) -> None:
         self._types = types
-        self._staged: dict[int, tuple[torch.Tensor, torch.Tensor]] = {}
+        self._hosts: dict[int, torch.Tensor] = {}
+        self._loaded: Mapping[int, torch.Tensor | None] = {}
+        self._staged: dict[int, torch.Tensor] = {}
 
-    def load(self, tensors: Sequence[torch.Tensor | None]) -> list[torch.Tensor | None]:
-        """Returns each tensor in host memory: itself, or a copy. None stays None."""
-        self._staged = {i: (t, self._host(i, t)) for i, t in enumerate(tensors)
-                        if t is not None and (t.device.type != "cpu" or not t.is_contiguous() or t.dtype != self._types[i])}
-        for tensor, host in self._staged.values():
-            host.copy_(tensor, non_blocking=tensor.is_cuda)
+    def load(self, tensors: Mapping[int, torch.Tensor | None], ranges: Sequence[Range]) -> dict[int, torch.Tensor | None]:
+        """Returns each tensor in host memory: itself, or a copy in which only the ranges are valid. None stays None."""
+        # The references keep the memory while the engine uses it.
+        self._loaded = tensors
+        self._staged = {i: t for i, t in tensors.items()
+                        if t is not None and not (t.is_cpu and t.is_contiguous() and t.dtype == self._types[i])}
+        for index in self._hosts.keys() & tensors.keys() - self._staged.keys():
+            del self._hosts[index]
+        for index in self._staged.keys() - self._hosts.keys():
+            self._hosts[index] = _host(self._staged[index], self._types[index])
+        for live, host in self._parts(ranges):
+            host.copy_(live, non_blocking=live.is_cuda)
         self._synchronize()
-        return [self._staged[i][1] if i in self._staged else t for i, t in enumerate(tensors)]
+        return {i: self._hosts.get(i, t) for i, t in tensors.items()}
 
-    def store(self) -> None:
-        """Copies back what the last ``load`` has copied."""
-        for tensor, host in self._staged.values():
-            is_rounded = torch.promote_types(tensor.dtype, host.dtype) != host.dtype
-            tensor.copy_(_with_lost_digits(host, tensor) if is_rounded else host, non_blocking=tensor.is_cuda)
+    def store(self, ranges: Sequence[Range]) -> None:
+        """Copies back ranges that the last ``load`` has covered."""
+        for live, host in self._parts(ranges):
+            is_rounded = torch.promote_types(live.dtype, host.dtype) != host.dtype
+            live.copy_(_with_lost_digits(host, live) if is_rounded else host, non_blocking=live.is_cuda)
         self._synchronize()
 
-    def _host(self, index: int, tensor: torch.Tensor) -> torch.Tensor:
-        """Page-locked memory for a tensor on a GPU, which is much faster to copy. It is reused."""
-        if index in self._staged:
-            return self._staged[index][1]
-        return torch.empty(tensor.shape, dtype=self._types[index], device="cpu", pin_memory=tensor.is_cuda)
+    def free(self) -> None:
+        self._hosts, self._loaded, self._staged = {}, {}, {}
+
+    def _parts(self, ranges: Sequence[Range]) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
+        for index, start, length in ranges:
+            if index in self._staged:
+                size = self._hosts[index].element_size()
+                yield from _blocks(self._staged[index], self._hosts[index], start // size, (start + length) // size)
 
     def _synchronize(self) -> None:
-        for device in {tensor.device for tensor, _ in self._staged.values() if tensor.is_cuda}:
+        for device in {tensor.device for tensor in self._staged.values() if tensor.is_cuda}:
             torch.cuda.synchronize(device)
+
+
+def _host(tensor: torch.Tensor, dtype: torch.dtype) -> torch.Tensor:
+    """Allocates host memory; for a tensor on a GPU, page-locked memory, which is much faster to copy."""
+    # A tensor that is created in inference mode cannot be written after it.
+    with torch.inference_mode(False):
+        return torch.empty(tensor.shape, dtype=dtype, device="cpu", pin_memory=tensor.is_cuda)
+
+
+def _blocks(live: torch.Tensor, host: torch.Tensor, start: int, end: int) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
+    """Yields views of both tensors that cover exactly the elements from `start` to `end` in row-major order."""
+    if end - start == live.numel():
+        yield live, host
+    elif live.is_contiguous():
+        yield live.view(-1)[start:end], host.view(-1)[start:end]
+    else:
+        # There is no flat view, so the range is the end of a row, whole rows, and the beginning of a row.
+        width = live.numel() // len(live)
+        while start < end:
+            row, offset = divmod(start, width)
+            if offset == 0 and (rows := (end - start) // width):
+                yield live[row:row + rows], host[row:row + rows]
+                start += rows * width
+            else:
+                count = min(width - offset, end - start)
+                yield from _blocks(live[row], host[row], offset, offset + count)
+                start += count
 
 
 def _with_lost_digits(host: torch.Tensor, tensor: torch.Tensor) -> torch.Tensor:

@@ -2,10 +2,11 @@
 from __future__ import annotations
 
 import os
-from typing import Mapping
+from typing import Mapping, Sequence
 
 import numpy
 
+from .._callback import Range
 from .._library import PARAMETER
 from ..worker import ModelTensor, Worker
 
@@ -31,6 +32,7 @@ class DpwaNumpyAdapter(Worker):
                           for key, a in self._arrays.items()], name, config_file)
         self.weights_loaded()
 
-    def _load(self) -> None:
-        for memory, name in zip(self._memory, self._names):
-            memory.data, memory.bytes = self._arrays[name].ctypes.data, self._arrays[name].nbytes
+    def _load(self, ranges: Sequence[Range]) -> None:
+        for index in {r.tensor for r in ranges}:
+            array = self._arrays[self._names[index]]
+            self._memory[index] = array.ctypes.data, array.nbytes

@@ -8,6 +8,7 @@ from typing import Any, Iterable, Iterator, Sequence
 
 import torch
 
+from .._callback import Range
 from .._library import BUFFER, FOREIGN, PARAMETER
 from ..worker import LOGGER, MergeResult, ModelTensor, Worker
 from ._changes import FrozenWatch, LoadHooks
@@ -16,12 +17,15 @@ from ._staging import Staging
 
 WRAPPERS = (torch.nn.DataParallel, torch.nn.parallel.DistributedDataParallel)
 
+# The whole model is searched for changes at the steps 1, 2, 4 and so on, and then at this interval. It takes 20 ms with a large model.
+SEARCH_EVERY = 128
+
 
 class DpwaPyTorchAdapter(Worker):
     """Averages a PyTorch model with other workers. See :class:`dpwa.worker.Worker` for the methods.
 
     Parameters, running means and running variances are averaged in place; other buffers belong to their worker. No tensor of the model
-    is replaced. Those on a GPU are copied to the host and back.
+    is replaced. Of those on a GPU, the parts that a step needs are copied to the host and back.
 
     :param net: the model, in its final shapes; or several, such as the two of a GAN
     :param name: the worker's name in the configuration; by default, found in the environment (``dpwa run`` sets it)
@@ -40,8 +44,12 @@ class DpwaPyTorchAdapter(Worker):
                  include_frozen: bool = False,
                  optimizer: torch.optim.Optimizer | Sequence[torch.optim.Optimizer] | None = None) -> None:
         self._net = torch.nn.ModuleList(map(_unwrap, net)) if isinstance(net, (list, tuple)) else _unwrap(net)
+        self._steps = 0
         self._seen: list[tuple[str, int, bool, torch.Size]] = []
-        self._lost: set[str] = set()
+        #: the exchanged tensors that the model had at the last search
+        self._present: dict[str, torch.Tensor] = {}
+        #: what the last search has found under the name of each exchanged tensor, and its shape
+        self._found: list[tuple[object, torch.Size | None]] = []
         self._reported: set[str] = set()
         tensors = self._tensors()
         self._optimizers = Optimizers(optimizer, {n: t for n, t in tensors.items() if isinstance(t, torch.nn.Parameter)})
@@ -49,6 +57,8 @@ class DpwaPyTorchAdapter(Worker):
         foreign = [ModelTensor("", FOREIGN, "float32", [t.numel()], [1], 0) for t in self._optimizers.foreign]
         super().__init__(listed + foreign, name, config_file, include, exclude, include_frozen)
         self._known = set(tensors)
+        self._indices = {name: index for index, name in enumerate(self._names)}
+        self._paths = [name.split(".") for name in self._names]
         # The elements at the last exchange. Peers may still train a tensor that this model has lost.
         self._exchanged = {n: tensors[n].detach() for n in self._names}
         self._staging = Staging([t.dtype for t in self._exchanged.values()]
@@ -60,22 +70,23 @@ class DpwaPyTorchAdapter(Worker):
         self.weights_loaded()
 
     def update_send(self, loss: Any = 0.0) -> None:
+        self._steps += 1
+        if self._steps & (self._steps - 1) == 0 or self._steps % SEARCH_EVERY == 0:
+            self._search()
         super().update_send(loss)
         self._warn_of_frozen(self._frozen.step())
 
     def final_merge(self, loss: Any = 0.0, wait: float | None = None) -> MergeResult:
         self._report_load()
+        self._search()
         self._warn_of_frozen(self._frozen.changed())
         return super().final_merge(loss, wait)
 
     def weights_loaded(self) -> None:
         self._hooks.take()
         self._frozen.forget()
+        self._search()
         super().weights_loaded()
-
-    def close(self) -> None:
-        self._remove_hooks()
-        super().close()
 
     def sampler(self, data: Any, seed: int = 0) -> ShardedSampler:
         """Returns a sampler for ``DataLoader(data, sampler=...)``: in each epoch, every worker gets another share of the data."""
@@ -107,29 +118,60 @@ class DpwaPyTorchAdapter(Worker):
         self._report_load()  # one that an exception has ended
         return super()._call(function, *arguments, **options)
 
-    def _load(self) -> None:
+    def _load(self, ranges: Sequence[Range]) -> None:
+        indices, count = dict.fromkeys(r.tensor for r in ranges), len(self._names)
+        own, state = [i for i in indices if i < count], {i: self._state_keys[i - count] for i in indices if i >= count}
+        if not all(map(self._is_as_found, {*own, *(self._indices[key.parameter] for key in state.values())})):
+            self._search()
+        tensors: dict[int, torch.Tensor | None] = {}
+        for index in own:
+            name = self._names[index]
+            if name in self._present:
+                # An assignment to .data, as in net.to(), gives the same object other memory.
+                self._exchanged[name] = self._present[name].detach()
+            tensors[index] = self._exchanged[name]
+        tensors.update(zip(state, self._optimizers.load(list(state.values()), self._present)))
+        for index, host in self._staging.load(tensors, ranges).items():
+            self._memory[index] = (None, 0) if host is None else (host.data_ptr(), host.numel() * host.element_size())
+
+    def _store(self, ranges: Sequence[Range]) -> None:
+        self._staging.store(ranges)
+        self._optimizers.store(self._state_keys[r.tensor - len(self._names)] for r in ranges if r.tensor >= len(self._names))
+
+    def _free(self) -> None:
+        self._remove_hooks()
+        self._staging.free()
+        self._exchanged, self._present, self._found = {}, {}, []
+
+    def _is_as_found(self, index: int) -> bool:
+        """Whether the model has the same object with the same shape under the name of a tensor as at the last search."""
+        tensor, (found, shape) = _find(self._net, self._paths[index]), self._found[index]
+        return tensor is found and (tensor is None or tensor.shape == shape)
+
+    def _search(self) -> None:
+        """Walks the whole model. Finds the exchanged tensors in it, and warns of what is not averaged."""
+        if not self._finalizer.alive:
+            return
         tensors = self._tensors()
         seen = [(n, id(t), t.requires_grad, t.shape) for n, t in tensors.items()]
         if seen != self._seen:
-            self._seen = seen
             self._follow(tensors)
-        present = {n: tensors[n] for n in self._names if n not in self._lost}
-        self._exchanged.update((n, t.detach()) for n, t in present.items())
-        for place, tensor in zip(self._memory, self._staging.load([*self._exchanged.values(), *self._optimizers.load(present)])):
-            place.data, place.bytes = (None, 0) if tensor is None else (tensor.data_ptr(), tensor.numel() * tensor.element_size())
-        self._report(self._optimizers.unusable, "cannot use the state of the optimizer %s, which differs from that of its base class. It is "
+            self._seen = seen
+        self._exchanged.update((n, t.detach()) for n, t in self._present.items())
+        found = [_find(self._net, path) for path in self._paths]
+        # A model that gives its tensors other names than those of its attributes is searched for each load.
+        self._found = [(t if self._present.get(n, t) is t else object(), getattr(t, "shape", None)) for n, t in zip(self._names, found)]
+        self._report(self._optimizers.unusable(self._present),
+                     "cannot use the state of the optimizer %s, which differs from that of its base class. It is "
                      "neither averaged nor restored after a NaN: create a new optimizer when the result's model_was_replaced is true")
-
-    def _store(self) -> None:
-        self._staging.store()
-        self._optimizers.store()
 
     def _follow(self, tensors: dict[str, torch.Tensor]) -> None:
         """Finds the tensors that the model has lost, and warns once of each that is not averaged because the model has changed."""
         gone = [n for n in self._names if n not in tensors]
         sharded = [n for n in self._names if n in tensors and _is_sharded(tensors[n])]
         reshaped = [n for n in self._names if n in tensors and tensors[n].shape != self._exchanged[n].shape]
-        self._lost = {*gone, *sharded, *reshaped}
+        lost = {*gone, *sharded, *reshaped}
+        self._present = {n: tensors[n] for n in self._names if n not in lost}
         self._report(sharded, "sharded parameters cannot be averaged: %s. Each worker needs the whole model")
         self._report((n for n in self._frozen_names if n in tensors and tensors[n].requires_grad),
                      "trained but not averaged, because they were frozen when the adapter was created: %s. Pass include_frozen=True")
@@ -181,6 +223,16 @@ def _unwrap(net: Any) -> torch.nn.Module:
         raise TypeError(f"net is a {type(net).__name__}, not a torch.nn.Module")
     inner = net.module if isinstance(net, WRAPPERS) else getattr(net, "_orig_mod", None)
     return net if inner is None else _unwrap(inner)
+
+
+def _find(module: Any, path: Sequence[str]) -> torch.Tensor | None:
+    """Returns the parameter or buffer at a path of names, if there is one. It is much faster than ``get_parameter``."""
+    try:
+        for name in path[:-1]:
+            module = module._modules[name]
+        return (module._parameters if path[-1] in module._parameters else module._buffers)[path[-1]]
+    except (KeyError, AttributeError):
+        return None
 
 
 def _is_sharded(tensor: torch.Tensor) -> bool:

@@ -19,15 +19,16 @@ internal sealed class BoundState : IDisposable
     private readonly TrainedTensor _trained;
     private readonly SelectedState _selected;
     private readonly ScalarType _type;
-    private readonly bool _stageAll;
+    private readonly Staging _staging;
     private readonly FieldInfo? _field;
     private readonly float[] _number;
     private Tensor? _tensor;
     private BoundTensor? _bound;
+    private bool _hasNumber;
 
-    public BoundState(TrainedTensor trained, SelectedState selected, bool stageAll)
+    public BoundState(TrainedTensor trained, SelectedState selected, Staging staging)
     {
-        (_trained, _selected, _type, _stageAll) = (trained, selected, trained.Parameter.dtype, stageAll);
+        (_trained, _selected, _type, _staging) = (trained, selected, trained.Parameter.dtype, staging);
         _field = trained.State?.GetType().GetField(selected.State.Key);
         _number = selected.State.IsNumber ? GC.AllocateArray<float>(1, pinned: true) : [];
     }
@@ -35,44 +36,34 @@ internal sealed class BoundState : IDisposable
     /// <summary>The name of the parameter.</summary>
     public string Parameter => _selected.Parameter.Name;
 
-    /// <summary>true if the optimizer no longer trains the parameter of the model; otherwise, false.</summary>
-    public bool IsStale { get; private set; }
-
-    /// <summary>The row-major elements in host memory after <see cref="Load"/>; 0 if there are none at the moment.</summary>
-    public nint Address { get; private set; }
+    /// <summary>The row-major elements in host memory after a load; 0 if there are none at the moment.</summary>
+    public unsafe nint Address => _hasNumber ? (nint)Unsafe.AsPointer(ref _number[0]) : _bound?.Address ?? 0;
 
     public bool IsStaged => _bound is { IsStaged: true };
 
     private float Number => NumberReaders.GetOrAdd(_field!, ReaderOf)(_trained.State!);
 
-    /// <summary>Finds the present value, and starts to copy it to the host if it is staged.</summary>
+    /// <summary>Returns true if the optimizer no longer trains the tensor that the model has under the parameter's name.</summary>
+    public bool IsStale(Tensor parameter) =>
+        parameter.IsInvalid || _trained.Parameter.IsInvalid || parameter.Handle != _trained.Parameter.Handle;
+
+    /// <summary>Finds the present value.</summary>
     /// <param name="parameter">The tensor that the model has under the parameter's name now.</param>
-    public unsafe void Load(Tensor parameter)
+    public void Refresh(Tensor parameter)
     {
-        IsStale = parameter.IsInvalid || _trained.Parameter.IsInvalid || parameter.Handle != _trained.Parameter.Handle;
-        if (IsStale || _field is null)
-        {
-            Address = 0;
-        }
-        else if (_selected.State.IsNumber)
-        {
+        bool exists = _field is not null && !IsStale(parameter);
+        _hasNumber = exists && _selected.State.IsNumber;
+        if (_hasNumber)
             _number[0] = Number;
-            Address = (nint)Unsafe.AsPointer(ref _number[0]);
-        }
         else
-        {
-            Address = Bind(_field.GetValue(_trained.State) as Tensor);
-            _bound?.ToHost();
-        }
+            Bind(exists ? _field!.GetValue(_trained.State) as Tensor : null);
     }
 
-    /// <summary>Writes back a number that has changed, or starts to copy a staged tensor back.</summary>
-    public void Store()
+    /// <summary>Starts to copy a range of a staged tensor to host memory or back, or writes back a number that has changed.</summary>
+    public void Copy(long start, long length, bool toHost)
     {
-        if (Address == 0)
-            return;
-        _bound?.FromHost();
-        if (_selected.State.IsNumber && !_number[0].Equals(Number))
+        _bound?.Copy(start, length, toHost);
+        if (!toHost && _hasNumber && !_number[0].Equals(Number))
             _field!.SetValue(_trained.State, _field.FieldType == typeof(long) ? (object)(long)_number[0] : (double)_number[0]);
     }
 
@@ -85,16 +76,15 @@ internal sealed class BoundState : IDisposable
         return Expression.Lambda<Func<object, float>>(Expression.Convert(value, typeof(float)), state).Compile();
     }
 
-    private nint Bind(Tensor? tensor)
+    private void Bind(Tensor? tensor)
     {
-        if (ReferenceEquals(tensor, _tensor) && _bound is not null && _bound.TryAddress(out nint address))
-            return address;
+        if (ReferenceEquals(tensor, _tensor) && _bound is not null && _bound.TryRefresh())
+            return;
         _bound?.Dispose();
         (_tensor, _bound) = (tensor, null);
         if (tensor is null || tensor.IsInvalid || tensor.is_sparse || !tensor.shape.SequenceEqual(_selected.Info.Shape))
-            return 0;
-        var exchanged = new ExchangedTensor(tensor, _selected.Info, _type);
-        _bound = new(exchanged, _stageAll || !exchanged.CanBeAveragedInPlace);
-        return _bound.TryAddress(out address) ? address : 0;
+            return;
+        _bound = new(new(tensor, _selected.Info, _type), _staging);
+        _bound.TryRefresh();
     }
 }

@@ -1,4 +1,3 @@
-using TorchSharp;
 using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Binding;
@@ -9,100 +8,76 @@ namespace Dpwa.TorchSharp.Binding;
 /// </summary>
 internal sealed class BoundTensor : IDisposable
 {
-    private readonly Tensor _live;
-    private readonly long _byteLength;
-    private readonly Tensor? _copy;
-    private nint _address;
+    private readonly ExchangedTensor _tensor;
+    private readonly Staging _staging;
+    private Tensor? _copy;
 
-    public BoundTensor(ExchangedTensor tensor, bool isStaged)
+    public BoundTensor(ExchangedTensor tensor, Staging staging)
     {
-        (_live, _byteLength) = (tensor.Tensor, tensor.Info.ByteLength);
+        (_tensor, _staging, IsStaged) = (tensor, staging, staging.IsNeededFor(tensor));
         Elements = Detach();
-        if (!isStaged)
-            return;
-        _copy = empty(_live.shape, tensor.Type).DetachFromDisposeScope();
-        if (IsOnCuda)
-        {
-            // Only with page-locked memory do copies run at full speed and in parallel.
-            Tensor pageable = _copy;
-            _copy = pageable.pin_memory().DetachFromDisposeScope();
-            pageable.Dispose();
-        }
-
-        _address = HostMemory.AddressOf(_copy);
     }
 
-    public bool IsStaged => _copy is not null;
+    public bool IsStaged { get; }
 
     /// <summary>
     /// A view of the elements outside of autograd. It keeps them after the module has disposed its tensor.
     /// </summary>
     public Tensor Elements { get; private set; }
 
-    private bool IsOnCuda => _live.device_type == DeviceType.CUDA;
+    /// <summary>The row-major elements in host memory after <see cref="TryRefresh"/>; 0 for a staged tensor until its first copy.</summary>
+    public nint Address { get; private set; }
 
     /// <summary>
-    /// Finds the row-major elements in host memory. Returns false if the module replaced the tensor, which must then be
-    /// bound again.
+    /// Finds the present memory of the tensor. Returns false if the module replaced it, and it must be bound again. Unless the tensor is
+    /// staged, this takes less than 1 µs and allocates nothing.
     /// </summary>
-    public bool TryAddress(out nint address)
+    public bool TryRefresh()
     {
-        address = _address;
+        Tensor live = _tensor.Tensor;
         if (IsStaged)
-            return !_live.IsInvalid;
-        if (!HostMemory.TryAddressOf(_live, _byteLength, out address))
+        {
+            if (live.IsInvalid || !live.shape.SequenceEqual(_tensor.Info.Shape))
+                return false;
+            Renew();
+            return true;
+        }
+
+        if (!HostMemory.TryAddressOf(live, _tensor.Info.ByteLength, out nint address))
             return false;
-        if (address != _address)
+        if (address != Address)
         {
             Renew();
-            _address = address;
+            Address = address;
         }
 
         return true;
     }
 
-    /// <summary>Copies the elements to host memory, unless they are there.</summary>
-    public void ToHost()
+    /// <summary>Starts to copy a range of bytes to host memory or back, if the tensor is staged.</summary>
+    public void Copy(long start, long length, bool toHost)
     {
-        if (_copy is null)
+        if (!IsStaged)
             return;
-        Renew();
-        Copy(Elements, _copy);
-    }
-
-    /// <summary>Copies the elements back from host memory.</summary>
-    public void FromHost()
-    {
         if (_copy is null)
-            return;
-        if (_copy.dtype == Elements.dtype || _copy.ElementSize > Elements.ElementSize)
         {
-            Copy(_copy, Elements);
-            return;
+            if (!toHost)
+                throw new InvalidOperationException($"Tensor '{_tensor.Info.Name}' must be loaded before it is stored.");
+            _copy = _staging.Allocate(Elements, _tensor.Type);
+            Address = HostMemory.AddressOf(_copy);
         }
 
-        using Tensor exact = WithLostDigits(_copy, Elements);
-        Copy(exact, Elements);
+        long size = _copy.ElementSize;
+        _staging.Copy(Elements, _copy, start / size, (start + length) / size, toHost);
     }
 
     /// <summary>Releases what the binding allocated, not the module's tensor.</summary>
     public void Dispose()
     {
         Elements.Dispose();
-        _copy?.Dispose();
-    }
-
-    /// <summary>
-    /// Adds what rounding to the exchanged type has removed. Otherwise, a model that was converted to a wider type would lose small steps.
-    /// </summary>
-    private static Tensor WithLostDigits(Tensor host, Tensor live)
-    {
-        using DisposeScope scope = NewDisposeScope();
-        Tensor next = host.to(live.dtype, live.device), old = live.to(host.dtype).to(live.dtype), lost = live - old;
-        double precision = Math.ScaleB(1, host.dtype switch { ScalarType.BFloat16 => -7, ScalarType.Float16 => -10, _ => -23 });
-
-        // The digits of a much larger value, or of a NaN, mean nothing for the new one.
-        return where(next.eq(old), live, where(lost.abs().le(next.abs() * precision), next + lost, next)).MoveToOuterDisposeScope();
+        if (_copy is not null)
+            _staging.Free(_copy);
+        (_copy, Address) = (null, 0);
     }
 
     /// <summary>Follows set_(), which gives the tensor other memory.</summary>
@@ -116,13 +91,5 @@ internal sealed class BoundTensor : IDisposable
     /// Copying into this view needs no no_grad scope. It shares the version counter with the parameter, so autograd
     /// still notices a write between forward and backward.
     /// </summary>
-    private Tensor Detach() => _live.detach().DetachFromDisposeScope();
-
-    private void Copy(Tensor source, Tensor target)
-    {
-        // Some in-place operations of TorchSharp return the same object, others a new one for the same tensor.
-        Tensor result = target.copy_(source, IsOnCuda);
-        if (!ReferenceEquals(result, target))
-            result.Dispose();
-    }
+    private Tensor Detach() => _tensor.Tensor.detach().DetachFromDisposeScope();
 }

@@ -1,0 +1,104 @@
+using TorchSharp;
+using static TorchSharp.torch;
+
+namespace Dpwa.TorchSharp.Binding;
+
+/// <summary>Allocates host memory for the staged tensors of a model, and copies between the two. Copies of a GPU run in parallel.</summary>
+/// <param name="stagesAll">Also copies tensors that could be averaged in place, as if they were on a device. For tests.</param>
+internal sealed class Staging(bool stagesAll)
+{
+    private readonly HashSet<int> _busyGpus = [];
+
+    /// <summary>The number of bytes that have been copied, in both directions.</summary>
+    public long CopiedBytes { get; private set; }
+
+    /// <summary>The host memory that is allocated now, in bytes.</summary>
+    public long MemoryBytes { get; private set; }
+
+    public bool IsNeededFor(ExchangedTensor tensor) => stagesAll || !tensor.CanBeAveragedInPlace;
+
+    /// <summary>Allocates row-major host memory for a tensor. Pass it to <see cref="Free"/> in the end.</summary>
+    public Tensor Allocate(Tensor live, ScalarType type)
+    {
+        using DisposeScope scope = NewDisposeScope();
+        Tensor host = empty(live.shape, type, CPU);
+
+        // Only with page-locked memory do copies run at full speed and in parallel.
+        if (live.device_type == DeviceType.CUDA)
+            host = host.pin_memory();
+        MemoryBytes += BytesOf(host);
+        return host.DetachFromDisposeScope();
+    }
+
+    public void Free(Tensor host)
+    {
+        MemoryBytes -= BytesOf(host);
+        host.Dispose();
+    }
+
+    /// <summary>Starts to copy the elements from <paramref name="start"/> to <paramref name="end"/>, in row-major order.</summary>
+    public void Copy(Tensor live, Tensor host, long start, long end, bool toHost)
+    {
+        using DisposeScope scope = NewDisposeScope();
+        if (end - start == live.NumberOfElements)
+        {
+            CopyBlock(live, host, toHost);
+            return;
+        }
+
+        if (live.is_contiguous())
+        {
+            CopyBlock(live.view(-1).narrow(0, start, end - start), host.view(-1).narrow(0, start, end - start), toHost);
+            return;
+        }
+
+        // There is no flat view, so the range is the end of a row, whole rows, and the beginning of a row.
+        long width = live.NumberOfElements / live.size(0);
+        while (start < end)
+        {
+            (long row, long offset) = Math.DivRem(start, width);
+            long rows = offset == 0 ? (end - start) / width : 0;
+            long count = rows > 0 ? rows * width : Math.Min(width - offset, end - start);
+            if (rows > 0)
+                CopyBlock(live.narrow(0, row, rows), host.narrow(0, row, rows), toHost);
+            else
+                Copy(live.select(0, row), host.select(0, row), offset, offset + count, toHost);
+            start += count;
+        }
+    }
+
+    /// <summary>Waits for all copies that have been started.</summary>
+    public void Synchronize()
+    {
+        foreach (int gpu in _busyGpus)
+            cuda.synchronize(new Device(DeviceType.CUDA, gpu));
+        _busyGpus.Clear();
+    }
+
+    private static long BytesOf(Tensor tensor) => tensor.NumberOfElements * tensor.ElementSize;
+
+    /// <summary>
+    /// Adds what rounding to the exchanged type has removed. Otherwise, a model that was converted to a wider type would lose small steps.
+    /// </summary>
+    private static Tensor WithLostDigits(Tensor host, Tensor live)
+    {
+        Tensor next = host.to(live.dtype, live.device), old = live.to(host.dtype).to(live.dtype), lost = live - old;
+        double precision = Math.ScaleB(1, host.dtype switch { ScalarType.BFloat16 => -7, ScalarType.Float16 => -10, _ => -23 });
+
+        // The digits of a much larger value, or of a NaN, mean nothing for the new one.
+        return where(next.eq(old), live, where(lost.abs().le(next.abs() * precision), next + lost, next));
+    }
+
+    /// <summary>Leaves its temporary tensors to the caller's dispose scope.</summary>
+    private void CopyBlock(Tensor live, Tensor host, bool toHost)
+    {
+        bool isOnGpu = live.device_type == DeviceType.CUDA;
+        if (isOnGpu)
+            _busyGpus.Add(live.device_index);
+        CopiedBytes += BytesOf(host);
+        if (toHost)
+            host.copy_(live, isOnGpu);
+        else
+            live.copy_(host.dtype == live.dtype || host.ElementSize > live.ElementSize ? host : WithLostDigits(host, live), isOnGpu);
+    }
+}
