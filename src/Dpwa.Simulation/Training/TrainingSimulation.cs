@@ -18,6 +18,9 @@ public sealed class TrainingSimulation
     // The key of the random stream for step durations; see NormalStream.
     private const long StepTimes = -5;
 
+    // Every worker arrives, so the merge waits for the slowest. This is the longest wait that a real worker accepts.
+    private static readonly TimeSpan MergeWait = TimeSpan.FromDays(10);
+
     private readonly TrainingSettings _settings;
     private readonly IReadOnlyList<VirtualTrainer> _trainers;
     private readonly VirtualCluster? _cluster;
@@ -28,6 +31,9 @@ public sealed class TrainingSimulation
     private readonly double[] _parts;
     private readonly TimeSpan _allReduceTime;
     private TimeSpan _time;
+
+    // The results of the final merge that is under way; null during the training.
+    private MergeResult[]? _merged;
 
     /// <summary>Creates a cluster with one worker for each trainer.</summary>
     /// <param name="settings">The method, the network and the speed of the workers.</param>
@@ -63,8 +69,7 @@ public sealed class TrainingSimulation
         options.Validate();
         _cluster = new VirtualCluster(
             options, i => new VirtualModel(trainers[i].Parameters), settings.Seed, settings.Network with { Round = settings.StepTime });
-        for (int i = 0; i < trainers.Count; i++)
-            _cluster.Events.Watch(TrainAsync(i));
+        StartTrainers();
     }
 
     /// <summary>The number of steps of the last worker. This is a fast worker, unless all are slow.</summary>
@@ -96,23 +101,26 @@ public sealed class TrainingSimulation
     /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
     public void Advance(int steps, CancellationToken ct = default)
     {
-        // Within a task of another scheduler, .NET would run the continuations of workers on the thread pool.
-        if (TaskScheduler.Current != TaskScheduler.Default)
-        {
-            var outside = new Task(() => Advance(steps, ct));
-            outside.RunSynchronously(TaskScheduler.Default);
-            outside.GetAwaiter().GetResult();
-            return;
-        }
+        int until = Steps + steps;
+        Run(() => Steps >= until, ct);
+    }
 
-        for (int until = Steps + steps; Steps < until;)
-        {
-            ct.ThrowIfCancellationRequested();
-            if (_cluster is null)
-                StepTogether();
-            else
-                _cluster.RunNext();
-        }
+    /// <summary>
+    /// Ends the training as <c>DpwaConnection.FinalMerge</c> does. Each worker completes the step that it has begun, and then all merge
+    /// their models over the virtual network, which takes <see cref="Time"/>. Training may continue afterwards.
+    /// </summary>
+    /// <param name="ct">Stops the simulation between two events. Call this method again to complete the merge.</param>
+    /// <returns>The result of each worker. After synchronous training the models are equal already, and nothing happens.</returns>
+    /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
+    public IReadOnlyList<MergeResult> FinalMerge(CancellationToken ct = default)
+    {
+        if (_cluster is null)
+            return [.. _trainers.Select(_ => new MergeResult(_trainers.Count - 1, []))];
+        MergeResult[] results = _merged ??= new MergeResult[_trainers.Count];
+        Run(() => Array.TrueForAll(results, result => result is not null), ct);
+        _merged = null;
+        _cluster.Events.At(_cluster.Now, EventPhase.Send, StartTrainers);
+        return results;
     }
 
     /// <summary>Trains until a condition is met, such as an accuracy.</summary>
@@ -136,10 +144,37 @@ public sealed class TrainingSimulation
         return null;
     }
 
+    private void Run(Func<bool> isDone, CancellationToken ct)
+    {
+        // Within a task of another scheduler, .NET would run the continuations of workers on the thread pool.
+        if (TaskScheduler.Current != TaskScheduler.Default)
+        {
+            var outside = new Task(() => Run(isDone, ct));
+            outside.RunSynchronously(TaskScheduler.Default);
+            outside.GetAwaiter().GetResult();
+            return;
+        }
+
+        while (!isDone())
+        {
+            ct.ThrowIfCancellationRequested();
+            if (_cluster is null)
+                StepTogether();
+            else if (!_cluster.RunNext())
+                throw new SimulationException("The workers wait forever: the simulation has no more events.");
+        }
+    }
+
+    private void StartTrainers()
+    {
+        for (int worker = 0; worker < _trainers.Count; worker++)
+            _cluster!.Events.Watch(TrainAsync(worker));
+    }
+
     private async ValueTask TrainAsync(int worker)
     {
         VirtualTrainer trainer = _trainers[worker];
-        while (true)
+        while (_merged is null)
         {
             trainer.Parameters.Load();
             _cluster!.UpdateSend(worker, _losses[worker]);
@@ -151,6 +186,12 @@ public sealed class TrainingSimulation
             _steps[worker]++;
             await _cluster.Events.Until(_cluster.Now, EventPhase.Send);
         }
+
+        VirtualNode node = _cluster!.Node(worker);
+        trainer.Parameters.Load();
+        MergeResult? result = await node.Steps.MergeAsync(MergeWait, node.Wait, Timeout.InfiniteTimeSpan).ConfigureAwait(false);
+        trainer.Parameters.Store();
+        _merged[worker] = result!;
     }
 
     private void StepTogether()

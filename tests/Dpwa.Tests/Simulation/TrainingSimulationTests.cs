@@ -100,6 +100,41 @@ public sealed class TrainingSimulationTests
         Assert.Equal(45, simulation.Steps);
     }
 
+    [Theory]
+    [InlineData(1)]
+    [InlineData(1000)]
+    public void The_final_merge_waits_for_the_slowest_and_gives_every_worker_the_mean(double slowdown)
+    {
+        // Without exchanges, each model depends only on its own steps.
+        Model[] models = Models(5, optimum: i => 10 * i);
+        var settings = new TrainingSettings { Options = Gossip with { FetchProbability = 0 }, Stragglers = new(1, slowdown) };
+        TrainingSimulation simulation = Simulation(settings, models);
+        simulation.Advance(20);
+        TimeSpan trained = simulation.Time;
+
+        Assert.All(simulation.FinalMerge(), result => Assert.Equal(4, result.Merged));
+        double mean = Enumerable.Range(0, 5).Average(i => 10 * i + (1 - 10 * i) * Math.Pow(1 - Rate, simulation.StepsOf(i)));
+        Assert.All(models, model => Assert.Equal(mean, model.Values[0], 1e-4));
+        Assert.Equal(20, simulation.Steps);
+        Assert.True(simulation.Time > trained);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Training_continues_after_a_final_merge(bool gossips)
+    {
+        Model[] models = Models(4, optimum: i => 10 * i);
+        TrainingSimulation simulation = Simulation(new() { Options = gossips ? Gossip : null }, models);
+        for (int merges = 1; merges <= 2; merges++)
+        {
+            simulation.Advance(20);
+            Assert.All(simulation.FinalMerge(), result => Assert.Equal(3, result.Merged));
+            Assert.All(models, model => Assert.Equal(models[0].Values, model.Values));
+            Assert.Equal(20 * merges, simulation.Steps);
+        }
+    }
+
     [Fact]
     public void A_configuration_for_another_number_of_workers_is_rejected()
     {
