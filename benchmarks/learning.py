@@ -1,8 +1,9 @@
-"""Draws docs/images/learning.svg and docs/images/links.svg from the results of benchmarks/learning.
+"""Draws transformer.svg, learning.svg and links.svg in docs/images from the results of benchmarks/learning.
 
-    python3 benchmarks/learning.py [RESULTS.csv]
+    python3 benchmarks/learning.py [DIRECTORY OF THE RESULTS]
 """
 import csv
+import math
 import pathlib
 import statistics
 import sys
@@ -13,6 +14,7 @@ HERE = pathlib.Path(__file__).parent
 TICKS = [10, 20, 60, 120, 300, 600, 1200, 3600, 7200, 18000, 36000, 86400]
 FAINT = "2 6"
 LINKS = {"10": "10 Mbit/s", "100": "100 Mbit/s", "1000": "1 Gbit/s"}
+CROSSINGS = [0, 1, 8, 32, 128]
 
 
 def clock(seconds):
@@ -56,9 +58,56 @@ def draw(name, title, subtitle, labels, lines):
     chart.save(HERE.parent / "docs" / "images" / name)
 
 
+def losses(runs, method, workers, link):
+    """The transformer's losses, one for each seed. The cell's learning rate is the one with most seeds, and then the best."""
+    cell = {"text": "whole", "method": method, "workers": workers, "link": link, "batch": 8, "steps": 500}
+    if method == "all-reduce":      # stored as one worker with all batches; see Recipe.AllReduce
+        cell |= {"workers": 1, "link": 0, "batch": 8 * workers, "steps": math.ceil(500 / (1 + 2 * (workers - 1) / workers * link))}
+    by_rate = {}
+    for run in sorted(runs, key=lambda run: int(run["seed"])):
+        if all(run[column] == str(value) for column, value in cell.items()):
+            by_rate.setdefault(run["learning rate"], []).append(float(run["loss"]))
+    return min(by_rate.values(), key=lambda values: (-len(values), values[0]), default=[])
+
+
+def draw_transformer(runs):
+    """Draws a panel for each number of workers. A loss above the scale is written at its top."""
+    title, subtitle = "Validation loss of a transformer after the same time", "Lower is better; each at its best learning rate"
+    chart, low, high = Chart(960, 460, f"{title}. {subtitle}."), 1.9, 2.6
+    chart.text(24, 36, title, size=19, weight=600)
+    chart.text(24, 59, subtitle, "soft", 15)
+    chart.text(500, 444, "steps that the model needs to cross the link as float32", "soft", 14, "middle")
+    legend = (520, "one worker alone", "soft", FAINT), (710, "all-reduce", "orange", ""), (850, "Dpwa", "blue", "")
+    for left, words, colour, dashes in legend:
+        chart.line([(left, 54), (left + 34, 54)], colour, 2.5, dashes=dashes)
+        chart.text(left + 44, 59, words)
+    alone = statistics.median(losses(runs, "all-reduce", 1, 0))
+    for panel, workers in enumerate((2, 4, 8)):
+        axes = Axes(chart, 64 + 298 * panel, 135, 340 + 298 * panel, 395, len(CROSSINGS), (low, high))
+        chart.text(axes.x(len(CROSSINGS) / 2), 100, f"{workers} workers", size=15, anchor="middle", weight=600)
+        axes.y_ticks([tenths / 10 for tenths in range(round(10 * low), round(10 * high) + 1)], lambda loss: "" if panel else f"{loss:.1f}")
+        axes.x_ticks([i + 0.5 for i in range(len(CROSSINGS))], lambda x: str(CROSSINGS[int(x)]))
+        axes.line([(0, alone), (len(CROSSINGS), alone)], "soft", 2.5, dashes=FAINT)
+        for method, colour in (("all-reduce", "orange"), ("ad-psgd", "blue")):
+            points = [(i + 0.5, values) for i, link in enumerate(CROSSINGS) if (values := losses(runs, method, workers, link))]
+            axes.line([(x, statistics.median(values)) for x, values in points], colour, 2.5)
+            for x, values in points:
+                if (median := statistics.median(values)) > high:
+                    chart.text(axes.x(x), axes.top - 8, f"↑ {median:.1f}", colour, 13, "middle")
+                else:
+                    axes.line([(x, min(values)), (x, max(values))], colour, 7, 0.3)
+                    chart.dot(axes.x(x), axes.y(median), colour)
+    chart.save(HERE.parent / "docs" / "images" / "transformer.svg")
+
+
+def read(name):
+    with open(pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else HERE / "learning") / name, encoding="utf-8") as file:
+        return list(csv.DictReader(file))
+
+
 def main():
-    with open(sys.argv[1] if len(sys.argv) > 1 else HERE / "learning" / "results.csv", encoding="utf-8") as file:
-        trials = list(csv.DictReader(file))
+    draw_transformer(read("transformer.csv"))
+    trials = read("results.csv")
     alone, workers = seconds(trials, "1", "all-reduce"), ["2", "4", "8", "16"]
     labels = ["1 worker", *(f"{n} workers" for n in workers)]
     draw("learning.svg", "Time to 96.5 % on MNIST", "Steps of 100 ms; a slow worker needs a second", labels, [

@@ -2,18 +2,22 @@
 //
 //   dotnet run -c Release --project benchmarks/learning -- [TABLES] [OPTIONS]
 //
-//   workers links                                 runs what these tables lack in results.csv, then prints them
+//   workers links                                 runs what these tables lack in the results, then prints them
 //   (no table)                                    the same for all tables
+//   transformer --workers 4 --links 8 32          only these cells of the main table
+//   transformer --workers 4 --links 8 --rate 0.004 --seeds 1 --again
+//                                                 one training at this learning rate, even if its result is known
 //   --seeds 1                                     runs each training once
 //   --check                                       runs a short training as in CI; exits with 1 if it learns too slowly
 //
 // All times are virtual, so a busy machine changes nothing. After a change to the averaging, delete the lines of
-// ad-psgd from results.csv. ../learning.py draws the pictures.
+// ad-psgd from results.csv and transformer.csv. ../learning.py draws the pictures.
 using System.CommandLine;
 using Dpwa.Benchmarks.Learning;
+using Dpwa.Benchmarks.Learning.Transformer;
 using static TorchSharp.torch;
 
-string[] names = [.. Table.All.Select(table => table.Name).Distinct(), PolicyTable.Name];
+string[] names = [LinkTable.Name, AdamTable.Name, .. Table.All.Select(table => table.Name).Distinct(), PolicyTable.Name];
 Argument<string[]> chosen = new("tables") { Description = $"The tables: {string.Join(", ", names)}", DefaultValueFactory = _ => names };
 chosen.AcceptOnlyFromAmong(names);
 Option<string> directory = new("--directory")
@@ -24,24 +28,62 @@ Option<string> directory = new("--directory")
 Option<int> seeds = new("--seeds") { Description = "How often each training runs", DefaultValueFactory = _ => 3 };
 Option<int> parallel = new("--parallel")
 {
-    Description = "How many trainings run at a time, each on one core",
+    Description = "How many trainings run at a time, each on one core; not for the tables transformer and adam",
     DefaultValueFactory = _ => 1,
 };
-Option<string> file = new("--results")
+Option<string> folder = new("--results")
 {
-    Description = "The file of the results",
-    DefaultValueFactory = _ => "benchmarks/learning/results.csv",
+    Description = "The directory of the results: results.csv and transformer.csv",
+    DefaultValueFactory = _ => "benchmarks/learning",
 };
+Option<int[]> workers = new("--workers")
+{
+    Description = "Tables transformer and adam: only these numbers of workers",
+    DefaultValueFactory = _ => [1, 2, 4, 8],
+    AllowMultipleArgumentsPerToken = true,
+};
+Option<int[]> links = new("--links")
+{
+    Description = "Table transformer: only the links that the model crosses in so many steps",
+    DefaultValueFactory = _ => [0, 1, 8, 32, 128],
+    AllowMultipleArgumentsPerToken = true,
+};
+Option<string[]> methods = new("--methods")
+{
+    Description = "Table transformer: only these methods",
+    DefaultValueFactory = _ => [Trial.Gossip, Trial.AllReduce],
+    AllowMultipleArgumentsPerToken = true,
+};
+methods.AcceptOnlyFromAmong(Trial.Gossip, Trial.AllReduce);
+Option<double?> rate = new("--rate") { Description = "Table transformer: this learning rate instead of the best one" };
+Option<bool> again = new("--again") { Description = "Tables transformer and adam: repeat gossip averaging, and replace its results" };
 Option<bool> check = new("--check") { Description = "Run a short training, and fail if gossip averaging needs more steps than it should" };
 
 set_num_threads(1);
-var root = new RootCommand("Measures how well a model learns with several workers.") { chosen, directory, seeds, parallel, file, check };
+var root = new RootCommand("Measures how well a model learns with several workers.")
+{
+    chosen, directory, seeds, parallel, folder, workers, links, methods, rate, again, check,
+};
 root.SetAction(parsed =>
 {
     if (parsed.GetValue(check))
         return Check.Run();
 
-    var results = new Results(parsed.GetValue(file)!);
+    var study = new Study(
+        Path.Combine(parsed.GetValue(folder)!, "transformer.csv"), parsed.GetValue(directory)!, parsed.GetValue(seeds))
+    {
+        RepeatsGossip = parsed.GetValue(again),
+    };
+    if (parsed.GetValue(chosen)!.Contains(LinkTable.Name, StringComparer.Ordinal))
+    {
+        Console.WriteLine(
+            LinkTable.Run(study, parsed.GetValue(workers)!, parsed.GetValue(links)!, parsed.GetValue(methods)!, parsed.GetValue(rate)));
+    }
+
+    if (parsed.GetValue(chosen)!.Contains(AdamTable.Name, StringComparer.Ordinal))
+        Console.WriteLine(AdamTable.Run(study, parsed.GetValue(workers)!));
+
+    var results = new Results(Path.Combine(parsed.GetValue(folder)!, "results.csv"));
     Table[] tables = [.. Table.All.Where(table => parsed.GetValue(chosen)!.Contains(table.Name, StringComparer.Ordinal))];
     bool hasPolicies = parsed.GetValue(chosen)!.Contains(PolicyTable.Name, StringComparer.Ordinal);
     Trial[] missing =

@@ -138,9 +138,11 @@ internal sealed record Trial(string Problem, int Workers)
 
         var test = new ModelTest(problem);
         using Tensor copy = Copy(models);
-        return new(
-            new(FixedSteps, simulation.Time.TotalSeconds, test.Accuracy(copy.mean([0]))),
-            new(FixedSteps, simulation.Time.TotalSeconds, copy.unbind().Skip(Diverges ? 1 : 0).Min(model => test.Accuracy(model))));
+        double worstAccuracy = copy.unbind().Skip(Diverges ? 1 : 0).Min(model => test.Accuracy(model));
+        var worst = new Learned(FixedSteps, simulation.Time.TotalSeconds, worstAccuracy);
+        simulation.FinalMerge();
+        using Tensor merged = models[^1].Copy();
+        return new(new(FixedSteps, simulation.Time.TotalSeconds, test.Accuracy(merged)), worst);
     }
 
     /// <summary>Takes a few steps. A slow worker takes smaller batches.</summary>
@@ -212,7 +214,7 @@ internal sealed record Trial(string Problem, int Workers)
 }
 
 /// <summary>The result of a <see cref="Trial"/>.</summary>
-/// <param name="Merged">The mean of all workers' models, as after <c>FinalMerge</c>.</param>
+/// <param name="Merged">The model after <c>FinalMerge</c>; on the way to a target, the mean of all workers' models.</param>
 /// <param name="Worst">The worst of the workers' models.</param>
 internal sealed record Outcome(Learned? Merged, Learned? Worst);
 
