@@ -8,7 +8,7 @@ internal sealed class Texts(string directory)
 {
     public const string Whole = "whole", FirstHalf = "first half";
 
-    /// <summary>The text for fine-tuning: a model of the first half knows the language, but neither these plays nor this spelling.</summary>
+    /// <summary>The text for fine-tuning: a model of the first half knows the language, but not these plays or this spelling.</summary>
     public const string Capitals = "second half in capitals";
 
     public const int Context = 32;
