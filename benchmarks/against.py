@@ -39,7 +39,9 @@ def start(stack, program, port, transport, size):
     """Starts two workers, and returns the one that measures."""
     configuration = stack.enter_context(tempfile.NamedTemporaryFile("w", suffix=".yaml"))
     nodes = ", ".join(f"{{name: w{i}, host: 127.0.0.1, port: {port + i}}}" for i in (1, 2))
-    print(f"nodes: [{nodes}]\nmethod: ad-psgd\n{TRANSPORTS[transport]}", file=configuration, flush=True)
+    # The figures are those of whole models. An earlier commit may not know the switch.
+    whole = "policies: {fragments: off}" if "fragments".encode("utf-16-le") in program.with_name("Dpwa.dll").read_bytes() else ""
+    print(f"nodes: [{nodes}]\nmethod: ad-psgd\n{TRANSPORTS[transport]}\n{whole}", file=configuration, flush=True)
     peer = []
     for name, core in zip(("w2", "w1"), os.sched_getaffinity(0)):
         command = ["taskset", "-c", str(core), "dotnet", program, configuration.name, name, str(size), *peer]
@@ -68,26 +70,27 @@ def compare(old, new, transport, size):
     return [*cells, f"{median(allocated):.0f}", f"{sum(count >= size for count in received)} of {len(received)}"]
 
 
-parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-parser.add_argument("commit")
-parser.add_argument("--runs", type=int, default=4)
-parser.add_argument("--pairs", type=int, default=10, help="in each run")
-parser.add_argument("--megabytes", type=int, nargs="+", default=[45, 1])
-parser.add_argument("--transports", nargs="+", choices=TRANSPORTS, default=TRANSPORTS)
-options = parser.parse_args()
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("commit")
+    parser.add_argument("--runs", type=int, default=4)
+    parser.add_argument("--pairs", type=int, default=10, help="in each run")
+    parser.add_argument("--megabytes", type=int, nargs="+", default=[45, 1])
+    parser.add_argument("--transports", nargs="+", choices=TRANSPORTS, default=TRANSPORTS)
+    options = parser.parse_args()
 
-with tempfile.TemporaryDirectory() as folder:
-    earlier = Path(folder)
-    archive = subprocess.run(["git", "-C", ROOT, "archive", options.commit], stdout=PIPE)
-    if archive.returncode != 0:
-        parser.error(f"{options.commit} is not a commit of this repository")
-    subprocess.run(["tar", "-x", "-C", earlier], input=archive.stdout, check=True)
-    shutil.copytree(ROOT / "benchmarks/swap", earlier / "benchmarks/swap", dirs_exist_ok=True,
-                    ignore=shutil.ignore_patterns("bin", "obj", "*.json"))
-    old, new = build(earlier), build(ROOT)
+    with tempfile.TemporaryDirectory() as folder:
+        earlier = Path(folder)
+        archive = subprocess.run(["git", "-C", ROOT, "archive", options.commit], stdout=PIPE)
+        if archive.returncode != 0:
+            parser.error(f"{options.commit} is not a commit of this repository")
+        subprocess.run(["tar", "-x", "-C", earlier], input=archive.stdout, check=True)
+        shutil.copytree(ROOT / "benchmarks/swap", earlier / "benchmarks/swap", dirs_exist_ok=True,
+                        ignore=shutil.ignore_patterns("bin", "obj", "*.json"))
+        old, new = build(earlier), build(ROOT)
 
-    print("| model | transport | duration | CPU time of both | trainer blocked | bytes allocated | whole models |\n" + "|---" * 7 + "|")
-    for megabytes in options.megabytes:
-        for transport in options.transports:
-            cells = compare(old, new, transport, megabytes * 1_000_000)
-            print(f"| {megabytes} MB | {transport} | {' | '.join(cells)} |", flush=True)
+        print("| model | transport | duration | CPU time of both | trainer blocked | bytes allocated | whole models |\n" + "|---" * 7 + "|")
+        for megabytes in options.megabytes:
+            for transport in options.transports:
+                cells = compare(old, new, transport, megabytes * 1_000_000)
+                print(f"| {megabytes} MB | {transport} | {' | '.join(cells)} |", flush=True)

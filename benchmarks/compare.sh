@@ -15,7 +15,8 @@ cd "$(dirname "$0")/.."
 . benchmarks/peers/prepare.sh
 peers_need gcc openmpi-bin python3-mpi4py python3-numpy $([ -n "${TORCH_PYTHON-}" ] || echo python3-torch)
 dotnet build -c Release -v quiet --nologo src/Dpwa.Cli >&2
+dotnet build -c Release -v quiet --nologo benchmarks/swap >&2
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 gcc -O3 -march=native -o "$work/blend" benchmarks/peers/blend.c
-/usr/bin/python3 -B benchmarks/peers/compare.py --blend "$work/blend" --ours "dotnet $PWD/src/Dpwa.Cli/bin/Release/net10.0/Dpwa.Cli.dll bench" "$@"
+PYTHONPATH=benchmarks /usr/bin/python3 -B benchmarks/peers/compare.py --blend "$work/blend" --ours "dotnet $PWD/src/Dpwa.Cli/bin/Release/net10.0/Dpwa.Cli.dll bench" "$@"

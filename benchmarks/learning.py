@@ -1,4 +1,4 @@
-"""Draws transformer.svg, learning.svg and links.svg in docs/images from the results of benchmarks/learning.
+"""Draws transformer.svg and learning.svg in docs/images from the results of benchmarks/learning.
 
     python3 benchmarks/learning.py [DIRECTORY OF THE RESULTS]
 """
@@ -13,7 +13,6 @@ from chart import Axes, Chart
 HERE = pathlib.Path(__file__).parent
 TICKS = [10, 20, 60, 120, 300, 600, 1200, 3600, 7200, 18000, 36000, 86400]
 FAINT = "2 6"
-LINKS = {"10": "10 Mbit/s", "100": "100 Mbit/s", "1000": "1 Gbit/s"}
 CROSSINGS = [0, 1, 8, 32, 128]
 
 
@@ -23,11 +22,11 @@ def clock(seconds):
     return f"{seconds / size:.0f} {unit}"
 
 
-def seconds(trials, workers, method, slowdown="1", step="100", link="1000", size="0"):
+def seconds(trials, workers, method, slowdown="1"):
     """The seconds until the merged model knew MNIST, one for each seed. Empty if a seed did not reach the target."""
     wanted = {
         "problem": "mnist", "optimizer": "sgd", "learning rate": "0.01", "split": "fair", "workers": workers, "method": method,
-        "slowdown": slowdown, "step ms": step, "Mbit/s": link, "model MB": size}
+        "slowdown": slowdown, "step ms": "100", "Mbit/s": "1000", "model MB": "0"}
     found = [trial["seconds"] for trial in trials if wanted.items() <= trial.items()]
     return [] if "" in found else [float(value) for value in found]
 
@@ -115,11 +114,6 @@ def main():
         for words, colour, dashes, method, slowdown in (
             ("all-reduce", "orange", FAINT, "all-reduce", "1"), ("all-reduce, one is slow", "orange", "", "all-reduce", "10"),
             ("Dpwa", "blue", FAINT, "ad-psgd", "1"), ("Dpwa, one is slow", "blue", "", "ad-psgd", "10"))])
-    labels, subtitle = list(LINKS.values()), "Four workers, steps of one second, a model that counts as 50 MB"
-    draw("links.svg", "Time to 96.5 % on MNIST over slow networks", subtitle, labels, [
-        ("one worker alone", "soft", FAINT, [seconds(trials, "1", "all-reduce", step="1000")] * len(LINKS)),
-        *((words, colour, "", [seconds(trials, "4", method, step="1000", link=link, size="50") for link in LINKS])
-          for words, colour, method in (("all-reduce", "orange", "all-reduce"), ("Dpwa", "blue", "ad-psgd")))])
 
 
 main()

@@ -24,13 +24,12 @@ public class DifferenceBenchmarks
     public void Setup()
     {
         _model = new Model(Elements);
-        _own = new Snapshot(_model.Layout);
-        Dpwa.Averaging.ModelUpdate.Publish(_model, _own);
+        _own = _model.ToSnapshot();
         _differences = new QuantizedCodec(_model.Layout);
         byte[] scales = QuantizedCodec.FirstScales(_model.Layout);
-        _differences.Propose(scales, scales);
-        scales.CopyTo(_differences.PeerScales.Segment(0));
-        _theirs = new IncomingPayload(new PayloadBuffer(_own.Length), _model.Layout, giveBack: null);
+        _differences.Propose(_model.Layout.Range(false), scales, scales);
+        scales.CopyTo(_differences.PeerScales.AsSpan());
+        _theirs = _model.ToSnapshot().Incoming.Expect(_model.Layout.Range(false));
         using var all = new MemoryStream();
         _differences.Begin(_own, _theirs, seed: 1);
         while (_differences.Encode() is { IsEmpty: false } piece)
@@ -39,7 +38,7 @@ public class DifferenceBenchmarks
     }
 
     [Benchmark(Baseline = true)]
-    public void Plain_copy() => MemoryMarshal.Cast<byte, float>(_own.Segment(0).Span)[..Elements].CopyTo(_copy);
+    public void Plain_copy() => MemoryMarshal.Cast<byte, float>(_model.Payload.AsSpan())[..Elements].CopyTo(_copy);
 
     [Benchmark]
     public long Encode()

@@ -70,6 +70,7 @@ public class ExchangeBenchmarks
             Timeout = TimeSpan.FromSeconds(20),
             Transport = TransportChoice.Tcp,
             Codec = PayloadCodec.Float32,
+            Policies = new() { Fragments = false },
             ClusterKey = key,
 
             // Otherwise, the library would warn that nothing is learned.

@@ -2,6 +2,7 @@ using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
 using BenchmarkDotNet.Attributes;
 using Dpwa.Averaging;
+using Dpwa.Model;
 
 namespace Dpwa.Benchmarks;
 
@@ -28,8 +29,8 @@ public class MixBenchmarks
     [Benchmark(Baseline = true)]
     public void Plain_blend()
     {
-        Span<float> mine = MemoryMarshal.Cast<byte, float>(_mine.Payload.Segment(0).Span);
-        TensorPrimitives.Lerp(mine, MemoryMarshal.Cast<byte, float>(_peer.Payload.Segment(0).Span), (float)Factor, mine);
+        Span<float> mine = MemoryMarshal.Cast<byte, float>(_mine.Payload.AsSpan());
+        TensorPrimitives.Lerp(mine, MemoryMarshal.Cast<byte, float>(_peer.Payload.AsSpan()), (float)Factor, mine);
     }
 
     [Benchmark]

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Dpwa.Averaging;
 using Dpwa.Model;
 
 namespace Dpwa.Benchmarks;
@@ -8,12 +9,12 @@ internal sealed class Model : IParameterSet
 {
     private const int Groups = 20;
 
-    private readonly Snapshot _memory;
+    private readonly BytesPayload _memory;
 
     public Model(int elements, ElementType type = ElementType.Float32)
     {
         Layout = LayoutOf(elements, type);
-        _memory = new Snapshot(Layout);
+        _memory = new(GC.AllocateArray<byte>((int)Layout.PayloadLength, pinned: true));
         var random = new Random(1);
         for (int i = 0; i < Layout.Tensors.Length; i++)
             Fill(Segment(i), type, random);
@@ -22,9 +23,17 @@ internal sealed class Model : IParameterSet
     public ParameterLayout Layout { get; }
 
     /// <summary>The whole model as one payload.</summary>
-    public Snapshot Payload => _memory;
+    public IPayload Payload => _memory;
 
-    public Span<byte> Segment(int index) => _memory.Segment(0).Span.Slice((int)Layout.Offset(index), (int)Layout.Tensors[index].ByteLength);
+    public Span<byte> Segment(int index) => _memory.AsSpan().Slice((int)Layout.Offset(index), (int)Layout.Tensors[index].ByteLength);
+
+    /// <summary>Returns a snapshot with a copy of the model.</summary>
+    public Snapshot ToSnapshot()
+    {
+        Snapshot snapshot = new SnapshotStore(Layout).TryWrite(Layout.Range(withOptimizerState: false))!;
+        ModelUpdate.Publish(this, snapshot);
+        return snapshot;
+    }
 
     /// <summary>Returns a layout of 20 groups, each with a weight, a scale and a shift.</summary>
     public static ParameterLayout LayoutOf(int elements, ElementType type = ElementType.Float32) =>

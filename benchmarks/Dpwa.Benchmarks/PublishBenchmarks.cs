@@ -16,14 +16,14 @@ public class PublishBenchmarks
     public void Setup()
     {
         _model = new Model(4 << 20);
-        _snapshot = new Snapshot(_model.Layout);
+        _snapshot = _model.ToSnapshot();
     }
 
     [Benchmark(Baseline = true)]
     public void Plain_copy()
     {
-        for (int i = 0; i < _model.Layout.Tensors.Length; i++)
-            _model.Segment(i).CopyTo(_snapshot.Segment(0).Span[(int)_model.Layout.Offset(i)..]);
+        foreach (Piece piece in _model.Layout.Pieces)
+            piece.In(_model).CopyTo(piece.In(_snapshot));
     }
 
     [Benchmark]

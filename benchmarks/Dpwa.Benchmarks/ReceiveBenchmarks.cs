@@ -22,15 +22,14 @@ public class ReceiveBenchmarks
     public void Setup()
     {
         _model = new Model(4 << 20);
-        _body = new IncomingPayload(new PayloadBuffer(_model.Payload.Length), _model.Layout, giveBack: null);
-        _model.Payload.Segment(0).CopyTo(_body.Segment(0));
+        _body = new IncomingPayload(_model.Payload, _model.Layout).Expect(_model.Layout.Range(false));
     }
 
     [Benchmark(Baseline = true)]
     public ulong Hash()
     {
         _hash.Reset();
-        for (ReadOnlySpan<byte> rest = _body.Segment(0).Span; !rest.IsEmpty; rest = rest[Math.Min(Piece, rest.Length)..])
+        for (ReadOnlySpan<byte> rest = _body.AsSpan(); !rest.IsEmpty; rest = rest[Math.Min(Piece, rest.Length)..])
             _hash.Append(rest[..Math.Min(Piece, rest.Length)]);
         return _hash.GetCurrentHashAsUInt64();
     }
@@ -39,7 +38,7 @@ public class ReceiveBenchmarks
     public bool Hash_and_scan()
     {
         _hash.Reset();
-        _body.Reset(_body.Range);
+        _body.Expect(_body.Range);
         _codec.Begin(own: null, _body, _body.Range);
         while (_codec.Input is { IsEmpty: false } next)
         {

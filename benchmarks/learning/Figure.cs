@@ -7,19 +7,13 @@ namespace Dpwa.Benchmarks.Learning;
 /// <param name="Compare">Compares the figure of an all-reduce to that of gossip averaging.</param>
 /// <param name="ComparisonDigits">The number of digits of the comparison.</param>
 internal sealed record Figure(
-    Func<Learned, double> Of, int Digits, string Comparison, Func<double?, double?, Trial, double?> Compare, int ComparisonDigits)
+    Func<Learned, double> Of, int Digits, string Comparison, Func<double?, double?, double?> Compare, int ComparisonDigits)
 {
-    /// <summary>
-    /// Steps to the target. Equal workers cannot need fewer than with an all-reduce; if one is slow, what it does not compute is missing.
-    /// </summary>
-    public static Figure Steps { get; } =
-        new(learned => learned.Steps, 0, "against the limit", (allReduce, gossip, trial) => gossip / allReduce * trial.MeanSpeed, 2);
-
     /// <summary>Virtual seconds to the target.</summary>
     public static Figure Seconds { get; } =
-        new(learned => learned.Seconds, 0, "times as fast", (allReduce, gossip, _) => allReduce / gossip, 1);
+        new(learned => learned.Seconds, 0, "times as fast", (allReduce, gossip) => allReduce / gossip, 1);
 
     /// <summary>The accuracy at the end, in percent.</summary>
     public static Figure Accuracy { get; } =
-        new(learned => 100 * learned.Accuracy, 1, "points", (allReduce, gossip, _) => gossip - allReduce, 1);
+        new(learned => 100 * learned.Accuracy, 1, "points", (allReduce, gossip) => gossip - allReduce, 1);
 }

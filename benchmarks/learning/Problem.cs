@@ -16,7 +16,7 @@ namespace Dpwa.Benchmarks.Learning;
 internal sealed record Problem(Samples Training, Samples Test, Func<Module<Tensor, Tensor>> Create, double Target, int MaxSteps)
 {
     public const string Synthetic = "synthetic", Mnist = "mnist", Cifar10 = "cifar10";
-    public const string BatchNorm = "cifar10-batchnorm", Text = "shakespeare";
+    public const string Text = "shakespeare";
 
     // Torch has one random state for the whole process.
     private static readonly Lock OneNet = new();
@@ -29,7 +29,6 @@ internal sealed record Problem(Samples Training, Samples Test, Func<Module<Tenso
             Synthetic => Images(null, LeNet, 0.9, 500),
             Mnist => Images("mnist", LeNet, 0.965, 1500),
             Cifar10 => Images("cifar10-ci", LeNet, 0.45, 3000),
-            BatchNorm => Images("cifar10-ci", ConvNet, 0.5, 3000),
             Text => Characters("tinyshakespeare/input.txt", 0.4, 3000),
             _ => throw new ArgumentException($"There is no problem '{name}'.", nameof(name)),
         };
@@ -65,11 +64,4 @@ internal sealed record Problem(Samples Training, Samples Test, Func<Module<Tenso
     }
 
     private static LeNet LeNet(ImageShape shape) => new(shape.Channels, shape.Width);
-
-    /// <summary>Creates a small net of today's kind: 3×3 convolutions, each with BatchNorm, and a mean over the image.</summary>
-    private static Module<Tensor, Tensor> ConvNet(ImageShape shape) => Sequential(
-        Conv2d(shape.Channels, 16, 3, padding: 1, bias: false), BatchNorm2d(16), ReLU(), MaxPool2d(2),
-        Conv2d(16, 32, 3, padding: 1, bias: false), BatchNorm2d(32), ReLU(), MaxPool2d(2),
-        Conv2d(32, 64, 3, padding: 1, bias: false), BatchNorm2d(64), ReLU(),
-        AdaptiveAvgPool2d(1), Flatten(), Linear(64, 10));
 }

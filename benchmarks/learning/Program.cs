@@ -2,7 +2,7 @@
 //
 //   dotnet run -c Release --project benchmarks/learning -- [TABLES] [OPTIONS]
 //
-//   workers links                                 runs what these tables lack in the results, then prints them
+//   workers labels                                runs what these tables lack in the results, then prints them
 //   (no table)                                    the same for all tables
 //   transformer --workers 4 --links 8 32          only these cells of the main table
 //   transformer --workers 4 --links 8 --rate 0.004 --seeds 1 --again

@@ -13,37 +13,17 @@ internal sealed record Table(string Name, string Title, Figure Figure, IReadOnly
     /// <summary>All tables.</summary>
     public static IReadOnlyList<Table> All { get; } =
     [
-        new("workers", "MNIST, data divided evenly: steps to 96.5 %", Figure.Steps, Workers),
         new("workers", "MNIST, data divided evenly: seconds to 96.5 %", Figure.Seconds, Workers),
-        new("nets", "Networks, optimizers and learning rates: steps to the target", Figure.Steps, [
-            .. from net in new (string Name, Trial Trial)[]
+        new("labels", "CIFAR-10, each worker has its own classes: accuracy after 800 steps", Figure.Accuracy, [
+            .. from variant in new (string Name, Func<Trial, Trial> Change)[]
                {
-                   ("LeNet, SGD 0.01", new(Problem.Cifar10, 1)),
-                   ("LeNet, SGD 0.03", new(Problem.Cifar10, 1) { LearningRate = 0.03 }),
-                   ("BatchNorm, SGD 0.01", new(Problem.BatchNorm, 1)),
-                   ("BatchNorm, SGD 0.03", new(Problem.BatchNorm, 1) { LearningRate = 0.03 }),
-                   ("BatchNorm, AdamW 0.001", new(Problem.BatchNorm, 1) { Optimizer = Model.AdamW, LearningRate = 0.001 }),
-                   ("transformer, AdamW 0.001", new(Problem.Text, 1) { Optimizer = Model.AdamW, LearningRate = 0.001 }),
+                   ("4 workers", trial => trial),
+                   ("8 workers", trial => trial with { Workers = 8 }),
+                   ("4 workers, one 10 × slower", trial => trial with { Slowdown = 10 }),
+                   ("4 workers, slow link", trial => OnSlowLink(trial)),
+                   ("4 workers, one 10 × slower, slow link", trial => OnSlowLink(trial) with { Slowdown = 10 }),
                }
-               from workers in new[] { 1, 4, 8 }
-               select ($"{net.Name}, {Count(workers)}", net.Trial with { Workers = workers }),
-        ]),
-        new("links", "A model of 50 MB, steps of 1 s, four workers: seconds to 96.5 % on MNIST", Figure.Seconds, [
-            ("one worker alone", new(Problem.Mnist, 1) { StepTime = 1000 }),
-            .. new[] { 10, 100, 1000 }.Select(bandwidth =>
-                ($"{bandwidth} Mbit/s", new Trial(Problem.Mnist, 4) { StepTime = 1000, Bandwidth = bandwidth, ModelSize = 50 })),
-        ]),
-        new("labels", "Each worker has its own classes: accuracy after 800 steps", Figure.Accuracy, [
-            .. from data in new[] { (Name: "MNIST", Problem: Problem.Mnist), (Name: "CIFAR-10", Problem: Problem.Cifar10) }
-               from workers in new[] { 4, 8 }
-               let trial = new Trial(data.Problem, workers) { ByLabel = true }
-               from variant in new[]
-               {
-                   ("", trial),
-                   (", learning rate 0.03", trial with { LearningRate = 0.03 }),
-                   (", one 10 × slower", trial with { Slowdown = 10 }),
-               }
-               select ($"{data.Name}, {Count(workers)}{variant.Item1}", variant.Item2),
+               select (variant.Name, variant.Change(new(Problem.Cifar10, 4) { ByLabel = true })),
         ]),
     ];
 
@@ -71,7 +51,7 @@ internal sealed record Table(string Name, string Title, Figure Figure, IReadOnly
                 Spread(allReduce.Select(Merged), Figure.Digits),
                 Spread(gossip.Select(Merged), Figure.Digits),
                 Spread(gossip.Select(outcome => Value(outcome, outcome?.Worst)), Figure.Digits),
-                Spread(allReduce.Zip(gossip, (a, g) => Figure.Compare(Merged(a), Merged(g), trial)), Figure.ComparisonDigits),
+                Spread(allReduce.Zip(gossip, (a, g) => Figure.Compare(Merged(a), Merged(g))), Figure.ComparisonDigits),
             ];
             text.Append($"| {string.Join(" | ", cells)} |\n");
         }
@@ -85,6 +65,9 @@ internal sealed record Table(string Name, string Title, Figure Figure, IReadOnly
             : learned is null ? double.PositiveInfinity
             : Figure.Of(learned);
     }
+
+    /// <summary>A model of 400 MB with steps of a second at 100 Mbit/s needs 32 steps to cross.</summary>
+    private static Trial OnSlowLink(Trial trial) => trial with { StepTime = 1000, Bandwidth = 100, ModelSize = 400 };
 
     private static Trial AllReduce(Trial trial) => trial with { Method = Trial.AllReduce };
 

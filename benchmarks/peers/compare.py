@@ -1,5 +1,6 @@
 """Runs ours and the peers in turn, round after round, and writes the table and the targets. Started by benchmarks/compare.sh."""
 import argparse
+import contextlib
 import json
 import os
 import platform
@@ -8,6 +9,9 @@ import statistics
 import subprocess
 import sys
 
+import against
+
+SWAP = "benchmarks/swap/bin/Release/net10.0/Swap.dll"
 HERE = os.path.dirname(os.path.abspath(__file__))
 TORCH_PYTHON = os.environ.get("TORCH_PYTHON", "/usr/bin/python3")
 MEGABYTE = 1_000_000
@@ -33,6 +37,16 @@ class Runs:
         command = [*shlex.split(self.chosen.ours), "--size", f"{megabytes}MB", "--tensors", "60", "--workers", str(workers),
                    "--steps", str(self.steps(megabytes)), "--method", "dpwa", "--train-ms", str(train_ms), *options, "--json"]
         return self.start(name, command)
+
+    def swap(self, megabytes, transport):
+        """The default method between two workers: an exchange of whole models, and the time in which the trainer takes its result."""
+        with contextlib.ExitStack() as stack:
+            worker, samples = against.start(stack, against.ROOT / SWAP, 26600, transport, megabytes * MEGABYTE), []
+            for _ in range(5):
+                print(file=worker.stdin, flush=True)
+                duration, _, blocked_ms, *_ = map(float, against.read(worker).split())
+                samples.append(duration + blocked_ms)
+        return {"exchange_ms": {"median": statistics.median(samples)}}
 
     def mpi(self, megabytes, workers):
         root = ["--allow-run-as-root"] if os.geteuid() == 0 else []
@@ -91,11 +105,10 @@ def measure(runs, chosen, keep):
                     ("gloo", lambda: runs.gloo(mb, workers)),
                     ("TCP", lambda: runs.ours("TCP", mb, workers, "--transport", "tcp")),
                     blend,
-                    ("TCP, bfloat16", lambda: runs.ours("TCP, bfloat16", mb, workers, "--transport", "tcp", "--codec", "bfloat16")),
-                    blend,
                 ]
                 if workers == PAIR:
                     for transport, name in TRANSPORTS.items():
+                        contenders.append((f"{name}, default", lambda t=transport: runs.swap(mb, t)))
                         contenders.append((f"{name}, training", lambda t=transport: runs.ours(f"{t}, training", mb, workers, "--transport", t, train_ms=TRAIN_MS)))
                 for name, start in contenders:
                     if name.split(",")[0] not in chosen.skip and (not chosen.only or name in chosen.only):
@@ -146,7 +159,7 @@ def tables(runs, chosen):
         yield "|---" * (len(chosen.sizes) + 1) + "|"
         of = lambda name, mb, pick=exchange: runs.values(name, mb, workers, pick)
         row = lambda title, cell: f"| {title} | " + " | ".join(cell(mb) for mb in chosen.sizes) + " |"
-        for name in ("shared memory", "TCP", "TCP, bfloat16", "OpenMPI", "gloo"):
+        for name in ("shared memory", "TCP", "shared memory, default", "TCP, default", "OpenMPI", "gloo"):
             yield row(name, lambda mb: milliseconds(of(name, mb)))
         yield row("one copy and one blend in C", lambda mb: milliseconds(of("C loop", mb, copy_and_blend)))
         yield row("**shared memory / OpenMPI**", lambda mb: spread(ratios(of("shared memory", mb), of("OpenMPI", mb))))
@@ -165,15 +178,15 @@ def tables(runs, chosen):
 
 
 def summary(runs, chosen):
-    """The table for a document: whole exchanges beside those of the peers."""
-    yield "\n| workers | model | shared memory, ms | OpenMPI, ms | ratio | TCP, ms | gloo, ms | ratio |"
+    """The table for a document: whole exchanges of two workers beside those of the peers."""
+    yield "\n| method | model | shared memory, ms | OpenMPI, ms | ratio | TCP, ms | gloo, ms | ratio |"
     yield "|---|---|---|---|---|---|---|---|"
-    for workers in chosen.workers:
+    for method, suffix in (("default", ", default"), ("`dpwa`", "")):
         for mb in chosen.sizes:
-            of = lambda name: runs.values(name, mb, workers, exchange)
-            cells = [text for ours, peer in (("shared memory", "OpenMPI"), ("TCP", "gloo"))
+            of = lambda name: runs.values(name, mb, PAIR, exchange)
+            cells = [text for ours, peer in (("shared memory" + suffix, "OpenMPI"), ("TCP" + suffix, "gloo"))
                      for text in (milliseconds(of(ours)), milliseconds(of(peer)), spread(ratios(of(ours), of(peer))))]
-            yield f"| {workers} | {mb} MB | " + " | ".join(cells) + " |"
+            yield f"| {method} | {mb} MB | " + " | ".join(cells) + " |"
 
 
 def blocked(r):
@@ -233,7 +246,7 @@ def main():
     arguments.add_argument("--steps", type=int, default=12, help="exchanges of each contender in each round; up to 6 times as many where they are small")
     arguments.add_argument("--quick", action="store_true", help="1 and 10 MB, 2 workers, 2 rounds")
     arguments.add_argument("--skip", type=lambda text: text.split(","), default=[], help="contenders to leave out, e.g. 'gloo,OpenMPI'")
-    arguments.add_argument("--only", type=lambda text: text.split(";"), default=[], help="measure these and no others, e.g. 'gloo;TCP;TCP, bfloat16'")
+    arguments.add_argument("--only", type=lambda text: text.split(";"), default=[], help="measure these and no others, e.g. 'gloo;TCP;TCP, default'")
     arguments.add_argument("--out", default="artifacts/compare", help="where compare.md and compare.json go")
     arguments.add_argument("--timeout", type=float, default=300, help="seconds that one run may take")
     arguments.add_argument("--from", dest="source", nargs="+", help="make the table from the compare.json of earlier runs and measure nothing; what a later one has measured again counts instead")

@@ -282,8 +282,10 @@ class Worker:
             status = _library.PENDING
             while status == _library.PENDING:
                 status = self._callback.call(function, self._number, None, 0, *arguments)
-                if self._is_closing and status == _library.PENDING:
-                    self.close()
+                if status == _library.PENDING:
+                    self._pass_messages()  # such as the progress of a long merge
+                    if self._is_closing:
+                        self.close()
             return self._check(status, read)
         finally:
             if self._is_closing:

@@ -28,7 +28,7 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// </summary>
     /// <param name="net">The model, in its final types and shapes. The caller owns it and must keep it until the
     /// adapter is disposed.</param>
-    /// <param name="optimizer">The model's optimizer. Its state, such as Adam's moments, is restored after a NaN, and
+    /// <param name="optimizer">The model's optimizer. Its state, such as Adam's moments, is made valid after a NaN, and
     /// averaged if the workers' data are non-IID. Pass it in all workers or in none.</param>
     /// <param name="torchOptions">Selects the tensors to exchange; null for the defaults.</param>
     /// <exception cref="DpwaConfigurationException">The configuration is invalid, or does not determine which of its

@@ -201,6 +201,9 @@ public readonly record struct ExchangeRecord(
 /// </summary>
 [JsonSourceGenerationOptions(
     PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull, MaxDepth = 8,
-    Converters = [typeof(OutcomeNamesJson), typeof(PeerStateNamesJson), typeof(PhaseNamesJson), typeof(FailureNamesJson)])]
+    Converters =
+    [
+        typeof(OutcomeNamesJson), typeof(PeerStateNamesJson), typeof(PhaseNamesJson), typeof(FailureNamesJson), typeof(LimitNamesJson),
+    ])]
 [JsonSerializable(typeof(NodeStatus))]
 internal sealed partial class StatusJson : JsonSerializerContext;

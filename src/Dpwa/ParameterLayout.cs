@@ -16,7 +16,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
 {
     /// <summary>
     /// The alignment of tensors in a payload, in bytes. It allows aligned vector instructions, and no element crosses a
-    /// segment boundary.
+    /// block boundary.
     /// </summary>
     public const int Alignment = 64;
 
@@ -26,7 +26,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     public const long MaxTensorBytes = 1L << 30;
 
     private readonly long[] _offsets;
-    private ModelRange[]? _ranges;
+    private int[]? _firstPieces;
 
     /// <summary>Creates a layout of these tensors, in this order.</summary>
     /// <exception cref="ArgumentException">There is no tensor, two have the same name, a dimension is below 1, a
@@ -77,6 +77,12 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     /// <summary>The pieces in which a model of this layout is processed. Only for a worker's own layout: a peer's may be huge.</summary>
     internal ImmutableArray<Piece> Pieces => field.IsDefault ? field = Piece.Of(this) : field;
 
+    /// <summary>The blocks of a payload.</summary>
+    internal BlockGrid Grid => field ??= new(this, BlockSize);
+
+    /// <summary>The size of a block in tests, whose models are tiny; otherwise, null.</summary>
+    internal int? BlockSize { get; init; }
+
     internal bool HasOptimizerState => Tensors[^1].IsOptimizerState;
 
     /// <summary>The length of <see cref="Encode"/> in bytes.</summary>
@@ -111,15 +117,19 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     }
 
     /// <summary>Returns the range of the model, alone or with the optimizer's state.</summary>
-    internal ModelRange Range(bool withOptimizerState)
-    {
-        _ranges ??=
-        [
-            ModelRange.Of(this, 0, Pieces.Count(piece => !piece.Tensor.IsOptimizerState)),
-            ModelRange.Of(this, 0, Pieces.Length),
-        ];
-        return _ranges[withOptimizerState ? 1 : 0];
-    }
+    internal ModelRange Range(bool withOptimizerState) => Range(0, withOptimizerState ? Grid.Count : Grid.ModelCount);
+
+    /// <summary>Returns the range of some blocks.</summary>
+    internal ModelRange Range(int firstBlock, int endBlock) =>
+        new(firstBlock, endBlock, Grid.OffsetOf(firstBlock), Grid.OffsetOf(endBlock));
+
+    /// <summary>Returns the pieces of some blocks.</summary>
+    internal ReadOnlySpan<Piece> PiecesOf(int firstBlock, int endBlock) =>
+        Pieces.AsSpan()[FirstPieceOf(firstBlock)..FirstPieceOf(endBlock)];
+
+    /// <summary>Returns the index of a block's first piece; for the block after the last, the number of pieces.</summary>
+    internal int FirstPieceOf(int block) =>
+        (_firstPieces ??= [.. Pieces.Index().DistinctBy(piece => piece.Item.Block).Select(piece => piece.Index), Pieces.Length])[block];
 
     /// <summary>Returns the offset of a tensor in a payload.</summary>
     public long Offset(int index) => _offsets[index];

@@ -18,7 +18,7 @@ public sealed record PolicyOptions
     public bool WaitForExchange { get; init; } = true;
 
     /// <summary>
-    /// Whether the optimizer's state is averaged, and copied with a model that is taken over (<c>average_optimizer_state</c>).
+    /// Whether the optimizer's state is averaged, and copied by a worker that joins late (<c>average_optimizer_state</c>).
     /// </summary>
     public bool AverageOptimizerState { get; init; } = true;
 
@@ -32,4 +32,10 @@ public sealed record PolicyOptions
 
     /// <summary>Whether a model with a NaN or an infinity is replaced with the shared state (<c>nan_recovery</c>).</summary>
     public bool NanRecovery { get; init; } = true;
+
+    /// <summary>
+    /// Whether an exchange covers only as much of the model as crosses the link in half a step, and as the trainer copies in a tenth of
+    /// one (<c>fragments</c>).
+    /// </summary>
+    public bool Fragments { get; init; } = true;
 }

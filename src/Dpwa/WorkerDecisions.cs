@@ -30,6 +30,25 @@ public sealed record WorkerDecisions
     /// <summary>Whether the worker has just loaded weights, and averages only with peers that have loaded too.</summary>
     public bool IsIsolated { get; init; }
 
-    /// <summary>Whether the worker asks for quantized differences instead of whole models.</summary>
+    /// <summary>Whether the worker asks for quantized differences instead of raw values, on the link that it has used last.</summary>
     public bool Quantizes { get; init; }
+
+    /// <summary>The number of steps in which the whole model is averaged once, at least 1; 0 before the second exchange.</summary>
+    public double StepsPerAverage { get; init; }
+
+    /// <summary>Why the last exchange has covered only a fragment of the model.</summary>
+    public FragmentLimit FragmentLimit { get; init; }
+}
+
+/// <summary>What limits the part of the model that an exchange covers.</summary>
+public enum FragmentLimit
+{
+    /// <summary>Nothing: the whole model crosses.</summary>
+    None,
+
+    /// <summary>The link, which carries no more in half a step.</summary>
+    Link,
+
+    /// <summary>A trainer, which copies no more in a tenth of a step.</summary>
+    Copying,
 }

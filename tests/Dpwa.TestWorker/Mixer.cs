@@ -45,7 +45,10 @@ internal sealed class Mixer : IParameterSet
         using var logs = new LineLogs();
         var tally = new Tally();
         using MeterListener meters = CountSkipped();
-        await using var node = new DpwaConnection(_name, options with { LoggerFactory = logs }, this);
+
+        // With fragments, the parameters of a healthy model would disagree too.
+        options = options with { LoggerFactory = logs, Policies = options.Policies with { Fragments = false } };
+        await using var node = new DpwaConnection(_name, options, this);
         for (int step = 1; step <= steps && !StopSignal.Token.IsCancellationRequested; step++)
         {
             tally.Begin();

@@ -46,7 +46,7 @@ public sealed class OptimizerTests : IDisposable
 
     [Theory]
     [MemberData(nameof(Optimizers))]
-    public void A_worker_trains_as_without_an_adapter_and_a_nan_costs_only_its_step(string kind)
+    public void A_worker_trains_as_without_an_adapter_and_after_a_nan_goes_on_from_its_last_weights(string kind)
     {
         using OptimizerHelper optimizer = Made[kind](_net.parameters()), twin = Made[kind](_other.parameters());
         using var dpwa = new DpwaTorchAdapter(_net, optimizer);
@@ -55,9 +55,16 @@ public sealed class OptimizerTests : IDisposable
         Assert.Equal(Value(_other), Value(_net));
 
         dpwa.Step(() => Train(_net, optimizer, double.NaN));
-        for (int step = 1; step <= 3; step++)
-            dpwa.Step(() => Train(_net, optimizer, step) + Train(_other, twin, step));
-        Assert.Equal(Value(_other), Value(_net), 1e-6);
+        Assert.Equal(Value(_other), Value(_net));
+
+        // The next step is that of a new optimizer. Four have state that does not begin with 0, such as SGD with dampening.
+        using OptimizerHelper fresh = Made[kind](_other.parameters());
+        double before = Value(_net);
+        dpwa.Step(() => Train(_net, optimizer, 2) + Train(_other, fresh, 2));
+        if (kind is "SGD" or "Rprop" or "ASGD" or "NAdam")
+            Assert.InRange(before - Value(_net), 0, 2 * (before - Value(_other)));
+        else
+            Assert.Equal(Value(_other), Value(_net), 1e-6);
     }
 
     [Theory]
@@ -100,7 +107,7 @@ public sealed class OptimizerTests : IDisposable
     }
 
     [Fact]
-    public void A_late_worker_copies_the_moments_with_their_step_count()
+    public void With_IID_data_a_late_worker_copies_the_weights_and_keeps_its_optimizer()
     {
         using Adam mine = optim.Adam(_net.parameters()), theirs = optim.Adam(_other.parameters());
         using var pair = new Pair(_net, _other, new() { Optimizer = mine }, new() { Optimizer = theirs });
@@ -108,9 +115,7 @@ public sealed class OptimizerTests : IDisposable
             pair.Theirs.Step(() => Train(_other, theirs, step));
         pair.StartLate();
 
-        Assert.Equal(5, ((Adam.State)mine.state_dict().State[0]).step);
-        Train(_net, mine, 1);
-        Train(_other, theirs, 1);
+        Assert.Equal(0, ((Adam.State)mine.state_dict().State[0]).step);
         Assert.Equal(Value(_other), Value(_net));
     }
 

@@ -207,7 +207,7 @@ class Optimizers(unittest.TestCase):
         nets = [filled(nn.Linear(3, 2), 0.5) for _ in range(2)]
         return nets[0], create(nets[0].parameters()), nets[1], create(nets[1].parameters())
 
-    def test_a_worker_trains_as_without_an_adapter_and_a_nan_costs_only_its_step(self):
+    def test_a_worker_trains_as_without_an_adapter_and_after_a_nan_goes_on_from_its_last_weights(self):
         for name, create in OPTIMIZERS.items():
             net, optimizer, twin, twins = self.twins(create)
             with self.subTest(name), Warnings() as lines, alone(net, optimizer=optimizer) as worker:
@@ -216,9 +216,10 @@ class Optimizers(unittest.TestCase):
                 self.assertEqual([], lines)
                 self.assertTrue(torch.equal(twin.weight, net.weight))
                 worker.step(train(net, optimizer, scale=torch.nan))
+                self.assertTrue(torch.equal(twin.weight, net.weight))
                 for step in range(3):
-                    worker.step(train(net, optimizer, step) + train(twin, twins, step))
-                torch.testing.assert_close(net.weight, twin.weight)
+                    self.assertFalse(worker.step(train(net, optimizer, step)).model_was_replaced)
+                self.assertFalse(torch.equal(twin.weight, net.weight))
 
     def test_a_model_that_is_converted_later_trains_as_without_an_adapter(self):
         for before, after in (torch.float32, torch.bfloat16), (torch.float32, torch.float64), (torch.bfloat16, torch.float32):
@@ -253,9 +254,9 @@ class Optimizers(unittest.TestCase):
             optimizer.load_state_dict(copy.deepcopy(saved))
             worker.step(0)
             self.assertTrue(worker.step(train(net, optimizer, scale=torch.nan)).model_was_replaced)
-        torch.testing.assert_close(optimizer.state_dict()["state"], saved["state"], rtol=0, atol=0)
+        self.assertEqual({0}, {x for state in optimizer.state.values() for value in state.values() for x in value.flatten().tolist()})
 
-    def test_a_late_worker_copies_the_moments_with_their_step_count_which_may_be_an_int(self):
+    def test_a_late_worker_keeps_its_state_and_a_nan_resets_a_step_count_that_is_an_int(self):
         def create(value):
             net = filled(nn.Embedding(2, 2, sparse=True), value)
             return net, torch.optim.SparseAdam(list(net.parameters()))
@@ -273,8 +274,11 @@ class Optimizers(unittest.TestCase):
                 first.step(step(peer, peers))
             with DpwaPyTorchAdapter(net, "w1", config, optimizer=optimizer) as late:
                 self.assertEqual("w2", late.bootstrap().peer)
-        self.assertIs(5, optimizer.state[net.weight]["step"])
-        self.assertTrue(torch.equal(peers.state[peer.weight]["exp_avg_sq"], optimizer.state[net.weight]["exp_avg_sq"]))
+                self.assertIs(1, optimizer.state[net.weight]["step"])
+                late.update_send()
+                step(filled(net, torch.nan), optimizer)
+                self.assertTrue(late.update_wait(0).model_was_replaced)
+        self.assertIs(0, optimizer.state[net.weight]["step"])
 
     def warnings(self, net, optimizer):
         with Warnings() as lines, alone(net, optimizer=optimizer) as worker:

@@ -8,9 +8,6 @@ internal static class LinkTable
 {
     public const string Name = "transformer";
 
-    // To save time, gossip averaging is tuned on two links only: this one stands for the slower ones, the unlimited one for the faster.
-    private const int SlowLink = 8;
-
     /// <summary>Trains what the chosen cells lack, and returns them in Markdown. Without a rate, each takes its best.</summary>
     public static string Run(Study study, int[] workers, int[] links, string[] methods, double? rate)
     {
@@ -36,7 +33,7 @@ internal static class LinkTable
         string Cell(Recipe gossip, string method)
         {
             Recipe recipe = method == Trial.Gossip ? gossip : gossip.AllReduce;
-            recipe = recipe with { Rate = rate ?? study.Tuned(recipe with { Link = recipe.Link < SlowLink ? 0 : SlowLink }).Rate };
+            recipe = recipe with { Rate = rate ?? study.Tuned(recipe).Rate };
             return string.Create(CultureInfo.InvariantCulture, $"{study.Cell(recipe)} at {recipe.Rate}");
         }
     }

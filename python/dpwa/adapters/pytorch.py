@@ -35,7 +35,7 @@ class DpwaPyTorchAdapter(Worker):
         does not end with ``*`` also selects buffers: ``["*", "*.codebook"]``.
     :param exclude: patterns for tensors to leave out
     :param include_frozen: also averages parameters that are frozen now
-    :param optimizer: the model's optimizer, or several. Its state is restored after a NaN, and averaged if the workers' data are
+    :param optimizer: the model's optimizer, or several. Its state is made valid after a NaN, and averaged if the workers' data are
         non-IID. Pass it in all workers or in none.
     """
 
@@ -163,7 +163,7 @@ class DpwaPyTorchAdapter(Worker):
         self._found = [(t if self._present.get(n, t) is t else object(), getattr(t, "shape", None)) for n, t in zip(self._names, found)]
         self._report(self._optimizers.unusable(self._present),
                      "cannot use the state of the optimizer %s, which differs from that of its base class. It is "
-                     "neither averaged nor restored after a NaN: create a new optimizer when the result's model_was_replaced is true")
+                     "neither averaged nor made valid after a NaN: create a new optimizer when the result's model_was_replaced is true")
 
     def _follow(self, tensors: dict[str, torch.Tensor]) -> None:
         """Finds the tensors that the model has lost, and warns once of each that is not averaged because the model has changed."""

@@ -82,6 +82,9 @@ internal sealed class BenchWorker(BenchSettings settings, int index)
             Transport = Enum.Parse<TransportChoice>(settings.Transport.Replace("_", "", StringComparison.Ordinal), ignoreCase: true),
             Codec = Enum.Parse<PayloadCodec>(settings.Codec, ignoreCase: true),
 
+            // The figures are those of whole models. Without training between them, the steps would leave time only for fragments.
+            Policies = new() { Fragments = false },
+
             // Otherwise, the library would warn that nothing is learned.
             LoggerFactory = new LoggerFactory(),
         };

@@ -20,8 +20,16 @@ internal sealed record ClusterDecision(
     public static IReadOnlyList<ClusterDecision> Group(
         IEnumerable<(string Worker, Decision Decision)> made, ClusterView view, bool hasEnded = false)
     {
-        return [.. made.GroupBy(one => one.Decision, one => one.Worker).OrderBy(same => same.Key.Kind).Take(MaxCount)
-            .Select(same => Describe(same.Key, [.. same]))];
+        // Each worker has its own figure for fragments. Those with the same limit and advice share a line, with their median.
+        return
+        [
+            .. made.GroupBy(one => (one.Decision with { StepsPerAverage = 0 }, one.Decision.Advice))
+                .OrderBy(same => same.Key.Item1.Kind)
+                .Take(MaxCount)
+                .Select(same => Describe(Median(same.Select(one => one.Decision)), [.. same.Select(one => one.Worker)])),
+        ];
+
+        static Decision Median(IEnumerable<Decision> same) => same.OrderBy(one => one.StepsPerAverage).ElementAt(same.Count() / 2);
 
         ClusterDecision Describe(Decision decision, string[] workers)
         {

@@ -13,6 +13,7 @@ internal enum DecisionKind
     Waiting,
     OptimizerState,
     SmallerBatches,
+    Fragments,
 }
 
 /// <summary>A decision that a worker has made by itself. All commands and the dashboard use these words for it.</summary>
@@ -21,6 +22,9 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
 {
     // A faulty worker could report any number of names.
     private const int MaxRejected = 100;
+
+    /// <summary>A model that is averaged more often is as good as whole.</summary>
+    private const double MinStepsShown = 1.5;
 
     private static readonly TimeSpan StartupSkew = TimeSpan.FromSeconds(5);
 
@@ -31,12 +35,18 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
 
     public int BatchSize { get; init; }
 
+    /// <summary>With fragments, the number of steps in which the whole model is averaged once, and the reason.</summary>
+    public long StepsPerAverage { get; init; }
+
+    public FragmentLimit Limit { get; init; }
+
     /// <summary>The heading under which the decision is shown.</summary>
     public string Topic => Kind switch
     {
         DecisionKind.Rejection => "outlier",
         DecisionKind.Takeover => "takeover",
         DecisionKind.Isolation => "loading",
+        DecisionKind.Fragments => "fragments",
         _ => "non-IID",
     };
 
@@ -45,6 +55,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
     {
         DecisionKind.Rejection => "Check its data and its learning rate.",
         DecisionKind.Takeover when DiscardedSteps >= Takeover.FewSteps => "To average instead, set 'bootstrap: none'.",
+        DecisionKind.Fragments when StepsPerAverage >= AveragingRate.TooManySteps => $"{AveragingRate.Advice}.",
         _ => null,
     };
 
@@ -63,6 +74,8 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         if (made.WaitsForExchanges) yield return new(DecisionKind.Waiting);
         if (made.AveragesOptimizerState) yield return new(DecisionKind.OptimizerState);
         if (made.SmallerBatch is { } size) yield return new(DecisionKind.SmallerBatches) { BatchSize = size };
+        if (made is { FragmentLimit: not FragmentLimit.None, StepsPerAverage: >= MinStepsShown and var steps } && view.Running.Count() > 1)
+            yield return new(DecisionKind.Fragments) { StepsPerAverage = (long)Math.Round(steps), Limit = made.FragmentLimit };
     }
 
     /// <summary>Returns a sentence without its period, such as <c>w1 and w2 reject the model of w3 as an outlier</c>.</summary>
@@ -78,6 +91,8 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
             DecisionKind.NonIid => $"{workers} see{s} signs of non-IID data",
             DecisionKind.Waiting => $"{workers} wait{s} for short exchanges",
             DecisionKind.OptimizerState => $"{workers} average{s} the optimizer state too",
+            DecisionKind.Fragments => $"{workers} average{s} the whole model once in {Numbers.Count(StepsPerAverage)} steps, because "
+                + AveragingRate.Reason(Limit),
             _ => $"{workers} take{s} smaller batches of {Numbers.Count(BatchSize)} to keep up with faster peers",
         };
     }
@@ -93,6 +108,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
             DecisionKind.NonIid => $"{workers} no longer see{s} signs of non-IID data",
             DecisionKind.Waiting => $"{workers} no longer wait{s} for exchanges",
             DecisionKind.OptimizerState => $"{workers} no longer average{s} the optimizer state",
+            DecisionKind.Fragments => $"{workers} average{s} the whole model in each exchange again",
             _ => $"{workers} take{s} batches of the usual size again",
         };
     }

@@ -23,8 +23,8 @@ internal sealed class DecisionEvents
             HashSet<Decision> present = [];
             foreach (Decision decision in Decision.Of(node, view))
             {
-                // The batch size follows the speed of the peers. Only its first value is an event.
-                Decision key = decision with { BatchSize = 0 };
+                // These figures follow the speed of peers and links. Only their first value is an event.
+                Decision key = decision with { BatchSize = 0, StepsPerAverage = 0, Limit = default };
                 if (!seen.ContainsKey(key)) begun.Add((node.Node.Name, decision));
                 present.Add(key);
                 seen[key] = view.At;

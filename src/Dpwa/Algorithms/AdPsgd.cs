@@ -10,69 +10,74 @@ using Dpwa.Rpc;
 namespace Dpwa.Algorithms;
 
 /// <summary>
-/// Gossip averaging (AD-PSGD, arXiv 1710.06952). Two workers tell each other their shared states ŝ, and each moves its own
-/// half-way: <c>s_i ← s_i + ½(ŝ_j − ŝ_i)</c> and <c>s_j ← s_j + ½(ŝ_i − ŝ_j)</c>.
+/// Gossip averaging (AD-PSGD, arXiv 1710.06952). Two workers tell each other a fragment of their shared states ŝ, or all of them, and
+/// each moves its own half-way: <c>s_i ← s_i + ½(ŝ_j − ŝ_i)</c> and <c>s_j ← s_j + ½(ŝ_i − ŝ_j)</c>.
 /// </summary>
 internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies policies) : IExchange
 {
     private readonly MemorySharing _sharing = new(worker);
-    private readonly ReceiveBuffers _buffers = new();
-    private readonly ExchangePlanner _planner = new(worker.Layout!);
+    private readonly ActiveExchanges _active = new(worker, policies.Fragments);
+    private readonly BackgroundTakeover _takeover = new(worker, replica);
+    private readonly ExchangePlanner _planner = new(worker.Layout!, policies.Fragments);
     private readonly ScaleAgreement _scales = new(worker.Layout!);
+    private readonly ModelRange _model = worker.Layout!.Range(withOptimizerState: false);
 
     // The trainer may publish its progress meanwhile, which is added afterwards. 16-bit values would then be rounded twice.
     private readonly bool _averagesOnArrival = worker.Layout!.Tensors.All(tensor => tensor.Type.Size() > 2);
 
-    /// <summary>The peer that this worker is asking; 0 if it asks none.</summary>
-    private ulong _asked;
-    private bool _hasAnswer;
-    private bool _isAnswering;
+    private static readonly Failure AlreadyExchanging = new(FailureKind.Busy, "the last exchange with the peer has not ended yet");
+    private static readonly Failure TakingOver = new(FailureKind.Busy, "one of the two workers takes over the other's model first");
 
     /// <summary>Called for tests after each commit, applied or not, with the peer's message and the own state.</summary>
     public Action<MessageHeader, Snapshot, CommitOutcome>? Decided { get; set; }
 
     /// <inheritdoc/>
-    public bool IsAnswering => _isAnswering;
+    public bool IsAnswering => _active.IsAnswering || _takeover.IsActive;
 
     /// <inheritdoc/>
-    public bool IsFree => !_isAnswering && worker.Newest is not null;
+    public bool IsFree => _active.IsFree && IsReady && !_takeover.IsPlanned;
+
+    /// <inheritdoc/>
+    public bool MayAskAgain => _active.HasOverdueRequest;
+
+    /// <inheritdoc/>
+    public bool IsWorthRetry => policies.Rate.Limit == FragmentLimit.Link && IsReady && !_takeover.IsPlanned;
+
+    private bool IsReady => worker.Newest is not null && !_takeover.IsActive;
+
+    /// <inheritdoc/>
+    public void StepBegan() => _takeover.BeginIfPlanned();
 
     /// <inheritdoc/>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<Failure> ExchangeAsync(PeerRecord peer)
     {
-        Failure failure = await _sharing.AgreeAsync(peer).ConfigureAwait(false);
-        if (failure.Text is not null)
-            return failure;
-        TimeSpan began = worker.Now;
-        using Snapshot own = BeginToAsk(peer.Id);
-        MessageHeader offer = Offer(peer, own);
-        using ResponseLease answer = await worker.Connections.AskAsync(peer, offer).ConfigureAwait(false);
+        lock (worker.Gate)
+        {
+            if (!_active.TryAsk(peer.Id))
+                return AlreadyExchanging;
+        }
+
         try
         {
+            Failure failure = await _sharing.AgreeAsync(peer).ConfigureAwait(false);
+            if (failure.Text is not null)
+                return failure;
+            TimeSpan began = worker.Now;
+            using Snapshot own = worker.LeaseNewest()
+                ?? throw new TransportException(new(FailureKind.Leaving, "this worker has shut down"));
+            MessageHeader offer = Offer(peer, own);
+            using ResponseLease answer = await worker.Connections.AskAsync(peer, offer).ConfigureAwait(false);
             if (answer.Failure.Text is not null)
                 return answer.Failure;
             lock (worker.Gate)
-                _hasAnswer = true;
-            ExchangePlan plan = PlanOfAnswer(answer.Link!, offer, own);
-            return await SwapAsync(answer.Link!, plan, own, began, isOwn: true).ConfigureAwait(false);
-        }
-        catch (TransportException e) when (e.Failure.Kind == FailureKind.TimedOut)
-        {
-            // A raw model may take too long for this network.
-            lock (worker.Gate)
-            {
-                policies.Wait.Exchanged(worker.Now - began);
-                policies.Codec.Measured(worker.Now - began, isQuantized: false);
-                policies.Codec.SetDistant(peer.Id, false);
-            }
-
-            throw;
+                _active.Accepted(peer.Id);
+            return await SwapAsync(answer.Link!, PlanOfAnswer(answer.Link!, offer, own), own, began, isOwn: true).ConfigureAwait(false);
         }
         finally
         {
             lock (worker.Gate)
-                (_asked, _hasAnswer) = (0, false);
+                _active.End(peer.Id, isOwn: true);
         }
     }
 
@@ -85,24 +90,22 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
             return;
         }
 
-        using Snapshot? own = TryBeginToAnswer(link, out MessageHeader wishes, out RefusalReason reason);
+        using Snapshot? own = TryAccept(link, out MessageHeader answer, out ExchangePlan plan);
         if (own is null)
         {
-            link.Refuse(reason);
+            link.Refuse(answer.Reason);
             return;
         }
 
         try
         {
-            ExchangeAction action = Takeover.Decide(own.Version, link.Theirs.Version, worker.Options);
-            MessageHeader answer = _planner.Accept(link.Theirs, wishes, action, isInMemory: link.Memory is not null);
             link.Answer(answer);
-            await SwapAsync(link, _planner.PlanOf(answer, action), own, worker.Now, isOwn: false).ConfigureAwait(false);
+            await SwapAsync(link, plan, own, worker.Now, isOwn: false).ConfigureAwait(false);
         }
         finally
         {
             lock (worker.Gate)
-                _isAnswering = false;
+                _active.End(link.Peer, isOwn: false);
         }
     }
 
@@ -112,19 +115,43 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     private async ValueTask<Failure> SwapAsync(Link link, ExchangePlan plan, Snapshot own, TimeSpan began, bool isOwn)
     {
-        using IncomingPayload theirs = MemoryFor(plan, own, isInMemory: link.Memory is not null);
-        QuantizedCodec? codec = plan.IsQuantized ? await _scales.AgreeAsync(link, own, theirs).ConfigureAwait(false) : null;
+        // A fragment of a model cannot be taken over.
+        if (plan is { Action: not ExchangeAction.Average, Limit: not FragmentLimit.None })
+        {
+            if (plan.Action == ExchangeAction.Adopt && link.Record is { } donor)
+                _takeover.Plan(donor, own.Version);
+            return TakingOver;
+        }
 
-        // If the connection breaks or falls silent, these two throw, and the state stays as it was.
-        Failure failure = await link.Transfer.SwapAsync(own, theirs, codec).ConfigureAwait(false);
-        bool isConfirmed = await link.Transfer.ConfirmAsync(isGood: failure.Text is null).ConfigureAwait(false);
+        using IncomingPayload theirs = MemoryFor(plan, own, link);
+        (TimeSpan start, long bytes) = (worker.Now, _planner.BytesOf(plan.Range, plan.IsQuantized));
+        QuantizedCodec? codec;
+        Failure failure;
+        bool isConfirmed;
+        try
+        {
+            // If the connection breaks or falls silent, these throw, and the state stays as it was.
+            codec = plan.IsQuantized ? await _scales.AgreeAsync(link, own, theirs).ConfigureAwait(false) : null;
+            failure = await link.Transfer.SwapAsync(own, theirs, codec).ConfigureAwait(false);
+            link.Watchdog.Extend(2 * ExpectedTime(link, bytes, plan.IsQuantized));
+            isConfirmed = await link.Transfer.ConfirmAsync(isGood: failure.Text is null).ConfigureAwait(false);
+        }
+        catch (TransportException e) when (e.Failure.Kind == FailureKind.TimedOut)
+        {
+            // The range may be too large for this link.
+            Measured(link, plan, bytes / 2, start, began, isOwn);
+            throw;
+        }
+
+        Measured(link, plan, bytes, start, began, isOwn);
         if (failure.Text is not null)
             return failure;
         if (!isConfirmed)
             return new(FailureKind.Checksum, $"{link.PeerName} could not use the parameters: they were damaged in transit");
 
         ModelVersion before = worker.Version;
-        CommitResult result = replica.Commit(plan, theirs, link.Theirs, own, worker.EncounterWith(link.Theirs, link.Peer));
+        Encounter encounter = worker.EncounterWith(link.Theirs, link.Peer) with { MayBeFurther = codec is { Fit: not Fit.Fits } };
+        CommitResult result = replica.Commit(plan, theirs, link.Theirs, own, encounter);
         Decided?.Invoke(link.Theirs, own, result.Outcome);
         Note(link, plan, result, codec, began, isOwn);
         worker.Decisions.Exchanged(plan, before, link.Theirs, result);
@@ -134,9 +161,42 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
     /// <summary>
     /// Returns the memory for the peer's state: if possible, that of the next one, where it is averaged while it arrives.
     /// </summary>
-    private IncomingPayload MemoryFor(in ExchangePlan plan, Snapshot own, bool isInMemory) =>
-        (_averagesOnArrival && plan.Action == ExchangeAction.Average ? replica.TryBeginAverage(plan, own, isInMemory) : null)
-        ?? _buffers.Rent(worker.Layout!, plan.Range);
+    /// <exception cref="TransportException">There is none.</exception>
+    private IncomingPayload MemoryFor(in ExchangePlan plan, Snapshot own, Link link)
+    {
+        IncomingPayload? memory = _averagesOnArrival && plan.Action == ExchangeAction.Average
+            ? replica.TryBeginAverage(plan, own, isInMemory: link.Memory is not null)
+            : replica.TryRent(plan.Range);
+        if (memory is null)
+            link.Abort();
+        return memory ?? throw new TransportException(link.NoMemory);
+    }
+
+    private TimeSpan ExpectedTime(Link link, long bytes, bool isQuantized)
+    {
+        lock (worker.Gate)
+        {
+            return link is { Memory: null, Record.Speed: { IsKnown: true } speed }
+                ? TimeSpan.FromSeconds(Math.Min(bytes / speed.RateOf(isQuantized), worker.Deadline.TotalSeconds))
+                : TimeSpan.Zero;
+        }
+    }
+
+    /// <summary>Tells the policies how long a transfer has taken since its start, and the exchange since it began.</summary>
+    private void Measured(Link link, in ExchangePlan plan, long bytes, TimeSpan start, TimeSpan began, bool isOwn)
+    {
+        lock (worker.Gate)
+        {
+            if (isOwn)
+                policies.Wait.Exchanged(worker.Now - began);
+            if (link is not { Memory: null, Record: { } peer })
+                return;
+
+            // The side that answers waits for the other's scales before it sends.
+            TimeSpan roundTrips = peer.Estimate.RoundTrip * (plan.IsQuantized && !isOwn ? 2 : 1);
+            policies.Fragments.Measured(ref peer.Speed, bytes, worker.Now - start, roundTrips, plan.IsQuantized);
+        }
+    }
 
     /// <summary>Gives the facts of an exchange to the policies, and its result to the trainer.</summary>
     private void Note(Link link, in ExchangePlan plan, in CommitResult result, QuantizedCodec? codec, TimeSpan began, bool isOwn)
@@ -145,11 +205,12 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
         bool isRejected = result.Outcome == CommitOutcome.Rejected;
         lock (worker.Gate)
         {
-            if (isOwn)
-                policies.Wait.Exchanged(worker.Now - began);
-            if (link.Memory is null)
-                policies.Codec.Measured(worker.Now - began, plan.IsQuantized);
-            policies.Codec.SetDistant(link.Peer, isRejected || codec is { HasOverflowed: true });
+            // Only raw values bring a distant range back, or show that it is an outlier.
+            bool isDistant = isRejected || codec is { Fit: Fit.Overflows };
+            if (link.Record is { } peer)
+                peer.Speed = peer.Speed with { IsDistant = isDistant };
+            if (isDistant)
+                policies.Fragments.Repeat(plan.Range);
             if (result.Outcome is CommitOutcome.Rejected or CommitOutcome.AppliedToOutlier)
                 policies.NonIid.Disturbed();
             link.Record?.MetInRound = worker.Round;
@@ -157,6 +218,7 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
             {
                 policies.NonIid.Exchanged(theirs is { IsNonIid: true, Rejects: false }, plan.IsQuantized);
                 policies.Isolation.Averaged();
+                policies.Rate.Averaged(Math.Min(1, (double)plan.Range.Length / _model.Length), plan.Limit, worker.Round);
                 worker.Results.Averaged(link, plan.Factor, began, codec?.EncodedLength ?? plan.Range.Length, isOwn);
             }
             else if (isOwn && result.Outcome != CommitOutcome.Stale)
@@ -175,21 +237,29 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
     {
         ExchangeAction action = Takeover.Decide(own.Version, link.Theirs.Version, worker.Options);
         if (_planner.Respects(offer, link.Theirs, action, isInMemory: link.Memory is not null))
-            return _planner.PlanOf(link.Theirs, action);
+        {
+            lock (worker.Gate)
+                return _planner.Begin(link.Theirs, action);
+        }
+
         link.Abort();
         throw new TransportException(
-            new(FailureKind.Protocol, $"{link.PeerName} sends a difference or optimizer state, which this worker has not offered"));
+            new(FailureKind.Protocol, $"{link.PeerName} sends a difference, a range or optimizer state that this worker has not offered"));
     }
 
     private MessageHeader Offer(PeerRecord peer, Snapshot own)
     {
         lock (worker.Gate)
         {
+            PayloadCodec codec = policies.Codec.WishFor(policies.Fragments.Expected(peer.Speed));
+            bool isQuantized = codec == PayloadCodec.Difference;
             return worker.Message(MessageType.Offer, peer.Id, own) with
             {
                 Flags = (uint)ExchangeKind.Swap,
-                Codec = policies.Codec.WishFor(peer.Id),
-                WithOptimizerState = worker.Options.Policies.AverageOptimizerState,
+                Codec = codec,
+                Budget = policies.Fragments.Budget(peer.Speed, isQuantized, peer.Estimate.RoundTrip, peer.Estimate.Step),
+                Window = replica.Window,
+                WithOptimizerState = own.HasOptimizerState,
                 IsNonIid = policies.NonIid.SeesBias,
                 IsIsolated = policies.Isolation.IsActive(worker.Round),
                 HasJumped = policies.Jumps.HasJumped,
@@ -198,34 +268,25 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
         }
     }
 
-    private Snapshot BeginToAsk(ulong peer)
-    {
-        lock (worker.Gate)
-        {
-            _asked = peer;
-            return worker.Newest!.Lease();
-        }
-    }
-
     /// <summary>
-    /// Returns this worker's state for an exchange that a peer wants; null if it refuses. While it waits for an answer itself, it
-    /// still accepts others: otherwise, workers in lockstep would all refuse each other. It may then be in two exchanges, which does
-    /// no harm, because each adds only the difference of the states that have crossed. Only if two workers ask each other, on two
-    /// connections, one of them refuses.
+    /// Returns this worker's state for an exchange that a peer wants, with the answer and the plan; null if it refuses, with the reason in
+    /// the answer.
     /// </summary>
-    private Snapshot? TryBeginToAnswer(Link link, out MessageHeader wishes, out RefusalReason reason)
+    private Snapshot? TryAccept(Link link, out MessageHeader answer, out ExchangePlan plan)
     {
-        (wishes, reason) = (default, RefusalReason.Busy);
+        (answer, plan) = (new() { Reason = RefusalReason.Busy }, default);
         lock (worker.Gate)
         {
-            bool isAskingElsewhere = _asked != 0 && !link.IsAskedInstead;
-            bool mustYield = isAskingElsewhere && (_hasAnswer || (link.Peer == _asked && link.Peer > worker.Id));
-            if (!IsFree || worker.IsFinal || mustYield || link.Record is not { } peer)
+            if (!IsReady || worker.IsFinal || !_active.MayAnswer(link) || link.Record is not { } peer)
                 return null;
-            (wishes, reason) = (Offer(peer, worker.Newest!), RefusalReason.Isolated);
+            MessageHeader wishes = Offer(peer, worker.Newest!);
+            answer = new() { Reason = RefusalReason.Isolated };
             if (LoadIsolation.KeepsApart(wishes, link.Theirs))
                 return null;
-            _isAnswering = true;
+            ExchangeAction action = Takeover.Decide(wishes.Version, link.Theirs.Version, worker.Options);
+            answer = _planner.Accept(link.Theirs, wishes, action, isInMemory: link.Memory is not null);
+            plan = _planner.Begin(answer, action);
+            _active.Answer(link.Peer);
             return worker.Newest!.Lease();
         }
     }

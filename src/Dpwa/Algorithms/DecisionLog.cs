@@ -13,7 +13,7 @@ namespace Dpwa.Algorithms;
 /// </summary>
 internal sealed class DecisionLog(Worker worker)
 {
-    private Toggle _nonIid, _waits, _optimizerState, _smallerBatches, _quantizes;
+    private Toggle _nonIid, _waits, _optimizerState, _smallerBatches, _quantizes, _fragments;
     private bool _averagesOptimizerState, _isIsolated;
     private int _timesRejected;
     private (string? Peer, long Round, double Steps) _takeover;
@@ -38,7 +38,9 @@ internal sealed class DecisionLog(Worker worker)
         AveragesOptimizerState = _averagesOptimizerState,
         SmallerBatch = policies.Batches.Smaller,
         IsIsolated = policies.Isolation.IsActive(worker.Round),
-        Quantizes = policies.Codec.PrefersQuantized,
+        Quantizes = policies.Quantizes,
+        StepsPerAverage = policies.Rate.StepsPerModel ?? 0,
+        FragmentLimit = policies.Rate.Limit,
     };
 
     /// <summary>Logs the decisions that have changed since the last step.</summary>
@@ -55,8 +57,9 @@ internal sealed class DecisionLog(Worker worker)
             Log.SwitchedForModel(_optimizerState.Verb, "averaging the optimizer's state", "average_optimizer_state");
         if (_smallerBatches.Changes(policies.Batches.Smaller is not null, round))
             Log.SwitchedForModel(_smallerBatches.Verb, "taking smaller batches than its faster peers", "smaller_batches");
-        if (_quantizes.Changes(policies.Codec.PrefersQuantized, round))
-            worker.Log.CodecChanged(_quantizes.IsOn ? "quantized differences" : "whole models");
+        if (_quantizes.Changes(policies.Quantizes, round))
+            worker.Log.CodecChanged(_quantizes.IsOn ? "quantized differences" : "raw values");
+        ReportFragments(policies.Rate, round);
         (bool wasIsolated, _isIsolated) = (_isIsolated, policies.Isolation.IsActive(round));
         _hasLoaded |= _isIsolated;
         if (_isIsolated && !wasIsolated)
@@ -80,7 +83,7 @@ internal sealed class DecisionLog(Worker worker)
         Met(plan.Action, own, theirs);
         if (plan.Action != ExchangeAction.Average)
             return;
-        _averagesOptimizerState = plan.Range != worker.Layout!.Range(withOptimizerState: false);
+        _averagesOptimizerState = plan.Range.End > worker.Layout!.Range(withOptimizerState: false).End;
         if (own.IsLoadedAfter(theirs.Version) && _hasLoaded)
         {
             _hasLoaded = false;
@@ -109,6 +112,15 @@ internal sealed class DecisionLog(Worker worker)
 
     /// <summary>Returns a ratio in words.</summary>
     public static string Times(double ratio) => ratio < 1e6 ? $"{ratio:0} times" : "millions of times";
+
+    private void ReportFragments(AveragingRate rate, long round)
+    {
+        string reason = AveragingRate.Reason(rate.Limit);
+        if (_fragments.Changes(rate is { Limit: not FragmentLimit.None, StepsPerModel: > 1 }, round))
+            worker.Log.FragmentsChanged(_fragments.IsOn ? $"fragments of the model, because {reason}" : "whole models");
+        if (rate is { IsTooRare: true, StepsPerModel: { } steps })
+            Log.Once("too rare")?.AveragingIsTooRare(steps, reason, AveragingRate.Advice);
+    }
 
     private void TookOver(in ModelVersion own, in MessageHeader theirs, bool hasOtherWeights)
     {

@@ -37,7 +37,12 @@ internal sealed class FinalMerge(Worker worker)
     private MergeMembers _mean = MergeMembers.Of(worker.Id);
     private TimeSpan _began;
     private TimeSpan _trainersUntil;
-    private TimeSpan _end;
+
+    /// <summary>The end of the merge if no long transfer makes progress, and its end in any case.</summary>
+    private TimeSpan _end, _latestEnd;
+
+    /// <summary>The last time at which a fragment has crossed between any two workers, as far as this one knows.</summary>
+    private TimeSpan? _progressedAt;
     private bool _hasToldWait;
     private volatile bool _isActive;
 
@@ -61,7 +66,14 @@ internal sealed class FinalMerge(Worker worker)
     /// <summary>The workers that the mean leaves out as outliers.</summary>
     public IEnumerable<string> Outliers => _mean.Outliers.Select(worker.NameOf);
 
-    private bool IsOver => worker.Now >= _end;
+    private bool IsOver
+    {
+        get
+        {
+            lock (worker.Gate)
+                return worker.Now >= _latestEnd || (worker.Now >= _end && !(worker.Now < _progressedAt + 2 * worker.Deadline));
+        }
+    }
 
     /// <summary>Begins the merge.</summary>
     /// <param name="number">The number after that of this worker's last merge.</param>
@@ -77,6 +89,7 @@ internal sealed class FinalMerge(Worker worker)
         int transfers = 2 * BitOperations.Log2((uint)(2 * _order.Length - 1));
         _began = worker.Now;
         (_trainersUntil, _end) = (_began + wait, _began + wait + transfers * worker.Deadline);
+        _latestEnd = _end + transfers * Watchdog.SlowestTransfer(worker.Layout!.Range(withOptimizerState: false).Length, worker.Options);
         _isActive = hasModel && !worker.IsClosing;
         if (_isActive)
             _ = RunAsync();
@@ -88,8 +101,15 @@ internal sealed class FinalMerge(Worker worker)
     public void Leave()
     {
         lock (worker.Gate)
-            (Stage, Sequence, _mean, _end) = (MergeStage.Over, 0, MergeMembers.Of(worker.Id), TimeSpan.Zero);
+            (Stage, Sequence, _mean, _latestEnd) = (MergeStage.Over, 0, MergeMembers.Of(worker.Id), TimeSpan.Zero);
         _isActive = false;
+    }
+
+    /// <summary>Notes that a fragment of a model has crossed at a time.</summary>
+    public void Progressed(TimeSpan time)
+    {
+        lock (worker.Gate)
+            _progressedAt = _progressedAt > time ? _progressedAt : time;
     }
 
     /// <summary>Handles the request of a peer in its merge.</summary>
@@ -122,7 +142,11 @@ internal sealed class FinalMerge(Worker worker)
         MessageHeader answer = worker.Message(MessageType.MergeState, link.Peer);
         MergeMembers mean;
         lock (worker.Gate)
-            (answer, mean) = (answer with { Flags = (uint)Stage, Sequence = Sequence }, _mean);
+        {
+            ulong age = worker.Now - _progressedAt is { } time ? (ulong)time.TotalMicroseconds + 1 : 0;
+            (answer, mean) = (answer with { Flags = (uint)Stage, Sequence = Sequence, AgeMicroseconds = age }, _mean);
+        }
+
         return link.AnswerAsync(answer, mean.Encode());
     }
 
@@ -151,6 +175,8 @@ internal sealed class FinalMerge(Worker worker)
             worker.Connections.AbortBusy();
         await WhenIdleAsync().ConfigureAwait(false);
         await GreetDepartedAsync().ConfigureAwait(false);
+        if (worker.IsClosing)
+            return;
 
         // From now on, only the merge changes the state.
         worker.Replica!.BeginMerge();
@@ -282,11 +308,17 @@ internal sealed class FinalMerge(Worker worker)
             Sequence = Number,
             Flags = (uint)left.TotalMilliseconds,
         };
+        TimeSpan asked = worker.Now;
         Response response = await worker.Client.AskAsync(record, request).ConfigureAwait(false);
-        if (response.IsSuccess)
-            peer.Answered(response);
-        else
+        if (!response.IsSuccess)
+        {
             Failed(peer, response.Failure);
+            return response;
+        }
+
+        peer.Answered(response, worker.Now);
+        if (response.Header.AgeMicroseconds is > 0 and < long.MaxValue / 100)
+            Progressed(asked - TimeSpan.FromMicroseconds((long)response.Header.AgeMicroseconds));
         return response;
     }
 
@@ -302,8 +334,13 @@ internal sealed class FinalMerge(Worker worker)
             return true;
         if (worker.Record(peer.Id) is not { Left: false } record)
             return false;
-        MessageHeader request = worker.Message(MessageType.Fetch, peer.Id) with { Sequence = peer.Sequence };
-        Response response = await worker.Client.AskAsync(record, request).ConfigureAwait(false);
+        var download = new Download(worker, record, "for the final merge")
+        {
+            Sequence = peer.Sequence,
+            IsWanted = () => !IsOver,
+            Progressed = () => Progressed(worker.Now),
+        };
+        Response response = await download.RunAsync().ConfigureAwait(false);
         if (!response.IsSuccess)
         {
             // A peer that is not ready has published its next mean meanwhile.
@@ -323,7 +360,8 @@ internal sealed class FinalMerge(Worker worker)
     /// <summary>Merges a peer's mean into this worker's, unless one is an outlier. Returns false if that is not possible now.</summary>
     private bool TryCommit(IncomingPayload payload, in MessageHeader theirs, MergeMembers mean)
     {
-        Snapshot own = worker.Newest!;
+        if (worker.Newest is not { } own)
+            return false;
         ModelVersion before = own.Version;
         bool overlaps = mean.Overlaps(_mean);
 
@@ -345,10 +383,10 @@ internal sealed class FinalMerge(Worker worker)
             Majority = mean.Included.Count - _mean.Included.Count,
         };
         CommitResult result = worker.Replica!.Commit(plan, payload, theirs, own, encounter);
-        if (result.Outcome == CommitOutcome.Unwritable)
+        if (result.Outcome == CommitOutcome.Unwritable || worker.Newest is not { } merged)
             return false;
         lock (worker.Gate)
-            (_mean, Sequence) = (_mean.With(mean, result.Outcome), worker.Newest!.Sequence);
+            (_mean, Sequence) = (_mean.With(mean, result.Outcome), merged.Sequence);
         Report(result, overlaps ? ExchangeAction.Merge : action, before, theirs, mean);
         return true;
     }
@@ -394,14 +432,24 @@ internal sealed class FinalMerge(Worker worker)
     {
         bool isNormal = failure.Kind is FailureKind.NotReady or FailureKind.Busy;
         if (!isNormal && ++peer.Failures >= MaxFailures)
-            peer.IsMissing = !MayStillCome(peer);
+            peer.IsMissing = !MayStillCome(peer) && !MayComeBack(peer);
     }
+
+    /// <summary>
+    /// Whether a peer that was in the merge may only be cut off for a moment. One that nobody can connect to must notice that itself.
+    /// </summary>
+    private bool MayComeBack(Member peer) =>
+        worker.Record(peer.Id) is { } record
+        && worker.Now < peer.AnsweredAt + Download.Patience(worker, record) + (record.HasAccepted ? 0 : 4) * worker.Options.Timeout;
 
     private sealed class Member(ulong id)
     {
         public ulong Id => id;
 
-        public bool HasCome { get; private set; }
+        public bool HasCome => AnsweredAt is not null;
+
+        /// <summary>The time of its last answer in this merge.</summary>
+        public TimeSpan? AnsweredAt { get; private set; }
 
         /// <summary>Whether the worker has shut down, is unreachable or did not finish in time.</summary>
         public bool IsMissing { get; set; }
@@ -418,11 +466,11 @@ internal sealed class FinalMerge(Worker worker)
         /// <summary>The workers that the snapshot includes.</summary>
         public MergeMembers Mean { get; private set; } = MergeMembers.Of(id);
 
-        public void Answered(in Response response)
+        public void Answered(in Response response, TimeSpan now)
         {
             using IPayload ids = response.Body!;
-            (HasCome, Stage, Sequence) = (true, (MergeStage)response.Header.Flags, response.Header.Sequence);
-            Mean = MergeMembers.Decode(ids.Segment(0).Span);
+            (AnsweredAt, Stage, Sequence) = (now, (MergeStage)response.Header.Flags, response.Header.Sequence);
+            Mean = MergeMembers.Decode(ids.AsSpan());
         }
     }
 }

@@ -12,6 +12,17 @@ internal interface IExchange
     /// <summary>Whether an exchange that a peer has asked for is under way.</summary>
     bool IsAnswering => false;
 
+    /// <summary>Whether this worker may ask although its last request has not ended. The caller holds the gate.</summary>
+    bool MayAskAgain => false;
+
+    /// <summary>Whether a step that has found no free peer should try again. The caller holds the gate.</summary>
+    bool IsWorthRetry => false;
+
+    /// <summary>Called on the training thread in each step, before its exchange begins.</summary>
+    void StepBegan()
+    {
+    }
+
     /// <summary>Asks a peer for an exchange, and carries it out. Returns why there was none.</summary>
     ValueTask<Failure> ExchangeAsync(PeerRecord peer);
 

@@ -9,7 +9,7 @@ namespace Dpwa.Algorithms;
 
 /// <summary>
 /// Copies the model of a random peer to a worker that joins late. It ends when the model has arrived, when no peer has one that has
-/// been trained longer, or after a timeout.
+/// been trained longer, or after a timeout without progress.
 /// </summary>
 internal sealed class LateJoin(Worker worker)
 {
@@ -18,6 +18,7 @@ internal sealed class LateJoin(Worker worker)
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
     private volatile bool _isOver;
+    private TimeSpan _progressedAt;
 
     public bool IsOver => _isOver;
 
@@ -54,10 +55,10 @@ internal sealed class LateJoin(Worker worker)
 
     private async ValueTask<Response> FindModelAsync(TimeSpan timeout, bool isOptional)
     {
-        TimeSpan end = worker.Now + timeout;
+        _progressedAt = worker.Now;
         string why = "there is no peer";
         Dictionary<ulong, int> failures = worker.PeerIds().ToDictionary(peer => peer, _ => 0);
-        while (worker.Now < end && failures.Count > 0 && !worker.IsClosing)
+        while (worker.Now < _progressedAt + timeout && failures.Count > 0 && !worker.IsClosing)
         {
             ulong id = failures.Keys.ElementAt(worker.Random.Next(failures.Count));
             if (worker.Record(id) is { } peer)
@@ -99,11 +100,12 @@ internal sealed class LateJoin(Worker worker)
                 return new(new(FailureKind.NothingNewer, $"the model of {worker.Describe(peer.Id)} is not newer"));
         }
 
-        MessageHeader fetch = worker.Message(MessageType.Fetch, peer.Id) with
+        var download = new Download(worker, peer, "to join the training")
         {
             WithOptimizerState = worker.Options.Policies.AverageOptimizerState,
+            Progressed = () => _progressedAt = worker.Now,
         };
-        Response model = await worker.Client.AskAsync(peer, fetch).ConfigureAwait(false);
+        Response model = await download.RunAsync().ConfigureAwait(false);
         if (!model.IsSuccess || model.Header.Round <= WorkerState.MaxRounds)
             return model;
         model.Body!.Dispose();

@@ -30,7 +30,6 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
     /// </summary>
     private const int MaxPushesPerStep = 2;
 
-    private readonly ReceiveBuffers _buffers = new();
     private (long Round, int Count) _pushes;
     private bool _isAnswering;
 
@@ -60,7 +59,8 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
     /// <inheritdoc/>
     public async ValueTask AnswerAsync(Link link)
     {
-        if (!TryBeginToAnswer(link.Theirs))
+        using IncomingPayload? pushed = replica.TryRent(Range);
+        if (pushed is null || !TryBeginToAnswer(link.Theirs))
         {
             link.Answer(worker.Message(MessageType.Refusal, link.Peer) with { Reason = RefusalReason.Busy, Weight = worker.Weight });
             return;
@@ -69,7 +69,6 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
         try
         {
             TimeSpan began = worker.Now;
-            using IncomingPayload pushed = _buffers.Rent(worker.Layout!, Range);
             link.Answer(worker.Message(MessageType.Accepted, link.Peer) with { Weight = worker.Weight });
             Failure failure = await link.Transfer.MoveAsync(outgoing: null, pushed).ConfigureAwait(false);
             bool isGood = failure.Text is null && TryCommit(link, pushed, began);

@@ -24,7 +24,7 @@ internal sealed class RequestHandler(Worker worker)
             MessageType.Offer => worker.Method!.AnswerAsync(link),
             MessageType.Fetch => ServeAsync(link, request),
             MessageType.MapRequest => MemorySharing.AnswerAsync(worker, link),
-            MessageType.Ping => link.AnswerAsync(worker.Message(MessageType.Pong, link.Peer), Encoding.UTF8.GetBytes(worker.Name)),
+            MessageType.Ping => AnswerPingAsync(link),
             MessageType.LayoutRequest => link.AnswerAsync(worker.Message(MessageType.Layout, link.Peer), worker.Layout!.Encode()),
             MessageType.StatusRequest => link.AnswerAsync(worker.Message(MessageType.Status, link.Peer), worker.Status(request)),
             MessageType.MergeRequest when worker.Merge is { } merge && merge.TryJoin(request) => merge.AnswerAsync(link),
@@ -68,7 +68,15 @@ internal sealed class RequestHandler(Worker worker)
         return request.Flags != (uint)worker.Options.Exchange ? RefusalReason.Unsupported : worker.IsFinal ? RefusalReason.Busy : null;
     }
 
-    /// <summary>Sends the newest parameters, or those that the request names if they are still the newest.</summary>
+    private ValueTask AnswerPingAsync(Link link)
+    {
+        // That ends a download. A tool may use the name of the worker that downloads.
+        lock (worker.Gate)
+            worker.Frozen.Release(link.Theirs.Incarnation == 0 ? 0 : link.Peer);
+        return link.AnswerAsync(worker.Message(MessageType.Pong, link.Peer), Encoding.UTF8.GetBytes(worker.Name));
+    }
+
+    /// <summary>Sends the newest parameters, or those that the request names if they are still there: all of them, or a fragment.</summary>
     private async ValueTask ServeAsync(Link link, MessageHeader request)
     {
         using Snapshot? snapshot = TryBeginToServe(request, out RefusalReason reason);
@@ -80,9 +88,16 @@ internal sealed class RequestHandler(Worker worker)
 
         try
         {
-            ModelRange range = snapshot.Layout.Range(request.WithOptimizerState);
-            link.Answer(worker.Message(MessageType.Snapshot, link.Peer, snapshot) with { BodyLength = (ulong)range.Length });
+            ModelRange range = RangeOf(request, snapshot)!.Value;
+            link.Answer(worker.Message(MessageType.Snapshot, link.Peer, snapshot) with
+            {
+                BodyLength = (ulong)range.Length,
+                WithOptimizerState = request.WithOptimizerState && snapshot.HasOptimizerState,
+                Fragment = request.Fragment,
+            });
             await link.Transfer.CopyAsync(snapshot, incoming: null, range).ConfigureAwait(false);
+            if (request is { Wanted: not 0, Fragment.Count: > 0 } && link.Record is not null)
+                worker.Merge?.Progressed(worker.Now);
         }
         finally
         {
@@ -95,17 +110,28 @@ internal sealed class RequestHandler(Worker worker)
     {
         lock (worker.Gate)
         {
-            Snapshot? newest = worker.Newest;
-            reason = newest is null || (request.Wanted != 0 && request.Wanted != newest.Sequence) ? RefusalReason.NotReady
-                : request.HasSeen(worker.Incarnation, newest.Sequence) ? RefusalReason.NothingNewer
-                : !MayServe(newest.Sequence) ? RefusalReason.Busy
+            Snapshot? wanted = request.Wanted == 0 || request.Wanted == worker.Newest?.Sequence
+                ? worker.Newest
+                : worker.Frozen.Find(request.Wanted);
+            bool isSeries = request.Fragment != default;
+            reason = wanted is null ? RefusalReason.NotReady
+                : RangeOf(request, wanted) is null ? RefusalReason.Unsupported
+                : request.HasSeen(worker.Incarnation, wanted.Sequence) ? RefusalReason.NothingNewer
+                : !MayServe(wanted.Sequence) || (isSeries && !worker.Frozen.TryKeep(request.Sender, wanted)) ? RefusalReason.Busy
                 : RefusalReason.None;
             if (reason != RefusalReason.None)
                 return null;
-            _serving.Add(newest!.Sequence);
-            return newest.Lease();
+
+            // This worker trains on during a long copy. In separate lineages, the peer would then have to take over its model again.
+            if (request is { Flags: 0, Sequence: 0 } && worker.Lineage.IsNew && worker.Peers.Find(request.Sender) is not null)
+                worker.Clock.Found(request);
+            _serving.Add(wanted!.Sequence);
+            return wanted.Lease();
         }
     }
+
+    private static ModelRange? RangeOf(in MessageHeader fetch, Snapshot snapshot) =>
+        fetch.Fragment.In(snapshot.Layout, snapshot.Layout.Range(fetch.WithOptimizerState && snapshot.HasOptimizerState));
 
     /// <summary>
     /// Returns true if another peer may receive a snapshot. Slow receivers must not hold the memory that exchanges need for the next state.

@@ -23,7 +23,7 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
         // The last codec may still be in use, because a worker can be in two exchanges.
         QuantizedCodec codec = Interlocked.Exchange(ref _free, null) ?? new(layout);
         lock (_scales)
-            codec.Propose(_scales.GetValueOrDefault(link.Peer, _lastScales), _lastScales);
+            codec.Propose(theirs.Range, _scales.GetValueOrDefault(link.Peer, _lastScales), _lastScales);
         Failure failure = await link.Transfer.MoveAsync(codec.OwnScales, codec.PeerScales).ConfigureAwait(false);
         if (failure.Text is not null)
         {
@@ -47,8 +47,8 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
                 known = _scales[peer] = new byte[_lastScales.Length];
             }
 
-            codec.Learned.CopyTo(known);
-            codec.Learned.CopyTo(_lastScales);
+            codec.Learned.CopyTo(known.AsSpan(codec.Groups));
+            codec.Learned.CopyTo(_lastScales.AsSpan(codec.Groups));
         }
 
         Volatile.Write(ref _free, codec);

@@ -29,14 +29,19 @@ internal sealed class StepExchange(Worker worker)
         worker.Options.Rule ?? (worker.Options.Topology == Topology.Hosts ? new HostRule() : new RandomRule());
 
     private readonly HashSet<ulong> _connecting = [];
-    private ConfiguredValueTaskAwaitable<bool>.ConfiguredValueTaskAwaiter _running;
-    private Action? _end;
+
+    /// <summary>The peers that the two runs are asking.</summary>
+    private readonly List<ulong> _asked = new(capacity: 2);
+    private Run? _first, _second;
     private ulong _number;
-    private volatile bool _isUnderWay;
+
+    /// <summary>Whether the last step is still owed its exchange, and when it began.</summary>
+    private bool _isDue;
+    private TimeSpan _dueSince;
     private string _whyNoneIsAvailable = NoneAvailable;
 
     /// <summary>Whether the exchange of this step, or of an earlier one, has not ended yet.</summary>
-    public bool IsUnderWay => _isUnderWay;
+    public bool IsUnderWay => _first is { IsUnderWay: true } || _second is { IsUnderWay: true };
 
     /// <summary>Whether no exchange and no connection attempt is in progress, in either direction.</summary>
     public bool IsIdle
@@ -44,26 +49,35 @@ internal sealed class StepExchange(Worker worker)
         get
         {
             lock (worker.Gate)
-                return !_isUnderWay && !worker.Method!.IsAnswering && _connecting.Count == 0;
+                return !IsAsking && !worker.Method!.IsAnswering;
+        }
+    }
+
+    /// <summary>Whether a request of this worker may be pending. A connection has room for only one.</summary>
+    public bool IsAsking
+    {
+        get
+        {
+            lock (worker.Gate)
+                return IsUnderWay || _connecting.Count > 0;
         }
     }
 
     private bool MayAsk => worker is { IsClosing: false, IsFinal: false, Method.IsFree: true };
 
-    /// <summary>Begins an exchange, and returns when that waits for its peer. Call it only if none is under way.</summary>
-    [SuppressMessage("Reliability", "CA2012", Justification = "End takes the result, once. A Task would allocate in each step.")]
+    /// <summary>Begins an exchange, and returns when that waits for its peer. Does nothing while the last one still counts.</summary>
     public void Begin()
     {
-        _isUnderWay = true;
-        _number++;
-        lock (worker.Dispatching)
+        lock (worker.Gate)
         {
-            _running = AskPeersAsync().ConfigureAwait(false).GetAwaiter();
-            if (_running.IsCompleted)
-                End();
-            else
-                _running.UnsafeOnCompleted(_end ??= End);
+            (_dueSince, _isDue) = (worker.Now, true);
+            if (IsUnderWay && !worker.Method!.MayAskAgain)
+                return;
         }
+
+        Run run = _first is { IsUnderWay: true } ? _second ??= new(this, worker) : _first ??= new(this, worker);
+        if (!run.IsUnderWay)
+            run.Begin();
     }
 
     /// <summary>Opens a connection for a later exchange. It sends a ping, because peers close connections without a request.</summary>
@@ -71,7 +85,7 @@ internal sealed class StepExchange(Worker worker)
     {
         lock (worker.Gate)
         {
-            if (_connecting.Count == Connections.MaxConnecting || !_connecting.Add(peer.Id))
+            if (_connecting.Count == Connections.MaxConnecting || _asked.Contains(peer.Id) || !_connecting.Add(peer.Id))
                 return;
         }
 
@@ -84,20 +98,48 @@ internal sealed class StepExchange(Worker worker)
             Note(peer, pong.Failure, cost: worker.Now - began);
     }
 
+    /// <summary>
+    /// Carries out the exchange of a step. If the link limits the fragments, each step counts: a worker that is busy, or finds its peers
+    /// busy, then tries again until the next one. Returns whether the last try has succeeded.
+    /// </summary>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    private async ValueTask<bool> RunAsync()
+    {
+        while (true)
+        {
+            ulong number;
+            lock (worker.Gate)
+                (number, _isDue) = (++_number, false);
+            bool hasExchanged = await AskPeersAsync(number).ConfigureAwait(false);
+            TimeSpan? pause;
+            lock (worker.Gate)
+            {
+                bool isOwed = (!hasExchanged || _isDue) && worker is { IsFinal: false, IsClosing: false, Method.IsWorthRetry: true };
+                pause = isOwed ? worker.Policies!.Fragments.RetryPause(worker.Now - _dueSince) : null;
+            }
+
+            if (pause is null)
+                return hasExchanged;
+            await worker.PauseAsync(pause.Value).ConfigureAwait(false);
+        }
+    }
+
     /// <summary>Asks one peer after the other. Returns whether one has taken part.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<bool> AskPeersAsync()
+    private async ValueTask<bool> AskPeersAsync(ulong number)
     {
         TimeSpan end = worker.Now + worker.Deadline;
         for (int tried = 0, unchanged = 0; worker.Now < end && unchanged < MaxUnchanged; tried++)
         {
-            if (Choose(out string? why) is not { } peer)
+            if (Choose(number, out string? why) is not { } peer)
             {
                 if (tried == 0 && why is not null)
                     Failed(null, new(FailureKind.None, why));
                 return false;
             }
 
+            if (!TryReserve(peer))
+                continue;
             peer.IsDue = false;
             TimeSpan asked = worker.Now;
             Failure failure;
@@ -112,6 +154,8 @@ internal sealed class StepExchange(Worker worker)
                 failure = (e as TransportException)?.Failure ?? worker.Unexpected(e);
             }
 
+            lock (worker.Gate)
+                _asked.Remove(peer.Id);
             if (worker.IsClosing)
                 return false;
             if (!worker.ConnectsAhead)
@@ -131,22 +175,6 @@ internal sealed class StepExchange(Worker worker)
         return false;
     }
 
-    private void End()
-    {
-        try
-        {
-            _running.GetResult();
-        }
-        catch (Exception e)
-        {
-            // The trainer may wait for the end.
-            worker.Unexpected(e);
-        }
-
-        _isUnderWay = false;
-        worker.Changed?.Invoke();
-    }
-
     /// <summary>Asks a peer that trains another model where the two differ.</summary>
     private async ValueTask<Failure> ExplainAsync(PeerRecord peer, Failure failure)
     {
@@ -154,10 +182,22 @@ internal sealed class StepExchange(Worker worker)
         if (!response.IsSuccess)
             return failure;
         using IncomingPayload body = response.Body!;
-        string difference = ParameterLayout.TryDecode(body.Segment(0).Span, out ParameterLayout? theirs)
+        string difference = ParameterLayout.TryDecode(body.AsSpan(), out ParameterLayout? theirs)
             ? worker.Layout!.FirstDifference(theirs!) ?? "the layouts agree but their fingerprints do not"
             : "its layout cannot be read";
         return new(FailureKind.OtherModel, $"{worker.Describe(peer.Id)} runs another model: {UntrustedText.Printable(difference)}");
+    }
+
+    /// <summary>Returns false if this worker is already asking a peer. A connection has room for only one request.</summary>
+    private bool TryReserve(PeerRecord peer)
+    {
+        lock (worker.Gate)
+        {
+            if (_asked.Contains(peer.Id) || _connecting.Contains(peer.Id))
+                return false;
+            _asked.Add(peer.Id);
+            return true;
+        }
     }
 
     private bool IsConnected(PeerRecord peer)
@@ -167,13 +207,13 @@ internal sealed class StepExchange(Worker worker)
     }
 
     /// <summary>Chooses a peer that this exchange has not tried yet. Returns null and a reason if there is none.</summary>
-    private PeerRecord? Choose(out string? why)
+    private PeerRecord? Choose(ulong number, out string? why)
     {
         // The user's rule alone decides, so it is asked until it names a connected peer or none.
         bool isUsersRule = worker.Options.Rule is not null;
         for (int skipped = 0; isUsersRule || skipped < Connections.MaxConnecting; skipped++)
         {
-            PeerRecord? peer = Draw(out why);
+            PeerRecord? peer = Draw(number, out why);
             if (peer is null && skipped > 0)
                 break;
             if (peer is null || !worker.ConnectsAhead || IsConnected(peer))
@@ -199,7 +239,7 @@ internal sealed class StepExchange(Worker worker)
         }
     }
 
-    private PeerRecord? Draw(out string? why)
+    private PeerRecord? Draw(ulong number, out string? why)
     {
         why = null;
         try
@@ -208,7 +248,7 @@ internal sealed class StepExchange(Worker worker)
             {
                 if (!MayAsk)
                     return null;
-                PeerRecord? peer = worker.Peers.Draw(_rule, worker.Now, _number, worker.Round, out bool choseNone);
+                PeerRecord? peer = worker.Peers.Draw(_rule, worker.Now, number, worker.Round, out bool choseNone);
                 if (peer is null && !choseNone)
                     why = worker.Peers.Count == 0 ? NoPeers : _whyNoneIsAvailable;
                 return peer;
@@ -258,5 +298,45 @@ internal sealed class StepExchange(Worker worker)
     {
         lock (worker.Gate)
             worker.Results.Failed(peer is null ? null : worker.NameOf(peer.Id), failure, hasNeverMet: peer is { Incarnation: 0 });
+    }
+
+    /// <summary>One exchange at a time, from its beginning on the trainer's thread to its end on any other.</summary>
+    private sealed class Run(StepExchange exchange, Worker worker)
+    {
+        private ConfiguredValueTaskAwaitable<bool>.ConfiguredValueTaskAwaiter _running;
+        private Action? _end;
+        private volatile bool _isUnderWay;
+
+        public bool IsUnderWay => _isUnderWay;
+
+        [SuppressMessage("Reliability", "CA2012", Justification = "End takes the result, once. A Task would allocate in each step.")]
+        public void Begin()
+        {
+            _isUnderWay = true;
+            lock (worker.Dispatching)
+            {
+                _running = exchange.RunAsync().ConfigureAwait(false).GetAwaiter();
+                if (_running.IsCompleted)
+                    End();
+                else
+                    _running.UnsafeOnCompleted(_end ??= End);
+            }
+        }
+
+        private void End()
+        {
+            try
+            {
+                _running.GetResult();
+            }
+            catch (Exception e)
+            {
+                // The trainer may wait for the end.
+                worker.Unexpected(e);
+            }
+
+            _isUnderWay = false;
+            worker.Changed?.Invoke();
+        }
     }
 }

@@ -1,4 +1,6 @@
+using Dpwa.Policies;
 using Dpwa.Protocol;
+using Dpwa.Replicas;
 using Dpwa.Rpc;
 
 namespace Dpwa.Algorithms;
@@ -30,9 +32,18 @@ internal sealed class StepResults(Worker worker)
             _incoming = (new(result.Peer!, factor, theirs.Clock, theirs.Loss, bytes), result.Age);
     }
 
+    /// <summary>Notes the end of a takeover in the background.</summary>
+    public void Ended(in MessageHeader theirs, in ExchangePlan plan, in CommitResult result, TimeSpan began) => _own = result.IsApplied
+        ? Of(theirs, plan.Factor, began, plan.Range.Length)
+        : Rejection(theirs, worker.Decisions.WhyNotApplied(theirs, result));
+
     /// <summary>Notes the failure of this worker's last request.</summary>
     public void Failed(string? peer, in Failure failure, bool hasNeverMet = false)
     {
+        // A step may see the end of two requests, and the one that has changed the model matters more.
+        if (_own is { Outcome: UpdateOutcome.Averaged })
+            return;
+
         // Workers do not all start at the same moment.
         bool hasNotStarted = hasNeverMet && failure.Kind == FailureKind.Unreachable;
         _own = Nothing(hasNotStarted ? UpdateOutcome.NoPeer : failure.Outcome, failure.Sentence) with { Peer = peer };

@@ -17,7 +17,7 @@ internal sealed class Worker : RpcEndpoint
         : base(self, options, members, random, incarnation, host, log)
     {
         (Clock, Weight) = (new(incarnation), 1.0 / Math.Max(1, members.Nodes.Length));
-        (_handler, Exchange, Results, Decisions) = (new(this), new(this), new(this), new(this));
+        (_handler, Exchange, Results, Decisions, Frozen) = (new(this), new(this), new(this), new(this), new(this));
     }
 
     public ReplicaClock Clock { get; }
@@ -27,6 +27,8 @@ internal sealed class Worker : RpcEndpoint
     public StepResults Results { get; }
 
     public DecisionLog Decisions { get; }
+
+    public FrozenSnapshots Frozen { get; }
 
     /// <summary>The policies; null until the model is known.</summary>
     public WorkerPolicies? Policies { get; private set; }
@@ -89,6 +91,16 @@ internal sealed class Worker : RpcEndpoint
             };
         }
     }
+
+    /// <summary>Returns the state that peers get, with a lease; null if there is none.</summary>
+    public Snapshot? LeaseNewest()
+    {
+        lock (Gate)
+            return Newest?.Lease();
+    }
+
+    /// <inheritdoc/>
+    public override IncomingPayload? TryRent(ModelRange range) => Replica?.TryRent(range);
 
     /// <summary>Returns the facts for the outlier filter about a model that includes those of some peers.</summary>
     public Encounter EncounterWith(in MessageHeader theirs, params ReadOnlySpan<ulong> peers)

@@ -1,4 +1,3 @@
-using System.Collections.Immutable;
 using System.IO.Hashing;
 using Dpwa.Model;
 
@@ -13,7 +12,7 @@ internal static class ModelUpdate
     /// </summary>
     private const long MinNonTemporalBytes = 8 << 20;
 
-    public static bool UsesNonTemporalStores(ParameterLayout layout) => layout.PayloadLength >= MinNonTemporalBytes;
+    public static bool UsesNonTemporalStores(long bytes) => bytes >= MinNonTemporalBytes;
 
     /// <summary>
     /// Copies the model into a snapshot that nobody leases. Returns true if all values are finite; otherwise, false, and the
@@ -21,8 +20,9 @@ internal static class ModelUpdate
     /// </summary>
     public static bool Publish(IParameterSet model, Snapshot snapshot)
     {
-        ImmutableArray<Piece> pieces = snapshot.Layout.Pieces;
-        bool nonTemporal = UsesNonTemporalStores(snapshot.Layout);
+        ModelRange range = snapshot.Layout.Range(withOptimizerState: false);
+        ReadOnlySpan<Piece> pieces = range.PiecesOf(snapshot.Layout);
+        bool nonTemporal = UsesNonTemporalStores(range.Length);
 
         // Copies backwards. The caches still hold the end of the model, which was averaged last; and readers start with
         // the beginning of the snapshot, which is then written last.
@@ -36,36 +36,39 @@ internal static class ModelUpdate
     }
 
     /// <summary>
-    /// Adds what exchanges have changed to the live model, <c>x ← x + (newest − synced)</c>, and copies the result. Returns whether it is
-    /// finite.
+    /// Adds what exchanges have changed to some blocks of the live model, <c>x ← x + (newest − synced)</c>, and copies the result. Returns
+    /// whether it is finite.
     /// </summary>
     /// <param name="model">The live model.</param>
+    /// <param name="plan">The blocks. It notes those that change.</param>
     /// <param name="newest">The shared state.</param>
     /// <param name="synced">The shared state at the last call.</param>
     /// <param name="next">The snapshot for the result, or null.</param>
     /// <param name="optimizerFactor">The share of the shared state in the optimizer's next state.</param>
-    /// <param name="hasRestored">true if a running statistic was not finite and has been restored.</param>
-    public static bool Sync(
-        IParameterSet model, Snapshot newest, Snapshot synced, Snapshot? next, double optimizerFactor, out bool hasRestored)
+    public static bool Sync(IParameterSet model, CopyPlan plan, Snapshot newest, Snapshot synced, Snapshot? next, double optimizerFactor)
     {
-        bool nonTemporal = next is not null && UsesNonTemporalStores(newest.Layout), isFinite = true;
-        hasRestored = false;
-        foreach (Piece piece in newest.Layout.Pieces)
+        bool nonTemporal = next is not null && UsesNonTemporalStores(plan.Bytes), isFinite = true;
+        foreach (ref readonly Piece piece in newest.Layout.Pieces.AsSpan())
         {
+            if (!plan.Contains(piece.Block))
+                continue;
             TensorInfo tensor = piece.Tensor;
             Span<byte> x = piece.In(model), to = next is null ? default : piece.In(next);
-            if (tensor.IsOptimizerState && optimizerFactor > 0 && !x.IsEmpty)
+            bool hasNews = tensor.IsOptimizerState ? optimizerFactor > 0 && !x.IsEmpty : !newest.Shares(synced, piece.Block);
+            if (tensor.IsOptimizerState && hasNews)
                 Mixing.AverageOptimizerState(x, x, piece.In(newest), optimizerFactor, tensor);
-            bool isUsable = tensor.IsOptimizerState || newest == synced
+            bool isUsable = tensor.IsOptimizerState || !hasNews
                 ? Copy(x, to, tensor.Type, nonTemporal)
                 : Mixing.Add(x, piece.In(newest), piece.In(synced), to, tensor, nonTemporal);
             if (!isUsable && tensor.Role == TensorRole.Statistic)
             {
                 // One bad batch can spoil a running variance for good. That must not cost what the weights have learned.
                 piece.In(newest).CopyTo(x);
-                isUsable = hasRestored = Copy(x, to, tensor.Type, nonTemporal: false);
+                isUsable = hasNews = Copy(x, to, tensor.Type, nonTemporal: false);
             }
 
+            if (hasNews)
+                plan.MarkChanged(piece.Block);
             isFinite &= isUsable;
         }
 
@@ -91,6 +94,21 @@ internal static class ModelUpdate
             else
                 Mixing.Interpolate(x, piece.In(peer), a, piece.Tensor.Type);
         }
+    }
+
+    /// <summary>
+    /// Sets all of the optimizer's state to 0 if a value of it is not finite: with its step count, that is how it has started. Returns
+    /// whether it did.
+    /// </summary>
+    public static bool ResetOptimizerIfNotFinite(IParameterSet model)
+    {
+        ReadOnlySpan<Piece> state = model.Layout.PiecesOf(model.Layout.Grid.ModelCount, model.Layout.Grid.Count);
+        bool isFinite = true;
+        foreach (Piece piece in state)
+            isFinite &= FiniteCopy.IsFinite(piece.In(model), piece.Tensor.Type);
+        foreach (Piece piece in isFinite ? [] : state)
+            piece.In(model).Clear();
+        return !isFinite;
     }
 
     /// <summary>Returns a hash of the trained parameters, which is not 0.</summary>

@@ -11,17 +11,29 @@ internal sealed class StepSampler
 {
     private const int Size = 4096, MinPerTensor = 64;
 
-    private readonly Piece[] _pieces;
+    /// <summary>The maximum number of sampled tensors. On a device, each is a copy of its own.</summary>
+    private const int MaxTensors = 32;
+
+    private readonly (int Index, Piece Part)[] _samples;
+    private readonly byte[] _last;
     private readonly float[] _step;
     private float[] _correction, _pending;
 
     public StepSampler(ParameterLayout layout)
     {
-        Piece[] firsts = [.. layout.Pieces.Where(piece => piece is { Start: 0, Tensor.Role: TensorRole.Parameter })];
-        int perTensor = Math.Max(MinPerTensor, Size / Math.Max(1, firsts.Length));
-        _pieces = [.. firsts.Select(piece => piece with { Length = Math.Min(piece.Length, perTensor * piece.Tensor.Type.Size()) })];
-        int count = _pieces.Sum(piece => piece.Length / piece.Tensor.Type.Size());
+        int[] trained = [.. layout.Tensors.Index().Where(t => t.Item.Role == TensorRole.Parameter).Select(t => t.Index)];
+        int tensors = Math.Min(trained.Length, MaxTensors), perTensor = Math.Max(MinPerTensor, Size / Math.Max(1, tensors));
+        HashSet<int> sampled = [.. Enumerable.Range(0, tensors).Select(i => trained[i * (trained.Length - 1) / Math.Max(1, tensors - 1)])];
+        _samples =
+        [
+            .. from piece in layout.Pieces.Index()
+               let length = Math.Min(piece.Item.Length, perTensor * piece.Item.Tensor.Type.Size() - piece.Item.Start)
+               where length > 0 && sampled.Contains(piece.Item.Index)
+               select (piece.Index, piece.Item with { Length = length }),
+        ];
+        int count = _samples.Sum(sample => sample.Part.Length / sample.Part.Tensor.Type.Size());
         (_step, _correction, _pending) = (new float[count], new float[count], new float[count]);
+        _last = new byte[_samples.Sum(sample => sample.Part.Length)];
     }
 
     /// <summary>The last step.</summary>
@@ -30,24 +42,59 @@ internal sealed class StepSampler
     /// <summary>The correction between that step and the one before.</summary>
     public ReadOnlySpan<float> Correction => _correction;
 
-    /// <summary>Compares the live model and the newest state with their common ancestor. Returns true if the trainer has stepped.</summary>
-    public bool Observe(IParameterSet model, Snapshot newest, Snapshot synced)
+    /// <summary>Lets a plan always read the samples.</summary>
+    public void AddTo(CopyPlan plan)
     {
-        Array.Clear(_step);
-        int at = 0;
-        foreach (Piece piece in _pieces)
-            at += AddDifference(piece.In(model), piece.In(synced), piece.Tensor.Type, _step.AsSpan(at));
-        bool hasStepped = _step.AsSpan().ContainsAnyExcept(0);
-        if (hasStepped)
+        foreach ((int index, Piece part) in _samples)
+            plan.AlwaysRead(index, part.Length);
+    }
+
+    /// <summary>Returns true if the samples have changed since they were last noted; otherwise, false.</summary>
+    public bool HasChanged(IParameterSet model)
+    {
+        ReadOnlySpan<byte> last = _last;
+        foreach ((_, Piece part) in _samples)
         {
-            (_correction, _pending) = (_pending, _correction);
-            Array.Clear(_pending);
+            if (!last.StartsWith(part.In(model)))
+                return true;
+            last = last[part.Length..];
         }
 
-        at = 0;
-        foreach (Piece piece in newest == synced ? [] : _pieces)
-            at += AddDifference(piece.In(newest), piece.In(synced), piece.Tensor.Type, _pending.AsSpan(at));
-        return hasStepped;
+        return false;
+    }
+
+    /// <summary>Notes what the trainer has changed since the last call. Returns true if it has stepped.</summary>
+    public bool Trained(IParameterSet model)
+    {
+        Array.Clear(_step);
+        AddChange(model, _step);
+        if (!_step.AsSpan().ContainsAnyExcept(0))
+            return false;
+        (_correction, _pending) = (_pending, _correction);
+        Array.Clear(_pending);
+        return true;
+    }
+
+    /// <summary>Notes what gossip has changed since the last call.</summary>
+    public void Corrected(IParameterSet model) => AddChange(model, _pending);
+
+    /// <summary>Continues from a model that neither a step nor a correction has led to.</summary>
+    public void Restart(IParameterSet model)
+    {
+        AddChange(model, _pending);
+        Array.Clear(_pending);
+    }
+
+    private void AddChange(IParameterSet model, Span<float> sum)
+    {
+        Span<byte> last = _last;
+        foreach ((_, Piece part) in _samples)
+        {
+            ReadOnlySpan<byte> now = part.In(model);
+            sum = sum[AddDifference(now, last[..now.Length], part.Tensor.Type, sum)..];
+            now.CopyTo(last);
+            last = last[now.Length..];
+        }
     }
 
     /// <summary>Adds <c>after − before</c> to a sum. Returns the number of elements.</summary>

@@ -3,23 +3,25 @@ using Dpwa.Model;
 namespace Dpwa.Averaging;
 
 /// <summary>
-/// The mean of a peer's snapshot and this worker's own, computed in the memory of the next shared state while the
-/// peer's arrives. Each piece is received, checked and averaged while it is in the cache. The result is valid only
-/// after the whole payload has passed its checks.
+/// The mean of a range of a peer's snapshot and of this worker's own, computed in the memory of the next shared state while the peer's
+/// arrives. Each piece is received, checked and averaged while it is in the cache. The result is valid only after the whole payload has
+/// passed its checks.
 /// </summary>
-internal sealed class StreamingAverage(Snapshot result)
-    : IncomingPayload(result.Buffer, result.Layout, static payload => ((StreamingAverage)payload).Release())
+internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result, result.Layout)
 {
-    private readonly bool _nonTemporal = ModelUpdate.UsesNonTemporalStores(result.Layout);
+    private readonly ModelDistance[] _distances = new ModelDistance[result.Layout.Grid.ModelCount];
     private Snapshot? _own, _basis;
     private double _factor;
-    private bool _isMutual;
+    private bool _isMutual, _nonTemporal;
 
     /// <summary>The mean, after <see cref="TryComplete"/>.</summary>
     public Snapshot Result => result;
 
-    /// <summary>The squared distance of the two models, once the peer's has arrived.</summary>
+    /// <summary>The squared distance of the two models in the range, once the peer's has arrived.</summary>
     public double SquaredDistance { get; private set; }
+
+    /// <summary>The distance in each block of the model that is in the range. It has sizes only after <see cref="Measure"/>.</summary>
+    public ReadOnlySpan<ModelDistance> Distances => _distances;
 
     /// <summary>Prepares for the next payload. It leases all three snapshots until it is disposed.</summary>
     /// <param name="own">The snapshot that the peer gets in return.</param>
@@ -28,18 +30,25 @@ internal sealed class StreamingAverage(Snapshot result)
     /// <param name="factor">The mixing factor; null if both workers move half-way, which must conserve the sum of their models.</param>
     public StreamingAverage Begin(Snapshot own, Snapshot basis, ModelRange range, double? factor)
     {
-        Reset(range);
+        Expect(range);
         result.Lease();
         (_own, _basis, _factor, _isMutual, SquaredDistance) = (own.Lease(), basis.Lease(), factor ?? 0.5, factor is null, 0);
+        _nonTemporal = ModelUpdate.UsesNonTemporalStores(range.Length);
+        Array.Clear(_distances);
         return this;
     }
 
-    /// <summary>Compares the two models in another pass. Call it before <see cref="TryComplete"/>.</summary>
+    /// <summary>Compares the two models in another pass. Call it once, before <see cref="TryComplete"/>.</summary>
     public ModelDistance Measure()
     {
         ModelDistance sum = default;
-        foreach (Piece piece in Range.PiecesOf(result.Layout))
-            sum += piece.Tensor.IsOptimizerState ? default : ModelDistance.FromAverage(result, _basis!, _own!, _factor, piece);
+        foreach (Piece piece in Range.Intersect(result.Layout.Range(withOptimizerState: false)).PiecesOf(result.Layout))
+        {
+            ModelDistance sizes = ModelDistance.FromAverage(result, _basis!, _own!, _factor, piece) with { Squared = 0 };
+            _distances[piece.Block] += sizes;
+            sum += sizes;
+        }
+
         return sum with { Squared = SquaredDistance };
     }
 
@@ -50,9 +59,11 @@ internal sealed class StreamingAverage(Snapshot result)
         ModelDistance sum = default;
         foreach (Piece piece in Range.PiecesOf(result.Layout))
         {
-            Piece sample = piece with { Length = Math.Min(piece.Length, sampleBytes) };
-            if (piece is { Start: 0, Tensor.Role: TensorRole.SecondMoment })
-                sum += ModelDistance.FromAverage(result, _basis!, _basis!, _factor, sample);
+            if (piece is { Start: < sampleBytes, Tensor.Role: TensorRole.SecondMoment })
+            {
+                Piece sample = piece with { Length = Math.Min(piece.Length, sampleBytes - piece.Start) };
+                sum += ModelDistance.FromAverage(result, _own!, _own!, _factor, sample);
+            }
         }
 
         return sum;
@@ -69,48 +80,52 @@ internal sealed class StreamingAverage(Snapshot result)
     }
 
     /// <summary>
-    /// Fills in the pieces outside of the range, and what has been published since the basis. Returns whether the result is finite.
+    /// Fills in the blocks outside of the range, and what has been published since the basis. Returns whether the result is finite.
     /// </summary>
     public bool TryComplete(Snapshot newest)
     {
-        bool isFinite = true;
-        foreach (Piece piece in result.Layout.Pieces)
+        for (int block = 0; block < result.Layout.Grid.Count; block++)
         {
-            if (!Range.Contains(piece))
-                piece.In(newest).CopyTo(piece.In(result));
-            else if (newest != _basis)
-                isFinite &= CatchUp(piece, newest);
+            if (!Range.Contains(block))
+                result.Share(newest, block);
         }
 
+        bool isFinite = true;
+        foreach (Piece piece in newest == _basis && newest == _own ? [] : Range.PiecesOf(result.Layout))
+            isFinite &= CatchUp(piece, newest);
         return isFinite;
     }
 
     /// <summary>The piece has arrived in the memory of the result, and is averaged there.</summary>
-    private protected override bool Use(Piece piece) => Average(piece, piece.In(this), nonTemporal: false);
+    private protected override bool Use(Piece piece) => Average(piece, piece.In(result), nonTemporal: false);
 
     private protected override bool Read(Piece piece, ReadOnlySpan<byte> source) => Average(piece, source, _nonTemporal);
+
+    private protected override void Release()
+    {
+        _own!.Dispose();
+        _basis!.Dispose();
+        (_own, _basis) = (null, null);
+        base.Release();
+    }
 
     /// <summary><c>basis + a·(theirs − own)</c>. The same pass shows whether the values are finite, and how far apart.</summary>
     private bool Average(Piece piece, ReadOnlySpan<byte> theirs, bool nonTemporal)
     {
+        // A worker that takes over a peer's state may have published none of its own.
         if (piece.Tensor.IsOptimizerState)
-            return Mixing.AverageOptimizerState(piece.In(this), piece.In(_basis!), theirs, _factor, piece.Tensor);
-        ReadOnlySpan<byte> own = _basis == _own ? default : piece.In(_own!);
+            return Mixing.AverageOptimizerState(piece.In(result), _factor == 1 ? theirs : piece.In(_own!), theirs, _factor, piece.Tensor);
+        ReadOnlySpan<byte> own = _basis!.Shares(_own!, piece.Block) ? default : piece.In(_own!);
         double a = _isMutual ? Mixing.HalfFor(piece.Tensor.Type) : _factor;
-        bool isFinite = Mixing.Average(piece.In(this), piece.In(_basis!), theirs, own, a, piece.Tensor, nonTemporal, out double squared);
+        bool isFinite = Mixing.Average(piece.In(result), piece.In(_basis), theirs, own, a, piece.Tensor, nonTemporal, out double squared);
+        _distances[piece.Block] += new ModelDistance(squared, 0, 0);
         SquaredDistance += squared;
         return isFinite;
     }
 
     private bool CatchUp(in Piece piece, Snapshot newest) => piece.Tensor.IsOptimizerState
-        ? Mixing.AverageOptimizerState(piece.In(result), piece.In(result), piece.In(newest), 0.5, piece.Tensor)
-        : Mixing.Add(piece.In(result), piece.In(newest), piece.In(_basis!), to: default, piece.Tensor);
-
-    private void Release()
-    {
-        _own!.Dispose();
-        _basis!.Dispose();
-        (_own, _basis) = (null, null);
-        result.Dispose();
-    }
+        ? !newest.HasOptimizerState || newest.Shares(_own!, piece.Block)
+            || Mixing.AverageOptimizerState(piece.In(result), piece.In(result), piece.In(newest), 0.5, piece.Tensor)
+        : newest.Shares(_basis!, piece.Block)
+            || Mixing.Add(piece.In(result), piece.In(newest), piece.In(_basis!), to: default, piece.Tensor);
 }

@@ -1,58 +1,62 @@
+using System.Numerics.Tensors;
+using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using Dpwa.Model;
 
 namespace Dpwa.Codecs;
 
-/// <summary>Sends only the quantized difference of two models, in 4 bits a value; see <see cref="Quantizer"/>.</summary>
+/// <summary>Sends only the quantized difference of two models, in 4 bits a value of any type; see <see cref="Quantizer"/>.</summary>
 internal sealed class QuantizedCodec : ICodec
 {
-    private const int BlocksInChunk = 500;
+    private const int Chunk = 64 * 1024;
 
-    private readonly byte[] _outgoing = GC.AllocateArray<byte>(BlocksInChunk * Quantizer.EncodedBlock, pinned: true);
-    private readonly byte[] _incoming = GC.AllocateArray<byte>(BlocksInChunk * Quantizer.EncodedBlock, pinned: true);
-    private readonly Block[] _blocks;
-    private readonly byte[] _proposed, _scales, _learned;
+    private readonly byte[] _outgoing, _incoming, _proposed, _scales, _learned;
+    private readonly ParameterLayout _layout;
+    private readonly QuantizedLayout _groups;
     private Snapshot _own = null!;
     private IncomingPayload _theirs = null!;
     private uint _seed;
+    private Cursor _sent, _received;
 
-    // Indices of blocks.
-    private int _first, _end, _sent, _received;
+    /// <summary>The bytes that have not arrived yet, and those that wait in the buffer for the rest of their group.</summary>
+    private long _missing;
     private int _filled;
 
     /// <param name="layout">The layout of the model.</param>
     public QuantizedCodec(ParameterLayout layout)
     {
-        _blocks = [.. BlocksOf(layout)];
-        (_proposed, _scales, _learned) = (new byte[_blocks.Length], new byte[_blocks.Length], new byte[_blocks.Length]);
-        (OwnScales, PeerScales) = (new(_proposed), ReceiveBuffers.Small(_proposed.Length));
+        (_layout, _groups) = (layout, QuantizedLayout.Of(layout));
+        int chunk = (int)Math.Min(Chunk, _groups.BytesOf(layout.Range(withOptimizerState: true)));
+        (_outgoing, _incoming) = (GC.AllocateArray<byte>(chunk, pinned: true), GC.AllocateArray<byte>(chunk, pinned: true));
+        (_proposed, _scales, _learned) = (new byte[_groups.Count], new byte[_groups.Count], new byte[_groups.Count]);
+        (OwnScales, PeerScales) = (new(_proposed), IncomingPayload.Small(_proposed.Length));
     }
 
-    /// <summary>The scales that this worker proposes, one for each block.</summary>
+    /// <summary>The scales that this worker proposes, one for each group.</summary>
     public BytesPayload OwnScales { get; }
 
-    /// <summary>The memory for the scales of the peer.</summary>
+    /// <summary>The memory for the scales of the peer. Its range is that of the groups that cross.</summary>
     public IncomingPayload PeerScales { get; }
 
-    /// <summary>Whether a difference was so large that the next exchange should be a raw one.</summary>
-    public bool HasOverflowed { get; private set; }
+    /// <summary>The indices of the groups that cross.</summary>
+    public Range Groups { get; private set; }
 
-    /// <summary>The scales for the next exchange, once the peer's model has arrived.</summary>
-    public ReadOnlySpan<byte> Learned => _learned;
+    /// <summary>The worst fit of a group of the model.</summary>
+    public Fit Fit { get; private set; }
+
+    /// <summary>The scales of the groups for their next exchange, once the peer's have arrived.</summary>
+    public ReadOnlySpan<byte> Learned => _learned.AsSpan(Groups);
 
     /// <inheritdoc/>
-    public long EncodedLength => (long)(_end - _first) * Quantizer.EncodedBlock;
+    public long EncodedLength { get; private set; }
 
     /// <inheritdoc/>
-    public Memory<byte> Input => _incoming.AsMemory(_filled, Math.Min(BlocksInChunk, _end - _received) * Quantizer.EncodedBlock - _filled);
-
-    /// <summary>Returns true if a model can be quantized, because all of its tensors are float32; otherwise, false.</summary>
-    public static bool Supports(ParameterLayout layout) => layout.Tensors.All(tensor => tensor.Type == ElementType.Float32);
+    public Memory<byte> Input => _incoming.AsMemory(_filled, (int)Math.Min(_incoming.Length - _filled, _missing));
 
     /// <summary>Returns the scales of a worker that has not exchanged a difference yet.</summary>
     public static byte[] FirstScales(ParameterLayout layout)
     {
-        byte[] scales = new byte[BlocksOf(layout).Count()];
+        byte[] scales = new byte[QuantizedLayout.Of(layout).Count];
         scales.AsSpan().Fill(Quantizer.FirstScale);
         return scales;
     }
@@ -61,12 +65,13 @@ internal sealed class QuantizedCodec : ICodec
     /// Proposes the scales that probably fit a peer: those that fitted it last, or almost those that have just fitted another one, if they
     /// are larger. Differences grow and shrink with the learning rate, and some peers are always further away, for example stragglers.
     /// </summary>
-    public void Propose(ReadOnlySpan<byte> ofPeer, ReadOnlySpan<byte> ofLast)
+    public void Propose(ModelRange range, ReadOnlySpan<byte> ofPeer, ReadOnlySpan<byte> ofLast)
     {
         const int almost = 2;
-        for (int i = 0; i < _proposed.Length; i++)
+        Groups = _groups.GroupsOf(range);
+        for (int i = Groups.Start.Value; i < Groups.End.Value; i++)
             _proposed[i] = (byte)Math.Max(ofPeer[i], ofLast[i] - almost);
-        PeerScales.Reset(PeerScales.Range);
+        PeerScales.Expect(ModelRange.OfBytes(Groups.Start.Value, Groups.End.Value));
     }
 
     /// <summary>Begins a transfer, once both sides have proposed their scales.</summary>
@@ -75,73 +80,105 @@ internal sealed class QuantizedCodec : ICodec
     /// <param name="seed">A number that both sides know.</param>
     public void Begin(Snapshot own, IncomingPayload theirs, uint seed)
     {
-        (_own, _theirs, _seed, _filled, HasOverflowed) = (own, theirs, seed, 0, false);
-        (_first, _end) = (BlockAt(theirs.Range.Start), BlockAt(theirs.Range.End));
-        _sent = _received = _first;
-        _proposed.CopyTo(_learned);
-        ReadOnlySpan<byte> peerScales = PeerScales.Segment(0).Span;
-        for (int i = _first; i < _end; i++)
+        (_own, _theirs, _seed, _filled, Fit) = (own, theirs, seed, 0, Fit.Fits);
+        _missing = EncodedLength = _groups.BytesOf(theirs.Range);
+        _sent = _received = new(_layout.FirstPieceOf(theirs.Range.FirstBlock), 0, Groups.Start.Value);
+        ReadOnlySpan<byte> peerScales = PeerScales.AsSpan();
+        for (int i = Groups.Start.Value; i < Groups.End.Value; i++)
             _scales[i] = Quantizer.Agreed(_proposed[i], peerScales[i]);
     }
 
     /// <inheritdoc/>
+    [SkipLocalsInit]
     public ReadOnlyMemory<byte> Encode()
     {
-        int count = Math.Min(BlocksInChunk, _end - _sent);
-        for (int i = 0; i < count; i++, _sent++)
+        Span<float> buffer = stackalloc float[Quantizer.Group];
+        int filled = 0;
+        for (; TryPeek(_sent, _outgoing.Length - filled, out Piece group, out int length); filled += length)
         {
-            Span<byte> to = _outgoing.AsSpan(i * Quantizer.EncodedBlock, Quantizer.EncodedBlock);
-            Quantizer.Encode(_blocks[_sent].In(_own), _scales[_sent], _seed, _sent, to);
+            ReadOnlySpan<float> values = AsFloats(group.In(_own), group.Tensor.Type, buffer);
+            Quantizer.Encode(values, _scales[_sent.Group], _seed, _sent.Group, _outgoing.AsSpan(filled, length));
+            _sent = After(_sent, group);
         }
 
-        return _outgoing.AsMemory(0, count * Quantizer.EncodedBlock);
+        return _outgoing.AsMemory(0, filled);
     }
 
     /// <inheritdoc/>
     public void Decode(int count)
     {
-        _filled += count;
-        if (!Input.IsEmpty)
+        (_filled, _missing) = (_filled + count, _missing - count);
+        int done = 0;
+        for (; TryPeek(_received, _filled - done, out Piece group, out int length); done += length)
+        {
+            DecodeGroup(_incoming.AsSpan(done, length), group, _received.Group);
+            _received = After(_received, group);
+            _theirs.ArrivedUntil(group.End);
+        }
+
+        _incoming.AsSpan(done, _filled -= done).CopyTo(_incoming);
+    }
+
+    /// <summary>Returns values as float32, converted in a buffer if necessary.</summary>
+    private static ReadOnlySpan<float> AsFloats(ReadOnlySpan<byte> values, ElementType type, Span<float> buffer)
+    {
+        if (type == ElementType.Float32)
+            return MemoryMarshal.Cast<byte, float>(values);
+        buffer = buffer[..(values.Length / type.Size())];
+        if (type == ElementType.Float64)
+            TensorPrimitives.ConvertTruncating(MemoryMarshal.Cast<byte, double>(values), buffer);
+        else
+            NarrowTypes.Widen(type, values, buffer);
+        return buffer;
+    }
+
+    /// <summary>Writes the peer's values, as far as this worker can know them: its own ones plus the difference.</summary>
+    [SkipLocalsInit]
+    private void DecodeGroup(ReadOnlySpan<byte> encoded, in Piece group, int index)
+    {
+        ElementType type = group.Tensor.Type;
+        ReadOnlySpan<float> own = AsFloats(group.In(_own), type, stackalloc float[Quantizer.Group]);
+        Span<float> difference = (stackalloc float[Quantizer.Group])[..own.Length];
+        _learned[index] = Quantizer.Decode(encoded, own, type, _scales[index], _seed, index, difference, out Fit fit);
+
+        // Momentum changes so quickly that a peer's may be many times as large. A worker that keeps its own loses nothing.
+        Fit = fit > Fit && !group.Tensor.IsOptimizerState ? fit : Fit;
+        Span<byte> theirs = group.In(_theirs);
+        if (type == ElementType.Float64)
+        {
+            Span<double> wide = MemoryMarshal.Cast<byte, double>(theirs);
+            TensorPrimitives.ConvertTruncating<float, double>(difference, wide);
+            TensorPrimitives.Add(MemoryMarshal.Cast<byte, double>(group.In(_own)), wide, wide);
+            if (group.Tensor.IsNeverNegative)
+                TensorPrimitives.Max(wide, 0, wide);
             return;
-        for (int at = 0; at < _filled; at += Quantizer.EncodedBlock, _received++)
-        {
-            Block block = _blocks[_received];
-            Span<float> values = block.In(_theirs);
-            _learned[_received] =
-                Quantizer.Decode(_incoming.AsSpan(at), block.In(_own), _scales[_received], _seed, _received, values, out bool isTooLarge);
-            if (block.IsNeverNegative)
-                Quantizer.Limit(MemoryMarshal.AsBytes(values));
-
-            // Momentum changes so quickly that a peer's may be many times as large. A worker that keeps its own loses nothing.
-            HasOverflowed |= isTooLarge && !block.IsOptimizerState;
         }
 
-        _filled = 0;
-        _theirs.ArrivedUntil(_received < _end ? _blocks[_received].Start : _theirs.Range.End);
+        Span<float> values = type == ElementType.Float32 ? MemoryMarshal.Cast<byte, float>(theirs) : difference;
+        TensorPrimitives.Add(own, difference, values);
+        if (group.Tensor.IsNeverNegative)
+            TensorPrimitives.Max(values, 0, values);
+        if (type != ElementType.Float32)
+            NarrowTypes.Narrow(type, values, theirs);
     }
 
-    /// <summary>Each tensor begins a new block, because one scale suits only values that change alike.</summary>
-    private static IEnumerable<Block> BlocksOf(ParameterLayout layout)
+    /// <summary>Returns the values of the next group and its encoded length; false at the end, or if that exceeds some bytes.</summary>
+    private bool TryPeek(in Cursor at, int bytes, out Piece group, out int length)
     {
-        const int maxLength = Quantizer.Block * sizeof(float);
-        foreach (Piece piece in layout.Pieces)
-        {
-            (bool isOptimizerState, bool isNeverNegative) = (piece.Tensor.IsOptimizerState, piece.Tensor.IsNeverNegative);
-            for (int done = 0; done < piece.Length; done += maxLength)
-                yield return new(piece.Offset + done, Math.Min(maxLength, piece.Length - done), isOptimizerState, isNeverNegative);
-        }
+        (group, length) = (default, 0);
+        if (at.Group == Groups.End.Value)
+            return false;
+        ref readonly Piece piece = ref _layout.Pieces.ItemRef(at.Piece);
+        int size = piece.Tensor.Type.Size();
+        group = piece with { Offset = piece.Offset + at.Done, Length = Math.Min(Quantizer.Group * size, piece.Length - at.Done) };
+        length = Quantizer.EncodedLength(group.Length / size);
+        return length <= bytes;
     }
 
-    /// <summary>Returns the index of the block that starts at an offset, or the number of blocks at the end of the payload.</summary>
-    private int BlockAt(long offset) => _blocks.AsSpan().BinarySearch(new Position(offset)) is var index and >= 0 ? index : _blocks.Length;
+    private Cursor After(in Cursor at, in Piece group) => group.End == _layout.Pieces.ItemRef(at.Piece).End
+        ? new(at.Piece + 1, 0, at.Group + 1)
+        : new(at.Piece, at.Done + group.Length, at.Group + 1);
 
-    private readonly record struct Block(long Start, int Length, bool IsOptimizerState, bool IsNeverNegative)
-    {
-        public Span<float> In(IPayload payload) => MemoryMarshal.Cast<byte, float>(payload.Piece(Start, Length).Span);
-    }
-
-    private readonly record struct Position(long Offset) : IComparable<Block>
-    {
-        public int CompareTo(Block other) => Offset.CompareTo(other.Start);
-    }
+    /// <summary>The place of a group: the index of its piece, its offset in that, and its own index.</summary>
+    private readonly record struct Cursor(int Piece, int Done, int Group);
 }

@@ -4,6 +4,18 @@ using System.Runtime.InteropServices;
 
 namespace Dpwa.Codecs;
 
+/// <summary>How a difference relates to the 4 bits that it has.</summary>
+internal enum Fit
+{
+    Fits,
+
+    /// <summary>It needs a larger step, and counts as 0 this time.</summary>
+    Misses,
+
+    /// <summary>Not even the largest step is enough, so the two workers must exchange raw values.</summary>
+    Overflows,
+}
+
 /// <summary>
 /// Sends the difference of two models that are close to each other in 4 bits a value (Moniqua, arXiv 2002.11787). Each side rounds its
 /// values to whole steps, and sends them modulo 16; the other one knows its own values, and takes the nearest number with that remainder.
@@ -11,28 +23,20 @@ namespace Dpwa.Codecs;
 /// </summary>
 internal static unsafe class Quantizer
 {
-    /// <summary>The number of values in a block. Each block has a step of its own.</summary>
-    public const int Block = 256;
+    /// <summary>The number of values in a group. Each group has a step of its own.</summary>
+    public const int Group = 256;
 
-    /// <summary>The size of an encoded block in bytes: two values in each, and a checksum of the whole numbers.</summary>
-    public const int EncodedBlock = Half + sizeof(uint);
-
-    /// <summary>The scale of a block that nobody has exchanged yet: a step of 2^-10.</summary>
+    /// <summary>The scale of a group that nobody has exchanged yet: a step of 2^-10.</summary>
     public const byte FirstScale = 120;
-
-    private const int Half = Block / 2;
 
     /// <summary>The scale of the step 1. Four scales later, it is twice as large.</summary>
     private const int ScaleOfOne = 160;
 
     /// <summary>
-    /// What a block's scale grows by if the difference was too large for 4 bits: to four times the step. With less, workers whose data
+    /// What a group's scale grows by if the difference was too large for 4 bits: to four times the step. With less, workers whose data
     /// differ drift apart faster than their steps grow.
     /// </summary>
     private const int Growth = 8;
-
-    /// <summary>Values have at most so many steps, in powers of two, because a float32 has no finer ones.</summary>
-    private const int MaxSteps = 20;
 
     private static readonly float[] Roots = [1, 1.18920712f, 1.41421356f, 1.68179283f];
 
@@ -48,21 +52,24 @@ internal static unsafe class Quantizer
     /// </summary>
     public static byte Agreed(byte one, byte other) => (byte)Math.Min(Math.Max(one, other), Math.Min(one, other) + Growth);
 
-    /// <summary>Encodes a block.</summary>
-    /// <param name="values">The values, up to <see cref="Block"/>; the rest counts as zeros.</param>
+    /// <summary>Returns the size of an encoded group in bytes: two values in each, and a checksum of the whole numbers.</summary>
+    public static int EncodedLength(int values) => (values + 1) / 2 + sizeof(uint);
+
+    /// <summary>Encodes a group.</summary>
+    /// <param name="values">The values, up to <see cref="Group"/>; the rest counts as zeros.</param>
     /// <param name="scale">The agreed scale.</param>
     /// <param name="seed">The seed for rounding, which both sides know.</param>
-    /// <param name="index">The index of the block.</param>
-    /// <param name="encoded"><see cref="EncodedBlock"/> bytes.</param>
+    /// <param name="index">The index of the group.</param>
+    /// <param name="encoded"><see cref="EncodedLength"/> bytes.</param>
     [SkipLocalsInit]
     public static void Encode(ReadOnlySpan<float> values, byte scale, uint seed, int index, Span<byte> encoded)
     {
-        float* x = stackalloc float[Block];
-        int* steps = stackalloc int[Block];
+        float* x = stackalloc float[Group];
+        int* steps = stackalloc int[Group];
         Fill(values, x);
         Vector<uint> check = Vector<uint>.Zero;
         float inverse = 1 / StepOf(scale);
-        for (int i = 0; i < Block; i += Vector<int>.Count)
+        for (int i = 0; i < Group; i += Vector<int>.Count)
         {
             Vector<uint> random = Random(seed, index, i);
             Vector<int> whole = Steps(Vector.Load(x + i), inverse, random);
@@ -70,36 +77,48 @@ internal static unsafe class Quantizer
             check += Check(whole, random);
         }
 
-        for (int i = 0; i < Half; i++)
-            encoded[i] = (byte)((steps[i] & 15) | (steps[i + Half] << 4));
-        MemoryMarshal.Write(encoded[Half..], Vector.Sum(check));
+        int half = (values.Length + 1) / 2;
+        for (int i = 0; i < half; i++)
+            encoded[i] = (byte)((steps[i] & 15) | (steps[i + half] << 4));
+        MemoryMarshal.Write(encoded[half..], Vector.Sum(check));
     }
 
     /// <summary>
-    /// Decodes a block of the peer into its values, as far as this worker can know them: its own ones plus the difference. If the
-    /// difference is too large, they are its own. Returns the scale for the next exchange.
+    /// Decodes a group of the peer into its difference from this worker's, or into zeros if that is too large. Returns the scale for the
+    /// next exchange.
     /// </summary>
-    /// <param name="encoded"><see cref="EncodedBlock"/> bytes; untrusted.</param>
+    /// <param name="encoded"><see cref="EncodedLength"/> bytes; untrusted.</param>
     /// <param name="own">This worker's values, which the peer gets at the same time.</param>
+    /// <param name="type">The type in which the model keeps them.</param>
     /// <param name="scale">The agreed scale.</param>
     /// <param name="seed">The seed for rounding.</param>
-    /// <param name="index">The index of the block.</param>
-    /// <param name="theirs">As many values as there are own ones.</param>
-    /// <param name="isTooLarge">Whether not even the largest step is enough, so that the two must exchange whole models.</param>
+    /// <param name="index">The index of the group.</param>
+    /// <param name="differences">As many values as there are own ones.</param>
+    /// <param name="fit">Whether the difference has fitted.</param>
     [SkipLocalsInit]
     public static byte Decode(
-        ReadOnlySpan<byte> encoded, ReadOnlySpan<float> own, byte scale, uint seed, int index, Span<float> theirs, out bool isTooLarge)
+        ReadOnlySpan<byte> encoded,
+        ReadOnlySpan<float> own,
+        ElementType type,
+        byte scale,
+        uint seed,
+        int index,
+        Span<float> differences,
+        out Fit fit)
     {
-        float* x = stackalloc float[Block], values = stackalloc float[Block];
-        int* codes = stackalloc int[Block];
+        float* x = stackalloc float[Group], values = stackalloc float[Group];
+        int* codes = stackalloc int[Group];
         Fill(own, x);
-        for (int i = 0; i < Half; i++)
-            (codes[i], codes[i + Half]) = (encoded[i], encoded[i] >> 4);
+        int half = (own.Length + 1) / 2;
+        for (int i = 0; i < half; i++)
+            (codes[i], codes[i + half]) = (encoded[i], encoded[i] >> 4);
+        new Span<int>(codes, Group)[own.Length..].Clear();
         float step = StepOf(scale), inverse = 1 / step;
+        bool isNarrow = type.Size() == 2;
         Vector<uint> check = Vector<uint>.Zero;
         Vector<int> largest = Vector<int>.Zero, smallest = largest;
         Vector<float> magnitude = Vector<float>.Zero;
-        for (int i = 0; i < Block; i += Vector<int>.Count)
+        for (int i = 0; i < Group; i += Vector<int>.Count)
         {
             var mine = Vector.Load(x + i);
             Vector<uint> random = Random(seed, index, i);
@@ -110,7 +129,8 @@ internal static unsafe class Quantizer
             check += Check(whole + difference, random);
             (largest, smallest) = (Vector.Max(largest, difference), Vector.Min(smallest, difference));
             magnitude = Vector.Max(magnitude, Vector.Abs(mine));
-            (mine + Vector.ConvertToSingle(difference) * step).Store(values + i);
+            Vector<float> seen = Vector.ConvertToSingle(difference) * step;
+            (isNarrow ? OnGrid(mine, seen, random, type) : seen).Store(values + i);
         }
 
         int most = 0;
@@ -119,42 +139,61 @@ internal static unsafe class Quantizer
             (most, size) = (Math.Max(most, Math.Max(largest[i], -smallest[i])), Math.Max(size, magnitude[i]));
 
         // 8 steps below could also be 8 above, so both sides refuse them.
-        bool fits = most < 8 && Vector.Sum(check) == MemoryMarshal.Read<uint>(encoded[Half..]);
-        new ReadOnlySpan<float>(fits ? values : x, own.Length).CopyTo(theirs);
+        bool fits = most < 8 && Vector.Sum(check) == MemoryMarshal.Read<uint>(encoded[half..]);
+        if (fits)
+            new ReadOnlySpan<float>(values, own.Length).CopyTo(differences);
+        else
+            differences.Clear();
 
         // Rounding is right on average, but a step far above the values would now and then change one beyond recognition. How large
         // values will be that are still 0 is not known.
-        isTooLarge = false;
+        fit = fits ? Fit.Fits : Fit.Misses;
         if (size == 0)
             return (byte)(fits ? Math.Min(scale, FirstScale) : Math.Min(scale + Growth, byte.MaxValue));
-        int largestScale = ScaleOfOne + 4 * MathF.ILogB(size), smallestScale = largestScale - 4 * MaxSteps;
-        isTooLarge = (!fits && scale >= Math.Min(largestScale, byte.MaxValue)) || smallestScale > byte.MaxValue;
+        int largestScale = ScaleOfOne + 4 * MathF.ILogB(size), smallestScale = largestScale - 4 * MaxSteps(type);
+        if ((!fits && scale >= Math.Min(largestScale, byte.MaxValue)) || smallestScale > byte.MaxValue)
+            fit = Fit.Overflows;
         return (byte)Math.Clamp(Math.Clamp(scale + (fits ? Changes[most] : Growth), smallestScale, largestScale), 0, byte.MaxValue);
     }
 
-    /// <summary>Replaces negative values, which rounding may cause, with 0.</summary>
-    public static void Limit(Span<byte> decoded)
+    /// <summary>
+    /// Returns how many steps the largest value has at most, in powers of two. With finer ones, a change of its last bit would not fit.
+    /// </summary>
+    private static int MaxSteps(ElementType type) => type switch
     {
-        Span<float> values = MemoryMarshal.Cast<byte, float>(decoded);
-        int i = 0;
-        for (; i <= values.Length - Vector<float>.Count; i += Vector<float>.Count)
-            Vector.Max(new Vector<float>(values[i..]), Vector<float>.Zero).CopyTo(values[i..]);
-        for (; i < values.Length; i++)
-            values[i] = Math.Max(values[i], 0);
+        ElementType.BFloat16 => 8,
+        ElementType.Float16 => 11,
+        _ => 20,
+    };
+
+    /// <summary>
+    /// Returns a difference whose half leads to a value that a 16-bit type has. Rounding to nearest would shrink the weights a little in
+    /// each exchange, so the length of the move is rounded at random, alike on both sides.
+    /// </summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static Vector<float> OnGrid(Vector<float> own, Vector<float> difference, Vector<uint> random, ElementType type)
+    {
+        Vector<uint> lostBits = new(type == ElementType.BFloat16 ? 0xFFFFu : 0x1FFFu);
+        var mean = Vector.AsVectorUInt32(own + difference * 0.5f);
+        var isInward = Vector.AsVectorUInt32(Vector.AsVectorInt32(mean ^ Vector.AsVectorUInt32(difference)) >> 31);
+        Vector<float> move = Vector.AsVectorSingle((mean + ((random ^ isInward) & lostBits)) & ~lostBits) - own;
+
+        // The average rounds a tie towards the own value, so the peer's value must round one away from it.
+        return move * (2 + 1f / 512);
     }
 
-    private static void Fill(ReadOnlySpan<float> values, float* block)
+    private static void Fill(ReadOnlySpan<float> values, float* group)
     {
-        var all = new Span<float>(block, Block);
+        var all = new Span<float>(group, Group);
         values.CopyTo(all);
         all[values.Length..].Clear();
     }
 
     /// <summary>Returns a random number for each value, which is the same on both sides.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private static Vector<uint> Random(uint seed, int block, int first)
+    private static Vector<uint> Random(uint seed, int group, int first)
     {
-        Vector<uint> index = Vector<uint>.Indices + new Vector<uint>((uint)block * Block + (uint)first);
+        Vector<uint> index = Vector<uint>.Indices + new Vector<uint>((uint)group * Group + (uint)first);
         Vector<uint> random = (index * 0x9E3779B1) ^ new Vector<uint>(seed);
         random = (random ^ (random >>> 15)) * 0x85EBCA77;
         return (random ^ (random >>> 13)) * 0xC2B2AE3D;

@@ -21,7 +21,7 @@ internal sealed class RawCodec : ICodec
 
     /// <inheritdoc/>
     public Memory<byte> Input =>
-        _theirs is null || _received == _range.End ? default : _theirs.Piece(_received, Math.Min(Chunk, _range.End - _received));
+        _theirs is null || _received == _range.End ? default : _theirs.Slice(_received, Math.Min(Chunk, _range.End - _received));
 
     /// <summary>Begins a transfer.</summary>
     /// <param name="own">The payload to send, or null.</param>
@@ -40,7 +40,7 @@ internal sealed class RawCodec : ICodec
             return default;
 
         // If both directions keep in step, a chunk of the own model is still in the cache when the peer's arrives.
-        Memory<byte> chunk = _own.Piece(_sent, Math.Min(_theirs is null ? OneWayChunk : Chunk, _range.End - _sent));
+        Memory<byte> chunk = _own.Slice(_sent, Math.Min(_theirs is null ? OneWayChunk : Chunk, _range.End - _sent));
         _sent += chunk.Length;
         return chunk;
     }

@@ -5,7 +5,7 @@ internal sealed class BytesPayload(byte[] bytes) : IPayload
 {
     public long Length => bytes.Length;
 
-    public Memory<byte> Segment(int index) => bytes;
+    public Memory<byte> Slice(long offset, long length) => bytes.AsMemory((int)offset, (int)length);
 
     public void Dispose()
     {

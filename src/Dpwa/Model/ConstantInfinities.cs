@@ -30,6 +30,14 @@ internal sealed class ConstantInfinities
     /// <summary>The first tensor with such values; null if there is none.</summary>
     public string? Tensor => _values.Count > 0 ? _layout.Tensors[_values[0].Tensor].Name : null;
 
+    /// <summary>Lets a plan always read the tensors with such values.</summary>
+    public void AddTo(CopyPlan plan)
+    {
+        HashSet<int> tensors = [.. _values.Select(value => value.Tensor)];
+        foreach ((int index, Piece piece) in _layout.Pieces.Index().Where(piece => tensors.Contains(piece.Item.Index)))
+            plan.AlwaysRead(index, piece.Length);
+    }
+
     /// <summary>Replaces the values: with 1 in a running variance, and with 0 elsewhere.</summary>
     public void Hide(IParameterSet model)
     {

@@ -5,19 +5,15 @@ namespace Dpwa.Model;
 /// </summary>
 internal class IncomingPayload : IPayload
 {
-    private readonly PayloadBuffer _buffer;
-    private readonly Action<IncomingPayload>? _return;
-    private int _nextPiece;
+    private readonly IPayload _memory;
+    private int _nextPiece, _endPiece;
     private int _held;
 
-    internal IncomingPayload(PayloadBuffer buffer, ParameterLayout? layout, Action<IncomingPayload>? giveBack)
-    {
-        (_buffer, Layout, _return) = (buffer, layout, giveBack);
-        Reset(layout?.Range(withOptimizerState: true) ?? new(0, 0, 0, buffer.Length));
-    }
+    /// <summary>Creates a body in memory whose lease ends with it.</summary>
+    public IncomingPayload(IPayload memory, ParameterLayout? layout) => (_memory, Layout) = (memory, layout);
 
     /// <inheritdoc/>
-    public long Length => _buffer.Length;
+    public long Length => _memory.Length;
 
     /// <summary>The layout of the parameters; null for a small body.</summary>
     public ParameterLayout? Layout { get; }
@@ -31,10 +27,22 @@ internal class IncomingPayload : IPayload
     /// <summary>Whether all values that have arrived are finite.</summary>
     public bool IsFinite { get; private set; }
 
+    /// <summary>Returns memory for a small body.</summary>
+    public static IncomingPayload Small(long length) =>
+        new IncomingPayload(new BytesPayload(new byte[length]), layout: null).Expect(ModelRange.OfBytes(0, length));
+
+    /// <summary>Prepares for the next body, or for another part of it.</summary>
+    public IncomingPayload Expect(ModelRange range)
+    {
+        (Range, IsFinite, _held) = (range, true, 1);
+        (_nextPiece, _endPiece) = Layout is null ? (0, 0) : (Layout.FirstPieceOf(range.FirstBlock), Layout.FirstPieceOf(range.EndBlock));
+        return this;
+    }
+
     /// <summary>Processes the pieces that are complete, now that the memory is filled up to an offset.</summary>
     public void ArrivedUntil(long offset)
     {
-        for (; IsFinite && _nextPiece < Range.EndPiece && Layout!.Pieces[_nextPiece].End <= offset; _nextPiece++)
+        for (; IsFinite && _nextPiece < _endPiece && Layout!.Pieces[_nextPiece].End <= offset; _nextPiece++)
             IsFinite = Use(Layout.Pieces[_nextPiece]);
     }
 
@@ -47,18 +55,18 @@ internal class IncomingPayload : IPayload
     }
 
     /// <inheritdoc/>
-    public Memory<byte> Segment(int index) => _buffer.Segment(index);
+    public Memory<byte> Slice(long offset, long length) => _memory.Slice(offset, length);
 
     /// <summary>Releases the memory for the next body.</summary>
     public void Dispose()
     {
         if (Interlocked.Exchange(ref _held, 0) == 1)
-            _return?.Invoke(this);
+            Release();
         GC.SuppressFinalize(this);
     }
 
-    /// <summary>Prepares for the next body.</summary>
-    internal void Reset(ModelRange range) => (Range, _nextPiece, IsFinite, _held) = (range, range.FirstPiece, true, 1);
+    /// <summary>Ends the leases of the body.</summary>
+    private protected virtual void Release() => _memory.Dispose();
 
     /// <summary>Uses a piece that has arrived, while it is in the cache. Returns whether its values are finite.</summary>
     private protected virtual bool Use(Piece piece) => FiniteCopy.IsFinite(piece.In(this), piece.Tensor.Type);

@@ -3,17 +3,16 @@ using System.Collections.Immutable;
 namespace Dpwa.Model;
 
 /// <summary>
-/// A part of a tensor that fits into the caches. In every payload, it lies within a segment, so its bytes are a span.
+/// The part of a tensor that lies in one block. It fits into the caches, and its bytes are a span in every payload.
 /// </summary>
 /// <param name="Index">The index of the tensor.</param>
 /// <param name="Tensor">The tensor.</param>
 /// <param name="Start">The offset of the piece in the tensor.</param>
 /// <param name="Offset">The offset of the piece in a payload.</param>
 /// <param name="Length">The length in bytes; whole elements.</param>
-internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, long Offset, int Length)
+/// <param name="Block">The index of the block.</param>
+internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, long Offset, int Length, int Block)
 {
-    private const int MaxLength = 256 * 1024;
-
     /// <summary>Returns the pieces of a layout, in order.</summary>
     public static ImmutableArray<Piece> Of(ParameterLayout layout)
     {
@@ -22,9 +21,10 @@ internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, l
         {
             for (int start = 0, length; start < tensor.ByteLength; start += length)
             {
-                long offset = layout.Offset(index) + start, inSegment = IPayload.SegmentSize - offset % IPayload.SegmentSize;
-                length = (int)Math.Min(MaxLength, Math.Min(inSegment, tensor.ByteLength - start));
-                pieces.Add(new(index, tensor, start, offset, length));
+                long offset = layout.Offset(index) + start;
+                int block = layout.Grid.BlockAt(offset);
+                length = (int)Math.Min(layout.Grid.OffsetOf(block + 1) - offset, tensor.ByteLength - start);
+                pieces.Add(new(index, tensor, start, offset, length, block));
             }
         }
 
@@ -35,7 +35,10 @@ internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, l
     public long End => Offset + Length;
 
     /// <summary>Returns the bytes of the piece in a payload.</summary>
-    public Span<byte> In(IPayload payload) => payload.Piece(Offset, Length).Span;
+    public Span<byte> In(IPayload payload) => payload.Slice(Offset, Length).Span;
+
+    /// <summary>Returns the bytes of the piece in a snapshot.</summary>
+    public Span<byte> In(Snapshot snapshot) => snapshot.SpanOf(this);
 
     /// <summary>Returns the bytes of the piece in a live model; none if it is optimizer state that does not exist now.</summary>
     public Span<byte> In(IParameterSet model)

@@ -1,42 +1,28 @@
 namespace Dpwa.Model;
 
 /// <summary>
-/// An immutable version of the published parameters. Its memory is reused only when no reader has a lease on it.
+/// An immutable version of the published parameters. It shares the blocks that have not changed with other snapshots (copy-on-write), and
+/// its memory is reused only when no reader has a lease on it.
 /// </summary>
 internal sealed class Snapshot : IPayload
 {
-    private readonly PayloadBuffer _buffer;
-    private readonly ISnapshotMemory? _memory;
-    private readonly int _index;
+    private readonly BlockPool _pool;
+    private readonly BlockGrid _grid;
+    private readonly int[] _slots;
     private int _leases;
 
-    /// <summary>Creates an empty snapshot with memory for a layout.</summary>
-    public Snapshot(ParameterLayout layout)
+    /// <summary>Creates a snapshot without blocks.</summary>
+    public Snapshot(ParameterLayout layout, BlockPool pool)
     {
-        ArgumentNullException.ThrowIfNull(layout);
-        Layout = layout;
-        _buffer = new PayloadBuffer(layout.PayloadLength);
+        (Layout, _grid, _pool, _slots) = (layout, layout.Grid, pool, new int[layout.Grid.Count]);
+        _slots.AsSpan().Fill(BlockPool.None);
     }
-
-    internal Snapshot(ParameterLayout layout, PayloadBuffer buffer, ISnapshotMemory memory, int index) =>
-        (Layout, _buffer, _memory, _index) = (layout, buffer, memory, index);
 
     /// <summary>The layout of the parameters.</summary>
     public ParameterLayout Layout { get; }
 
-    /// <summary>
-    /// The number of the snapshot, counted from the start of the worker. It is set as soon as the parameters are written, before any peer
-    /// is told.
-    /// </summary>
-    public ulong Sequence
-    {
-        get;
-        internal set
-        {
-            field = value;
-            _memory?.EndWrite(_index, value);
-        }
-    }
+    /// <summary>The number of the snapshot, counted from the start of the worker.</summary>
+    public ulong Sequence { get; internal set; }
 
     /// <summary>The version of the model when the worker published the snapshot.</summary>
     public ModelVersion Version { get; internal set; }
@@ -51,16 +37,64 @@ internal sealed class Snapshot : IPayload
     public TimeSpan PublishedAt { get; internal set; }
 
     /// <inheritdoc/>
-    public long Length => _buffer.Length;
+    public long Length => Layout.PayloadLength;
 
     /// <summary>Whether a reader has a lease.</summary>
     public bool IsLeased => Volatile.Read(ref _leases) > 0;
 
-    /// <summary>The memory, for a body that arrives in it.</summary>
-    internal PayloadBuffer Buffer => _buffer;
+    /// <summary>Whether the snapshot includes the optimizer's state.</summary>
+    public bool HasOptimizerState => _grid.Count > _grid.ModelCount && _slots[^1] != BlockPool.None;
+
+    /// <summary>The slot of each block in the pool.</summary>
+    public ReadOnlySpan<int> Slots => _slots;
+
+    /// <summary>The snapshot as the memory for a peer's parameters. Disposing that ends a lease.</summary>
+    public IncomingPayload Incoming => field ??= new(this, Layout);
 
     /// <inheritdoc/>
-    public Memory<byte> Segment(int index) => _buffer.Segment(index);
+    public Memory<byte> Slice(long offset, long length)
+    {
+        int block = _grid.BlockAt(offset), end = block + 1;
+        Memory<byte> memory = _pool.From(_slots[block])[(int)(offset - _grid.OffsetOf(block))..];
+
+        // Adjacent blocks cross a socket in one call.
+        while (_grid.OffsetOf(end) < offset + length && end != _grid.ModelCount && _slots[end] == _slots[end - 1] + 1)
+            end++;
+        return memory[..(int)Math.Min(Math.Min(length, memory.Length), _grid.OffsetOf(end) - offset)];
+    }
+
+    /// <summary>Does the same as <see cref="Slice"/> for a piece, in less time.</summary>
+    public Span<byte> SpanOf(scoped in Piece piece) =>
+        _pool.From(_slots[piece.Block]).Span.Slice((int)(piece.Offset - _grid.OffsetOf(piece.Block)), piece.Length);
+
+    /// <summary>Returns true if another snapshot has the same version of a block; otherwise, false.</summary>
+    public bool Shares(Snapshot other, int block) => _slots[block] == other._slots[block];
+
+    /// <summary>Lets a block be the same as in another snapshot. Only for the writer of this one.</summary>
+    public void Share(Snapshot other, int block) => _pool.Assign(ref _slots[block], other._slots[block]);
+
+    /// <summary>Gives a block that has no memory its own, with undefined values. Returns false if there is none.</summary>
+    public bool TryAllocate(int block)
+    {
+        if ((_slots[block] = _pool.TryTake()) == BlockPool.None)
+            return false;
+
+        // The padding between tensors is sent too, and must not reveal old memory.
+        foreach (ref readonly Piece piece in Layout.PiecesOf(block, block + 1))
+        {
+            if (piece.End % ParameterLayout.Alignment != 0)
+                Slice(piece.End, ParameterLayout.Aligned(piece.End) - piece.End).Span.Clear();
+        }
+
+        return true;
+    }
+
+    /// <summary>Gives up all blocks.</summary>
+    public void Clear()
+    {
+        foreach (ref int slot in _slots.AsSpan())
+            _pool.Assign(ref slot, BlockPool.None);
+    }
 
     /// <summary>
     /// Takes a lease. Only on the published snapshot or by its writer, so a lease never races with a writer.

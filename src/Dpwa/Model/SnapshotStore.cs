@@ -1,71 +1,76 @@
 namespace Dpwa.Model;
 
 /// <summary>
-/// The memory for a worker's snapshots: the published one, the next one, and more if others are still in use, for
-/// example by an exchange, a slow reader or a state transfer. Only one thread at a time may call it.
+/// A worker's snapshots: the published one, the next one, and more if others are still in use, for example by an exchange, a slow reader
+/// or a late worker. Only one thread at a time may call it.
 /// </summary>
-internal sealed class SnapshotStore : IDisposable
+internal sealed class SnapshotStore(ParameterLayout layout, ISnapshotMemory? memory = null) : IDisposable
 {
     /// <summary>The maximum number of snapshots.</summary>
-    internal const int Count = 6;
+    internal const int Count = 16;
 
-    private readonly ParameterLayout _layout;
-    private readonly ISnapshotMemory? _memory;
-    private readonly Snapshot?[] _snapshots = new Snapshot[Count];
+    private readonly BlockPool _pool = new(layout.Grid, memory);
+    private readonly List<Snapshot> _snapshots = [];
+
+    /// <summary>A bit for each snapshot that has blocks.</summary>
+    private int _used;
     private Snapshot? _published;
     private bool _isClosed;
 
-    /// <summary>Creates a store with its own memory.</summary>
-    public SnapshotStore(ParameterLayout layout)
-        : this(layout, memory: null)
-    {
-    }
+    public ParameterLayout Layout => layout;
 
-    internal SnapshotStore(ParameterLayout layout, ISnapshotMemory? memory) => (_layout, _memory) = (layout, memory);
+    /// <summary>The size of the memory that has been allocated.</summary>
+    public long Bytes => _pool.Bytes;
 
-    public ParameterLayout Layout => _layout;
+    /// <summary>Returns a snapshot without blocks that is never published or reused. It keeps blocks of others.</summary>
+    public Snapshot CreatePrivate() => new(layout, _pool);
 
     /// <summary>
-    /// Returns a snapshot to write to, or null if all others are in use. Then this step publishes nothing.
+    /// Returns a snapshot with memory for a range, or null if readers hold all. Lease or publish it before the next call.
     /// </summary>
-    /// <param name="kept">A snapshot that must not be overwritten, although it has no lease.</param>
-    public Snapshot? TryWrite(Snapshot? kept = null)
+    public Snapshot? TryWrite(ModelRange range = default)
     {
-        for (int i = 0; i < _snapshots.Length && !_isClosed; i++)
+        if (_isClosed)
+            return null;
+        for (int i = 0; i < _snapshots.Count; i++)
         {
-            Snapshot? snapshot = _snapshots[i] ??= New(i);
-            if (snapshot is null || snapshot == _published || snapshot == kept || snapshot.IsLeased)
+            if ((_used >> i & 1) == 0 || _snapshots[i] == _published || _snapshots[i].IsLeased)
                 continue;
-            _memory?.BeginWrite(i);
-            return snapshot;
+            memory?.Withdraw(i);
+            _snapshots[i].Clear();
+            _used &= ~(1 << i);
         }
 
-        return null;
+        int index = int.TrailingZeroCount(~_used);
+        if (index == Count)
+            return null;
+        if (index == _snapshots.Count)
+            _snapshots.Add(CreatePrivate());
+        _used |= 1 << index;
+        for (int block = range.FirstBlock; block < range.EndBlock; block++)
+        {
+            if (!_snapshots[index].TryAllocate(block))
+                return null;
+        }
+
+        return _snapshots[index];
     }
 
-    /// <summary>
-    /// Notes the published snapshot. The previous one may be overwritten when its readers have finished.
-    /// </summary>
+    /// <summary>Notes the published snapshot. The previous one may be overwritten when its readers have finished.</summary>
     public void Published(Snapshot snapshot)
     {
         _published = snapshot;
+        memory?.Publish(_snapshots.IndexOf(snapshot), snapshot.Sequence, snapshot.Slots);
     }
 
     /// <summary>
-    /// Frees memory that the garbage collector does not own. If a reader in this process still uses it, it stays until
-    /// the process ends.
+    /// Frees the memory. Nobody may take a lease any more. If a reader still has one, the memory stays as long as the worker.
     /// </summary>
     public void Dispose()
     {
         _isClosed = true;
-        if (!_snapshots.Any(s => s is { IsLeased: true }))
-            _memory?.Dispose();
-    }
-
-    private Snapshot? New(int index)
-    {
-        if (_memory is null)
-            return new Snapshot(_layout);
-        return _memory.TryAllocate(index) is { } buffer ? new Snapshot(_layout, buffer, _memory, index) : null;
+        memory?.Dispose();
+        if (!_snapshots.Exists(snapshot => snapshot.IsLeased))
+            _pool.Free();
     }
 }

@@ -27,5 +27,7 @@ internal sealed class PhaseNamesJson() : EnumNames<WorkerPhase>(WorkerPhase.Trai
 
 internal sealed class PeerStateNamesJson() : EnumNames<PeerState>(PeerState.Available);
 
+internal sealed class LimitNamesJson() : EnumNames<FragmentLimit>(FragmentLimit.None);
+
 /// <summary>An unknown failure becomes one whose advice is right: install the same version.</summary>
 internal sealed class FailureNamesJson() : EnumNames<FailureKind>(FailureKind.Protocol);

@@ -190,6 +190,9 @@ internal static partial class LogMessages
     [LoggerMessage(47, LogLevel.Information, "asks for {Codec} from now on ('codec' sets that)")]
     public static partial void CodecChanged(this ILogger logger, string codec);
 
+    [LoggerMessage(48, LogLevel.Information, "exchanges {What} ('policies: fragments' sets that)")]
+    public static partial void FragmentsChanged(this ILogger logger, string what);
+
     // From 100: decisions about the model, which Python shows even if the program has not configured logging.
 
     [LoggerMessage(
@@ -294,4 +297,12 @@ internal static partial class LogMessages
         "the final merge averages weights that {Workers} has loaded with those of workers that have not loaded. To end with a checkpoint, "
             + "load it in every worker, or after FinalMerge")]
     public static partial void MergeMixesLoaded(this ILogger logger, string workers);
+
+    [LoggerMessage(
+        118, LogLevel.Information, "fetches the model of {Peer} {Purpose}: {Percent:0} % of {Megabytes:0.#} MB, about {Seconds:0} s left")]
+    public static partial void Downloading(
+        this ILogger logger, string peer, string purpose, double percent, double megabytes, double seconds);
+
+    [LoggerMessage(119, LogLevel.Warning, "the whole model is averaged only once in {Steps:0} steps, because {Reason}. {Advice}")]
+    public static partial void AveragingIsTooRare(this ILogger logger, double steps, string reason, string advice);
 }

@@ -20,6 +20,7 @@ internal struct LinkEstimate
     private const float MinMargin = 1;
 
     private float _latency;
+    private float _roundTrip;
     private float _deviation;
     private float _secondsPerByte;
     private bool _hasAnswered;
@@ -29,6 +30,9 @@ internal struct LinkEstimate
 
     /// <summary>The smoothed latency; null before the first response.</summary>
     public readonly TimeSpan? Latency => _hasAnswered ? TimeSpan.FromSeconds(_latency) : null;
+
+    /// <summary>The latency without waiting in queues; zero before the first response.</summary>
+    public readonly TimeSpan RoundTrip => TimeSpan.FromSeconds(_roundTrip);
 
     /// <summary>The throughput of bodies in bytes per second; null before the first that is long enough.</summary>
     public readonly double? Throughput => _secondsPerByte > 0 ? 1 / _secondsPerByte : null;
@@ -48,6 +52,7 @@ internal struct LinkEstimate
         float seconds = (float)latency.TotalSeconds;
         _deviation = _hasAnswered ? 0.75f * _deviation + 0.25f * Math.Abs(_latency - seconds) : seconds / 2;
         _latency = _hasAnswered ? 0.875f * _latency + 0.125f * seconds : seconds;
+        _roundTrip = _hasAnswered ? Math.Min(seconds, 1.05f * _roundTrip + 1e-5f) : seconds;
         _hasAnswered = true;
     }
 

@@ -1,3 +1,5 @@
+using Dpwa.Policies;
+
 namespace Dpwa.Peers;
 
 /// <summary>
@@ -10,6 +12,7 @@ internal sealed class PeerRecord(ulong id)
 
     private PeerHealth? _health;
     private LinkEstimate _estimate;
+    private LinkSpeed _speed;
     private TimeSpan _renewedAt;
 
     public ulong Id => id;
@@ -26,6 +29,9 @@ internal sealed class PeerRecord(ulong id)
 
     /// <summary>The speed of the peer, which determines its timeouts.</summary>
     public ref LinkEstimate Estimate => ref _estimate;
+
+    /// <summary>The speed of the link, which determines the codec and the size of fragments.</summary>
+    public ref LinkSpeed Speed => ref _speed;
 
     /// <summary>The time at which the peer's last response began to arrive.</summary>
     public TimeSpan AnsweredAt { get; set; }

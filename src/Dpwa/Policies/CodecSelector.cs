@@ -1,44 +1,23 @@
 namespace Dpwa.Policies;
 
 /// <summary>
-/// Decides whether raw values or quantized differences cross. Differences pay if the network holds exchanges back: two raw exchanges take
-/// more than 5 % of a step, and a quantized one takes less than half as long. On a fast network, encoding takes longer than sending.
+/// Decides for each peer whether raw values or quantized differences cross. Differences pay if the link holds exchanges back: two raw
+/// models take more than 5 % of a step, and quantized ones less than half as long. On a fast link, encoding takes longer than sending.
 /// </summary>
-/// <param name="configured">The codec of the options, or <see cref="PayloadCodec.Float32"/> if the model cannot be quantized.</param>
-/// <param name="modelBytes">The size of the model.</param>
+/// <param name="configured">The codec of the options.</param>
+/// <param name="rawBytes">The size of the model.</param>
+/// <param name="quantizedBytes">The size of its encoded difference.</param>
 /// <param name="steps">The duration of the steps.</param>
-internal sealed class CodecSelector(PayloadCodec configured, long modelBytes, StepTimer steps)
+internal sealed class CodecSelector(PayloadCodec configured, long rawBytes, long quantizedBytes, StepTimer steps)
 {
-    /// <summary>One of so many exchanges uses the other codec, because the network may have changed.</summary>
-    private const int ProbeEvery = 20;
+    /// <summary>One of so many exchanges uses the other codec, because the link may have changed.</summary>
+    private const int ProbeEvery = 32;
 
-    /// <summary>A core encodes and decodes at least so many bytes of a model in a second; usually three times as many.</summary>
-    private const double MinCodingSpeed = 200e6;
+    /// <summary>In bytes of a model per second: what a core encodes and decodes at best, and a rate that any core exceeds.</summary>
+    private const double MaxCodingSpeed = 600e6, MinCodingSpeed = 150e6;
 
-    /// <summary>An exchange that is shorter costs little, even if the other codec would take much less.</summary>
-    private static readonly TimeSpan Long = TimeSpan.FromMilliseconds(500);
-
-    /// <summary>
-    /// The peers that are too far away for 4 bits. Only a raw exchange brings them back, or shows that they are outliers.
-    /// </summary>
-    private readonly HashSet<ulong> _distant = [];
-    private TimeSpan _raw, _quantized;
-    private int _exchanges;
-    private bool _hasRetriedRaw;
-
-    /// <summary>Whether this worker asks for quantized differences, apart from probes.</summary>
-    public bool PrefersQuantized => configured == PayloadCodec.Auto
-        ? IsNetworkSlow && _quantized > TimeSpan.Zero && 2 * _quantized < _raw
-        : configured == PayloadCodec.Difference;
-
-    private bool IsNetworkSlow => steps.Step > TimeSpan.Zero && 2 * _raw > steps.Budget;
-
-    /// <summary>
-    /// Whether a raw probe would cost much. The first exchange alone does not show that, because it also waits for fresh memory
-    /// and for the compiler. It counts only if quantized ones, too, take longer than their coding explains.
-    /// </summary>
-    private bool IsNetworkVerySlow =>
-        _raw > Long && _raw > 5 * _quantized && (_hasRetriedRaw || _quantized.TotalSeconds > modelBytes / MinCodingSpeed);
+    /// <summary>A raw model that crosses in less time is not worth encoding, however short the steps are.</summary>
+    private static readonly TimeSpan MinTime = TimeSpan.FromMilliseconds(2);
 
     /// <summary>Returns true if an exchange is quantized: one side wants it, and nothing forbids it.</summary>
     /// <param name="one">The wish of one side.</param>
@@ -52,31 +31,30 @@ internal sealed class CodecSelector(PayloadCodec configured, long modelBytes, St
         && action == ExchangeAction.Average
         && !isInMemory;
 
-    /// <summary>Returns this worker's wish for the next exchange with a peer. <see cref="PayloadCodec.Auto"/> accepts either.</summary>
-    public PayloadCodec WishFor(ulong peer)
+    /// <summary>Returns true if this worker asks for quantized differences on a link, apart from probes; otherwise, false.</summary>
+    public bool PrefersQuantized(in LinkSpeed link) => configured == PayloadCodec.Auto
+        ? IsSlow(link) && (link.Quantized > 0 && link.Raw > 0
+            ? 2 * quantizedBytes / link.Quantized < rawBytes / link.Raw
+            : link.Raw < MinCodingSpeed)
+        : configured == PayloadCodec.Difference;
+
+    /// <summary>Returns this worker's wish for the next exchange on a link. <see cref="PayloadCodec.Auto"/> accepts either.</summary>
+    public PayloadCodec WishFor(in LinkSpeed link)
     {
-        if (_distant.Contains(peer))
+        // Only a raw exchange brings a distant peer back, or shows that it is an outlier.
+        if (link.IsDistant)
             return PayloadCodec.Float32;
-        if (configured != PayloadCodec.Auto || !IsNetworkSlow)
+        if (configured != PayloadCodec.Auto || !IsSlow(link))
             return configured;
-        bool isProbeDue = _exchanges % ProbeEvery == 3;
-        if (2 * _quantized >= _raw)
-            return isProbeDue && _raw > Long ? PayloadCodec.Difference : PayloadCodec.Auto;
-        bool probesRaw = IsNetworkVerySlow ? _exchanges % (10 * ProbeEvery) == 0 : isProbeDue;
-        return probesRaw ? PayloadCodec.Float32 : PayloadCodec.Difference;
+
+        // The first probe comes early, because the first exchange also waits for fresh memory and for the compiler.
+        bool isProbeDue = link.Transfers % ProbeEvery == 2;
+        return PrefersQuantized(link) ? isProbeDue ? PayloadCodec.Float32 : PayloadCodec.Difference
+            : isProbeDue && link.Raw < MaxCodingSpeed / 2 ? PayloadCodec.Difference
+            : PayloadCodec.Auto;
     }
 
-    /// <summary>Notes how long an exchange over the network has taken, or after how long it has timed out.</summary>
-    public void Measured(TimeSpan duration, bool isQuantized)
-    {
-        _exchanges++;
-        _hasRetriedRaw |= !isQuantized && _quantized > TimeSpan.Zero;
-
-        // The estimate is the duration without other delays, so it falls at once and rises slowly.
-        ref TimeSpan estimate = ref isQuantized ? ref _quantized : ref _raw;
-        estimate = estimate == TimeSpan.Zero || duration < 1.25 * estimate ? duration : 1.25 * estimate;
-    }
-
-    /// <summary>Notes whether a peer was too far away for a quantized exchange.</summary>
-    public void SetDistant(ulong peer, bool isDistant) => _ = isDistant ? _distant.Add(peer) : _distant.Remove(peer);
+    private bool IsSlow(in LinkSpeed link) =>
+        link.IsKnown && steps.Step > TimeSpan.Zero
+        && rawBytes / link.RateOf(isQuantized: false) > Math.Max(MinTime.TotalSeconds, steps.Budget.TotalSeconds / 2);
 }

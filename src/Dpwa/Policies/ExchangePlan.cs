@@ -23,7 +23,7 @@ internal enum ExchangeAction
 
 /// <summary>All decisions about an exchange, which are made before the first parameter crosses.</summary>
 /// <param name="Action">The effect on this worker's model.</param>
-/// <param name="Range">The part of the layout that crosses. It includes the optimizer's state or not.</param>
+/// <param name="Range">The part of the layout that crosses: a fragment, the model, or the model with the optimizer's state.</param>
 /// <param name="IsQuantized">true if only the quantized difference crosses; false for raw values.</param>
 internal readonly record struct ExchangePlan(ExchangeAction Action, ModelRange Range, bool IsQuantized = false)
 {
@@ -34,4 +34,7 @@ internal readonly record struct ExchangePlan(ExchangeAction Action, ModelRange R
         ExchangeAction.Donate => 0,
         _ => 0.5,
     };
+
+    /// <summary>Why the range is only a fragment of the model.</summary>
+    public FragmentLimit Limit { get; init; }
 }

@@ -1,3 +1,5 @@
+using Dpwa.Codecs;
+using Dpwa.Model;
 using Dpwa.Protocol;
 
 namespace Dpwa.Policies;
@@ -6,12 +8,15 @@ namespace Dpwa.Policies;
 /// Combines the wishes of two workers into the plan of their exchange. The worker that accepts an offer decides, and its answer tells the
 /// other one.
 /// </summary>
-internal sealed class ExchangePlanner(ParameterLayout layout)
+internal sealed class ExchangePlanner(ParameterLayout layout, FragmentSizer fragments)
 {
     /// <summary>
     /// Adam divides one moment by the root of the other. If each were rounded on its own, a step could become thousands of times too large.
     /// </summary>
     private readonly bool _canQuantizeOptimizerState = layout.Tensors.All(t => !t.IsOptimizerState || t.Role == TensorRole.Momentum);
+
+    private readonly QuantizedLayout _quantized = QuantizedLayout.Of(layout);
+    private readonly ModelRange _model = layout.Range(withOptimizerState: false), _all = layout.Range(withOptimizerState: true);
 
     /// <summary>Returns the answer to an offer: this worker's own wishes, replaced with the decisions.</summary>
     /// <param name="offer">The peer's offer.</param>
@@ -21,15 +26,20 @@ internal sealed class ExchangePlanner(ParameterLayout layout)
     public MessageHeader Accept(in MessageHeader offer, in MessageHeader wishes, ExchangeAction action, bool isInMemory)
     {
         bool isQuantized = CodecSelector.AgreeToQuantize(offer.Codec, wishes.Codec, action, isInMemory);
+        var common = CopyWindow.Common(offer.Window, wishes.Window);
+        ModelRange window = action == ExchangeAction.Average ? common.In(layout) : _model;
+        ModelRange range = fragments.Oldest(window, MaxBlocks(offer, isQuantized, isInMemory));
 
         // With IID data, averaged optimizer state gains nothing, for up to three times the traffic.
-        bool helps = action != ExchangeAction.Average || offer.IsNonIid || wishes.IsNonIid;
-        bool isAllowed = offer.WithOptimizerState && wishes.WithOptimizerState && (!isQuantized || _canQuantizeOptimizerState);
+        bool helps = action == ExchangeAction.Average && (offer.IsNonIid || wishes.IsNonIid) && range == _model;
         return wishes with
         {
             Type = MessageType.Accepted,
             Codec = isQuantized ? PayloadCodec.Difference : PayloadCodec.Float32,
-            WithOptimizerState = helps && isAllowed,
+            WithOptimizerState = helps && wishes.WithOptimizerState && AllowsOptimizerState(offer, isQuantized, isInMemory),
+            Fragment = range == _model ? default : new(range),
+            Window = common,
+            Budget = 0,
         };
     }
 
@@ -37,11 +47,36 @@ internal sealed class ExchangePlanner(ParameterLayout layout)
     public bool Respects(in MessageHeader offer, in MessageHeader answer, ExchangeAction action, bool isInMemory)
     {
         bool isQuantized = answer.Codec == PayloadCodec.Difference;
+        bool isWholeAverage = action == ExchangeAction.Average && answer.Fragment == default;
         return (!isQuantized || CodecSelector.AgreeToQuantize(offer.Codec, answer.Codec, action, isInMemory))
-            && (!answer.WithOptimizerState || (offer.WithOptimizerState && (!isQuantized || _canQuantizeOptimizerState)));
+            && answer.Fragment.In(layout, _model)?.Blocks <= MaxBlocks(offer, isQuantized, isInMemory)
+            && (!answer.WithOptimizerState || (isWholeAverage && AllowsOptimizerState(offer, isQuantized, isInMemory)));
     }
 
-    /// <summary>Returns the plan that an answer states.</summary>
-    public ExchangePlan PlanOf(in MessageHeader answer, ExchangeAction action) =>
-        new(action, layout.Range(answer.WithOptimizerState), answer.Codec == PayloadCodec.Difference);
+    /// <summary>Returns the plan that an answer states, and notes that its range is being averaged.</summary>
+    public ExchangePlan Begin(in MessageHeader answer, ExchangeAction action)
+    {
+        ModelRange range = answer.WithOptimizerState ? _all : answer.Fragment.In(layout, _model)!.Value;
+        fragments.Covered(range);
+        return new(action, range, answer.Codec == PayloadCodec.Difference)
+        {
+            Limit = range.Blocks >= _model.Blocks ? FragmentLimit.None
+                : range == answer.Window.In(layout) ? FragmentLimit.Copying
+                : FragmentLimit.Link,
+        };
+    }
+
+    /// <summary>Returns the number of bytes that cross in each direction.</summary>
+    public long BytesOf(ModelRange range, bool isQuantized) => isQuantized ? _quantized.BytesOf(range) : range.Length;
+
+    private bool AllowsOptimizerState(in MessageHeader offer, bool isQuantized, bool isInMemory) =>
+        offer.WithOptimizerState && (!isQuantized || _canQuantizeOptimizerState) && Fits(_all, offer, isQuantized, isInMemory);
+
+    /// <summary>A whole model may take a whole step, so that small models on fast links are not divided by chance.</summary>
+    private bool Fits(ModelRange range, in MessageHeader offer, bool isQuantized, bool isInMemory) =>
+        isInMemory || offer.Budget == 0 || BytesOf(range, isQuantized) <= 2L * offer.Budget;
+
+    private int MaxBlocks(in MessageHeader offer, bool isQuantized, bool isInMemory) => Fits(_model, offer, isQuantized, isInMemory)
+        ? _model.Blocks
+        : (int)Math.Max(1, (long)offer.Budget * _model.Blocks / BytesOf(_model, isQuantized));
 }

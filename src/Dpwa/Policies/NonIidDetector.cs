@@ -25,9 +25,12 @@ internal sealed class NonIidDetector(bool isOn)
     /// </summary>
     private const int CalmSteps = 200;
 
+    /// <summary>The number of samples that are counted together. With fragments, a correction has news for only some of them.</summary>
+    private const int GroupSize = 64;
+
     private float[] _mean = [];
-    private double _squared;
-    private int _count, _disturbed;
+    private (double Squared, int Count)[] _groups = [];
+    private int _disturbed, _suspected;
     private bool _isBiased, _isQuantized;
 
     /// <summary>Whether this worker's own corrections are biased. Peers are told.</summary>
@@ -41,23 +44,16 @@ internal sealed class NonIidDetector(bool isOn)
     /// <summary>Whether the data seem to be non-IID. If only this worker sees a bias, something is wrong with it.</summary>
     public bool IsNonIid => SeesBias && PeerSeesBias;
 
+    /// <summary>Whether this worker or a peer has recently seen a bias.</summary>
+    public bool IsSuspected => _suspected > 0;
+
     /// <summary>Notes a step, with a sample of the correction that gossip had applied before it.</summary>
     public void Stepped(ReadOnlySpan<float> correction)
     {
         _disturbed = Math.Max(0, _disturbed - 1);
-        double squared = TensorPrimitives.SumOfSquares(correction);
-        if (!isOn || squared == 0 || !double.IsFinite(squared))
-            return;
-        if (_mean.Length == 0)
-            _mean = new float[correction.Length];
-        _count = Math.Min(_count + 1, Window);
-        TensorPrimitives.Lerp(_mean, correction, 1f / _count, _mean);
-        _squared += (squared - _squared) / _count;
-
-        // The remedies make the bias smaller, which must not turn them off again.
-        double threshold = _isQuantized ? QuantizedThreshold : Threshold;
-        threshold = _isBiased ? threshold / 2 : Math.Max(threshold, Chance / _count);
-        _isBiased = _count >= MinCount && TensorPrimitives.SumOfSquares<float>(_mean) > threshold * _squared;
+        if (isOn && TensorPrimitives.SumOfSquares(correction) is > 0 and < float.PositiveInfinity)
+            _isBiased = IsBiasedAfter(correction);
+        _suspected = SeesBias || PeerSeesBias ? MinCount : Math.Max(0, _suspected - 1);
     }
 
     /// <summary>Notes an exchange.</summary>
@@ -65,4 +61,31 @@ internal sealed class NonIidDetector(bool isOn)
 
     /// <summary>Notes a sudden step or an outlier.</summary>
     public void Disturbed() => _disturbed = CalmSteps;
+
+    private bool IsBiasedAfter(ReadOnlySpan<float> correction)
+    {
+        if (_mean.Length == 0)
+            (_mean, _groups) = (new float[correction.Length], new (double, int)[(correction.Length - 1) / GroupSize + 1]);
+        (double bias, double total, double byChance) = (0, 0, 0);
+        for (int group = 0, at = 0; group < _groups.Length; group++, at += GroupSize)
+        {
+            Span<float> mean = _mean.AsSpan(at, Math.Min(GroupSize, _mean.Length - at));
+            (double squared, int count) = _groups[group];
+            if (TensorPrimitives.SumOfSquares(correction.Slice(at, mean.Length)) is var news and > 0)
+            {
+                count = Math.Min(count + 1, Window);
+                TensorPrimitives.Lerp(mean, correction.Slice(at, mean.Length), 1f / count, mean);
+                _groups[group] = (squared += (news - squared) / count, count);
+            }
+
+            if (count < MinCount)
+                continue;
+            bias += TensorPrimitives.SumOfSquares<float>(mean);
+            (total, byChance) = (total + squared, byChance + squared * Chance / count);
+        }
+
+        // The remedies make the bias smaller, which must not turn them off again.
+        double threshold = (_isQuantized ? QuantizedThreshold : Threshold) * total;
+        return bias > (_isBiased ? threshold / 2 : Math.Max(threshold, byChance));
+    }
 }

@@ -24,6 +24,9 @@ internal readonly record struct Encounter(ulong Peer, double StepsApart = 0, dou
     /// <summary>Whether the peer says that it has jumped.</summary>
     public bool PeerHasJumped { get; init; }
 
+    /// <summary>Whether the distance lacks differences that were too large to be quantized.</summary>
+    public bool MayBeFurther { get; init; }
+
     /// <summary>Whether the model is a mean of several workers in the final merge that has already considered this worker's.</summary>
     public bool IsAgreed { get; init; }
 
@@ -92,9 +95,10 @@ internal sealed class OutlierFilter
     public bool CanJudge => _isOn && _count >= MinHistory;
 
     /// <summary>Accepts a model at a usual distance, which needs no second pass over it. Returns false if it must be judged.</summary>
-    public bool TryAccept(double squared, ulong peer)
+    public bool TryAccept(double squared, ulong peer, bool hasJumped = false)
     {
-        if (_sinceMeasured % _history.Length == 0 || IsBeyond(squared, ManyTimesUsual))
+        // After a jump, the norm that was normal may be no longer.
+        if (hasJumped || _sinceMeasured % _history.Length == 0 || IsBeyond(squared, ManyTimesUsual))
             return false;
         AcceptUsual(squared, peer);
         return true;
@@ -108,7 +112,7 @@ internal sealed class OutlierFilter
         if (!IsUnusual(distance, encounter))
         {
             // After a jump, a distance may only seem usual: a difference that is too large to be quantized counts as 0.
-            if (!encounter.HasJumped || _normalSize == 0)
+            if (!(encounter.HasJumped && encounter.MayBeFurther) || _normalSize == 0)
                 _normalSize = distance.OwnSize;
             AcceptUsual(distance.Squared, encounter.Peer);
             return Verdict.Accept;
@@ -141,6 +145,10 @@ internal sealed class OutlierFilter
         _history.AsSpan().Fill(distance.Squared);
         return Verdict.Tolerate;
     }
+
+    /// <summary>Counts another rejection of a peer. Returns false if it has had enough of them.</summary>
+    public bool TryRejectAgain(ulong peer) =>
+        _rejections.TryGetValue(peer, out int rejections) && rejections < MaxRejections && ++_rejections[peer] > 0;
 
     /// <summary>
     /// Judges a model that is about to be taken over. It is far away by nature, and its norm may have grown with its steps.
@@ -176,8 +184,10 @@ internal sealed class OutlierFilter
     /// Returns true if a peer's second moments are many times as large as this worker's. Adam hides a gradient that is much too large in
     /// them, and would take tiny steps for thousands more. The peer still averages with this worker's, so they shrink.
     /// </summary>
-    public bool RejectsOptimizerState(in ModelDistance moments) =>
-        _isOn && !(moments.PeerSize <= ManyTimesNorm * ManyTimesNorm * moments.OwnSize);
+    public bool RejectsOptimizerState(in ModelDistance moments) => RejectsNorm(moments.PeerSize, moments.OwnSize);
+
+    /// <summary>Returns true if a peer's squared norm is that of many times an expected norm; otherwise, false.</summary>
+    public bool RejectsNorm(double size, double expected) => _isOn && !(size <= ManyTimesNorm * ManyTimesNorm * expected);
 
     /// <summary>Returns how many times larger than usual a distance is.</summary>
     public double TimesUsual(double squared) => Math.Sqrt(squared / Math.Max(Median(), _rounding * _normalSize));
@@ -244,6 +254,6 @@ internal sealed class OutlierFilter
         Span<double> sorted = stackalloc double[History.Length];
         History.CopyTo(sorted);
         sorted.Sort();
-        return sorted[sorted.Length / 2];
+        return sorted.IsEmpty ? 0 : sorted[sorted.Length / 2];
     }
 }

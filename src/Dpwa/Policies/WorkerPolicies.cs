@@ -1,15 +1,17 @@
 using System.Numerics.Tensors;
 using Dpwa.Codecs;
+using Dpwa.Model;
 
 namespace Dpwa.Policies;
 
 /// <summary>
 /// The policies of one worker. A policy takes facts and returns a decision: it has no lock, does no I/O and changes no model. The caller
-/// holds the worker's gate; for <see cref="Outliers"/>, the replica's writer lock instead.
+/// holds the worker's gate; for the two filters, the replica's writer lock instead.
 /// </summary>
 internal sealed class WorkerPolicies
 {
     private readonly StepTimer _steps = new();
+    private readonly bool _mayShareOptimizerState;
 
     public WorkerPolicies(DpwaOptions options, ParameterLayout layout)
     {
@@ -20,10 +22,17 @@ internal sealed class WorkerPolicies
         Isolation = new(isSwap && options.Policies.LoadIsolation);
         Wait = new(options, _steps);
         Batches = new(options.Policies.SmallerBatches);
-        Codec = new(QuantizedCodec.Supports(layout) ? options.Codec : PayloadCodec.Float32, layout.Range(false).Length, _steps);
+        ModelRange model = layout.Range(withOptimizerState: false);
+        FragmentFilter = new(Outliers, model.Blocks);
+        Codec = new(options.Codec, model.Length, QuantizedLayout.Of(layout).BytesOf(model), _steps);
+        Fragments = new(options, layout, _steps);
+        Copies = new(isSwap && options.Policies.Fragments, layout, _steps);
+        _mayShareOptimizerState = isSwap && layout.HasOptimizerState && options.Policies.AverageOptimizerState;
     }
 
     public OutlierFilter Outliers { get; }
+
+    public FragmentFilter FragmentFilter { get; }
 
     public NonIidDetector NonIid { get; }
 
@@ -38,6 +47,19 @@ internal sealed class WorkerPolicies
     public BatchSizer Batches { get; }
 
     public CodecSelector Codec { get; }
+
+    public FragmentSizer Fragments { get; }
+
+    public CopySizer Copies { get; }
+
+    public AveragingRate Rate { get; } = new();
+
+    /// <summary>Whether this worker asks for quantized differences on the link that it has used last.</summary>
+    public bool Quantizes => Codec.PrefersQuantized(Fragments.Expected(default));
+
+    /// <summary>Whether the trainer publishes the optimizer's state. It helps only with non-IID data, and is never divided.</summary>
+    public bool SharesOptimizerState =>
+        _mayShareOptimizerState && NonIid.IsSuspected && Rate.Limit == FragmentLimit.None && Copies.HasTimeForOptimizerState;
 
     /// <summary>Notes the start of a step.</summary>
     public void StepBegan(TimeSpan now) => Batches.Stepped(_steps.Stepped(now));

@@ -7,18 +7,18 @@ using static System.Buffers.Binary.BinaryPrimitives;
 namespace Dpwa.Protocol;
 
 /// <summary>
-/// The header of a message: 144 bytes. Between the version and the checksum are the fields of this struct, in this order, as
+/// The header of a message: 160 bytes. Between the version and the checksum are the fields of this struct, in this order, as
 /// <c>docs/protocol.md</c> specifies. Like tensors, they are sent as they are in memory: little-endian.
 /// </summary>
 [StructLayout(LayoutKind.Sequential, Pack = 1)]
 internal readonly record struct MessageHeader
 {
-    public const int Size = 144;
+    public const int Size = 160;
 
     /// <summary>The size of the checksum after a body in bytes. An empty body has none.</summary>
     public const int TrailerSize = 8;
 
-    public const byte CurrentVersion = 3;
+    public const byte CurrentVersion = 4;
 
     private const int FieldsOffset = 5, ChecksumOffset = Size - 8;
     private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, OptimizerStateBit = 8, IsolatedBit = 16, JumpedBit = 32;
@@ -60,7 +60,7 @@ internal readonly record struct MessageHeader
     /// <summary>Whether the sender has rejected the receiver's last model as an outlier.</summary>
     public bool Rejects { get => (_bits & RejectsBit) != 0; init => _bits = BitsWith(RejectsBit, value); }
 
-    /// <summary>In an offer, whether the optimizer's state may cross too. In its answer and in a fetch, whether it does.</summary>
+    /// <summary>In an offer or a fetch, whether the optimizer's state may cross too. In the answer, whether it does.</summary>
     public bool WithOptimizerState { get => (_bits & OptimizerStateBit) != 0; init => _bits = BitsWith(OptimizerStateBit, value); }
 
     /// <summary>Whether the sender has just loaded weights, and averages only with peers that have loaded as often.</summary>
@@ -124,6 +124,15 @@ internal readonly record struct MessageHeader
 
     /// <summary>The sender's <see cref="ModelVersion.Loads"/>, in the lowest byte.</summary>
     public uint Loads { get; init; }
+
+    /// <summary>The blocks that cross, in a fetch and in the answer to an offer.</summary>
+    public Fragment Fragment { get; init; }
+
+    /// <summary>In an offer, the bytes that may cross in each direction; 0 for no limit.</summary>
+    public uint Budget { get; init; }
+
+    /// <summary>In an offer, the blocks that the sender has just published. In its answer, those that the fragment is from.</summary>
+    public CopyWindow Window { get; init; }
 
     /// <summary>The version of the model that the message brings or belongs to.</summary>
     internal ModelVersion Version

@@ -32,5 +32,4 @@ internal readonly record struct CommitResult(CommitOutcome Outcome, double Times
 /// <summary>The result of <see cref="Replica.Sync"/>.</summary>
 /// <param name="IsPublished">Whether the live model has become the shared state.</param>
 /// <param name="IsFinite">false if the live model had a NaN or an infinity.</param>
-/// <param name="HasChangedModel">Whether the live model was written.</param>
-internal readonly record struct SyncResult(bool IsPublished, bool IsFinite, bool HasChangedModel);
+internal readonly record struct SyncResult(bool IsPublished, bool IsFinite);

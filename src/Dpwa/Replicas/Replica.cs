@@ -12,7 +12,7 @@ namespace Dpwa.Replicas;
 /// <param name="store">The memory of the snapshots.</param>
 /// <param name="clock">The worker's clock.</param>
 /// <param name="policies">The worker's policies.</param>
-/// <param name="gate">The worker's gate, which protects these two and <see cref="Newest"/>.</param>
+/// <param name="gate">The worker's gate, which protects these two, <see cref="Newest"/> and <see cref="Window"/>.</param>
 /// <param name="now">Returns the worker's time.</param>
 internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPolicies policies, Lock gate, Func<TimeSpan> now) : IDisposable
 {
@@ -20,29 +20,50 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     private readonly StepSampler _sampler = new(store.Layout);
     private ulong _lastSequence;
 
-    /// <summary>The state that the live model last had in common with the replica.</summary>
-    private Snapshot? _synced;
+    /// <summary>Each block as the live model last had it in common with the replica.</summary>
+    private readonly Snapshot _synced = store.CreatePrivate();
 
     /// <summary>The number of the last snapshot that does not continue the one before: after a takeover or a load.</summary>
     private ulong _replacedAt;
 
     // Notes for the next sync.
-    private bool _replacesModel, _mayBeLoaded, _hasOptimizerUpdates;
+    private bool _replacesModel, _mayBeLoaded, _hasOptimizerUpdates, _isMerging;
+    private volatile bool _hasRemoteUpdates;
 
     /// <summary>Held while the next state is written. Take it before the gate.</summary>
     public Lock Writer { get; } = new();
 
-    /// <summary>The state that peers get. The first one is a copy of the live model; until then, null.</summary>
+    /// <summary>The state that peers get. The first one is a copy of the live model; until then and after the end, null.</summary>
     public Snapshot? Newest { get; private set; }
 
-    /// <summary>Whether exchanges have changed the state since the last <see cref="Sync"/>.</summary>
-    public bool HasRemoteUpdates => Newest is not null && Newest != _synced;
+    /// <summary>The blocks that the trainer has published last. The others may lack some of its steps.</summary>
+    public CopyWindow Window { get; private set; }
+
+    /// <summary>Whether exchanges have changed blocks since their last <see cref="Sync"/>.</summary>
+    public bool HasRemoteUpdates => _hasRemoteUpdates;
+
+    /// <summary>The size of the memory of all snapshots.</summary>
+    public long Bytes => store.Bytes;
 
     /// <summary>Called before a commit takes effect, for tests, with the peer's message, the own state and the next one, if any.</summary>
     public Action<ExchangePlan, MessageHeader, Snapshot, Snapshot?>? Committing { get; set; }
 
     /// <summary>Called with each snapshot that peers get, for tests.</summary>
     public Action<Snapshot>? Published { get; set; }
+
+    private ParameterLayout Layout => store.Layout;
+
+    private ModelRange Model => Layout.Range(withOptimizerState: false);
+
+    /// <summary>Whether the next sync must cover the whole model.</summary>
+    private bool NeedsWholeModel => Newest is null || _mayBeLoaded || _replacesModel;
+
+    /// <summary>Returns memory for a range of a peer's parameters; null if readers hold all.</summary>
+    public IncomingPayload? TryRent(ModelRange range)
+    {
+        lock (Writer)
+            return store.TryWrite(range)?.Lease().Incoming.Expect(range);
+    }
 
     /// <summary>
     /// Returns a payload that averages a peer's snapshot with <paramref name="own"/> while it arrives; null if readers hold every snapshot.
@@ -52,7 +73,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (Writer)
         {
-            if (store.TryWrite(kept: _synced) is not { } next)
+            if (store.TryWrite(plan.Range) is not { } next)
                 return null;
             return plan.Action == ExchangeAction.Average
                 ? AverageIn(next).Begin(own, basis: isInMemory ? Newest! : own, plan.Range, factor: null)
@@ -73,7 +94,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (Writer)
         {
-            if (own.Sequence < _replacedAt)
+            if (Newest is null || own.Sequence < _replacedAt)
                 return new(CommitOutcome.Stale);
             if (plan.Action == ExchangeAction.Adopt && JoinsIfOvertaken(theirs))
                 return new(CommitOutcome.Stale);
@@ -90,32 +111,79 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
                 return result;
             if (plan.Action == ExchangeAction.Merge && result.Outcome == CommitOutcome.AppliedToOutlier)
                 average.Overwrite(payload);
-            if (plan.Action == ExchangeAction.Average && policies.Outliers.RejectsOptimizerState(average.MeasureSecondMoments()))
+            if (plan.Action == ExchangeAction.Average && plan.Range.End > Model.End
+                && policies.Outliers.RejectsOptimizerState(average.MeasureSecondMoments()))
                 average.DropOptimizerState();
-            return average.TryComplete(Newest!)
+            return average.TryComplete(Newest)
                 ? Apply(plan with { Range = average.Range }, theirs, own, average.Result, result)
                 : new(CommitOutcome.Unwritable);
         }
     }
 
-    /// <summary>
-    /// Gives the live model what exchanges have changed, <c>x ← x + (newest − synced)</c>, and publishes the result. If readers hold every
-    /// snapshot, the progress stays in the model until the next call.
-    /// </summary>
-    /// <param name="model">The live model.</param>
-    /// <param name="loss">The loss that is sent with it.</param>
-    /// <param name="recovers">Whether the shared state replaces a model that is not finite.</param>
-    public SyncResult Sync(IParameterSet model, double loss, bool recovers)
+    /// <summary>Returns a plan for the trainer that always reads what the replica needs.</summary>
+    public CopyPlan CreatePlan()
+    {
+        var plan = new CopyPlan(Layout);
+        _sampler.AddTo(plan);
+        return plan;
+    }
+
+    /// <summary>Plans a sync: the window that is due, and the blocks that exchanges have changed.</summary>
+    public void Plan(CopyPlan plan, CopyWindow due, bool withOptimizerState)
     {
         lock (Writer)
         {
-            double moved = _mayBeLoaded ? ModelDistance.Between(model, _synced!).Squared : 0;
+            plan.Begin(NeedsWholeModel ? Model : due.In(Layout), due);
+            if (withOptimizerState || _hasOptimizerUpdates)
+                plan.Add(Layout.Range(withOptimizerState: true));
+
+            // A clock that peers have pulled ahead skips ticks, and those peers may still be at the one before.
+            if (due.Tick != Window.Tick && due.Previous.Tick != Window.Tick)
+                plan.Add(due.Previous.In(Layout));
+            for (int block = 0; block < Model.EndBlock && _hasRemoteUpdates; block++)
+            {
+                if (!Newest!.Shares(_synced, block))
+                    plan.Add(block);
+            }
+        }
+    }
+
+    /// <summary>
+    /// Gives the planned blocks of the live model what exchanges have changed, <c>x ← x + (newest − synced)</c>, and publishes the result.
+    /// If readers hold every snapshot, the progress stays in the model until the next call.
+    /// </summary>
+    /// <param name="model">The live model.</param>
+    /// <param name="plan">The blocks that are in host memory. It notes those that change.</param>
+    /// <param name="loss">The loss that is sent with it.</param>
+    /// <returns>The result; null if a takeover has made the plan too small.</returns>
+    public SyncResult? Sync(IParameterSet model, CopyPlan plan, double loss)
+    {
+        lock (Writer)
+        {
+            if (NeedsWholeModel && !plan.IsWhole)
+                return null;
+            double moved = _mayBeLoaded ? ModelDistance.Between(model, _synced).Squared : 0;
             _mayBeLoaded = moved != 0 && !policies.Outliers.IsSmallChange(moved);
-            SyncResult result =
-                Newest is null || _mayBeLoaded ? PublishCopy(model, loss)
-                : _replacesModel ? ReplaceModel(model, isFinite: true)
-                : AddRemoteUpdates(model, loss);
-            return result.IsFinite || Newest is null || !recovers ? result : ReplaceModel(model, isFinite: false);
+            if (Newest is null || _mayBeLoaded)
+                return PublishCopy(model, loss);
+            if (!_replacesModel)
+                return AddRemoteUpdates(model, plan, loss);
+            ReplaceModel(model, plan, withOptimizerState: _hasOptimizerUpdates && plan.HasOptimizerState);
+            return new(IsPublished: false, IsFinite: true);
+        }
+    }
+
+    /// <summary>
+    /// Replaces a live model that is not finite with the shared state. If that has no optimizer state, the optimizer starts again from
+    /// zeros, unless its own is finite.
+    /// </summary>
+    public void Recover(IParameterSet model, CopyPlan plan)
+    {
+        lock (Writer)
+        {
+            if (!Newest!.HasOptimizerState && ModelUpdate.ResetOptimizerIfNotFinite(model))
+                plan.MarkChanged(Layout.Range(withOptimizerState: true));
+            ReplaceModel(model, plan, withOptimizerState: true);
         }
     }
 
@@ -124,10 +192,10 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (Writer)
         {
-            if (store.TryWrite(kept: _synced) is not { } next)
-                return new(IsPublished: false, IsFinite: true, HasChangedModel: false);
+            if (store.TryWrite(Model) is not { } next)
+                return new(IsPublished: false, IsFinite: true);
             if (!ModelUpdate.Publish(model, next))
-                return new(IsPublished: false, IsFinite: false, HasChangedModel: false);
+                return new(IsPublished: false, IsFinite: false);
             lock (gate)
             {
                 if (_mayBeLoaded)
@@ -140,8 +208,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
                 Publish(next, loss);
             }
 
-            MarkSynced();
-            return new(IsPublished: true, IsFinite: true, HasChangedModel: false);
+            _sampler.Restart(model);
+            MarkSynced(plan: null);
+            return new(IsPublished: true, IsFinite: true);
         }
     }
 
@@ -151,7 +220,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     public void WeightsLoaded()
     {
         lock (Writer)
-            _mayBeLoaded = _synced is not null;
+            _mayBeLoaded = Newest is not null && !_isMerging;
     }
 
     /// <summary>
@@ -163,7 +232,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (Writer)
         {
-            if (_synced is null || _replacesModel || _mayBeLoaded)
+            // If the trainer copies windows, the other blocks differ by its last steps, and only the samples tell.
+            if (NeedsWholeModel || (Window.Level > 0 && !_sampler.HasChanged(model)))
                 return false;
 
             // A larger change may be a jump, which a sync notes.
@@ -181,14 +251,21 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     public void BeginMerge()
     {
         lock (Writer)
-            (_replacesModel, _mayBeLoaded, _synced) = (true, false, null);
+        {
+            (_isMerging, _replacesModel, _mayBeLoaded, _hasRemoteUpdates) = (true, true, false, true);
+            _synced.Clear();
+        }
     }
 
     /// <summary>Frees the memory. An exchange that is still running changes nothing any more.</summary>
     public void Dispose()
     {
         lock (Writer)
+        {
+            lock (gate)
+                (Newest, _hasRemoteUpdates) = (null, false);
             store.Dispose();
+        }
     }
 
     /// <summary>
@@ -209,10 +286,10 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     private CommitResult Judge(in ExchangePlan plan, StreamingAverage average, in Encounter encounter)
     {
         OutlierFilter filter = policies.Outliers;
+        double squared = average.SquaredDistance;
         Verdict verdict = plan.Action switch
         {
-            ExchangeAction.Average when !filter.TryAccept(average.SquaredDistance, encounter.Peer) =>
-                filter.Judge(average.Measure(), encounter),
+            ExchangeAction.Average => policies.FragmentFilter.Judge(average, encounter, out squared),
             ExchangeAction.Adopt when filter.CanJudge => filter.JudgeTakeover(average.Measure(), encounter),
             ExchangeAction.Merge when filter.CanJudge && plan.Factor > 0 => filter.JudgeFinal(average.Measure(), encounter),
             _ => Verdict.Accept,
@@ -224,7 +301,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             Verdict.OwnIsOutlier => CommitOutcome.AppliedToOutlier,
             _ => CommitOutcome.Rejected,
         };
-        return new(outcome, verdict == Verdict.Accept ? 0 : filter.TimesUsual(average.SquaredDistance));
+        return new(outcome, verdict == Verdict.Accept ? 0 : filter.TimesUsual(squared));
     }
 
     private CommitResult Apply(in ExchangePlan plan, in MessageHeader theirs, Snapshot own, Snapshot? next, CommitResult result)
@@ -236,43 +313,76 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             if (next is null)
                 return result;
             Publish(next, Newest!.Loss);
+            _hasRemoteUpdates = true;
         }
 
-        _hasOptimizerUpdates |= plan.Range.End > store.Layout.Range(withOptimizerState: false).End;
+        _hasOptimizerUpdates |= plan.Range.End > Model.End;
         if (plan.Action == ExchangeAction.Adopt)
             (_replacesModel, _replacedAt) = (true, next.Sequence);
         return result;
     }
 
-    private SyncResult AddRemoteUpdates(IParameterSet model, double loss)
+    private SyncResult AddRemoteUpdates(IParameterSet model, CopyPlan plan, double loss)
     {
-        bool hasStepped = _sampler.Observe(model, Newest!, _synced!), hasUpdates = HasRemoteUpdates;
+        bool hasStepped = _sampler.Trained(model);
 
         // The optimizer's state is always a mean of valid states. A difference added to it could leave a second moment of almost 0.
         double optimizerFactor = !_hasOptimizerUpdates ? 0 : hasStepped ? 0.5 : 1;
-        Snapshot? next = store.TryWrite(kept: _synced);
-        bool isFinite = ModelUpdate.Sync(model, Newest!, _synced!, next, optimizerFactor, out bool hasRestored);
+        Snapshot? next = TryContinue(plan);
+        bool isFinite = ModelUpdate.Sync(model, plan, Newest!, _synced, next, optimizerFactor);
         lock (gate)
         {
             if (hasStepped && isFinite)
                 policies.Learned(_sampler.Step, _sampler.Correction);
+            Window = plan.Window;
             if (isFinite && next is not null)
                 Publish(next, loss);
         }
 
-        MarkSynced();
-        return new(isFinite && next is not null, isFinite, hasUpdates || hasRestored);
+        if (_hasRemoteUpdates)
+            _sampler.Corrected(model);
+        MarkSynced(plan);
+        return new(isFinite && next is not null, isFinite);
     }
 
-    /// <summary>Overwrites the live model. The optimizer keeps its own state, unless a peer's has come or it may not be finite.</summary>
-    private SyncResult ReplaceModel(IParameterSet model, bool isFinite)
+    /// <summary>Returns a snapshot with memory for the planned blocks, and with the newest other blocks of the model; or null.</summary>
+    private Snapshot? TryContinue(CopyPlan plan)
     {
-        ModelUpdate.Mix(model, store.Layout.Range(withOptimizerState: _hasOptimizerUpdates || !isFinite), Newest!, a: 1);
-        MarkSynced();
-        return new(IsPublished: false, isFinite, HasChangedModel: true);
+        Snapshot? next = store.TryWrite();
+        for (int block = 0; next is not null && block < Layout.Grid.Count; block++)
+        {
+            if (plan.Contains(block))
+                next = next.TryAllocate(block) ? next : null;
+            else if (Model.Contains(block))
+                next.Share(Newest!, block);
+        }
+
+        return next;
     }
 
-    private void MarkSynced() => (_synced, _replacesModel, _mayBeLoaded, _hasOptimizerUpdates) = (Newest, false, false, false);
+    /// <summary>Overwrites the live model, and its optimizer's state if that is wanted and shared.</summary>
+    private void ReplaceModel(IParameterSet model, CopyPlan plan, bool withOptimizerState)
+    {
+        ModelRange range = Layout.Range(withOptimizerState && Newest!.HasOptimizerState);
+        ModelUpdate.Mix(model, range, Newest!, a: 1);
+        plan.MarkChanged(range);
+        _sampler.Restart(model);
+        MarkSynced(plan: null);
+    }
+
+    /// <summary>Notes that the live model has the newest version of the planned blocks, or of all.</summary>
+    private void MarkSynced(CopyPlan? plan)
+    {
+        bool hasMore = false;
+        for (int block = 0; block < Layout.Grid.ModelCount; block++)
+        {
+            if (plan?.Contains(block) ?? true)
+                _synced.Share(Newest!, block);
+            hasMore |= !_synced.Shares(Newest!, block);
+        }
+
+        (_hasRemoteUpdates, _replacesModel, _mayBeLoaded, _hasOptimizerUpdates, _isMerging) = (hasMore, false, false, false, false);
+    }
 
     private void Publish(Snapshot next, double loss)
     {

@@ -67,6 +67,9 @@ internal sealed class ReplicaClock(ulong incarnation)
     public void Meet(in MessageHeader theirs) =>
         Version = Version with { Lineage = Joined(Later(Version.Lineage, theirs.Version.Lineage), theirs) };
 
+    /// <summary>Founds the lineage that a peer founds when it has copied this worker's model.</summary>
+    public void Found(in MessageHeader theirs) => Version = Version with { Lineage = Joined(Version.Lineage, theirs) };
+
     /// <summary>Joins the lineage of a peer without taking over its model.</summary>
     public void JoinLineage(in MessageHeader theirs) => Version = Version with { Lineage = Joined(theirs.Version.Lineage, theirs) };
 

@@ -74,6 +74,9 @@ internal sealed class Link : IDisposable
     public Failure Busy => new(
         FailureKind.Busy, _busy ??= $"{PeerName} is busy; this is normal: it is exchanging at this moment, or has finished its training");
 
+    /// <summary>The failure of a transfer for which this worker has no memory.</summary>
+    public Failure NoMemory => new(FailureKind.Busy, $"slow readers hold the memory for the model of {PeerName}");
+
     /// <summary>Whether this worker has opened the connection.</summary>
     public bool IsMine { get; }
 

@@ -69,10 +69,10 @@ internal sealed class MemorySharing(RpcEndpoint worker)
     private static async ValueTask OpenAsync(Link link, ISharedMemory memory)
     {
         using var mine = new BytesPayload(memory.Ticket);
-        using IncomingPayload theirs = ReceiveBuffers.Small(mine.Length);
+        using var theirs = IncomingPayload.Small(mine.Length);
         Failure failure = await link.Transfer.MoveAsync(mine, theirs).ConfigureAwait(false);
         string problem = failure.Text;
-        IPeerMemory? opened = problem is null ? memory.TryOpen(theirs.Segment(0).Span, out problem) : null;
+        IPeerMemory? opened = problem is null ? memory.TryOpen(theirs.AsSpan(), out problem) : null;
 
         // If both have asked, they negotiate twice. If the connection ends now, this is disposed with it.
         link.Memory?.Dispose();

@@ -55,7 +55,7 @@ internal sealed class PayloadTransfer
     /// <param name="incoming">The memory to receive into, or null. Its range applies to both directions.</param>
     /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
     public ValueTask<Failure> MoveAsync(IPayload? outgoing, IncomingPayload? incoming) =>
-        MoveAsync(outgoing, incoming, _raw.Begin(outgoing, incoming, incoming?.Range ?? new(0, 0, 0, outgoing!.Length)));
+        MoveAsync(outgoing, incoming, _raw.Begin(outgoing, incoming, incoming?.Range ?? ModelRange.OfBytes(0, outgoing!.Length)));
 
     /// <summary>Sends a range of a model.</summary>
     /// <exception cref="TransportException">The connection has ended during the transfer.</exception>

@@ -22,11 +22,12 @@ internal sealed class RpcClient(RpcEndpoint worker)
 {
     private const long MaxText = 4 * 1024;
 
-    private readonly ReceiveBuffers _buffers = new();
-
     /// <summary>Sends a request. The caller disposes the body.</summary>
+    /// <param name="peer">The peer.</param>
+    /// <param name="request">The request.</param>
+    /// <param name="into">For a further fragment of a model, the body of the first one. A failure leaves it to the caller.</param>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<Response> AskAsync(PeerRecord peer, MessageHeader request)
+    public async ValueTask<Response> AskAsync(PeerRecord peer, MessageHeader request, IncomingPayload? into = null)
     {
         using ResponseLease response = await worker.Connections.AskAsync(peer, request).ConfigureAwait(false);
         if (response.Failure.Text is not null)
@@ -40,9 +41,15 @@ internal sealed class RpcClient(RpcEndpoint worker)
         }
 
         bool isModel = header.Type == MessageType.Snapshot;
-        IncomingPayload body = isModel
-            ? _buffers.Rent(worker.Layout!, worker.Layout!.Range(request.WithOptimizerState))
-            : ReceiveBuffers.Small((long)header.BodyLength);
+        IncomingPayload? body = isModel
+            ? (into ?? worker.TryRent(worker.Layout!.Range(header.WithOptimizerState)))?.Expect(RangeOf(request, header)!.Value)
+            : IncomingPayload.Small((long)header.BodyLength);
+        if (body is null)
+        {
+            link.Abort();
+            return new(link.NoMemory);
+        }
+
         Failure failure;
         try
         {
@@ -57,20 +64,28 @@ internal sealed class RpcClient(RpcEndpoint worker)
 
         if (failure.Text is null)
             return new(default, header, body);
-        body.Dispose();
+        if (into is null)
+            body.Dispose();
         return new(failure);
     }
+
+    /// <summary>Returns the part of the model that the response to a fetch brings; null if it cannot be the requested one.</summary>
+    private ModelRange? RangeOf(in MessageHeader request, in MessageHeader response) =>
+        response.WithOptimizerState && !request.WithOptimizerState
+            ? null
+            : request.Fragment.In(worker.Layout!, worker.Layout!.Range(response.WithOptimizerState));
 
     /// <summary>Returns a failure if the body of a response must not be received.</summary>
     private Failure Check(in MessageHeader request, in MessageHeader response, Link link)
     {
         if (response.Type == MessageType.Snapshot && response.Fingerprint != worker.Layout!.Fingerprint)
             return new(FailureKind.OtherModel, $"{link.PeerName} sent the parameters of another model");
-        if (response.Type == MessageType.Snapshot && request.Wanted != 0 && request.Wanted != response.Sequence)
+        if (response.Type == MessageType.Snapshot
+            && ((request.Wanted != 0 && request.Wanted != response.Sequence) || RangeOf(request, response) is null))
             return new(FailureKind.Protocol, $"{link.PeerName} sent other parameters than requested");
         long maxLength = response.Type switch
         {
-            MessageType.Snapshot => worker.Layout!.Range(request.WithOptimizerState).Length,
+            MessageType.Snapshot => RangeOf(request, response)!.Value.Length,
             MessageType.Layout => 4L * worker.Layout!.EncodedLength + 64 * 1024,
             MessageType.Status => NodeStatus.MaxBytes(worker.Options.Nodes.Count),
             MessageType.MergeState => 2L * sizeof(ulong) * worker.Peers.MemberCount,

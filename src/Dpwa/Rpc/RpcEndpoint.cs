@@ -91,6 +91,9 @@ internal class RpcEndpoint
         Fingerprint = Layout?.Fingerprint ?? 0,
     };
 
+    /// <summary>Returns memory for a range of a peer's model; null if there is none.</summary>
+    public virtual IncomingPayload? TryRent(ModelRange range) => null;
+
     /// <summary>Notes that a model has been sent to a peer.</summary>
     public void Sent(PeerRecord? peer, long bytes)
     {

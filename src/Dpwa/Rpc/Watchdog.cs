@@ -26,6 +26,9 @@ internal sealed class Watchdog : IDisposable
     /// <summary>The limit that has expired.</summary>
     public TimeSpan Allowed => _worker.Now >= _deadline ? _worker.Deadline : _timeout;
 
+    /// <summary>Returns the time that some bytes take at the lowest rate that counts as progress.</summary>
+    public static TimeSpan SlowestTransfer(long bytes, DpwaOptions options) => options.Timeout * (bytes / MinBytes);
+
     /// <summary>Sets a deadline: a peer that sends 64 KiB now and then must not hold this worker for hours.</summary>
     public void BeginCall(bool isAsking)
     {
@@ -49,6 +52,9 @@ internal sealed class Watchdog : IDisposable
     }
 
     public void Restart() => Start(_timeout);
+
+    /// <summary>Gives the peer more time for its next bytes, because it may still be receiving what buffers have taken.</summary>
+    public void Extend(TimeSpan time) => Start(_timeout + time);
 
     public void Stop() => _timer.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
 

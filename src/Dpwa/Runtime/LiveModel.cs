@@ -2,11 +2,15 @@ using Dpwa.Algorithms;
 using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Monitoring;
+using Dpwa.Policies;
 using Dpwa.Replicas;
 
 namespace Dpwa.Runtime;
 
-/// <summary>The model that the training thread changes. Publishes it, applies what peers contribute, and warns if it is unwell.</summary>
+/// <summary>
+/// The model that the training thread changes. Publishes it, applies what peers contribute, and warns if it is unwell. Each method stages
+/// the parts that it needs.
+/// </summary>
 internal sealed class LiveModel(Worker worker, IParameterSet model)
 {
     /// <summary>The number of consecutive lost steps that triggers a warning.</summary>
@@ -28,12 +32,24 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
 
     private bool Recovers => worker.Options.Policies.NanRecovery;
 
-    /// <summary>Exchanges progress between the model and the shared state.</summary>
-    public SyncResult Sync()
+    private CopyPlan Plan => field ??= Replica.CreatePlan();
+
+    private ModelRange Whole => Layout.Range(withOptimizerState: false);
+
+    /// <summary>Exchanges progress between the model and the shared state: in all blocks, or in those that are due or have news.</summary>
+    public SyncResult Sync(bool isWhole = false)
     {
-        Hide();
-        SyncResult result = Replica.Sync(model, Loss, Recovers);
-        _infinities!.Restore(model);
+        SyncResult? synced = null;
+        while (synced is null)
+            synced = TrySync(isWhole);
+        SyncResult result = synced.Value;
+        if (!result.IsFinite && Recovers && Replica.Newest is not null)
+        {
+            Open(Plan.Begin(Layout.Range(withOptimizerState: true)));
+            Replica.Recover(model, Plan);
+            Close();
+        }
+
         if (!result.IsFinite)
         {
             WarnOfLostStep(isReplaced: Recovers && Replica.Newest is not null);
@@ -49,9 +65,9 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
     /// <summary>Publishes a copy of the model, for the original's pull.</summary>
     public SyncResult PublishCopy(double loss)
     {
-        Hide();
+        Open(Plan.Begin(Whole));
         SyncResult result = Replica.PublishCopy(model, loss);
-        _infinities!.Restore(model);
+        Close();
         if (result.IsPublished)
         {
             WarnIfNotTrained();
@@ -67,10 +83,20 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
     /// <summary>Averages the model with a peer's, and releases that. With the factor 1, the model is replaced.</summary>
     public void Mix(IncomingPayload theirs, double factor)
     {
-        Hide();
-        ModelUpdate.Mix(model, theirs.Range, theirs, factor);
-        _infinities!.Restore(model);
-        theirs.Dispose();
+        using (theirs)
+        {
+            Open(Plan.Begin(theirs.Range));
+            ModelUpdate.Mix(model, theirs.Range, theirs, factor);
+            Plan.MarkChanged(theirs.Range);
+            Close();
+        }
+    }
+
+    /// <summary>Returns a hash of the trained parameters, which is not 0.</summary>
+    public uint Hash()
+    {
+        Plan.Begin(Whole).Load(model);
+        return ModelUpdate.Hash(model);
     }
 
     /// <summary>
@@ -81,7 +107,7 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
         // With local steps, a change since the last sync is training.
         if (worker.Options is { Exchange: ExchangeKind.Swap, ExchangeEvery: 1 } && TryPublishConstrained())
             return true;
-        SyncResult result = worker.Method is Pull ? PublishCopy(Loss) : Sync();
+        SyncResult result = worker.Method is Pull ? PublishCopy(Loss) : Sync(isWhole: true);
         if (result.IsFinite)
             return result.IsPublished ? true : null;
 
@@ -92,28 +118,53 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
     /// <summary>Returns the name of the first tensor with a value that is not finite.</summary>
     public string NotFiniteIn()
     {
+        Plan.Begin(Layout.Range(withOptimizerState: true)).Load(model);
         int index = 0;
         while (index < Layout.Tensors.Length - 1 && FiniteCopy.IsFinite(model.Segment(index), Layout.Tensors[index].Type))
             index++;
         return NameOf(Layout.Tensors[index].Name);
     }
 
+    private SyncResult? TrySync(bool isWhole)
+    {
+        WorkerPolicies policies = worker.Policies!;
+        CopyWindow due;
+        bool withOptimizerState;
+        lock (worker.Gate)
+        {
+            ushort tick = (ushort)(worker.Clock.Version.Clock / worker.Options.ExchangeEvery % (ushort.MaxValue + 1));
+            (due, withOptimizerState) = (new(tick, isWhole ? default : policies.Copies.Level), policies.SharesOptimizerState);
+        }
+
+        Replica.Plan(Plan, due, withOptimizerState);
+        TimeSpan began = worker.Now;
+        Open(Plan);
+        SyncResult? result = Replica.Sync(model, Plan, Loss);
+        Close();
+        lock (worker.Gate)
+            policies.Copies.Measured(Plan.Bytes, worker.Now - began);
+        return result;
+    }
+
     private bool TryPublishConstrained()
     {
-        Hide();
+        Open(Plan.Begin(Whole));
         bool isPublished = Replica.TryPublishConstrained(model, Loss);
-        _infinities!.Restore(model);
+        Close();
         return isPublished;
     }
 
     private static string NameOf(string tensor) => tensor.Length > 0 ? tensor : "the vector of parameters";
 
-    /// <summary>Replaces infinities that never change, such as those of a mask, until they are restored.</summary>
-    private void Hide()
+    /// <summary>Stages the planned blocks, and hides infinities that never change, such as those of a mask.</summary>
+    private void Open(CopyPlan plan)
     {
+        plan.Load(model);
         if (_infinities is null)
         {
+            // The first plan is always whole.
             _infinities = ConstantInfinities.Find(model, Layout);
+            _infinities.AddTo(plan);
             if (_infinities.Tensor is not null)
                 Log.HasInfinities(NameOf(_infinities.Tensor));
         }
@@ -121,11 +172,18 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
         _infinities.Hide(model);
     }
 
+    /// <summary>Restores the infinities, and copies the changed blocks back.</summary>
+    private void Close()
+    {
+        _infinities!.Restore(model);
+        Plan.Store(model);
+    }
+
     private void WarnOfLostStep(bool isReplaced)
     {
         Log.Once("not finite")?.ModelNotFinite(
             !isReplaced ? "nothing is shared until they are finite"
-            : Layout.HasOptimizerState ? "the shared state of the workers has replaced them, and the optimizer's state too"
+            : Layout.HasOptimizerState ? "the shared state of the workers has replaced them, and the optimizer's state is valid again"
             : "the shared state of the workers has replaced them; reset the optimizer's momentum, which may not be finite either "
                 + "(UpdateResult.ModelWasReplaced tells when)");
         if (isReplaced && ++_lostSteps == ManyLostSteps)
@@ -144,6 +202,9 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
     private void WarnIfNotTrained()
     {
         _trainingCheck ??= new(Layout);
+        if (!_trainingCheck.Step())
+            return;
+        Plan.Begin(Whole).Load(model);
         if (_trainingCheck.Look(model, out long unchanged) is { } tensor)
             Log.ParametersNeverChange(unchanged / 1e6, TrainingCheck.Looks, tensor);
     }

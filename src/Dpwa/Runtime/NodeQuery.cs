@@ -56,7 +56,7 @@ internal sealed class NodeQuery : INodeQuery
         };
         Response response = await AskAsync(request, ct).ConfigureAwait(false);
         using IPayload body = response.Body!;
-        if (NodeStatus.TryDecode(body.Segment(0).Span) is not { } status)
+        if (NodeStatus.TryDecode(body.AsSpan()) is not { } status)
             throw new TransportException(new(FailureKind.Protocol, $"{_node} sent an invalid status"));
 
         // A restarted worker counts its exchanges from 1 again.
@@ -75,7 +75,7 @@ internal sealed class NodeQuery : INodeQuery
         // Whoever listens there says who it is.
         Response response = await AskAsync(_self.Message(MessageType.Ping, to: 0), ct).ConfigureAwait(false);
         using IPayload body = response.Body!;
-        string name = UntrustedText.Printable(Encoding.UTF8.GetString(body.Segment(0).Span));
+        string name = UntrustedText.Printable(Encoding.UTF8.GetString(body.AsSpan()));
         MessageHeader header = response.Header;
         return header.Sender == _worker.Id
             ? new(name, header.Clock, header.Round, header.Fingerprint)

@@ -1,5 +1,4 @@
 using Dpwa.Algorithms;
-using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Policies;
@@ -11,7 +10,7 @@ namespace Dpwa.Runtime;
 
 /// <summary>
 /// The calls of the training loop, on sockets and in the simulator. Those that wait return null after their <c>limit</c>, and the next call
-/// continues. The live model is loaded and stored here only where a step may not need it; the caller does it for the other calls.
+/// continues.
 /// </summary>
 internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) : IDisposable
 {
@@ -57,7 +56,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
             _model.Sync();
 
         bool isUsable = _factor.ProblemOf(loss) is null, publishes = IsPull && ExchangesNext;
-        bool exchanges = ExchangesNext && isUsable && _ahead == 0 && !worker.Exchange.IsUnderWay && !worker.IsClosing;
+        bool exchanges = ExchangesNext && isUsable && _ahead == 0 && !worker.IsClosing;
         _ahead = 0;
         lock (worker.Gate)
         {
@@ -65,6 +64,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
                 _workers = 1 + worker.Peers.CountContributors();
             worker.Clock.Step(_workers);
             worker.Policies!.StepBegan(worker.Now);
+            worker.Frozen.ReleaseExpired();
             (worker.IsFinal, worker.HasTrained) = (false, true);
             double probability = worker.Options.FetchProbability;
             exchanges = exchanges && (probability >= 1 || worker.Random.NextDouble() < probability);
@@ -73,6 +73,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
         // Without a valid loss, send the largest one, so that peers give these parameters almost no weight.
         if (publishes)
             _model.PublishCopy(isUsable ? loss : worker.Newest?.Loss ?? double.MaxValue);
+        worker.Method!.StepBegan();
         if (exchanges)
             worker.Exchange.Begin();
     }
@@ -91,12 +92,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
         if (!hasModel)
             return result;
         if (pulled is not null)
-        {
-            parameters.Load();
             _model.Mix(pulled, result.Factor);
-            parameters.Store();
-        }
-
         if (IsPull)
             return result;
         result = result with { ModelWasReplaced = ShareProgress() };
@@ -183,7 +179,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
         if (_hasBegun)
             worker.Replica!.WeightsLoaded();
         else
-            _created = ModelUpdate.Hash(parameters);
+            _created = _model.Hash();
     }
 
     /// <summary>Returns the number of samples for the next batch, see <see cref="DpwaConnection.BatchSize"/>.</summary>
@@ -194,7 +190,17 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
     }
 
     /// <summary>Frees the snapshots.</summary>
-    public void Dispose() => worker.Replica?.Dispose();
+    public void Dispose()
+    {
+        _join?.Result.Body?.Dispose();
+        lock (worker.Gate)
+        {
+            (worker.Method as Pull)?.Discard();
+            worker.Frozen.ReleaseAll();
+        }
+
+        worker.Replica?.Dispose();
+    }
 
     /// <summary>Notes the weights that the training starts from, once. After a step, only an earlier hash tells.</summary>
     private void Begin(bool hasStepped)
@@ -204,7 +210,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
         _hasBegun = true;
         if (worker.Round > 0)
             return;
-        uint first = hasStepped ? _created : ModelUpdate.Hash(parameters);
+        uint first = hasStepped ? _created : _model.Hash();
         lock (worker.Gate)
             worker.Clock.Begin(new InitialWeights(_created == 0 ? first : _created, first));
     }
@@ -227,11 +233,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
         // UpdateSend creates the shared state, because it may copy the model of a peer first.
         if (worker.Newest is null || !WaitReadsModel)
             return false;
-        parameters.Load();
-        SyncResult result = _model.Sync();
-        if (result.HasChangedModel)
-            parameters.Store();
-        return !result.IsFinite && worker.Options.Policies.NanRecovery;
+        return !_model.Sync().IsFinite && worker.Options.Policies.NanRecovery;
     }
 
     /// <summary>

@@ -20,15 +20,17 @@ internal sealed class TrainingCheck(ParameterLayout layout)
     private int _looks;
     private bool _isOver;
 
-    /// <summary>
-    /// Looks at the model after a step. Reads it only now and then. Returns a tensor that has not changed, if
-    /// more than half of all bytes have not changed either; otherwise, null.
-    /// </summary>
+    /// <summary>Counts a step. Returns true if the model should be looked at; otherwise, false.</summary>
+    public bool Step()
+    {
+        _isOver |= layout.Range(withOptimizerState: false).Length < MinBytes;
+        return !_isOver && (++_looks == 1 || _looks % Looks == 0);
+    }
+
+    /// <summary>Returns a tensor that has not changed, if more than half of all bytes have not changed either; otherwise, null.</summary>
     public string? Look(IParameterSet model, out long unchanged)
     {
         unchanged = 0;
-        if (_isOver || (++_looks != 1 && _looks % Looks != 0))
-            return null;
         long total = 0;
         int largest = -1;
         for (int i = 0; i < _hashes.Length && !layout.Tensors[i].IsOptimizerState; i++)

@@ -136,7 +136,7 @@ internal sealed class WorkerRuntime
                 Weight = Worker.Weight,
                 Fingerprint = Worker.Layout?.Fingerprint ?? 0,
                 Elements = Worker.Layout?.Elements ?? 0,
-                SnapshotBytes = newest?.Length ?? 0,
+                SnapshotBytes = newest?.Layout.Range(newest.HasOptimizerState).Length ?? 0,
                 PublishedRound = (long?)newest?.Round,
                 DuplicateNames = [.. Worker.DuplicateNames()],
                 Peers = Peers,
@@ -169,15 +169,8 @@ internal sealed class WorkerRuntime
     private byte[] StatusFor(MessageHeader request)
     {
         NodeStatus status = Status(after: request.Sequence);
-        Snapshot? snapshot = null;
-        if (request.Flags == MessageHeader.WithSketch && Phase == WorkerPhase.Training)
-        {
-            lock (Worker.Gate)
-                snapshot = Worker.Newest?.Lease();
-        }
-
-        using (snapshot)
-            return (snapshot is null ? status : status with { Sketch = _sketches.Of(snapshot) }).Encode();
+        using Snapshot? snapshot = request.Flags == MessageHeader.WithSketch && Phase == WorkerPhase.Training ? Worker.LeaseNewest() : null;
+        return (snapshot is null ? status : status with { Sketch = _sketches.Of(snapshot) }).Encode();
     }
 
     /// <summary>Whether another worker runs on the same host, according to the configuration.</summary>

@@ -42,6 +42,21 @@ public sealed class DecisionTests : IDisposable
     }
 
     [Fact]
+    public async Task Fragments_are_shown_with_their_steps_and_their_limit_and_as_a_warning_if_they_are_too_small()
+    {
+        Decide(new() { StepsPerAverage = 7.6, FragmentLimit = FragmentLimit.Copying }, 0);
+        Decide(new() { StepsPerAverage = 8.4, FragmentLimit = FragmentLimit.Copying }, 1);
+        Decide(new() { StepsPerAverage = 130, FragmentLimit = FragmentLimit.Link }, 2);
+        Decide(new() { StepsPerAverage = 1 }, 3);
+        Assert.Equal(
+            [
+                ("w1", false, "w1 and w2 average the whole model once in 8 steps, because copying more would slow the training down"),
+                ("w3", true, "w3 averages the whole model once in 130 steps, because the link carries no more"),
+            ],
+            await ShownAsync());
+    }
+
+    [Fact]
     public async Task Status_names_each_topic_once_and_gives_advice_for_warnings()
     {
         Decide(new() { RejectedPeers = ["w3"], IsNonIid = true, WaitsForExchanges = true }, 0);

@@ -221,7 +221,7 @@ public class LateJoinTests
     {
         VirtualCluster cluster = Cluster(2, Large);
         Train(cluster, [0], steps: 1);
-        MemoryMarshal.Cast<byte, float>(cluster.Node(0).Worker.Newest!.Segment(0).Span)[Large - 1] = float.NaN;
+        MemoryMarshal.Cast<byte, float>(cluster.Model(0).Layout.Pieces[^1].In(cluster.Node(0).Worker.Newest!))[^1] = float.NaN;
         cluster.Model(1).Values().Fill(5);
 
         BootstrapResult result = Join(cluster, 1);
@@ -304,9 +304,9 @@ public class LateJoinTests
         return result.Value;
     }
 
-    private static void AssertHas(VirtualCluster cluster, int node, int donor) => Assert.True(
-        cluster.Model(node).Segment(0).SequenceEqual(
-            cluster.Node(donor).Worker.Newest!.Segment(0).Span[..cluster.Model(node).Segment(0).Length]));
+    private static void AssertHas(VirtualCluster cluster, int node, int donor) => Assert.All(
+        cluster.Model(node).Layout.Pieces,
+        piece => Assert.True(piece.In(cluster.Model(node)).SequenceEqual(piece.In(cluster.Node(donor).Worker.Newest!))));
 
     private static void AssertNothingIsHeld(VirtualCluster cluster) => Assert.False(cluster.Node(0).Worker.Newest!.IsLeased);
 }

@@ -40,21 +40,23 @@ public class OptimizerStateTests
         Assert.InRange(training.WorstAccuracy, 0.6, 1);
     }
 
-    [Fact]
-    public void State_that_does_not_exist_is_not_created_and_existing_state_is_taken_over_with_its_step_count()
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void A_late_worker_copies_it_only_with_non_IID_data_with_its_step_count_and_never_creates_it(bool byLabel)
     {
-        using var training = new Scenario(3) { UsesAdam = true };
-        training.Train(100, only: [0]);
-        training[2].Optimizer = [new float[SmallNet.Length], new float[SmallNet.Length], [0]];
-        foreach (Trainee late in training.Workers[1..])
+        using var training = new Scenario(4) { UsesAdam = true, ByLabel = byLabel };
+        training.Train(200, only: [0, 1]);
+        training[3].Optimizer = [new float[SmallNet.Length], new float[SmallNet.Length], [0]];
+        foreach (Trainee late in training.Workers[2..])
         {
             training.Connect(late);
             Assert.True(late.Dpwa.Bootstrap().HasModel);
-            Assert.Equal(training[0].Weights, late.Weights);
         }
 
-        Assert.Null(training[1].Optimizer);
-        Assert.Equal(training[0].Optimizer, training[2].Optimizer);
+        Assert.Null(training[2].Optimizer);
+        Assert.Equal(byLabel ? 200 : 0, training[3].Optimizer![2][0], tolerance: 2);
+        Assert.Equal(byLabel, training[3].Optimizer![1].Any(moment => moment > 0));
     }
 
     /// <summary>Adam limits the step after a gradient that is much too large, but remembers it for thousands of steps.</summary>
@@ -71,7 +73,7 @@ public class OptimizerStateTests
     [Theory]
     [InlineData(true, 1)]
     [InlineData(false, 0)]
-    public void A_NaN_costs_one_step_because_the_optimizer_is_restored_too(bool recovers, int replacements)
+    public void A_NaN_costs_one_step_because_the_optimizer_is_made_valid_too(bool recovers, int replacements)
     {
         using var training = new Scenario(2) { UsesAdam = true, Options = new() { Policies = new() { NanRecovery = recovers } } };
         training.Train(100, worker => worker.LossScale = worker is { Index: 0, Step: 50 } ? double.NaN : 1);

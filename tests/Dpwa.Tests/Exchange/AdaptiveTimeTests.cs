@@ -77,8 +77,8 @@ public class AdaptiveTimeTests
         double megabytes, double rate, bool arrives)
     {
         float[] model = new float[(int)(megabytes * Megabytes) / sizeof(float)];
-        using var mesh = VirtualMesh.Published(
-            [model, model], new() { Timeout = TimeSpan.FromSeconds(0.1) }, new() { BytesPerSecond = rate * Megabytes });
+        var options = new DpwaOptions { Timeout = TimeSpan.FromSeconds(0.1), Policies = new() { Fragments = false } };
+        using var mesh = VirtualMesh.Published([model, model], options, new() { BytesPerSecond = rate * Megabytes });
 
         mesh.Nodes[0].UpdateSend(model, 1);
         TimeSpan took = mesh.RunUntil(() => Inside.IsIdle(mesh.Nodes[0]));

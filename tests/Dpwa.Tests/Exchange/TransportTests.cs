@@ -20,7 +20,8 @@ public class TransportTests
         foreach (int length in (int[])[1, Large])
         {
             float[][] models = [Filled(length, 0), Filled(length, 6)];
-            await using var mesh = Mesh.Published(2, i => models[i], Options(transport, encrypts, method));
+            DpwaOptions options = Options(transport, encrypts, method) with { Policies = new() { Fragments = false } };
+            await using var mesh = Mesh.Published(2, i => models[i], options);
 
             mesh.Step(0, models[0]);
             mesh.Nodes[1].UpdateWait(models[1], 1);
@@ -31,6 +32,23 @@ public class TransportTests
             Assert.All(models, model => Assert.Equal(-1, model.AsSpan().IndexOfAnyExcept(model[0])));
             await Eventually.NothingIsLeased(mesh.Nodes);
         }
+    }
+
+    [Theory]
+    [MemberData(nameof(Transports))]
+    public async Task Fragments_cover_the_whole_model(TransportChoice transport, bool encrypts)
+    {
+        float[][] models = [Filled(Large, 0), Filled(Large, 6)];
+        DpwaOptions options = Options(transport, encrypts, "ad-psgd") with { Codec = PayloadCodec.Float32 };
+        await using var mesh = Mesh.Published(2, i => models[i], options with { Bootstrap = BootstrapSource.None });
+        while (models[0].AsSpan().ContainsAnyExcept(3))
+        {
+            TestContext.Current.CancellationToken.ThrowIfCancellationRequested();
+            mesh.Step(0, models[0]);
+            mesh.Nodes[1].UpdateWait(models[1], 1);
+        }
+
+        Assert.Equal(-1, models[1].AsSpan().IndexOfAnyExcept(3));
     }
 
     [Theory]

@@ -1,4 +1,4 @@
-using Dpwa.Codecs;
+using Dpwa.Policies;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Support;
@@ -19,7 +19,11 @@ internal sealed class ClusterPlan
         // 'auto' prefers differences only if a model is large for its network.
         bool isLarge = method == "ad-psgd" && OneIn(16);
         Workers = Random.Next(2, isLarge ? 4 : 9);
-        Layout = isLarge ? ParameterLayout.Flat(Random.Next(600, 800)) : DrawLayout();
+        HasFragments = !isLarge && OneIn(2);
+        Layout = new((isLarge ? ParameterLayout.Flat(Random.Next(600, 800)) : DrawLayout()).Tensors)
+        {
+            BlockSize = isLarge || HasFragments ? Pick(64, 128) : null,
+        };
         Options = GossipMethods.Options(method) with
         {
             Nodes = [.. Enumerable.Range(0, Workers).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
@@ -27,7 +31,7 @@ internal sealed class ClusterPlan
             LoggerFactory = Logs,
             Bootstrap = hasFaults && !OneIn(4) ? BootstrapSource.Peer : BootstrapSource.None,
             Codec = isLarge ? PayloadCodec.Auto
-                : method == "ad-psgd" && QuantizedCodec.Supports(Layout) && !OneIn(3) ? PayloadCodec.Difference
+                : method == "ad-psgd" && OneIn(2) ? PayloadCodec.Difference
                 : Pick(PayloadCodec.Float32, PayloadCodec.Auto),
             ExchangeEvery = OneIn(4) ? Random.Next(2, 4) : 1,
             ConstantValue = 0.1 + 0.8 * Random.NextDouble(),
@@ -66,6 +70,9 @@ internal sealed class ClusterPlan
 
     public ParameterLayout Layout { get; }
 
+    /// <summary>Whether workers draw the sizes of their fragments and windows. Those of a large model follow from its network.</summary>
+    public bool HasFragments { get; }
+
     public DpwaOptions Options { get; }
 
     public RecordingLogs Logs { get; } = new();
@@ -87,6 +94,15 @@ internal sealed class ClusterPlan
 
     public VirtualNetworkSettings Network { get; }
 
+    /// <summary>Draws the limits of a new process, which differ from worker to worker as links and machines do.</summary>
+    public void Configure(WorkerPolicies policies)
+    {
+        if (!HasFragments)
+            return;
+        policies.Fragments.FixedBudget = OneIn(4) ? null : (uint)Pick(1, 20, 70, 150);
+        policies.Copies.FixedLevel = Options.Exchange == ExchangeKind.Swap ? (ushort)Pick(0, 0, 1, 2) : null;
+    }
+
     public bool OneIn(int count) => Random.Next(count) == 0;
 
     public T Pick<T>(params ReadOnlySpan<T> choices) => choices[Random.Next(choices.Length)];
@@ -95,11 +111,11 @@ internal sealed class ClusterPlan
 
     public override string ToString() =>
         $"{Workers} workers, {Options.Method}, every {Options.ExchangeEvery}, codec {Options.Codec}, bootstrap {Options.Bootstrap}, "
-        + $"{(IsNonIid ? "non-IID" : "IID")}, {string.Join(", ", Layout.Tensors)}";
+        + $"{(IsNonIid ? "non-IID" : "IID")}, {Layout.Grid.ModelCount} blocks, {string.Join(", ", Layout.Tensors)}";
 
     private ParameterLayout DrawLayout()
     {
-        // Only float32 can be quantized, and only a model without 16-bit values is averaged while it arrives.
+        // Only a model without 16-bit values is averaged while it arrives.
         ElementType[] types = Pick([ElementType.Float32], [ElementType.Float32], [Pick(Types)], Types);
         TensorInfo Tensor(string name, int maxLength, TensorRole role) => new(name, [Random.Next(1, maxLength)], Pick(types), role);
 

@@ -11,6 +11,10 @@ internal sealed class ModelValues(ParameterLayout layout)
     /// <summary>The relative error that rounding explains. 16-bit values are computed in float32, and rounded only once.</summary>
     private readonly double[] _errors = [.. PerElement(layout).Select(t => t.Type.Epsilon() * (t.Type.Size() == 2 ? 3 : 16))];
 
+    /// <summary>The first element of each piece, and the number of elements.</summary>
+    private readonly int[] _pieceStarts = layout.Pieces.Aggregate<Piece, int[]>(
+        [0], (starts, piece) => [.. starts, starts[^1] + piece.Length / piece.Tensor.Type.Size()]);
+
     public ParameterLayout Layout => layout;
 
     /// <summary>The tensor of each element.</summary>
@@ -33,17 +37,23 @@ internal sealed class ModelValues(ParameterLayout layout)
         return values;
     }
 
+    /// <summary>Reads a snapshot in the same way.</summary>
     public double[] Of(Snapshot snapshot)
     {
         double[] values = new double[Count];
-        for (int index = 0, at = 0; index < layout.Tensors.Length; at += (int)layout.Tensors[index++].Elements)
+        int at = 0;
+        foreach (Piece piece in layout.Range(snapshot.HasOptimizerState).PiecesOf(layout))
         {
-            TensorInfo tensor = layout.Tensors[index];
-            Read(snapshot.Piece(layout.Offset(index), tensor.ByteLength).Span, tensor.Type, values.AsSpan(at));
+            Read(piece.In(snapshot), piece.Tensor.Type, values.AsSpan(at));
+            at += piece.Length / piece.Tensor.Type.Size();
         }
 
         return values;
     }
+
+    /// <summary>Returns the first element of a range, and the one after its last.</summary>
+    public (int First, int End) ElementsOf(ModelRange range) =>
+        (_pieceStarts[layout.FirstPieceOf(range.FirstBlock)], _pieceStarts[layout.FirstPieceOf(range.EndBlock)]);
 
     public void Write(IParameterSet model, double[] values)
     {
@@ -57,9 +67,8 @@ internal sealed class ModelValues(ParameterLayout layout)
 
     public double Norm(double[] model) => TensorPrimitives.Norm<double>(model.AsSpan(0, ModelCount));
 
-    /// <summary>Returns the element after the quantizer's block that begins with an element.</summary>
-    public int EndOfBlock(int first) =>
-        Math.Min(first + Quantizer.Block, Array.FindLastIndex(Tensors, tensor => ReferenceEquals(tensor, Tensors[first])) + 1);
+    /// <summary>Returns the element after the quantizer's group that begins with an element.</summary>
+    public int EndOfGroup(int first) => Math.Min(first + Quantizer.Group, Array.Find(_pieceStarts, start => start > first));
 
     /// <summary>Returns the largest error that rounding explains.</summary>
     public double Rounding(int element, double magnitude) => Math.Max(1, magnitude) * _errors[element];

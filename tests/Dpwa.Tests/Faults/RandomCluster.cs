@@ -87,6 +87,13 @@ internal sealed class RandomCluster
         (int, int)[] pairs = [.. from one in Workers from other in Workers where one != other select (one, other)];
         _evidence.Averaged.Clear();
         TrainUntil(seconds: 300, () => First(pairs.Except(_evidence.Averaged), p => $"w{p.Item1} does not average with w{p.Item2}"));
+        if (_plan.Options.Exchange != ExchangeKind.Swap)
+            return;
+
+        // Nor does the choice of fragments leave a block out.
+        (int, int)[] blocks = [.. from one in Workers from block in Enumerable.Range(0, _plan.Layout.Grid.ModelCount) select (one, block)];
+        _evidence.AveragedBlocks.Clear();
+        TrainUntil(seconds: 60, () => First(blocks.Except(_evidence.AveragedBlocks), b => $"w{b.Item1} does not average block {b.Item2}"));
     }
 
     private long Round(int worker) => _cluster.Node(worker).Worker.Round;

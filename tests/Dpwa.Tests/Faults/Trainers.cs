@@ -38,10 +38,11 @@ internal sealed class Trainers
     public void Begin(int worker)
     {
         VirtualNode node = Cluster.Node(worker);
+        _plan.Configure(node.Worker.Policies!);
         ModelJudge model = _judges[worker] = new(_evidence, node);
         node.Worker.Replica!.Committing = (plan, theirs, own, next) => _evidence.Judge(() =>
         {
-            model.Committing(plan, own, next);
+            model.Committing(plan, theirs, own, next);
             _decisions.Committing(node, plan, theirs, own);
             _exchanges.Committing(node, plan, theirs, own, next);
         });
@@ -59,6 +60,7 @@ internal sealed class Trainers
     {
         double[] own = _evidence.Model(worker);
         VirtualHost host = Cluster.Node(worker).Host;
+        _plan.Configure(Cluster.Node(worker).Worker.Policies!);
         Cluster.Bootstrap(worker, TimeSpan.FromSeconds(5), result =>
         {
             if (host.IsDown)

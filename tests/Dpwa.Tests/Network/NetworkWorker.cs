@@ -38,6 +38,10 @@ internal sealed class NetworkWorker : IAsyncDisposable
             Timeout = TimeSpan.FromSeconds(20),
             Bootstrap = BootstrapSource.None,
             FetchProbability = 1,
+
+            // The values stay the same only with whole models, and a busy machine looks like a slow link.
+            Policies = new() { Fragments = false },
+            Codec = PayloadCodec.Float32,
         };
         NodeIdentity? identity = encrypts ? Identities.Member(name) : null;
         _host = new SocketHost(options, identity);

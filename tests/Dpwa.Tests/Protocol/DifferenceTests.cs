@@ -14,8 +14,8 @@ public class DifferenceTests
     [Fact]
     public void Both_sides_see_the_same_difference_with_opposite_signs_and_it_is_right_on_average()
     {
-        float[] one = Normal.Values(Quantizer.Block, 1), other = [.. one.Select((x, i) => x + (i % 5 - 2) * 0.0001f)];
-        byte[] first = new byte[Quantizer.EncodedBlock], second = new byte[Quantizer.EncodedBlock];
+        float[] one = Normal.Values(Quantizer.Group, 1), other = [.. one.Select((x, i) => x + (i % 5 - 2) * 0.0001f)];
+        byte[] first = new byte[Quantizer.EncodedLength(one.Length)], second = new byte[Quantizer.EncodedLength(one.Length)];
         float[] seen = new float[one.Length], alsoSeen = new float[one.Length];
         double[] sum = new double[one.Length];
         const int times = 2000;
@@ -23,12 +23,12 @@ public class DifferenceTests
         {
             Quantizer.Encode(one, 110, seed, 7, first);
             Quantizer.Encode(other, 110, seed, 7, second);
-            byte next = Quantizer.Decode(second, one, 110, seed, 7, seen, out _);
-            Assert.Equal(next, Quantizer.Decode(first, other, 110, seed, 7, alsoSeen, out _));
+            byte next = Quantizer.Decode(second, one, ElementType.Float32, 110, seed, 7, seen, out _);
+            Assert.Equal(next, Quantizer.Decode(first, other, ElementType.Float32, 110, seed, 7, alsoSeen, out _));
             for (int i = 0; i < one.Length; i++)
             {
-                Assert.Equal(seen[i] - one[i], other[i] - alsoSeen[i], 1e-6f);
-                sum[i] += seen[i] - one[i];
+                Assert.Equal(seen[i], -alsoSeen[i]);
+                sum[i] += seen[i];
             }
         }
 
@@ -43,26 +43,26 @@ public class DifferenceTests
     [InlineData(1e20f)]
     public void A_difference_that_does_not_fit_moves_nothing_and_the_step_grows(float distance)
     {
-        float[] one = Normal.Values(Quantizer.Block, 1), other = [.. one.Select((x, i) => i == 9 ? x + distance : x)];
-        byte[] encoded = new byte[Quantizer.EncodedBlock];
+        float[] one = Normal.Values(Quantizer.Group, 1), other = [.. one.Select((x, i) => i == 9 ? x + distance : x)];
+        byte[] encoded = new byte[Quantizer.EncodedLength(one.Length)];
         float[] seen = new float[one.Length];
         Quantizer.Encode(other, 110, 1, 7, encoded);
-        Assert.Equal(118, Quantizer.Decode(encoded, one, 110, 1, 7, seen, out _));
-        Assert.Equal(one, seen);
+        Assert.Equal(118, Quantizer.Decode(encoded, one, ElementType.Float32, 110, 1, 7, seen, out _));
+        Assert.All(seen, difference => Assert.Equal(0, difference));
     }
 
-    /// <summary>A model of 500 MB has so many blocks. With a checksum of 16 bits, some of them moved on one side only.</summary>
+    /// <summary>A model of 500 MB has so many groups. With a checksum of 16 bits, some of them moved on one side only.</summary>
     [Fact]
     public void None_of_half_a_million_differences_that_do_not_fit_is_taken_for_a_small_one()
     {
         const float step = 1f / 1024;
         float[] one = [1, 2, 3], other = [1 + 19 * step, 2 - 35 * step, 3 + 50 * step], seen = new float[3];
-        byte[] encoded = new byte[Quantizer.EncodedBlock];
-        Assert.Equal(0, Enumerable.Range(0, 500_000).Count(block =>
+        byte[] encoded = new byte[Quantizer.EncodedLength(one.Length)];
+        Assert.Equal(0, Enumerable.Range(0, 500_000).Count(group =>
         {
-            Quantizer.Encode(other, Quantizer.FirstScale, 1, block, encoded);
-            Quantizer.Decode(encoded, one, Quantizer.FirstScale, 1, block, seen, out _);
-            return !one.SequenceEqual(seen);
+            Quantizer.Encode(other, Quantizer.FirstScale, 1, group, encoded);
+            Quantizer.Decode(encoded, one, ElementType.Float32, Quantizer.FirstScale, 1, group, seen, out _);
+            return seen.AsSpan().ContainsAnyExcept(0);
         }));
     }
 

@@ -80,7 +80,12 @@ internal static class GoldenFrames
         ("map-request", Asking with { Type = MessageType.MapRequest }, []),
         ("map", Answering with { Type = MessageType.Map }, []),
         ("offer", Asking with { Type = MessageType.Offer, Flags = (uint)ExchangeKind.PushSum, Sequence = 7, Weight = 0.125 }, []),
+        (
+            "offer-swap",
+            Asking with { Type = MessageType.Offer, Flags = (uint)ExchangeKind.Swap, Sequence = 7, Budget = 65_536, Window = new(2, 3) },
+            []),
         ("accepted", Answering with { Type = MessageType.Accepted, Sequence = 4 }, []),
+        ("accepted-fragment", Answering with { Type = MessageType.Accepted, Sequence = 4, Fragment = new(33, 5), Window = new(2, 3) }, []),
         (
             "status-request",
             Asking with { Type = MessageType.StatusRequest, Receiver = 0, Fingerprint = 0, Sequence = 7, Flags = MessageHeader.WithSketch },

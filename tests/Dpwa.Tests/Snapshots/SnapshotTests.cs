@@ -2,7 +2,7 @@ using System.IO.Hashing;
 using CsCheck;
 using Dpwa.Codecs;
 using Dpwa.Model;
-using Dpwa.Protocol;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Snapshots;
 
@@ -29,7 +29,6 @@ public class SnapshotTests
         Assert.Equal(SnapshotStore.Count, leased.Count);
         leased[0].Dispose();
         Assert.Same(leased[0], store.TryWrite());
-        Assert.Null(store.TryWrite(kept: leased[0]));
     }
 
     [Fact]
@@ -48,8 +47,8 @@ public class SnapshotTests
     [Fact]
     public void Giving_a_lease_back_twice_is_a_bug_that_shows()
     {
-        Snapshot snapshot = new(Layout);
-        snapshot.Lease().Dispose();
+        Snapshot snapshot = LoneSnapshot.Of(Layout);
+        snapshot.Dispose();
         Assert.Throws<InvalidOperationException>(snapshot.Dispose);
     }
 
@@ -58,10 +57,10 @@ public class SnapshotTests
         Gen.Int[1, 300].Sample(step =>
         {
             byte[] sent = Payload(new Random(step));
-            var incoming = new IncomingPayload(new PayloadBuffer(Layout.PayloadLength), Layout, giveBack: null);
+            IncomingPayload incoming = LoneSnapshot.Of(Layout).Incoming.Expect(Layout.Range(true));
             Receive(incoming, sent, step);
             Assert.True(incoming.IsFinite);
-            Assert.Equal(sent, incoming.Piece(0, sent.Length).ToArray());
+            Assert.Equal(sent, incoming.Slice(0, sent.Length).ToArray());
         });
 
     [Fact]
@@ -80,23 +79,41 @@ public class SnapshotTests
                 default: BitConverter.TryWriteBytes(value, (ushort)(infinite ? 0xFF80 : 0x7FC0)); break;
             }
 
-            var incoming = new IncomingPayload(new PayloadBuffer(Layout.PayloadLength), Layout, giveBack: null);
+            IncomingPayload incoming = LoneSnapshot.Of(Layout).Incoming.Expect(Layout.Range(true));
             Receive(incoming, sent, step);
             Assert.False(incoming.IsFinite);
         });
 
     [Fact]
-    public void The_buffer_of_an_exchange_that_still_runs_is_not_given_to_another()
+    public void Snapshots_share_the_blocks_that_have_not_changed_and_take_no_memory_for_them()
     {
-        var buffers = new ReceiveBuffers();
-        IncomingPayload first = buffers.Rent(Layout, Layout.Range(true));
-        IncomingPayload second = buffers.Rent(Layout, Layout.Range(true));
-        Assert.NotSame(first, second);
-        first.Dispose();
-        first.Dispose();
-        Assert.Same(first, buffers.Rent(Layout, Layout.Range(true)));
-        second.Dispose();
-        Assert.Same(second, buffers.Rent(Layout, Layout.Range(true)));
+        var layout = ParameterLayout.Flat(1 << 20);
+        var store = new SnapshotStore(layout);
+        Snapshot first = store.TryWrite(layout.Range(false))!.Lease(), newest = first;
+        first.Slice(0, first.Length).Span.Fill(1);
+        store.Published(first);
+        for (int step = 0; step < 100; step++)
+        {
+            ModelRange changed = layout.Range(step % 4, step % 4 + 1);
+            Snapshot next = store.TryWrite(changed)!;
+            next.Slice(changed.Start, changed.Length).Span.Fill(2);
+            foreach (int block in Enumerable.Range(0, layout.Grid.Count).Where(block => !changed.Contains(block)))
+                next.Share(newest, block);
+            store.Published(newest = next);
+        }
+
+        Assert.Equal(-1, first.Slice(0, first.Length).Span.IndexOfAnyExcept((byte)1));
+        Assert.Equal([2, 2, 2, 2, 1, 1], layout.Pieces[..6].Select(piece => (int)piece.In(newest)[0]));
+        Assert.Equal(layout.Grid.Count + 4, newest.Slots.ToArray().Union(first.Slots.ToArray()).Count());
+    }
+
+    [Fact]
+    public void Memory_that_is_used_again_has_no_old_values_between_the_tensors()
+    {
+        var store = new SnapshotStore(Layout);
+        store.TryWrite(Layout.Range(true))!.AsSpan().Fill(7);
+        Span<byte> bytes = store.TryWrite(Layout.Range(true))!.AsSpan();
+        Assert.Equal(Layout.Tensors.Sum(tensor => tensor.ByteLength), bytes.Count((byte)7));
     }
 
     private static byte[] Payload(Random random)

@@ -66,7 +66,7 @@ public class SketchTests
             new TensorInfo("d", [2], ElementType.Float16, TensorRole.Parameter),
             new TensorInfo("momentum_buffer of a", [3], ElementType.Float32, TensorRole.Momentum),
         ]);
-        var snapshot = new Snapshot(layout);
+        Snapshot snapshot = LoneSnapshot.Of(layout);
         Write<float>(0, [1, 2, 3]);
         Write<float>(1, [100, 100]);
         Write<double>(2, [4, 5]);
@@ -84,7 +84,7 @@ public class SketchTests
         Assert.Equal(expected, ParameterSketch.Of(snapshot));
 
         void Write<T>(int tensor, T[] values)
-            where T : unmanaged => MemoryMarshal.AsBytes(values.AsSpan()).CopyTo(snapshot.Segment(0).Span[(int)layout.Offset(tensor)..]);
+            where T : unmanaged => MemoryMarshal.AsBytes(values.AsSpan()).CopyTo(layout.Pieces[tensor].In(snapshot));
     }
 
     /// <summary>
@@ -125,8 +125,8 @@ public class SketchTests
 
     private static float[] Sketch(float[] values)
     {
-        var snapshot = new Snapshot(ParameterLayout.Flat(values.Length));
-        MemoryMarshal.AsBytes(values.AsSpan()).CopyTo(snapshot.Segment(0).Span);
+        Snapshot snapshot = LoneSnapshot.Of(ParameterLayout.Flat(values.Length));
+        MemoryMarshal.AsBytes(values.AsSpan()).CopyTo(snapshot.AsSpan());
         return ParameterSketch.Of(snapshot);
     }
 }

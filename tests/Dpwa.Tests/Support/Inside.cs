@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Model;
+using Dpwa.Policies;
 using Dpwa.Replicas;
 using Dpwa.Rpc;
 using Dpwa.Runtime;
@@ -16,9 +17,13 @@ internal static class Inside
 
     /// <summary>Returns how many of the worker's snapshots are held by readers.</summary>
     public static int Leased(DpwaConnection connection) =>
-        StateOf(connection) is { } state ? SnapshotsOf(StoreOf(state)).Count(s => s is { IsLeased: true }) : 0;
+        StateOf(connection) is { } state ? SnapshotsOf(StoreOf(state)).Count(s => s.IsLeased) : 0;
 
     public static Replica? StateOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Replica;
+
+    public static WorkerPolicies PoliciesOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Policies!;
+
+    public static Link[] LinksOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Connections.All();
 
     /// <summary>Returns the number of connections that the worker still serves.</summary>
     public static int Open(DpwaConnection connection) => RuntimeOf(connection).Worker.Connections.All().Length;
@@ -62,5 +67,5 @@ internal static class Inside
     private static extern ref SnapshotStore StoreOf(Replica state);
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_snapshots")]
-    private static extern ref Snapshot?[] SnapshotsOf(SnapshotStore store);
+    private static extern ref List<Snapshot> SnapshotsOf(SnapshotStore store);
 }

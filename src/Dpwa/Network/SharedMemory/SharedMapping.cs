@@ -7,8 +7,8 @@ namespace Dpwa.Network.SharedMemory;
 
 /// <summary>
 /// A shared file that is mapped into this process. Its first page has the random number that identifies the file, and the number of
-/// each snapshot: 0 while it is written. The snapshots follow, each from the start of a page. The garbage collector unmaps it. Call
-/// <see cref="Dispose"/> only if no snapshot is in use.
+/// each snapshot: 0 while it is not valid. A table for each snapshot follows, with the slots of its blocks, and then the slots. The garbage
+/// collector unmaps it. Call <see cref="Dispose"/> only if no snapshot is in use.
 /// </summary>
 internal sealed unsafe class SharedMapping : IDisposable
 {
@@ -16,16 +16,17 @@ internal sealed unsafe class SharedMapping : IDisposable
 
     private readonly MemoryMappedViewAccessor _view;
     private readonly byte* _start;
-    private readonly ParameterLayout _layout;
+    private readonly BlockGrid _grid;
+    private readonly Memory<byte>[] _chunks;
 
-    /// <summary>Maps a file that was created for this layout and number of snapshots.</summary>
-    public SharedMapping(SafeFileHandle handle, ParameterLayout layout, int snapshots, MemoryMappedFileAccess access)
+    /// <summary>Maps a file that was created for this layout.</summary>
+    public SharedMapping(SafeFileHandle handle, BlockGrid grid, MemoryMappedFileAccess access)
     {
-        _layout = layout;
+        (_grid, _chunks) = (grid, new Memory<byte>[BlockPool.MaxChunks(grid)]);
 
         // The mapping stays valid after the file is closed, so a reader keeps no descriptor open.
         using var file = MemoryMappedFile.CreateFromFile(
-            handle, mapName: null, OffsetOf(layout, snapshots), access, HandleInheritability.None, leaveOpen: true);
+            handle, mapName: null, LengthOf(grid), access, HandleInheritability.None, leaveOpen: true);
         _view = file.CreateViewAccessor(0, 0, access);
 
         // AcquirePointer would keep the mapping until the process ends, unless it is disposed.
@@ -34,17 +35,32 @@ internal sealed unsafe class SharedMapping : IDisposable
 
     public ref ulong Nonce => ref ((ulong*)_start)[0];
 
+    /// <summary>Returns the length of the file. Only the chunks that are used take memory.</summary>
+    public static long LengthOf(BlockGrid grid) => OffsetOf(grid, BlockPool.MaxChunks(grid));
+
+    /// <summary>Returns the offset of a chunk of slots in the file.</summary>
+    public static long OffsetOf(BlockGrid grid, int chunk) =>
+        ((Page + (long)SnapshotStore.Count * grid.Count * sizeof(int) + (Page - 1)) & -Page) + (long)chunk * ChunkLength(grid);
+
+    public static int ChunkLength(BlockGrid grid) => BlockPool.SlotsPerChunk(grid) * grid.Size;
+
     /// <summary>Returns the number of a snapshot.</summary>
     public ref ulong Sequence(int index) => ref ((ulong*)_start)[1 + index];
 
-    /// <summary>Returns the offset of a snapshot in the file. That of the one after the last is the length of the file.</summary>
-    public static long OffsetOf(ParameterLayout layout, int index) => Page + index * ((layout.PayloadLength + (Page - 1)) & -Page);
+    /// <summary>Returns the slots of a snapshot's blocks.</summary>
+    public Span<int> Table(int index) => new((int*)(_start + Page) + (long)index * _grid.Count, _grid.Count);
 
-    /// <summary>Returns the memory of a snapshot.</summary>
-    public PayloadBuffer Snapshot(int index)
+    /// <summary>Returns the memory of a chunk.</summary>
+    public Memory<byte> Chunk(int chunk) => _chunks[chunk].IsEmpty
+        ? _chunks[chunk] = new Part(this, _start + OffsetOf(_grid, chunk), ChunkLength(_grid)).Memory
+        : _chunks[chunk];
+
+    /// <summary>Returns the memory of a slot. Its number is untrusted: an invalid one stands for the first.</summary>
+    public Memory<byte> Slot(int slot)
     {
-        byte* start = _start + OffsetOf(_layout, index);
-        return new PayloadBuffer(_layout.PayloadLength, (offset, count) => new Part(this, start + offset, count).Memory);
+        int perChunk = BlockPool.SlotsPerChunk(_grid);
+        (int chunk, int index) = Math.DivRem((uint)slot < _chunks.Length * perChunk ? slot : 0, perChunk);
+        return Chunk(chunk).Slice(index * _grid.Size, _grid.Size);
     }
 
     public void Dispose() => _view.Dispose();

@@ -15,10 +15,10 @@ internal sealed class SharedPeer : IPeerMemory
     private readonly SharedMapping _mapping;
     private readonly Payload[] _snapshots;
 
-    private SharedPeer(SharedMapping mapping, int snapshots)
+    private SharedPeer(SharedMapping mapping, ParameterLayout layout)
     {
         _mapping = mapping;
-        _snapshots = [.. Enumerable.Range(0, snapshots).Select(index => new Payload(mapping.Snapshot(index)))];
+        _snapshots = [.. Enumerable.Range(0, SnapshotStore.Count).Select(index => new Payload(mapping, layout, index))];
     }
 
     /// <summary>Opens a peer's memory. Returns null if that is not possible.</summary>
@@ -38,11 +38,10 @@ internal sealed class SharedPeer : IPeerMemory
             return null;
         try
         {
-            using SafeFileHandle file = Memfd.Open(
-                ticket.Process, ticket.Descriptor, SharedMapping.OffsetOf(layout, ticket.Snapshots));
-            var mapping = new SharedMapping(file, layout, ticket.Snapshots, MemoryMappedFileAccess.Read);
+            using SafeFileHandle file = Memfd.Open(ticket.Process, ticket.Descriptor, SharedMapping.LengthOf(layout.Grid));
+            var mapping = new SharedMapping(file, layout.Grid, MemoryMappedFileAccess.Read);
             if (mapping.Nonce == ticket.Nonce)
-                return new SharedPeer(mapping, ticket.Snapshots);
+                return new SharedPeer(mapping, layout);
             mapping.Dispose();
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
@@ -84,11 +83,16 @@ internal sealed class SharedPeer : IPeerMemory
     }
 
     /// <summary>A snapshot in memory that this process cannot write to.</summary>
-    private sealed class Payload(PayloadBuffer buffer) : IPayload
+    private sealed class Payload(SharedMapping mapping, ParameterLayout layout, int index) : IPayload
     {
-        public long Length => buffer.Length;
+        public long Length => layout.PayloadLength;
 
-        public Memory<byte> Segment(int index) => buffer.Segment(index);
+        public Memory<byte> Slice(long offset, long length)
+        {
+            int block = layout.Grid.BlockAt(offset);
+            Memory<byte> slot = mapping.Slot(mapping.Table(index)[block]);
+            return slot.Slice((int)(offset - layout.Grid.OffsetOf(block)), (int)Math.Min(length, layout.Grid.OffsetOf(block + 1) - offset));
+        }
 
         public void Dispose()
         {

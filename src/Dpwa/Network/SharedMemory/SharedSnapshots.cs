@@ -15,9 +15,6 @@ namespace Dpwa.Network.SharedMemory;
 [SupportedOSPlatform("linux")]
 internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
 {
-    /// <summary>The snapshots that get memory at once; without them, a worker cannot publish.</summary>
-    private const int Reserved = 2;
-
     private readonly ParameterLayout _layout;
     private readonly SafeFileHandle _file;
     private readonly SharedMapping _mapping;
@@ -26,11 +23,13 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
     public SharedSnapshots(ParameterLayout layout)
     {
         _layout = layout;
-        _file = Memfd.Create(SharedPeer.FileName, SharedMapping.OffsetOf(layout, SnapshotStore.Count));
+        _file = Memfd.Create(SharedPeer.FileName, SharedMapping.LengthOf(layout.Grid));
         try
         {
-            Memfd.Reserve(_file, 0, SharedMapping.OffsetOf(layout, Reserved));
-            _mapping = new SharedMapping(_file, layout, SnapshotStore.Count, MemoryMappedFileAccess.ReadWrite);
+            // Without memory for one model, the worker could never publish.
+            int chunks = (layout.Grid.ModelCount - 1) / BlockPool.SlotsPerChunk(layout.Grid) + 1;
+            Memfd.Reserve(_file, 0, SharedMapping.OffsetOf(layout.Grid, chunks));
+            _mapping = new SharedMapping(_file, layout.Grid, MemoryMappedFileAccess.ReadWrite);
         }
         catch
         {
@@ -41,8 +40,7 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
         // A new Guid is random too. RandomNumberGenerator would load OpenSSL, and end the process if it is not installed.
         ReadOnlySpan<ulong> halves = MemoryMarshal.Cast<Guid, ulong>([Guid.NewGuid()]);
         _mapping.Nonce = halves[0] ^ halves[1];
-        Ticket = new SharedTicket(
-            Environment.ProcessId, (int)_file.DangerousGetHandle(), _mapping.Nonce, SnapshotStore.Count).Encode();
+        Ticket = new SharedTicket(Environment.ProcessId, (int)_file.DangerousGetHandle(), _mapping.Nonce).Encode();
     }
 
     /// <inheritdoc/>
@@ -69,23 +67,21 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
     public IPeerMemory? TryOpen(ReadOnlySpan<byte> ticket, out string problem) => SharedPeer.TryOpen(ticket, _layout, out problem);
 
     /// <inheritdoc/>
-    public PayloadBuffer? TryAllocate(int index)
+    public Memory<byte> TryAllocate(int chunk)
     {
         try
         {
-            if (index >= Reserved)
-                Memfd.Reserve(_file, SharedMapping.OffsetOf(_layout, index), _layout.PayloadLength);
-            return _mapping.Snapshot(index);
+            Memfd.Reserve(_file, SharedMapping.OffsetOf(_layout.Grid, chunk), SharedMapping.ChunkLength(_layout.Grid));
+            return _mapping.Chunk(chunk);
         }
         catch (IOException)
         {
-            // Two snapshots are enough, except for steps in which the unpublished one is still read.
-            return null;
+            return default;
         }
     }
 
     /// <inheritdoc/>
-    public void BeginWrite(int index)
+    public void Withdraw(int index)
     {
         Volatile.Write(ref _mapping.Sequence(index), 0);
 
@@ -95,13 +91,17 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
     }
 
     /// <inheritdoc/>
-    public void EndWrite(int index, ulong sequence) =>
+    public void Publish(int index, ulong sequence, ReadOnlySpan<int> slots)
+    {
+        slots.CopyTo(_mapping.Table(index));
+
         // A volatile write comes after all values, on ARM too. The writer has already fenced its non-temporal stores.
         Volatile.Write(ref _mapping.Sequence(index), sequence);
+    }
 
-    /// <summary>
-    /// No peer can open the memory any more. This process may still use it, for example in an exchange that is about to be aborted,
-    /// so the garbage collector frees it.
-    /// </summary>
+    /// <inheritdoc/>
+    public void Free() => _mapping.Dispose();
+
+    /// <summary>No peer can open the memory any more. This process may still use it, until <see cref="Free"/>.</summary>
     public void Dispose() => _file.Dispose();
 }

@@ -6,15 +6,11 @@ namespace Dpwa.Network.SharedMemory;
 /// <param name="Process">The id of the process that has the file open.</param>
 /// <param name="Descriptor">The descriptor of the file in that process.</param>
 /// <param name="Nonce">The random number that identifies the file.</param>
-/// <param name="Snapshots">The number of snapshots in the file.</param>
 [StructLayout(LayoutKind.Sequential, Pack = 1)]
-internal readonly record struct SharedTicket(int Process, int Descriptor, ulong Nonce, int Snapshots)
+internal readonly record struct SharedTicket(int Process, int Descriptor, ulong Nonce)
 {
     /// <summary>The size of an encoded ticket in bytes.</summary>
-    public const int Size = 20;
-
-    /// <summary>The maximum number of snapshots: so many fit into the first page of the file.</summary>
-    public const int MaxSnapshots = 256;
+    public const int Size = 16;
 
     public byte[] Encode() => [.. MemoryMarshal.AsBytes<SharedTicket>([this])];
 
@@ -22,6 +18,6 @@ internal readonly record struct SharedTicket(int Process, int Descriptor, ulong 
     public static bool TryDecode(ReadOnlySpan<byte> bytes, out SharedTicket ticket)
     {
         ticket = bytes.Length == Size ? MemoryMarshal.Read<SharedTicket>(bytes) : default;
-        return ticket is { Process: > 0, Descriptor: >= 0, Snapshots: > 0 and <= MaxSnapshots };
+        return ticket is { Process: > 0, Descriptor: >= 0 };
     }
 }

@@ -22,6 +22,9 @@ internal sealed class Evidence(ClusterPlan plan, VirtualCluster cluster, ModelVa
     /// <summary>The workers that have averaged, each with its peer. A swap counts only if both sides have applied it.</summary>
     public HashSet<(int Worker, int Peer)> Averaged { get; } = [];
 
+    /// <summary>The blocks that each worker has averaged with any peer.</summary>
+    public HashSet<(int Worker, int Block)> AveragedBlocks { get; } = [];
+
     public Dictionary<Occurrence, int> Occurrences { get; } = [];
 
     public double[] Model(int worker) => values.Of(cluster.Model(worker));

@@ -20,19 +20,31 @@ internal sealed class ExchangeJudge(Evidence evidence)
             return;
         Assert.Equal(plan.Action != ExchangeAction.Donate, next is not null);
         double[] before = evidence.Of(node, node.Worker.Newest!), after = next is null ? before : _values.Of(next);
-        int end = plan.Range == _values.Layout.Range(withOptimizerState: false) ? _values.ModelCount : _values.Count;
-        _values.Same(before, after, end.., "a state has changed outside of the range of the exchange");
+        (int first, int end) = _values.ElementsOf(plan.Range);
+        _values.Same(before, after, ..first, "a state has changed before the range of the exchange");
+        _values.Same(before, after, end.., "a state has changed after the range of the exchange");
         if (plan.Action == ExchangeAction.Mix)
         {
             JudgeGift(node, theirs, before, after);
             return;
         }
 
-        var side = new Side(node.Host.Index, plan.Action == ExchangeAction.Average, evidence.Of(node, own), before, after);
+        var side = new Side(node.Host.Index, plan.Action == ExchangeAction.Average, evidence.Of(node, own), before, after, first..end);
         if (plan.Action == ExchangeAction.Adopt)
-            _values.Same(evidence.Of(theirs), after, ..end, "a state that was taken over is not the peer's");
+            _values.Same(evidence.Of(theirs), after, .._values.ModelCount, "a state that was taken over is not the peer's");
         else if (plan.Action == ExchangeAction.Average)
-            JudgeAverage(side, evidence.Of(theirs), end, plan.IsQuantized);
+            JudgeAverage(side, evidence.Of(theirs), plan.IsQuantized);
+        evidence.AveragedBlocks.UnionWith(Enumerable.Range(plan.Range.FirstBlock, plan.Range.Blocks).Select(block => (side.Worker, block)));
+        evidence.Count(Occurrence.FragmentOfLink, plan.Limit == FragmentLimit.Link);
+        evidence.Count(Occurrence.FragmentOfWindow, plan.Limit == FragmentLimit.Copying);
+
+        // A takeover in fragments has no other side.
+        if (theirs.Type == MessageType.Snapshot)
+        {
+            evidence.Count(Occurrence.TakeoverInFragments);
+            return;
+        }
+
         Match(node, theirs, own, side);
     }
 
@@ -40,7 +52,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
     public void Decided(VirtualNode node, in MessageHeader theirs, Snapshot own, CommitOutcome outcome)
     {
         if (!new CommitResult(outcome).IsApplied)
-            Match(node, theirs, own, new(node.Host.Index, HasAveraged: false, [], [], []));
+            Match(node, theirs, own, new(node.Host.Index, HasAveraged: false, [], [], [], default));
     }
 
     /// <summary>Counts the swaps of which one side has never learned the end.</summary>
@@ -51,12 +63,13 @@ internal sealed class ExchangeJudge(Evidence evidence)
     }
 
     /// <summary>The state moves by half of the difference of the two that have crossed.</summary>
-    private void JudgeAverage(Side side, double[] theirs, int end, bool isQuantized)
+    private void JudgeAverage(Side side, double[] theirs, bool isQuantized)
     {
-        (_, _, double[] own, double[] before, double[] after) = side;
-        for (int first = 0, last; first < end; first = last)
+        (_, _, double[] own, double[] before, double[] after, Range elements) = side;
+        int end = elements.End.Value;
+        for (int first = elements.Start.Value, last; first < end; first = last)
         {
-            last = _values.EndOfBlock(first);
+            last = _values.EndOfGroup(first);
             double error = isQuantized ? QuantizationError(side, theirs, first, last) : 0;
             for (int i = first; i < last; i++)
             {
@@ -75,12 +88,13 @@ internal sealed class ExchangeJudge(Evidence evidence)
         }
 
         bool hasMoved = isQuantized && _values.Distance(before, after) > 0.01;
+        evidence.Count(Occurrence.QuantizedNarrowType, hasMoved && _values.Tensors[elements.Start].Type.Size() == 2);
         bool isAuto = evidence.Plan.Options.Codec == PayloadCodec.Auto;
         evidence.Count(isAuto ? Occurrence.QuantizedByAuto : Occurrence.QuantizedExchange, hasMoved);
     }
 
     /// <summary>
-    /// Returns the bound of the quantizer for a block. A difference is a whole number of steps and is wrong by less
+    /// Returns the bound of the quantizer for a group. A difference is a whole number of steps and is wrong by less
     /// than one, so the smallest move is at least as large as the error of any. If the difference is too large, nothing moves.
     /// </summary>
     private double QuantizationError(Side side, double[] theirs, int first, int last)
@@ -114,6 +128,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
 
         if (!side.HasAveraged || !other.HasAveraged)
             return;
+        int first = side.Elements.Start.Value;
         for (int i = 0; i < _values.ModelCount; i++)
         {
             double rounding = Math.Max(Rounding(side, other.Own, i), Rounding(other, side.Own, i));
@@ -121,7 +136,8 @@ internal sealed class ExchangeJudge(Evidence evidence)
         }
 
         // If a difference is too large to be quantized, both sides commit and the weights stay apart.
-        if (Math.Abs(side.After[0] - side.Before[0]) < 0.25 * Math.Abs(side.Own[0] - other.Own[0]) - Rounding(side, other.Own, 0))
+        double moved = Math.Abs(side.After[first] - side.Before[first]);
+        if (moved < 0.25 * Math.Abs(side.Own[first] - other.Own[first]) - Rounding(side, other.Own, first))
             return;
         evidence.Averaged.UnionWith([(side.Worker, other.Worker), (other.Worker, side.Worker)]);
         ElementType type = _values.Tensors[0].Type;
@@ -155,5 +171,5 @@ internal sealed class ExchangeJudge(Evidence evidence)
     }
 
     /// <summary>One side of a swap: the state that the peer has got, and the newest ones before and after the commit.</summary>
-    private sealed record Side(int Worker, bool HasAveraged, double[] Own, double[] Before, double[] After);
+    private sealed record Side(int Worker, bool HasAveraged, double[] Own, double[] Before, double[] After, Range Elements);
 }

@@ -72,7 +72,7 @@ internal sealed class MergeJudge(Evidence evidence)
         // If the norms are about the same, or there is no third worker, only a jump tells which model has moved.
         int[] jumped = [.. _workers.Where(worker => Policies(worker).Jumps.HasJumped)];
         bool haveSameNorm = Math.Max(size, healthySize) < 2 * Math.Min(size, healthySize);
-        bool isAmbiguous = (haveSameNorm && jumped.Any(worker => worker != outlier)) || (healthy.Length == 1 && !jumped.Contains(outlier));
+        bool isAmbiguous = (haveSameNorm && jumped.Any(w => w != outlier)) || (healthy.Length == 1 && !jumped.SequenceEqual([outlier]));
         return ((isFar && !isAmbiguous) || size > 4 * healthySize)
             && healthy.All(model => _values.Distance(model, _recovered) < 0.1 * healthySize)
             && _workers.All(worker => Policies(worker).Outliers.CanJudge && Policies(worker).Outliers.TimesUsual(distance * distance) > 50);

@@ -1,5 +1,6 @@
 using Dpwa.Model;
 using Dpwa.Policies;
+using Dpwa.Protocol;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Faults.Judges;
@@ -42,7 +43,7 @@ internal sealed class ModelJudge(Evidence evidence, VirtualNode node)
             _values.Same(Live, _values.Of(node.Model), .., "a model has changed without an exchange");
     }
 
-    public void Committing(in ExchangePlan plan, Snapshot own, Snapshot? next)
+    public void Committing(in ExchangePlan plan, in MessageHeader theirs, Snapshot own, Snapshot? next)
     {
         _isCommitting = next is not null;
         if (plan.Action == ExchangeAction.Merge)
@@ -53,7 +54,7 @@ internal sealed class ModelJudge(Evidence evidence, VirtualNode node)
             (_isTakenOver, _replacedAt) = (true, node.Worker.Newest!.Sequence + 1);
         if (plan.Action == ExchangeAction.Average)
         {
-            double distance = 2 * _values.Distance(_newest!, _values.Of(next!));
+            double distance = _values.Distance(evidence.Of(node, own), evidence.Of(theirs));
             _largestDistance = Math.Max(_largestDistance, distance + _epsilon * _values.Norm(_newest!));
         }
     }
@@ -66,11 +67,24 @@ internal sealed class ModelJudge(Evidence evidence, VirtualNode node)
             bool isLoad = _newest is not null && next.Version.Loads != _loads;
             if (_newest is not null)
                 Synced(isLoad);
-            _values.Same(Live, published, .., "the trainer has published something else than its model");
+            JudgePublished(next, published);
             (_synced, _replacedAt) = (published, isLoad ? next.Sequence : _replacedAt);
         }
 
         (_newest, _loads, _isCommitting) = (published, next.Version.Loads, false);
+    }
+
+    /// <summary>The window that is due is the live model's. Each other block is that too, or the one that was published before.</summary>
+    private void JudgePublished(Snapshot next, double[] published)
+    {
+        ModelRange due = node.Worker.Replica!.Window.In(_values.Layout);
+        for (int block = 0; block < _values.Layout.Range(next.HasOptimizerState).EndBlock; block++)
+        {
+            (int first, int end) = _values.ElementsOf(_values.Layout.Range(block, block + 1));
+            bool isKept = _newest is not null && _newest.AsSpan(first..end).SequenceEqual(published.AsSpan(first..end));
+            if (!isKept || due.Contains(block))
+                _values.Same(Live, published, first..end, "the trainer has published something else than its model");
+        }
     }
 
     private void Synced(bool isPublishedAsLoad)

@@ -30,14 +30,11 @@ public sealed partial class TicketTests : IDisposable
     }
 
     [Theory]
-    [InlineData(0, 3, 6)]
-    [InlineData(-1, 3, 6)]
-    [InlineData(1, -3, 6)]
-    [InlineData(1, 3, 0)]
-    [InlineData(1, 3, -1)]
-    [InlineData(1, 3, SharedTicket.MaxSnapshots + 1)]
-    public void A_ticket_out_of_bounds_is_rejected(int process, int descriptor, int snapshots) =>
-        Assert.False(SharedTicket.TryDecode(new SharedTicket(process, descriptor, 1, snapshots).Encode(), out _));
+    [InlineData(0, 3)]
+    [InlineData(-1, 3)]
+    [InlineData(1, -3)]
+    public void A_ticket_out_of_bounds_is_rejected(int process, int descriptor) =>
+        Assert.False(SharedTicket.TryDecode(new SharedTicket(process, descriptor, 1).Encode(), out _));
 
     [Fact]
     public void A_ticket_of_another_length_is_rejected()
@@ -71,7 +68,7 @@ public sealed partial class TicketTests : IDisposable
             // Small numbers are those of real processes and descriptors.
             int process = random.Next(2) == 0 ? Environment.ProcessId : random.Next(1000);
             if (i % 2 == 0)
-                new SharedTicket(process, random.Next(300), 1, _ticket.Snapshots).Encode().CopyTo(bytes, 0);
+                new SharedTicket(process, random.Next(300), 1).Encode().CopyTo(bytes, 0);
             AssertNothingOpens(bytes);
         }
     }
@@ -84,7 +81,7 @@ public sealed partial class TicketTests : IDisposable
         try
         {
             using SafeFileHandle file = File.OpenHandle(path, FileMode.Open, FileAccess.ReadWrite);
-            RandomAccess.SetLength(file, SharedMapping.OffsetOf(Layout, _ticket.Snapshots));
+            RandomAccess.SetLength(file, SharedMapping.LengthOf(Layout.Grid));
             string problem = AssertNothingOpens((_ticket with { Descriptor = (int)file.DangerousGetHandle() }).Encode());
             Assert.Equal("the peer runs on another host, in another container, or as another user", problem);
         }
@@ -113,7 +110,7 @@ public sealed partial class TicketTests : IDisposable
     [Fact]
     public void Memory_that_is_shared_cannot_be_truncated()
     {
-        long length = SharedMapping.OffsetOf(Layout, _ticket.Snapshots);
+        long length = SharedMapping.LengthOf(Layout.Grid);
         using SafeFileHandle file = Memfd.Open(_ticket.Process, _ticket.Descriptor, length);
         Assert.ThrowsAny<Exception>(() => RandomAccess.SetLength(file, 0));
         Assert.Equal(length, RandomAccess.GetLength(file));
@@ -124,7 +121,7 @@ public sealed partial class TicketTests : IDisposable
     public void Memory_that_can_be_truncated_is_not_read()
     {
         using var file = new SafeFileHandle(MemfdCreate("dpwa", 0), ownsHandle: true);
-        RandomAccess.SetLength(file, SharedMapping.OffsetOf(Layout, _ticket.Snapshots));
+        RandomAccess.SetLength(file, SharedMapping.LengthOf(Layout.Grid));
         File.SetUnixFileMode(file, UnixFileMode.UserRead | UnixFileMode.UserWrite);
         string problem = AssertNothingOpens((_ticket with { Descriptor = (int)file.DangerousGetHandle() }).Encode());
         Assert.Equal("it is not shared memory of a worker of this user", problem);
@@ -135,7 +132,7 @@ public sealed partial class TicketTests : IDisposable
     public void A_process_of_the_same_user_can_write_into_what_it_reads()
     {
         using SafeFileHandle file = Memfd.Open(
-            _ticket.Process, _ticket.Descriptor, SharedMapping.OffsetOf(Layout, _ticket.Snapshots));
+            _ticket.Process, _ticket.Descriptor, SharedMapping.LengthOf(Layout.Grid));
         byte[] written = [1, 2, 3], read = new byte[3];
         RandomAccess.Write(file, written, 4096);
         Assert.Equal(3, RandomAccess.Read(file, read, 4096));

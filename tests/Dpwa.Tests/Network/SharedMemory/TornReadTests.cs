@@ -11,6 +11,7 @@ namespace Dpwa.Tests.Network.SharedMemory;
 public sealed class TornReadTests : IDisposable
 {
     private static readonly ParameterLayout Layout = ParameterLayout.Flat(20_000);
+    private static readonly int Half = Layout.Pieces.Length / 2;
 
     private readonly SnapshotStore _store;
     private readonly IPeerMemory _peer;
@@ -29,7 +30,9 @@ public sealed class TornReadTests : IDisposable
     public void What_a_peer_has_published_is_read_in_place()
     {
         Publish();
-        Assert.All(ValuesOf(_peer.Snapshot(2)!).ToArray(), value => Assert.Equal(2, value));
+        float[] copy = new float[Layout.Elements];
+        Read(_peer.Snapshot(2)!, .., copy);
+        Assert.All(copy, value => Assert.Equal(2, value));
         Assert.True(_peer.IsIntact(2));
         Assert.Null(_peer.Snapshot(3));
     }
@@ -91,10 +94,10 @@ public sealed class TornReadTests : IDisposable
                 ulong sequence = Volatile.Read(ref _newest);
                 if (_peer.Snapshot(sequence) is not { } snapshot)
                     continue;
-                ValuesOf(snapshot)[..(copy.Length / 2)].CopyTo(copy);
+                Read(snapshot, ..Half, copy);
                 while (isSlow && Volatile.Read(ref _newest) < sequence + SnapshotStore.Count)
                     Thread.Yield();
-                ValuesOf(snapshot)[(copy.Length / 2)..].CopyTo(copy.AsSpan(copy.Length / 2));
+                Read(snapshot, Half.., copy);
                 if (_peer.IsIntact(sequence))
                 {
                     intact++;
@@ -120,15 +123,19 @@ public sealed class TornReadTests : IDisposable
         _store?.Dispose();
     }
 
-    private static Span<float> ValuesOf(IPayload payload) =>
-        MemoryMarshal.Cast<byte, float>(payload.Segment(0).Span)[..(int)Layout.Elements];
+    private static void Read(IPayload payload, Range pieces, float[] copy)
+    {
+        foreach (Piece piece in Layout.Pieces.AsSpan()[pieces])
+            piece.In(payload).CopyTo(MemoryMarshal.AsBytes(copy.AsSpan())[piece.Start..]);
+    }
 
     /// <summary>Publishes a model in which each value is the number of the snapshot.</summary>
     private Snapshot Publish()
     {
-        Snapshot next = _store.TryWrite()!;
+        Snapshot next = _store.TryWrite(Layout.Range(withOptimizerState: false))!;
         ulong sequence = _newest + 1;
-        ValuesOf(next).Fill(sequence);
+        foreach (Piece piece in Layout.Pieces)
+            MemoryMarshal.Cast<byte, float>(piece.In(next)).Fill(sequence);
         next.Sequence = sequence;
         _store.Published(next);
         Volatile.Write(ref _newest, sequence);

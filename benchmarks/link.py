@@ -1,0 +1,158 @@
+"""Two PyTorch workers with a large model, each on a machine of its own (a network namespace), and a slow link between them.
+
+    python3 benchmarks/link.py [--megabytes 250] [--mbit 100] [--round-trip 40] [--steps 160]
+
+The model has bfloat16 weights and AdamW, and a step sleeps for half a second, as it would wait for a GPU. The second worker joins late,
+and the link is cut for five seconds during the final merge. Exits with 1 unless both have averaged, and end with the same model.
+
+Needs Linux, root, iproute2, PyTorch and the package dpwa. Changes nothing outside of these networks.
+"""
+import argparse
+import collections
+import contextlib
+import fcntl
+import hashlib
+import json
+import logging
+import os
+import re
+import select
+import statistics
+import struct
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+STEP, LATE_BY, CUT_AFTER, CUT_FOR = 0.5, 15, 8, 5
+CONFIGURATION = "nodes: [{name: w1, host: 10.0.0.1, port: 23700}, {name: w2, host: 10.0.0.2, port: 23700}]\n"
+
+
+def train(name, megabytes, steps):
+    """Runs a worker until the common clock has reached so many steps. Tells the parent its events, as lines of JSON."""
+    import torch
+    from dpwa.adapters.pytorch import DpwaPyTorchAdapter
+
+    logging.basicConfig(level=logging.INFO, format=f"{name} | %(message)s")
+    torch.set_num_threads(1)
+    torch.manual_seed(1)
+    net = torch.nn.Sequential(*(torch.nn.Linear(1000, 1000, bias=False, dtype=torch.bfloat16) for _ in range(megabytes // 2)))
+    optimizer = torch.optim.AdamW(net.parameters(), 3e-4)
+    noise = torch.randn(2_000_000, dtype=torch.bfloat16)
+
+    def learn(layers):
+        for layer in layers:
+            layer.weight.grad = noise[torch.randint(1_000_000, ()):][:1_000_000].view(1000, 1000)
+        optimizer.step()
+        optimizer.zero_grad()
+
+    learn(net)
+    torch.manual_seed(int(name[1:]))
+    before, lost, averaged, clock = memory(), [], 0, 0
+    with DpwaPyTorchAdapter(net, name, CONFIGURATION, optimizer=optimizer) as dpwa:
+        dpwa.update_send()
+        tell(event="training")
+        while clock < steps:
+            # Two cores have no time for all layers in each step.
+            began = time.monotonic()
+            learn(net[len(lost) % 16::16])
+            time.sleep(max(0, began + STEP - time.monotonic()))
+            began = time.monotonic()
+            result = dpwa.step(1.0)
+            lost.append(time.monotonic() - began)
+            averaged, clock = averaged + (result.outcome == "averaged"), result.clock
+        training, decisions, began = memory() - before, dpwa.status()["decisions"], time.monotonic()
+        tell(event="merging")
+        missing = dpwa.final_merge(wait=60).missing
+        merge, merging = time.monotonic() - began, memory() - before
+    digest = hashlib.sha256()
+    for weight in net.parameters():
+        digest.update(weight.detach().view(torch.int16).numpy())
+    tell(event="done", name=name, steps=len(lost), averaged=averaged, every=decisions.get("stepsPerAverage", 0), merge=merge,
+         median=statistics.median(lost), mean=statistics.mean(lost), missing=missing, model=digest.hexdigest()[:12],
+         memory=[copies / megabytes for copies in (training, merging, memory() - before)])
+
+
+def memory():
+    """Returns the megabytes of this process."""
+    return int(re.search(r"Rss:\s+(\d+)", Path("/proc/self/smaps_rollup").read_text()).group(1)) * 1024 / 1e6
+
+
+def tell(**event):
+    print(json.dumps(event), flush=True)
+
+
+class Link:
+    """Joins two network namespaces. The kernel limits the rate. A thread delays the packets, because not every kernel has netem."""
+
+    def __init__(self, stack, mbit, round_trip):
+        self.is_cut, self.names = False, [f"dpwa-link-{os.getpid()}-{i}" for i in (1, 2)]
+        ends = [self._machine(stack, name, i + 1, mbit) for i, name in enumerate(self.names)]
+        self._is_open, carrier = True, threading.Thread(target=self._carry, args=(ends, round_trip / 2000))
+        carrier.start()
+        stack.callback(carrier.join)
+        stack.callback(setattr, self, "_is_open", False)
+
+    @staticmethod
+    def _machine(stack, name, number, mbit):
+        set_interface, tun_without_header, device = 0x400454CA, 0x1001, f"dpwa{os.getpid()}-{number}"
+        end = os.open("/dev/net/tun", os.O_RDWR)
+        fcntl.ioctl(end, set_interface, struct.pack("16sH", device.encode(), tun_without_header))
+        run(f"ip netns add {name}")
+        stack.callback(run, f"ip netns delete {name}")
+        run(f"ip -n {name} link set lo up")
+        run(f"ip link set {device} netns {name}")
+        run(f"ip -n {name} address add 10.0.0.{number}/24 dev {device}")
+        run(f"ip -n {name} link set {device} mtu 9000 up")
+        run(f"tc -n {name} qdisc add dev {device} root tbf rate {mbit}mbit burst 64kb latency 50ms")
+        return end
+
+    def _carry(self, ends, delay):
+        packets = collections.deque()
+        while self._is_open:
+            for end in select.select(ends, [], [], max(0, packets[0][0] - time.monotonic()) if packets else 0.1)[0]:
+                packets.append((time.monotonic() + delay, ends[end == ends[0]], os.read(end, 65536)))
+            while packets and packets[0][0] <= time.monotonic():
+                _, end, packet = packets.popleft()
+                if not self.is_cut:
+                    os.write(end, packet)
+
+
+def run(command):
+    subprocess.run(command.split(), check=True)
+
+
+def main(options):
+    with contextlib.ExitStack() as stack:
+        link, workers = Link(stack, options.mbit, options.round_trip), []
+        for i, namespace in enumerate(link.names):
+            time.sleep(i * LATE_BY)
+            command = ["ip", "netns", "exec", namespace, sys.executable, *sys.argv, "--worker", f"w{i + 1}"]
+            workers.append(subprocess.Popen(command, stdout=subprocess.PIPE))
+            stack.callback(workers[-1].kill)
+            workers[-1].stdout.readline()
+        for worker in workers:
+            worker.stdout.readline()
+        for pause, link.is_cut in ((CUT_AFTER, False), (CUT_FOR, True), (0, False)):
+            print(f"-- the link is {'cut' if link.is_cut else 'up'}", flush=True)
+            time.sleep(pause)
+        results = [json.loads(worker.stdout.readline() or sys.exit("A worker has failed.")) for worker in workers]
+    for r in results:
+        print(f"{r['name']}: averaged in {r['averaged']} of {r['steps']} steps, the whole model once in {r['every']:.0f}. "
+              f"A step loses {1000 * r['median']:.0f} ms (mean {1000 * r['mean']:.0f}). The merge took {r['merge']:.0f} s.\n"
+              "    Copies of the model in training, after the merge and after close: {:.1f}, {:.1f}, {:.1f}.".format(*r["memory"]),
+              f"Model {r['model']}")
+    return results[0]["model"] == results[1]["model"] and all(r["averaged"] and not r["missing"] for r in results)
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    for option, default in (("--megabytes", 250), ("--mbit", 100), ("--round-trip", 40), ("--steps", 160)):
+        parser.add_argument(option, type=int, default=default)
+    parser.add_argument("--worker", help=argparse.SUPPRESS)
+    arguments = parser.parse_args()
+    if arguments.worker:
+        train(arguments.worker, arguments.megabytes, arguments.steps)
+    else:
+        sys.exit(0 if main(arguments) else 1)

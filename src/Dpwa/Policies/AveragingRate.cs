@@ -1,0 +1,41 @@
+namespace Dpwa.Policies;
+
+/// <summary>Measures in how many steps the whole model is averaged once, and what limits that.</summary>
+internal sealed class AveragingRate
+{
+    /// <summary>From so many steps, a transformer gains next to nothing from more workers (docs/results.md).</summary>
+    public const double TooManySteps = 64;
+
+    /// <summary>The advice if averaging is too rare.</summary>
+    public const string Advice = "That is too rare for more workers to help. Take longer steps (larger batches, gradient accumulation), or "
+        + "train fewer parameters (LoRA)";
+
+    /// <summary>The number of exchanges that the running means cover.</summary>
+    private const int Window = 30;
+
+    private double _share, _steps;
+    private long _lastRound;
+    private int _count;
+
+    /// <summary>The number of steps in which exchanges cover as many values as the model has; null before the second exchange.</summary>
+    public double? StepsPerModel => _count > 1 ? Math.Max(1, _steps / _share) : null;
+
+    /// <summary>What has limited the last exchange.</summary>
+    public FragmentLimit Limit { get; private set; }
+
+    /// <summary>Whether averaging is so rare that more workers cannot help.</summary>
+    public bool IsTooRare => _count > Window && Limit != FragmentLimit.None && StepsPerModel >= TooManySteps;
+
+    /// <summary>Returns a limit in words.</summary>
+    public static string Reason(FragmentLimit limit) =>
+        limit == FragmentLimit.Link ? "the link carries no more" : "copying more would slow the training down";
+
+    /// <summary>Notes an exchange that has averaged a share of the model, from 0 to 1.</summary>
+    public void Averaged(double share, FragmentLimit limit, long round)
+    {
+        // An outage counts only a little.
+        double steps = Math.Min(round - _lastRound, 4 * (_steps + 1)), weight = 1.0 / Math.Clamp(_count, 1, Window);
+        (_share, _steps) = (_share + weight * (share - _share), _steps + weight * (steps - _steps));
+        (_lastRound, Limit, _count) = (round, limit, Math.Min(_count, 2 * Window) + 1);
+    }
+}

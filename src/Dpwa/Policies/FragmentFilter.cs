@@ -1,0 +1,96 @@
+using Dpwa.Averaging;
+using Dpwa.Model;
+
+namespace Dpwa.Policies;
+
+/// <summary>
+/// Applies the <see cref="OutlierFilter"/> to the range of an exchange. Blocks differ by orders of magnitude in their norms and distances,
+/// so a fragment is extrapolated: it is judged as if each block of the model differed from its history as much as these do.
+/// </summary>
+internal sealed class FragmentFilter(OutlierFilter filter, int blocks)
+{
+    /// <summary>The usual squared distance and norm of each block; a norm of 0 while there is no history.</summary>
+    private readonly (double Distance, double Size)[] _usual = new (double, double)[blocks];
+
+    /// <summary>The fragment for which a peer is rejected, and its squared distance. Only that fragment can clear the peer.</summary>
+    private readonly Dictionary<ulong, (ModelRange Range, double Squared)> _rejected = [];
+
+    /// <summary>Judges a range that is about to be averaged.</summary>
+    /// <param name="average">The range of both models.</param>
+    /// <param name="encounter">The facts about the peer.</param>
+    /// <param name="squared">The squared distance of the whole models, as far as the range tells.</param>
+    public Verdict Judge(StreamingAverage average, in Encounter encounter, out double squared)
+    {
+        ModelRange range = average.Range;
+        if (_rejected.TryGetValue(encounter.Peer, out (ModelRange Range, double Squared) reason) && !reason.Range.Overlaps(range))
+        {
+            squared = reason.Squared;
+            if (filter.TryRejectAgain(encounter.Peer))
+                return Verdict.PeerIsOutlier;
+
+            // The rejection has lasted long enough, but this fragment must still not be an outlier itself.
+            return JudgeNorm(average.Measure(), range);
+        }
+
+        squared = average.SquaredDistance;
+        Verdict verdict = Verdict.Accept;
+        if (range.Blocks >= blocks)
+        {
+            if (!filter.TryAccept(squared, encounter.Peer, encounter.HasJumped))
+                verdict = filter.Judge(average.Measure(), encounter);
+        }
+        else
+        {
+            ModelDistance fragment = average.Measure();
+            ModelDistance? whole = Extrapolate(fragment, range);
+            verdict = whole is null ? JudgeNorm(fragment, range) : filter.Judge(whole.Value, encounter);
+            squared = whole?.Squared ?? squared;
+        }
+
+        if (verdict == Verdict.PeerIsOutlier)
+            _rejected[encounter.Peer] = (range, squared);
+        else
+            _rejected.Remove(encounter.Peer);
+        if (verdict is Verdict.Accept or Verdict.Tolerate)
+            Remember(average.Distances, range);
+        return verdict;
+    }
+
+    /// <summary>Judges a fragment only by its norm. The largest known block stands in for own values that are still about 0.</summary>
+    private Verdict JudgeNorm(in ModelDistance fragment, ModelRange range)
+    {
+        double largest = _usual.Max(block => block.Size);
+        return largest > 0 && filter.RejectsNorm(fragment.PeerSize, Math.Max(fragment.OwnSize, largest * range.Blocks))
+            ? Verdict.PeerIsOutlier
+            : Verdict.Accept;
+    }
+
+    /// <summary>Returns the distance of whole models that corresponds to that of a fragment; null if it has no history.</summary>
+    private ModelDistance? Extrapolate(in ModelDistance fragment, ModelRange range)
+    {
+        (double distance, double size, double allDistances, double allSizes) = (0, 0, 0, 0);
+        for (int block = 0; block < blocks; block++)
+        {
+            (allDistances, allSizes) = (allDistances + _usual[block].Distance, allSizes + _usual[block].Size);
+            if (range.Contains(block))
+                (distance, size) = (distance + _usual[block].Distance, size + _usual[block].Size);
+        }
+
+        if (size == 0)
+            return null;
+
+        // Blocks that rarely move, such as the embeddings of rare words, must not seem far apart for their size when they do.
+        double sizes = allSizes / size, distances = distance > 0 ? Math.Min(sizes, allDistances / distance) : sizes;
+        return new(fragment.Squared * distances, fragment.OwnSize * sizes, fragment.PeerSize * sizes);
+    }
+
+    private void Remember(ReadOnlySpan<ModelDistance> measured, ModelRange range)
+    {
+        for (int block = range.FirstBlock; block < Math.Min(range.EndBlock, blocks); block++)
+        {
+            ((double distance, double size), ModelDistance now) = (_usual[block], measured[block]);
+            if (double.IsFinite(now.Squared + now.OwnSize))
+                _usual[block] = (size == 0 ? now.Squared : (distance + now.Squared) / 2, now.OwnSize > 0 ? now.OwnSize : size);
+        }
+    }
+}

@@ -1,0 +1,18 @@
+using Dpwa.Model;
+
+namespace Dpwa.Protocol;
+
+/// <summary>A run of blocks, as a message names it. Both numbers are 0 for all blocks.</summary>
+/// <param name="First">The index of the first block.</param>
+/// <param name="Count">The number of blocks.</param>
+internal readonly record struct Fragment(uint First, uint Count)
+{
+    public Fragment(ModelRange range)
+        : this((uint)range.FirstBlock, (uint)range.Blocks)
+    {
+    }
+
+    /// <summary>Returns the range of the fragment; null unless it lies within <paramref name="all"/>, which begins with block 0.</summary>
+    public ModelRange? In(ParameterLayout layout, ModelRange all) =>
+        this == default ? all : Count > 0 && (long)First + Count <= all.EndBlock ? layout.Range((int)First, (int)(First + Count)) : null;
+}

@@ -1,0 +1,11 @@
+using Dpwa.Model;
+
+namespace Dpwa.Tests.Support;
+
+/// <summary>Creates snapshots that belong to no worker.</summary>
+internal static class LoneSnapshot
+{
+    /// <summary>Returns a leased snapshot with memory for a whole layout.</summary>
+    public static Snapshot Of(ParameterLayout layout) =>
+        new SnapshotStore(layout).TryWrite(layout.Range(withOptimizerState: true))!.Lease();
+}
