@@ -3,8 +3,8 @@ namespace Dpwa.Policies;
 /// <summary>Measures in how many steps the whole model is averaged once, and what limits that.</summary>
 internal sealed class AveragingRate
 {
-    /// <summary>From so many steps, a transformer gains next to nothing from more workers (docs/results.md).</summary>
-    public const double TooManySteps = 64;
+    /// <summary>A transformer gains nothing from four workers at about 30 steps: the slowest link of docs/results.md, quantized.</summary>
+    public const double TooManySteps = 25;
 
     /// <summary>The advice if averaging is too rare.</summary>
     public const string Advice = "That is too rare for more workers to help. Take longer steps (larger batches, gradient accumulation), or "
