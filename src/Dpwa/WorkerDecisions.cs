@@ -40,7 +40,7 @@ public sealed record WorkerDecisions
     public FragmentLimit FragmentLimit { get; init; }
 }
 
-/// <summary>What limits the part of the model that an exchange covers.</summary>
+/// <summary>The limit on the part of the model that an exchange covers.</summary>
 public enum FragmentLimit
 {
     /// <summary>Nothing: the whole model crosses.</summary>

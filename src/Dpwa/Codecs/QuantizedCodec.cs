@@ -96,7 +96,7 @@ internal sealed class QuantizedCodec : ICodec
         int filled = 0;
         for (; TryPeek(_sent, _outgoing.Length - filled, out Piece group, out int length); filled += length)
         {
-            ReadOnlySpan<float> values = AsFloats(group.In(_own), group.Tensor.Type, buffer);
+            ReadOnlySpan<float> values = NarrowTypes.AsFloats(group.In(_own), group.Tensor.Type, buffer);
             Quantizer.Encode(values, _scales[_sent.Group], _seed, _sent.Group, _outgoing.AsSpan(filled, length));
             _sent = After(_sent, group);
         }
@@ -119,25 +119,12 @@ internal sealed class QuantizedCodec : ICodec
         _incoming.AsSpan(done, _filled -= done).CopyTo(_incoming);
     }
 
-    /// <summary>Returns values as float32, converted in a buffer if necessary.</summary>
-    private static ReadOnlySpan<float> AsFloats(ReadOnlySpan<byte> values, ElementType type, Span<float> buffer)
-    {
-        if (type == ElementType.Float32)
-            return MemoryMarshal.Cast<byte, float>(values);
-        buffer = buffer[..(values.Length / type.Size())];
-        if (type == ElementType.Float64)
-            TensorPrimitives.ConvertTruncating(MemoryMarshal.Cast<byte, double>(values), buffer);
-        else
-            NarrowTypes.Widen(type, values, buffer);
-        return buffer;
-    }
-
     /// <summary>Writes the peer's values, as far as this worker can know them: its own ones plus the difference.</summary>
     [SkipLocalsInit]
     private void DecodeGroup(ReadOnlySpan<byte> encoded, in Piece group, int index)
     {
         ElementType type = group.Tensor.Type;
-        ReadOnlySpan<float> own = AsFloats(group.In(_own), type, stackalloc float[Quantizer.Group]);
+        ReadOnlySpan<float> own = NarrowTypes.AsFloats(group.In(_own), type, stackalloc float[Quantizer.Group]);
         Span<float> difference = (stackalloc float[Quantizer.Group])[..own.Length];
         _learned[index] = Quantizer.Decode(encoded, own, type, _scales[index], _seed, index, difference, out Fit fit);
 

@@ -8,6 +8,19 @@ namespace Dpwa.Model;
 /// <summary>Converts the values of 16-bit tensors to float32 and back, rounding to nearest even.</summary>
 internal static class NarrowTypes
 {
+    /// <summary>Returns values of any type as float32, converted in a buffer if necessary.</summary>
+    public static ReadOnlySpan<float> AsFloats(ReadOnlySpan<byte> values, ElementType type, Span<float> buffer)
+    {
+        if (type == ElementType.Float32)
+            return MemoryMarshal.Cast<byte, float>(values);
+        buffer = buffer[..(values.Length / type.Size())];
+        if (type == ElementType.Float64)
+            TensorPrimitives.ConvertTruncating(MemoryMarshal.Cast<byte, double>(values), buffer);
+        else
+            Widen(type, values, buffer);
+        return buffer;
+    }
+
     public static void Widen(ElementType type, ReadOnlySpan<byte> narrow, Span<float> wide)
     {
         if (type == ElementType.Float16)

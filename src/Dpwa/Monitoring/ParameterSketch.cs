@@ -39,7 +39,7 @@ internal static class ParameterSketch
             for (ReadOnlySpan<byte> rest = piece.In(snapshot); !rest.IsEmpty; block++)
             {
                 int count = Math.Min(bytes, rest.Length);
-                Add(sums, Widen(rest[..count], piece.Tensor.Type, widened), block);
+                Add(sums, NarrowTypes.AsFloats(rest[..count], piece.Tensor.Type, widened), block);
                 rest = rest[count..];
             }
         }
@@ -77,23 +77,5 @@ internal static class ParameterSketch
         z = unchecked((z ^ (z >> 30)) * 0xBF58476D1CE4E5B9);
         z = unchecked((z ^ (z >> 27)) * 0x94D049BB133111EB);
         return z ^ (z >> 31);
-    }
-
-    private static ReadOnlySpan<float> Widen(ReadOnlySpan<byte> values, ElementType type, Span<float> widened)
-    {
-        switch (type)
-        {
-            case ElementType.Float32:
-                return MemoryMarshal.Cast<byte, float>(values);
-            case ElementType.Float64:
-                ReadOnlySpan<double> doubles = MemoryMarshal.Cast<byte, double>(values);
-                for (int i = 0; i < doubles.Length; i++)
-                    widened[i] = (float)doubles[i];
-                return widened[..doubles.Length];
-            default:
-                widened = widened[..(values.Length / 2)];
-                NarrowTypes.Widen(type, values, widened);
-                return widened;
-        }
     }
 }

@@ -20,7 +20,7 @@ internal sealed class AveragingRate
     /// <summary>The number of steps in which exchanges cover as many values as the model has; null before the second exchange.</summary>
     public double? StepsPerModel => _count > 1 ? Math.Max(1, _steps / _share) : null;
 
-    /// <summary>What has limited the last exchange.</summary>
+    /// <summary>The limit on the size of the last exchange.</summary>
     public FragmentLimit Limit { get; private set; }
 
     /// <summary>Whether averaging is so rare that more workers cannot help.</summary>

@@ -37,7 +37,7 @@ internal sealed class FragmentSizer(DpwaOptions options, ParameterLayout layout,
     public LinkSpeed Expected(in LinkSpeed link) => link.IsKnown ? link : _last with { IsDistant = link.IsDistant };
 
     /// <summary>Returns the bytes that may cross a link in each direction; 0 for no limit.</summary>
-    /// <param name="link">What the link has shown.</param>
+    /// <param name="link">The measured speed of the link.</param>
     /// <param name="isQuantized">The codec.</param>
     /// <param name="roundTrip">Its round-trip time. A fragment lasts at least as long, or the link would be idle most of the time.</param>
     /// <param name="peerStep">The duration of the peer's steps, if it is known.</param>

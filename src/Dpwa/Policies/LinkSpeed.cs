@@ -1,8 +1,8 @@
 namespace Dpwa.Policies;
 
 /// <summary>
-/// What the link to one peer has shown: the bytes per second that the other side has received, with each codec. A rate of 0 is unknown. In
-/// single precision, because a large simulation has a million of them.
+/// The measured speed of the link to one peer: the bytes per second that the other side has received, with each codec. A rate of 0 is
+/// unknown. In single precision, because a large simulation has a million of them.
 /// </summary>
 /// <param name="Raw">The rate of raw values.</param>
 /// <param name="Quantized">The rate of encoded differences, which the processors may limit before the link does.</param>

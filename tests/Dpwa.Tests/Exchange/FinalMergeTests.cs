@@ -1,4 +1,5 @@
 using Dpwa.Simulation;
+using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Exchange;
@@ -224,15 +225,7 @@ public class FinalMergeTests
     public void A_worker_that_has_left_and_come_back_is_merged()
     {
         VirtualCluster cluster = Cluster();
-        for (int step = 0; step < 20; step++)
-        {
-            for (int i = 0; i < cluster.Count; i++)
-                cluster.UpdateSend(i, 1);
-            cluster.Run(TimeSpan.FromMilliseconds(50));
-            for (int i = 0; i < cluster.Count; i++)
-                cluster.UpdateWait(i, 1);
-        }
-
+        cluster.StepTogether(20, TimeSpan.FromMilliseconds(50));
         cluster.Leave(1);
         cluster.Run(TimeSpan.FromSeconds(1));
         cluster.Restart(1);

@@ -25,14 +25,7 @@ public class NarrowCodecTests
             values.Write(cluster.Model(i), [.. common.Zip(Normal.Values(values.Count, 2 + i), (x, own) => 0.02 * x + 0.002 * (own + i))]);
         (double[] before, double apart) = (Mean(), Distance());
 
-        for (int step = 0; step < 60; step++)
-        {
-            for (int i = 0; i < cluster.Count; i++)
-                cluster.UpdateSend(i, 1);
-            cluster.Run(TimeSpan.FromMilliseconds(100));
-            for (int i = 0; i < cluster.Count; i++)
-                cluster.UpdateWait(i, 1);
-        }
+        cluster.StepTogether(60, TimeSpan.FromMilliseconds(100));
 
         // A typical last bit of bfloat16 is 1e-4 here. Rounding to nearest once shrank the weights by a tenth of that.
         double[] moves = [.. Mean().Zip(before, (now, then) => now - then)];

@@ -2,6 +2,7 @@ using Dpwa.Codecs;
 using Dpwa.Model;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
+using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Protocol;
@@ -251,15 +252,7 @@ public class DifferenceTests
 
     private static void Step(VirtualCluster cluster, int steps, double ms = 40)
     {
-        for (int step = 0; step < steps; step++)
-        {
-            for (int i = 0; i < cluster.Count; i++)
-                cluster.UpdateSend(i, 1);
-            cluster.Run(TimeSpan.FromMilliseconds(ms));
-            for (int i = 0; i < cluster.Count; i++)
-                cluster.UpdateWait(i, 1);
-        }
-
+        cluster.StepTogether(steps, TimeSpan.FromMilliseconds(ms));
         cluster.Run(TimeSpan.FromSeconds(10));
         for (int i = 0; i < cluster.Count; i++)
             cluster.Node(i).Steps.ApplyRemoteUpdates();

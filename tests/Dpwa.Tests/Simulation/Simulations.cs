@@ -1,4 +1,5 @@
 using Dpwa.Monitoring;
+using Dpwa.Simulation;
 using Dpwa.Simulation.Problems;
 using Dpwa.Simulation.Runs;
 
@@ -39,4 +40,17 @@ internal static class Simulations
                 .Run(settings)
                 .Runs.Select(run => run.Rounds.Skip(from).Average(f => f.ConsensusDistance) / settings.Problem.Dimension!.Value),
         ];
+
+    /// <summary>Runs steps in which all workers send, wait for <paramref name="stepTime"/> and average at the same moments.</summary>
+    public static void StepTogether(this VirtualCluster cluster, int steps, TimeSpan stepTime)
+    {
+        for (int step = 0; step < steps; step++)
+        {
+            for (int i = 0; i < cluster.Count; i++)
+                cluster.UpdateSend(i, 1);
+            cluster.Run(stepTime);
+            for (int i = 0; i < cluster.Count; i++)
+                cluster.UpdateWait(i, 1);
+        }
+    }
 }
