@@ -51,7 +51,7 @@ internal sealed class FragmentFilter(OutlierFilter filter, int blocks)
             _rejected[encounter.Peer] = (range, squared);
         else
             _rejected.Remove(encounter.Peer);
-        if (verdict is Verdict.Accept or Verdict.Tolerate)
+        if (verdict is Verdict.Accept or Verdict.Tolerate && !encounter.MayHideJump)
             Remember(average.Distances, range);
         return verdict;
     }

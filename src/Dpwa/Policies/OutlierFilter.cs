@@ -27,6 +27,12 @@ internal readonly record struct Encounter(ulong Peer, double StepsApart = 0, dou
     /// <summary>Whether the distance lacks differences that were too large to be quantized.</summary>
     public bool MayBeFurther { get; init; }
 
+    /// <summary>
+    /// Whether the distance may only seem usual after a jump, because a difference that is too large to be quantized counts as 0. This
+    /// worker's norm must then not become the normal one.
+    /// </summary>
+    public bool MayHideJump => HasJumped && MayBeFurther;
+
     /// <summary>Whether the model is a mean of several workers in the final merge that has already considered this worker's.</summary>
     public bool IsAgreed { get; init; }
 
@@ -111,8 +117,7 @@ internal sealed class OutlierFilter
     {
         if (!IsUnusual(distance, encounter))
         {
-            // After a jump, a distance may only seem usual: a difference that is too large to be quantized counts as 0.
-            if (!(encounter.HasJumped && encounter.MayBeFurther) || _normalSize == 0)
+            if (!encounter.MayHideJump || _normalSize == 0)
                 _normalSize = distance.OwnSize;
             AcceptUsual(distance.Squared, encounter.Peer);
             return Verdict.Accept;
