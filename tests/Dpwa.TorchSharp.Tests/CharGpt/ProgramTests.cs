@@ -1,6 +1,11 @@
 using System.Diagnostics;
+using System.Net;
 using System.Text.Json;
+using Dpwa.Cli.Run.Machine;
+using Dpwa.Examples.CharGpt.Model;
 using Dpwa.TorchSharp.Tests.Vision;
+using TorchSharp;
+using TorchSharp.Modules;
 
 namespace Dpwa.TorchSharp.Tests.CharGpt;
 
@@ -20,12 +25,10 @@ public sealed class ProgramTests : IDisposable
     [InlineData("ad-psgd", 2)]
     public async Task Workers_train_together_and_one_alone(string method, int every)
     {
-        // Enough that no worker has finished before the other one begins, on a busy machine.
-        const int steps = 1500;
-        _directory.Write("text.txt", [.. Enumerable.Repeat("gossip!\n"u8.ToArray(), 100).SelectMany(line => line)]);
+        const int steps = 20;
         (int code, string output, string errors) = await RunAsync([
             .. Tiny, "--steps", $"{steps}", "--workers", "2", "--method", method, "--exchange-every", $"{every}",
-            "--data", _directory.File("text.txt"), "--sample", "10", "--json",
+            "--data", WriteText(), "--sample", "10", "--json",
         ]);
         Assert.True(code == 0, errors);
         JsonElement result = JsonDocument.Parse(output).RootElement;
@@ -33,21 +36,47 @@ public sealed class ProgramTests : IDisposable
         Assert.Equal(
             (method, every, 10), (Text(result, "method"), result.GetProperty("exchange_every").GetInt32(), Text(result, "sample").Length));
         Assert.Equal(["w1", "w2"], result.GetProperty("workers").EnumerateArray().Select(w => Text(w, "name")));
-        long all = 0;
         foreach (JsonElement worker in result.GetProperty("workers").EnumerateArray())
         {
             // The timing decides how often the other worker was running and had a new snapshot. In a swap, both count.
             long exchanges = worker.GetProperty("exchanges").GetInt64();
             Assert.InRange(exchanges, 0, 2 * steps / every);
-            all += exchanges;
             Assert.InRange(worker.GetProperty("bytes_received").GetInt64(), bytes * exchanges, long.MaxValue);
             AssertLoss(worker, "validation_loss");
         }
 
-        Assert.NotEqual(0, all);
         AssertLoss(result, "mean_validation_loss");
         Assert.Equal(0, result.GetProperty("alone").GetProperty("exchanges").GetInt64());
         AssertLoss(result.GetProperty("alone"), "validation_loss");
+    }
+
+    [Fact(Timeout = TimeLimit)]
+    public async Task A_worker_averages_with_its_peer()
+    {
+        string config = _directory.File("dpwa.yaml");
+        int port = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
+        await File.WriteAllTextAsync(
+            config,
+            $"nodes:\n  - {{name: w1, host: 127.0.0.1, port: {port}}}\n  - {{name: w2, host: 127.0.0.1, port: {port + 1}}}\n",
+            TestContext.Current.CancellationToken);
+        using Gpt net = new(new GptShape(7, 8, 1, 1, 8), seed: 1);
+        using AdamW optimizer = torch.optim.AdamW(net.parameters());
+        using var peer = new DpwaTorchAdapter(net, "w2", DpwaOptions.Load(config), new() { Optimizer = optimizer });
+
+        // The program trains until it is ended, so it cannot finish before its peer has begun.
+        using Process worker = Start([.. Tiny, "--steps", $"{int.MaxValue}", "--name", "w1", "--config", config, "--data", WriteText()]);
+        try
+        {
+            while (peer.Step(() => 0).Outcome != UpdateOutcome.Averaged)
+            {
+                Assert.False(worker.HasExited, "The worker has ended without an exchange.");
+                await Task.Delay(10, TestContext.Current.CancellationToken);
+            }
+        }
+        finally
+        {
+            worker.Kill(entireProcessTree: true);
+        }
     }
 
     [Theory(Timeout = TimeLimit)]
@@ -64,6 +93,12 @@ public sealed class ProgramTests : IDisposable
         Assert.DoesNotContain("   at ", errors + output, StringComparison.Ordinal);
     }
 
+    private string WriteText()
+    {
+        _directory.Write("text.txt", [.. Enumerable.Repeat("gossip!\n"u8.ToArray(), 100).SelectMany(line => line)]);
+        return _directory.File("text.txt");
+    }
+
     private static string Text(JsonElement of, string name) => of.GetProperty(name).GetString()!;
 
     /// <summary>
@@ -72,7 +107,7 @@ public sealed class ProgramTests : IDisposable
     /// </summary>
     private static void AssertLoss(JsonElement of, string name) => Assert.InRange(of.GetProperty(name).GetDouble(), 0, Math.Log(7) + 0.2);
 
-    private static async Task<(int Code, string Output, string Errors)> RunAsync(string[] arguments)
+    private static Process Start(string[] arguments)
     {
         var start = new ProcessStartInfo("dotnet", [Path.Combine(AppContext.BaseDirectory, "CharGpt.dll"), .. arguments])
         {
@@ -82,7 +117,12 @@ public sealed class ProgramTests : IDisposable
         };
         start.Environment.Remove("DPWA_NAME");
         start.Environment.Remove("DPWA_CONFIG");
-        using Process process = Process.Start(start)!;
+        return Process.Start(start)!;
+    }
+
+    private static async Task<(int Code, string Output, string Errors)> RunAsync(string[] arguments)
+    {
+        using Process process = Start(arguments);
         try
         {
             Task<string> output = process.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken),
