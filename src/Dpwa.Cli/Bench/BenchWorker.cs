@@ -5,6 +5,7 @@ using System.Net;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using System.Text.Json;
+using Dpwa.Cli.Output;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Cli.Bench;
@@ -70,7 +71,7 @@ internal sealed class BenchWorker(BenchSettings settings, int index)
         // Background exchanges use the time of training, so they cannot be measured without it.
         List<StepMeasures> parts = settings.IsBackground ? [] : [Measure(connection, trainingRounds: 0)];
         if (settings.TrainMs > 0) parts.Add(Measure(connection, (long)(settings.TrainMs * RoundsPerMillisecond())));
-        Console.Out.WriteLine(JsonSerializer.Serialize(parts));
+        Console.Out.WriteLine(JsonSerializer.Serialize(parts, JsonTypes.Default.ListStepMeasures));
     }
 
     private DpwaConnection Connect(long bytes)

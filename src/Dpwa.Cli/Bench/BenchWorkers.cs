@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Text.Json;
+using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
@@ -21,7 +22,8 @@ internal static class BenchWorkers
             while (true)
             {
                 string[] words = await ReadAsync(processes, ct);
-                if (words[0].StartsWith('[')) return [.. words.Select(word => JsonSerializer.Deserialize<List<StepMeasures>>(word)!)];
+                if (words[0].StartsWith('['))
+                    return [.. words.Select(word => JsonSerializer.Deserialize(word, JsonTypes.Default.ListStepMeasures)!)];
                 foreach (Process process in processes) process.StandardInput.WriteLine(string.Join(' ', words));
             }
         }

@@ -67,7 +67,7 @@ internal sealed class BenchCommand : DpwaCommand
             IReadOnlyList<List<StepMeasures>> measures = await Screen.ShowWorkAsync(
                 "measuring", isJson, _ => BenchWorkers.RunAsync(_all, settings.Workers, ct));
             var report = new BenchReport(settings, measures);
-            if (isJson) Json.PrintMeasures(report);
+            if (isJson) Json.Print(Json.Of(report, MeasureJsonTypes.Default.BenchReport)!);
             else report.PrintTable();
             return ExitCode.Ok;
         }

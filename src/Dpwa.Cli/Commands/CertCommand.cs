@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.Globalization;
 using System.Security.Cryptography;
+using System.Text.Json.Nodes;
 using Dpwa.Cli.Output;
 using static Dpwa.Cli.CommonOptions;
 
@@ -68,7 +69,7 @@ internal sealed class CertCommand : DpwaCommand
         TextFile.Write(file, $"{RandomNumberGenerator.GetHexString(64, lowercase: true)}\n", TextFile.Secret);
         if (isJson)
         {
-            Json.Print(new { ClusterKey = Path.GetFullPath(file) });
+            Json.Print(new JsonObject { ["clusterKey"] = Path.GetFullPath(file) });
             return;
         }
 
@@ -95,7 +96,13 @@ internal sealed class CertCommand : DpwaCommand
         (CertificateReport authority, CertificateReport[] certificates) = (all[0], all.Skip(1).ToArray());
         if (arguments.GetValue(_json))
         {
-            Json.Print(new { Folder = Path.GetFullPath(path), folder.AuthorityKey, Authority = authority, Certificates = certificates });
+            Json.Print(new JsonObject
+            {
+                ["folder"] = Path.GetFullPath(path),
+                ["authorityKey"] = folder.AuthorityKey,
+                ["authority"] = Json.Of(authority, JsonTypes.Default.CertificateReport),
+                ["certificates"] = Json.Array(certificates.Select(report => Json.Of(report, JsonTypes.Default.CertificateReport))),
+            });
             return;
         }
 

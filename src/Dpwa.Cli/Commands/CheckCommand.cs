@@ -1,5 +1,6 @@
 using System.CommandLine;
 using System.Globalization;
+using System.Text.Json.Nodes;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
@@ -80,42 +81,46 @@ internal sealed class CheckCommand : DpwaCommand
         bool isRight,
         IReadOnlyList<NodeReport> reports,
         ClusterView? view,
-        IReadOnlyList<Finding> findings) => Json.Print(new
+        IReadOnlyList<Finding> findings) => Json.Print(new JsonObject
         {
-            Config = path,
-            Ok = isRight,
-            options.Topology,
-            Nodes = reports.Select((report, place) => new
-            {
-                report.Node.Name,
-                report.Node.Host,
-                report.Node.Port,
-                report.State,
-                Clock = report.Greeting?.Clock,
-                Step = report.Greeting?.Round,
-                Model = report.Greeting is { } greeting ? Model(greeting) : null,
-                Version = view?.Nodes[place].Status?.Version,
-                ClockOffsetSeconds = view?.Nodes[place].ClockOffset?.TotalSeconds,
-                RoundTripSeconds = view?.Nodes[place].RoundTrip?.TotalSeconds,
-                report.IsLocal,
-                Addresses = report.Addresses.Select(address => address.ToString()),
-                report.Advice,
-            }),
-            Links = (view is null ? [] : Links.Of(view)).Select(link => new
-            {
-                link.From,
-                link.To,
-                link.Seen.State,
-                link.Seen.Exchanges,
-                link.Seen.Failures,
-                link.Seen.FailuresInARow,
-                LatencySeconds = link.Seen.Latency?.TotalSeconds,
-                BytesPerSecond = link.Seen.Throughput,
-                FailureKind = link.Seen.LastFailure is FailureKind.None ? (FailureKind?)null : link.Seen.LastFailure,
-                link.Seen.LastError,
-            }),
-            Findings = findings,
+            ["config"] = path,
+            ["ok"] = isRight,
+            ["topology"] = Json.Word(options.Topology),
+            ["nodes"] = Json.Array(reports.Select((report, place) => ToJson(report, view?.Nodes[place]))),
+            ["links"] = Json.Array((view is null ? [] : Links.Of(view)).Select(ToJson)),
+            ["findings"] = Json.Of(findings, JsonTypes.Default.Findings),
         });
+
+    private static JsonObject ToJson(NodeReport report, NodeView? seen) => new()
+    {
+        ["name"] = report.Node.Name,
+        ["host"] = report.Node.Host,
+        ["port"] = report.Node.Port,
+        ["state"] = Json.Word(report.State),
+        ["clock"] = report.Greeting?.Clock,
+        ["step"] = report.Greeting?.Round,
+        ["model"] = report.Greeting is { } greeting ? Model(greeting) : null,
+        ["version"] = seen?.Status?.Version,
+        ["clockOffsetSeconds"] = seen?.ClockOffset?.TotalSeconds,
+        ["roundTripSeconds"] = seen?.RoundTrip?.TotalSeconds,
+        ["isLocal"] = report.IsLocal,
+        ["addresses"] = Json.Array(report.Addresses.Select(address => address.ToString())),
+        ["advice"] = Json.Array(report.Advice),
+    };
+
+    private static JsonObject ToJson(NodeLink link) => new()
+    {
+        ["from"] = link.From,
+        ["to"] = link.To,
+        ["state"] = Json.Word(link.Seen.State),
+        ["exchanges"] = link.Seen.Exchanges,
+        ["failures"] = link.Seen.Failures,
+        ["failuresInARow"] = link.Seen.FailuresInARow,
+        ["latencySeconds"] = link.Seen.Latency?.TotalSeconds,
+        ["bytesPerSecond"] = link.Seen.Throughput,
+        ["failureKind"] = link.Seen.LastFailure is FailureKind.None ? null : Json.Word(link.Seen.LastFailure),
+        ["lastError"] = link.Seen.LastError,
+    };
 
     private static void PrintText(
         string path, DpwaOptions options, IReadOnlyList<NodeReport> reports, ClusterView? view, IReadOnlyList<Finding> findings)

@@ -1,5 +1,6 @@
 using System.CommandLine;
 using System.Net;
+using System.Text.Json.Nodes;
 using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
@@ -76,7 +77,7 @@ internal sealed class DashboardCommand : DpwaCommand
         await using DashboardServer server = await DashboardServer.StartAsync(settings, ct);
         if (arguments.GetValue(_json))
         {
-            Json.PrintLine(new { Url = server.Address, Data = data });
+            Json.PrintLine(new JsonObject { ["url"] = server.Address.OriginalString, ["data"] = data });
         }
         else
         {
@@ -98,7 +99,7 @@ internal sealed class DashboardCommand : DpwaCommand
         string page = ReportWriter.Write(runs, run)
             ?? throw new LaunchException($"There is no run {run} in {data}. Stored runs: {others}.");
         TextFile.Write(file, page);
-        if (asJson) Json.Print(new { Run = run, File = file });
+        if (asJson) Json.Print(new JsonObject { ["run"] = run, ["file"] = file });
         else Console.Out.WriteLine($"Wrote run {run} to {file}. Any browser can open it.");
         return ExitCode.Ok;
     }

@@ -1,4 +1,5 @@
 using System.CommandLine;
+using System.Text.Json.Nodes;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using static Dpwa.Cli.CommonOptions;
@@ -33,7 +34,13 @@ internal sealed class InitCommand : DpwaCommand
         template.Write(path, arguments.GetValue(_force));
         if (arguments.GetValue(_json))
         {
-            Json.Print(new { Config = Path.GetFullPath(path), template.Workers, template.Host, template.FirstPort });
+            Json.Print(new JsonObject
+            {
+                ["config"] = Path.GetFullPath(path),
+                ["workers"] = template.Workers,
+                ["host"] = template.Host,
+                ["firstPort"] = template.FirstPort,
+            });
         }
         else
         {

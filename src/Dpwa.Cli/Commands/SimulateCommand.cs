@@ -5,7 +5,6 @@ using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Problems;
 using Dpwa.Simulation.Runs;
-using SkiaSharp;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
@@ -102,7 +101,13 @@ internal sealed class SimulateCommand : DpwaCommand
             if (result.GetResult(_data) is not null && result.GetResult(_problem) is { Tokens: [{ Value: not "logistic" }] })
                 result.AddError("--data requires --problem logistic.");
             if (result.GetResult(_plot) is not { Tokens: [{ Value: var plot }] }) return;
-            if (Path.GetExtension(plot).ToLowerInvariant() is not (".png" or ".svg"))
+            if (!SimulationPlot.IsAvailable)
+            {
+                result.AddError(
+                    "--plot needs the .NET tool Dpwa.Cli, because the command in the Python package has no graphics library. "
+                    + "Install the tool, or use --csv and draw the values yourself.");
+            }
+            else if (Path.GetExtension(plot).ToLowerInvariant() is not (".png" or ".svg"))
                 result.AddError($"--plot: '{plot}' must end in .png or .svg.");
             else if (Path.GetDirectoryName(plot) is { Length: > 0 } folder && !Directory.Exists(folder))
                 result.AddError($"--plot: there is no folder {folder}.");
@@ -138,9 +143,6 @@ internal sealed class SimulateCommand : DpwaCommand
         try
         {
             SimulationPlot.Write(path, reports);
-            if (SKFontManager.Default.FontFamilyCount == 0)
-                Console.Error.WriteLine(
-                    $"{path} has no text, because no font is installed. On Debian and Ubuntu, install fonts-dejavu-core.");
             return ExitCode.Ok;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)

@@ -1,4 +1,5 @@
 using System.CommandLine;
+using System.Text.Json.Nodes;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using static Dpwa.Cli.CommonOptions;
@@ -24,8 +25,10 @@ internal sealed class StopCommand : DpwaCommand
         string logs = arguments.GetRequiredValue(_logs);
         TimeSpan? grace = arguments.GetValue(_grace) is { } seconds ? TimeSpan.FromSeconds(seconds) : (TimeSpan?)null;
         (StopOutcome outcome, int? processId) = await RunStopper.StopAsync(logs, grace);
-        if (arguments.GetValue(_json)) Json.Print(new { Outcome = outcome, ProcessId = processId, Logs = logs });
-        else (outcome is StopOutcome.NotRunning ? Console.Error : Console.Out).WriteLine(Describe(outcome, logs, processId));
+        if (arguments.GetValue(_json))
+            Json.Print(new JsonObject { ["outcome"] = Json.Word(outcome), ["processId"] = processId, ["logs"] = logs });
+        else
+            (outcome is StopOutcome.NotRunning ? Console.Error : Console.Out).WriteLine(Describe(outcome, logs, processId));
         return outcome is StopOutcome.NotRunning ? ExitCode.Failed : ExitCode.Ok;
     }
 

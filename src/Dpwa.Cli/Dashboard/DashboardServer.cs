@@ -1,6 +1,9 @@
+using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
 using System.Security.Cryptography;
+using System.Text.Json.Nodes;
+using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Hosting;
@@ -106,26 +109,42 @@ internal sealed class DashboardServer : IAsyncDisposable
     private void Map(IEndpointRouteBuilder app, CancellationToken stopping)
     {
         var runs = new RunReader(_options.Data);
-        app.MapGet("/api/cluster", () => Json(new { _options.Title, _options.Nodes, _options.Interval, Runs = runs.Runs() }));
-        app.MapGet("/api/runs/{run:long}", (long run, int? points) =>
-        {
-            RunHistory? history = runs.History(run, Math.Clamp(points ?? UsualPoints, 1, RunStore.MaxPoints));
-            return history is null ? NotFound($"There is no run {run}.") : Json(history);
-        });
-        app.MapGet("/api/live", () => TypedResults.ServerSentEvents(_feed.ListenAsync(stopping)));
-        app.MapGet("/metrics", (HttpContext context) =>
+        Get("/api/cluster", _ => Results.Json(Cluster(runs), JsonTypes.Default.JsonObject));
+        Get("/api/runs/{run:long}", request => History(runs, request));
+        Get("/api/live", _ => TypedResults.ServerSentEvents(_feed.ListenAsync(stopping)));
+        app.MapGet("/metrics", context =>
         {
             context.Response.ContentType = ClusterMetrics.ContentType;
             return ClusterMetrics.WriteAsync(Volatile.Read(ref _last), context.Response.Body, context.RequestAborted);
         });
-        app.MapGet("/{**path}", (string? path) => PageFiles.All.TryGetValue(path ?? "index.html", out PageFile? file)
+        Get("/{**path}", request => PageFiles.All.TryGetValue(request.RouteValues["path"] as string ?? "index.html", out PageFile? file)
             ? Results.Bytes(file.Content, file.Type, entityTag: new(file.Tag))
             : NotFound("Page not found."));
 
-        static IResult Json(object value) => Results.Json(value, PageFiles.Json);
-
-        static IResult NotFound(string text) => Results.Text($"{text}\n", statusCode: StatusCodes.Status404NotFound);
+        // ASP.NET would bind other parameters by reflection, which does not work if the command is compiled ahead of time.
+        void Get(string pattern, Func<HttpRequest, IResult> answer) =>
+            app.MapGet(pattern, context => answer(context.Request).ExecuteAsync(context));
     }
+
+    private JsonObject Cluster(RunReader runs) => new()
+    {
+        ["title"] = _options.Title,
+        ["nodes"] = Json.Array(_options.Nodes),
+        ["interval"] = _options.Interval,
+        ["runs"] = Json.Of(runs.Runs(), JsonTypes.Default.Runs),
+    };
+
+    private static IResult History(RunReader runs, HttpRequest request)
+    {
+        long run = long.Parse((string)request.RouteValues["run"]!, CultureInfo.InvariantCulture);
+        int points = UsualPoints;
+        if ((string?)request.Query["points"] is { } asked && !int.TryParse(asked, CultureInfo.InvariantCulture, out points))
+            return Results.BadRequest();
+        RunHistory? history = runs.History(run, Math.Clamp(points, 1, RunStore.MaxPoints));
+        return history is null ? NotFound($"There is no run {run}.") : Results.Json(history, JsonTypes.Default.RunHistory);
+    }
+
+    private static IResult NotFound(string text) => Results.Text($"{text}\n", statusCode: StatusCodes.Status404NotFound);
 
     /// <summary>Shows the reason if the file with the runs cannot be read.</summary>
     private static async Task Explain(HttpContext context, RequestDelegate next)

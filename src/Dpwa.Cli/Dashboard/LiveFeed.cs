@@ -3,7 +3,7 @@ using System.Globalization;
 using System.Net.ServerSentEvents;
 using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
-using System.Text.Json;
+using System.Text.Json.Nodes;
 using System.Threading.Channels;
 
 namespace Dpwa.Cli.Dashboard;
@@ -21,10 +21,10 @@ internal sealed class LiveFeed
     // notices when the dashboard was restarted.
     private long _number = RandomNumberGenerator.GetInt32(int.MaxValue);
 
-    public void Publish(object update)
+    public void Publish(JsonObject update)
     {
         string number = (++_number).ToString(CultureInfo.InvariantCulture);
-        var item = new SseItem<string>(JsonSerializer.Serialize(update, PageFiles.Json)) { EventId = number };
+        var item = new SseItem<string>(update.ToJsonString(PageFiles.Json)) { EventId = number };
         Volatile.Write(ref _last, [item]);
         foreach (Channel<SseItem<string>> page in _pages.Keys) page.Writer.TryWrite(item);
     }

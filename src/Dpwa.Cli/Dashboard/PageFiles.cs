@@ -1,6 +1,6 @@
 using System.Security.Cryptography;
 using System.Text.Json;
-using System.Text.Json.Serialization;
+using Dpwa.Cli.Output;
 
 namespace Dpwa.Cli.Dashboard;
 
@@ -19,11 +19,7 @@ internal static class PageFiles
     /// The JSON options for the page. Characters that could end a script element are escaped, so that the JSON can be
     /// part of an HTML page. The page shows a dash for an infinity, which a sum may be.
     /// </summary>
-    public static JsonSerializerOptions Json { get; } = new(JsonSerializerDefaults.Web)
-    {
-        Converters = { new JsonStringEnumConverter(JsonNamingPolicy.CamelCase) },
-        NumberHandling = JsonNumberHandling.AllowNamedFloatingPointLiterals,
-    };
+    public static JsonSerializerOptions Json => JsonTypes.Default.Options;
 
     private static PageFile Read(string name)
     {

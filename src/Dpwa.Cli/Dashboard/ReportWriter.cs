@@ -1,6 +1,8 @@
 using System.Text;
 using System.Text.Json;
+using System.Text.Json.Nodes;
 using System.Text.RegularExpressions;
+using Dpwa.Cli.Output;
 
 namespace Dpwa.Cli.Dashboard;
 
@@ -22,13 +24,14 @@ internal static partial class ReportWriter
     public static string? Write(RunReader runs, long run)
     {
         if (runs.History(run, Points) is not { } history) return null;
-        var imports = PageFiles.All.Values
-            .Where(file => file.Path.EndsWith(".js", StringComparison.Ordinal))
-            .ToDictionary(file => $"dpwa/{file.Path}", file => DataAddress("text/javascript", WithNames(file)));
+        var imports = new JsonObject();
+        foreach (PageFile file in PageFiles.All.Values.Where(file => file.Path.EndsWith(".js", StringComparison.Ordinal)))
+            imports[$"dpwa/{file.Path}"] = DataAddress("text/javascript", WithNames(file));
+        var importMap = new JsonObject { ["imports"] = imports };
         string scripts =
             $"""
-            <script type="importmap">{JsonSerializer.Serialize(new { imports })}</script>
-            <script type="application/json" id="report">{JsonSerializer.Serialize(history, PageFiles.Json)}</script>
+            <script type="importmap">{importMap.ToJsonString()}</script>
+            <script type="application/json" id="report">{JsonSerializer.Serialize(history, JsonTypes.Default.RunHistory)}</script>
             <script type="module">import "dpwa/js/main.js";</script>
             """;
         return Text("index.html")

@@ -1,4 +1,5 @@
 using System.Text.Json;
+using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
 using Microsoft.Data.Sqlite;
 
@@ -62,7 +63,8 @@ internal sealed class RunReader(string path)
         FROM run ORDER BY id DESC
         """,
         row => new RunSummary(
-            row.GetInt64(0), row.GetString(1), Time(row, 2), Time(row, 3), JsonSerializer.Deserialize<string[]>(row.GetString(4))!));
+            row.GetInt64(0), row.GetString(1), Time(row, 2), Time(row, 3),
+            JsonSerializer.Deserialize(row.GetString(4), JsonTypes.Default.StringArray)!));
 
     private static (long Time, string Worker, float?[] Values) Point(SqliteDataReader row)
     {

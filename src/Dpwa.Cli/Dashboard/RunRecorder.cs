@@ -1,3 +1,5 @@
+using System.Text.Json.Nodes;
+using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
 using Dpwa.Monitoring;
 using Microsoft.Data.Sqlite;
@@ -35,7 +37,7 @@ internal sealed class RunRecorder
     }
 
     /// <summary>Stores an update, and returns what the page gets as JSON.</summary>
-    public object Add(ClusterView view)
+    public JsonObject Add(ClusterView view)
     {
         // Times are stored in milliseconds. Round now, so that live data and stored data are equal.
         view = view with { At = DateTimeOffset.FromUnixTimeMilliseconds(view.At.ToUnixTimeMilliseconds()) };
@@ -60,18 +62,17 @@ internal sealed class RunRecorder
             view.StepsPerSecond, view.SamplesPerSecond, view.BytesInPerSecond, averaged, exchanges.Length - averaged);
         Exchange[] known = exchanges.Where(exchange => _places.ContainsKey(exchange.From) && exchange.From != exchange.To).ToArray();
         string? trouble = _hasRun ? Store(new(view, cluster, known, events)) : null;
-        return new
+        return new()
         {
-            Run = _hasRun ? _run : null,
-            T = _hasRun ? Math.Max(0, (view.At - _started).TotalSeconds) : 0,
-            view.At,
-            Nodes = view.Nodes.Select(ForPage),
-            Cluster = cluster,
-            Exchanges = known.OrderBy(exchange => exchange.Ago).Take(MaxExchanges)
-                .Select(exchange => new { From = _places[exchange.From], To = _places[exchange.To], exchange.Ok, exchange.Ago }),
-            Decisions = ClusterDecision.Of(view),
-            Events = events,
-            NotKept = trouble,
+            ["run"] = _hasRun ? _run : null,
+            ["t"] = _hasRun ? Math.Max(0, (view.At - _started).TotalSeconds) : 0,
+            ["at"] = view.At,
+            ["nodes"] = Json.Array(view.Nodes.Select(ForPage)),
+            ["cluster"] = Json.Of(cluster, JsonTypes.Default.ClusterPoint),
+            ["exchanges"] = Json.Array(known.OrderBy(exchange => exchange.Ago).Take(MaxExchanges).Select(ForPage)),
+            ["decisions"] = Json.Of(ClusterDecision.Of(view), JsonTypes.Default.Decisions),
+            ["events"] = Json.Of(events, JsonTypes.Default.Events),
+            ["notKept"] = trouble,
         };
     }
 
@@ -123,21 +124,24 @@ internal sealed class RunRecorder
         }
     }
 
-    private static object ForPage(NodeView node) => new
+    private JsonObject ForPage(Exchange exchange) =>
+        new() { ["from"] = _places[exchange.From], ["to"] = _places[exchange.To], ["ok"] = exchange.Ok, ["ago"] = exchange.Ago };
+
+    private static JsonObject ForPage(NodeView node) => new()
     {
-        node.Node.Name,
-        node.State,
-        node.Condition,
-        Step = node.Status?.Round,
-        node.Status?.Clock,
-        node.Status?.Loss,
-        Steps = node.StepsPerSecond,
-        Samples = node.SamplesPerSecond,
-        Bytes = node.BytesInPerSecond,
-        node.Status?.Averaged,
-        node.Status?.Failed,
-        node.Score,
-        Error = node.State switch
+        ["name"] = node.Node.Name,
+        ["state"] = Json.Word(node.State),
+        ["condition"] = node.Condition,
+        ["step"] = node.Status?.Round,
+        ["clock"] = node.Status?.Clock,
+        ["loss"] = node.Status?.Loss,
+        ["steps"] = node.StepsPerSecond,
+        ["samples"] = node.SamplesPerSecond,
+        ["bytes"] = node.BytesInPerSecond,
+        ["averaged"] = node.Status?.Averaged,
+        ["failed"] = node.Status?.Failed,
+        ["score"] = node.Score,
+        ["error"] = node.State switch
         {
             WatchState.Running => node.LastFailure?.Reason ?? node.LastFailure?.Outcome.ToString(),
             WatchState.Left => null,

@@ -1,40 +1,43 @@
 using System.Text.Encodings.Web;
 using System.Text.Json;
 using System.Text.Json.Nodes;
-using System.Text.Json.Serialization;
+using System.Text.Json.Serialization.Metadata;
 
 namespace Dpwa.Cli.Output;
 
-/// <summary>Prints JSON for programs: names in camelCase, enums as words.</summary>
+/// <summary>
+/// Prints JSON for programs. Names are in camelCase, except in measurements, whose names contain units and are in
+/// snake_case. Enums are words.
+/// </summary>
 internal static class Json
 {
-    private static readonly JsonSerializerOptions Indented = new(JsonSerializerDefaults.Web)
-    {
-        WriteIndented = true,
-        Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping,
-        Converters = { new JsonStringEnumConverter(JsonNamingPolicy.CamelCase) },
-    };
+    private static readonly JsonSerializerOptions OneLine = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
-    private static readonly JsonSerializerOptions OneLine = new(Indented) { WriteIndented = false };
+    private static readonly JsonSerializerOptions Indented = new(OneLine) { WriteIndented = true };
 
-    private static readonly JsonSerializerOptions Measures = new(Indented) { PropertyNamingPolicy = JsonNamingPolicy.SnakeCaseLower };
-
-    public static void Print(object answer) => Console.Out.WriteLine(JsonSerializer.Serialize(answer, Indented));
-
-    /// <summary>Prints measurements. Names are in snake_case because they contain units.</summary>
-    public static void PrintMeasures(object measures) => Console.Out.WriteLine(JsonSerializer.Serialize(measures, Measures));
+    public static void Print(JsonNode answer) => Console.Out.WriteLine(answer.ToJsonString(Indented));
 
     /// <summary>Prints an object on one line, as part of a stream.</summary>
-    public static void PrintLine(object answer) => Console.Out.WriteLine(JsonSerializer.Serialize(answer, OneLine));
+    public static void PrintLine(JsonNode answer) => Console.Out.WriteLine(answer.ToJsonString(OneLine));
 
     /// <summary>Prints a log entry on one line: time, level, event and details.</summary>
-    public static void PrintEvent(DateTimeOffset time, string level, string name, object details)
+    public static void PrintEvent(DateTimeOffset time, string level, string name, JsonObject details)
     {
         var line = new JsonObject { ["time"] = time.UtcDateTime, ["level"] = level, ["event"] = name };
-        foreach ((string key, JsonNode? value) in JsonSerializer.SerializeToNode(details, OneLine)!.AsObject())
-            line[key] = value?.DeepClone();
-        Console.Out.WriteLine(line.ToJsonString(OneLine));
+        foreach ((string key, JsonNode? value) in details) line[key] = value?.DeepClone();
+        PrintLine(line);
     }
+
+    /// <summary>Converts a value of one of the <see cref="JsonTypes"/>.</summary>
+    public static JsonNode? Of<T>(T? value, JsonTypeInfo<T> type)
+        where T : class => value is null ? null : JsonSerializer.SerializeToNode(value, type);
+
+    public static JsonArray Array(IEnumerable<JsonNode?> items) => new([.. items]);
+
+    public static JsonArray Array(IEnumerable<string> texts) => Array(texts.Select(text => (JsonNode)text));
+
+    /// <summary>Returns the name of an enum's value in camelCase.</summary>
+    public static string? Word(Enum? value) => value is null ? null : JsonNamingPolicy.CamelCase.ConvertName(value.ToString());
 
     /// <summary>Parses a JSON object. Returns null if the text is anything else.</summary>
     public static JsonObject? ParseObject(string text)

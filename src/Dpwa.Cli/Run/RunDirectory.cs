@@ -1,5 +1,6 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
 
@@ -261,13 +262,13 @@ internal sealed record RunRecord(string RunId, ProcessIdentity Supervisor, doubl
         File.Move(draft, FileIn(directory), overwrite: true);
     }
 
-    public string ToJson() => JsonSerializer.Serialize(this, JsonSerializerOptions.Web);
+    public string ToJson() => JsonSerializer.Serialize(this, JsonTypes.Default.RunRecord);
 
     private static RunRecord? Parse(Func<string> json)
     {
         try
         {
-            RunRecord? record = JsonSerializer.Deserialize<RunRecord>(json(), JsonSerializerOptions.Web);
+            RunRecord? record = JsonSerializer.Deserialize(json(), JsonTypes.Default.RunRecord);
             return record is { Supervisor: not null, RunId: not null, Machine: not null } ? record : null;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or JsonException)

@@ -1,3 +1,4 @@
+using System.Text.Json.Nodes;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Workers;
 
@@ -12,40 +13,73 @@ internal static class RunJson
 
     public static void Show(LaunchEvent what)
     {
-        (string level, string name, object details) = Describe(what);
+        (string level, string name, JsonObject details) = Describe(what);
         Json.PrintEvent(what.Time, level, name, details);
     }
 
-    private static (string Level, string Name, object Details) Describe(LaunchEvent what) => what switch
+    private static (string Level, string Name, JsonObject Details) Describe(LaunchEvent what) => what switch
     {
-        RunPlanned { Plan: var plan } =>
-            (Information, "planned", new { plan.Config, Workers = plan.Workers.Select(worker => worker.Name), plan.Notes }),
+        RunPlanned { Plan: var plan } => (Information, "planned", new()
+        {
+            ["config"] = plan.Config,
+            ["workers"] = Json.Array(plan.Workers.Select(worker => worker.Name)),
+            ["notes"] = Json.Array(plan.Notes),
+        }),
         RunDetached { Directory: var directory } =>
-            (Information, "background", new { Supervisor = directory.Record.Supervisor.Id, Log = directory.SupervisorLog }),
-        WorkerStarted started =>
-            (Information, "started", new { started.Worker, started.ProcessId, Cpus = started.Cpus?.ToString(), started.Restarts }),
+            (Information, "background", new() { ["supervisor"] = directory.Record.Supervisor.Id, ["log"] = directory.SupervisorLog }),
+        WorkerStarted started => (Information, "started", new()
+        {
+            ["worker"] = started.Worker,
+            ["processId"] = started.ProcessId,
+            ["cpus"] = started.Cpus?.ToString(),
+            ["restarts"] = started.Restarts,
+        }),
         WorkerOutput output => (output.IsError ? Warning : Information, "output", Describe(output)),
-        OutputMissing missing => (Warning, "outputMissing", new { missing.Lines, missing.Why }),
-        LogIncomplete log => (Warning, "logIncomplete", new { log.Worker, log.LogFile, log.Lines, log.Why }),
-        WorkerExited exited => (
-            exited.Outcome is WorkerOutcome.Failed or WorkerOutcome.Killed ? Error : Information,
-            "exited",
-            new { exited.Worker, exited.ExitCode, exited.Outcome }),
-        WorkerLeftProcesses left => (Warning, "leftProcesses", new { left.Worker, left.Processes }),
-        WorkerRestarting again => (Warning, "restarting", new { again.Worker, DelaySeconds = again.Delay.TotalSeconds, again.Restarts }),
-        GroupStopping stopping => (Information, "stopping", new { stopping.Running, GraceSeconds = stopping.Grace.TotalSeconds }),
-        GroupKilling killing => (Warning, "killing", new { killing.Workers }),
+        OutputMissing missing => (Warning, "outputMissing", new() { ["lines"] = missing.Lines, ["why"] = missing.Why }),
+        LogIncomplete log => (Warning, "logIncomplete", new()
+        {
+            ["worker"] = log.Worker,
+            ["logFile"] = log.LogFile,
+            ["lines"] = log.Lines,
+            ["why"] = log.Why,
+        }),
+        WorkerExited exited => (exited.Outcome is WorkerOutcome.Failed or WorkerOutcome.Killed ? Error : Information, "exited", new()
+        {
+            ["worker"] = exited.Worker,
+            ["exitCode"] = exited.ExitCode,
+            ["outcome"] = Json.Word(exited.Outcome),
+        }),
+        WorkerLeftProcesses left => (Warning, "leftProcesses", new() { ["worker"] = left.Worker, ["processes"] = left.Processes }),
+        WorkerRestarting again => (Warning, "restarting", new()
+        {
+            ["worker"] = again.Worker,
+            ["delaySeconds"] = again.Delay.TotalSeconds,
+            ["restarts"] = again.Restarts,
+        }),
+        GroupStopping stopping =>
+            (Information, "stopping", new() { ["running"] = stopping.Running, ["graceSeconds"] = stopping.Grace.TotalSeconds }),
+        GroupKilling killing => (Warning, "killing", new() { ["workers"] = Json.Array(killing.Workers) }),
         GroupFinished { Results: var results } => results.All(result => result.IsSuccess)
-            ? (Information, "finished", new { Success = true, Workers = results.Select(Describe) })
-            : (Error, "finished", new { Success = false, Workers = results.Select(Describe) }),
-        _ => (Information, what.GetType().Name, new { }),
+            ? (Information, "finished", new() { ["success"] = true, ["workers"] = Json.Array(results.Select(Describe)) })
+            : (Error, "finished", new() { ["success"] = false, ["workers"] = Json.Array(results.Select(Describe)) }),
+        _ => (Information, what.GetType().Name, []),
     };
 
-    // If the line is a JSON object, include it as data, so that programs need not parse it again.
-    private static object Describe(WorkerOutput output) => Json.ParseObject(output.Text) is { } data
-        ? new { output.Worker, output.Text, output.IsError, Data = data }
-        : new { output.Worker, output.Text, output.IsError };
+    private static JsonObject Describe(WorkerOutput output)
+    {
+        var details = new JsonObject { ["worker"] = output.Worker, ["text"] = output.Text, ["isError"] = output.IsError };
+        // If the line is a JSON object, include it as data, so that programs need not parse it again.
+        if (Json.ParseObject(output.Text) is { } data) details["data"] = data;
+        return details;
+    }
 
-    private static object Describe(WorkerResult result) =>
-        new { result.Name, result.Outcome, result.ExitCode, result.Restarts, Seconds = result.Elapsed.TotalSeconds, result.LogFile };
+    private static JsonObject Describe(WorkerResult result) => new()
+    {
+        ["name"] = result.Name,
+        ["outcome"] = Json.Word(result.Outcome),
+        ["exitCode"] = result.ExitCode,
+        ["restarts"] = result.Restarts,
+        ["seconds"] = result.Elapsed.TotalSeconds,
+        ["logFile"] = result.LogFile,
+    };
 }

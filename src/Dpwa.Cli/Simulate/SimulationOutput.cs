@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Text.Json.Nodes;
 using Dpwa.Cli.Output;
 using Dpwa.Monitoring;
 using Dpwa.Simulation.Runs;
@@ -13,7 +14,7 @@ internal static class SimulationOutput
 
     /// <summary>Prints one object for one simulation, and <c>{"runs": […]}</c> for several.</summary>
     public static void PrintJson(IReadOnlyList<SimulationReport> reports) =>
-        Json.PrintMeasures(reports is [var only] ? Of(only) : new { Runs = reports.Select(Of) });
+        Json.Print(reports is [var only] ? Of(only) : new JsonObject { ["runs"] = Json.Array(reports.Select(Of)) });
 
     public static void PrintCsv(IReadOnlyList<SimulationReport> reports)
     {
@@ -45,24 +46,26 @@ internal static class SimulationOutput
             + "times are virtual unless marked as real[/]");
     }
 
-    private static object Of(SimulationReport report) => new
+    private static JsonObject Of(SimulationReport report) => new()
     {
-        report.Plan.Method,
-        report.Plan.Topology,
-        Nodes = report.Plan.Settings.Options.Nodes.Count,
-        TraceHash = report.Result.TraceHash.ToString("x16", CultureInfo.InvariantCulture),
-        report.Seconds,
-        report.PeakRssMb,
-        StepsPerSecond = Finite(report.Result.StepsPerSecond),
-        Rounds = report.Result.Rounds.Select(figures => new
-        {
-            figures.Round,
-            TimeS = figures.Time,
-            ConsensusDistance = Finite(figures.ConsensusDistance),
-            figures.BytesPerNode,
-            Loss = Finite(figures.Loss),
-            WorkerLoss = Finite(figures.WorkerLoss),
-        }),
+        ["method"] = report.Plan.Method,
+        ["topology"] = report.Plan.Topology,
+        ["nodes"] = report.Plan.Settings.Options.Nodes.Count,
+        ["trace_hash"] = report.Result.TraceHash.ToString("x16", CultureInfo.InvariantCulture),
+        ["seconds"] = report.Seconds,
+        ["peak_rss_mb"] = report.PeakRssMb,
+        ["steps_per_second"] = Finite(report.Result.StepsPerSecond),
+        ["rounds"] = Json.Array(report.Result.Rounds.Select(Of)),
+    };
+
+    private static JsonObject Of(RoundFigures figures) => new()
+    {
+        ["round"] = figures.Round,
+        ["time_s"] = figures.Time,
+        ["consensus_distance"] = Finite(figures.ConsensusDistance),
+        ["bytes_per_node"] = figures.BytesPerNode,
+        ["loss"] = Finite(figures.Loss),
+        ["worker_loss"] = Finite(figures.WorkerLoss),
     };
 
     // JSON has no infinity, so a diverged value becomes null.

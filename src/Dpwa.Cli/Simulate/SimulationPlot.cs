@@ -22,6 +22,8 @@ internal static class SimulationPlot
 
     private static readonly string[] Fonts = ["Segoe UI", "Helvetica", "Arial", "Liberation Sans", "DejaVu Sans", "Noto Sans"];
 
+    public static bool IsAvailable => true;
+
     public static void Write(string path, IReadOnlyList<SimulationReport> reports)
     {
         SimulationSettings settings = reports[0].Plan.Settings;
@@ -81,5 +83,8 @@ internal static class SimulationPlot
             plot.ScaleFactor = Scale;
             plot.SavePng(path, Width * Scale, Height * Scale);
         }
+
+        if (installed.Length == 0)
+            Console.Error.WriteLine($"{path} has no text, because no font is installed. On Debian and Ubuntu, install fonts-dejavu-core.");
     }
 }

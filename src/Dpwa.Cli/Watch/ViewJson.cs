@@ -1,3 +1,5 @@
+using System.Text.Json.Nodes;
+using Dpwa.Cli.Output;
 using Dpwa.Monitoring;
 
 namespace Dpwa.Cli.Watch;
@@ -5,51 +7,60 @@ namespace Dpwa.Cli.Watch;
 /// <summary>The JSON output of <c>dpwa status</c> and <c>dpwa top</c>.</summary>
 internal static class ViewJson
 {
-    public static object Of(ClusterView view, string config, IReadOnlyList<ClusterEvent>? events = null) => new
+    public static JsonObject Of(ClusterView view, string config, IReadOnlyList<ClusterEvent>? events = null) => new()
     {
-        Config = config,
-        view.At,
-        Running = view.Running.Count(),
-        view.ConsensusDistance,
-        view.ClockSpread,
-        view.MeanLoss,
-        view.StepsPerSecond,
-        view.SamplesPerSecond,
-        Nodes = view.Nodes.Select(Of),
-        Decisions = ClusterDecision.Of(view),
-        Events = events,
+        ["config"] = config,
+        ["at"] = view.At,
+        ["running"] = view.Running.Count(),
+        ["consensusDistance"] = view.ConsensusDistance,
+        ["clockSpread"] = view.ClockSpread,
+        ["meanLoss"] = view.MeanLoss,
+        ["stepsPerSecond"] = view.StepsPerSecond,
+        ["samplesPerSecond"] = view.SamplesPerSecond,
+        ["nodes"] = Json.Array(view.Nodes.Select(Of)),
+        ["decisions"] = Json.Of(ClusterDecision.Of(view), JsonTypes.Default.Decisions),
+        ["events"] = Json.Of(events, JsonTypes.Default.Events),
     };
 
-    private static object Of(NodeView node) => new
+    private static JsonObject Of(NodeView node) => new()
     {
-        node.Node.Name,
-        node.Node.Host,
-        node.Node.Port,
-        node.State,
-        Phase = node.State is WatchState.Running ? node.Status?.Phase : null,
-        node.Since,
-        node.AnsweredAt,
-        node.Status?.Version,
-        node.Status?.Process,
-        Step = node.Status?.Round,
-        node.Status?.Clock,
-        node.Status?.Loss,
-        node.StepsPerSecond,
-        node.SamplesPerSecond,
-        Exchanges = node.Status?.Averaged,
-        node.Status?.Failed,
-        node.BytesIn,
-        node.BytesOut,
-        node.BytesInPerSecond,
-        node.BytesOutPerSecond,
-        node.Score,
-        node.Status?.BlockedSeconds,
-        node.Status?.ModelReplacements,
-        node.Status?.Decisions,
-        RoundTripSeconds = node.RoundTrip?.TotalSeconds,
-        ClockOffsetSeconds = node.ClockOffset?.TotalSeconds,
-        FailureKind = node.Failure?.Kind,
-        Failure = node.Failure?.Text,
-        LastFailure = node.LastFailure is { } last ? new { last.At, Step = last.Round, last.Peer, last.Outcome, last.Reason } : null,
+        ["name"] = node.Node.Name,
+        ["host"] = node.Node.Host,
+        ["port"] = node.Node.Port,
+        ["state"] = Json.Word(node.State),
+        ["phase"] = node.State is WatchState.Running ? Json.Word(node.Status?.Phase) : null,
+        ["since"] = node.Since,
+        ["answeredAt"] = node.AnsweredAt,
+        ["version"] = node.Status?.Version,
+        ["process"] = node.Status?.Process,
+        ["step"] = node.Status?.Round,
+        ["clock"] = node.Status?.Clock,
+        ["loss"] = node.Status?.Loss,
+        ["stepsPerSecond"] = node.StepsPerSecond,
+        ["samplesPerSecond"] = node.SamplesPerSecond,
+        ["exchanges"] = node.Status?.Averaged,
+        ["failed"] = node.Status?.Failed,
+        ["bytesIn"] = node.BytesIn,
+        ["bytesOut"] = node.BytesOut,
+        ["bytesInPerSecond"] = node.BytesInPerSecond,
+        ["bytesOutPerSecond"] = node.BytesOutPerSecond,
+        ["score"] = node.Score,
+        ["blockedSeconds"] = node.Status?.BlockedSeconds,
+        ["modelReplacements"] = node.Status?.ModelReplacements,
+        ["decisions"] = Json.Of(node.Status?.Decisions, JsonTypes.Default.WorkerDecisions),
+        ["roundTripSeconds"] = node.RoundTrip?.TotalSeconds,
+        ["clockOffsetSeconds"] = node.ClockOffset?.TotalSeconds,
+        ["failureKind"] = Json.Word(node.Failure?.Kind),
+        ["failure"] = node.Failure?.Text,
+        ["lastFailure"] = node.LastFailure is { } last ? Of(last) : null,
+    };
+
+    private static JsonObject Of(ExchangeRecord exchange) => new()
+    {
+        ["at"] = exchange.At,
+        ["step"] = exchange.Round,
+        ["peer"] = exchange.Peer,
+        ["outcome"] = Json.Word(exchange.Outcome),
+        ["reason"] = exchange.Reason,
     };
 }
