@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the wheel of the Python package and tests it with Debian's PyTorch and with the present one: averaging in place
 # against PyTorch's own arithmetic, invalid use, the C interface, a cluster with a TorchSharp worker, and the example.
-# Takes several minutes, most of them to compile the engine.
+# Also tries the wheel's command without .NET. Takes several minutes, most of them to compile the engine and the command.
 #
 #   bash tests/python.sh
 #   bash tests/python.sh --arm64       compiles for arm64 instead, and runs the C program in an emulator
@@ -25,8 +25,9 @@ if [ "${1-}" = --arm64 ]; then
   exit
 fi
 
-wheel=$("$python" python/make_wheel.py "$work" | tail -1)
-"$python" -m zipfile -e "$wheel" "$work/site"
+"$python" -m pip --version > /dev/null 2>&1 || bash tests/install.sh python3-pip
+"$python" -m pip install --no-index --no-cache-dir --target "$work/site" ./python
+timeout 300 "$python" tests/python/wheel_only.py "$work/site"
 export PYTHONPATH=$work/site OMP_NUM_THREADS=1
 
 cc -Wall -Wextra -Werror -Isrc/Dpwa.Native -o "$work/client" tests/python/client.c "$work/site/dpwa/libdpwa.so" -Wl,-rpath,"$work/site/dpwa"
