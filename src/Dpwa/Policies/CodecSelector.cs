@@ -19,6 +19,9 @@ internal sealed class CodecSelector(PayloadCodec configured, long rawBytes, long
     /// <summary>A raw model that crosses in less time is not worth encoding, however short the steps are.</summary>
     private static readonly TimeSpan MinTime = TimeSpan.FromMilliseconds(2);
 
+    /// <summary>The size of the optimizer's state if it crosses with the model at present, and could be quantized; otherwise, 0.</summary>
+    public long OptimizerBytes { get; set; }
+
     /// <summary>Returns true if an exchange is quantized: one side wants it, and nothing forbids it.</summary>
     /// <param name="one">The wish of one side.</param>
     /// <param name="other">That of the other side.</param>
@@ -56,5 +59,5 @@ internal sealed class CodecSelector(PayloadCodec configured, long rawBytes, long
 
     private bool IsSlow(in LinkSpeed link) =>
         link.IsKnown && steps.Step > TimeSpan.Zero
-        && rawBytes / link.RateOf(isQuantized: false) > Math.Max(MinTime.TotalSeconds, steps.Budget.TotalSeconds / 2);
+        && (rawBytes + OptimizerBytes) / link.RateOf(isQuantized: false) > Math.Max(MinTime.TotalSeconds, steps.Budget.TotalSeconds / 2);
 }

@@ -13,7 +13,7 @@ internal sealed class ExchangePlanner(ParameterLayout layout, FragmentSizer frag
     /// <summary>
     /// Adam divides one moment by the root of the other. If each were rounded on its own, a step could become thousands of times too large.
     /// </summary>
-    private readonly bool _canQuantizeOptimizerState = layout.Tensors.All(t => !t.IsOptimizerState || t.Role == TensorRole.Momentum);
+    private readonly bool _canQuantizeOptimizerState = CanQuantizeAll(layout);
 
     private readonly QuantizedLayout _quantized = QuantizedLayout.Of(layout);
     private readonly ModelRange _model = layout.Range(withOptimizerState: false), _all = layout.Range(withOptimizerState: true);
@@ -68,6 +68,10 @@ internal sealed class ExchangePlanner(ParameterLayout layout, FragmentSizer frag
 
     /// <summary>Returns the number of bytes that cross in each direction.</summary>
     public long BytesOf(ModelRange range, bool isQuantized) => isQuantized ? _quantized.BytesOf(range) : range.Length;
+
+    /// <summary>Returns true if the optimizer's state can be quantized too, as momentum can; otherwise, false.</summary>
+    public static bool CanQuantizeAll(ParameterLayout layout) =>
+        layout.Tensors.All(tensor => !tensor.IsOptimizerState || tensor.Role == TensorRole.Momentum);
 
     private bool AllowsOptimizerState(in MessageHeader offer, bool isQuantized, bool isInMemory) =>
         offer.WithOptimizerState && (!isQuantized || _canQuantizeOptimizerState) && Fits(_all, offer, isQuantized, isInMemory);

@@ -10,25 +10,31 @@ namespace Dpwa.Policies;
 /// </summary>
 internal sealed class WorkerPolicies
 {
-    private readonly StepTimer _steps = new();
     private readonly bool _mayShareOptimizerState;
+    private readonly long _optimizerBytes;
 
     public WorkerPolicies(DpwaOptions options, ParameterLayout layout)
     {
         // The original's pull and push-sum stay as they are published.
         bool isSwap = options.Exchange == ExchangeKind.Swap;
+        Options = options;
         Outliers = new(options, layout);
         NonIid = new(isSwap && options.Policies.NonIidDetection);
         Isolation = new(isSwap && options.Policies.LoadIsolation);
-        Wait = new(options, _steps);
+        Wait = new(options, Steps);
         Batches = new(options.Policies.SmallerBatches);
         ModelRange model = layout.Range(withOptimizerState: false);
         FragmentFilter = new(Outliers, model.Blocks);
-        Codec = new(options.Codec, model.Length, QuantizedLayout.Of(layout).BytesOf(model), _steps);
-        Fragments = new(options, layout, _steps);
-        Copies = new(isSwap && options.Policies.Fragments, layout, _steps);
+        Codec = new(options.Codec, model.Length, QuantizedLayout.Of(layout).BytesOf(model), Steps);
+        Fragments = new(options, layout, Steps);
+        Copies = new(isSwap && options.Policies.Fragments, layout, Steps);
+        _optimizerBytes = ExchangePlanner.CanQuantizeAll(layout) ? layout.Range(withOptimizerState: true).Length - model.Length : 0;
         _mayShareOptimizerState = isSwap && layout.HasOptimizerState && options.Policies.AverageOptimizerState;
     }
+
+    public DpwaOptions Options { get; }
+
+    public StepTimer Steps { get; } = new();
 
     public OutlierFilter Outliers { get; }
 
@@ -62,7 +68,7 @@ internal sealed class WorkerPolicies
         _mayShareOptimizerState && NonIid.IsSuspected && Rate.Limit == FragmentLimit.None && Copies.HasTimeForOptimizerState;
 
     /// <summary>Notes the start of a step.</summary>
-    public void StepBegan(TimeSpan now) => Batches.Stepped(_steps.Stepped(now));
+    public void StepBegan(TimeSpan now) => Batches.Stepped(Steps.Stepped(now));
 
     /// <summary>Notes samples of a step that has changed the model, and of the correction that gossip had applied before it.</summary>
     public void Learned(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
@@ -71,5 +77,6 @@ internal sealed class WorkerPolicies
         Undo.Stepped(step, correction);
         if (Jumps.Stepped(TensorPrimitives.SumOfSquares(step)))
             NonIid.Disturbed();
+        Codec.OptimizerBytes = SharesOptimizerState ? _optimizerBytes : 0;
     }
 }
