@@ -10,6 +10,7 @@
 - { name: Use Kubernetes or Compose, href: kubernetes.md }
 - { name: Use GPUs, href: gpus.md }
 - { name: Use Python, href: python.md }
+- { name: "Use Trainer, Lightning or accelerate", href: frameworks.md }
 - { name: Use Windows, href: windows.md }
 - { name: Choose a method, href: choosing-a-method.md }
 - { name: Turn on encryption, href: encryption.md }

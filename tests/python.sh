@@ -35,9 +35,10 @@ cc -Wall -Wextra -Werror -Isrc/Dpwa.Native -o "$work/client" tests/python/client
 
 timeout 300 "$python" -m unittest discover -s tests/python
 
-# Debian's PyTorch is some years old, so the package is also tested with the present one.
-if micromamba create -y -q -r "$work/conda" -p "$work/present" -c conda-forge 'pytorch=2.*=cpu_generic*' numpy; then
-  timeout 300 "$work/present/bin/python" -m unittest discover -s tests/python
+# Debian's PyTorch is some years old, so the package is also tested with the present one, and there with the frameworks.
+if micromamba create -y -q -r "$work/conda" -p "$work/present" -c conda-forge 'pytorch=2.*=cpu_generic*' numpy \
+    transformers accelerate peft lightning; then
+  timeout 900 "$work/present/bin/python" -m unittest discover -s tests/python
 else
   echo "skipped: the present PyTorch, which must be installed with micromamba from conda-forge"
 fi

@@ -82,8 +82,8 @@ internal sealed class Display : IDisposable
         AddRow($"{result.Alone.Name} alone", result.Alone);
         _console.Write(table);
         Say(
-            "Train and validation: the loss in nats a character. Mean: the mean of the workers' models. Failed: steps without a peer, as "
-                + "when the others have finished.");
+            "Train and validation: the loss in nats a character. Mean: the mean of the workers' models. Failed: steps whose "
+                + "exchange failed.");
         Say(
             $"{result.Method}, an exchange at every {(result.ExchangeEvery == 1 ? "step" : $"{result.ExchangeEvery} steps")}; "
                 + $"{result.Seconds:F0} s in all.");

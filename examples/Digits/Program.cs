@@ -44,10 +44,11 @@ return CommandLine.Run(args, settings =>
         without = 0;
 
     // A worker that starts late copies a peer's model and continues with the learning rate of the others.
-    long firstStep = (long)dpwa.Bootstrap(net.Parameters).Clock;
+    dpwa.Bootstrap(net.Parameters);
 
-    long step = firstStep;
-    for (; step < settings.Steps && !StopSignal.Token.IsCancellationRequested; step++)
+    // The loop ends when the workers together are done, so a fast worker takes more steps.
+    int taken = 0;
+    foreach (long step in dpwa.Steps(settings.Steps).TakeWhile(_ => !StopSignal.Token.IsCancellationRequested))
     {
         // [dpwa 2 of 3] Start an exchange with a peer in the background.
         dpwa.UpdateSend(net.Parameters, loss);
@@ -66,8 +67,9 @@ return CommandLine.Run(args, settings =>
             averaged++;
         else if (exchange.HasFailed)
             without++;
-        if (settings.TestEvery > 0 && (step + 1) % settings.TestEvery == 0)
-            CommandLine.Print(new Progress(place.Name, step + 1, net.Test(test)), settings.Json);
+        taken++;
+        if (settings.TestEvery > 0 && taken % settings.TestEvery == 0)
+            CommandLine.Print(new Progress(place.Name, taken, net.Test(test)), settings.Json);
     }
 
     // Replace the model with the mean of all workers' models. Runs without exchanges are for comparison and skip this.
@@ -80,7 +82,7 @@ return CommandLine.Run(args, settings =>
         place.Name,
         mine.Length,
         mine.Select(i => train.Labels[i]).Distinct().Count(),
-        step,
+        (long)Math.Round(dpwa.Clock),
         loss,
         net.Test(test).Accuracy,
         averaged,

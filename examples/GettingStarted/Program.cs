@@ -1,4 +1,3 @@
-using Dpwa.Data;
 using Dpwa.TorchSharp;
 using TorchSharp;
 using static TorchSharp.torch;
@@ -10,9 +9,8 @@ using var optimizer = optim.SGD(net.parameters(), 0.1);
 Tensor points = randn(60000, 200), labels = points.sum(1).gt(0).to(int64);     // your data: is the sum of 200 numbers positive?
 
 using var dpwa = new DpwaTorchAdapter(net, optimizer);          // joins the cluster; trains alone if there is none
-var samples = ShardedSampler.ByIndex(dpwa.Shard, 60000);        // this worker's share of the data
 double loss = 0;
-foreach (int[] batch in samples.Epoch(0).Chunk(4).Take(3000))   // as many steps with three workers as alone
+foreach (int[] batch in dpwa.Batches(60000, 4, steps: 3000))    // this worker's batches, until all together are done
 {
     using var scope = NewDisposeScope();
     dpwa.UpdateSend(loss);                                      // start an exchange in the background
@@ -24,5 +22,6 @@ foreach (int[] batch in samples.Epoch(0).Chunk(4).Take(3000))   // as many steps
     loss = error.item<float>();
     dpwa.UpdateWait(loss);                                      // share progress with the peers
 }
-dpwa.FinalMerge(loss);                                          // every worker ends with the mean of all models
+if (dpwa.FinalMerge().SavePath("model.dat") is { } path)        // all end with the mean of their models, and one saves it
+    net.save(path);
 Console.WriteLine($"{net.forward(points).argmax(1).eq(labels).to(float32).mean().item<float>():0.0 %} of the points are right");

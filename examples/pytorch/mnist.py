@@ -3,7 +3,7 @@ Then with two workers: torchrun --nproc_per_node 2 mnist.py
 """
 import torch
 from torch import nn
-from torch.utils.data import DataLoader
+from torch.utils.data import DataLoader, default_collate
 from torchvision.datasets import MNIST
 from torchvision.transforms import ToTensor
 
@@ -16,16 +16,15 @@ data = MNIST("data", train=True, download=True, transform=ToTensor())
 test = MNIST("data", train=False, transform=ToTensor())
 
 with DpwaPyTorchAdapter(net, optimizer=optimizer) as dpwa:  # joins the cluster; trains alone if there is none
-    torch.manual_seed(dpwa.shard.worker)                    # from here on, each draws other random numbers, as for dropout
-    batches = DataLoader(data, batch_size=32, sampler=dpwa.sampler(data))   # this worker's share of the data
-    for epoch in range(2):
-        for images, labels in batches:
-            loss = nn.functional.cross_entropy(net(images), labels)
-            optimizer.zero_grad()
-            loss.backward()
-            optimizer.step()
-            dpwa.step(loss)                                 # averages with a random peer
-    dpwa.final_merge()                                      # every worker ends with the mean of all models
+    for batch in dpwa.batches(len(data), 32, epochs=2):     # this worker's batches, until all together are done
+        images, labels = default_collate([data[index] for index in batch])
+        loss = nn.functional.cross_entropy(net(images), labels)
+        optimizer.zero_grad()
+        loss.backward()
+        optimizer.step()
+        dpwa.step(loss)                                     # averages with a random peer
+    if path := dpwa.final_merge().save_path("mnist.pt"):    # all end with the mean of their models, and one saves it
+        torch.save(net.state_dict(), path)
     worker, workers = dpwa.shard
 
 net.eval()
@@ -33,4 +32,3 @@ with torch.no_grad():
     images, labels = next(iter(DataLoader(test, batch_size=len(test))))
     right = (net(images).argmax(1) == labels).float().mean()
 print(f"worker {worker + 1} of {workers}: {right:.1%} of the test images are right")
-torch.save(net.state_dict(), f"mnist{worker}.pt")              # all are the same, and one worker may fail

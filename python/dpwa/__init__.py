@@ -1,5 +1,20 @@
 """Train with several workers that average their models with random peers in the background."""
-from .worker import ConfigurationError, MergeResult, Shard, UpdateResult, Worker
+from typing import Any
+
+from ._engine import ConfigurationError
+from ._place import Place, init, place
+from .worker import MergeResult, Shard, UpdateResult, Worker
 
 __version__ = "0.1.0"
-__all__ = ["ConfigurationError", "MergeResult", "Shard", "UpdateResult", "Worker"]
+__all__ = ["ConfigurationError", "MergeResult", "Place", "Shard", "UpdateResult", "Worker", "init", "place"]
+
+
+def __getattr__(name: str) -> Any:
+    # These need PyTorch, which the package does not.
+    if name == "join":
+        from .loop import join
+        return join
+    if name == "Training":
+        from .training import Training
+        return Training
+    raise AttributeError(f"module 'dpwa' has no attribute '{name}'")

@@ -6,8 +6,8 @@ import os
 import sys
 from ctypes import POINTER, c_char_p, c_double, c_int32, c_int64, c_uint8, c_uint32, c_void_p
 
-ABI = 3
-OK, PENDING, TENSORS, CONFIGURATION, ADDRESS, ARGUMENT, STATE, INTERNAL = range(8)
+ABI = 4
+OK, PENDING, CONFIGURATION, ADDRESS, ARGUMENT = 0, 1, 3, 4, 5
 PARAMETER, FOREIGN, BUFFER = 1, 3, 4
 OWN, EXCHANGED, FROZEN = range(3)
 
@@ -20,7 +20,8 @@ class Tensor(ctypes.Structure):
 
 class Options(ctypes.Structure):
     _fields_ = [("size", c_uint32), ("include_frozen", c_int32), ("name", c_char_p), ("config", c_char_p),
-                ("include", c_char_p), ("exclude", c_char_p)]
+                ("include", c_char_p), ("exclude", c_char_p), ("environment", POINTER(c_char_p)), ("starts_from_first", c_int32),
+                ("reserved", c_int32)]
 
 
 class Memory(ctypes.Structure):
@@ -43,6 +44,13 @@ class Result(ctypes.Structure):
                 ("waited", c_double), ("bytes", c_int64), ("peer", c_char_p), ("reason", c_char_p)]
 
 
+def options(name: str | None, config: str | os.PathLike[str] | None, environment: dict[str, str]) -> Options:
+    """Returns the options that find a worker."""
+    entries = [os.fsencode(f"{variable}={value}") for variable, value in environment.items()]
+    return Options(ctypes.sizeof(Options), 0, *(None if text is None else os.fsencode(text) for text in (name, config)),
+                   environment=(c_char_p * (len(entries) + 1))(*entries))
+
+
 def load() -> ctypes.CDLL:
     """Loads the engine."""
     library = ctypes.CDLL(os.environ.get("DPWA_LIBRARY") or _path())
@@ -50,6 +58,7 @@ def load() -> ctypes.CDLL:
         raise ImportError(f"{library._name} has version {library.dpwa_abi()} of the interface, but this package needs {ABI}")
     worker, tensors = c_int64, (POINTER(Memory), c_int32)
     for name, arguments in {
+        "dpwa_place": (POINTER(Options), POINTER(c_int32), POINTER(c_int32), POINTER(c_int32)),
         "dpwa_open": (POINTER(Options), POINTER(Tensor), c_int32, POINTER(c_uint8), POINTER(c_int64)),
         "dpwa_optimizer_state": (worker, c_int32, POINTER(c_int32), POINTER(c_char_p), POINTER(c_int32)),
         "dpwa_accepts": (worker, c_char_p, POINTER(c_int32)),
@@ -61,6 +70,13 @@ def load() -> ctypes.CDLL:
         "dpwa_add_samples": (worker, c_int64),
         "dpwa_batch_size": (worker, c_int32, POINTER(c_int32)),
         "dpwa_final_merge": (worker, *tensors, c_double, c_double, c_int32, POINTER(c_int32), POINTER(c_char_p)),
+        "dpwa_saves": (worker, c_char_p, POINTER(c_int32), POINTER(c_char_p)),
+        "dpwa_progress": (worker, POINTER(c_double), POINTER(c_int32)),
+        "dpwa_continues": (worker, *tensors, c_int64, c_int32, POINTER(c_int32)),
+        "dpwa_begin_batches": (worker, c_int32, c_int32, c_int32, c_int64, c_int64),
+        "dpwa_next_batch": (worker, POINTER(c_int32), POINTER(c_int32)),
+        "dpwa_leftovers": (worker, c_int32, POINTER(c_int32), POINTER(c_int32)),
+        "dpwa_end_training": (worker,),
         "dpwa_bootstrap": (worker, *tensors, c_int32, POINTER(Result)),
         "dpwa_save": (worker, c_void_p, POINTER(c_int64)),
         "dpwa_load": (worker, c_char_p, c_int64),

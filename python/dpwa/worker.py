@@ -3,31 +3,26 @@ from __future__ import annotations
 
 import ctypes
 import json
-import logging
+import math
 import os
-import signal
 import threading
 import weakref
-from typing import Any, Callable, Iterable, NamedTuple, Sequence, TypeVar
+from typing import Any, Callable, Iterable, Iterator, NamedTuple, Sequence, TypeVar
 
-from . import _library
+from . import _engine, _library, _signal
 from ._callback import Range, StagingCallback
+from ._engine import check, pass_messages, raise_if_failed
 from ._library import Memory
 
-LOGGER = logging.getLogger("dpwa")
 OUTCOMES = ("averaged", "skipped", "no_peer", "timed_out", "rejected", "in_progress", "nothing_newer", "unreachable")
 
 # Python handles Ctrl-C only between calls, so long waits are cut into pieces.
 PIECE_MS = 200
 
-# Log events with this id or a higher one are decisions about the model.
-FIRST_DECISION = 100
+# A number of steps that no training reaches.
+ENDLESS = 2 ** 53
 
 T = TypeVar("T", bound="Worker")
-
-
-class ConfigurationError(ValueError):
-    """The configuration or a filter is invalid. The message has a line for each error."""
 
 
 class UpdateResult(NamedTuple):
@@ -48,11 +43,31 @@ class UpdateResult(NamedTuple):
     model_was_replaced: bool  #: the model contained NaN or infinity and now is the shared state: create a new optimizer, unless the adapter has it
 
 
-class MergeResult(NamedTuple):
-    """The result of ``final_merge``."""
+class _Merge(NamedTuple):
+    merged: int
+    missing: list[str]
 
-    merged: int  #: the number of workers in the mean, without this one
-    missing: list[str]  #: the workers that are not in the mean
+
+class MergeResult(_Merge):
+    """The result of ``final_merge``.
+
+    ``merged`` is the number of workers in the mean, without this one. ``missing`` has the names of those that are not in it.
+    """
+
+    #: True in the one worker that saves the model: the first of those that have merged, by name. False in all others, and in a worker
+    #: that may have returned after the end. To write a file, prefer :meth:`save_path`, which keeps the model of such a worker too.
+    saves = False
+    _worker = 0
+
+    def save_path(self, path: str | os.PathLike[str]) -> str | None:
+        """Returns the file or folder to which this worker saves the model, or None if another worker saves it.
+
+        That is ``path``, unless this worker has merged with too few others to replace what may be their model. It then gets a name
+        beside it, such as ``model.w2.pt``, and a warning.
+        """
+        chosen = ctypes.c_char_p()
+        status = _engine.load().dpwa_saves(self._worker, os.fsencode(path), ctypes.c_int32(), chosen)
+        return check(status, lambda: chosen.value and os.fsdecode(chosen.value))
 
 
 class Shard(NamedTuple):
@@ -92,26 +107,19 @@ class Worker:
     program ends.
     """
 
-    _loaded: ctypes.CDLL | None = None
-    _loaded_by = 0
-
     def __init__(self, tensors: Sequence[ModelTensor], name: str | None, config_file: str | os.PathLike[str] | None,
-                 include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False) -> None:
-        if Worker._loaded is None:
-            Worker._loaded, Worker._loaded_by = _library.load(), os.getpid()
-            if os.name == "nt":
-                _listen_for_stop()
-        elif Worker._loaded_by != os.getpid():
-            raise RuntimeError("This process was forked from one that had already created a worker. Start processes with "
-                               "multiprocessing's 'spawn' method, or create the workers after the fork.")
+                 include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, same_start: bool = False) -> None:
+        self._loaded = _engine.load()
+        _signal.reinstall()
         self._process, self._is_closing = os.getpid(), False
         described = (_library.Tensor * len(tensors))(*(
             _library.Tensor(ctypes.sizeof(_library.Tensor), t.kind, t.name.encode(), t.type.encode(), (ctypes.c_int64 * len(t.shape))(*t.shape),
                             (ctypes.c_int64 * len(t.shape))(*t.strides), len(t.shape), t.is_frozen, t.address,
                             t.problem and t.problem.encode(), t.optimizer and t.optimizer.encode(), _lines(t.optimizer_options).encode())
             for t in tensors))
-        options = _library.Options(ctypes.sizeof(_library.Options), include_frozen, *(
-            None if text is None else os.fsencode(text) for text in (name, config_file, _lines(include), _lines(exclude))))
+        options = _library.options(name, config_file, _engine.environment())
+        options.include, options.exclude = _lines(include).encode(), _lines(exclude).encode()
+        options.include_frozen, options.starts_from_first = include_frozen, same_start
         uses, number = (ctypes.c_uint8 * len(tensors))(), ctypes.c_int64()
         self._open(number, options, described, len(tensors), uses, number)
         self._number = number.value
@@ -122,29 +130,79 @@ class Worker:
         self._memory = (Memory * (len(self._names) + len(self._state_keys)))()
         self._result = _library.Result(ctypes.sizeof(_library.Result))
         self._callback = StagingCallback(self._memory, self._copy)
-        self._check(self._engine.dpwa_set_staging(self._number, self._callback.request))
+        check(self._engine.dpwa_set_staging(self._number, self._callback.request))
 
     @property
     def _engine(self) -> ctypes.CDLL:
         if os.getpid() != self._process:
             raise RuntimeError("This process was forked from the one that created the worker. Only that one can use it.")
-        assert Worker._loaded is not None
-        return Worker._loaded
+        return self._loaded
 
     def update_send(self, loss: Any = 0.0) -> None:
         """Starts an exchange with a random peer in the background. Call it before each batch, with the last loss."""
         self._call(self._engine.dpwa_update_send, _number(loss), PIECE_MS)
 
-    def update_wait(self, loss: Any) -> UpdateResult:
+    def update_wait(self, loss: Any = None) -> UpdateResult:
         """Averages the model with the peer's, in place. Call it after the optimizer's step, with the loss of the batch."""
         return self._call(self._engine.dpwa_update_wait, _number(loss), PIECE_MS, self._result, read=self._read_result)
 
-    def step(self, loss: Any) -> UpdateResult:
-        """Does both, after each batch and its optimizer step: ``update_wait``, and ``update_send`` for the next batch."""
+    def step(self, loss: Any = None) -> UpdateResult:
+        """Does both, after each batch and its optimizer step: ``update_wait``, and ``update_send`` for the next batch.
+
+        :param loss: the loss of the batch, for ``dpwa status`` and the dashboard. Only ``interpolation: loss`` needs it.
+        """
         loss = _number(loss)
         result = self.update_wait(loss)
         self.update_send(loss)
         return result
+
+    @property
+    def clock(self) -> float:
+        """The mean of the workers' steps: each ``update_send`` adds 1, and each exchange averages it with the peer's."""
+        return self._progress()[0]
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether this worker or a peer has ended the training, until the final merge."""
+        return self._progress()[1]
+
+    def end_training(self) -> None:
+        """Ends the training for all workers, for example to stop early.
+
+        Their loops over :meth:`steps` or :meth:`batches` end within a few steps, and :attr:`is_ending` tells a loop of your own. Each
+        worker then calls :meth:`final_merge` as usual.
+        """
+        check(self._engine.dpwa_end_training(self._number))
+
+    def steps(self, steps: int) -> Iterator[int]:
+        """Runs a loop until the workers have taken so many steps on average, or one has ended the training.
+
+        A fast worker takes more steps than a slow one, all end together, and a restarted worker continues where the others are.
+
+        :param steps: the :attr:`clock` at which the loop ends, counted from the start of the training
+        :return: the clock before each step, rounded down. Use it for the learning rate.
+        """
+        while self._continues(steps):
+            yield int(self.clock)
+
+    def batches(self, samples: int, batch_size: int, *, epochs: int | None = None, steps: int | None = None,
+                seed: int = 0) -> Iterator[list[int]]:
+        """Does the same as :meth:`steps`, and provides the indices of a batch for each step. For a ``DataLoader``, see ``dpwa.join``.
+
+        All samples are shuffled in each epoch and divided among the workers. A fast worker that has read its share reads what slower
+        ones leave.
+
+        :param samples: the number of samples of all workers together
+        :param batch_size: the number of samples in a step of one worker. The last batch of an epoch may be smaller.
+        :param epochs: how often the workers together read all samples. Pass this or ``steps``.
+        :param steps: the number of steps of each worker, on average
+        :param seed: the seed of the order, the same in all workers
+        """
+        self._continues(ENDLESS)
+        limits = (-1 if limit is None else limit for limit in (epochs, steps))
+        check(self._engine.dpwa_begin_batches(self._number, samples, batch_size, *limits, seed))
+        while batch := self._numbers(batch_size, self._engine.dpwa_next_batch):
+            yield batch
 
     def weights_loaded(self) -> None:
         """Call it after you have set the weights yourself, as in a roll-back. Otherwise, the change counts as a step of the training.
@@ -159,23 +217,30 @@ class Worker:
         That is only if the workers' data differ. Its steps then take about as long as those of the others.
         """
         size = ctypes.c_int32()
-        self._check(self._engine.dpwa_batch_size(self._number, usual, ctypes.byref(size)))
+        check(self._engine.dpwa_batch_size(self._number, usual, ctypes.byref(size)))
         return size.value
 
     def add_samples(self, count: int) -> None:
         """Counts training samples, such as the batch size at each step, so that ``dpwa status`` and the dashboard show samples per second."""
-        self._check(self._engine.dpwa_add_samples(self._number, count))
+        check(self._engine.dpwa_add_samples(self._number, count))
 
     def final_merge(self, loss: Any = 0.0, wait: float | None = None) -> MergeResult:
         """Replaces the model with the mean of all workers' models. Call it in every worker, after the last batch.
 
-        :param wait: how many seconds to wait for workers that still train; by default, as long as an exchange may take
+        It waits for workers that still train, and averages with them meanwhile. It does not wait for dead ones.
+
+        :param wait: how many seconds to wait at most. By default, ten minutes after :meth:`steps`, :meth:`batches` or
+            :meth:`end_training`; otherwise, as long as an exchange may take.
         """
         if wait is not None and not 0 <= wait < float("inf"):
             raise ValueError(f"wait must be a number of seconds from 0, but is {wait}")
         merged, missing = ctypes.c_int32(), ctypes.c_char_p()
-        return self._call(self._engine.dpwa_final_merge, _number(loss), -1.0 if wait is None else float(wait), PIECE_MS, merged, missing,
-                          read=lambda: MergeResult(merged.value, (missing.value or b"").decode().splitlines()))
+        result = self._call(self._engine.dpwa_final_merge, _number(loss), -1.0 if wait is None else float(wait), PIECE_MS, merged, missing,
+                            read=lambda: MergeResult(merged.value, (missing.value or b"").decode().splitlines()))
+        saves = ctypes.c_int32()
+        check(self._engine.dpwa_saves(self._number, None, saves, ctypes.c_char_p()))
+        result.saves, result._worker = bool(saves.value), self._number
+        return result
 
     def bootstrap(self) -> UpdateResult:
         """Copies the model of a peer that already trains. Call it before the first step of a worker that joins late."""
@@ -185,7 +250,7 @@ class Worker:
     def shard(self) -> Shard:
         """The position of this worker among all workers."""
         worker, workers = ctypes.c_int32(), ctypes.c_int32()
-        self._check(self._engine.dpwa_shard(self._number, worker, workers))
+        check(self._engine.dpwa_shard(self._number, worker, workers))
         return Shard(worker.value, workers.value)
 
     def samples(self, count: int, epoch: int = 0, seed: int = 0) -> list[int]:
@@ -194,15 +259,15 @@ class Worker:
         :param count: the number of samples of all workers together
         """
         length = ctypes.c_int32()
-        self._check(self._engine.dpwa_samples(self._number, count, seed, epoch, None, length))
+        check(self._engine.dpwa_samples(self._number, count, seed, epoch, None, length))
         indices = (ctypes.c_int32 * length.value)()
-        self._check(self._engine.dpwa_samples(self._number, count, seed, epoch, indices, length))
+        check(self._engine.dpwa_samples(self._number, count, seed, epoch, indices, length))
         return list(indices)
 
     def status(self) -> dict[str, Any]:
         """Returns the state of this worker and its view of its peers, as a dictionary."""
         text = ctypes.c_char_p()
-        return self._check(self._engine.dpwa_status(self._number, text), lambda: json.loads(text.value or b"{}"))
+        return check(self._engine.dpwa_status(self._number, text), lambda: json.loads(text.value or b"{}"))
 
     def close(self) -> None:
         """Leaves the cluster, and frees the worker's memory. The model keeps its parameters."""
@@ -234,23 +299,43 @@ class Worker:
         try:
             while thread.is_alive():
                 thread.join(PIECE_MS / 1000)
-                self._pass_messages()
+                pass_messages()
         except BaseException:
             is_interrupted.set()
             raise
-        self._raise(*results[0])
+        raise_if_failed(*results[0])
 
     def _read_state_keys(self, tensors: Sequence[ModelTensor]) -> list[StateKey]:
         keys: list[StateKey] = []
         parameter, key, is_number = ctypes.c_int32(), ctypes.c_char_p(), ctypes.c_int32()
-        while name := self._check(self._engine.dpwa_optimizer_state(self._number, len(keys), parameter, key, is_number), lambda: key.value):
+        while name := check(self._engine.dpwa_optimizer_state(self._number, len(keys), parameter, key, is_number), lambda: key.value):
             keys.append(StateKey(tensors[parameter.value].name, name.decode(), bool(is_number.value)))
         return keys
+
+    def _progress(self) -> tuple[float, bool]:
+        clock, is_ending = ctypes.c_double(), ctypes.c_int32()
+        check(self._engine.dpwa_progress(self._number, clock, is_ending))
+        return clock.value, bool(is_ending.value)
+
+    def _continues(self, steps: int) -> bool:
+        """Whether a loop to a clock takes another step. The first call copies the model of a peer that is far ahead."""
+        continues = ctypes.c_int32()
+        self._call(self._engine.dpwa_continues, steps, PIECE_MS, continues)
+        return bool(continues.value)
+
+    def _leftovers(self, batches: int) -> list[int]:
+        """Returns the numbers of the batches of an epoch that slower workers are likely to leave, the likeliest first."""
+        return self._numbers(batches, self._engine.dpwa_leftovers, batches)
+
+    def _numbers(self, most: int, function: Any, *arguments: Any) -> list[int]:
+        numbers, length = (ctypes.c_int32 * most)(), ctypes.c_int32(most)
+        check(function(self._number, *arguments, numbers, length))
+        return numbers[:length.value]
 
     def _accepts(self, name: str) -> bool:
         """Whether the include and exclude patterns accept the name of a tensor."""
         is_accepted = ctypes.c_int32()
-        self._check(self._engine.dpwa_accepts(self._number, name.encode(), is_accepted))
+        check(self._engine.dpwa_accepts(self._number, name.encode(), is_accepted))
         return bool(is_accepted.value)
 
     def _copy(self, ranges: Sequence[Range], is_store: bool) -> None:
@@ -268,13 +353,13 @@ class Worker:
 
     def _save_state(self) -> bytearray:
         length = ctypes.c_int64()
-        self._check(self._engine.dpwa_save(self._number, None, length))
+        check(self._engine.dpwa_save(self._number, None, length))
         state = bytearray(length.value)
-        self._check(self._engine.dpwa_save(self._number, (ctypes.c_char * len(state)).from_buffer(state), length))
+        check(self._engine.dpwa_save(self._number, (ctypes.c_char * len(state)).from_buffer(state), length))
         return state
 
     def _load_state(self, state: bytes) -> None:
-        self._check(self._engine.dpwa_load(self._number, state, len(state)))
+        check(self._engine.dpwa_load(self._number, state, len(state)))
 
     def _call(self, function: Any, *arguments: Any, read: Callable[[], Any] = lambda: None) -> Any:
         """Calls a function that may ask for tensors until it has finished, and returns what `read` makes of its results."""
@@ -283,10 +368,10 @@ class Worker:
             while status == _library.PENDING:
                 status = self._callback.call(function, self._number, None, 0, *arguments)
                 if status == _library.PENDING:
-                    self._pass_messages()  # such as the progress of a long merge
+                    pass_messages()  # such as the progress of a long merge
                     if self._is_closing:
                         self.close()
-            return self._check(status, read)
+            return check(status, read)
         finally:
             if self._is_closing:
                 self.close()
@@ -296,54 +381,10 @@ class Worker:
         return UpdateResult(OUTCOMES[r.outcome], r.peer and r.peer.decode(), r.factor, r.clock, r.peer_clock, r.peer_loss, r.waited, r.bytes,
                             r.reason and r.reason.decode(), bool(r.model_was_replaced))
 
-    def _check(self, status: int, read: Callable[[], Any] = lambda: None) -> Any:
-        """Returns the results of a call, or raises an error if it has failed, after its log messages."""
-        # Before the messages, because a logging handler may call the engine, which then frees the texts of this call.
-        result, error = (read(), "") if status == _library.OK else (None, self._engine.dpwa_error().decode())
-        self._pass_messages()
-        self._raise(status, error)
-        return result
-
-    def _pass_messages(self) -> None:
-        level, event = ctypes.c_int32(), ctypes.c_int32()
-        while message := self._engine.dpwa_log(level, event):
-            if event.value >= FIRST_DECISION and logging.lastResort and not _is_logging_configured():
-                # Python prints only warnings by default, with this handler.
-                logging.lastResort.handle(LOGGER.makeRecord(LOGGER.name, level.value, __file__, 0, "%s", (message.decode(),), None))
-            else:
-                LOGGER.log(level.value, "%s", message.decode())
-
-    @staticmethod
-    def _raise(status: int, error: str) -> None:
-        if status != _library.OK:
-            raise {_library.CONFIGURATION: ConfigurationError, _library.ADDRESS: OSError, _library.ARGUMENT: ValueError}.get(status, RuntimeError)(error)
-
-
-def _is_logging_configured() -> bool:
-    has_default_level = LOGGER.level == logging.NOTSET and logging.root.level == logging.WARNING and not logging.root.manager.disable
-    return LOGGER.hasHandlers() or LOGGER.disabled or not has_default_level
-
-
-def _listen_for_stop() -> None:
-    """Turns the request of ``dpwa run`` to end into SIGTERM. No process can send that signal to another on Windows, so it sets an event."""
-    name = os.environ.get("DPWA_STOP_EVENT")
-    if not name:
-        return
-    kernel = ctypes.WinDLL("kernel32")
-    kernel.CreateEventW.argtypes, kernel.CreateEventW.restype = (ctypes.c_void_p, ctypes.c_int, ctypes.c_int, ctypes.c_wchar_p), ctypes.c_void_p
-    kernel.WaitForSingleObject.argtypes = (ctypes.c_void_p, ctypes.c_uint32)
-    event = kernel.CreateEventW(None, True, False, f"Global\\{name}")
-
-    def wait() -> None:
-        kernel.WaitForSingleObject(event, 0xFFFFFFFF)
-        if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
-            os._exit(-1)
-        signal.raise_signal(signal.SIGTERM)
-
-    threading.Thread(target=wait, daemon=True).start()
-
 
 def _number(loss: Any) -> float:
+    if loss is None:
+        return math.nan
     # PyTorch warns if a loss that still belongs to the graph is converted.
     return float(loss.detach() if hasattr(loss, "detach") else loss)
 

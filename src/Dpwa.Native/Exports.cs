@@ -8,9 +8,9 @@ using Dpwa.Replicas;
 namespace Dpwa.Native;
 
 /// <summary>Implements the functions of <c>dpwa.h</c>. Exceptions never reach the caller.</summary>
-internal static unsafe class Exports
+internal static unsafe partial class Exports
 {
-    private const int Version = 3;
+    private const int Version = 4;
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_abi")]
     public static int Abi() => Version;
@@ -21,8 +21,8 @@ internal static unsafe class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_open")]
     public static Status Open(NativeOptions* options, NativeTensor* tensors, int count, TensorUse* uses, long* worker) => Call(() =>
     {
-        if (options is null || options->Size < sizeof(NativeOptions) || tensors is null || count < 1 || uses is null || worker is null)
-            throw new ArgumentException("An argument is missing, or the size of the options is not set.");
+        if (tensors is null || count < 1 || uses is null || worker is null)
+            throw new ArgumentException("An argument is missing.");
 
         // Structures of a later version may be longer.
         uint size = tensors->Size;
@@ -31,7 +31,7 @@ internal static unsafe class Exports
         var read = new ModelTensor[count];
         for (int i = 0; i < count; i++)
             read[i] = ((NativeTensor*)((byte*)tensors + i * (long)size))->Read(i);
-        *worker = NativeWorker.Open(*options, read, new(uses, count));
+        *worker = NativeWorker.Open(NativeOptions.Checked(options), read, new(uses, count));
         return Status.Ok;
     });
 
@@ -128,7 +128,7 @@ internal static unsafe class Exports
             return Status.Tensors;
         if (own.Connection.FinalMerge(loss, wait < 0 ? null : TimeSpan.FromSeconds(wait), Limit(maxWait)) is not { } done)
             return Status.Pending;
-        *merged = done.Merged;
+        (*merged, NativeWorker.Merges[worker]) = (done.Merged, done);
         *missing = Texts.Return(string.Join('\n', done.Missing));
         return Status.Ok;
     });

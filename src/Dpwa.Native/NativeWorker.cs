@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using Dpwa.Launchers;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Replicas;
@@ -24,6 +23,12 @@ internal sealed unsafe class NativeWorker : IDisposable
     /// <summary>The exchanged optimizer state, with the index of its parameter in the caller's list.</summary>
     public required IReadOnlyList<(int Parameter, OptimizerState State)> State { get; init; }
 
+    /// <summary>The result of each worker's last final merge. It outlives the worker, as programs save after leaving.</summary>
+    public static ConcurrentDictionary<long, MergeResult> Merges { get; } = new();
+
+    /// <summary>The batches that the caller's loop is reading; null before the first loop.</summary>
+    public IEnumerator<int[]>? Batches { get; set; }
+
     /// <exception cref="ObjectDisposedException">There is no such worker.</exception>
     public static NativeWorker Of(long number) => All.TryGetValue(number, out NativeWorker? worker) ? worker : throw Closed();
 
@@ -40,7 +45,7 @@ internal sealed unsafe class NativeWorker : IDisposable
         var memory = new CallerMemory(selection.Tensors);
         var worker = new NativeWorker
         {
-            Connection = Join(Texts.Read(options.Name), Texts.Read(options.Config), memory),
+            Connection = CallerPlace.Join(options, memory),
             Memory = memory,
             Filter = filter,
             State = [.. selection.State.Select(state => (indices[state.Parameter], state.State))],
@@ -120,26 +125,4 @@ internal sealed unsafe class NativeWorker : IDisposable
     }
 
     private static ObjectDisposedException Closed() => new(nameof(NativeWorker));
-
-    private static DpwaConnection Join(string? name, string? config, CallerMemory memory)
-    {
-        if (config?.Contains('\n', StringComparison.Ordinal) == true)
-        {
-            DpwaOptions parsed = DpwaOptions.Parse(config) with { LoggerFactory = CallerLog.Instance };
-            if (name is null)
-                throw new ArgumentException("The name of the worker is missing. It is needed with a configuration that is no file.");
-            return new(name, parsed, memory);
-        }
-
-        var place = WorkerPlace.FindIn(new LaunchEnvironment
-        {
-            Variable = variable => variable switch
-            {
-                WorkerPlace.NameVariable when name is not null => name,
-                WorkerPlace.FileVariable when config is not null => config,
-                _ => Environment.GetEnvironmentVariable(variable),
-            },
-        });
-        return new(place.With(place.Options with { LoggerFactory = CallerLog.Instance }), memory);
-    }
 }

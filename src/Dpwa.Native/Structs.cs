@@ -88,6 +88,17 @@ internal unsafe struct NativeOptions
     public byte* Config;
     public byte* Include;
     public byte* Exclude;
+    public byte** Environment;
+    public int StartsFromFirst;
+    public int Reserved;
+
+    /// <exception cref="ArgumentException">There is no structure, or its size is too small.</exception>
+    public static ref readonly NativeOptions Checked(NativeOptions* options)
+    {
+        if (options is null || options->Size < sizeof(NativeOptions))
+            throw new ArgumentException("The options are missing, or their size is not set.");
+        return ref *options;
+    }
 }
 
 /// <summary><c>struct dpwa_memory</c></summary>

@@ -1,5 +1,5 @@
 /* Dpwa: training with several workers that average their models with random peers in the background.
- * The C interface, version 3.
+ * The C interface, version 4.
  *
  * Call dpwa_open and dpwa_weights_loaded. Then call dpwa_update_send before each batch and dpwa_update_wait after it.
  *
@@ -7,8 +7,8 @@
  * - A worker is identified by a number, not a pointer, so using a closed worker is an error too.
  * - Texts are UTF-8. Texts that a function returns are valid until the same thread calls the next function
  *   (dpwa_error and dpwa_log do not count).
- * - Use a worker from one thread at a time. The library installs no signal handler, and calls back only if you
- *   use dpwa_set_staging.
+ * - Use a worker from one thread at a time. The library calls back only if you use dpwa_set_staging.
+ * - On Linux, its garbage collector needs the handler of SIGRTMIN: do not reset it.
  * - After fork(), do not call any function in the child: it has none of the library's threads.
  * - Set the member `size` of each structure to its sizeof. Later versions only add members at the end.
  */
@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 3
+#define DPWA_ABI 4
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -81,6 +81,10 @@ typedef struct dpwa_options {
   const char *config;  /* the path of a YAML file, or YAML if it has a line break; NULL: DPWA_CONFIG or dpwa.yaml */
   const char *include; /* patterns for the names of tensors, one a line, such as "encoder.*"; NULL: all */
   const char *exclude; /* the same, for tensors to leave out */
+  const char *const *environment; /* "NAME=value" entries up to a NULL, which the library sees instead of the process's own.
+                                     NULL: it reads the process's own, also on its threads, so do not call setenv afterwards */
+  int32_t starts_from_first;      /* 1: `bootstrap: first` instead of `bootstrap: peer` */
+  int32_t reserved;
 } dpwa_options;
 
 /* The row-major elements of a tensor in host memory. data is NULL for optimizer state that does not exist at the moment,
@@ -133,6 +137,10 @@ int32_t dpwa_abi(void);
 /* Describes the last failure on this thread. */
 const char *dpwa_error(void);
 
+/* Returns the position of this worker from 0, the number of workers, and its position on this machine, without joining.
+ * It reads only name, config and environment of the options. */
+int32_t dpwa_place(const dpwa_options *options, int32_t *index, int32_t *workers, int32_t *local_index);
+
 /* Joins the cluster. uses[i] becomes the dpwa_use of each tensor. Pass to the functions below exactly the exchanged
  * ones, in order, followed by those of dpwa_optimizer_state. */
 int32_t dpwa_open(const dpwa_options *options, const dpwa_tensor *tensors, int32_t count, uint8_t *uses, int64_t *worker);
@@ -178,10 +186,36 @@ int32_t dpwa_add_samples(int64_t worker, int64_t samples);
 /* Returns the number of samples for this worker's next batch: the usual one, or less in a slow worker if the workers' data differ. */
 int32_t dpwa_batch_size(int64_t worker, int32_t usual, int32_t *size);
 
+/* Returns the clock, which is the mean of the workers' steps, and whether a worker has ended the training. */
+int32_t dpwa_progress(int64_t worker, double *clock, int32_t *is_ending);
+
+/* Returns 1 in continues until the workers have taken so many steps on average, or one has ended the training. Call it before
+ * each step, so that all workers end together. The first call may copy a peer's model; tensors may be NULL, as above. */
+int32_t dpwa_continues(int64_t worker, const dpwa_memory *tensors, int32_t count, int64_t steps, int32_t max_wait_ms, int32_t *continues);
+
+/* Begins a loop over shuffled batches, equal to those in .NET, after a first dpwa_continues. One of epochs and steps is negative. */
+int32_t dpwa_begin_batches(int64_t worker, int32_t samples, int32_t batch_size, int32_t epochs, int64_t steps, int64_t seed);
+
+/* Writes the indices of the next batch. Set *length to the size of the buffer; it becomes their number, which is 0 at the end. */
+int32_t dpwa_next_batch(int64_t worker, int32_t *indices, int32_t *length);
+
+/* For your own order of an epoch, in which worker w of N reads the batches w, w + N, ...: writes the numbers of the batches that
+ * slower workers are likely to leave, the likeliest first. *length works as in dpwa_next_batch. */
+int32_t dpwa_leftovers(int64_t worker, int32_t batches, int32_t *numbers, int32_t *length);
+
+/* Ends the training for all workers, for example to stop early. */
+int32_t dpwa_end_training(int64_t worker);
+
 /* Sets the tensors to the mean of all workers. Each worker calls it once, at the end.
- * wait: how many seconds to wait for workers that still train; negative: as long as an exchange may take.
+ * wait: how many seconds to wait for workers that still train; negative: ten minutes if the training has ended for all, otherwise
+ * as long as an exchange may take.
  * merged: the number of other workers in the mean; missing: those that are not, one a line. */
 int32_t dpwa_final_merge(int64_t worker, const dpwa_memory *tensors, int32_t count, double loss, double wait, int32_t max_wait_ms, int32_t *merged, const char **missing);
+
+/* After the final merge, and also after dpwa_close: returns 1 in saves in the one worker that saves the model. With a path,
+ * save_path becomes the file to write, or NULL in the other workers. It is a name beside path if that may hold the model of
+ * workers that have ended without this one. */
+int32_t dpwa_saves(int64_t worker, const char *path, int32_t *saves, const char **save_path);
 
 /* Copies the model of a peer that is already training. Call it in a worker that joins late, before its first
  * dpwa_update_send. result->peer is NULL if no peer has a model. */

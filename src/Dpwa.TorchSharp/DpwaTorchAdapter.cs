@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
 using Dpwa.Algorithms;
 using Dpwa.Data;
 using Dpwa.Model;
@@ -19,6 +20,7 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
 {
     private readonly ModuleParameterSet _parameters;
     private readonly FrozenWatch _frozen;
+    private readonly List<(optim.lr_scheduler.LRScheduler Scheduler, long Steps)> _schedules = [];
     private double _lastLoss;
 
     /// <summary>
@@ -164,6 +166,31 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// </summary>
     public double Clock => Connection.Clock;
 
+    /// <inheritdoc cref="DpwaConnection.IsEnding"/>
+    public bool IsEnding => Connection.IsEnding;
+
+    /// <inheritdoc cref="DpwaConnection.EndTraining"/>
+    public void EndTraining() => Connection.EndTraining();
+
+    /// <inheritdoc cref="DpwaConnection.Steps"/>
+    public IEnumerable<long> Steps(long steps) => Connection.Steps(steps);
+
+    /// <inheritdoc cref="DpwaConnection.Batches"/>
+    public IEnumerable<int[]> Batches(int samples, int batchSize, int? epochs = null, long? steps = null, long seed = 0) =>
+        Connection.Batches(samples, batchSize, epochs, steps, seed);
+
+    /// <summary>
+    /// Lets a learning-rate scheduler follow the common <see cref="Clock"/>, so that fast and slow workers have the same rate.
+    /// <see cref="UpdateSend"/> steps it from now on: do not step it yourself.
+    /// </summary>
+    /// <param name="scheduler">The scheduler, made for as many steps as the training has.</param>
+    /// <param name="stepsTaken">The number of steps that it has already taken, if you have restored it from a checkpoint.</param>
+    public void Follow(optim.lr_scheduler.LRScheduler scheduler, long stepsTaken = 0)
+    {
+        ArgumentNullException.ThrowIfNull(scheduler);
+        _schedules.Add((scheduler, stepsTaken));
+    }
+
     /// <summary>The state of each peer, as this worker sees it.</summary>
     public IReadOnlyList<PeerStatus> Peers => Connection.Peers;
 
@@ -195,6 +222,13 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     {
         Connection.UpdateSend(loss);
         WarnOfFrozen(_frozen.Step());
+
+        // The clock already counts the step that begins.
+        foreach (ref (optim.lr_scheduler.LRScheduler Scheduler, long Steps) schedule in CollectionsMarshal.AsSpan(_schedules))
+        {
+            for (; schedule.Steps + 2 <= Clock; schedule.Steps++)
+                schedule.Scheduler.step();
+        }
     }
 
     /// <summary>
@@ -230,14 +264,24 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
         return result;
     }
 
+    /// <summary>Does the same as <see cref="Step(Func{double})"/> without a loss, which the default method only displays.</summary>
+    /// <param name="train">Trains on one batch, including the optimizer step.</param>
+    public UpdateResult Step(Action train)
+    {
+        ArgumentNullException.ThrowIfNull(train);
+        UpdateSend(double.NaN);
+        train();
+        return UpdateWait(double.NaN);
+    }
+
     /// <summary>
     /// Replaces the model with the average of all workers' models at the end of a run. Every worker calls this once,
     /// after its last <see cref="UpdateWait"/>. A worker whose model is not finite keeps it and logs why.
     /// </summary>
     /// <param name="loss">The last loss.</param>
-    /// <param name="wait">The longest time to wait for workers that are still training; null for the exchange deadline
-    /// (<see cref="DpwaOptions.DeadlineFor"/>).</param>
-    public MergeResult FinalMerge(double loss, TimeSpan? wait = null)
+    /// <param name="wait">The longest time to wait for workers that are still training. Null: ten minutes after <see cref="Steps"/>,
+    /// <see cref="Batches"/> or <see cref="EndTraining"/>; otherwise, <see cref="DpwaOptions.DeadlineFor"/>.</param>
+    public MergeResult FinalMerge(double loss = 0, TimeSpan? wait = null)
     {
         WarnOfFrozen(_frozen.Changed());
         _parameters.SearchNext();

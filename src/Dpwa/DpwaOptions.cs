@@ -11,6 +11,12 @@ public enum BootstrapSource
 
     /// <summary>It takes over the peer's model. This is the default.</summary>
     Peer,
+
+    /// <summary>
+    /// The same, and workers that start together from different weights take over those of the first worker when they meet, as with
+    /// PyTorch's DistributedDataParallel.
+    /// </summary>
+    First,
 }
 
 /// <summary>How parameters travel to a peer that fetches them.</summary>

@@ -115,24 +115,6 @@ public readonly record struct UpdateResult(
 /// <param name="Bytes">The number of payload bytes received.</param>
 public readonly record struct IncomingResult(string Peer, double Factor, double PeerClock, double PeerLoss, long Bytes);
 
-/// <summary>The result of <c>FinalMerge</c>.</summary>
-/// <param name="merged">The number of other workers in the mean. All workers have the same weight.</param>
-/// <param name="missing">The workers that are not in the mean, because they had shut down, were unreachable or did not
-/// finish in time. After several failures this worker itself can be among them.</param>
-public sealed class MergeResult(int merged, IReadOnlyList<string> missing)
-{
-    /// <summary>The number of other workers whose last parameters are in the mean.</summary>
-    public int Merged => merged;
-
-    /// <summary>The workers whose last parameters are not in the mean.</summary>
-    public IReadOnlyList<string> Missing => missing;
-
-    /// <summary>Returns a description of the result.</summary>
-    public override string ToString() =>
-        $"merged with {Merged} {(Merged == 1 ? "worker" : "workers")}"
-            + (Missing.Count == 0 ? "" : $", without {string.Join(", ", Missing)}");
-}
-
 /// <summary>The result of <c>Bootstrap</c>.</summary>
 /// <param name="Peer">The peer whose model was copied; null if no peer could provide one.</param>
 /// <param name="Clock">The clock of that model, which this worker continues.</param>

@@ -36,9 +36,10 @@ internal sealed class ClusterRun(Settings settings, Display display, Corpus corp
                 $"Together: {settings.Workers} workers, {settings.Method}, an exchange at every "
                     + $"{(cluster.ExchangeEvery == 1 ? "step" : $"{cluster.ExchangeEvery} steps")}");
             IReadOnlyList<WorkerSummary> workers = await TrainAsync(config, ModelFile, interrupted);
-            double meanLoss = StoreMean(mean, settings.Names.Select(ModelFile));
-
             string first = settings.Names[0];
+            mean.load(ModelFile(first));
+            double meanLoss = Evaluation.Loss(mean, corpus.Validation);
+
             display.Say($"Alone: {first} once more, the same batches, no exchanges");
             using Gpt net = settings.CreateModel(corpus.Tokenizer.Count);
             WorkerSummary alone = new Trainer(settings, corpus, new DataShard(0, settings.Workers)).Run(
@@ -91,26 +92,5 @@ internal sealed class ClusterRun(Settings settings, Display display, Corpus corp
                 return false;
             return true;
         }
-    }
-
-    private double StoreMean(Gpt mean, IEnumerable<string> files)
-    {
-        List<Gpt> models = [];
-        try
-        {
-            foreach (string file in files)
-            {
-                models.Add(settings.CreateModel(corpus.Tokenizer.Count));
-                models[^1].load(file);
-            }
-
-            ModelMean.Store(models, mean);
-        }
-        finally
-        {
-            models.ForEach(m => m.Dispose());
-        }
-
-        return Evaluation.Loss(mean, corpus.Validation);
     }
 }

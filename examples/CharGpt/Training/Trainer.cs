@@ -18,7 +18,7 @@ internal sealed class Trainer(Settings settings, Corpus corpus, DataShard shard)
 
     /// <summary>
     /// Trains and validates <paramref name="net"/>, as a worker of <paramref name="cluster"/>, or alone if that is
-    /// null.
+    /// null. A worker ends with the mean of all models, and reports the loss of its own before that.
     /// </summary>
     public WorkerSummary Run(string name, Gpt net, DpwaOptions? cluster, Action<string> say, CancellationToken interrupted)
     {
@@ -29,14 +29,17 @@ internal sealed class Trainer(Settings settings, Corpus corpus, DataShard shard)
 
         // [dpwa 1 of 3] Join the cluster, unless this worker trains alone.
         using DpwaTorchAdapter? dpwa = cluster is null ? null : new DpwaTorchAdapter(net, name, cluster, new() { Optimizer = optimizer });
+        dpwa?.Follow(rate);
 
         // Peers get a moving average of the loss. It starts with the loss of a model that guesses.
         var loss = new MovingAverage(initial: Math.Log(corpus.Tokenizer.Count));
-        int failed = 0;
+        int taken = 0, failed = 0;
 
         // Each worker draws its own windows, and the same ones in every run.
         var random = new Random(unchecked((int)settings.Seed * 1_000_003 + shard.Worker));
-        for (int step = 0; step < settings.Steps; step++)
+
+        // In a cluster, the loop ends when the workers together are done, so a fast worker takes more steps.
+        foreach (long step in dpwa?.Steps(settings.Steps) ?? Enumerable.Range(0, settings.Steps).Select(step => (long)step))
         {
             interrupted.ThrowIfCancellationRequested();
             using DisposeScope scope = NewDisposeScope();
@@ -51,7 +54,8 @@ internal sealed class Trainer(Settings settings, Corpus corpus, DataShard shard)
             batchLoss.backward();
             nn.utils.clip_grad_norm_(net.parameters(), Clip);
             optimizer.step();
-            rate.step();
+            if (dpwa is null)
+                rate.step();
             loss.Add(batchLoss.ToDouble());
 
             // [dpwa 3 of 3] Share what the model has learned, and apply the results of exchanges.
@@ -59,16 +63,14 @@ internal sealed class Trainer(Settings settings, Corpus corpus, DataShard shard)
 
             if (exchange?.HasFailed == true)
                 failed++;
-            if ((step + 1) % Math.Max(1, settings.Steps / LinesARun) == 0)
+            if (++taken % Math.Max(1, settings.Steps / LinesARun) == 0)
                 say($"{name}: step {step + 1}/{settings.Steps}, loss {loss.Value:F3}");
         }
 
-        // Leave before the evaluation, so that peers do not average with a worker that no longer trains.
         IReadOnlyList<PeerStatus> peers = dpwa?.Peers ?? [];
-        dpwa?.Dispose();
-        return new(
-            name, settings.Steps, loss.Value, Evaluation.Loss(net, corpus.Validation), peers.Sum(p => p.Exchanges), failed,
-            peers.Sum(p => p.BytesReceived));
+        double ownLoss = Evaluation.Loss(net, corpus.Validation);
+        dpwa?.FinalMerge();
+        return new(name, taken, loss.Value, ownLoss, peers.Sum(p => p.Exchanges), failed, peers.Sum(p => p.BytesReceived));
     }
 
     /// <summary>As in nanoGPT, weight decay applies to matrices but not to biases and norms.</summary>

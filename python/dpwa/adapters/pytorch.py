@@ -9,8 +9,9 @@ from typing import Any, Iterable, Iterator, Sequence
 import torch
 
 from .._callback import Range
+from .._engine import LOGGER
 from .._library import BUFFER, FOREIGN, PARAMETER
-from ..worker import LOGGER, MergeResult, ModelTensor, Worker
+from ..worker import MergeResult, ModelTensor, Worker
 from ._changes import FrozenWatch, LoadHooks
 from ._optimizers import Optimizers
 from ._staging import Staging
@@ -37,11 +38,13 @@ class DpwaPyTorchAdapter(Worker):
     :param include_frozen: also averages parameters that are frozen now
     :param optimizer: the model's optimizer, or several. Its state is made valid after a NaN, and averaged if the workers' data are
         non-IID. Pass it in all workers or in none.
+    :param same_start: lets workers that start from different weights take over those of worker 0, as with DistributedDataParallel
+        (``bootstrap: first``). By default, they are averaged, with a warning.
     """
 
     def __init__(self, net: torch.nn.Module | Sequence[torch.nn.Module], name: str | None = None,
                  config_file: str | os.PathLike[str] | None = None, *, include: Iterable[str] = (), exclude: Iterable[str] = (),
-                 include_frozen: bool = False,
+                 include_frozen: bool = False, same_start: bool = False,
                  optimizer: torch.optim.Optimizer | Sequence[torch.optim.Optimizer] | None = None) -> None:
         self._net = torch.nn.ModuleList(map(_unwrap, net)) if isinstance(net, (list, tuple)) else _unwrap(net)
         self._steps = 0
@@ -55,7 +58,8 @@ class DpwaPyTorchAdapter(Worker):
         self._optimizers = Optimizers(optimizer, {n: t for n, t in tensors.items() if isinstance(t, torch.nn.Parameter)})
         listed = [_describe(n, t)._replace(**self._optimizers.describe(n)) for n, t in tensors.items()]
         foreign = [ModelTensor("", FOREIGN, "float32", [t.numel()], [1], 0) for t in self._optimizers.foreign]
-        super().__init__(listed + foreign, name, config_file, include, exclude, include_frozen)
+        super().__init__(listed + foreign, name, config_file, include, exclude, include_frozen, same_start)
+        _warn_of_all_reduce(net, self.shard.workers)
         self._known = set(tensors)
         self._indices = {name: index for index, name in enumerate(self._names)}
         self._paths = [name.split(".") for name in self._names]
@@ -223,6 +227,15 @@ def _unwrap(net: Any) -> torch.nn.Module:
         raise TypeError(f"net is a {type(net).__name__}, not a torch.nn.Module")
     inner = net.module if isinstance(net, WRAPPERS) else getattr(net, "_orig_mod", None)
     return net if inner is None else _unwrap(inner)
+
+
+def _warn_of_all_reduce(nets: Any, workers: int) -> None:
+    """DistributedDataParallel within one machine of several is fine."""
+    modules = (module for net in (nets if isinstance(nets, (list, tuple)) else [nets]) for module in (net, getattr(net, "_orig_mod", None)))
+    wrappers = [module for module in modules if isinstance(module, torch.nn.parallel.DistributedDataParallel)]
+    if workers > 1 and any(torch.distributed.get_world_size(wrapper.process_group) >= workers for wrapper in wrappers):
+        LOGGER.warning("the model is wrapped in DistributedDataParallel over all %d workers, so each step waits for the slowest one, and "
+                       "averaging changes nothing. Remove the wrapper. If a framework has added it, call dpwa.init() first", workers)
 
 
 def _find(module: Any, path: Sequence[str]) -> torch.Tensor | None:

@@ -277,7 +277,7 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
         (answer, plan) = (new() { Reason = RefusalReason.Busy }, default);
         lock (worker.Gate)
         {
-            if (!IsReady || worker.IsFinal || !_active.MayAnswer(link) || link.Record is not { } peer)
+            if (!IsReady || worker.HasStoppedExchanging || !_active.MayAnswer(link) || link.Record is not { } peer)
                 return null;
             MessageHeader wishes = Offer(peer, worker.Newest!);
             answer = new() { Reason = RefusalReason.Isolated };

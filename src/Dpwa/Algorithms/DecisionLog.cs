@@ -131,6 +131,8 @@ internal sealed class DecisionLog(Worker worker)
             Log.WorkDiscarded(worker.Name, own.Work, peer, theirs.Version.Work);
         else if (IsRejoining)
             Log.Rejoined(peer, theirs.Clock);
+        else if (hasOtherWeights && worker.Options.Bootstrap == BootstrapSource.First && (theirs.IsFromFirst || !own.IsFromFirst))
+            Log.StartsFromPeer(peer);
         else if (hasOtherWeights)
             Log.InitialWeightsDiscarded(worker.Name, peer, theirs.Clock);
         else

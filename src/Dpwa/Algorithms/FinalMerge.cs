@@ -10,12 +10,15 @@ using Dpwa.Rpc;
 namespace Dpwa.Algorithms;
 
 /// <summary>
-/// The final merge: all workers end with the mean of all workers' last parameters. Ordered by their ids, they form
+/// The final merge: all workers end with the mean of all workers' last parameters. Ordered by their names, they form
 /// blocks of 1, 2, 4 … workers. The first worker of a block fetches the mean of the next block of the same size, until
 /// the first of all has the mean of all workers. Then each worker fetches that mean from the worker that fetched its
 /// own. So a worker fetches at most ⌈log2 N⌉ times. If a worker is missing, the next one of its block replaces it.
 /// </summary>
-/// <remarks>The trainer has published its last parameters before, and takes over the shared state after it.</remarks>
+/// <remarks>
+/// Before that, the workers go up and down the same blocks without fetching, to learn that all have ended their training. The trainer has
+/// published its last parameters before the merge, and takes over the shared state after it.
+/// </remarks>
 internal sealed class FinalMerge(Worker worker)
 {
     private const int MaxFailures = 3;
@@ -25,6 +28,9 @@ internal sealed class FinalMerge(Worker worker)
 
     /// <summary>The time after this worker's start during which its peers may still be starting.</summary>
     private static readonly TimeSpan TimeToStart = TimeSpan.FromSeconds(5);
+
+    /// <summary>The same in a later training of the process: a peer may still save or evaluate the last model.</summary>
+    private static readonly TimeSpan TimeBetweenTrainings = TimeSpan.FromMinutes(1);
 
     /// <summary>The pause between two requests to a worker that is still training, or cannot be reached.</summary>
     private static readonly TimeSpan LongPause = TimeSpan.FromMilliseconds(50);
@@ -43,7 +49,7 @@ internal sealed class FinalMerge(Worker worker)
 
     /// <summary>The last time at which a fragment has crossed between any two workers, as far as this one knows.</summary>
     private TimeSpan? _progressedAt;
-    private bool _hasToldWait;
+    private bool _relays;
     private volatile bool _isActive;
 
     /// <summary>The number of the merge, by which its workers recognize each other.</summary>
@@ -52,16 +58,27 @@ internal sealed class FinalMerge(Worker worker)
     /// <summary>true until this worker has its result; otherwise, false.</summary>
     public bool IsActive => _isActive;
 
+    /// <summary>Whether this worker still averages with peers that train, so that they do not forget what it has learned.</summary>
+    public bool IsRelaying => _relays && Stage < MergeStage.Leading;
+
+    /// <summary>Whether this worker has computed the mean of all, because it is the first of those that have come.</summary>
+    public bool IsFirst { get; private set; }
+
+    /// <summary>Whether others had merged before this worker came, so that one of them saves their mean.</summary>
+    public bool HasComeLate { get; private set; }
+
     /// <summary>The stage that this worker has reached.</summary>
     private MergeStage Stage { get; set; }
 
     /// <summary>The sequence number of the snapshot with its current mean.</summary>
     private ulong Sequence { get; set; }
 
-    /// <summary>The workers that the mean includes, and those that are missing.</summary>
-    public MergeResult Result => new(
-        _mean.Included.Count(id => id != worker.Id),
-        [.. worker.PeerIds().Append(worker.Id).Where(id => !_mean.Included.Contains(id)).Select(worker.NameOf)]);
+    /// <summary>The number of other workers that the mean includes.</summary>
+    public int Merged => _mean.Included.Count(id => id != worker.Id);
+
+    /// <summary>The workers that it does not include.</summary>
+    public IEnumerable<string> Missing =>
+        worker.PeerIds().Append(worker.Id).Where(id => !_mean.Included.Contains(id)).Select(worker.NameOf);
 
     /// <summary>The workers that the mean leaves out as outliers.</summary>
     public IEnumerable<string> Outliers => _mean.Outliers.Select(worker.NameOf);
@@ -79,11 +96,14 @@ internal sealed class FinalMerge(Worker worker)
     /// <param name="number">The number after that of this worker's last merge.</param>
     /// <param name="wait">How long this worker waits for workers that are still training.</param>
     /// <param name="hasModel">false if it has nothing to merge, so that the others go on without it.</param>
-    public void Begin(ulong number, TimeSpan wait, bool hasModel)
+    /// <param name="relays">true to accept exchanges while it waits for them.</param>
+    public void Begin(ulong number, TimeSpan wait, bool hasModel, bool relays)
     {
-        _order = [.. worker.PeerIds().Append(worker.Id).Order().Select(id => new Member(id))];
+        // The shorter name comes first, so that w2 is before w10.
+        IEnumerable<Member> members = worker.PeerIds().Append(worker.Id).Select(id => new Member(id, worker.NameOf(id)));
+        _order = [.. members.OrderBy(member => member.Name.Length).ThenBy(member => member.Name, StringComparer.Ordinal)];
         _place = Array.FindIndex(_order, m => m.Id == worker.Id);
-        Number = number;
+        (Number, _relays) = (number, relays);
 
         // Up and down the blocks, with one transfer after the other in each direction.
         int transfers = 2 * BitOperations.Log2((uint)(2 * _order.Length - 1));
@@ -168,13 +188,12 @@ internal sealed class FinalMerge(Worker worker)
 
     private async ValueTask MergeAsync()
     {
-        // A running exchange must first end on both sides, but a slow peer must not keep the trainer waiting.
-        while (!worker.Exchange.IsIdle && !IsOver && worker.Now < _trainersUntil)
-            await worker.PauseAsync(ShortPause).ConfigureAwait(false);
-        if (!worker.Exchange.IsIdle)
-            worker.Connections.AbortBusy();
-        await WhenIdleAsync().ConfigureAwait(false);
-        await GreetDepartedAsync().ConfigureAwait(false);
+        await EndExchangesAsync(() => worker.Exchange.IsAsking).ConfigureAwait(false);
+        await GreetAsync().ConfigureAwait(false);
+        await GatherAsync().ConfigureAwait(false);
+        lock (worker.Gate)
+            _relays = false;
+        await EndExchangesAsync(() => !worker.Exchange.IsIdle).ConfigureAwait(false);
         if (worker.IsClosing)
             return;
 
@@ -190,7 +209,7 @@ internal sealed class FinalMerge(Worker worker)
 
         // It has the mean of all workers. It stays until all others have it too, because they may need it if another
         // worker fails.
-        (Stage, _trainersUntil) = (MergeStage.Merged, worker.Now);
+        (Stage, _trainersUntil, IsFirst) = (MergeStage.Merged, worker.Now, size >= _order.Length);
         for (int half = size / 2; half > 0; half /= 2)
         {
             if (IsBefore(half))
@@ -204,26 +223,60 @@ internal sealed class FinalMerge(Worker worker)
         _isActive = false;
     }
 
-    /// <summary>A worker that has said goodbye may have been restarted since, and has learned something that must not be lost.</summary>
-    private async ValueTask GreetDepartedAsync()
+    /// <summary>
+    /// Connects to the peers that have said goodbye: one may have been restarted, and has learned something that must not be lost. And to
+    /// those that will ask this worker, which would take it for dead if they cannot connect to it.
+    /// </summary>
+    private async ValueTask GreetAsync()
     {
-        PeerRecord[] left;
+        PeerRecord[] peers;
         lock (worker.Gate)
-            left = IsOver ? [] : [.. worker.Peers.Left];
-        foreach (PeerRecord[] some in left.Chunk(Connections.MaxConnecting))
+            peers = IsOver ? [] : [.. worker.Peers.Left.Union(LaterNeighbors().Where(peer => worker.Connections.Find(peer) is null))];
+        foreach (PeerRecord[] some in peers.Chunk(Connections.MaxConnecting))
         {
             foreach (PeerRecord peer in some)
                 _ = worker.Exchange.ConnectAsync(peer);
-            await WhenIdleAsync().ConfigureAwait(false);
+            await WhileAsync(() => worker.Exchange.IsAsking).ConfigureAwait(false);
             if (IsOver || worker.Now >= _trainersUntil)
                 return;
         }
     }
 
-    private async ValueTask WhenIdleAsync()
+    /// <summary>Returns the first workers of the neighbor blocks that this one meets after the first, if nobody is missing.</summary>
+    private IEnumerable<PeerRecord> LaterNeighbors()
     {
-        while (!worker.Exchange.IsIdle && !IsOver)
+        for (int size = 2; size < _order.Length && _place % size == 0; size *= 2)
+        {
+            if ((_place ^ size) < _order.Length && worker.Peers.Record(_order[_place ^ size].Id) is { } peer)
+                yield return peer;
+        }
+    }
+
+    /// <summary>A running exchange must first end on both sides, but a slow peer must not keep the trainer waiting.</summary>
+    private async ValueTask EndExchangesAsync(Func<bool> isRunning)
+    {
+        await WhileAsync(() => isRunning() && worker.Now < _trainersUntil).ConfigureAwait(false);
+        if (isRunning())
+            worker.Connections.AbortBusy();
+        await WhileAsync(isRunning).ConfigureAwait(false);
+    }
+
+    private async ValueTask WhileAsync(Func<bool> holds)
+    {
+        while (holds() && !IsOver)
             await worker.PauseAsync(ShortPause).ConfigureAwait(false);
+    }
+
+    /// <summary>Waits until all workers have ended their training, or are missing.</summary>
+    private async ValueTask GatherAsync()
+    {
+        for (int size = 1; size < _order.Length && !IsOver; size *= 2)
+        {
+            Stage = IsBefore(size) ? MergeStage.Gathering : MergeStage.Gathered;
+            MergeStage awaited = IsBefore(size) ? MergeStage.Gathered : MergeStage.Leading;
+            if (await FetchNeighborMeanAsync(size, awaited).ConfigureAwait(false) && !IsBefore(size))
+                return;
+        }
     }
 
     /// <summary>Merges this worker's block with the neighbor block of the same size.</summary>
@@ -247,8 +300,8 @@ internal sealed class FinalMerge(Worker worker)
     private bool IsBefore(int size) => (_place & size) == 0;
 
     /// <summary>
-    /// Waits until the first worker of the neighbor block has reached a stage, and fetches its mean. If that worker is
-    /// missing, the next one replaces it.
+    /// Waits until the first worker of the neighbor block has reached a stage, and fetches its mean if that stage has one. If that
+    /// worker is missing, the next one replaces it.
     /// </summary>
     /// <returns>true if there was such a worker; false if the whole block is missing.</returns>
     private async ValueTask<bool> FetchNeighborMeanAsync(int size, MergeStage stage)
@@ -261,8 +314,8 @@ internal sealed class FinalMerge(Worker worker)
             {
                 Response response = await AskAsync(peer).ConfigureAwait(false);
                 bool isAway = response.Failure.Kind is FailureKind.NotReady or FailureKind.Leaving;
-                if (response.Failure.Kind == FailureKind.NotReady)
-                    TellWait(peer.Id);
+                if (!response.IsSuccess && !peer.HasCome && !peer.IsMissing)
+                    TellWait(peer, response.Failure);
                 if (response.IsSuccess && peer is { Stage: MergeStage.Over, Sequence: 0 })
                 {
                     // It has nothing to merge.
@@ -272,7 +325,8 @@ internal sealed class FinalMerge(Worker worker)
 
                 if (response.IsSuccess && peer.Stage >= stage)
                 {
-                    if (await TakeAsync(peer).ConfigureAwait(false))
+                    HasComeLate |= stage == MergeStage.Gathered && peer.Stage >= MergeStage.Merged;
+                    if (stage < MergeStage.Ready || await TakeAsync(peer).ConfigureAwait(false))
                         return true;
                 }
                 else if (response.IsSuccess)
@@ -407,25 +461,33 @@ internal sealed class FinalMerge(Worker worker)
     }
 
     /// <summary>Says once for whom the trainer waits, and for how long at most.</summary>
-    private void TellWait(ulong peer)
+    private void TellWait(Member peer, in Failure failure)
     {
         TimeSpan left = _trainersUntil - worker.Now;
-        if (_hasToldWait || left <= TimeSpan.Zero || worker.Now < _began + UnexplainedWait)
+        if (peer.IsNamed || left <= TimeSpan.Zero || worker.Now < _began + UnexplainedWait || failure.Kind == FailureKind.Leaving)
             return;
-        _hasToldWait = true;
-        worker.Log.Visible.MergeWaits(worker.NameOf(peer), Math.Ceiling(left.TotalSeconds));
+        peer.IsNamed = true;
+        string why = failure.Kind is FailureKind.NotReady or FailureKind.Busy ? "is still training" : "cannot be reached";
+        worker.Log.Visible.MergeWaits(peer.Name, why, Math.Ceiling(left.TotalSeconds));
     }
 
     /// <summary>
     /// Whether a peer that does not answer may still come. In a run of seconds, one worker may finish before another has started. And
-    /// a worker to which nobody can connect opens the connection itself, when it needs this worker in its merge. If the two have never
-    /// met, it is more likely that the peer does not exist. But it may first have to notice that an old connection is dead.
+    /// a worker to which nobody can connect opens a connection itself, once it has noticed that the old one is dead and has drawn this
+    /// worker as its peer. If it stays silent for longer than that takes, it is dead.
     /// </summary>
     private bool MayStillCome(Member peer)
     {
-        bool haveMet = worker.Record(peer.Id) is { Incarnation: > 0 }, hasAccepted = worker.Record(peer.Id) is { HasAccepted: true };
-        return worker.Now < _trainersUntil
-            && (haveMet ? !hasAccepted : worker.Now < TimeToStart || worker.Now < _began + 2 * worker.Options.Timeout);
+        TimeSpan timeout = worker.Options.Timeout;
+        return worker.Now < _trainersUntil && worker.Record(peer.Id) switch
+        {
+            { Incarnation: > 0, HasAccepted: true } => false,
+            { Incarnation: > 0 } met => worker.Now < SilentSince(met) + TimeToStart + timeout + TimeToDraw(met),
+            _ => worker.Now < (worker.Lineage.Number == 0 ? TimeToStart : TimeBetweenTrainings) || worker.Now < _began + 2 * timeout,
+        };
+
+        TimeSpan SilentSince(PeerRecord met) => met.HeardAt > _began ? met.HeardAt : _began;
+        TimeSpan TimeToDraw(PeerRecord met) => 3 * _order.Length * met.Estimate.Step.GetValueOrDefault();
     }
 
     private void Failed(Member peer, in Failure failure)
@@ -442,9 +504,14 @@ internal sealed class FinalMerge(Worker worker)
         worker.Record(peer.Id) is { } record
         && worker.Now < peer.AnsweredAt + Download.Patience(worker, record) + (record.HasAccepted ? 0 : 4) * worker.Options.Timeout;
 
-    private sealed class Member(ulong id)
+    private sealed class Member(ulong id, string name)
     {
         public ulong Id => id;
+
+        public string Name => name;
+
+        /// <summary>Whether the log has said that this worker waits for it.</summary>
+        public bool IsNamed { get; set; }
 
         public bool HasCome => AnsweredAt is not null;
 

@@ -61,11 +61,13 @@ internal sealed class RequestHandler(Worker worker)
 
         // The merge itself names the snapshot that it fetches, and a straggler of the same training may still pull.
         bool isOtherLineage = request.Lineage.IsNew || request.Lineage != worker.Lineage;
-        if (request is { Type: MessageType.Fetch, Wanted: 0 } && worker.IsFinal && isOtherLineage)
+        if (request is { Type: MessageType.Fetch, Wanted: 0 } && worker.HasStoppedExchanging && isOtherLineage)
             return RefusalReason.Ended;
         if (request.Type != MessageType.Offer)
             return null;
-        return request.Flags != (uint)worker.Options.Exchange ? RefusalReason.Unsupported : worker.IsFinal ? RefusalReason.Busy : null;
+        return request.Flags != (uint)worker.Options.Exchange ? RefusalReason.Unsupported
+            : worker.HasStoppedExchanging ? RefusalReason.Busy
+            : null;
     }
 
     private ValueTask AnswerPingAsync(Link link)

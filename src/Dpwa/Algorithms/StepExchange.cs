@@ -286,7 +286,9 @@ internal sealed class StepExchange(Worker worker)
                 peer.Estimate.TimedOut(worker.Options.Timeout);
         }
 
-        if (isFirstOfKind && failure.IsNormal)
+        if (isFirstOfKind && peer.MayBeStarting(worker.Now, failure))
+            worker.Log.PeerHasNotStarted(worker.NameOf(peer.Id), failure.Text);
+        else if (isFirstOfKind && failure.IsNormal)
             worker.Log.PeerNotAvailable(worker.NameOf(peer.Id), failure.Kind, failure.Sentence);
         else if (isFirstOfKind)
             worker.Log.PeerFailed(worker.NameOf(peer.Id), failure.Kind, failure.Sentence);

@@ -1,3 +1,4 @@
+using Dpwa.Data;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
@@ -17,7 +18,7 @@ internal sealed class Worker : RpcEndpoint
         : base(self, options, members, random, incarnation, host, log)
     {
         (Clock, Weight) = (new(incarnation), 1.0 / Math.Max(1, members.Nodes.Length));
-        (_handler, Exchange, Results, Decisions, Frozen) = (new(this), new(this), new(this), new(this), new(this));
+        (_handler, Exchange, Results, Decisions, Frozen, End) = (new(this), new(this), new(this), new(this), new(this), new(this));
     }
 
     public ReplicaClock Clock { get; }
@@ -29,6 +30,11 @@ internal sealed class Worker : RpcEndpoint
     public DecisionLog Decisions { get; }
 
     public FrozenSnapshots Frozen { get; }
+
+    public TrainingEnd End { get; }
+
+    /// <summary>This worker's share of the data. The simulator of large clusters has none.</summary>
+    public DataShard Shard { get; set; }
 
     /// <summary>The policies; null until the model is known.</summary>
     public WorkerPolicies? Policies { get; private set; }
@@ -70,8 +76,11 @@ internal sealed class Worker : RpcEndpoint
     /// <summary>The weight of this worker's state in a push-sum. All workers start with 1/N.</summary>
     public double Weight { get; set; }
 
-    /// <summary>Whether this worker is in its final merge, or has finished it, and so neither begins nor accepts exchanges.</summary>
+    /// <summary>Whether this worker is in its final merge, or has finished it, and so begins no exchanges.</summary>
     public bool IsFinal { get; set; }
+
+    /// <summary>Whether it accepts no exchanges either, because no peer trains any more.</summary>
+    public bool HasStoppedExchanging => IsFinal && !Merge!.IsRelaying;
 
     public bool HasTrained { get; set; }
 
@@ -134,11 +143,14 @@ internal sealed class Worker : RpcEndpoint
     public override MessageHeader Message(MessageType type, ulong to)
     {
         lock (Gate)
-            return base.Message(type, to) with { Version = Clock.Version, Round = (ulong)Round };
+            return End.AddTo(base.Message(type, to)) with { Version = Clock.Version, Round = (ulong)Round, Share = ShareNumber };
     }
 
+    /// <inheritdoc/>
+    public override void EndReceived(in MessageHeader message) => End.Heard(message);
+
     /// <summary>Creates a message about a snapshot.</summary>
-    public MessageHeader Message(MessageType type, ulong to, Snapshot about) => base.Message(type, to) with
+    public MessageHeader Message(MessageType type, ulong to, Snapshot about) => Message(type, to) with
     {
         Version = about.Version,
         Sequence = about.Sequence,
@@ -146,4 +158,6 @@ internal sealed class Worker : RpcEndpoint
         Loss = about.Loss,
         Round = about.Round,
     };
+
+    private ushort ShareNumber => Shard.Workers is > 1 and <= ushort.MaxValue ? (ushort)(Shard.Worker + 1) : default;
 }

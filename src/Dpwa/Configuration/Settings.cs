@@ -47,8 +47,9 @@ internal static class Settings
         new EnumSetting<PayloadCodec>("codec", ["auto", "float32", "difference"], o => o.Codec, (o, v) => o with { Codec = v },
             "What crosses a network in an exchange: whole models, or only their difference. `auto`: the difference if the network is slow.")
         { More = "#codec" },
-        new EnumSetting<BootstrapSource>("bootstrap", ["none", "peer"], o => o.Bootstrap, (o, v) => o with { Bootstrap = v },
-            "Whether a worker that joins late takes over the model of a peer.")
+        new EnumSetting<BootstrapSource>("bootstrap", ["none", "peer", "first"], o => o.Bootstrap, (o, v) => o with { Bootstrap = v },
+            "Whether a worker that joins late takes over the model of a peer. With `first`, all also start from the weights of the "
+                + "first worker.")
         { More = "decisions.md#takeover" },
         new MapSetting<DpwaOptions, PolicyOptions>(
             "policies", "a map such as {outlier_filter: off}",

@@ -33,7 +33,7 @@ public sealed class ShardedSampler
         int count = (int)(((long)samples - shard.Worker + shard.Workers - 1) / shard.Workers);
         return new(count, epoch =>
         {
-            int[] deck = Shuffled(Enumerable.Range(0, samples), seed, (long)shard.Order, epoch);
+            int[] deck = Deck(shard, samples, seed, epoch);
             int[] own = new int[count];
             for (int i = 0; i < count; i++)
                 own[i] = deck[shard.Worker + i * shard.Workers];
@@ -77,6 +77,10 @@ public sealed class ShardedSampler
         ArgumentOutOfRangeException.ThrowIfNegative(epoch);
         return _epoch(epoch);
     }
+
+    /// <summary>Returns all samples in the order of an epoch.</summary>
+    internal static int[] Deck(DataShard shard, int samples, long seed, int epoch) =>
+        Shuffled(Enumerable.Range(0, samples), seed, (long)shard.Order, epoch);
 
     /// <summary>Shuffles in an order that depends only on these numbers, so that all workers get the same.</summary>
     private static int[] Shuffled(IEnumerable<int> values, params ReadOnlySpan<long> seeds)

@@ -12,6 +12,8 @@ internal sealed class MemberWatch : IAsyncDisposable
     /// <summary>The maximum time between two reads of the list.</summary>
     public static readonly TimeSpan MaxInterval = TimeSpan.FromMinutes(1);
 
+    private const int FewWorkers = 64;
+
     private static readonly TimeSpan MinInterval = TimeSpan.FromSeconds(1);
 
     /// <summary>The time after which a warning is logged if workers are still missing.</summary>
@@ -123,7 +125,11 @@ internal sealed class MemberWatch : IAsyncDisposable
             if (problem is not null && !hasWarned && !_stop.IsCancellationRequested)
                 _warn(problem);
             hasWarned = problem is not null;
-            await Task.Delay(Interval(members, _random), _time, _stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+
+            // A folder is cheap to read, and workers that have not met by the end of a short run would not merge.
+            bool isStarting = !haveMet && _list is MemberFolder && _workers is > 1 and <= FewWorkers && problem is null;
+            TimeSpan pause = Interval(members, _random) / (isStarting ? 10 : 1);
+            await Task.Delay(pause, _time, _stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
 
         // Nobody waits for a list that will not be read any more.

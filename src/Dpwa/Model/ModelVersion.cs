@@ -12,6 +12,9 @@ internal readonly record struct ModelVersion
     /// <summary>The weights that the training has started from.</summary>
     public InitialWeights InitialWeights { get; init; }
 
+    /// <summary>Whether they are those of the first worker.</summary>
+    public bool IsFromFirst { get; init; }
+
     public Lineage Lineage { get; init; }
 
     /// <summary>The number of times that the program has loaded weights during the training, modulo 256.</summary>

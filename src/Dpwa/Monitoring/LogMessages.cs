@@ -169,8 +169,15 @@ internal static partial class LogMessages
             + "restart both")]
     public static partial void OtherTraining(this ILogger logger, string peer);
 
-    [LoggerMessage(43, LogLevel.Information, "the final merge waits for {Worker}, which is still training, for up to {Seconds} s")]
-    public static partial void MergeWaits(this ILogger logger, string worker, double seconds);
+    [LoggerMessage(49, LogLevel.Information, "{Peer} may not have started yet: {Text}")]
+    public static partial void PeerHasNotStarted(this ILogger logger, string peer, string text);
+
+    [LoggerMessage(
+        50,
+        LogLevel.Warning,
+        "this loop has no steps, because the clock has already reached {Goal}. Steps and epochs count from the start of the training: "
+            + "pass the total number, and use one loop for all epochs")]
+    public static partial void LoopIsEmpty(this ILogger logger, long goal);
 
     [LoggerMessage(41, LogLevel.Warning, "keeps its own model and is left out of the final merge: {Problem}")]
     public static partial void KeepsOwnModel(this ILogger logger, string problem);
@@ -305,4 +312,27 @@ internal static partial class LogMessages
 
     [LoggerMessage(119, LogLevel.Warning, "the whole model is averaged only once in {Steps:0} steps, because {Reason}. {Advice}")]
     public static partial void AveragingIsTooRare(this ILogger logger, double steps, string reason, string advice);
+
+    [LoggerMessage(120, LogLevel.Information, "the final merge waits for {Worker}, which {Why}, for up to {Seconds} s")]
+    public static partial void MergeWaits(this ILogger logger, string worker, string why, double seconds);
+
+    [LoggerMessage(121, LogLevel.Information, "the training ends, as {Peer} reports")]
+    public static partial void TrainingEnds(this ILogger logger, string peer);
+
+    [LoggerMessage(
+        122,
+        LogLevel.Warning,
+        "this worker was done at step {Step:0}, and waited while slower ones trained on to {End:0}. That takes longer, and with non-IID "
+            + "data the model forgets what only this worker has seen. Let the workers end together: loop over Steps or Batches (in "
+            + "Python: steps, batches or join)")]
+    public static partial void EndedApart(this ILogger logger, double step, double end);
+
+    [LoggerMessage(
+        123,
+        LogLevel.Warning,
+        "{Path} may be the model of workers that have ended without this one, so it is kept, and this worker saves to {Beside}")]
+    public static partial void SavesBeside(this ILogger logger, string path, string beside);
+
+    [LoggerMessage(124, LogLevel.Information, "starts from the weights of {Peer}, because its own initial weights differ")]
+    public static partial void StartsFromPeer(this ILogger logger, string peer);
 }

@@ -71,9 +71,9 @@ internal sealed class PeerHealth
     /// Notes a failed attempt, and how long it took. Returns true if it is the first failure of its kind since the last success,
     /// which should be logged; otherwise, false.
     /// </summary>
-    public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, Random random)
+    public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, Random random, bool mayBeStarting = false)
     {
-        uint kind = 1u << (int)(failure.IsAway ? FailureKind.Unreachable : failure.Kind);
+        uint kind = 1u << (int)(mayBeStarting ? FailureKind.NotReady : failure.IsAway ? FailureKind.Unreachable : failure.Kind);
         bool isFirstOfKind = (_kindsReported & kind) == 0;
         _kindsReported |= kind;
         (_score, _scoredAt) = (Math.Max(MinScore, Score(now) - Penalty), now);

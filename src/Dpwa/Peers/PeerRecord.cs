@@ -9,11 +9,12 @@ namespace Dpwa.Peers;
 internal sealed class PeerRecord(ulong id)
 {
     private static readonly PeerHealth None = new();
+    private static readonly TimeSpan TimeToStart = TimeSpan.FromMinutes(1);
 
     private PeerHealth? _health;
     private LinkEstimate _estimate;
     private LinkSpeed _speed;
-    private TimeSpan _renewedAt;
+    private float _renewedAt, _heardAt;
 
     public ulong Id => id;
 
@@ -35,6 +36,12 @@ internal sealed class PeerRecord(ulong id)
 
     /// <summary>The time at which the peer's last response began to arrive.</summary>
     public TimeSpan AnsweredAt { get; set; }
+
+    /// <summary>The time of the peer's last message, in either direction.</summary>
+    public TimeSpan HeardAt => TimeSpan.FromSeconds(_heardAt);
+
+    /// <summary>The number of the peer's share of the data, from 1; 0 if it has not told it.</summary>
+    public ushort Share { get; set; }
 
     /// <summary>Whether the last attempt to connect to the peer has failed. Perhaps only the peer can connect.</summary>
     public bool IsUnreachable { get; set; }
@@ -82,7 +89,11 @@ internal sealed class PeerRecord(ulong id)
 
     /// <inheritdoc cref="PeerHealth.Failed"/>
     public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, Random random) =>
-        (_health ??= new()).Failed(now, failure, cost, random);
+        (_health ??= new()).Failed(now, failure, cost, random, MayBeStarting(now, failure));
+
+    /// <summary>Returns true if a peer may only be unreachable because it still loads its libraries and its data.</summary>
+    public bool MayBeStarting(TimeSpan now, in Failure failure) =>
+        Incarnation == 0 && failure.Kind == FailureKind.Unreachable && now < TimeToStart;
 
     /// <inheritdoc cref="PeerHealth.SaidGoodbye"/>
     public void SaidGoodbye(TimeSpan now, Random random) => (_health ??= new()).SaidGoodbye(now, random);
@@ -95,15 +106,15 @@ internal sealed class PeerRecord(ulong id)
     {
         // A restart ends a back-off only once in a while, so that a peer cannot escape it by claiming one with each request.
         bool isFirst = Incarnation == 0, isOther = incarnation != Incarnation;
-        bool isRenewed = isFirst || (isOther && now >= _renewedAt + PeerHealth.MaxBackOff);
+        bool isRenewed = isFirst || (isOther && now >= TimeSpan.FromSeconds(_renewedAt) + PeerHealth.MaxBackOff);
         if (isRenewed)
-            _renewedAt = now;
+            _renewedAt = (float)now.TotalSeconds;
 
         // Perhaps it could not be reached only because it was not running.
         IsUnreachable &= !isOther;
         if (isOther && !isFirst)
             (_health ??= new()).Restarted(now, Incarnation, incarnation);
         _health?.MessageReceived(now, isRenewed);
-        Incarnation = incarnation;
+        (Incarnation, _heardAt) = (incarnation, (float)now.TotalSeconds);
     }
 }

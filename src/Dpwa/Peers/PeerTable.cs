@@ -180,6 +180,9 @@ internal sealed class PeerTable
         return count;
     }
 
+    /// <summary>The peers that have answered the last request, as far as there was one.</summary>
+    public IEnumerable<PeerRecord> Answering => _records.Values.Where(record => record is { Left: false, LastFailure.IsAway: false });
+
     /// <summary>The peers that have shut down, as far as this worker knows.</summary>
     public IEnumerable<PeerRecord> Left => _records.Values.Where(record => record.Left);
 

@@ -23,7 +23,8 @@ internal static class Takeover
         // Not every step publishes, so the clocks may be outdated.
         bool areLevel = Math.Abs(peer.Clock - own.Clock) < FewSteps + options.ExchangeEvery - 1;
         bool haveMet = !own.Lineage.IsNew && own.Lineage == peer.Lineage;
-        return options.Bootstrap == BootstrapSource.None || haveMet || areLevel ? ExchangeAction.Average
+        return options.Bootstrap == BootstrapSource.None || haveMet ? ExchangeAction.Average
+            : areLevel ? DecideAtStart(own, peer, options)
             : peer.Work > own.Work ? ExchangeAction.Adopt
             : peer.Work < own.Work ? ExchangeAction.Donate
             : ExchangeAction.Average;
@@ -34,11 +35,22 @@ internal static class Takeover
     /// does not mean that a worker has trained alone.
     /// </summary>
     public static ExchangeAction DecideInMerge(in ModelVersion own, in ModelVersion peer, DpwaOptions options) =>
-        own.Lineage.IsNew == peer.Lineage.IsNew || options.Exchange == ExchangeKind.PushSum
+        (own.Lineage.IsNew == peer.Lineage.IsNew && !NeedSameStart(own, peer, options)) || options.Exchange == ExchangeKind.PushSum
             ? ExchangeAction.Average
             : Decide(own, peer, options);
 
     /// <summary>Returns true if a worker should copy a peer's model before its first step; otherwise, false.</summary>
     public static bool IsWorthCopy(in ModelVersion own, in ModelVersion peer) =>
         peer.Clock - own.Clock >= Math.Clamp(own.Clock, FewSteps, ManySteps) && peer.Work > own.Work;
+
+    /// <summary>Returns true if two models must not be averaged, because all workers should have started from the same weights.</summary>
+    public static bool NeedSameStart(in ModelVersion own, in ModelVersion peer, DpwaOptions options) =>
+        options.Bootstrap == BootstrapSource.First && own.InitialWeights.DifferFrom(peer.InitialWeights);
+
+    /// <summary>Until the weights of the first worker have arrived, any order will do on which all agree.</summary>
+    private static ExchangeAction DecideAtStart(in ModelVersion own, in ModelVersion peer, DpwaOptions options) =>
+        !NeedSameStart(own, peer, options) ? ExchangeAction.Average
+        : (own.IsFromFirst, own.InitialWeights.AtFirstStep).CompareTo((peer.IsFromFirst, peer.InitialWeights.AtFirstStep)) > 0
+            ? ExchangeAction.Donate
+            : ExchangeAction.Adopt;
 }

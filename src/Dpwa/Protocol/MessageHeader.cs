@@ -18,10 +18,11 @@ internal readonly record struct MessageHeader
     /// <summary>The size of the checksum after a body in bytes. An empty body has none.</summary>
     public const int TrailerSize = 8;
 
-    public const byte CurrentVersion = 4;
+    public const byte CurrentVersion = 5;
 
     private const int FieldsOffset = 5, ChecksumOffset = Size - 8;
     private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, OptimizerStateBit = 8, IsolatedBit = 16, JumpedBit = 32;
+    private const int MergedBit = 64, FromFirstBit = 128;
 
     private static ReadOnlySpan<byte> Magic => "DPWA"u8;
 
@@ -68,6 +69,12 @@ internal readonly record struct MessageHeader
 
     /// <summary>Whether one of the sender's last steps was suddenly much larger than usual.</summary>
     public bool HasJumped { get => (_bits & JumpedBit) != 0; init => _bits = BitsWith(JumpedBit, value); }
+
+    /// <summary>Whether the sender has completed the final merge of <see cref="End"/>.</summary>
+    public bool HasMerged { get => (_bits & MergedBit) != 0; init => _bits = BitsWith(MergedBit, value); }
+
+    /// <inheritdoc cref="ModelVersion.IsFromFirst"/>
+    public bool IsFromFirst { get => (_bits & FromFirstBit) != 0; init => _bits = BitsWith(FromFirstBit, value); }
 
     /// <summary>The lineage of the sender's model.</summary>
     public Lineage Lineage { get => new(_lineageOrigin, _trainingNumber); init => (_lineageOrigin, _trainingNumber) = value; }
@@ -122,8 +129,14 @@ internal readonly record struct MessageHeader
     /// <inheritdoc cref="ModelVersion.Work"/>
     public float Work { get; init; }
 
-    /// <summary>The sender's <see cref="ModelVersion.Loads"/>, in the lowest byte.</summary>
-    public uint Loads { get; init; }
+    /// <inheritdoc cref="ModelVersion.Loads"/>
+    public byte Loads { get; init; }
+
+    /// <summary>The number of the end of the training, from 1, if a worker has announced one; otherwise, 0.</summary>
+    public byte End { get; init; }
+
+    /// <summary>The number of the sender's share of the data, from 1; 0 if it is not known.</summary>
+    public ushort Share { get; init; }
 
     /// <summary>The blocks that cross, in a fetch and in the answer to an offer.</summary>
     public Fragment Fragment { get; init; }
@@ -137,8 +150,20 @@ internal readonly record struct MessageHeader
     /// <summary>The version of the model that the message brings or belongs to.</summary>
     internal ModelVersion Version
     {
-        get => new() { Lineage = Lineage, Clock = Clock, Work = Work, InitialWeights = InitialWeights, Loads = (byte)Loads };
-        init => (Lineage, Clock, Work, InitialWeights, Loads) = (value.Lineage, value.Clock, value.Work, value.InitialWeights, value.Loads);
+        get => new()
+        {
+            Lineage = Lineage,
+            Clock = Clock,
+            Work = Work,
+            InitialWeights = InitialWeights,
+            IsFromFirst = IsFromFirst,
+            Loads = Loads,
+        };
+        init
+        {
+            (Lineage, Clock, Work) = (value.Lineage, value.Clock, value.Work);
+            (InitialWeights, IsFromFirst, Loads) = (value.InitialWeights, value.IsFromFirst, value.Loads);
+        }
     }
 
     /// <summary>The snapshot that a fetch requests; 0 for the newest.</summary>

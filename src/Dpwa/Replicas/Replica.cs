@@ -276,7 +276,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (gate)
         {
-            bool isOvertaken = clock.Version.Work > theirs.Version.Work;
+            (ModelVersion own, ModelVersion peer) = (clock.Version, theirs.Version);
+            bool isOvertaken = own.Work > peer.Work && !Takeover.NeedSameStart(own, peer, policies.Options);
             if (isOvertaken)
                 clock.JoinLineage(theirs);
             return isOvertaken;
@@ -309,7 +310,10 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         Committing?.Invoke(plan, theirs, own, next);
         lock (gate)
         {
+            ModelVersion before = clock.Version;
             clock.Apply(plan, own.Version, theirs);
+            if (plan.Action == ExchangeAction.Adopt && Takeover.NeedSameStart(before, theirs.Version, policies.Options))
+                clock.KeepSteps(before);
             if (next is null)
                 return result;
             Publish(next, Newest!.Loss);

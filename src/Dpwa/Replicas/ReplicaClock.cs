@@ -19,7 +19,8 @@ internal sealed class ReplicaClock(ulong incarnation)
     public void Begin(Lineage lineage) => Version = Version with { Lineage = lineage };
 
     /// <summary>Notes the weights that the training starts from.</summary>
-    public void Begin(InitialWeights weights) => Version = Version with { InitialWeights = weights };
+    public void Begin(InitialWeights weights, bool isFirstWorker) =>
+        Version = Version with { InitialWeights = weights, IsFromFirst = isFirstWorker };
 
     /// <summary>Continues from a checkpoint.</summary>
     public void Restore(WorkerState state) =>
@@ -60,6 +61,9 @@ internal sealed class ReplicaClock(ulong incarnation)
             _ => now,
         };
     }
+
+    /// <summary>Still counts the steps before the common initial weights arrived, because their batches have been read.</summary>
+    public void KeepSteps(in ModelVersion before) => Version = Version with { Clock = Math.Max(Version.Clock, before.Clock) };
 
     /// <summary>
     /// Joins the lineage of a peer whose model was pulled. A push-sum has no lineages, because the sender would not know.

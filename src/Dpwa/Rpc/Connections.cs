@@ -255,8 +255,11 @@ internal sealed class Connections(RpcEndpoint worker)
                 record!.SaidGoodbye(worker.Now, worker.Random);
         }
 
-        if (isFirstNotice)
-            worker.Log.PeerLeft(worker.NameOf(link.Peer));
+        if (!isFirstNotice)
+            return;
+        worker.Log.PeerLeft(worker.NameOf(link.Peer));
+        if (link.Theirs.End != 0)
+            worker.EndReceived(link.Theirs);
     }
 
     private void Forget(Link link)

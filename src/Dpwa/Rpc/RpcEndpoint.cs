@@ -144,6 +144,7 @@ internal class RpcEndpoint
             peer = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
             peer?.MessageReceived(Now, message.Incarnation);
             peer?.Estimate.Reached(message.Round, Now);
+            peer?.Share = message.Share;
             if (message.HasDuplicateName && message.Receiver == Id)
                 (_toldOfDuplicateName, duplicate) = (Now, Name);
             else if (peer?.Health.HasDuplicateName(Now) is true)
@@ -152,7 +153,14 @@ internal class RpcEndpoint
 
         if (duplicate is not null)
             Log.Once("duplicate", duplicate)?.TwoProcesses(duplicate);
+        if (peer is not null && message.End != 0)
+            EndReceived(message);
         return peer;
+    }
+
+    /// <summary>Notes a message of a peer that tells of the end of the training.</summary>
+    public virtual void EndReceived(in MessageHeader message)
+    {
     }
 
     /// <summary>Returns the names that two processes use at the same time, as far as this worker knows.</summary>

@@ -24,6 +24,9 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
     /// <summary>The last loss that is a number. It is sent with the parameters.</summary>
     public double Loss { get; set => field = double.IsFinite(value) ? value : field; }
 
+    /// <summary>Whether the program has changed the model after its last step, as a constraint does. Averaging would undo that.</summary>
+    public bool IsConstrained { get; private set; }
+
     private Replica Replica => worker.Replica!;
 
     private ParameterLayout Layout => worker.Layout!;
@@ -105,7 +108,8 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
     public bool? TryPublishLast()
     {
         // With local steps, a change since the last sync is training.
-        if (worker.Options is { Exchange: ExchangeKind.Swap, ExchangeEvery: 1 } && TryPublishConstrained())
+        IsConstrained = worker.Options is { Exchange: ExchangeKind.Swap, ExchangeEvery: 1 } && TryPublishConstrained();
+        if (IsConstrained)
             return true;
         SyncResult result = worker.Method is Pull ? PublishCopy(Loss) : Sync(isWhole: true);
         if (result.IsFinite)

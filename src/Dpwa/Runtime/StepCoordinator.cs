@@ -24,6 +24,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
     private readonly MixingFactor _factor = new(worker);
     private LateJoin? _join;
     private bool _isMerging;
+    private double _mergeBeganAt;
     private int _ahead;
     private TimeSpan _aheadSince;
     private int _workers = 1;
@@ -65,6 +66,8 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
             worker.Clock.Step(_workers);
             worker.Policies!.StepBegan(worker.Now);
             worker.Frozen.ReleaseExpired();
+            if (worker.IsFinal)
+                worker.End.Resume();
             (worker.IsFinal, worker.HasTrained) = (false, true);
             double probability = worker.Options.FetchProbability;
             exchanges = exchanges && (probability >= 1 || worker.Random.NextDouble() < probability);
@@ -130,7 +133,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
 
     /// <summary>
     /// Replaces the model with the mean of all workers' models, unless it is not finite. Workers that are still training have
-    /// <paramref name="longest"/> to finish. Until the next step, this worker neither starts nor accepts exchanges.
+    /// <paramref name="longest"/> to finish. From then until its next step, this worker neither starts nor accepts exchanges.
     /// </summary>
     public async ValueTask<MergeResult?> MergeAsync(TimeSpan longest, WaitUntil wait, TimeSpan limit)
     {
@@ -150,7 +153,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
             {
                 // The caller is about to save the model, so nothing that is wrong with it may throw here.
                 worker.Log.Visible.KeepsOwnModel($"{_model.NotFiniteIn()} contains a NaN or an infinity");
-                return EndMerge();
+                return EndMerge(hasMerged: false);
             }
 
             _isMerging = true;
@@ -161,8 +164,9 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
         _isMerging = false;
         if (worker.Replica!.HasRemoteUpdates)
             _model.Sync();
-        MergeResult result = EndMerge();
+        MergeResult result = EndMerge(hasMerged: true);
         WarnIfPartial(result);
+        WarnIfEndedApart();
         return result;
     }
 
@@ -212,7 +216,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
             return;
         uint first = hasStepped ? _created : _model.Hash();
         lock (worker.Gate)
-            worker.Clock.Begin(new InitialWeights(_created == 0 ? first : _created, first));
+            worker.Clock.Begin(new InitialWeights(_created == 0 ? first : _created, first), isFirstWorker: worker.Shard.Worker == 0);
     }
 
     /// <summary>Returns the result of the step, and the parameters that a pull has fetched. An invalid loss prevents averaging.</summary>
@@ -257,21 +261,43 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
     {
         ulong number = (worker.Merge?.Number ?? 0) + 1;
         lock (worker.Gate)
-            (worker.Merge, worker.IsFinal) = (new(worker), true);
+            (worker.Merge, worker.IsFinal, _mergeBeganAt) = (new(worker), true, worker.Clock.Version.Clock);
+
+        // In a push-sum, a worker that only receives would collect the weight of all others.
+        bool relays = worker.Options.Exchange == ExchangeKind.Swap && !_model.IsConstrained;
         lock (worker.Dispatching)
-            worker.Merge.Begin(number, longest, hasModel);
+            worker.Merge.Begin(number, longest, hasModel, relays);
     }
 
     /// <summary>The merge has replaced what earlier exchanges have brought.</summary>
-    private MergeResult EndMerge()
+    private MergeResult EndMerge(bool hasMerged)
     {
+        FinalMerge merge = worker.Merge!;
         lock (worker.Gate)
         {
             worker.Results.Forget();
             (worker.Method as Pull)?.Discard();
+            worker.End.Complete(hasMerged);
+            return new(merge.Merged, [.. merge.Missing]) { Claim = merge.IsFirst ? ClaimOf(merge) : null };
         }
+    }
 
-        return worker.Merge!.Result;
+    private SaveClaim ClaimOf(FinalMerge merge)
+    {
+        int workers = Math.Max(worker.Peers.Count + 1, worker.Shard.Workers);
+        int present = 1 + merge.Merged + merge.Outliers.Count(name => name != worker.Name);
+        bool hasMet = present > 1 || !worker.Lineage.IsNew || worker.Peers.Statuses(worker.Now).Any(peer => peer.Exchanges > 0);
+        DateTimeOffset started = worker.Options.TimeProvider.GetUtcNow() - worker.Now;
+        bool isMajority = 2 * present > workers && !merge.HasComeLate, mayBeLate = !hasMet || worker.End.WasMissed || merge.HasComeLate;
+        return new(worker.Name, isMajority, mayBeLate, started, worker.Log.Visible);
+    }
+
+    private void WarnIfEndedApart()
+    {
+        const double minSteps = 50, minShare = 0.1;
+        double clock = worker.Version.Clock;
+        if (_mergeBeganAt >= minSteps && clock - _mergeBeganAt > Math.Max(minSteps, minShare * clock))
+            worker.Log.Visible.Once("ended apart")?.EndedApart(_mergeBeganAt, clock);
     }
 
     private void WarnIfPartial(MergeResult result)

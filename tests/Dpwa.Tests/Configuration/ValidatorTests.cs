@@ -40,7 +40,7 @@ public class ValidatorTests
                 "fetch_probability must be a number from 0 to 1, but is 'NaN'",
                 "timeout_ms must be a number from 1 to 86400000, but is '922337203685477'",
                 "exchange_deadline_ms must be a number from 1 to 864000000, but is '0'",
-                "bootstrap is '9', which is unknown; expected: none, peer",
+                "bootstrap is '9', which is unknown; expected: none, peer, first",
                 "cluster 'a\\u000Ab' has control characters or others that cannot be shown",
                 "max_serves must be a whole number from 1, but is '0'",
                 "interpolation is 'clocks', which is unknown; did you mean 'clock'?",

@@ -11,6 +11,7 @@ internal sealed class Scenario(int workers) : IDisposable
     public static readonly TimeSpan StepTime = TimeSpan.FromMilliseconds(100);
 
     private readonly List<DpwaConnection> _connections = [];
+    private int _loops;
 
     public static TheoryData<ElementType> Types => [.. Enum.GetValues<ElementType>()];
 
@@ -27,6 +28,9 @@ internal sealed class Scenario(int workers) : IDisposable
 
     /// <summary>The network. By default, an exchange takes 2 % of a step.</summary>
     public VirtualNetworkSettings Network { get; init; } = new() { Latency = 0.0005 };
+
+    /// <summary>The wait of the final merge after a loop; null for the default.</summary>
+    public TimeSpan? MergeWait { get; init; }
 
     public SmallData Data => field ??= new(Seed);
 
@@ -84,6 +88,53 @@ internal sealed class Scenario(int workers) : IDisposable
 
             running--;
         }
+    }
+
+    /// <summary>
+    /// Starts the loop of a worker, which trains once for each item and then calls <c>FinalMerge</c>. <see cref="RunLoops"/> runs it.
+    /// </summary>
+    /// <param name="worker">The worker.</param>
+    /// <param name="loop">Returns the items.</param>
+    /// <param name="each">Runs before each step.</param>
+    /// <param name="after">The number of usual steps after which the worker connects and begins.</param>
+    public void StartLoop<T>(Trainee worker, Func<DpwaConnection, IEnumerable<T>> loop, Action<T>? each = null, double after = 0)
+    {
+        (worker.Merged, _loops) = (null, _loops + 1);
+        if (after == 0 && worker.Dpwa is null)
+            Connect(worker);
+        Cluster.After((after + worker.Index / 7.0) * StepTime, () => Cluster.Events.Watch(LoopAsync()));
+
+        async ValueTask LoopAsync()
+        {
+            if (after > 0)
+                Connect(worker);
+            (VirtualHost host, DpwaConnection dpwa) = (Cluster.Host(worker.Index)!, worker.Dpwa!);
+            foreach (T item in loop(dpwa))
+            {
+                each?.Invoke(item);
+                dpwa.UpdateSend(1);
+                await Cluster.Events.Until(Cluster.Now + StepTime * worker.Slowdown);
+                if (host.IsDown)
+                    break;
+                worker.Learn();
+                worker.Results.Add(await dpwa.UpdateWaitAsync(1));
+            }
+
+            // FinalMerge runs the simulation while it waits, so it needs an event of its own.
+            worker.EndedAt = Cluster.Now;
+            Cluster.After(TimeSpan.Zero, () =>
+            {
+                worker.Merged = host.IsDown ? null : dpwa.FinalMerge(wait: MergeWait);
+                _loops--;
+            });
+        }
+    }
+
+    /// <summary>Runs the simulation until all loops have ended with their merges.</summary>
+    public void RunLoops()
+    {
+        while (_loops > 0)
+            Cluster.RunNext();
     }
 
     /// <summary>Calls <c>FinalMerge</c> in all workers, or in some.</summary>

@@ -40,6 +40,12 @@ internal sealed class Trainee : IParameterSet
 
     public int Step => Results.Count;
 
+    /// <summary>The time at which the last loop has ended.</summary>
+    public TimeSpan EndedAt { get; set; }
+
+    /// <summary>The result of the final merge after that loop.</summary>
+    public MergeResult? Merged { get; set; }
+
     public double Rate { get; set; }
 
     /// <summary>The factor of the loss, and so of the gradients.</summary>

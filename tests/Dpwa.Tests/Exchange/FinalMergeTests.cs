@@ -177,7 +177,7 @@ public class FinalMergeTests
         {
             int node = i;
             cluster.Model(i).Values().Fill(i);
-            cluster.After(TimeSpan.FromSeconds(i == hidden ? 10 : 0), () =>
+            cluster.After(TimeSpan.FromSeconds(i == hidden ? 4 : 0), () =>
             {
                 if (node == hidden)
                     cluster.Restart(hidden);
@@ -362,6 +362,9 @@ public class FinalMergeTests
             Transport = transport,
             Codec = PayloadCodec.Float32,
             Bootstrap = BootstrapSource.None,
+
+            // The last model has four times the norm of the second.
+            Policies = new() { OutlierFilter = false },
             TimeProvider = new PatientTime(),
             Timeout = TimeSpan.FromMinutes(1),
         };
@@ -371,10 +374,11 @@ public class FinalMergeTests
         await Task.WhenAll(Enumerable.Range(0, nodes).Select(i => Mesh.OnAThread(() => Train(mesh.Nodes[i], values[i], steps: 5 * i))));
 
         Assert.All(values, v => Assert.True(v.AsSpan().SequenceEqual(values[0])));
-        Assert.Equal(-1, values[0].AsSpan().IndexOfAnyExcept(values[0][0]));
 
-        // Gossip averaging conserves the sum, so the result is the mean of the initial values.
-        Assert.Equal((nodes - 1) / 2f, values[0][0], method == "ad-psgd" ? 1e-5f : (nodes - 1) / 2f);
+        // Gossip averaging conserves the sum, so the result is the mean of the initial values. Each fragment has its own rounding errors.
+        float expected = method == "ad-psgd" ? (nodes - 1) / 2f : values[0][0];
+        Assert.InRange(expected, 0, nodes - 1);
+        Assert.All(values[0].Distinct(), value => Assert.Equal(expected, value, 1e-5f));
 
         float[] Train(DpwaConnection worker, float[] model, int steps)
         {
@@ -422,7 +426,7 @@ public class FinalMergeTests
 
         Assert.Equal(1, mesh.Nodes[0].FinalMerge([1], 1, TimeSpan.FromSeconds(40)).Merged);
 
-        Assert.Contains("waits for w2, which is still training, for up to 39 s", Assert.Single(logs.Of(43)), StringComparison.Ordinal);
+        Assert.Contains("waits for w2, which is still training, for up to 39 s", Assert.Single(logs.Of(120)), StringComparison.Ordinal);
     }
 
     /// <summary>The worker keeps its own model, and the others go on without it.</summary>

@@ -175,6 +175,7 @@ public class SentenceTests
     public void A_peer_that_is_gone_is_news_once_and_what_is_wrong_with_it_when_it_is_back_is_news_too()
     {
         var peer = new Dpwa.Peers.PeerRecord(1);
+        peer.MessageReceived(TimeSpan.Zero, incarnation: 1);
         var random = new Random(1);
         bool Fails(FailureKind kind) => peer.Failed(TimeSpan.Zero, new Failure(kind, "w2 failed"), TimeSpan.Zero, random);
         Assert.Equal(

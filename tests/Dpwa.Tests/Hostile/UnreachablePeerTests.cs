@@ -11,12 +11,12 @@ public class UnreachablePeerTests
     public async Task An_address_where_nothing_listens_is_named()
     {
         using var closed = new ClosedPort();
-        await Fails(new(HostilePeer.Name, "127.0.0.1", closed.Number), UpdateOutcome.NoPeer, @"\(Unreachable\).*nothing listens there");
+        await Fails(new(HostilePeer.Name, "127.0.0.1", closed.Number), UpdateOutcome.NoPeer, "may not have started yet: .*nothing listens");
     }
 
     [Fact]
     public Task A_host_name_that_does_not_exist_harms_nobody() =>
-        Fails(new(HostilePeer.Name, "no-such-host.invalid", 1), UpdateOutcome.NoPeer, @"\(Unreachable\).*no-such-host");
+        Fails(new(HostilePeer.Name, "no-such-host.invalid", 1), UpdateOutcome.NoPeer, "may not have started yet: .*no-such-host");
 
     /// <summary>A listener with a full backlog simulates a host that drops packets.</summary>
     [Fact]
@@ -31,14 +31,14 @@ public class UnreachablePeerTests
         await Fails(
             new(HostilePeer.Name, "127.0.0.1", Pair.PortOf(listener.LocalEndPoint!)),
             UpdateOutcome.TimedOut,
-            @"\(ConnectTimedOut\).*did not accept a connection within 20 s; check that its machine is running and that no firewall drops");
+            @"failed \(ConnectTimedOut\).*did not accept a connection within 20 s; check that its machine is running and that no firewall");
     }
 
     [Fact]
     public async Task A_peer_that_closes_at_once_is_rejected()
     {
         await using var peer = new HostilePeer(_ => Task.CompletedTask);
-        await Fails(peer.Node, UpdateOutcome.Rejected, @"\(Closed\)");
+        await Fails(peer.Node, UpdateOutcome.Rejected, @"failed \(Closed\)");
     }
 
     [Fact]
@@ -49,7 +49,7 @@ public class UnreachablePeerTests
             await visit.Request();
             visit.Reset();
         });
-        await Fails(peer.Node, UpdateOutcome.Rejected, @"\(Closed\)");
+        await Fails(peer.Node, UpdateOutcome.Rejected, @"failed \(Closed\)");
     }
 
     /// <summary>Checks that an exchange fails, that this is counted and logged, and that the worker goes on with others.</summary>
@@ -63,7 +63,7 @@ public class UnreachablePeerTests
         UpdateResult result = await step;
         Assert.True((outcome, peer.Name) == (result.Outcome, result.Peer), $"{result.Outcome}: {result.Reason}");
         Assert.Equal(1, worker.Node.Peers.Single().Failures);
-        Assert.Matches($"^{peer.Name} failed {logged}", Assert.Single(worker.Logs.Of(10)));
+        Assert.Matches($"^{peer.Name} {logged}", Assert.Single(worker.Logs.Of(outcome == UpdateOutcome.NoPeer ? 49 : 10)));
         await worker.GoesOn();
     }
 }

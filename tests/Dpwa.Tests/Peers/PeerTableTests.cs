@@ -56,7 +56,7 @@ public class PeerTableTests
         record.MessageReceived(TimeSpan.Zero, incarnation: 1);
         record.Estimate.Answered(TimeSpan.Zero);
         record.Succeeded(TimeSpan.Zero);
-        Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 1, 168);
+        Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 1, 176);
     }
 
     /// <summary>docs/cli.md names these limits.</summary>

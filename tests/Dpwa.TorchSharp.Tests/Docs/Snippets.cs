@@ -44,12 +44,10 @@ internal static class Snippets
         return [points, labels, testImages, testLabels];
     }
 
-    private static void GettingStartedData(DpwaTorchAdapter dpwa, int count, int epochs, Action<int[]> Step)
+    private static void GettingStartedData(DpwaTorchAdapter dpwa, int count, Action<int[]> Step)
     {
-        var samples = ShardedSampler.ByIndex(dpwa.Shard, count);
-        for (int epoch = 0; epoch < epochs; epoch++)
-            foreach (int[] batch in samples.Epoch(epoch).Chunk(32))
-                Step(batch);
+        foreach (int[] batch in dpwa.Batches(count, batchSize: 32, epochs: 10))
+            Step(batch);
     }
 
     public static void TorchSharpDataLoader(
@@ -73,22 +71,11 @@ internal static class Snippets
         return optimizer;
     }
 
-    private static void ConfigurationJoining(DpwaTorchAdapter dpwa, int epochs, int stepsPerEpoch, Action<int> TrainEpoch)
+    private static void GettingStartedClock(DpwaTorchAdapter dpwa, optim.Optimizer optimizer, Func<Tensor> NextBatch)
     {
-        long step = dpwa.Bootstrap().Round;             // 0 if no other worker is training
-        for (int epoch = (int)(step / stepsPerEpoch); epoch < epochs; epoch++)
-            TrainEpoch(epoch);
-    }
-
-    private static void GettingStartedClock(DpwaTorchAdapter dpwa, optim.Optimizer optimizer, Action<int> TrainEpoch)
-    {
-        const double steps = 20_000;
-        for (int epoch = 0; dpwa.Clock < steps; epoch++)
-        {
-            foreach (var group in optimizer.ParamGroups)
-                group.LearningRate = 0.1 * (1 - dpwa.Clock / steps);            // falls to 0
-            TrainEpoch(epoch);
-        }
+        dpwa.Follow(optim.lr_scheduler.CosineAnnealingLR(optimizer, T_max: 20_000));
+        foreach (long step in dpwa.Steps(20_000))
+            dpwa.Step(() => Train(NextBatch()));
     }
 
     private static DpwaOptions Configuration(ILoggerFactory loggers)
@@ -177,23 +164,23 @@ internal static class Snippets
 
     private static void TorchSharpWhole(nn.Module net, Func<Tensor> NextBatch)
     {
-        const double steps = 20_000, rate = 0.1;
+        const int steps = 20_000;
+        const double rate = 0.1;
         using var optimizer = optim.SGD(net.parameters(), rate, momentum: 0.9);
         using var dpwa = new DpwaTorchAdapter(net, optimizer);
         string checkpoint = $"worker{dpwa.Shard.Worker}.safetensors";       // each worker has its own
         if (File.Exists(checkpoint))
             TorchCheckpoint.Load(checkpoint, net, optimizer, dpwa);
-        double loss = 0;
-        while (dpwa.Clock < steps && !StopSignal.Token.IsCancellationRequested)
+        foreach (long step in dpwa.Steps(steps).TakeWhile(_ => !StopSignal.Token.IsCancellationRequested))
         {
             foreach (var group in optimizer.ParamGroups)
-                group.LearningRate = rate * (1 - dpwa.Clock / steps);           // ends at 0
-            dpwa.Step(() => loss = Train(NextBatch()));
+                group.LearningRate = rate * (1 - (double)step / steps);         // ends at 0
+            dpwa.Step(() => Train(NextBatch()));
         }
 
         TorchCheckpoint.Save(checkpoint, net, optimizer, dpwa);
-        if (!StopSignal.Token.IsCancellationRequested)
-            dpwa.FinalMerge(loss);
+        if (!StopSignal.Token.IsCancellationRequested && dpwa.FinalMerge().SavePath("model.dat") is { } path)
+            net.save(path);
     }
 
     private static void ByLabel(DpwaTorchAdapter dpwa, Tensor labels)

@@ -1,0 +1,100 @@
+"""The engine of this process: its library, its environment, its messages and its errors."""
+from __future__ import annotations
+
+import ctypes
+import logging
+import os
+import signal
+import threading
+from typing import Any, Callable, Iterable
+
+from . import _library, _signal
+
+LOGGER = logging.getLogger("dpwa")
+
+# Log events with this id or a higher one are decisions about the model.
+FIRST_DECISION = 100
+
+_loaded: ctypes.CDLL | None = None
+_loaded_by = 0
+_hidden: dict[str, str] = {}
+
+
+class ConfigurationError(ValueError):
+    """The configuration or a filter is invalid. The message has a line for each error."""
+
+
+def load() -> ctypes.CDLL:
+    """Returns the library."""
+    global _loaded, _loaded_by
+    if _loaded is None:
+        _signal.before_load()
+        _loaded, _loaded_by = _library.load(), os.getpid()
+        _signal.after_load()
+        if os.name == "nt":
+            _listen_for_stop()
+    elif _loaded_by != os.getpid():
+        raise RuntimeError("This process was forked from one that had already created a worker or asked for its place. Start processes "
+                           "with multiprocessing's 'spawn' method, or use dpwa only after the fork.")
+    return _loaded
+
+
+def hide(names: Iterable[str]) -> None:
+    """Removes variables from ``os.environ``. The engine still sees them."""
+    _hidden.update({name: os.environ.pop(name) for name in names if name in os.environ})
+
+
+def environment() -> dict[str, str]:
+    """Returns the variables that the engine sees."""
+    return {**os.environ, **_hidden}
+
+
+def check(status: int, read: Callable[[], Any] = lambda: None) -> Any:
+    """Returns the results of a call, or raises an error if it has failed, after its log messages."""
+    # Before the messages, because a logging handler may call the engine, which then frees the texts of this call.
+    result, error = (read(), "") if status == _library.OK else (None, load().dpwa_error().decode())
+    pass_messages()
+    raise_if_failed(status, error)
+    return result
+
+
+def raise_if_failed(status: int, error: str) -> None:
+    kinds = {_library.CONFIGURATION: ConfigurationError, _library.ADDRESS: OSError, _library.ARGUMENT: ValueError}
+    if status != _library.OK:
+        raise kinds.get(status, RuntimeError)(error)
+
+
+def pass_messages() -> None:
+    """Passes the engine's log messages to Python's logging."""
+    level, event = ctypes.c_int32(), ctypes.c_int32()
+    while message := load().dpwa_log(level, event):
+        (_tell if event.value >= FIRST_DECISION else LOGGER.log)(level.value, "%s", message.decode())
+
+
+def _tell(level: int, message: str, *arguments: Any) -> None:
+    """Logs a decision about the model. It is printed even if the program has not configured logging."""
+    has_default_level = LOGGER.level == logging.NOTSET and logging.root.level == logging.WARNING and not logging.root.manager.disable
+    if LOGGER.hasHandlers() or LOGGER.disabled or not has_default_level or not logging.lastResort:
+        LOGGER.log(level, message, *arguments)
+    else:
+        # Python prints only warnings by default, with this handler.
+        logging.lastResort.handle(LOGGER.makeRecord(LOGGER.name, level, __file__, 0, message, arguments, None))
+
+
+def _listen_for_stop() -> None:
+    """Turns the request of ``dpwa run`` to end into SIGTERM. No process can send that signal to another on Windows, so it sets an event."""
+    name = os.environ.get("DPWA_STOP_EVENT")
+    if not name:
+        return
+    kernel = ctypes.WinDLL("kernel32")
+    kernel.CreateEventW.argtypes, kernel.CreateEventW.restype = (ctypes.c_void_p, ctypes.c_int, ctypes.c_int, ctypes.c_wchar_p), ctypes.c_void_p
+    kernel.WaitForSingleObject.argtypes = (ctypes.c_void_p, ctypes.c_uint32)
+    event = kernel.CreateEventW(None, True, False, f"Global\\{name}")
+
+    def wait() -> None:
+        kernel.WaitForSingleObject(event, 0xFFFFFFFF)
+        if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+            os._exit(-1)
+        signal.raise_signal(signal.SIGTERM)
+
+    threading.Thread(target=wait, daemon=True).start()

@@ -1,0 +1,31 @@
+"""Protects the signal with which .NET's garbage collector stops the engine's threads on Linux.
+
+Python does not know of that handler. A program that restores all handlers, as Lightning does after each run, removes it, and the next
+collection would end the process.
+"""
+import ctypes
+import signal
+import sys
+import threading
+
+# Larger than struct sigaction on any system.
+_action = ctypes.create_string_buffer(512)
+
+
+def before_load() -> None:
+    """Lets Python restore a handler that does nothing. A collection then only waits until the threads stop by themselves."""
+    if sys.platform == "linux" and threading.current_thread() is threading.main_thread():
+        if signal.getsignal(signal.SIGRTMIN) == signal.SIG_DFL:
+            signal.signal(signal.SIGRTMIN, lambda *_: None)
+
+
+def after_load() -> None:
+    """Remembers the engine's handler."""
+    if sys.platform == "linux":
+        ctypes.CDLL(None).sigaction(int(signal.SIGRTMIN), None, _action)
+
+
+def reinstall() -> None:
+    """Installs the engine's handler again."""
+    if sys.platform == "linux":
+        ctypes.CDLL(None).sigaction(int(signal.SIGRTMIN), _action, None)

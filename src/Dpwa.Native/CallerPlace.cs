@@ -1,0 +1,82 @@
+using Dpwa.Data;
+using Dpwa.Launchers;
+
+namespace Dpwa.Native;
+
+/// <summary>Finds the caller's worker by its options and its environment.</summary>
+internal static unsafe class CallerPlace
+{
+    /// <summary>Returns the worker's share of the data, and its position on this machine.</summary>
+    public static (DataShard Shard, int LocalIndex) Find(in NativeOptions options)
+    {
+        UseEnvironment(options.Environment);
+        if (Inline(options) is var (name, parsed))
+            return (DataShard.Of(parsed, name), 0);
+        WorkerPlace place = Launched(options);
+        return (place.Shard, place.LocalIndex);
+    }
+
+    /// <summary>Joins the cluster.</summary>
+    public static DpwaConnection Join(in NativeOptions options, CallerMemory memory)
+    {
+        UseEnvironment(options.Environment);
+        if (Inline(options) is var (name, parsed))
+            return new(name, Adjusted(parsed, options), memory);
+        WorkerPlace place = Launched(options);
+        return new(place.With(Adjusted(place.Options, options)), memory);
+    }
+
+    private static DpwaOptions Adjusted(DpwaOptions configured, in NativeOptions options) => configured with
+    {
+        LoggerFactory = CallerLog.Instance,
+        Bootstrap = options.StartsFromFirst != 0 && configured.Bootstrap == BootstrapSource.Peer
+            ? BootstrapSource.First
+            : configured.Bootstrap,
+    };
+
+    /// <summary>Returns the name and the configuration if that is a text instead of a path; otherwise, null.</summary>
+    private static (string Name, DpwaOptions Options)? Inline(in NativeOptions options)
+    {
+        if (Texts.Read(options.Config) is not { } config || !config.Contains('\n', StringComparison.Ordinal))
+            return null;
+        var parsed = DpwaOptions.Parse(config);
+        return Texts.Read(options.Name) is { } name
+            ? (name, parsed)
+            : throw new ArgumentException("The name of the worker is missing. It is needed with a configuration that is no file.");
+    }
+
+    private static WorkerPlace Launched(in NativeOptions options)
+    {
+        (string? name, string? config) = (Texts.Read(options.Name), Texts.Read(options.Config));
+        return WorkerPlace.FindIn(new LaunchEnvironment
+        {
+            Variable = variable => variable switch
+            {
+                WorkerPlace.NameVariable when name is not null => name,
+                WorkerPlace.FileVariable when config is not null => config,
+                _ => Environment.GetEnvironmentVariable(variable),
+            },
+        });
+    }
+
+    /// <summary>
+    /// Replaces the variables that .NET sees. On Unix, it keeps a private copy from the first change on. Its threads then no longer call
+    /// getenv, which can crash the process while the program calls setenv.
+    /// </summary>
+    private static void UseEnvironment(byte** entries)
+    {
+        if (entries is null)
+            return;
+        var variables = Environment.GetEnvironmentVariables().Keys.Cast<string>()
+            .ToDictionary(name => name, string? (_) => null, StringComparer.Ordinal);
+        for (; *entries is not null; entries++)
+        {
+            if (Texts.Read(*entries)!.Split('=', 2) is [var name, var value])
+                variables[name] = value;
+        }
+
+        // Windows keeps the current folders of its drives in variables whose names start with '='.
+        foreach ((string name, string? value) in variables.Where(variable => variable.Key is [not '=', ..]))
+            Environment.SetEnvironmentVariable(name, value);
+    }
+}

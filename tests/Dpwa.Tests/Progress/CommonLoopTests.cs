@@ -1,0 +1,169 @@
+using Dpwa.Tests.Decisions;
+
+namespace Dpwa.Tests.Progress;
+
+/// <summary>The common clock drives the loops of all workers, and they have one end.</summary>
+public class CommonLoopTests
+{
+    [Fact]
+    public void One_worker_reads_every_sample_once_in_each_epoch()
+    {
+        using var training = new Scenario(1);
+        List<int[]> batches = [];
+        training.StartLoop(training[0], dpwa => dpwa.Batches(samples: 10, batchSize: 4, epochs: 2), batches.Add);
+        training.RunLoops();
+        Assert.Equal([4, 4, 2, 4, 4, 2], batches.Select(batch => batch.Length));
+        int[][] epochs = [.. batches.SelectMany(batch => batch).Chunk(10)];
+        Assert.All(epochs, epoch => Assert.Equal(Enumerable.Range(0, 10), epoch.Order()));
+        Assert.NotEqual(epochs[0], epochs[1]);
+        Assert.True(training[0].Merged!.Saves);
+    }
+
+    [Fact]
+    public void With_one_of_three_five_times_slower_all_end_together_with_one_model_in_the_time_of_their_mean_speed()
+    {
+        const int steps = 300;
+        using var training = new Scenario(3);
+        training[2].Slowdown = 5;
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(steps)));
+        training.RunLoops();
+
+        Assert.InRange(training.Workers.Sum(worker => worker.Step), 3 * (steps - 3), 3 * steps);
+        Assert.InRange(training.Cluster.Now / (steps * Scenario.StepTime), 1.3, 1.4);
+        TimeSpan[] ends = [.. training.Workers.Select(worker => worker.EndedAt)];
+        Assert.InRange(ends.Max() - ends.Min(), TimeSpan.Zero, 5 * Scenario.StepTime);
+        Assert.All(training.Workers, worker => Assert.Equal(training[0].Weights, worker.Weights));
+        Assert.Equal([true, false, false], training.Workers.Select(worker => worker.Merged!.Saves));
+        Assert.Empty(training.Warnings);
+    }
+
+    [Theory]
+    [InlineData(1.0, 1.0, 1.0)]
+    [InlineData(1.0, 1.1)]
+    [InlineData(1.0, 5.0)]
+    public void No_sample_is_read_twice_by_equal_workers_or_by_two(params double[] slowdowns)
+    {
+        int[] read = ReadOneEpoch(slowdowns);
+        Assert.Equal(read.Length, read.Distinct().Count());
+        Assert.InRange(read.Length, 1185, 1200);
+    }
+
+    [Theory]
+    [InlineData(1.0, 1.0, 5.0)]
+    [InlineData(5.0, 1.0, 1.5, 1.0, 3.0, 1.0)]
+    public void Fast_workers_divide_what_slow_ones_leave(params double[] slowdowns) =>
+        Assert.InRange(ReadOneEpoch(slowdowns).Distinct().Count(), 1150, 1200);
+
+    [Fact]
+    public void A_restarted_worker_continues_where_the_others_are()
+    {
+        using var training = new Scenario(2);
+        List<int> read = [];
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, Epoch, read.AddRange));
+        training.Cluster.After(100 * Scenario.StepTime, () => training.Cluster.Kill(1));
+        training.StartLoop(training[1], Epoch, read.AddRange, after: 150);
+        training.RunLoops();
+
+        Assert.InRange(training[1].Step, 245, 252);
+        Assert.Equal(read.Count, read.Distinct().Count());
+        Assert.Equal(training[0].Weights, training[1].Weights);
+
+        static IEnumerable<int[]> Epoch(DpwaConnection dpwa) => dpwa.Batches(samples: 600, batchSize: 1, epochs: 1);
+    }
+
+    [Theory]
+    [InlineData("ad-psgd")]
+    [InlineData("dpwa")]
+    [InlineData("gosgd")]
+    public void Any_worker_can_end_the_training_for_all(string method)
+    {
+        using var training = new Scenario(8) { Options = GossipMethods.Options(method) };
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(10_000)));
+        training.Cluster.After(50 * Scenario.StepTime, () => training[5].Dpwa.EndTraining());
+        training.RunLoops();
+
+        Assert.All(training.Workers, worker => Assert.InRange(worker.Step, 45, 56));
+        Assert.All(training.Workers, worker => Assert.Equal(training[0].Weights, worker.Weights));
+        Assert.Equal(7, training.Said("the training ends").Length);
+        Assert.All(training.Workers, worker => Assert.False(worker.Dpwa.IsEnding));
+    }
+
+    [Fact]
+    public void An_end_does_not_reach_into_the_training_after_its_merge()
+    {
+        using var training = new Scenario(4);
+        training[3].Slowdown = 3;
+        foreach (int goal in new[] { 50, 100, 150 })
+        {
+            Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(goal)));
+            training.RunLoops();
+            Assert.All(training.Workers, worker => Assert.InRange(worker.Dpwa.Clock, goal - 4, goal));
+            Assert.All(training.Workers, worker => Assert.Equal(3, worker.Merged!.Merged));
+        }
+    }
+
+    [Fact]
+    public void A_new_process_begins_its_own_training_beside_one_that_has_ended()
+    {
+        using var training = new Scenario(2);
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(20)));
+        training.RunLoops();
+        training.Cluster.Kill(1);
+        training[1].Results.Clear();
+        training.StartLoop(training[1], dpwa => dpwa.Steps(30), after: 1);
+        training.RunLoops();
+        Assert.Equal(30, training[1].Step);
+    }
+
+    [Fact]
+    public void The_merge_waits_for_a_worker_that_is_in_a_long_evaluation_and_names_it()
+    {
+        using var training = new Scenario(2);
+        training.StartLoop(training[0], dpwa => dpwa.Steps(100));
+        training.StartLoop(training[1], dpwa => dpwa.Steps(100), step => training[1].Slowdown = step < 80 ? 1 : 3000);
+        training.RunLoops();
+        Assert.Equal(training[0].Weights, training[1].Weights);
+        Assert.Single(training[0].Said("waits for w2, which is still training"));
+    }
+
+    [Fact]
+    public void A_worker_that_is_done_early_keeps_exchanging_and_warns()
+    {
+        using var training = new Scenario(2) { MergeWait = TimeSpan.FromMinutes(5) };
+        training[1].Slowdown = 3;
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, _ => Enumerable.Range(0, 300)));
+        training.RunLoops();
+        Assert.InRange(training[1].Count(UpdateOutcome.Averaged, from: 110), 185, 190);
+        Assert.Single(training[0].Said("Let the workers end together"));
+        Assert.Empty(training[1].Said("Let the workers end together"));
+    }
+
+    [Fact]
+    public void A_loop_without_steps_is_an_error_and_a_second_one_to_the_same_goal_a_warning()
+    {
+        using var training = new Scenario(1);
+        training.StartLoop(training[0], dpwa => dpwa.Steps(5));
+        training.RunLoops();
+        DpwaConnection dpwa = training[0].Dpwa;
+        Assert.Empty(dpwa.Steps(5));
+        Assert.Single(training.Said("count from the start of the training"));
+        InvalidOperationException endless = Assert.Throws<InvalidOperationException>(() => dpwa.Steps(6).Count());
+        Assert.Contains("UpdateSend", endless.Message, StringComparison.Ordinal);
+        Assert.Throws<ArgumentException>(() => dpwa.Batches(10, 1));
+        Assert.Throws<ArgumentException>(() => dpwa.Batches(10, 1, epochs: 1, steps: 1));
+    }
+
+    private static int[] ReadOneEpoch(double[] slowdowns)
+    {
+        using var training = new Scenario(slowdowns.Length);
+        List<int> read = [];
+        foreach (Trainee worker in training.Workers)
+        {
+            worker.Slowdown = slowdowns[worker.Index];
+            training.StartLoop(worker, dpwa => dpwa.Batches(samples: 1200, batchSize: 1, epochs: 1), read.AddRange);
+        }
+
+        training.RunLoops();
+        return [.. read];
+    }
+}

@@ -1,0 +1,91 @@
+using Dpwa.Tests.Decisions;
+
+namespace Dpwa.Tests.Progress;
+
+/// <summary>One worker saves the merged model, whichever die or come late.</summary>
+public sealed class SavingTests : IDisposable
+{
+    private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("dpwa-saving-");
+
+    private string Model => Path.Combine(_folder.FullName, "model.dat");
+
+    public void Dispose() => _folder.Delete(recursive: true);
+
+    [Theory]
+    [InlineData(2, 0, 1)]
+    [InlineData(2, 1, 0)]
+    [InlineData(5, 0, 1)]
+    public void The_first_survivor_replaces_the_model_of_an_earlier_training_without_waiting_for_the_dead(int workers, int dead, int saver)
+    {
+        using var training = new Scenario(workers);
+        Write(Model, training, secondsAgo: 60);
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(200)));
+        training.Cluster.After(150 * Scenario.StepTime, () => training.Cluster.Kill(dead));
+        training.RunLoops();
+
+        Assert.Equal([saver], training.Workers.Where(worker => worker.Merged?.Saves is true).Select(worker => worker.Index));
+        Assert.Equal([Model], training.Workers.Select(worker => worker.Merged?.SavePath(Model)).OfType<string>());
+        Assert.InRange(training.Cluster.Now - training[saver].EndedAt, TimeSpan.Zero, TimeSpan.FromSeconds(10));
+    }
+
+    [Fact]
+    public void A_dead_worker_to_which_nobody_could_connect_is_not_waited_for_either()
+    {
+        using var training = new Scenario(2);
+        training.Cluster.IsBehindFirewall = worker => worker == 1;
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(100)));
+        training.Cluster.After(90 * Scenario.StepTime, () => training.Cluster.Kill(1));
+        training.RunLoops();
+        Assert.InRange(training.Cluster.Now - training[0].EndedAt, TimeSpan.Zero, TimeSpan.FromSeconds(10));
+        Assert.Single(training[0].Said("waits for w2, which cannot be reached"));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_worker_that_has_met_nobody_keeps_a_saved_model_and_its_own(bool isSaved)
+    {
+        using var training = new Scenario(2);
+        if (isSaved)
+            Write(Model, training, secondsAgo: 60);
+        training.StartLoop(training[0], dpwa => dpwa.Steps(20));
+        training.RunLoops();
+
+        Assert.False(training[0].Merged!.Saves);
+        string path = training[0].Merged!.SavePath(Model)!;
+        Assert.Equal(isSaved ? "model.w1.dat" : "model.dat", Path.GetFileName(path));
+        Assert.Equal(isSaved ? 1 : 0, training.Said("so it is kept").Length);
+
+        Write(path, training, secondsAgo: 0);
+        Assert.Equal(path, training[0].Merged!.SavePath(Model));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_worker_that_wakes_up_after_the_end_stops_and_saves_beside_the_model(bool hasPeerLeft)
+    {
+        using var training = new Scenario(2) { MergeWait = TimeSpan.FromSeconds(5) };
+        training.StartLoop(training[1], dpwa => dpwa.Steps(100));
+        training.StartLoop(training[0], dpwa => dpwa.Steps(100), step => training[0].Slowdown = step < 30 ? 1 : 1000);
+        training.Cluster.After(900 * Scenario.StepTime, () =>
+        {
+            Write(training[1].Merged!.SavePath(_folder.FullName) + "/model.dat", training, secondsAgo: 0);
+            if (hasPeerLeft)
+                training[1].Dpwa.Dispose();
+        });
+        training.RunLoops();
+
+        Assert.InRange(training[0].Step, 30, 33);
+        Assert.Equal([false, true], training.Workers.Select(worker => worker.Merged!.Saves));
+        Assert.Equal($"{_folder.FullName}.w1", training[0].Merged!.SavePath(_folder.FullName));
+    }
+
+    private static void Write(string path, Scenario training, int secondsAgo)
+    {
+        File.WriteAllText(path, "weights");
+        if (training[0].Dpwa is null)
+            training.Connect(training[0]);
+        File.SetLastWriteTimeUtc(path, training.Cluster.Host(0)!.GetUtcNow().UtcDateTime.AddSeconds(-secondsAgo));
+    }
+}
