@@ -203,7 +203,7 @@ class _RateScaling:
         if self._factor > 1 and isinstance(optimizer, (torch.optim.Adam, torch.optim.AdamW)):
             # A warning, because many programs show nothing less.
             LOGGER.warning("multiplies Adam's learning rate by %.2f, so that %d workers learn about as much as with an all-reduce "
-                           "(scale_lr=False prevents it)", self._factor, workers)
+                           "(pass scale_lr=False to prepare_trainer, DpwaStrategy or join to prevent it)", self._factor, workers)
             optimizer.register_step_pre_hook(self._raise)
             optimizer.register_step_post_hook(self._restore)
 

@@ -316,7 +316,7 @@ internal static partial class LogMessages
     [LoggerMessage(120, LogLevel.Information, "the final merge waits for {Worker}, which {Why}, for up to {Seconds} s")]
     public static partial void MergeWaits(this ILogger logger, string worker, string why, double seconds);
 
-    [LoggerMessage(121, LogLevel.Information, "the training ends, as {Peer} reports")]
+    [LoggerMessage(121, LogLevel.Information, "the training ends: a worker is done or has stopped it for all, as {Peer} reports")]
     public static partial void TrainingEnds(this ILogger logger, string peer);
 
     [LoggerMessage(
