@@ -65,12 +65,13 @@ static int Train(Settings settings, Display display)
     var loss = new MovingAverage(initial: resumed?.Loss ?? Math.Log(data.ClassNames.Count));
     var summary = new Summary(settings.Name, resumed);
     var steps = new StepTrace(settings);
+    int stepsPerEpoch = train.Batches(data.Train.Count / shard.Workers);
     for (int epoch = summary.FirstEpoch; epoch <= settings.Epochs && !StopSignal.Token.IsCancellationRequested; epoch++)
     {
         net.train();
         EpochMeter meter = display.Epoch(epoch, settings.Epochs, train.Batches(own.Count), m =>
         {
-            foreach (ImageBatch batch in train.Augmented(own.Epoch(epoch), epoch))
+            foreach (ImageBatch batch in BatchesOf(epoch))
             {
                 using DisposeScope scope = NewDisposeScope();
                 DpwaTorchAdapter? dpwa = steps.Begin(joined);
@@ -100,6 +101,10 @@ static int Train(Settings settings, Display display)
         summary.Count(meter);
         if (StopSignal.Token.IsCancellationRequested)
             break;
+
+        // The others had finished this epoch already.
+        if (meter.Batches == 0)
+            continue;
         double seconds = meter.Seconds, accuracy = Evaluation.Accuracy(net, test);
         var result = new EpochResult(epoch, meter.Loss, accuracy, seconds);
         display.Say($"{settings.Name}: {result}");
@@ -108,10 +113,32 @@ static int Train(Settings settings, Display display)
                 settings.CheckpointFile, new(settings.Model, data.Shape.ToString(), epoch, accuracy, loss.Value), net, optimizer, joined);
     }
 
+    // All workers end with the mean of their models, and one saves it.
+    if (joined is not null && !StopSignal.Token.IsCancellationRequested)
+    {
+        joined.EndTraining();
+        if (joined.FinalMerge().SavePath(Path.Combine(Path.GetDirectoryName(settings.CheckpointFile)!, "merged.dat")) is { } path)
+        {
+            Directory.CreateDirectory(Path.GetDirectoryName(Path.GetFullPath(path))!);
+            net.save(path);
+            display.Say($"{settings.Name}: the merged model gets {Evaluation.Accuracy(net, test):P1} right, and is saved as {path}");
+        }
+    }
+
     // Leave before the last evaluation, so that peers do not average with a worker that no longer trains.
     summary.Clock = joined?.Clock ?? 0;
     joined?.Dispose();
     steps.Finish(net, () => Evaluation.Accuracy(net, test));
     display.Show(summary);
     return StopSignal.Token.IsCancellationRequested ? 130 : 0;
+
+    // In a cluster, an epoch ends when the workers together have taken its steps. A fast one reads its share again meanwhile.
+    IEnumerable<ImageBatch> BatchesOf(int epoch)
+    {
+        IEnumerable<ImageBatch> share = train.Augmented(own.Epoch(epoch), epoch);
+        return joined is null
+            ? share
+            : Enumerable.Repeat(share, int.MaxValue).SelectMany(batches => batches)
+                .TakeWhile(_ => joined.Clock + 1 <= (long)epoch * stepsPerEpoch && !joined.IsEnding);
+    }
 }
