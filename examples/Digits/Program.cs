@@ -47,7 +47,7 @@ return CommandLine.Run(args, settings =>
     dpwa.Bootstrap(net.Parameters);
 
     // The loop ends when the workers together are done, so a fast worker takes more steps.
-    int taken = 0;
+    long tested = (long)dpwa.Clock;
     foreach (long step in dpwa.Steps(settings.Steps).TakeWhile(_ => !StopSignal.Token.IsCancellationRequested))
     {
         // [dpwa 2 of 3] Start an exchange with a peer in the background.
@@ -67,9 +67,11 @@ return CommandLine.Run(args, settings =>
             averaged++;
         else if (exchange.HasFailed)
             without++;
-        taken++;
-        if (settings.TestEvery > 0 && taken % settings.TestEvery == 0)
-            CommandLine.Print(new Progress(place.Name, taken, net.Test(test)), settings.Json);
+
+        // The common clock may skip a step, or repeat one.
+        long due = settings.TestEvery > 0 ? (step + 1) / settings.TestEvery * settings.TestEvery : 0;
+        if (due > tested)
+            CommandLine.Print(new Progress(place.Name, tested = due, net.Test(test)), settings.Json);
     }
 
     // Replace the model with the mean of all workers' models. Runs without exchanges are for comparison and skip this.
