@@ -48,11 +48,20 @@ def restore(loader: Any) -> None:
     loader = getattr(loader, "base_dataloader", loader)
     if isinstance(loader, torch.utils.data.DataLoader):
         parts = vars(loader)
-        parts.update({key: part.whole for key, part in parts.items() if isinstance(part, (Share, StreamShare))})
+        parts.update({key: part.whole for key, part in parts.items() if isinstance(part, _Part)})
         parts["_iterator"] = None  # that of persistent workers keeps its sampler
 
 
-class Share:
+class _Part:
+    """A part of a sampler or a stream. Its other attributes are those of the whole."""
+
+    def __getattr__(self, name: str) -> Any:
+        if name == "whole":  # while it is unpickled
+            raise AttributeError(name)
+        return getattr(self.whole, name)
+
+
+class Share(_Part):
     """A worker's share of the batches of a sampler. Its length is that of DistributedSampler's.
 
     The common clock chooses the epoch, not the program's loop. So a fast worker reads what slow ones leave before it goes on to the next
@@ -64,11 +73,6 @@ class Share:
         self._training: Training | None = None
         self._steps_per_epoch = 1
         self._epoch, self._order = -1, iter(())
-
-    def __getattr__(self, name: str) -> Any:
-        if name == "whole":  # while it is unpickled
-            raise AttributeError(name)
-        return getattr(self.whole, name)
 
     def __len__(self) -> int:
         return math.ceil(len(self.whole) / self._place.count)
@@ -108,7 +112,7 @@ class Share:
                 yield from (batches[number] for number in self._training.worker._leftovers(len(batches)))
 
 
-class StreamShare(IterableDataset):
+class StreamShare(_Part, IterableDataset):
     """Every Nth item of a stream. Each worker reads the whole stream, which must have the same order in all of them."""
 
     def __init__(self, whole: IterableDataset, place: Place) -> None:
@@ -116,11 +120,6 @@ class StreamShare(IterableDataset):
 
     def __setattr__(self, name: str, value: Any) -> None:
         setattr(self.whole, name, value)  # as a worker_init_fn does, to divide the stream among a loader's processes
-
-    def __getattr__(self, name: str) -> Any:
-        if name == "whole":  # while it is unpickled
-            raise AttributeError(name)
-        return getattr(self.whole, name)
 
     def __iter__(self) -> Iterator[Any]:
         return itertools.islice(self.whole, self._place.index, None, self._place.count)

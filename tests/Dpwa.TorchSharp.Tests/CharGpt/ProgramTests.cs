@@ -1,7 +1,6 @@
 using System.Diagnostics;
-using System.Net;
 using System.Text.Json;
-using Dpwa.Cli.Run.Machine;
+using Dpwa.Examples;
 using Dpwa.Examples.CharGpt.Model;
 using Dpwa.TorchSharp.Tests.Vision;
 using TorchSharp;
@@ -54,11 +53,7 @@ public sealed class ProgramTests : IDisposable
     public async Task A_worker_averages_with_its_peer()
     {
         string config = _directory.File("dpwa.yaml");
-        int port = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
-        await File.WriteAllTextAsync(
-            config,
-            $"nodes:\n  - {{name: w1, host: 127.0.0.1, port: {port}}}\n  - {{name: w2, host: 127.0.0.1, port: {port + 1}}}\n",
-            TestContext.Current.CancellationToken);
+        LocalWorkers.WriteConfiguration(config, ["w1", "w2"]);
         using Gpt net = new(new GptShape(7, 8, 1, 1, 8), seed: 1);
         using AdamW optimizer = torch.optim.AdamW(net.parameters());
         using var peer = new DpwaTorchAdapter(net, "w2", DpwaOptions.Load(config), new() { Optimizer = optimizer });
