@@ -16,6 +16,9 @@ internal sealed class PeerHealth
     private static readonly TimeSpan ScoreHalfLife = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan FirstBackOff = TimeSpan.FromMilliseconds(100);
 
+    /// <summary>The time from which a failed attempt counts as a stall.</summary>
+    private static readonly TimeSpan Stall = TimeSpan.FromMilliseconds(500);
+
     /// <summary>
     /// The number of times that an earlier incarnation must reappear before two processes are assumed to use the same
     /// name. One late message from a process that has ended is possible, but not several.
@@ -26,6 +29,10 @@ internal sealed class PeerHealth
     private double _score = MaxScore;
     private TimeSpan _scoredAt;
     private TimeSpan _retryAt = TimeSpan.MinValue;
+
+    /// <summary>The end of the back-off after a failure that has cost this worker time. No message but a restart shortens it.</summary>
+    private TimeSpan? _stalledUntil;
+    private TimeSpan? _saidGoodbyeAt;
     private int _backOffs;
     private uint _kindsReported;
     private ulong _formerIncarnation;
@@ -87,6 +94,8 @@ internal sealed class PeerHealth
         TimeSpan first = cost > FirstBackOff ? cost : FirstBackOff, max = cost > MaxBackOff ? cost : MaxBackOff;
         TimeSpan next = first * Math.Pow(2, Math.Min(_backOffs++, 10));
         BackOff(now, next < max ? next : max, random);
+        if (cost > Stall && failure.Kind is not (FailureKind.Unreachable or FailureKind.ConnectTimedOut))
+            _stalledUntil = _retryAt;
         return isFirstOfKind;
     }
 
@@ -97,6 +106,19 @@ internal sealed class PeerHealth
     {
         Left = true;
         BackOff(now, MaxBackOff, random);
+    }
+
+    /// <summary>
+    /// Notes a goodbye on a connection that anybody could have opened. Forged ones must not keep two workers from asking each other, so
+    /// the peer is soon asked again if another connection to it is open, or if it has just said goodbye before.
+    /// </summary>
+    public void MayHaveSaidGoodbye(TimeSpan now, Random random, bool isStillConnected)
+    {
+        Left = true;
+        if (now < _saidGoodbyeAt + 2 * MaxBackOff)
+            return;
+        _saidGoodbyeAt = now;
+        BackOff(now, isStillConnected ? FirstBackOff : MaxBackOff, random);
     }
 
     /// <summary>Notes that a message came from another incarnation of the peer than the one before.</summary>
@@ -120,8 +142,10 @@ internal sealed class PeerHealth
                     or FailureKind.NotReady;
         if (isRenewed)
             (_score, _scoredAt) = (MaxScore, now);
-        if (isRenewed || wasAway)
+        if (isRenewed || (wasAway && _stalledUntil is null))
             EndBackOff();
+        else if (wasAway)
+            (Left, _retryAt) = (false, _stalledUntil!.Value);
     }
 
     /// <summary>Starts a back-off. A failure after a goodbye does not shorten it.</summary>
@@ -131,5 +155,5 @@ internal sealed class PeerHealth
         _retryAt = next > _retryAt ? next : _retryAt;
     }
 
-    private void EndBackOff() => (Left, _retryAt, _backOffs) = (false, TimeSpan.MinValue, 0);
+    private void EndBackOff() => (Left, _retryAt, _backOffs, _stalledUntil) = (false, TimeSpan.MinValue, 0, null);
 }

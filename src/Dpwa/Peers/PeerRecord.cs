@@ -98,6 +98,10 @@ internal sealed class PeerRecord(ulong id)
     /// <inheritdoc cref="PeerHealth.SaidGoodbye"/>
     public void SaidGoodbye(TimeSpan now, Random random) => (_health ??= new()).SaidGoodbye(now, random);
 
+    /// <inheritdoc cref="PeerHealth.MayHaveSaidGoodbye"/>
+    public void MayHaveSaidGoodbye(TimeSpan now, Random random, bool isStillConnected) =>
+        (_health ??= new()).MayHaveSaidGoodbye(now, random, isStillConnected);
+
     /// <summary>
     /// Notes a message of the peer. If it was restarted, had shut down or was unreachable, it is asked again at once.
     /// If it was only slow or sent bad data, its requests do not reset its back-off.

@@ -250,9 +250,12 @@ internal sealed class Connections(RpcEndpoint worker)
         {
             // If the peer has already been restarted, this goodbye is an old one.
             PeerRecord? record = worker.Peers.Record(link.Peer);
-            isFirstNotice = record is { Left: false } && (record.Incarnation == 0 || record.Incarnation == link.Theirs.Incarnation);
-            if (isFirstNotice)
+            bool isCurrent = record is not null && (record.Incarnation == 0 || record.Incarnation == link.Theirs.Incarnation);
+            isFirstNotice = isCurrent && !record!.Left;
+            if (isCurrent && link.IsMine)
                 record!.SaidGoodbye(worker.Now, worker.Random);
+            else if (isFirstNotice)
+                record!.MayHaveSaidGoodbye(worker.Now, worker.Random, isStillConnected: Find(link.Peer) is not null);
         }
 
         if (!isFirstNotice)
