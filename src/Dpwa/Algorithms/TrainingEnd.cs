@@ -43,7 +43,7 @@ internal sealed class TrainingEnd(Worker worker)
         bool isNews;
         lock (worker.Gate)
         {
-            if ((sbyte)(message.End - _completed) <= 0 || !IsSameTraining(message))
+            if ((sbyte)(message.End - _completed) <= 0 || !IsSameTraining(message) || !TakesPart(message))
                 return;
             (isNews, _announced) = (!IsAnnounced && !worker.IsFinal, IsAnnounced ? _announced : message.End);
             WasMissed |= message.HasMerged && !worker.HasStoppedExchanging;
@@ -52,6 +52,15 @@ internal sealed class TrainingEnd(Worker worker)
         if (isNews)
             worker.Log.Visible.TrainingEnds(worker.NameOf(message.Sender));
     }
+
+    /// <summary>
+    /// Anybody can send a request, so it counts only from a peer that trains with this worker. Others tell their end when they are asked.
+    /// </summary>
+    private bool TakesPart(in MessageHeader message) =>
+        !(message.Type.IsRequest() || message.Type == MessageType.Goodbye)
+        || worker.Lineage.IsNew
+        || worker.Lineage == message.Lineage
+        || worker.Peers.Record(message.Sender) is { Exchanges: > 0 };
 
     /// <summary>A worker that has just started joins a training that is ending, but begins a new one beside one that is over.</summary>
     private bool IsSameTraining(in MessageHeader message)
