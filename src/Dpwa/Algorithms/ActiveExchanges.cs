@@ -7,10 +7,14 @@ namespace Dpwa.Algorithms;
 /// The swaps that a worker is in, and the rule for another one: one at a time, so that each has the link to itself. But the oldest does not
 /// count once it is overdue, so a slow link costs only those who use it. The caller of each method holds <see cref="RpcEndpoint.Gate"/>.
 /// </summary>
-/// <remarks>Two exchanges at a time do no harm, because each adds only the difference of the states that have crossed.</remarks>
+/// <remarks>
+/// Several exchanges at a time do no harm, because each adds only the difference of the states that have crossed. One of the
+/// <see cref="SlowAskers"/> may be answered beside them, and never counts.
+/// </remarks>
 internal sealed class ActiveExchanges(RpcEndpoint worker, FragmentSizer fragments)
 {
     private readonly List<(ulong Peer, Stage Stage, TimeSpan Since)> _all = new(capacity: 2);
+    private bool _isAnsweringSlowAsker;
 
     private enum Stage
     {
@@ -19,7 +23,7 @@ internal sealed class ActiveExchanges(RpcEndpoint worker, FragmentSizer fragment
         Answering,
     }
 
-    public bool IsAnswering => _all.Exists(static exchange => exchange.Stage == Stage.Answering);
+    public bool IsAnswering => _isAnsweringSlowAsker || _all.Exists(static exchange => exchange.Stage == Stage.Answering);
 
     /// <summary>Whether this worker may ask a peer.</summary>
     public bool IsFree => _all.Count == Overdue;
@@ -50,7 +54,7 @@ internal sealed class ActiveExchanges(RpcEndpoint worker, FragmentSizer fragment
     /// Returns true if this worker may accept an offer. While it only waits for an answer itself, it still does: otherwise, workers in
     /// lockstep would all refuse each other. Only if two workers ask each other, on two connections, one of them refuses.
     /// </summary>
-    public bool MayAnswer(Link link)
+    public bool MayAnswer(Link link, bool isSlow)
     {
         for (int i = 0, overdue = Overdue; i < _all.Count; i++)
         {
@@ -62,13 +66,25 @@ internal sealed class ActiveExchanges(RpcEndpoint worker, FragmentSizer fragment
                 return false;
         }
 
-        return true;
+        return !(isSlow && _isAnsweringSlowAsker);
     }
 
     /// <summary>Notes that this worker has accepted an offer.</summary>
-    public void Answer(ulong peer) => _all.Add((peer, Stage.Answering, worker.Now));
+    public void Answer(ulong peer, bool isSlow)
+    {
+        if (isSlow)
+            _isAnsweringSlowAsker = true;
+        else
+            _all.Add((peer, Stage.Answering, worker.Now));
+    }
 
-    public void End(ulong peer, bool isOwn) => _all.RemoveAt(IndexOf(peer, isOwn));
+    public void End(ulong peer, bool isOwn, bool isSlow = false)
+    {
+        if (isSlow)
+            _isAnsweringSlowAsker = false;
+        else
+            _all.RemoveAt(IndexOf(peer, isOwn));
+    }
 
     private int IndexOf(ulong peer, bool isOwn)
     {

@@ -35,15 +35,17 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
     public bool IsAnswering => _active.IsAnswering || _takeover.IsActive;
 
     /// <inheritdoc/>
-    public bool IsFree => _active.IsFree && IsReady && !_takeover.IsPlanned;
+    public bool IsFree => _active.IsFree && MayAsk;
 
     /// <inheritdoc/>
     public bool MayAskAgain => _active.HasOverdueRequest;
 
     /// <inheritdoc/>
-    public bool IsWorthRetry => policies.Rate.Limit == FragmentLimit.Link && IsReady && !_takeover.IsPlanned;
+    public bool IsWorthRetry => policies.Rate.Limit == FragmentLimit.Link && MayAsk;
 
-    private bool IsReady => worker.Newest is not null && !_takeover.IsActive;
+    private bool MayAsk => worker.Newest is not null && !_takeover.SuspendsRequests;
+
+    private bool MayAccept => worker.Newest is not null && !_takeover.SuspendsAnswers && !worker.HasStoppedExchanging;
 
     /// <inheritdoc/>
     public void StepBegan() => _takeover.BeginIfPlanned();
@@ -54,6 +56,8 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
     {
         lock (worker.Gate)
         {
+            if (_takeover.IsPlannedFrom(peer))
+                return TakingOver;
             if (!_active.TryAsk(peer.Id))
                 return AlreadyExchanging;
         }
@@ -90,22 +94,24 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
             return;
         }
 
-        using Snapshot? own = TryAccept(link, out MessageHeader answer, out ExchangePlan plan);
+        using Snapshot? own = TryAccept(link, out MessageHeader answer, out ExchangePlan plan, out bool isSlow);
         if (own is null)
         {
             link.Refuse(answer.Reason);
             return;
         }
 
+        (TimeSpan began, bool hasFailed) = (worker.Now, true);
         try
         {
             link.Answer(answer);
-            await SwapAsync(link, plan, own, worker.Now, isOwn: false).ConfigureAwait(false);
+            hasFailed = (await SwapAsync(link, plan, own, began, isOwn: false).ConfigureAwait(false)).IsBadPayload;
         }
         finally
         {
             lock (worker.Gate)
-                _active.End(link.Peer, isOwn: false);
+                _active.End(link.Peer, isOwn: false, isSlow);
+            worker.SlowAskers.Answered(link, worker.Now - began, hasFailed);
         }
     }
 
@@ -150,8 +156,9 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
             return new(FailureKind.Checksum, $"{link.PeerName} could not use the parameters: they were damaged in transit");
 
         ModelVersion before = worker.Version;
-        Encounter encounter = worker.EncounterWith(link.Theirs, link.Peer) with { MayBeFurther = codec is { Fit: not Fit.Fits } };
-        CommitResult result = replica.Commit(plan, theirs, link.Theirs, own, encounter);
+        MessageHeader message = plan.Action == ExchangeAction.Average ? worker.Claims.Checked(link.Theirs, own.Version) : link.Theirs;
+        Encounter encounter = worker.EncounterWith(message, link.Peer) with { MayBeFurther = codec is { Fit: not Fit.Fits } };
+        CommitResult result = replica.Commit(plan, theirs, message, own, encounter);
         Decided?.Invoke(link.Theirs, own, result.Outcome);
         Note(link, plan, result, codec, began, isOwn);
         worker.Decisions.Exchanged(plan, before, link.Theirs, result);
@@ -272,13 +279,20 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
     /// Returns this worker's state for an exchange that a peer wants, with the answer and the plan; null if it refuses, with the reason in
     /// the answer.
     /// </summary>
-    private Snapshot? TryAccept(Link link, out MessageHeader answer, out ExchangePlan plan)
+    private Snapshot? TryAccept(Link link, out MessageHeader answer, out ExchangePlan plan, out bool isSlow)
     {
         (answer, plan) = (new() { Reason = RefusalReason.Busy }, default);
         lock (worker.Gate)
         {
-            if (!IsReady || worker.HasStoppedExchanging || !_active.MayAnswer(link) || link.Record is not { } peer)
+            isSlow = worker.SlowAskers.Contains(link);
+            if (!MayAccept || link.Record is not { } peer || peer == _takeover.Source)
                 return null;
+            if (!_active.MayAnswer(link, isSlow))
+            {
+                worker.SlowAskers.Contended();
+                return null;
+            }
+
             MessageHeader wishes = Offer(peer, worker.Newest!);
             answer = new() { Reason = RefusalReason.Isolated };
             if (LoadIsolation.KeepsApart(wishes, link.Theirs))
@@ -286,7 +300,7 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
             ExchangeAction action = Takeover.Decide(wishes.Version, link.Theirs.Version, worker.Options);
             answer = _planner.Accept(link.Theirs, wishes, action, isInMemory: link.Memory is not null);
             plan = _planner.Begin(answer, action);
-            _active.Answer(link.Peer);
+            _active.Answer(link.Peer, isSlow);
             return worker.Newest!.Lease();
         }
     }

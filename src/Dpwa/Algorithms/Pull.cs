@@ -65,24 +65,26 @@ internal sealed class Pull(Worker worker) : IExchange
     {
         (Response response, ModelVersion own, theirs) = (_fetched!.Value, worker.Version, null);
         ExchangePlan plan = new(Takeover.Decide(own, response.Header.Version, worker.Options), response.Body!.Range);
+        bool isAveraged = plan.Action == ExchangeAction.Average;
+        MessageHeader message = isAveraged ? worker.Claims.Checked(response.Header, own) : response.Header;
         UpdateResult result;
         lock (worker.Gate)
         {
             worker.Results.Forget();
             result = worker.Results.Of(response.Header, factor: 0, _askedAt, plan.Range.Length);
-            if (_factor.Compute(response.Header, result.Age, loss, out double a) is { } unusable)
+            if (_factor.Compute(message, result.Age, loss, out double a) is { } unusable)
             {
                 Discard();
                 return worker.Results.Rejection(response.Header, $"the parameters of {result.Peer} are not averaged: {unusable}");
             }
 
-            if (plan.Action == ExchangeAction.Average)
+            if (isAveraged)
             {
                 plan = new(ExchangeAction.Mix, plan.Range) { Factor = a };
                 worker.Clock.Meet(response.Header);
             }
 
-            worker.Clock.Apply(plan, own, response.Header);
+            worker.Clock.Apply(plan, own, message);
             (theirs, _fetched) = (response.Body, null);
         }
 

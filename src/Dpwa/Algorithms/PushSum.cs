@@ -21,8 +21,8 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
     /// </summary>
     private const double MaxShare = 4;
 
-    /// <summary>The minimum weight that is pushed. Halving it further would end at 0.</summary>
-    private const double MinWeight = 1e-100;
+    /// <summary>The limits of the weight. A peer that only takes or only gives would otherwise drive it to 0 or to infinity.</summary>
+    private const double MinWeight = 1e-100, MaxWeight = 1e9;
 
     /// <summary>
     /// The number of pushes in one step after which a worker accepts more only from heavier peers. A straggler would otherwise collect
@@ -31,13 +31,15 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
     private const int MaxPushesPerStep = 2;
 
     private (long Round, int Count) _pushes;
-    private bool _isAnswering;
+
+    /// <summary>Whether a push is arriving. That of one of the <see cref="SlowAskers"/> keeps no other peer waiting.</summary>
+    private bool _isAnswering, _isAnsweringSlowAsker;
 
     /// <inheritdoc/>
-    public bool IsAnswering => _isAnswering;
+    public bool IsAnswering => _isAnswering || _isAnsweringSlowAsker;
 
     /// <inheritdoc/>
-    public bool IsFree => !_isAnswering && worker.Newest is not null && worker.Weight > MinWeight;
+    public bool IsFree => !_isAnswering && worker.Newest is not null;
 
     private ModelRange Range => worker.Layout!.Range(withOptimizerState: false);
 
@@ -60,24 +62,26 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
     public async ValueTask AnswerAsync(Link link)
     {
         using IncomingPayload? pushed = replica.TryRent(Range);
-        if (pushed is null || !TryBeginToAnswer(link.Theirs))
+        if (pushed is null || !TryBeginToAnswer(link, out bool isSlow))
         {
             link.Answer(worker.Message(MessageType.Refusal, link.Peer) with { Reason = RefusalReason.Busy, Weight = worker.Weight });
             return;
         }
 
+        (TimeSpan began, bool hasFailed) = (worker.Now, true);
         try
         {
-            TimeSpan began = worker.Now;
             link.Answer(worker.Message(MessageType.Accepted, link.Peer) with { Weight = worker.Weight });
             Failure failure = await link.Transfer.MoveAsync(outgoing: null, pushed).ConfigureAwait(false);
             bool isGood = failure.Text is null && TryCommit(link, pushed, began);
             await link.Transfer.ConfirmAsync(isGood).ConfigureAwait(false);
+            hasFailed = failure.IsBadPayload;
         }
         finally
         {
             lock (worker.Gate)
-                _isAnswering = false;
+                IsTaken(isSlow) = false;
+            worker.SlowAskers.Answered(link, worker.Now - began, hasFailed);
         }
     }
 
@@ -94,7 +98,7 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
             lock (worker.Gate)
             {
                 pushed = worker.Newest!.Lease();
-                worker.Weight -= part;
+                worker.Weight = Math.Max(MinWeight, worker.Weight - part);
             }
         }
 
@@ -122,7 +126,7 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
     /// <summary>Averages this worker's state with a pushed model, and adds its weight.</summary>
     private bool TryCommit(Link link, IncomingPayload pushed, TimeSpan began)
     {
-        MessageHeader offer = link.Theirs;
+        MessageHeader offer = worker.Claims.Checked(link.Theirs, worker.Version);
         ModelVersion before;
         lock (replica.Writer)
         {
@@ -134,7 +138,7 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
                 return false;
             lock (worker.Gate)
             {
-                worker.Weight += offer.Weight;
+                worker.Weight = Math.Min(MaxWeight, worker.Weight + offer.Weight);
                 worker.Results.Averaged(link, plan.Factor, began, Range.Length, isOwn: false);
             }
         }
@@ -156,19 +160,29 @@ internal sealed class PushSum(Worker worker, Replica replica) : IExchange
         Weight = weight,
     };
 
-    private bool TryBeginToAnswer(in MessageHeader offer)
+    private ref bool IsTaken(bool isSlow) => ref isSlow ? ref _isAnsweringSlowAsker : ref _isAnswering;
+
+    private bool TryBeginToAnswer(Link link, out bool isSlow)
     {
+        ref readonly MessageHeader offer = ref link.Theirs;
         lock (worker.Gate)
         {
+            isSlow = worker.SlowAskers.Contains(link);
+            if (IsTaken(isSlow))
+            {
+                worker.SlowAskers.Contended();
+                return false;
+            }
+
             bool isFair = offer.Weight > 0 && offer.Weight <= MaxShare * worker.Weight;
             int pushes = _pushes.Round == worker.Round ? _pushes.Count : 0;
             bool isSaturated = pushes >= MaxPushesPerStep && worker.Weight > 2 * offer.Weight;
-            if (_isAnswering || worker.IsFinal || worker.Newest is null || !isFair || isSaturated)
+            if (worker.IsFinal || worker.Newest is null || !isFair || isSaturated)
                 return false;
             _pushes = (worker.Round, pushes + 1);
             if (worker.Peers.Record(offer.Sender) is { } peer)
                 peer.Weight = offer.Weight;
-            return _isAnswering = true;
+            return IsTaken(isSlow) = true;
         }
     }
 }

@@ -81,13 +81,14 @@ internal sealed class RequestHandler(Worker worker)
     /// <summary>Sends the newest parameters, or those that the request names if they are still there: all of them, or a fragment.</summary>
     private async ValueTask ServeAsync(Link link, MessageHeader request)
     {
-        using Snapshot? snapshot = TryBeginToServe(request, out RefusalReason reason);
+        using Snapshot? snapshot = TryBeginToServe(link, out RefusalReason reason);
         if (snapshot is null)
         {
             link.Refuse(reason);
             return;
         }
 
+        (TimeSpan began, bool hasFailed) = (worker.Now, true);
         try
         {
             ModelRange range = RangeOf(request, snapshot)!.Value;
@@ -98,6 +99,7 @@ internal sealed class RequestHandler(Worker worker)
                 Fragment = request.Fragment,
             });
             await link.Transfer.CopyAsync(snapshot, incoming: null, range).ConfigureAwait(false);
+            hasFailed = false;
             if (request is { Wanted: not 0, Fragment.Count: > 0 } && link.Record is not null)
                 worker.Merge?.Progressed(worker.Now);
         }
@@ -105,11 +107,15 @@ internal sealed class RequestHandler(Worker worker)
         {
             lock (worker.Gate)
                 _serving.Remove(snapshot.Sequence);
+
+            // A download that succeeds may take all of the time.
+            worker.SlowAskers.Answered(link, hasFailed ? worker.Now - began : TimeSpan.Zero, hasFailed);
         }
     }
 
-    private Snapshot? TryBeginToServe(in MessageHeader request, out RefusalReason reason)
+    private Snapshot? TryBeginToServe(Link link, out RefusalReason reason)
     {
+        ref readonly MessageHeader request = ref link.Theirs;
         lock (worker.Gate)
         {
             Snapshot? wanted = request.Wanted == 0 || request.Wanted == worker.Newest?.Sequence
@@ -119,7 +125,7 @@ internal sealed class RequestHandler(Worker worker)
             reason = wanted is null ? RefusalReason.NotReady
                 : RangeOf(request, wanted) is null ? RefusalReason.Unsupported
                 : request.HasSeen(worker.Incarnation, wanted.Sequence) ? RefusalReason.NothingNewer
-                : !MayServe(wanted.Sequence) || (isSeries && !worker.Frozen.TryKeep(request.Sender, wanted)) ? RefusalReason.Busy
+                : !MayServe(link, wanted.Sequence) || (isSeries && !worker.Frozen.TryKeep(request.Sender, wanted)) ? RefusalReason.Busy
                 : RefusalReason.None;
             if (reason != RefusalReason.None)
                 return null;
@@ -138,10 +144,10 @@ internal sealed class RequestHandler(Worker worker)
     /// <summary>
     /// Returns true if another peer may receive a snapshot. Slow receivers must not hold the memory that exchanges need for the next state.
     /// </summary>
-    private bool MayServe(ulong snapshot)
+    private bool MayServe(Link link, ulong snapshot)
     {
         const int maxHeld = 2;
-        return _serving.Count < worker.Options.MaxServes
+        return _serving.Count < (worker.SlowAskers.Contains(link) ? 1 : worker.Options.MaxServes)
             && (worker.Options.Exchange == ExchangeKind.Pull || _serving.Contains(snapshot) || _serving.Distinct().Count() < maxHeld);
     }
 

@@ -30,7 +30,7 @@ internal sealed class StepExchange(Worker worker)
 
     private readonly HashSet<ulong> _connecting = [];
 
-    /// <summary>The peers that the two runs are asking.</summary>
+    /// <summary>The peers that the two runs and a takeover are asking.</summary>
     private readonly List<ulong> _asked = new(capacity: 2);
     private Run? _first, _second;
     private ulong _number;
@@ -154,8 +154,7 @@ internal sealed class StepExchange(Worker worker)
                 failure = (e as TransportException)?.Failure ?? worker.Unexpected(e);
             }
 
-            lock (worker.Gate)
-                _asked.Remove(peer.Id);
+            Release(peer);
             if (worker.IsClosing)
                 return false;
             if (!worker.ConnectsAhead)
@@ -189,7 +188,7 @@ internal sealed class StepExchange(Worker worker)
     }
 
     /// <summary>Returns false if this worker is already asking a peer. A connection has room for only one request.</summary>
-    private bool TryReserve(PeerRecord peer)
+    public bool TryReserve(PeerRecord peer)
     {
         lock (worker.Gate)
         {
@@ -198,6 +197,13 @@ internal sealed class StepExchange(Worker worker)
             _asked.Add(peer.Id);
             return true;
         }
+    }
+
+    /// <summary>Ends what <see cref="TryReserve"/> has begun.</summary>
+    public void Release(PeerRecord peer)
+    {
+        lock (worker.Gate)
+            _asked.Remove(peer.Id);
     }
 
     private bool IsConnected(PeerRecord peer)

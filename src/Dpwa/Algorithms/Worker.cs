@@ -13,12 +13,14 @@ namespace Dpwa.Algorithms;
 internal sealed class Worker : RpcEndpoint
 {
     private readonly RequestHandler _handler;
+    private readonly TrainingNumber _number;
 
     public Worker(DpwaNode self, DpwaOptions options, Membership members, Random random, ulong incarnation, IHost host, WorkerLog log)
         : base(self, options, members, random, incarnation, host, log)
     {
         (Clock, Weight) = (new(incarnation), 1.0 / Math.Max(1, members.Nodes.Length));
         (_handler, Exchange, Results, Decisions, Frozen, End) = (new(this), new(this), new(this), new(this), new(this), new(this));
+        (_number, SlowAskers, Claims) = (new(this), new(this), new(this));
     }
 
     public ReplicaClock Clock { get; }
@@ -32,6 +34,10 @@ internal sealed class Worker : RpcEndpoint
     public FrozenSnapshots Frozen { get; }
 
     public TrainingEnd End { get; }
+
+    public SlowAskers SlowAskers { get; }
+
+    public ClockClaims Claims { get; }
 
     /// <summary>This worker's share of the data. The simulator of large clusters has none.</summary>
     public DataShard Shard { get; set; }
@@ -148,6 +154,9 @@ internal sealed class Worker : RpcEndpoint
 
     /// <inheritdoc/>
     public override void EndReceived(in MessageHeader message) => End.Heard(message);
+
+    /// <inheritdoc/>
+    protected override void LineageReceived(in MessageHeader message) => _number.Heard(message);
 
     /// <summary>Creates a message about a snapshot.</summary>
     public MessageHeader Message(MessageType type, ulong to, Snapshot about) => Message(type, to) with

@@ -335,4 +335,45 @@ internal static partial class LogMessages
 
     [LoggerMessage(124, LogLevel.Information, "starts from the weights of {Peer}, because its own initial weights differ")]
     public static partial void StartsFromPeer(this ILogger logger, string peer);
+
+    [LoggerMessage(
+        125,
+        LogLevel.Information,
+        "the requests of {Peer} take much of this worker's time, so other peers no longer wait for them ('policies: {{stall_protection: "
+            + "off}}' prevents it)")]
+    public static partial void PeerAsksSlowly(this ILogger logger, string peer);
+
+    [LoggerMessage(
+        126,
+        LogLevel.Warning,
+        "{Peer} keeps starting transfers that it does not complete; other peers do not wait for them. Check that worker and its network. "
+            + "If both are well, somebody else uses its name: set 'cluster_key'")]
+    public static partial void PeerStalls(this ILogger logger, string peer);
+
+    [LoggerMessage(
+        127,
+        LogLevel.Warning,
+        "{Peer} claims the clock {PeerClock:G6} and the work {PeerWork:G6}, which it cannot have reached while this worker got to "
+            + "{Clock:0}, so both are ignored. Check that worker. To believe it, set 'policies: {{outlier_filter: off}}'")]
+    public static partial void ClockIsImplausible(this ILogger logger, string peer, double peerClock, double peerWork, double clock);
+
+    [LoggerMessage(
+        128,
+        LogLevel.Warning,
+        "the clock of {Peer} is {PeerClock:G6}, far from this worker's {Clock:0}. Averaging them moves the schedule and the end of the "
+            + "training. Unless a worker was paused or cut off, check {Peer}")]
+    public static partial void ClockIsDistant(this ILogger logger, string peer, double peerClock, double clock);
+
+    [LoggerMessage(
+        129,
+        LogLevel.Warning,
+        "{Peer} has announced a model with more work, but has not delivered it: {Why}. This worker trains on, and tries again later")]
+    public static partial void TakeoverFailed(this ILogger logger, string peer, string why);
+
+    [LoggerMessage(
+        130,
+        LogLevel.Warning,
+        "{Peer} has led this worker into a later training of the program than its other peers are in, so it leaves that again. Restart "
+            + "{Peer}")]
+    public static partial void FalseTraining(this ILogger logger, string peer);
 }

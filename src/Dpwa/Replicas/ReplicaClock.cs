@@ -15,6 +15,9 @@ internal sealed class ReplicaClock(ulong incarnation)
     /// <summary>The number of steps that have started.</summary>
     public long Round { get; private set; }
 
+    /// <summary>The peer from which this worker has taken its <see cref="Lineage.Number"/>; 0 if that is its own.</summary>
+    public ulong NumberSource { get; private set; }
+
     /// <summary>Sets the lineage of a new worker.</summary>
     public void Begin(Lineage lineage) => Version = Version with { Lineage = lineage };
 
@@ -48,8 +51,8 @@ internal sealed class ReplicaClock(ulong incarnation)
             ExchangeAction.Average => now with
             {
                 // Other exchanges may have lowered the clock since this one began.
-                Clock = Math.Max(0, now.Clock + a * (peer.Clock - own.Clock)),
-                Work = Math.Max(0, now.Work + (float)a * (peer.Work - own.Work)),
+                Clock = Math.Clamp(now.Clock + a * (peer.Clock - own.Clock), 0, double.MaxValue),
+                Work = Math.Clamp(now.Work + (float)a * (peer.Work - own.Work), 0, float.MaxValue),
                 Lineage = Joined(Later(own.Lineage, peer.Lineage), theirs),
                 Loads = peer.IsLoadedAfter(now) ? peer.Loads : now.Loads,
             },
@@ -81,14 +84,22 @@ internal sealed class ReplicaClock(ulong incarnation)
     public void JoinLate(in MessageHeader theirs) =>
         (Version, Round) = (theirs.Version with { Lineage = Joined(theirs.Version.Lineage, theirs) }, (long)theirs.Round);
 
+    /// <summary>Returns to the number of a process that has ended no training.</summary>
+    public void DropNumber() => Version = Version with { Lineage = Version.Lineage with { Number = 0 } };
+
     private static Lineage Later(Lineage one, Lineage other) => one.Origin >= other.Origin ? one : other;
 
     /// <summary>
     /// Returns the lineage of both workers after an exchange. Their first one founds it, with the same result on both sides.
     /// </summary>
-    private Lineage Joined(Lineage source, in MessageHeader theirs) => source.IsNew
-        ? new(
-            (ushort)(((incarnation + theirs.Incarnation) * 0x9E3779B97F4A7C15 >> 48) | 1),
-            Math.Max(Version.Lineage.Number, theirs.Version.Lineage.Number))
-        : source;
+    private Lineage Joined(Lineage source, in MessageHeader theirs)
+    {
+        ushort origin = source.IsNew ? (ushort)(((incarnation + theirs.Incarnation) * 0x9E3779B97F4A7C15 >> 48) | 1) : source.Origin;
+
+        // Only a process that has just started takes a peer's number, whatever an exchange has been planned with.
+        if (Version.Lineage != default || theirs.Lineage.Number == 0)
+            return new(origin, Version.Lineage.Number);
+        NumberSource = theirs.Sender;
+        return new(origin, theirs.Lineage.Number);
+    }
 }

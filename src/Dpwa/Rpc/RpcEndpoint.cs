@@ -153,6 +153,8 @@ internal class RpcEndpoint
 
         if (duplicate is not null)
             Log.Once("duplicate", duplicate)?.TwoProcesses(duplicate);
+        if (peer is not null)
+            LineageReceived(message);
         if (peer is not null && message.End != 0)
             EndReceived(message);
         return peer;
@@ -160,6 +162,11 @@ internal class RpcEndpoint
 
     /// <summary>Notes a message of a peer that tells of the end of the training.</summary>
     public virtual void EndReceived(in MessageHeader message)
+    {
+    }
+
+    /// <summary>Notes the lineage in a message of a peer.</summary>
+    protected virtual void LineageReceived(in MessageHeader message)
     {
     }
 
