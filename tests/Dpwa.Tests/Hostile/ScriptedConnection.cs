@@ -63,7 +63,7 @@ internal sealed class ScriptedConnection(IDuplex duplex, VirtualCluster cluster)
             await Receive(1);
     }
 
-    private async Task<byte[]> Receive(int count)
+    public async Task<byte[]> Receive(int count)
     {
         byte[] bytes = new byte[count];
         for (int have = 0; have < count;)

@@ -1,0 +1,186 @@
+using Dpwa.Model;
+using Dpwa.Protocol;
+using Dpwa.Tests.Support;
+using static Dpwa.Tests.Hostile.AttackedCluster;
+
+namespace Dpwa.Tests.Hostile;
+
+/// <summary>One peer that stalls, without encryption, does not keep three workers from averaging.</summary>
+public class StallingPeerTests
+{
+    private const int Always = int.MaxValue;
+
+    /// <summary>With one name, this is the case <c>busy</c>. With three, the liar also poses as the other workers.</summary>
+    [Theory]
+    [InlineData("ad-psgd", "w4")]
+    [InlineData("ad-psgd", "w4", "w2", "w3")]
+    [InlineData("gosgd", "w4")]
+    [InlineData("gosgd", "w4", "w2", "w3")]
+    public void Offers_that_are_followed_by_silence_keep_nobody_waiting(string method, params string[] names)
+    {
+        using var cluster = new AttackedCluster(GossipMethods.Options(method));
+        cluster.Train(20);
+        ulong incarnation = 0;
+        foreach ((int worker, string name) in names.SelectMany(name => new[] { (0, name), (1, name == "w2" ? "w1" : name) }))
+        {
+            cluster.Attack(worker, times: Always, script: async peer =>
+            {
+                await Ask(peer, cluster.Request(MessageType.Offer, name) with { Incarnation = ++incarnation });
+                await peer.Pause(TimeSpan.FromSeconds(4));
+            });
+        }
+
+        cluster.Train(150);
+        cluster.KeepsAveraging(300);
+        Assert.Contains(cluster.Warnings, line => line.StartsWith("w4 keeps starting transfers", StringComparison.Ordinal));
+    }
+
+    /// <summary>No exchange fails, and none lasts long enough to be overdue.</summary>
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Slow_exchanges_one_after_the_other_keep_nobody_waiting(bool isProtected)
+    {
+        using var cluster = new AttackedCluster(new() { Policies = new() { StallProtection = isProtected } });
+        cluster.Train(20);
+        cluster.Attack(0, times: Always, script: async peer =>
+        {
+            while (true)
+            {
+                await Ask(peer, cluster.Request(MessageType.Offer) with { Version = Copied() });
+                await peer.Pause(TimeSpan.FromMilliseconds(90));
+                await Swap(peer, cluster.Models[0][0]);
+            }
+        });
+
+        cluster.Train(60);
+        Assert.Equal(isProtected, cluster.Train(100) > 0.5);
+        Assert.Equal(isProtected, cluster.Logs.Of(125).Any(line => line.Contains("of w4", StringComparison.Ordinal)));
+
+        ModelVersion Copied() => Inside.StateOf(cluster.Workers[0])!.Newest!.Version;
+    }
+
+    /// <summary>Each pause is shorter than a timeout, so no exchange fails.</summary>
+    [Theory]
+    [InlineData("answer")]
+    [InlineData("model")]
+    [InlineData("receipt")]
+    public void A_peer_that_is_slow_as_the_asker_and_as_the_answerer_keeps_nobody_waiting(string late)
+    {
+        using var cluster = new AttackedCluster();
+        cluster.Serve(afterSteps: 20, script: async peer =>
+        {
+            while (true)
+            {
+                MessageHeader offer = await peer.Header();
+                await PauseBefore("answer", peer);
+                peer.Send(Frames.Of(Frames.Reply(offer, MessageType.Accepted, Liar) with { Version = offer.Version }));
+                await SwapSlowly(peer);
+            }
+        });
+        cluster.Train(5);
+        for (int worker = 0; worker < 3; worker++)
+        {
+            // In a name of its own, the liar would be in one exchange at a time.
+            MessageHeader offer = cluster.Request(MessageType.Offer, $"w{(worker + 1) % 3 + 1}");
+            cluster.Attack(worker, times: Always, script: async peer =>
+            {
+                await Ask(peer, offer with { Version = Inside.StateOf(cluster.Workers[0])!.Newest!.Version });
+                await SwapSlowly(peer, extra: TimeSpan.FromSeconds(1));
+            });
+        }
+
+        cluster.Train(100);
+        cluster.KeepsAveraging();
+
+        Task PauseBefore(string part, ScriptedConnection peer) => peer.Pause(TimeSpan.FromSeconds(part == late ? 0.9 : 0));
+
+        async Task SwapSlowly(ScriptedConnection peer, TimeSpan extra = default)
+        {
+            await peer.Pause(extra);
+            await PauseBefore("model", peer);
+            byte[] theirs = await peer.Receive(Answers.Model(Answers.Values).Length);
+            peer.Send(theirs);
+            await PauseBefore("receipt", peer);
+            peer.Send(theirs.AsSpan(^MessageHeader.TrailerSize..));
+            await peer.Receive(MessageHeader.TrailerSize);
+        }
+    }
+
+    [Fact]
+    public void A_peer_that_stalls_as_the_answerer_cannot_end_its_back_off_with_a_message()
+    {
+        using var cluster = new AttackedCluster(GossipMethods.Options("gosgd"));
+        cluster.Serve(async peer =>
+        {
+            await peer.Header();
+            await peer.Pause(TimeSpan.FromSeconds(2));
+        });
+        cluster.Attack(0, times: Always, script: async peer =>
+        {
+            await Ask(peer, cluster.Request(MessageType.Ping));
+            await peer.Pause(TimeSpan.FromMilliseconds(1));
+        });
+
+        cluster.Train(600);
+        Assert.InRange(cluster.Workers[0].Peers.Single(peer => peer.Name == Liar).Failures, 1, 6);
+        Assert.Contains(cluster.Warnings, line => line.StartsWith("w4 failed", StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public void Readers_that_stall_do_not_hold_all_of_max_serves()
+    {
+        using var cluster = new AttackedCluster(GossipMethods.Options("dpwa") with { MaxServes = 3 }, window: 200);
+        cluster.Train(20);
+        for (int i = 0; i < 3; i++)
+        {
+            cluster.Attack(0, times: Always, script: async peer =>
+            {
+                peer.Send(Frames.Of(cluster.Request(MessageType.Fetch, "stranger")));
+                if ((await peer.Header()).Type == MessageType.Snapshot)
+                    await peer.Pause(TimeSpan.FromSeconds(5.001));
+            });
+        }
+
+        cluster.Train(60);
+        long before = cluster.Workers[1].Peers[0].Exchanges;
+        cluster.KeepsAveraging();
+        Assert.InRange(cluster.Workers[1].Peers[0].Exchanges - before, 30, 100);
+        Assert.Contains(cluster.Warnings, line => line.StartsWith("a client keeps starting transfers", StringComparison.Ordinal));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_takeover_that_trickles_or_is_never_delivered_does_not_keep_a_worker_from_averaging(bool trickles)
+    {
+        using var cluster = new AttackedCluster(length: 200_000);
+        cluster.Serve(async peer =>
+        {
+            while (true)
+            {
+                MessageHeader request = await peer.Header();
+                MessageHeader reply = Frames.Reply(request, request.Type + 1, Liar) with { Clock = 5000 };
+                if (request.Type != MessageType.Fetch)
+                {
+                    peer.Send(Frames.Of(reply with { Fragment = new(cluster.Layout.Range(0, 1)) }));
+                    continue;
+                }
+
+                if (!trickles)
+                    return;
+                byte[] frame = Frames.Of(reply, new byte[request.Fragment.In(cluster.Layout, cluster.Layout.Range(false))!.Value.Length]);
+                peer.Send(frame.AsSpan(..MessageHeader.Size));
+                foreach (byte[] piece in frame[MessageHeader.Size..].Chunk(64 * 1024))
+                {
+                    await peer.Pause(TimeSpan.FromSeconds(2));
+                    peer.Send(piece);
+                }
+            }
+        }, afterSteps: 1);
+
+        cluster.Train(60);
+        cluster.KeepsAveraging(100);
+        Assert.Contains(cluster.Logs.Of(trickles ? 118 : 129), line => line.Contains(Liar, StringComparison.Ordinal));
+    }
+}
