@@ -1,9 +1,11 @@
 """The engine of this process: its library, its environment, its messages and its errors."""
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import logging
 import os
+import re
 import signal
 import threading
 from typing import Any, Callable, Iterable
@@ -33,6 +35,8 @@ def load() -> ctypes.CDLL:
         _signal.after_load()
         if os.name == "nt":
             _listen_for_stop()
+        else:
+            _close_sockets_after_fork(_loaded)
     elif _loaded_by != os.getpid():
         raise RuntimeError("This process was forked from one that had already created a worker or asked for its place. Start processes "
                            "with multiprocessing's 'spawn' method, or use dpwa only after the fork.")
@@ -79,6 +83,23 @@ def _tell(level: int, message: str, *arguments: Any) -> None:
     else:
         # Python prints only warnings by default, with this handler.
         logging.lastResort.handle(LOGGER.makeRecord(LOGGER.name, level, __file__, 0, message, arguments, None))
+
+
+def _close_sockets_after_fork(library: ctypes.CDLL) -> None:
+    """Keeps a forked child, such as a worker of a DataLoader, from holding the port and the connections of a worker that is killed."""
+    address, count = ctypes.c_void_p(), ctypes.c_int32()
+    library.dpwa_sockets(address, count)
+    table = (ctypes.c_uint8 * count.value).from_address(address.value)
+
+    # The child must not call the engine, so it only reads the engine's memory.
+    def close() -> None:
+        for mark in re.finditer(b"\1", table):
+            # A child of the child must not close a file that has got the same descriptor.
+            table[mark.start()] = 0
+            with contextlib.suppress(OSError):
+                os.close(mark.start())
+
+    os.register_at_fork(after_in_child=close)
 
 
 def _listen_for_stop() -> None:

@@ -58,6 +58,7 @@ def load() -> ctypes.CDLL:
         raise ImportError(f"{library._name} has version {library.dpwa_abi()} of the interface, but this package needs {ABI}")
     worker, tensors = c_int64, (POINTER(Memory), c_int32)
     for name, arguments in {
+        "dpwa_sockets": (POINTER(c_void_p), POINTER(c_int32)),
         "dpwa_place": (POINTER(Options), POINTER(c_int32), POINTER(c_int32), POINTER(c_int32)),
         "dpwa_open": (POINTER(Options), POINTER(Tensor), c_int32, POINTER(c_uint8), POINTER(c_int64)),
         "dpwa_optimizer_state": (worker, c_int32, POINTER(c_int32), POINTER(c_char_p), POINTER(c_int32)),

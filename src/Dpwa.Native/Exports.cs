@@ -3,6 +3,7 @@ using System.Text;
 using Dpwa.Algorithms;
 using Dpwa.Data;
 using Dpwa.Model;
+using Dpwa.Network;
 using Dpwa.Replicas;
 
 namespace Dpwa.Native;
@@ -17,6 +18,17 @@ internal static unsafe partial class Exports
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_error")]
     public static byte* Error() => Texts.Error;
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_sockets")]
+    public static Status Sockets(byte** table, int* count) => Call(() =>
+    {
+        ArgumentNullException.ThrowIfNull(table);
+        ArgumentNullException.ThrowIfNull(count);
+        byte[] marks = OpenSockets.Table();
+        *table = (byte*)Marshal.UnsafeAddrOfPinnedArrayElement(marks, 0);
+        *count = marks.Length;
+        return Status.Ok;
+    });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_open")]
     public static Status Open(NativeOptions* options, NativeTensor* tensors, int count, TensorUse* uses, long* worker) => Call(() =>

@@ -9,7 +9,7 @@
  *   (dpwa_error and dpwa_log do not count).
  * - Use a worker from one thread at a time. The library calls back only if you use dpwa_set_staging.
  * - On Linux, its garbage collector needs the handler of SIGRTMIN: do not reset it.
- * - After fork(), do not call any function in the child: it has none of the library's threads.
+ * - After fork(), do not call any function in the child: it has none of the library's threads. See dpwa_sockets.
  * - Set the member `size` of each structure to its sizeof. Later versions only add members at the end.
  */
 #ifndef DPWA_H
@@ -136,6 +136,11 @@ int32_t dpwa_abi(void);
 
 /* Describes the last failure on this thread. */
 const char *dpwa_error(void);
+
+/* For programs that fork. Returns a table that stays valid, in which table[fd] is 1 while fd is a socket of the library.
+ * Call it before dpwa_open. In the child (pthread_atfork), close each of them and set its byte to 0. Otherwise, the child
+ * keeps the port and the connections of a worker that is killed. */
+int32_t dpwa_sockets(uint8_t **table, int32_t *count);
 
 /* Returns the position of this worker from 0, the number of workers, and its position on this machine, without joining.
  * It reads only name, config and environment of the options. */

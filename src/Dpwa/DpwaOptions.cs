@@ -175,7 +175,10 @@ public sealed record DpwaOptions
     /// </summary>
     public ILoggerFactory LoggerFactory { get; init; } = NullLoggerFactory.Instance;
 
-    /// <summary>The clock for timeouts and ages; by default the system's.</summary>
+    /// <summary>
+    /// The clock for timeouts and ages; by default the system's, with timers that do not need the thread pool. Any other clock's own
+    /// timers are used.
+    /// </summary>
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 
     /// <summary>The file that the options were loaded from, or null.</summary>

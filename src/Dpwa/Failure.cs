@@ -61,6 +61,9 @@ public enum FailureKind
 
     /// <summary>The peer has published nothing since this worker last averaged with it.</summary>
     NothingNewer,
+
+    /// <summary>The peer does not know this worker, or has removed it.</summary>
+    NotAMember,
 }
 
 /// <summary>A failure and its description.</summary>
@@ -103,6 +106,8 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.OtherModel => "build the same model, with the same filters and the same method, in every worker",
         FailureKind.OtherCluster =>
             "give all workers of one cluster the same 'cluster', and workers of different clusters different ports",
+        FailureKind.NotAMember =>
+            "add this worker under 'nodes' in the peer's configuration, or with AddPeer; if it was removed on purpose, stop it",
         FailureKind.OtherNode => "use the same configuration for all workers, and check which one was started there",
         FailureKind.NotReady =>
             "this is normal if it has just started: it publishes with its first UpdateSend; otherwise, check whether its parameters "

@@ -1,7 +1,7 @@
-using System.Diagnostics.CodeAnalysis;
 using System.Reflection;
 using System.Runtime.InteropServices;
 using Dpwa.Monitoring;
+using Dpwa.Threading;
 
 namespace Dpwa;
 
@@ -72,15 +72,18 @@ public static class StopSignal
         return [Handle(PosixSignal.SIGINT), Handle(PosixSignal.SIGTERM), Handle(PosixSignal.SIGHUP)];
     }
 
-    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     private static PosixSignalRegistration EndUnlessCancelled(PosixSignal signal, int exitCode) =>
-        PosixSignalRegistration.Create(signal, context => _ = Task.Run(async () =>
+        PosixSignalRegistration.Create(signal, context =>
+        {
+            // The program's own handlers run after this one and may cancel the signal to shut down in an orderly way.
+            DedicatedTimers.Instance.CreateTimer(End, state: null, TimeForHandlers, Timeout.InfiniteTimeSpan);
+
+            void End(object? state)
             {
-                // The program's own handlers run after this one and may cancel the signal to shut down in an orderly way.
-                await Task.Delay(TimeForHandlers).ConfigureAwait(false);
                 if (!context.Cancel)
                     Environment.Exit(exitCode);
-            }));
+            }
+        });
 
     private static PosixSignalRegistration Handle(PosixSignal signal) => PosixSignalRegistration.Create(signal, static context =>
     {

@@ -7,6 +7,7 @@
 //   teach STEPS
 //   flood silent|drip COUNT RENEWAL_MS ADDRESS:PORT...
 //   save PATH
+//   starved SETTINGS FOLDER
 using System.Globalization;
 using System.Net;
 using System.Runtime.InteropServices;
@@ -29,6 +30,10 @@ switch (args)
         var interval = TimeSpan.FromMilliseconds(Number(renewal));
         await Task.WhenAll(
             targets.Select(target => new Flood(IPEndPoint.Parse(target), Number(count), how == "drip", interval).RunAsync()));
+        return;
+
+    case ["starved", var settings, var folder]:
+        Starved.Run(settings, folder);
         return;
 
     case ["save", var path]:

@@ -812,6 +812,33 @@ class Processes(unittest.TestCase):
             os.kill(child, signal.SIGKILL)
             os.waitpid(child, 0)
 
+    def test_a_forked_child_keeps_neither_the_port_nor_the_connections_of_a_killed_worker(self):
+        code = """if True:
+            import os, sys, numpy
+            from dpwa.adapters.numpy import DpwaNumpyAdapter
+            worker = DpwaNumpyAdapter(numpy.ones(2, numpy.float32), "w1", sys.argv[1])
+            worker.update_send()
+            sys.stdin.readline()
+            if os.fork() == 0:
+                print("forked", flush=True)
+                sys.stdin.read()
+                os._exit(0)
+            os.wait()"""
+        ports = free_ports(2)
+        command = [sys.executable, "-c", code, cluster(settings=DEFAULT + "bootstrap: none\n", ports=ports)]
+        with socket.create_server(("127.0.0.1", ports[1])) as peer, \
+                subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as worker:
+            peer.settimeout(60)
+            with peer.accept()[0] as connection:
+                worker.stdin.write(b"fork\n")
+                worker.stdout.readline()
+                worker.kill()
+                worker.wait()
+                socket.create_server(("127.0.0.1", ports[0])).close()
+                connection.settimeout(60)
+                while connection.recv(4096):
+                    pass
+
     def test_a_logging_handler_may_use_the_worker(self):
         config = cluster(2)
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", config) as worker:

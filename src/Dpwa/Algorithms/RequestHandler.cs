@@ -35,12 +35,7 @@ internal sealed class RequestHandler(Worker worker)
     /// <summary>Returns the reason to refuse a request, or null.</summary>
     private RefusalReason? RefusalFor(in MessageHeader request)
     {
-        bool isMonitoring = request.Type is MessageType.Ping or MessageType.StatusRequest;
-        if (request.Cluster != worker.Cluster)
-            return RefusalReason.OtherCluster;
-        if (request.Receiver != 0 && request.Receiver != worker.Id)
-            return RefusalReason.OtherNode;
-        if (isMonitoring)
+        if (request.Type is MessageType.Ping or MessageType.StatusRequest)
             return null;
         if (request.Sender == Operator && worker.Peers.Find(Operator) is null)
             return RefusalReason.Unsupported;
@@ -57,7 +52,7 @@ internal sealed class RequestHandler(Worker worker)
 
         // If workers find each other at run time, an unknown sender soon becomes a peer.
         if (request.Type != MessageType.Fetch && worker.Peers.Find(request.Sender) is null)
-            return worker.Options.Members is null ? RefusalReason.OtherCluster : RefusalReason.Busy;
+            return worker.Options.Members is null ? RefusalReason.NotAMember : RefusalReason.Busy;
 
         // The merge itself names the snapshot that it fetches, and a straggler of the same training may still pull.
         bool isOtherLineage = request.Lineage.IsNew || request.Lineage != worker.Lineage;

@@ -1,15 +1,16 @@
 using System.ComponentModel;
 using System.Diagnostics;
-using System.Diagnostics.CodeAnalysis;
 using System.Globalization;
 using System.Net;
 using Dpwa.Configuration;
+using Dpwa.Threading;
 
 namespace Dpwa.Launchers;
 
 /// <summary>A source of the current members of a cluster.</summary>
 internal interface IMemberList
 {
+    /// <summary>Reads the list, without the thread pool.</summary>
     /// <exception cref="IOException">The list cannot be read or is invalid.</exception>
     Task<IReadOnlyList<DpwaNode>> ReadAsync(CancellationToken ct);
 
@@ -144,8 +145,8 @@ internal sealed class MemberFolder(string path) : IMemberList
 /// </summary>
 internal sealed class MemberAddresses(string host, int port) : IMemberList
 {
-    public async Task<IReadOnlyList<DpwaNode>> ReadAsync(CancellationToken ct) =>
-        Of(await Dns.GetHostAddressesAsync(host, ct).ConfigureAwait(false), port);
+    public Task<IReadOnlyList<DpwaNode>> ReadAsync(CancellationToken ct) =>
+        DedicatedThreads.RunAsync(() => Of(Dns.GetHostAddresses(host), port)).WaitAsync(ct);
 
     internal static IReadOnlyList<DpwaNode> Of(IReadOnlyList<IPAddress> addresses, int port) =>
     [
@@ -165,12 +166,11 @@ internal sealed class MemberCommand(string command) : IMemberList
     /// Returns this worker's entry in the command's output, so that it listens on the port that its peers connect to;
     /// null if it is not listed.
     /// </summary>
-    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     public static DpwaNode? Find(string command, string name)
     {
         try
         {
-            IReadOnlyList<DpwaNode> members = Task.Run(() => new MemberCommand(command).ReadAsync(default)).GetAwaiter().GetResult();
+            IReadOnlyList<DpwaNode> members = new MemberCommand(command).Read(default);
             return members.FirstOrDefault(member => member.Name == name) is { } own
                 ? own with { Listen = LaunchEnvironment.AllAddresses }
                 : null;
@@ -182,7 +182,9 @@ internal sealed class MemberCommand(string command) : IMemberList
         }
     }
 
-    public async Task<IReadOnlyList<DpwaNode>> ReadAsync(CancellationToken ct)
+    public Task<IReadOnlyList<DpwaNode>> ReadAsync(CancellationToken ct) => DedicatedThreads.RunAsync(() => Read(ct));
+
+    private IReadOnlyList<DpwaNode> Read(CancellationToken ct)
     {
         bool isWindows = OperatingSystem.IsWindows();
         var shell = new ProcessStartInfo(isWindows ? "cmd.exe" : "/bin/sh", [isWindows ? "/c" : "-c", command])
@@ -194,14 +196,13 @@ internal sealed class MemberCommand(string command) : IMemberList
         };
         using Process process = Process.Start(shell)!;
         process.StandardInput.Close();
-        using var limit = CancellationTokenSource.CreateLinkedTokenSource(ct);
-        limit.CancelAfter(CommandTimeout);
+        using var limit = new CancellationTokenSource(CommandTimeout, DedicatedTimers.Instance);
+        using CancellationTokenRegistration giveUp = ct.Register(limit.Cancel);
         try
         {
-            Task<string> errors = process.StandardError.ReadToEndAsync(limit.Token);
-            string output = await process.StandardOutput.ReadToEndAsync(limit.Token).ConfigureAwait(false);
-            string problem = (await errors.ConfigureAwait(false)).Trim();
-            await process.WaitForExitAsync(limit.Token).ConfigureAwait(false);
+            Task<string> printed = ReadToEndAsync(process.StandardOutput), errors = ReadToEndAsync(process.StandardError);
+            Task.WaitAll([printed, errors, DedicatedThreads.RunAsync(() => process.WaitForExit(CommandTimeout * 2))], limit.Token);
+            (string output, string problem) = (printed.Result, errors.Result.Trim());
             if (process.ExitCode != 0)
                 throw new IOException($"it ended with exit code {process.ExitCode}{(problem.Length == 0 ? "" : $": {problem}")}");
             DpwaNode[] members = [.. output.Split('\n', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries)
@@ -220,6 +221,12 @@ internal sealed class MemberCommand(string command) : IMemberList
                 process.Kill(entireProcessTree: true);
         }
     }
+
+    private static Task<string> ReadToEndAsync(StreamReader pipe) => DedicatedThreads.RunAsync(() =>
+    {
+        using (pipe)
+            return pipe.ReadToEnd();
+    });
 
     private static DpwaNode Member(string line) =>
         IMemberList.Parse(line.Split((char[]?)null, StringSplitOptions.RemoveEmptyEntries))

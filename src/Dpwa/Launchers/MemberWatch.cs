@@ -3,6 +3,7 @@ using System.IO.Hashing;
 using System.Numerics;
 using System.Runtime.InteropServices;
 using Dpwa.Protocol;
+using Dpwa.Threading;
 
 namespace Dpwa.Launchers;
 
@@ -31,7 +32,7 @@ internal sealed class MemberWatch : IAsyncDisposable
     private readonly TimeProvider _time;
     private readonly Random _random = new();
     private readonly TaskCompletionSource _firstRead = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly Task _running;
+    private readonly TaskCompletionSource _over = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly int _workers;
 
     /// <param name="list">The list.</param>
@@ -41,12 +42,12 @@ internal sealed class MemberWatch : IAsyncDisposable
     /// <param name="remove">Removes a peer.</param>
     /// <param name="warn">Reports a problem with the list, once until the list works again.</param>
     /// <param name="time">The clock.</param>
-    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     public MemberWatch(
         IMemberList list, DpwaNode self, int workers, Action<DpwaNode> add, Action<string> remove, Action<string> warn, TimeProvider time)
     {
-        (_list, _self, _workers, _add, _remove, _warn, _time) = (list, self, workers, add, remove, warn, time);
-        _running = Task.Run(RunAsync);
+        (_list, _self, _workers, _add, _remove, _warn) = (list, self, workers, add, remove, warn);
+        _time = DedicatedTimers.For(time);
+        DedicatedThreads.Start(Run);
     }
 
     /// <summary>
@@ -82,16 +83,15 @@ internal sealed class MemberWatch : IAsyncDisposable
         * TimeSpan.FromMilliseconds(Math.Clamp(members * 5, MinInterval.TotalMilliseconds, MaxInterval.TotalMilliseconds / 2));
 
     /// <summary>Removes this worker from the list. Does not wait for a file server that does not respond.</summary>
-    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
-    public async ValueTask DisposeAsync()
+    public ValueTask DisposeAsync()
     {
-        await _stop.CancelAsync().ConfigureAwait(false);
-        if (await Task.WhenAny(_running, Task.Delay(LeaveTimeout)).ConfigureAwait(false) == _running)
-            _stop.Dispose();
+        _stop.Cancel();
+        DedicatedTimers.Instance.CompleteAfter(LeaveTimeout, _over);
+        return new(_over.Task);
     }
 
     [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
-    private async Task RunAsync()
+    private void Run()
     {
         long start = _time.GetTimestamp();
         bool hasWarned = false, hasWarnedOfDuplicate = false, haveMet = false;
@@ -107,7 +107,7 @@ internal sealed class MemberWatch : IAsyncDisposable
                     hasWarnedOfDuplicate = true;
                 }
 
-                members = await RefreshAsync().ConfigureAwait(false);
+                members = Refresh();
                 _firstRead.TrySetResult();
 
                 // Once all have met, missing workers are normal: they have finished or are restarting.
@@ -129,18 +129,19 @@ internal sealed class MemberWatch : IAsyncDisposable
             // A folder is cheap to read, and workers that have not met by the end of a short run would not merge.
             bool isStarting = !haveMet && _list is MemberFolder && _workers is > 1 and <= FewWorkers && problem is null;
             TimeSpan pause = Interval(members, _random) / (isStarting ? 10 : 1);
-            await Task.Delay(pause, _time, _stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            Task.Delay(pause, _time, _stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing).GetAwaiter().GetResult();
         }
 
         // Nobody waits for a list that will not be read any more.
         _firstRead.TrySetResult();
         Leave();
+        _over.TrySetResult();
     }
 
     /// <summary>Reads the list and updates the peers. Returns the number of members.</summary>
-    private async Task<int> RefreshAsync()
+    private int Refresh()
     {
-        IReadOnlyList<DpwaNode> members = await _list.ReadAsync(_stop.Token).ConfigureAwait(false);
+        IReadOnlyList<DpwaNode> members = _list.ReadAsync(_stop.Token).GetAwaiter().GetResult();
         ulong id = MessageHeader.IdOf(_self.Name);
         Use([.. members.Where(member => member.Name != _self.Name && ArePeers(MessageHeader.IdOf(member.Name), id, members.Count))]);
         return members.Count;

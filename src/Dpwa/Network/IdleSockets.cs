@@ -1,5 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
+using Dpwa.Threading;
 
 namespace Dpwa.Network;
 
@@ -26,7 +27,7 @@ internal static class IdleSockets
         {
             Idle.Add(socket.Socket, socket);
             if (!_hasStarted)
-                ConnectionThread.Start(Watch);
+                DedicatedThreads.Start(Watch);
             _hasStarted = true;
         }
 

@@ -1,6 +1,8 @@
+using System.Buffers.Binary;
 using System.Net;
 using System.Net.Sockets;
 using Dpwa.Rpc;
+using Dpwa.Threading;
 
 namespace Dpwa.Network;
 
@@ -26,15 +28,13 @@ internal sealed class NonBlockingSocket : IDisposable
     private readonly List<Socket> _readable = new(1), _writable = new(1);
     private readonly InlineSignal _arrival;
     private CancellationTokenRegistration _end;
-    private bool _isSilent;
-    private volatile bool _isAborted;
+    private volatile bool _isAborted, _isDisposed;
 
     /// <param name="socket">The socket, which is disposed with this object.</param>
-    /// <param name="isAccepted">Whether a client has opened the connection. It may be one of thousands that send nothing, so no
-    /// thread waits for its first byte.</param>
+    /// <param name="isAccepted">Whether a client has opened the connection.</param>
     public NonBlockingSocket(Socket socket, bool isAccepted)
     {
-        (_socket, _isSilent) = (socket, isAccepted);
+        (_socket, IsPending, Source) = (socket, isAccepted, SourceOf(socket.RemoteEndPoint));
         _arrival = new InlineSignal(() => IdleSockets.Add(this));
         socket.Blocking = false;
 
@@ -48,15 +48,36 @@ internal sealed class NonBlockingSocket : IDisposable
     public Socket Socket => _socket;
 
     /// <summary>
-    /// Held by the thread that accepts connections while it begins with this one. Another thread continues only when that one has left;
-    /// otherwise, a client that does not read could keep it from accepting others.
+    /// Held by a thread that begins or continues this connection, until it has returned from all calls. Otherwise, an await could complete
+    /// synchronously, so that a client that does not read holds the thread that accepts others; or continue on the thread pool.
     /// </summary>
-    public Lock Accepting { get; } = new();
+    public Lock Running { get; } = new();
+
+    /// <summary>Whether a client has had no answer yet. It may be one of thousands in a flood, so no thread waits for its bytes.</summary>
+    public bool IsPending { get; private set; }
+
+    /// <inheritdoc cref="IDuplex.Source"/>
+    public ulong Source { get; }
+
+    /// <summary>Counts this socket from when it is aborted until it is disposed; or null.</summary>
+    public AbortedSockets? Aborted { get; init; }
+
+    /// <summary>Runs the continuations while the connection <see cref="IsPending"/>; or null.</summary>
+    public HandshakeThreads? Handshakes { get; init; }
 
     public bool IsAborted => _isAborted;
 
+    public bool IsDisposed => _isDisposed;
+
     /// <summary>Ends the connection when its host shuts down.</summary>
     public void EndWith(CancellationToken host) => _end = host.Register(Abort);
+
+    /// <summary>Notes that the client gets an answer, so that it may have a thread of its own from now on.</summary>
+    public void Establish()
+    {
+        IsPending = false;
+        HandshakeThreads.Leave();
+    }
 
     /// <summary>Sends as many bytes as fit into the socket's buffer. Returns false if the connection has ended.</summary>
     public bool TrySend(ReadOnlySpan<byte> bytes, out int sent)
@@ -91,6 +112,7 @@ internal sealed class NonBlockingSocket : IDisposable
     /// <summary>Blocks the thread until something can be sent or received. It may also return earlier.</summary>
     public void Wait(bool sends, bool receives)
     {
+        HandshakeThreads.Leave();
         if (!sends || !receives)
         {
             _socket.Poll(MaxPollTime, sends ? SelectMode.SelectWrite : SelectMode.SelectRead);
@@ -108,20 +130,23 @@ internal sealed class NonBlockingSocket : IDisposable
     /// Waits until data has arrived, or the connection has ended. After two seconds it no longer blocks the thread, and
     /// continues on another one.
     /// </summary>
-    public ValueTask WhenReadableAsync()
-    {
-        bool isSilent = _isSilent;
-        _isSilent = false;
-        return !isSilent && (_socket.Poll(MaxPollTime, SelectMode.SelectRead) || _isAborted) ? default : _arrival.WaitAsync();
-    }
+    public ValueTask WhenReadableAsync() =>
+        !IsPending && (_socket.Poll(MaxPollTime, SelectMode.SelectRead) || _isAborted) ? default : _arrival.WaitAsync();
 
-    /// <summary>Runs the continuation that waits for data, on a new thread.</summary>
-    public void Continue() => ConnectionThread.Start(() =>
+    /// <summary>Runs the continuation that waits for data, on another thread.</summary>
+    public void Continue()
     {
-        Accepting.Enter();
-        Accepting.Exit();
-        _arrival.Resume();
-    });
+        if (IsPending && Handshakes is not null)
+            Handshakes.Start(Resume);
+        else
+            DedicatedThreads.Start(Resume);
+
+        void Resume()
+        {
+            lock (Running)
+                _arrival.Resume();
+        }
+    }
 
     /// <summary>
     /// Ends sending, and waits a moment for the peer to close the connection. Closing it while data arrives would discard the last bytes
@@ -129,9 +154,10 @@ internal sealed class NonBlockingSocket : IDisposable
     /// </summary>
     public void Linger()
     {
+        HandshakeThreads.Leave();
         Shutdown(SocketShutdown.Send);
         Span<byte> ignored = stackalloc byte[1024];
-        for (int left = LingerBytes; left > 0 && _socket.Poll(LingerTime, SelectMode.SelectRead);)
+        for (int left = LingerBytes; left > 0 && !_isAborted && _socket.Poll(LingerTime, SelectMode.SelectRead);)
         {
             if (!TryReceive(ignored, out int count))
                 return;
@@ -143,6 +169,7 @@ internal sealed class NonBlockingSocket : IDisposable
     public void Abort()
     {
         _isAborted = true;
+        Aborted?.Add(this);
         Shutdown(SocketShutdown.Both);
 
         // Not every system wakes waiting threads when this side ends the connection.
@@ -152,7 +179,16 @@ internal sealed class NonBlockingSocket : IDisposable
     public void Dispose()
     {
         _end.Dispose();
-        _socket.Dispose();
+        OpenSockets.Close(_socket);
+        _isDisposed = true;
+        Aborted?.Remove(this);
+    }
+
+    /// <summary>Returns an IPv4 address, or the first 64 bits of an IPv6 address, because one machine may use all the rest.</summary>
+    internal static ulong SourceOf(EndPoint? remote)
+    {
+        IPAddress address = (remote as IPEndPoint)?.Address.MapToIPv6() ?? IPAddress.IPv6None;
+        return BinaryPrimitives.ReadUInt64BigEndian(address.GetAddressBytes().AsSpan(address.IsIPv4MappedToIPv6 ? sizeof(ulong) : 0));
     }
 
     private void Shutdown(SocketShutdown how)

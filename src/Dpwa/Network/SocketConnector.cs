@@ -1,6 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
 using Dpwa.Rpc;
+using Dpwa.Threading;
 
 namespace Dpwa.Network;
 
@@ -40,15 +41,15 @@ internal static class SocketConnector
         ? [.. addresses.OrderBy(a => a.AddressFamily == AddressFamily.InterNetwork ? 0 : 1)]
         : throw new SocketException((int)SocketError.HostNotFound);
 
-    /// <summary>Resolves a name. On Unix a lookup cannot be cancelled, so only the waiting is.</summary>
+    /// <summary>Resolves a name. A lookup cannot be cancelled, so only the waiting is.</summary>
     private static IPAddress[] LookUp(string host, CancellationToken cancellationToken) =>
-        Dns.GetHostAddressesAsync(host, cancellationToken).WaitAsync(cancellationToken).GetAwaiter().GetResult();
+        DedicatedThreads.RunAsync(() => Dns.GetHostAddresses(host)).WaitAsync(cancellationToken).GetAwaiter().GetResult();
 
     /// <summary>Tries one of several addresses, with a short timeout because the next one may work.</summary>
     private static Socket? TryConnect(DpwaNode node, IPAddress address, CancellationToken cancellationToken)
     {
-        using var soon = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        soon.CancelAfter(PerAddressTimeout);
+        using var soon = new CancellationTokenSource(PerAddressTimeout, DedicatedTimers.Instance);
+        using CancellationTokenRegistration giveUp = cancellationToken.Register(soon.Cancel);
         try
         {
             return Connect(node, address, soon.Token);
@@ -61,10 +62,10 @@ internal static class SocketConnector
 
     private static Socket Connect(DpwaNode node, IPAddress address, CancellationToken cancellationToken)
     {
-        var socket = new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp);
+        Socket socket = OpenSockets.Add(new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp));
         try
         {
-            using (cancellationToken.Register(socket.Dispose))
+            using (cancellationToken.Register(() => OpenSockets.Close(socket)))
                 socket.Connect(new IPEndPoint(address, node.Port));
 
             // It may have been disposed just after it has connected.
@@ -73,7 +74,7 @@ internal static class SocketConnector
         }
         catch (Exception e)
         {
-            socket.Dispose();
+            OpenSockets.Close(socket);
             cancellationToken.ThrowIfCancellationRequested();
             if (e is ObjectDisposedException)
                 throw new OperationCanceledException(cancellationToken);

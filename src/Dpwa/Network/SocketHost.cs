@@ -1,7 +1,7 @@
-using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using Dpwa.Rpc;
 using Dpwa.Security;
+using Dpwa.Threading;
 
 namespace Dpwa.Network;
 
@@ -12,6 +12,8 @@ internal sealed class SocketHost(DpwaOptions options, NodeIdentity? identity) : 
     private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(2);
 
     private readonly List<SocketListener> _listeners = [];
+    private readonly AbortedSockets _aborted = new();
+    private readonly HandshakeThreads _handshakes = new();
     private readonly CancellationTokenSource _closing = new();
     private readonly TaskCompletionSource _over = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
@@ -24,18 +26,19 @@ internal sealed class SocketHost(DpwaOptions options, NodeIdentity? identity) : 
     {
     }
 
-    public TimeProvider Time => options.TimeProvider;
+    public TimeProvider Time { get; } = DedicatedTimers.For(options.TimeProvider);
 
-    public void Run(Func<ValueTask> work) => ConnectionThread.Start(() => Begin(work));
+    public void Run(Func<ValueTask> work) => DedicatedThreads.Start(() => Begin(work));
 
     public IReadOnlyList<EndPoint> Listen(DpwaNode self, Func<IDuplex, ValueTask> accepted)
     {
         var listener = SocketListener.Listen(self, client =>
         {
-            var socket = new NonBlockingSocket(client, isAccepted: true);
+            var socket = new NonBlockingSocket(client, isAccepted: true) { Aborted = _aborted, Handshakes = _handshakes };
             IDuplex duplex = Open(socket, $"{client.RemoteEndPoint}");
-            lock (socket.Accepting)
+            lock (socket.Running)
                 Begin(() => accepted(duplex));
+            _aborted.WaitUntilFew();
         });
         _listeners.Add(listener);
         return listener.EndPoints;
@@ -43,7 +46,7 @@ internal sealed class SocketHost(DpwaOptions options, NodeIdentity? identity) : 
 
     public ValueTask<IDuplex> ConnectAsync(DpwaNode peer)
     {
-        using var late = new CancellationTokenSource(options.Timeout, options.TimeProvider);
+        using var late = new CancellationTokenSource(options.Timeout, Time);
         using CancellationTokenRegistration giveUp = _closing.Token.Register(late.Cancel);
         IDuplex? duplex = null;
         try
@@ -65,13 +68,13 @@ internal sealed class SocketHost(DpwaOptions options, NodeIdentity? identity) : 
     }
 
     /// <summary>Stops listening and connecting, ends all connections, and waits until nobody uses them any more.</summary>
-    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
-    public async ValueTask DisposeAsync()
+    public ValueTask DisposeAsync()
     {
         _listeners.ForEach(listener => listener.Dispose());
-        await _closing.CancelAsync().ConfigureAwait(false);
+        _closing.Cancel();
         Ended();
-        await Task.WhenAny(_over.Task, Task.Delay(ShutdownTimeout)).ConfigureAwait(false);
+        DedicatedTimers.Instance.CompleteAfter(ShutdownTimeout, _over);
+        return new(_over.Task);
     }
 
     /// <summary>Begins work, and returns when it waits. An exception would be a bug, and ends the process.</summary>

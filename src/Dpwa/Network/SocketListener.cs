@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Net.Sockets;
 using Dpwa.Launchers;
+using Dpwa.Threading;
 
 namespace Dpwa.Network;
 
@@ -18,6 +19,9 @@ internal sealed class SocketListener : IDisposable
     private const int FirstOutgoingPort = 32_768;
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
+
+    /// <summary>The longest wait for a client. Not every system wakes the thread when the listener is disposed.</summary>
+    private static readonly TimeSpan MaxPollTime = TimeSpan.FromMilliseconds(250);
 
     /// <summary>
     /// The address of the machine's own name in Debian's /etc/hosts. Other machines resolve that name to another
@@ -36,7 +40,8 @@ internal sealed class SocketListener : IDisposable
     public IReadOnlyList<EndPoint> EndPoints { get; private set; } = [];
 
     /// <param name="node">The worker.</param>
-    /// <param name="accepted">Takes over the socket of a connection that a peer has opened, and returns soon.</param>
+    /// <param name="accepted">Takes over the socket of a connection that a peer has opened, and returns when the next may be
+    /// accepted.</param>
     /// <exception cref="DpwaBindException">An address is in use, or none belongs to this machine.</exception>
     public static SocketListener Listen(DpwaNode node, Action<Socket> accepted)
     {
@@ -72,7 +77,7 @@ internal sealed class SocketListener : IDisposable
             throw problem!;
         listener.EndPoints = [.. listener._sockets.Select(socket => socket.LocalEndPoint!)];
         foreach (Socket socket in listener._sockets)
-            _ = listener.AcceptAsync(socket, accepted);
+            DedicatedThreads.Start(() => listener.Accept(socket, accepted));
         return listener;
     }
 
@@ -100,35 +105,42 @@ internal sealed class SocketListener : IDisposable
                 // Other systems than Linux cannot shut down a socket that listens.
             }
 
-            socket.Dispose();
+            OpenSockets.Close(socket);
         }
     }
 
     [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
-    private async Task AcceptAsync(Socket socket, Action<Socket> accepted)
+    private void Accept(Socket socket, Action<Socket> accepted)
     {
         while (!_isDisposed)
         {
             Socket? client = null;
             try
             {
-                client = await socket.AcceptAsync().ConfigureAwait(false);
+                if (!socket.Poll(MaxPollTime, SelectMode.SelectRead) || _isDisposed)
+                    continue;
+                client = OpenSockets.Add(socket.Accept());
                 accepted(client);
             }
             catch (Exception e) when (e is SocketException or ObjectDisposedException)
             {
                 // The client has already gone, the process has no free descriptor at the moment, or the listener was
                 // disposed.
-                client?.Dispose();
-                if (!_isDisposed)
-                    await Task.Delay(RetryDelay).ConfigureAwait(false);
+                if (client is not null)
+                    OpenSockets.Close(client);
+                if (e is SocketException { SocketErrorCode: var error } && !IsOfClient(error))
+                    Thread.Sleep(RetryDelay);
             }
         }
     }
 
+    /// <summary>Whether a client has caused an error. A pause after each of those would let it keep the others waiting.</summary>
+    private static bool IsOfClient(SocketError error) =>
+        error is SocketError.WouldBlock or SocketError.ConnectionAborted or SocketError.ConnectionReset or SocketError.NotConnected;
+
     private static Socket Bind(IPAddress address, int port)
     {
-        var socket = new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp);
+        Socket socket = OpenSockets.Add(new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp));
         try
         {
             // "::" also includes all IPv4 addresses.
@@ -136,11 +148,12 @@ internal sealed class SocketListener : IDisposable
                 socket.DualMode = true;
             socket.Bind(new IPEndPoint(address, port));
             socket.Listen(Backlog);
+            socket.Blocking = false;
             return socket;
         }
         catch
         {
-            socket.Dispose();
+            OpenSockets.Close(socket);
             throw;
         }
     }

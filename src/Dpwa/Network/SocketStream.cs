@@ -5,8 +5,8 @@ using Dpwa.Rpc;
 namespace Dpwa.Network;
 
 /// <summary>
-/// The socket as <see cref="System.Net.Security.SslStream"/> sees it. Only the synchronous read, for the handshake, blocks the
-/// thread. An asynchronous one waits for <see cref="Continue"/>, and writes are buffered until <see cref="TryFlush"/>.
+/// The socket as <see cref="System.Net.Security.SslStream"/> sees it. Only the synchronous read, for a client's handshake,
+/// blocks the thread. An asynchronous one waits for <see cref="Continue"/>, and writes are buffered until <see cref="TryFlush"/>.
 /// </summary>
 internal sealed class SocketStream(NonBlockingSocket socket) : Stream
 {

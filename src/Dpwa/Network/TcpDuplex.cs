@@ -15,8 +15,11 @@ internal sealed class TcpDuplex(NonBlockingSocket socket, string remote) : IDupl
 
     public string? Identity => null;
 
+    public ulong Source => socket.Source;
+
     public void Post(ReadOnlySpan<byte> message)
     {
+        socket.Establish();
         if (!socket.TrySend(message, out int sent) || sent < message.Length)
             Abort();
     }

@@ -23,12 +23,13 @@ internal sealed class TlsDuplex : IDuplex
     private readonly TlsHandshake _handshake;
     private readonly Lock _writing = new();
     private ValueTask<int> _read;
+    private bool _isAccepting;
     private bool _isReading;
     private int _encrypted;
 
     public TlsDuplex(NonBlockingSocket socket, string remote, NodeIdentity identity, TimeProvider time)
     {
-        (_socket, Remote) = (socket, remote);
+        (_socket, Remote, _isAccepting) = (socket, remote, socket.IsPending);
         _stream = new SocketStream(socket);
         _tls = new SslStream(_stream);
         _handshake = new TlsHandshake(socket, _stream, _tls, remote, identity, time);
@@ -37,6 +38,11 @@ internal sealed class TlsDuplex : IDuplex
     public string Remote { get; }
 
     public string? Identity { get; private set; }
+
+    public ulong Source => _socket.Source;
+
+    public HandshakeStage Stage =>
+        Identity is not null ? HandshakeStage.Authenticated : _handshake.HasAnswered ? HandshakeStage.Answered : HandshakeStage.Waiting;
 
     /// <summary>Performs the handshake of the side that has connected.</summary>
     /// <exception cref="TransportException">The other side is not the expected worker, or rejects this one.</exception>
@@ -56,6 +62,7 @@ internal sealed class TlsDuplex : IDuplex
 
     public void Post(ReadOnlySpan<byte> message)
     {
+        _socket.Establish();
         try
         {
             lock (_writing)
@@ -74,8 +81,13 @@ internal sealed class TlsDuplex : IDuplex
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder))]
     public async ValueTask WhenReadableAsync()
     {
-        if (Identity is null)
+        while (_isAccepting)
+        {
             await _socket.WhenReadableAsync().ConfigureAwait(false);
+            _isAccepting = !_handshake.TryAccept(out string? name);
+            Identity = name;
+        }
+
         while (Identity is not null && !HasArrived())
             await _socket.WhenReadableAsync().ConfigureAwait(false);
     }
@@ -84,7 +96,6 @@ internal sealed class TlsDuplex : IDuplex
     {
         try
         {
-            Identity ??= _handshake.Accept();
             while (Identity is not null)
             {
                 int sent = send.IsEmpty ? 0 : Send(send);

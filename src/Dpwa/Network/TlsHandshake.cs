@@ -24,6 +24,12 @@ internal sealed class TlsHandshake(
     /// <summary>The first byte of an unencrypted connection.</summary>
     private const byte Plain = (byte)'D';
 
+    private readonly PeerCertificate _client = new(remote, expected: null, time);
+    private Task? _accepting;
+
+    /// <summary>Whether a client has sent a complete ClientHello, and this side has answered it.</summary>
+    public bool HasAnswered { get; private set; }
+
     /// <summary>Whether an exception of <see cref="SslStream"/> means that the connection has ended.</summary>
     public static bool IsEnd(Exception e) =>
         e
@@ -68,46 +74,80 @@ internal sealed class TlsHandshake(
     }
 
     /// <summary>
-    /// Performs the handshake of the side that was connected to. Returns the peer's name; null if the connection has ended.
+    /// Continues the handshake of the side that was connected to, with the bytes that have arrived. Returns false if it needs more. It does
+    /// not wait for them, so a client without a certificate holds no thread.
     /// </summary>
+    /// <param name="name">The peer's name; null until the handshake is complete, and if the connection has ended.</param>
     /// <exception cref="TransportException">The peer was rejected, or the handshake has failed.</exception>
-    public string? Accept()
+    public bool TryAccept(out string? name)
     {
-        switch (Peek())
-        {
-            case FirstByte:
-                break;
-            case null:
-                return null;
-            case Plain:
-                socket.TrySend(IdentityFailures.Message(IdentityFault.NotEncrypted, identity.Name), out _);
-                socket.Linger();
-                throw new TransportException(IdentityFailures.Found(remote, IdentityFault.NotEncrypted));
-            default:
-                throw new TransportException(new(FailureKind.Protocol, $"{remote} uses another protocol"));
-        }
-
-        var peer = new PeerCertificate(remote, expected: null, time);
+        name = null;
         try
         {
-            tls.AuthenticateAsServer(new SslServerAuthenticationOptions
+            if (_accepting is null)
             {
-                ServerCertificateContext = identity.Certificate,
-                ClientCertificateRequired = true,
-                EnabledSslProtocols = SslProtocols.Tls13,
-                AllowTlsResume = false,
-                AllowRenegotiation = false,
-                CertificateRevocationCheckMode = X509RevocationMode.NoCheck,
-                CertificateChainPolicy = Certificates.Policy(identity.Authority, time.GetUtcNow()),
-                RemoteCertificateValidationCallback = peer.Check,
-            });
+                Span<byte> first = stackalloc byte[1];
+                if (socket.IsAborted || !socket.TryReceive(first, out int count, SocketFlags.Peek))
+                    return true;
+                if (count == 0)
+                    return false;
+                ThrowUnlessTls(first[0]);
+                _accepting = AuthenticateAsServerAsync();
+            }
+
+            stream.Continue();
+            if (!_accepting.IsCompleted)
+            {
+                HasAnswered |= stream.Unsent > 0;
+                stream.Flush();
+                return false;
+            }
+
+            ThrowIfFailed(_accepting);
+            name = Approve(_client);
+            return true;
+        }
+        catch (Exception e) when (IsEnd(e))
+        {
+            return true;
+        }
+    }
+
+    private void ThrowUnlessTls(byte first)
+    {
+        if (first == FirstByte)
+            return;
+        if (first != Plain)
+            throw new TransportException(new(FailureKind.Protocol, $"{remote} uses another protocol"));
+        socket.TrySend(IdentityFailures.Message(IdentityFault.NotEncrypted, identity.Name), out _);
+        socket.Linger();
+        throw new TransportException(IdentityFailures.Found(remote, IdentityFault.NotEncrypted));
+    }
+
+    private Task AuthenticateAsServerAsync() => tls.AuthenticateAsServerAsync(new SslServerAuthenticationOptions
+    {
+        ServerCertificateContext = identity.Certificate,
+        ClientCertificateRequired = true,
+        EnabledSslProtocols = SslProtocols.Tls13,
+        AllowTlsResume = false,
+        AllowRenegotiation = false,
+        CertificateRevocationCheckMode = X509RevocationMode.NoCheck,
+        CertificateChainPolicy = Certificates.Policy(identity.Authority, time.GetUtcNow()),
+        RemoteCertificateValidationCallback = _client.Check,
+    });
+
+    private void ThrowIfFailed(Task handshake)
+    {
+        try
+        {
+            handshake.GetAwaiter().GetResult();
         }
         catch (AuthenticationException e)
         {
+            // The alert tells the client why.
+            stream.Flush();
             throw new TransportException(Failed(e), e);
         }
-
-        return Approve(peer);
     }
 
     private Failure Failed(Exception e) =>
@@ -131,14 +171,5 @@ internal sealed class TlsHandshake(
         }
 
         throw new TransportException(peer.Fault);
-    }
-
-    private byte? Peek()
-    {
-        Span<byte> first = stackalloc byte[1];
-        int count;
-        while (socket.TryReceive(first, out count, SocketFlags.Peek) && count == 0)
-            socket.Wait(sends: false, receives: true);
-        return count == 0 ? null : first[0];
     }
 }

@@ -129,4 +129,7 @@ internal enum RefusalReason : byte
 
     /// <summary>The training has ended with a final merge, so no new worker copies its model.</summary>
     Ended = 12,
+
+    /// <summary>The sender belongs to the cluster, but is not a peer of the receiver.</summary>
+    NotAMember = 13,
 }

@@ -9,8 +9,7 @@ internal sealed class ConnectionLimits(RpcEndpoint worker)
 {
     private const int ManyPeers = 50;
 
-    /// <summary>The time that a new connection has for its first request before it may be closed for another one.</summary>
-    private static readonly TimeSpan FirstRequestGrace = TimeSpan.FromMilliseconds(100);
+    private readonly PendingEviction _eviction = new(worker);
 
     // Accepted connections, each list in LRU order: without a request yet, from tools and unknown workers, and from members.
     private readonly LinkedList<Link> _pending = [], _guests = [], _members = [];
@@ -42,16 +41,12 @@ internal sealed class ConnectionLimits(RpcEndpoint worker)
         return _outgoing.Count > MaxKept && oldest.IsUsed ? Evict(oldest) : null;
     }
 
-    /// <summary>
-    /// Adds a new connection. At the limit, the oldest pending one is evicted if it had time for a request; otherwise the new one, so
-    /// that a client that connects quickly cannot keep all others from asking.
-    /// </summary>
+    /// <summary>Adds a new connection. At the limit, a pending one is evicted, perhaps the new one.</summary>
     /// <returns>The connection that must be closed, or null.</returns>
     public Link? Accepted(Link link)
     {
-        Link? oldest = _pending.Count < worker.Options.MaxConnections ? null : _pending.First!.Value;
         Place(link, _pending);
-        return oldest is null ? null : Evict(worker.Now - oldest.LastUsed < FirstRequestGrace ? link : oldest);
+        return _pending.Count > worker.Options.MaxConnections ? Evict(_eviction.Choose(_pending)) : null;
     }
 
     /// <summary>

@@ -111,13 +111,20 @@ internal sealed class Connections(RpcEndpoint worker)
         lock (worker.Gate)
             evicted = _limits.Accepted(link);
         evicted?.Abort();
-        await link.ServeAsync(_answer ??= AnswerAsync).ConfigureAwait(false);
+        if (evicted != link)
+            await link.ServeAsync(_answer ??= AnswerAsync).ConfigureAwait(false);
         Ended(link);
     }
 
     /// <summary>Answers a request. From now on, this worker can ask the peer on the same connection, too.</summary>
     private ValueTask AnswerAsync(Link link)
     {
+        if (worker.Misdirected(link.Theirs) is { } reason)
+        {
+            link.Refuse(reason);
+            return default;
+        }
+
         link.Record = worker.MessageReceived(link.Theirs);
         Link? evicted;
         lock (worker.Gate)
@@ -187,6 +194,7 @@ internal sealed class Connections(RpcEndpoint worker)
     private ValueTask<Link> ConnectAsync(PeerRecord peer)
     {
         var opened = new TaskCompletionSource<Link>();
+        ContinuationScope.BeforeWait(worker);
         worker.Host.Run(async () =>
         {
             Link link;
@@ -200,7 +208,8 @@ internal sealed class Connections(RpcEndpoint worker)
             catch (Exception e)
             {
                 // The caller waits for the connection, so every exception must reach it.
-                opened.SetException(e as TransportException ?? new(worker.Unexpected(e)));
+                using (new ContinuationScope(worker))
+                    opened.SetException(e as TransportException ?? new(worker.Unexpected(e)));
                 return;
             }
 
@@ -212,7 +221,8 @@ internal sealed class Connections(RpcEndpoint worker)
             }
 
             evicted?.Retire();
-            opened.SetResult(link);
+            using (new ContinuationScope(worker))
+                opened.SetResult(link);
             await link.ServeAsync(_answer ??= AnswerAsync).ConfigureAwait(false);
             Ended(link);
         });
@@ -231,7 +241,7 @@ internal sealed class Connections(RpcEndpoint worker)
         Failure failure = link.Error?.Failure ?? default;
         if (!link.IsFailureKnown && (failure.IsBadPayload || failure.Kind is FailureKind.TimedOut or FailureKind.NotAuthenticated))
             Rejected(link, failure);
-        if (failure.Kind == FailureKind.Leaving)
+        if (failure.Kind == FailureKind.Leaving && link.Theirs.Sender == link.Peer && worker.Misdirected(link.Theirs) is null)
             SaidGoodbye(link);
     }
 

@@ -25,13 +25,23 @@ internal interface IDuplex : IDisposable
     /// <summary>The name that the peer has proved with its certificate; null if the connection is not encrypted.</summary>
     string? Identity { get; }
 
+    /// <summary>A number for the machine on the other side, so that a flood displaces its own connections first.</summary>
+    ulong Source => 0;
+
+    /// <summary>The progress of the TLS handshake of an accepted connection. May be read on any thread.</summary>
+    HandshakeStage Stage => HandshakeStage.Waiting;
+
     /// <summary>
     /// Sends a short message without waiting, while nothing else is being sent; another call may be receiving. If the
     /// connection has ended, the message is lost, and the next <see cref="MoveAsync"/> reports the end.
     /// </summary>
     void Post(ReadOnlySpan<byte> message);
 
-    /// <summary>Waits until data has arrived, or the connection has ended. That may take hours, and holds no thread.</summary>
+    /// <summary>
+    /// Waits until data has arrived, or the connection has ended. That may take hours, and holds no thread. On an accepted connection,
+    /// it is the first call, and includes the TLS handshake.
+    /// </summary>
+    /// <exception cref="TransportException">The peer was rejected in the handshake.</exception>
     ValueTask WhenReadableAsync();
 
     /// <summary>
@@ -43,6 +53,18 @@ internal interface IDuplex : IDisposable
 
     /// <summary>Ends the connection, and a running call. May be called on any thread.</summary>
     void Abort();
+}
+
+/// <summary>The progress of a client's TLS handshake.</summary>
+internal enum HandshakeStage
+{
+    /// <summary>The ClientHello is not complete yet, or the connection is not encrypted.</summary>
+    Waiting,
+
+    /// <summary>The ClientHello was answered. The client needs a round trip for its certificate.</summary>
+    Answered,
+
+    Authenticated,
 }
 
 /// <summary>The bytes that a call of <see cref="IDuplex.MoveAsync"/> has moved.</summary>

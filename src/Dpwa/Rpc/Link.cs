@@ -133,6 +133,7 @@ internal sealed class Link : IDisposable
         // The next message may come in hours. The thread that has ended a call must not wait for it.
         _release ??= new(host: Worker.Host);
         _response ??= new();
+        ContinuationScope.BeforeWait(Worker);
         lock (_stateLock)
         {
             _isQueued = _queuesIfBusy && !HasEnded;
@@ -203,7 +204,7 @@ internal sealed class Link : IDisposable
             await Transfer.MoveAsync(new BytesPayload(body), incoming: null).ConfigureAwait(false);
     }
 
-    public void Refuse(RefusalReason reason) => Answer(Worker.Message(MessageType.Refusal, Peer) with { Reason = reason });
+    public void Refuse(RefusalReason reason) => Answer(Worker.Message(MessageType.Refusal, _theirs.Sender) with { Reason = reason });
 
     /// <summary>Reports the bytes of a send or receive to the watchdog, and returns them.</summary>
     /// <exception cref="TransportException">Nothing has moved: the connection has ended.</exception>
@@ -326,8 +327,8 @@ internal sealed class Link : IDisposable
             _hasCaller = false;
         }
 
-        Worker.WaitUntilDispatched();
-        _response!.Resume();
+        using (new ContinuationScope(Worker))
+            _response!.Resume();
     }
 
     /// <summary>Sends the request, unless the connection is in use. The caller holds the lock, so nothing else is sent.</summary>
@@ -364,7 +365,7 @@ internal sealed class Link : IDisposable
         (false, true) => new(FailureKind.Closed, $"{Duplex.Remote} closed the connection"),
         (false, false) => new(FailureKind.Broken, $"{Duplex.Remote} closed the connection in the middle of an exchange"),
         _ when !IsMine && !IsUsed && IsFree => new(FailureKind.TimedOut, "a client connected but sent no complete request"),
-        (true, true) => new(FailureKind.TimedOut, $"{Duplex.Remote} did not answer within {Watchdog.Allowed.TotalSeconds:0.###} s"),
-        (true, false) => new(FailureKind.TimedOut, $"{Duplex.Remote} was too slow within {Watchdog.Allowed.TotalSeconds:0.###} s"),
+        (true, true) => new(FailureKind.TimedOut, $"{Duplex.Remote} did not answer within {Watchdog.ExpiredLimit}"),
+        (true, false) => new(FailureKind.TimedOut, $"{Duplex.Remote} was too slow within {Watchdog.ExpiredLimit}"),
     });
 }

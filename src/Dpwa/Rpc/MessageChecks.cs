@@ -51,7 +51,8 @@ internal static class MessageChecks
             return OfRefusal(link, RefusalReason.OtherModel);
         if (link.Theirs.Type is MessageType.Accepted or MessageType.Snapshot && request.Lineage.IsApartFrom(link.Theirs.Lineage))
             return new(FailureKind.Protocol, $"{link.PeerName} answered with the model of another training");
-        return link.Theirs.Request == request.Request && link.Theirs.Type.Answers(request.Type)
+        bool isForThisWorker = link.Worker.Misdirected(link.Theirs) is null;
+        return isForThisWorker && link.Theirs.Request == request.Request && link.Theirs.Type.Answers(request.Type)
             ? default
             : new(FailureKind.Protocol, $"{link.PeerName} sent an unexpected answer");
     }
@@ -71,6 +72,7 @@ internal static class MessageChecks
         RefusalReason.Ended => new(FailureKind.Leaving, $"{link.PeerName} has ended its training with the final merge"),
         RefusalReason.OtherModel => new(FailureKind.OtherModel, $"{link.PeerName} runs another model"),
         RefusalReason.OtherCluster => new(FailureKind.OtherCluster, $"{link.PeerName} belongs to another cluster"),
+        RefusalReason.NotAMember => new(FailureKind.NotAMember, $"{link.PeerName} does not have this worker among its peers"),
         RefusalReason.OtherNode => new(FailureKind.OtherNode, $"another worker answers at the address of {link.PeerName}"),
 
         // The connection on which the two had opened their memory has just ended.

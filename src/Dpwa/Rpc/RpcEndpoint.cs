@@ -26,7 +26,7 @@ internal class RpcEndpoint
     /// <summary>Protects the state that connections share. It is never held while data is sent, received or averaged.</summary>
     public Lock Gate { get; } = new();
 
-    /// <summary>Held by the training thread while it begins an exchange, until the request has been sent.</summary>
+    /// <summary>Held by a thread from the request that it sends until it has returned from the exchange's calls.</summary>
     public Lock Dispatching { get; } = new();
 
     public string Name { get; }
@@ -105,8 +105,8 @@ internal class RpcEndpoint
     }
 
     /// <summary>
-    /// Waits until the trainer's thread has sent its request. Every thread calls this before it runs a continuation of the worker's own
-    /// exchange. Otherwise, the exchange could continue synchronously on the trainer's thread.
+    /// Waits until no thread is <see cref="Dispatching"/>. Otherwise, an exchange could continue synchronously on that thread, which may
+    /// be the trainer's.
     /// </summary>
     public void WaitUntilDispatched()
     {
@@ -118,17 +118,24 @@ internal class RpcEndpoint
     public async ValueTask PauseAsync(TimeSpan time)
     {
         var over = new TaskCompletionSource();
+        ContinuationScope.BeforeWait(this);
         using ITimer timer = Host.Time.CreateTimer(
             _ =>
             {
-                WaitUntilDispatched();
-                over.TrySetResult();
+                using (new ContinuationScope(this))
+                    over.TrySetResult();
             },
             null,
             time,
             Timeout.InfiniteTimeSpan);
         await over.Task.ConfigureAwait(false);
     }
+
+    /// <summary>Returns the refusal for a message of another cluster or for another receiver, which must change nothing; or null.</summary>
+    public RefusalReason? Misdirected(in MessageHeader message) =>
+        message.Cluster != Cluster ? RefusalReason.OtherCluster
+        : message.Receiver != 0 && message.Receiver != Id ? RefusalReason.OtherNode
+        : null;
 
     /// <summary>
     /// Notes a message: its sender is alive. If two processes use the sender's name or, as the sender says, this worker's, that is

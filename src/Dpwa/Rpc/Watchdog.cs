@@ -11,6 +11,7 @@ internal sealed class Watchdog : IDisposable
     private readonly ITimer _timer;
     private TimeSpan _timeout;
     private TimeSpan _deadline = TimeSpan.MaxValue;
+    private bool _isDeadlineNext;
     private int _moved;
 
     /// <summary>Starts the timeout for the first message.</summary>
@@ -23,8 +24,10 @@ internal sealed class Watchdog : IDisposable
 
     public bool HasExpired { get; private set; }
 
-    /// <summary>The limit that has expired.</summary>
-    public TimeSpan Allowed => _worker.Now >= _deadline ? _worker.Deadline : _timeout;
+    /// <summary>The limit that has expired. The clock cannot tell which it was, because a timer may fire a little early.</summary>
+    public string ExpiredLimit => _isDeadlineNext
+        ? $"{_worker.Deadline.TotalSeconds:0.###} s, the deadline of an exchange ('exchange_deadline_ms')"
+        : $"{_timeout.TotalSeconds:0.###} s";
 
     /// <summary>Returns the time that some bytes take at the lowest rate that counts as progress.</summary>
     public static TimeSpan SlowestTransfer(long bytes, DpwaOptions options) => options.Timeout * (bytes / MinBytes);
@@ -47,8 +50,12 @@ internal sealed class Watchdog : IDisposable
     /// <summary>Gives the peer this time for the next 64 KiB.</summary>
     public void Start(TimeSpan timeout)
     {
-        (_timeout, _moved) = (timeout, 0);
-        _timer.Change(TimeSpan.FromTicks(Math.Clamp((_deadline - _worker.Now).Ticks, 0, timeout.Ticks)), Timeout.InfiniteTimeSpan);
+        // Bytes that were on their way must not change which limit is reported.
+        if (HasExpired)
+            return;
+        TimeSpan left = _deadline - _worker.Now;
+        (_timeout, _moved, _isDeadlineNext) = (timeout, 0, left < timeout);
+        _timer.Change(TimeSpan.FromTicks(Math.Clamp(left.Ticks, 0, timeout.Ticks)), Timeout.InfiniteTimeSpan);
     }
 
     public void Restart() => Start(_timeout);

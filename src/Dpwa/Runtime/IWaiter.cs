@@ -5,6 +5,9 @@ namespace Dpwa.Runtime;
 /// <summary>Waits until a condition on the worker holds. Returns false if it does not within the limit.</summary>
 internal delegate ValueTask<bool> WaitUntil(Func<Worker, bool> holds, TimeSpan limit);
 
+/// <summary>Waits for a task. A blocking call must not await it, because the continuation would need the thread pool.</summary>
+internal delegate ValueTask WaitForTask(ValueTask task);
+
 /// <summary>The means by which the training thread waits for its worker: a monitor, or the event loop of the simulator.</summary>
 internal interface IWaiter
 {

@@ -33,7 +33,7 @@ internal sealed class ThreadWaiter(Worker worker) : IWaiter
         if (holds(worker))
             return new(true);
         if (Thread.CurrentThread.IsThreadPoolThread)
-            return new(WaitAsync(holds, limit).AsTask().GetAwaiter().GetResult());
+            return new(BlockPoolThread(holds, limit));
         long start = Stopwatch.GetTimestamp();
         lock (_monitor)
         {
@@ -53,21 +53,40 @@ internal sealed class ThreadWaiter(Worker worker) : IWaiter
     public async ValueTask<bool> WaitAsync(Func<Worker, bool> holds, TimeSpan limit, CancellationToken ct = default)
     {
         long start = Stopwatch.GetTimestamp();
-        while (true)
+        while (!Holds(holds, out Task change))
         {
-            Task change;
-            lock (_monitor)
-            {
-                if (holds(worker))
-                    return true;
-                change = (_change ??= new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
-            }
-
             TimeSpan left = Left(limit, start);
             if (left == TimeSpan.Zero)
                 return false;
             await change.WaitAsync(left, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             ct.ThrowIfCancellationRequested();
+        }
+
+        return true;
+    }
+
+    /// <summary>Does not call <see cref="WaitAsync"/>, whose continuation would need a second thread of the pool.</summary>
+    private bool BlockPoolThread(Func<Worker, bool> holds, TimeSpan limit)
+    {
+        long start = Stopwatch.GetTimestamp();
+        while (!Holds(holds, out Task change))
+        {
+            TimeSpan left = Left(limit, start);
+            if (left == TimeSpan.Zero)
+                return false;
+            change.Wait(left);
+        }
+
+        return true;
+    }
+
+    private bool Holds(Func<Worker, bool> holds, out Task nextChange)
+    {
+        lock (_monitor)
+        {
+            bool isTrue = holds(worker);
+            nextChange = isTrue ? Task.CompletedTask : (_change ??= new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
+            return isTrue;
         }
     }
 

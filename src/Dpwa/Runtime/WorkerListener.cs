@@ -4,6 +4,7 @@ using System.Net.Sockets;
 using Dpwa.Monitoring;
 using Dpwa.Network;
 using Dpwa.Rpc;
+using Dpwa.Threading;
 
 namespace Dpwa.Runtime;
 
@@ -26,7 +27,7 @@ internal static class WorkerListener
     public static IReadOnlyList<EndPoint> Open(
         INetwork network, DpwaNode self, DpwaOptions options, WorkerLog log, Func<IDuplex, ValueTask> accepted)
     {
-        TimeProvider time = options.TimeProvider;
+        TimeProvider time = DedicatedTimers.For(options.TimeProvider);
         long start = time.GetTimestamp();
         for (bool isFirst = true; ; isFirst = false)
         {
@@ -47,7 +48,7 @@ internal static class WorkerListener
     /// <summary>Tries whether a worker can listen now, and returns what must be disposed to free the address again.</summary>
     /// <exception cref="DpwaBindException">The worker cannot listen now.</exception>
     public static IDisposable Try(IHost host, DpwaNode self, DpwaOptions options) =>
-        Explained(() => SocketListener.Listen(self, static socket => socket.Dispose()), host, self, options);
+        Explained(() => SocketListener.Listen(self, OpenSockets.Close), host, self, options);
 
     /// <summary>
     /// Warns if other machines can connect without encryption: in the log, or on the standard error stream if there is
@@ -88,11 +89,13 @@ internal static class WorkerListener
     /// <summary>Asks the program on the worker's port for its name. Returns null if it is not a worker.</summary>
     private static string? FindHolder(IHost host, DpwaNode self, DpwaOptions options)
     {
-        using var late = new CancellationTokenSource(options.Timeout, options.TimeProvider);
+        using var late = new CancellationTokenSource(options.Timeout, DedicatedTimers.For(options.TimeProvider));
         try
         {
             using var query = new NodeQuery(host, identity: self.Name, self with { Host = self.Listen ?? self.Host }, options);
-            query.GreetAsync(late.Token).GetAwaiter().GetResult();
+
+            // The answer comes on the thread pool, which the program may keep busy.
+            query.GreetAsync(late.Token).WaitAsync(late.Token).GetAwaiter().GetResult();
             return $"another worker named '{self.Name}'";
         }
         catch (TransportException e)

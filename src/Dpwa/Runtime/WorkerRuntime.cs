@@ -147,7 +147,7 @@ internal sealed class WorkerRuntime
     }
 
     /// <summary>Tells the peers that the worker shuts down, and ends its connections.</summary>
-    public async ValueTask CloseAsync(WaitUntil wait)
+    public async ValueTask CloseAsync(WaitUntil wait, WaitForTask finish)
     {
         if (Worker.HasTrained)
             _series?.Closed(_options, _self, Worker.Lineage, hasMerged: Worker.IsFinal);
@@ -158,7 +158,7 @@ internal sealed class WorkerRuntime
         while (!Worker.TryClose() && Waiter.Time.GetElapsedTime(start) < TimeToFinish)
             await wait(static _ => false, TimeToFinish / 40).ConfigureAwait(false);
         Worker.Close();
-        await _network.DisposeAsync().ConfigureAwait(false);
+        await finish(_network.DisposeAsync()).ConfigureAwait(false);
         Log.Closed(_self.Name);
     }
 

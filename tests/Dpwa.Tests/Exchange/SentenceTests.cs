@@ -25,6 +25,7 @@ public class SentenceTests
         [FailureKind.NotFinite] = (request => Snapshot(request, float.NaN), "a NaN or an infinity", "lower its learning rate"),
         [FailureKind.BadState] = (request => Snapshot(request, clock: -1), "has the clock -1", "check its loss"),
         [FailureKind.OtherCluster] = (Refusal(RefusalReason.OtherCluster), "belongs to another cluster", "the same 'cluster'"),
+        [FailureKind.NotAMember] = (Refusal(RefusalReason.NotAMember), "does not have this worker among its peers", "with AddPeer"),
         [FailureKind.OtherNode] = (
             Refusal(RefusalReason.OtherNode), "another worker answers at the address of", "same configuration for all workers"),
         [FailureKind.NotReady] = (Refusal(RefusalReason.NotReady), "has published nothing yet", "with its first UpdateSend"),

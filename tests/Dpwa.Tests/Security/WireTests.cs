@@ -185,7 +185,7 @@ public class WireTests
     }
 
     /// <summary>Returns the first message of a TLS client, the client hello.</summary>
-    private static async Task<byte[]> Hello()
+    internal static async Task<byte[]> Hello()
     {
         await using var stream = new FirstWrite();
         await using var tls = new System.Net.Security.SslStream(stream);
