@@ -5,7 +5,8 @@
 - { name: Examples, href: ../examples/README.md }
 
 - name: How-to
-- { name: Train on two machines, href: several-machines.md }
+- { name: Train on several machines, href: several-machines.md }
+- { name: "NAT, tunnels and containers", href: networks.md }
 - { name: Use Slurm or MPI, href: slurm.md }
 - { name: Use Kubernetes or Compose, href: kubernetes.md }
 - { name: Use GPUs, href: gpus.md }

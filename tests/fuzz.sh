@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fuzzes all code that reads untrusted data: frames, sessions, configuration files, checkpoints.
+# Fuzzes all code that reads untrusted data: sessions, configuration files, checkpoints, tokens, lists of members.
 #   bash tests/fuzz.sh [SECONDS] [SEED] [TARGET...]    60 s in all, seed 1, all targets
 # SharpFuzz instruments a copy of the library, so that the fuzzer can build on inputs that reach new branches. The run
 # depends only on the seed, and on where the time limit ends it.

@@ -17,6 +17,7 @@ internal static class DpwaCommandLine
         new InitCommand(),
         new CheckCommand(),
         new RunCommand(arguments),
+        new InviteCommand(),
         new StopCommand(),
         new StatusCommand(),
         new TopCommand(),

@@ -5,6 +5,12 @@ namespace Dpwa.Cli;
 
 internal static class RunningCluster
 {
+    /// <summary>Returns true if <c>dpwa run</c> has written a worker into the configuration of a joined training as its own.</summary>
+    public static bool IsHere(DpwaNode node) => node is { Listen: not null, ListenPort: not null };
+
+    /// <summary>Returns a worker of a joined training with its address from here. That of a router often works only from outside.</summary>
+    public static DpwaNode FromHere(DpwaNode node) => IsHere(node) ? new(node.Name, "127.0.0.1", node.ListenPort!.Value) : node;
+
     /// <summary>
     /// Reads the configuration. If workers discover each other at run time, the result contains the workers that are
     /// running now.
@@ -16,6 +22,7 @@ internal static class RunningCluster
     {
         var options = DpwaOptions.Load(path);
         if (options.Members is not { } members) return options;
+        if (members.Gossip is not null) return options with { Nodes = [.. options.Nodes.Select(FromHere)] };
         try
         {
             IReadOnlyList<DpwaNode> workers = await IMemberList.Of(members).ReadAsync(ct);

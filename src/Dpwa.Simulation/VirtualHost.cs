@@ -50,7 +50,7 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
     public async ValueTask<IDuplex> ConnectAsync(DpwaNode peer)
     {
         int to = cluster.IndexOf(peer);
-        if (cluster.Network.IsSeparated(index, to, cluster.Now))
+        if (cluster.Network.IsSeparated(index, to, cluster.Now) || cluster.IsDropped?.Invoke(index, to) is true)
         {
             // There is no answer, not even a refusal.
             await cluster.Events.Until(cluster.Now + cluster.PeerTimeout);

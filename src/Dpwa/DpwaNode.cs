@@ -20,24 +20,30 @@ public sealed record DpwaNode(string Name, string Host, int Port)
     public string? Listen { get; init; }
 
     /// <summary>
+    /// The port on which the worker listens, if peers use another one, as with a rented container whose port is mapped. Null:
+    /// <see cref="Port"/>.
+    /// </summary>
+    public int? ListenPort { get; init; }
+
+    /// <summary>
     /// The position of this worker in the configuration, for example <c>dpwa.yaml:3:7</c>; null if it was created in
     /// code.
     /// </summary>
     public string? Source { get; init; }
 
     /// <summary>Returns <c>name at host:port</c>.</summary>
-    public override string ToString() => $"{Name} at {Address}";
+    public override string ToString() => HasAddress ? $"{Name} at {Address}" : Name;
 
-    /// <summary><c>host:port</c>, with an IPv6 address in brackets.</summary>
-    internal string Address => $"{(Host.Contains(':', StringComparison.Ordinal) ? $"[{Host}]" : Host)}:{Port}";
+    /// <summary>false for a worker whose address this one must still learn from its peers; otherwise, true.</summary>
+    internal bool HasAddress => Host is not "";
 
-    /// <summary>
-    /// Returns true if name, host, port and listen address are equal; otherwise, false. <see cref="Source"/> is
-    /// ignored.
-    /// </summary>
+    /// <summary><c>host:port</c>, with an IPv6 address in brackets; empty if it is not known.</summary>
+    internal string Address => !HasAddress ? "" : $"{(Host.Contains(':', StringComparison.Ordinal) ? $"[{Host}]" : Host)}:{Port}";
+
+    /// <summary>Returns true if the names and all addresses are equal; otherwise, false. <see cref="Source"/> is ignored.</summary>
     public bool Equals(DpwaNode? other) =>
-        other is not null && Name == other.Name && Host == other.Host && Port == other.Port && Listen == other.Listen;
+        other is not null && (Name, Host, Port, Listen, ListenPort) == (other.Name, other.Host, other.Port, other.Listen, other.ListenPort);
 
     /// <inheritdoc/>
-    public override int GetHashCode() => HashCode.Combine(Name, Host, Port, Listen);
+    public override int GetHashCode() => HashCode.Combine(Name, Host, Port, Listen, ListenPort);
 }

@@ -64,6 +64,12 @@ public enum FailureKind
 
     /// <summary>The peer does not know this worker, or has removed it.</summary>
     NotAMember,
+
+    /// <summary>
+    /// This worker has never reached the peer, and the peer has no connection to it. The peer has not joined yet, or both are behind a
+    /// router, so that its progress arrives through other workers.
+    /// </summary>
+    NoRoute,
 }
 
 /// <summary>A failure and its description.</summary>
@@ -85,6 +91,7 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
                 or FailureKind.Broken
                 or FailureKind.TimedOut
                 or FailureKind.ConnectTimedOut
+                or FailureKind.NoRoute
                 or FailureKind.Leaving;
 
     /// <summary>The remedy; empty if <see cref="Text"/> already names it.</summary>
@@ -116,6 +123,7 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.ConnectTimedOut =>
             "check that its machine is running and that no firewall drops packets to its port ('dpwa check' tests the connection); it "
                 + "is retried automatically",
+        FailureKind.NoRoute => "this is normal if it has not joined yet, or if both are behind a router and exchange with a third worker",
         FailureKind.NotShared => "use 'transport: auto' to fall back to TCP where shared memory is unavailable",
         _ => "",
     };
@@ -123,7 +131,8 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
     /// <summary>
     /// true if the failure is expected in a healthy cluster, for example while workers start; otherwise, false.
     /// </summary>
-    public bool IsNormal => Kind is FailureKind.NotReady or FailureKind.Busy or FailureKind.Leaving or FailureKind.NothingNewer;
+    public bool IsNormal =>
+        Kind is FailureKind.NotReady or FailureKind.Busy or FailureKind.Leaving or FailureKind.NothingNewer or FailureKind.NoRoute;
 
     /// <summary>The failure and its remedy, in one sentence.</summary>
     public string Sentence => Advice.Length == 0 ? Text : $"{Text}; {Advice}";
@@ -137,7 +146,7 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.TimedOut or FailureKind.ConnectTimedOut => UpdateOutcome.TimedOut,
         FailureKind.NothingNewer => UpdateOutcome.NothingNewer,
         FailureKind.Unreachable => UpdateOutcome.Unreachable,
-        FailureKind.None or FailureKind.NotReady or FailureKind.Busy or FailureKind.Leaving => UpdateOutcome.NoPeer,
+        FailureKind.None or FailureKind.NotReady or FailureKind.Busy or FailureKind.Leaving or FailureKind.NoRoute => UpdateOutcome.NoPeer,
         _ => UpdateOutcome.Rejected,
     };
 }

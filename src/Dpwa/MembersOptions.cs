@@ -1,8 +1,8 @@
 namespace Dpwa;
 
 /// <summary>
-/// How workers find each other at run time (<c>members</c>). Exactly one of <see cref="Folder"/>, <see cref="Dns"/> and
-/// <see cref="Command"/> is set.
+/// How workers find each other at run time (<c>members</c>). Exactly one of <see cref="Folder"/>, <see cref="Dns"/>,
+/// <see cref="Command"/> and <see cref="Gossip"/> is set.
 /// </summary>
 public sealed record MembersOptions
 {
@@ -22,6 +22,12 @@ public sealed record MembersOptions
     /// <summary>A command that prints a line <c>NAME HOST PORT</c> for each worker. It runs in the shell.</summary>
     public string? Command { get; init; }
 
+    /// <summary>
+    /// The number of workers, from 1 to 4096, if they learn each other's addresses from their peers. They are named w1, w2 and so on.
+    /// <see cref="DpwaOptions.Nodes"/> then needs only this worker and one that it can reach.
+    /// </summary>
+    public int? Gossip { get; init; }
+
     /// <summary>The number of workers that a launcher has started; 0 if it is not known.</summary>
     internal int Workers { get; init; }
 
@@ -30,6 +36,7 @@ public sealed record MembersOptions
     {
         { Folder: { } folder } => $"the folder {folder}",
         { Dns: { } name } => $"the name {name}",
+        { Gossip: not null } => "gossip",
         _ => $"the command '{Command}'",
     };
 }

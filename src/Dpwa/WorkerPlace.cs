@@ -38,7 +38,7 @@ public sealed class WorkerPlace
     public int LocalIndex { get; private set; }
 
     /// <summary>The number of workers that the launcher has started on this machine; 0 if it is not known.</summary>
-    internal int LocalCount { get; private init; }
+    internal int LocalCount { get; private set; }
 
     /// <summary>A one-line description, such as "Slurm job 4711: worker node02-0, 6 of 64".</summary>
     internal string Description { get; }
@@ -52,7 +52,8 @@ public sealed class WorkerPlace
     /// <summary>
     /// Determines this worker's identity from the environment variables and the working directory. The first one found
     /// applies: <c>DPWA_NAME</c>, <c>DPWA_WORKER_INDEX</c>, the launcher's variables, the configuration file. A
-    /// launcher's list of workers replaces <c>nodes</c> in the file; all other settings in the file apply. With
+    /// launcher's list of workers replaces <c>nodes</c> in the file; all other settings in the file apply. <c>torchrun</c> has
+    /// no such list, and uses <c>nodes</c> on several machines. With
     /// <c>DPWA_WORKER_COUNT=1</c>, the worker always trains alone.
     /// </summary>
     /// <param name="configure">Changes the options, for example to set a logger:
@@ -93,11 +94,11 @@ public sealed class WorkerPlace
         var options = DpwaOptions.Load(file);
         return options switch
         {
-            { Members: not null } => Member($"{here.HostName}-{here.Id}", shard: null, options, file, here),
-            { Nodes: [var only] } => InFile(only.Name, options, file),
+            { Members: { Gossip: null } } => Member($"{here.HostName}-{here.Id}", shard: null, options, file, here),
+            { Members: null, Nodes: [var only] } => InFile(only.Name, options, file),
             _ => throw ErrorList.Fatal(
                 new(file, 0, 0),
-                $"the file has {options.Nodes.Count} workers, and nothing says which one this is; "
+                $"the file has {Places.AllNodes(options).Count} workers, and nothing says which one this is; "
                 + $"start them with 'dpwa run -- COMMAND', or {LaunchEnvironment.ToTrainAlone}"),
         };
     }
@@ -159,21 +160,55 @@ public sealed class WorkerPlace
         }
 
         var options = DpwaOptions.Load(file);
-        if (options.Members is not null)
-            return Member($"w{rank.Index + 1}", ShardOf(rank), options, file, here);
-        if (options.Nodes.Count != rank.Count)
-            throw ErrorList.Fatal(new(file, 0, 0), $"the file has {options.Nodes.Count} workers, but {called}");
-        return InFile(options.Nodes[rank.Index].Name, options, file);
+        if (options.Members is { Gossip: null })
+            return Member(Places.NameOf(rank.Index), ShardOf(rank), options, file, here);
+        IReadOnlyList<DpwaNode> nodes = Places.AllNodes(options);
+        if (nodes.Count != rank.Count)
+            throw ErrorList.Fatal(new(file, 0, 0), $"the file has {nodes.Count} workers, but {called}");
+        DpwaNode own = nodes[rank.Index];
+        return own.HasAddress ? InFile(own.Name, options, file) : Member(own.Name, ShardOf(rank), options, file, here);
+    }
+
+    /// <summary>Returns true if a launcher without a list of addresses should use the workers in the file; otherwise, false.</summary>
+    private static bool ListsWorkers(DpwaOptions options, LaunchedTask task)
+    {
+        // 'dpwa init' writes workers for one machine, and they would never meet on several.
+        bool isLocal = options.Nodes.All(node => OwnAddress.IsLoopback(node.Host));
+        bool canMeet = task.First is { } first && (!isLocal || OwnAddress.IsLoopback(first.Host));
+        return options.Members is { Gossip: not null } || (options is { Members: null, Nodes.Count: > 0 } && canMeet);
+    }
+
+    /// <summary>Returns the place of a worker that knows the first one, and learns the addresses of the others from it.</summary>
+    private static WorkerPlace ByGossip(LaunchedTask task, DpwaNode first, DpwaOptions options, LaunchEnvironment here)
+    {
+        string name = Places.NameOf(task.Index);
+        options = options with
+        {
+            Cluster = options.Cluster.Length > 0 ? options.Cluster : task.Run,
+            Nodes = task.Index == 0 ? [first with { Listen = LaunchEnvironment.AllAddresses }] : [first, here.OwnNode(name)],
+            Members = new() { Gossip = task.Count },
+        };
+        string description = $"{task.By}: worker {name}, {task.Index + 1} of {task.Count}; the workers meet at {first.Address}";
+        return new(name, options, new(task.Index, task.Count), description) { RunFile = task.LocalIndex == 0 ? task.RunFile : null };
     }
 
     private static WorkerPlace Launched(LaunchedTask task, string? file, LaunchEnvironment here)
     {
+        bool mayUseList = task.Nodes is null && !task.IsOnOneMachine;
+        DpwaOptions options = file is null ? GossipMethods.Options("ad-psgd") : ConfigurationReader.Load(file, nodes: [], mayUseList);
+        WorkerPlace place =
+            task.Nodes is null && ListsWorkers(options, task) ? Numbered((new(task.Index, task.Count), task.By), file, here)
+            : task.First is { } first && options.Members is null && task.Count <= Places.MaxWorkers ? ByGossip(task, first, options, here)
+            : ByLauncher(task, options, here);
+        (place.LocalIndex, place.LocalCount) = (task.LocalIndex, task.LocalCount);
+        return place;
+    }
+
+    private static WorkerPlace ByLauncher(LaunchedTask task, DpwaOptions options, LaunchEnvironment here)
+    {
         // If the launcher provides a list of workers, it is complete. Otherwise, the workers find each other at run
         // time.
         IReadOnlyList<DpwaNode> nodes = task.Nodes ?? [here.OwnNode(task.Name)];
-        DpwaOptions options = file is null
-            ? GossipMethods.Options("ad-psgd") with { Nodes = nodes }
-            : ConfigurationReader.Load(file, nodes);
         options = options with
         {
             Cluster = options.Cluster.Length > 0 ? options.Cluster : task.Run,
@@ -186,8 +221,6 @@ public sealed class WorkerPlace
         string description = $"{task.By}: worker {task.Name}, {task.Index + 1} of {task.Count}{others}";
         return new(task.Name, options, new(task.Index, task.Count), description)
         {
-            LocalIndex = task.LocalIndex,
-            LocalCount = task.LocalCount,
             RunFile = task.Index == 0 || task.Nodes is null ? task.RunFile : null,
         };
     }

@@ -7,6 +7,7 @@
 //   teach STEPS
 //   flood silent|drip COUNT RENEWAL_MS ADDRESS:PORT...
 //   save PATH
+//   member END_FILE
 //   starved SETTINGS FOLDER
 using System.Globalization;
 using System.Net;
@@ -34,6 +35,10 @@ switch (args)
 
     case ["starved", var settings, var folder]:
         Starved.Run(settings, folder);
+        return;
+
+    case ["member", var endFile]:
+        Member.Run(endFile);
         return;
 
     case ["save", var path]:

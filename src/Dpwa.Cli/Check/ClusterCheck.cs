@@ -54,6 +54,23 @@ internal sealed class ClusterCheck(
         } : report)]);
     }
 
+    /// <summary>Checks the workers of a joined training, many of which can be reached only through a peer.</summary>
+    public async Task<IReadOnlyList<NodeReport>> RunAsync(ClusterView view, CancellationToken ct = default) =>
+        CompareModels(await Task.WhenAll(view.Nodes.Select(async seen => seen switch
+        {
+            { State: WatchState.Running, Through: { } peer, Status: { } status } =>
+                new NodeReport(seen.Node, NodeState.Running, [], IsLocal: false, [$"It answers through {peer}, as behind a router."])
+                {
+                    Greeting = new(status.Name, status.Clock, (ulong)status.Round, status.Fingerprint),
+                },
+            { State: WatchState.Left } => new(seen.Node, NodeState.NotRunning, [], IsLocal: false, []),
+            { State: not WatchState.Running, Node.HasAddress: false } =>
+                new(seen.Node, NodeState.NotRunning, [], IsLocal: false, ["It has not joined yet. 'dpwa invite' prints the line for it."]),
+            { Failure.IsAway: true, IsAbsent: false } => new(seen.Node, NodeState.TimedOut, [], IsLocal: false,
+                ["It answers neither here nor through a peer. If it has failed, run its line again: it gets its place back."]),
+            _ => await CheckAsync(seen.Node, ct),
+        })));
+
     private async Task<NodeReport> CheckAsync(DpwaNode node, CancellationToken ct)
     {
         IReadOnlyList<IPAddress>? addresses = await hosts.ResolveAsync(node.Host, ct);

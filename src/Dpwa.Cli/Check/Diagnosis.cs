@@ -52,7 +52,10 @@ internal static class Diagnosis
             IEnumerable<Finding?> seen = reports.Zip(
                 view.Nodes, (report, node) => report.Greeting is null ? OnlyHere(report, view) : NoStatus(node));
             found.AddRange(seen.OfType<Finding>());
-            found.AddRange([.. DuplicateNames(view), .. Versions(view), .. Clocks(view), .. Configurations(view)]);
+            found.AddRange([.. DuplicateNames(view), .. Versions(view), .. Clocks(view)]);
+
+            // With gossip, each machine has other addresses: its own, and those of its tunnels.
+            found.AddRange(options.Members?.Gossip is null ? Configurations(view) : []);
             found.AddRange([.. Links.Failures(view, links), .. Links.Slow(view, links), .. NotFinite(view), .. Failing(view)]);
             found.AddRange(Decisions(view));
         }

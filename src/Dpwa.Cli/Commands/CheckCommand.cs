@@ -37,8 +37,9 @@ internal sealed class CheckCommand : DpwaCommand
         var me = Operator.Of(options, timeout);
         var probe = new NodeProbe(me, options, timeout);
         var check = new ClusterCheck(new SystemHostLookup(timeout), probe.ProbeAsync, new(me.Host, options));
-        IReadOnlyList<NodeReport> reports = await check.RunAsync(options.Nodes, ct);
-        ClusterView? view = await AskAsync(me, options, reports, timeout, ct);
+        (IReadOnlyList<NodeReport> reports, ClusterView? view) = options.Members?.Gossip is null
+            ? await CheckListedAsync(check, me, options, ct)
+            : await CheckJoinedAsync(check, options, timeout, ct);
         IReadOnlyList<Finding> findings = Diagnosis.Examine(options, reports, view);
         bool mustRun = arguments.GetValue(_running);
         bool isRight = !reports.Any(report => report.IsProblem) && !findings.Any(finding => finding.IsProblem)
@@ -48,31 +49,42 @@ internal sealed class CheckCommand : DpwaCommand
         return isRight ? ExitCode.Ok : ExitCode.Failed;
     }
 
-    /// <summary>
-    /// Gets the status of the workers that answered the probe; the others would only cause more timeouts. Returns null
-    /// if none did.
-    /// </summary>
-    /// <remarks>
-    /// Each worker is queried twice. The first answer contains the last exchanges. The second one uses an open
-    /// connection, so its comparison of the clocks is more exact.
-    /// </remarks>
-    private static async Task<ClusterView?> AskAsync(
-        Operator me, DpwaOptions options, IReadOnlyList<NodeReport> reports, TimeSpan timeout, CancellationToken ct)
+    /// <summary>Probes the workers, and gets the status of those that answer; the others would only cause more timeouts.</summary>
+    private static async Task<(IReadOnlyList<NodeReport>, ClusterView?)> CheckListedAsync(
+        ClusterCheck check, Operator me, DpwaOptions options, CancellationToken ct)
     {
+        IReadOnlyList<NodeReport> reports = await check.RunAsync(options.Nodes, ct);
         DpwaNode[] there = [.. reports.Where(report => report.Greeting is not null).Select(report => report.Node)];
-        if (there.Length == 0) return null;
-        using var watch = new ClusterWatch(there, node => me.Query(node, options), timeout, TimeProvider.System)
+        if (there.Length == 0) return (reports, null);
+        using var watch = new ClusterWatch(there, node => me.Query(node, options), me.Timeout, TimeProvider.System)
         {
             WithSketches = false,
         };
-        ClusterView first = await watch.AskAsync(ct);
-        ClusterView second = await watch.AskAsync(ct);
-        var asked = first.Nodes.Zip(second.Nodes, (before, now) => now with { News = [.. before.News, .. now.News] })
-            .ToDictionary(node => node.Node.Name, StringComparer.Ordinal);
-        return second with
+        ClusterView view = await AskTwiceAsync(watch, ct);
+        var asked = view.Nodes.ToDictionary(node => node.Node.Name, StringComparer.Ordinal);
+        return (reports, view with
         {
-            Nodes = [.. options.Nodes.Select(node => asked.GetValueOrDefault(node.Name) ?? new(node, WatchState.Waiting, second.At))],
-        };
+            Nodes = [.. options.Nodes.Select(node => asked.GetValueOrDefault(node.Name) ?? new(node, WatchState.Waiting, view.At))],
+        });
+    }
+
+    /// <summary>Gets the status first, because a worker that answers through a peer is as good as one that can be reached.</summary>
+    private static async Task<(IReadOnlyList<NodeReport>, ClusterView?)> CheckJoinedAsync(
+        ClusterCheck check, DpwaOptions options, TimeSpan timeout, CancellationToken ct)
+    {
+        using var watch = ClusterWatch.Open(options, timeout, withSketches: false);
+        ClusterView view = await AskTwiceAsync(watch, ct);
+        return (await check.RunAsync(view, ct), view.Running.Any() ? view : null);
+    }
+
+    /// <summary>
+    /// The first answer contains the last exchanges. The second one uses an open connection, so its comparison of the clocks is more exact.
+    /// </summary>
+    private static async Task<ClusterView> AskTwiceAsync(ClusterWatch watch, CancellationToken ct)
+    {
+        ClusterView first = await watch.AskAsync(ct), second = await watch.AskAsync(ct);
+        IEnumerable<NodeView> nodes = first.Nodes.Zip(second.Nodes, (before, now) => now with { News = [.. before.News, .. now.News] });
+        return second with { Nodes = [.. nodes] };
     }
 
     private static void PrintJson(
@@ -133,7 +145,7 @@ internal sealed class CheckCommand : DpwaCommand
         }
 
         string method = $"{options.Method}{(options.Exchange is ExchangeKind.Swap ? "" : $", interpolation {options.Interpolation}")}";
-        console.MarkupLineInterpolated($"[green]{path} is valid[/]: {Screen.Plural(options.Nodes.Count, "worker")}, method {method}.");
+        console.MarkupLineInterpolated($"[green]{path} is valid[/]: {Screen.Plural(reports.Count, "worker")}, method {method}.");
         Table table = new Table().Border(Screen.Border).AddColumns("worker", "address", "resolves to", "machine", "state")
             .AddColumn(new TableColumn("clock").RightAligned()).AddColumn(new TableColumn("steps").RightAligned()).AddColumn("model");
         foreach (NodeReport report in reports)
@@ -164,7 +176,7 @@ internal sealed class CheckCommand : DpwaCommand
 
         void Print(NodeReport report, bool isProblem, string text)
         {
-            string place = $"{report.Node.Source ?? path}: {report.Node.Name}:";
+            string place = $"{(options.Members?.Gossip is null ? $"{report.Node.Source ?? path}: " : "")}{report.Node.Name}:";
             console.MarkupLineInterpolated($"[{(isProblem ? "red" : "yellow")}]{place}[/] {text}");
         }
     }

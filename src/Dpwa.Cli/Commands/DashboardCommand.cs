@@ -5,6 +5,7 @@ using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Watch;
+using Dpwa.Configuration;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
@@ -67,7 +68,7 @@ internal sealed class DashboardCommand : DpwaCommand
         var settings = new DashboardOptions
         {
             Title = path,
-            Nodes = [.. options.Nodes.Select(node => node.Name)],
+            Nodes = [.. Places.AllNodes(options).Select(node => node.Name)],
             Data = data,
             Listen = Address(arguments.GetRequiredValue(_listen)),
             Port = arguments.GetValue(_port),

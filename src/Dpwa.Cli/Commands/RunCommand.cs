@@ -1,4 +1,5 @@
 using System.CommandLine;
+using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Workers;
@@ -25,9 +26,11 @@ internal sealed class RunCommand : DpwaCommand
         Description = "The configuration. [default: dpwa.yaml if it exists; otherwise a temporary one with --workers workers]",
         HelpName = "FILE",
     };
-    private readonly Option<int?> _workers =
-        Value<int?>("--workers", "N", "The number of workers. [default: all workers of this machine]").AtLeast(1);
-    private readonly Option<string[]> _names = Value<string[]>("--names", "w1,w2", "The workers to start, whatever their hosts are.");
+    private readonly Option<int?> _workers = Value<int?>(
+        "--workers", "N", "The number of workers; with --invite, on all machines. [default: all workers of this machine]").AtLeast(1);
+    private readonly Option<string[]> _names = Value<string[]>(
+        "--names", "w1,w2", "The workers to start, whatever their hosts are; with --join, the places of a machine that is lost.");
+    private readonly JoinOptions _joining;
     private readonly Option<bool> _detach = Flag("--detach", "Run in the background. Use 'dpwa stop' to end the run.");
     private readonly Option<bool> _background = new("--background") { Hidden = true };
     private readonly Option<string> _logs = Logs();
@@ -50,14 +53,16 @@ internal sealed class RunCommand : DpwaCommand
             "Starts the workers of this machine, shows and logs their output, and stops them together.",
             "dpwa run -- dotnet out/MyTraining.dll",
             "dpwa run --workers 4 --restart on-failure -- python train.py",
+            "dpwa run --invite --workers 3 -- python train.py",
             "dpwa run --config cluster.yaml --detach -- ./train")
     {
-        _all = all;
+        (_all, _joining) = (all, new(_workers, _names));
         _command.Validators.Add(RequireDashes);
         Add(_command);
-        AddOptions(_config, _workers, _names, _detach, _background, _logs, _restart, _grace, _noPin, _logFormat, _json);
+        AddOptions([_config, _workers, _names, .. _joining.All, _detach, _background, _logs, _restart, _grace, _noPin, _logFormat, _json]);
         Validators.Add(result =>
         {
+            if (_joining.Problem(result) is { } problem) result.AddError(problem);
             if (result.GetResult(_names) is not { Implicit: false } names) return;
             if (result.GetResult(_workers) is { Implicit: false }) result.AddError("--names and --workers cannot be combined.");
             if (names.Tokens.All(token => token.Value.Trim(' ', ',').Length == 0)) result.AddError("--names has no name.");
@@ -73,11 +78,15 @@ internal sealed class RunCommand : DpwaCommand
             return await BackgroundRun.StartAsync(again);
         }
 
-        RunRequest request = Request(arguments);
+        JoinRequest? joining = _joining.Request(arguments);
+        RunRequest request = Request(arguments, isJoining: joining is not null);
         var grace = TimeSpan.FromSeconds(arguments.GetValue(_grace) ?? (request.Place is null ? 10 : 600));
         using var directory = RunDirectory.Claim(RunDirectory.OfTask(arguments.GetRequiredValue(_logs)), grace, request.Names);
         using RunFile? runFile = request.Place is { } place ? RunFile.TryWrite(place.RunFile, place.Options) : null;
-        RunPlan plan = await RunPlan.MakeAsync(request, directory, ct);
+        using JoinedTraining? training = joining is null ? null : await JoinAsync(joining, request, directory);
+        RunPlan plan = await RunPlan.MakeAsync(
+            training is null ? request : request with { Config = training.Config, Names = training.Names }, directory, ct);
+        plan = plan with { Notes = [.. plan.Notes, .. training?.Notes ?? []] };
         using var claims = new WorkerClaims(plan);
         Action<LaunchEvent> show = Output(arguments);
         using var group = new WorkerGroup(plan.Workers, what => show(what))
@@ -89,6 +98,7 @@ internal sealed class RunCommand : DpwaCommand
             Record = directory.Record.ToJson(),
         };
         using var signals = new StopSignals(group);
+        if (training?.Invitation is { } token) show(new RunInvites(new(token, request.Command)));
         if (inBackground)
         {
             show(new RunPlanned(plan));
@@ -99,10 +109,30 @@ internal sealed class RunCommand : DpwaCommand
         }
 
         group.Raise(new RunPlanned(plan));
-        IReadOnlyList<WorkerResult> results = await group.RunAsync();
+        IReadOnlyList<WorkerResult> results = await (training is null ? group.RunAsync() : RunWithOthersAsync(group, training));
 
         // A run that was stopped has not done its work: a shell loop must end, and Kubernetes must replace the pod.
         return results.All(result => result.IsSuccess) ? ExitCode.Ok : signals.ExitCode ?? ExitCode.Failed;
+    }
+
+    private static Task<JoinedTraining> JoinAsync(JoinRequest joining, RunRequest request, RunDirectory directory)
+    {
+        // A typing error must not cost a place.
+        RunPlan.FindProgram(request.Command[0]);
+        directory.UseCommand(request.Command);
+        return JoinedTraining.EnterAsync(joining, request.Config, directory);
+    }
+
+    private static async Task<IReadOnlyList<WorkerResult>> RunWithOthersAsync(WorkerGroup group, JoinedTraining training)
+    {
+        await training.MeetAsync(text => group.Raise(new RunWaits(text)), group.Stopping);
+        using var ended = new CancellationTokenSource();
+        Task remembering = training.RememberAsync(ended.Token);
+        IReadOnlyList<WorkerResult> results = await group.RunAsync();
+        await ended.CancelAsync();
+        await remembering;
+        if (results.All(result => result.IsSuccess)) training.Finish();
+        return results;
     }
 
     // Without the dashes, a misspelled option of this tool would be taken for the command, and options of the command
@@ -119,13 +149,13 @@ internal sealed class RunCommand : DpwaCommand
 
     private bool AsJson(ParseResult arguments) => arguments.GetValue(_json) || arguments.GetValue(_logFormat) == Json;
 
-    private RunRequest Request(ParseResult arguments)
+    private RunRequest Request(ParseResult arguments, bool isJoining)
     {
         string? config = arguments.GetValue(_config);
-        int? workers = arguments.GetValue(_workers);
-        IReadOnlyList<string> names = arguments.GetList(_names);
+        int? workers = isJoining ? null : arguments.GetValue(_workers);
+        IReadOnlyList<string> names = isJoining ? [] : arguments.GetList(_names);
         // A scheduler has assigned a place to this process, unless the user selects workers.
-        WorkerPlace? place = workers is not null || names.Count > 0 ? null : WorkerPlace.FindLaunched(new()
+        WorkerPlace? place = isJoining || workers is not null || names.Count > 0 ? null : WorkerPlace.FindLaunched(new()
         {
             Variable = name => name == WorkerPlace.FileVariable && config is not null ? config : Environment.GetEnvironmentVariable(name),
         });

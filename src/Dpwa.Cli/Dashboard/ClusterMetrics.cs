@@ -26,8 +26,7 @@ internal static class ClusterMetrics
         foreach (StatusMetric metric in StatusMetric.All.Where(metric => !metric.IsOfPeers)) Add(factory, metric, view);
 
         Gauge score = factory.CreateGauge("dpwa_score", "The worker's lowest flow-control score among its peers, from 10 to 1000.", Node);
-        ILookup<string, PeerStatus> opinions = view.Running.SelectMany(node => node.Status!.Peers)
-            .ToLookup(peer => peer.Name, StringComparer.Ordinal);
+        ILookup<string, PeerStatus> opinions = ClusterView.OpinionsOf(view.Nodes);
         foreach (string name in view.Nodes.Select(node => node.Node.Name).Where(opinions.Contains))
             score.WithLabels(name).Set(opinions[name].Min(peer => peer.Score));
 

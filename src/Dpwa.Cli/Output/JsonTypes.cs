@@ -5,6 +5,7 @@ using Dpwa.Cli.Bench;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Commands;
 using Dpwa.Cli.Dashboard;
+using Dpwa.Cli.Join;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Watch;
 
@@ -27,6 +28,7 @@ namespace Dpwa.Cli.Output;
 [JsonSerializable(typeof(IReadOnlyList<RunSummary>), TypeInfoPropertyName = "Runs")]
 [JsonSerializable(typeof(JsonObject))]
 [JsonSerializable(typeof(List<StepMeasures>))]
+[JsonSerializable(typeof(PlaceRecord))]
 [JsonSerializable(typeof(RunHistory))]
 [JsonSerializable(typeof(RunRecord))]
 [JsonSerializable(typeof(string[]))]

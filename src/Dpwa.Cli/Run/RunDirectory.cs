@@ -145,6 +145,9 @@ internal sealed class RunDirectory : IDisposable
         }
     }
 
+    /// <summary>Notes the command that other machines should run. It is recorded with the configuration.</summary>
+    public void UseCommand(IReadOnlyList<string> command) => Record = Record with { Command = command };
+
     public void Dispose() => Task.Run(Release).Wait(Timeout);
 
     /// <summary>Returns a name for this process's job, step and task in the scheduler; empty without a scheduler.</summary>
@@ -229,6 +232,9 @@ internal sealed record RunRecord(string RunId, ProcessIdentity Supervisor, doubl
     /// while the run is starting.
     /// </summary>
     public string? Config { get; init; }
+
+    /// <summary>Gets the command for the line of <c>dpwa invite</c>; null unless machines join this run with a token.</summary>
+    public IReadOnlyList<string>? Command { get; init; }
 
     /// <summary>Gets whether the run is on another machine. Then only that machine knows whether it still runs.</summary>
     [JsonIgnore]

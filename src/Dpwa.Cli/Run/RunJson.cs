@@ -25,6 +25,8 @@ internal static class RunJson
             ["workers"] = Json.Array(plan.Workers.Select(worker => worker.Name)),
             ["notes"] = Json.Array(plan.Notes),
         }),
+        RunInvites { Line: var line } => (Information, "invites", new() { ["token"] = line.Token.Encode(), ["line"] = line.Text }),
+        RunWaits waits => (Information, "waits", new() { ["text"] = waits.Text }),
         RunDetached { Directory: var directory } =>
             (Information, "background", new() { ["supervisor"] = directory.Record.Supervisor.Id, ["log"] = directory.SupervisorLog }),
         WorkerStarted started => (Information, "started", new()

@@ -4,6 +4,7 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
+using Dpwa.Configuration;
 using Dpwa.Launchers;
 using Dpwa.Security;
 
@@ -25,6 +26,13 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     /// <summary>Returns the option that makes <c>dpwa run</c> and others read this configuration.</summary>
     public static string ConfigOption(string path) => path == DefaultConfig ? "" : $" --config {path}";
 
+    /// <summary>Returns the full path of a program.</summary>
+    /// <exception cref="LaunchException">There is no such program.</exception>
+    public static string FindProgram(string program) => Programs.Find(program) ?? throw new LaunchException(File.Exists(program)
+        ? $"'{program}' is not a program that can be started: make it one with 'chmod +x', "
+            + $"or start it with its interpreter, such as 'bash {program}'."
+        : $"Cannot find the program '{program}': is it installed and on the PATH?");
+
     /// <summary>
     /// Reads the configuration and finds the workers of this machine. Also checks that each worker can listen on its
     /// port and that the program exists.
@@ -33,16 +41,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     /// <exception cref="DpwaConfigurationException">The configuration is invalid.</exception>
     public static async Task<RunPlan> MakeAsync(RunRequest request, RunDirectory directory, CancellationToken ct)
     {
-        string program = request.Command[0];
-        if (Programs.Find(program) is not { } path)
-        {
-            throw new LaunchException(File.Exists(program)
-                ? $"'{program}' is not a program that can be started: make it one with 'chmod +x', "
-                    + $"or start it with its interpreter, such as 'bash {program}'."
-                : $"Cannot find the program '{program}': is it installed and on the PATH?");
-        }
-
-        request = request with { Command = [path, .. request.Command.Skip(1)] };
+        request = request with { Command = [FindProgram(request.Command[0]), .. request.Command.Skip(1)] };
         List<string> notes = directory.Note is null ? [] : [directory.Note];
         if (request.Place is { } place) return InPlace(request, place, directory, notes);
 
@@ -64,7 +63,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         IReadOnlyList<CpuSet> cpus = Affinity.Own().ShareOut(beside.Length);
         var gpus = GpuList.Own();
         if (gpus.Describe(beside.Length) is { } shared) notes.Add(shared);
-        string[] names = [.. options.Nodes.Select(node => node.Name)];
+        string[] names = [.. Places.AllNodes(options).Select(node => node.Name)];
         IReadOnlyList<string> logs = directory.WorkerLogs(names);
         return new(config, [.. chosen.Select(Place)], notes);
 

@@ -34,6 +34,10 @@ internal sealed class RunText
                 Say($"To follow: {(OperatingSystem.IsWindows() ? "Get-Content -Wait" : "tail -f")} {directory.SupervisorLog}");
                 Say($"To stop:   dpwa stop{RunDirectory.StopOption(directory.Location)}");
                 break;
+            case RunInvites { Line: var line }:
+                line.Print();
+                Console.Out.WriteLine();
+                break;
             case WorkerOutput output:
                 Write(output);
                 break;
@@ -50,6 +54,7 @@ internal sealed class RunText
 
     private static string Describe(LaunchEvent what) => what switch
     {
+        RunWaits waits => waits.Text,
         OutputMissing missing => $"{Screen.Plural(missing.Lines, "line")} of output missing here: {missing.Why}",
         LogIncomplete { Lines: { } lines } log => $"{Screen.Plural(lines, "line")} of {log.Worker} missing from {log.LogFile}: {log.Why}",
         LogIncomplete log => $"{log.Worker} trains on, but lines are missing from {log.LogFile}: {log.Why}",

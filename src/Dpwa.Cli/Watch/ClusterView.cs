@@ -49,6 +49,12 @@ internal sealed record ClusterView(DateTimeOffset At, IReadOnlyList<NodeView> No
     /// <summary>The mean of the latest losses. A worker that has ended keeps its loss until the next run starts.</summary>
     public double? MeanLoss => Running.Concat(Nodes.Where(HasEndedInThisRun)).Average(node => node.Status?.Loss);
 
+    /// <summary>Returns the running peers' views of each worker, by its name. A peer without a route to it has none.</summary>
+    public static ILookup<string, PeerStatus> OpinionsOf(IEnumerable<NodeView> nodes) => nodes
+        .Where(node => node.State is WatchState.Running).SelectMany(node => node.Status!.Peers)
+        .Where(peer => peer.LastFailure != FailureKind.NoRoute)
+        .ToLookup(peer => peer.Name, StringComparer.Ordinal);
+
     private bool HasEndedInThisRun(NodeView node) =>
         node.State is WatchState.Left && (!Running.Any() || Running.Any(other => other.Since <= node.Since));
 

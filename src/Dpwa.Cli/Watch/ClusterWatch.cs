@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Dpwa.Configuration;
 using Dpwa.Monitoring;
 using Dpwa.Runtime;
 using Dpwa.Security;
@@ -25,21 +26,28 @@ internal sealed class ClusterWatch : IDisposable
     /// <summary>Whether to ask for sketches of the parameters, which <see cref="ClusterView.ConsensusDistance"/> needs.</summary>
     public bool WithSketches { get; init; } = true;
 
+    /// <summary>Returns a query that lets one worker fetch the status of another; null if the workers do not do that.</summary>
+    public Func<DpwaNode, DpwaNode, INodeQuery>? QueryThrough { get; init; }
+
     /// <summary>Creates a watch for all workers of a configuration.</summary>
     /// <exception cref="DpwaConfigurationException">A certificate or key is missing or invalid.</exception>
-    public static ClusterWatch Open(DpwaOptions options, TimeSpan timeout)
+    public static ClusterWatch Open(DpwaOptions options, TimeSpan timeout, bool withSketches = true)
     {
         var me = Operator.Of(options, timeout);
-        return new(options.Nodes, node => me.Query(node, options), timeout, TimeProvider.System);
+        return new(Places.AllNodes(options), node => me.Query(node, options), timeout, TimeProvider.System)
+        {
+            WithSketches = withSketches,
+            QueryThrough = options.Members?.Gossip is null ? null : (peer, subject) => me.Query(peer, options, subject),
+        };
     }
 
     /// <summary>Queries all workers once, and returns when each has answered or timed out.</summary>
     public async Task<ClusterView> AskAsync(CancellationToken ct = default)
     {
         NodeView[] views = await Task.WhenAll(_nodes.Select(node => node.AskAsync(WithSketches, _timeout, ct)));
-        // The peers' views of each worker, from workers that answered in this update.
-        ILookup<string, PeerStatus> opinions = views.Where(view => view.State is WatchState.Running).SelectMany(view => view.Status!.Peers)
-            .ToLookup(peer => peer.Name, StringComparer.Ordinal);
+        NodeView[] reached = [.. views.Where(view => view is { State: WatchState.Running, Through: null })];
+        views = await Task.WhenAll(_nodes.Zip(views, (node, view) => AskThroughPeersAsync(node, view, reached, ct)));
+        ILookup<string, PeerStatus> opinions = ClusterView.OpinionsOf(views);
         return new(_time.GetUtcNow(), [.. _nodes.Zip(views, (node, view) =>
         {
             IEnumerable<PeerStatus> seen = opinions[view.Node.Name];
@@ -60,5 +68,22 @@ internal sealed class ClusterWatch : IDisposable
     public void Dispose()
     {
         foreach (WatchedNode node in _nodes) node.Dispose();
+    }
+
+    /// <summary>Asks a worker that has not answered through its peers: it may be behind a router. Returns the view that results.</summary>
+    private async Task<NodeView> AskThroughPeersAsync(WatchedNode node, NodeView view, NodeView[] reached, CancellationToken ct)
+    {
+        const int maxPeers = 3;
+        if (QueryThrough is null || view.State is WatchState.Running) return view;
+        foreach (NodeView peer in reached.OrderByDescending(IsInTouch).Take(maxPeers))
+        {
+            if (await node.TryRouteAsync(peer.Node.Name, () => QueryThrough(peer.Node, view.Node), _timeout, ct))
+                return await node.AskAsync(WithSketches, _timeout, ct);
+        }
+
+        return view;
+
+        bool IsInTouch(NodeView peer) =>
+            peer.Status!.Peers.Any(seen => seen.Name == view.Node.Name && seen is { Exchanges: > 0, LastError: null });
     }
 }

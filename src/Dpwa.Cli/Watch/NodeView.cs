@@ -20,6 +20,9 @@ internal sealed record NodeView(DpwaNode Node, WatchState State, DateTimeOffset 
     public NodeStatus? Status { get; init; }
     public DateTimeOffset? AnsweredAt { get; init; }
 
+    /// <summary>The peer that has fetched the status, because this machine cannot reach the worker; otherwise, null.</summary>
+    public string? Through { get; init; }
+
     // Why the worker did not answer this query. It is absent if nothing listens at its address.
     public Failure? Failure { get; init; }
     public bool IsAbsent { get; init; }

@@ -20,5 +20,9 @@ internal sealed record Operator(IHost Host, string Name, TimeSpan Timeout)
         return new(new SocketHost(options with { Timeout = timeout }, identity), identity?.Name ?? "", timeout);
     }
 
-    public NodeQuery Query(DpwaNode node, DpwaOptions options) => new(Host, Name, node, options with { Timeout = Timeout });
+    /// <param name="node">The worker to ask.</param>
+    /// <param name="options">The cluster.</param>
+    /// <param name="subject">The peer whose status the worker should fetch; null for its own.</param>
+    public NodeQuery Query(DpwaNode node, DpwaOptions options, DpwaNode? subject = null) =>
+        new(Host, Name, node, options with { Timeout = Timeout }) { Subject = subject?.Name };
 }

@@ -12,6 +12,9 @@ internal sealed class WatchedNode(DpwaNode node, INodeQuery query, TimeProvider 
     private Task? _asking;
     private NodeView? _last;
 
+    /// <summary>The peer through which the worker has answered last; null if it is asked directly.</summary>
+    private (string Peer, INodeQuery Query)? _route;
+
     /// <summary>Queries the worker once. Network failures are part of the returned view.</summary>
     public async Task<NodeView> AskAsync(bool withSketch, TimeSpan timeout, CancellationToken ct)
     {
@@ -26,7 +29,7 @@ internal sealed class WatchedNode(DpwaNode node, INodeQuery query, TimeProvider 
             if (_asking is { IsCompleted: false })
                 await _asking.WaitAsync(either.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             either.Token.ThrowIfCancellationRequested();
-            Task<NodeStatus> asking = query.AskAsync(withSketch, either.Token);
+            Task<NodeStatus> asking = (_route?.Query ?? query).AskAsync(withSketch, either.Token);
             _asking = asking;
             return Answered(await asking.WaitAsync(either.Token), asked, time.GetElapsedTime(start));
         }
@@ -37,9 +40,22 @@ internal sealed class WatchedNode(DpwaNode node, INodeQuery query, TimeProvider 
             Failure failure = late.IsCancellationRequested
                 ? new(FailureKind.TimedOut, $"{node} did not answer within {timeout.TotalSeconds:0.###} s")
                 : ((TransportException)e).Failure;
-            bool isAbsent = e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused };
+            bool isAbsent = !node.HasAddress || e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused };
+            if (_route is var (peer, _))
+                (failure, isAbsent) = (new(FailureKind.TimedOut, $"{node} no longer answers through {peer}"), false);
+            Route(null);
             return Failed(failure) with { IsAbsent = isAbsent };
         }
+    }
+
+    /// <summary>Asks the worker through a peer from now on, if that works. Returns whether it does.</summary>
+    public async Task<bool> TryRouteAsync(string peer, Func<INodeQuery> through, TimeSpan timeout, CancellationToken ct)
+    {
+        // A query returns each exchange only once, so the test needs one of its own.
+        using var test = new WatchedNode(node, through(), time);
+        if (await test.AskAsync(withSketch: false, timeout, ct) is { Status: null }) return false;
+        Route((peer, through()));
+        return true;
     }
 
     /// <summary>
@@ -54,6 +70,13 @@ internal sealed class WatchedNode(DpwaNode node, INodeQuery query, TimeProvider 
         _ = _asking?.ContinueWith(
             static asking => asking.Exception, CancellationToken.None, TaskContinuationOptions.OnlyOnFaulted, TaskScheduler.Default);
         query.Dispose();
+        Route(null);
+    }
+
+    private void Route((string, INodeQuery)? route)
+    {
+        _route?.Query.Dispose();
+        _route = route;
     }
 
     private NodeView Answered(NodeStatus status, DateTimeOffset asked, TimeSpan roundTrip)
@@ -67,6 +90,7 @@ internal sealed class WatchedNode(DpwaNode node, INodeQuery query, TimeProvider 
             {
                 Status = status,
                 AnsweredAt = now,
+                Through = _route?.Peer,
                 News = status.Exchanges,
                 LastFailure = failures.LastOrDefault() ?? (isSameLife ? _last?.LastFailure : null),
                 RoundTrip = roundTrip,

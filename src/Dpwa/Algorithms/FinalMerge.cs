@@ -1,8 +1,6 @@
-using System.Numerics;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
-using Dpwa.Policies;
 using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Rpc;
@@ -10,47 +8,38 @@ using Dpwa.Rpc;
 namespace Dpwa.Algorithms;
 
 /// <summary>
-/// The final merge: all workers end with the mean of all workers' last parameters. Ordered by their names, they form
-/// blocks of 1, 2, 4 … workers. The first worker of a block fetches the mean of the next block of the same size, until
-/// the first of all has the mean of all workers. Then each worker fetches that mean from the worker that fetched its
-/// own. So a worker fetches at most ⌈log2 N⌉ times. If a worker is missing, the next one of its block replaces it.
+/// The final merge: all workers end with the mean of all workers' last parameters. They form a spanning tree of the connections that work
+/// (<see cref="MergeTree"/>). Each worker averages with the means of its children, until the root has the mean of all. Then each fetches
+/// that from its parent. If the tree changes meanwhile, the workers above the change begin again.
 /// </summary>
-/// <remarks>
-/// Before that, the workers go up and down the same blocks without fetching, to learn that all have ended their training. The trainer has
-/// published its last parameters before the merge, and takes over the shared state after it.
-/// </remarks>
-internal sealed class FinalMerge(Worker worker)
+/// <remarks>The trainer has published its last parameters before the merge, and takes over the shared state after it.</remarks>
+internal sealed class FinalMerge
 {
-    private const int MaxFailures = 3;
+    private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(10), RetryPause = TimeSpan.FromMilliseconds(50);
 
-    /// <summary>The pause between two requests to a worker that is in the merge and will be ready soon.</summary>
-    private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10);
+    private readonly Worker _worker;
+    private readonly MergeTree _tree;
+    private readonly MergeDeadlines _deadlines;
+    private readonly MergePolling _polling;
+    private readonly MergeMean _mean;
+    private readonly TimeSpan _wait;
 
-    /// <summary>The time after this worker's start during which its peers may still be starting.</summary>
-    private static readonly TimeSpan TimeToStart = TimeSpan.FromSeconds(5);
-
-    /// <summary>The same in a later training of the process: a peer may still save or evaluate the last model.</summary>
-    private static readonly TimeSpan TimeBetweenTrainings = TimeSpan.FromMinutes(1);
-
-    /// <summary>The pause between two requests to a worker that is still training, or cannot be reached.</summary>
-    private static readonly TimeSpan LongPause = TimeSpan.FromMilliseconds(50);
-
-    /// <summary>The time after which the log says for whom this worker waits.</summary>
-    private static readonly TimeSpan UnexplainedWait = TimeSpan.FromSeconds(1);
-
-    private Member[] _order = [];
-    private int _place;
-    private MergeMembers _mean = MergeMembers.Of(worker.Id);
-    private TimeSpan _began;
-    private TimeSpan _trainersUntil;
-
-    /// <summary>The end of the merge if no long transfer makes progress, and its end in any case.</summary>
-    private TimeSpan _end, _latestEnd;
-
-    /// <summary>The last time at which a fragment has crossed between any two workers, as far as this one knows.</summary>
-    private TimeSpan? _progressedAt;
-    private bool _relays;
+    /// <summary>The children whose means are in this worker's, with the workers of each.</summary>
+    private readonly Dictionary<MergePeer, IReadOnlySet<ulong>> _averaged = [];
+    private MergeStage _stage;
+    private bool _relays, _hasLeft;
     private volatile bool _isActive;
+
+    /// <param name="worker">This worker.</param>
+    /// <param name="number">The number after that of its last merge.</param>
+    /// <param name="wait">How long it waits for workers that are still training.</param>
+    /// <param name="relays">true to accept exchanges meanwhile.</param>
+    public FinalMerge(Worker worker, ulong number, TimeSpan wait, bool relays)
+    {
+        (_worker, Number, _wait, _relays) = (worker, number, wait, relays);
+        (_tree, _deadlines, _mean) = (new(worker.Name, worker.Peers.Names), new(worker, wait), new(worker));
+        _polling = new(worker, _tree, _deadlines, () => Number);
+    }
 
     /// <summary>The number of the merge, by which its workers recognize each other.</summary>
     public ulong Number { get; private set; }
@@ -59,58 +48,36 @@ internal sealed class FinalMerge(Worker worker)
     public bool IsActive => _isActive;
 
     /// <summary>Whether this worker still averages with peers that train, so that they do not forget what it has learned.</summary>
-    public bool IsRelaying => _relays && Stage < MergeStage.Leading;
+    public bool IsRelaying => _relays && !_hasLeft;
 
-    /// <summary>Whether this worker has computed the mean of all, because it is the first of those that have come.</summary>
+    /// <summary>Whether no other worker saves this one's result: it is the first of those that have merged, or it was cut off.</summary>
     public bool IsFirst { get; private set; }
 
     /// <summary>Whether others had merged before this worker came, so that one of them saves their mean.</summary>
     public bool HasComeLate { get; private set; }
 
-    /// <summary>The stage that this worker has reached.</summary>
-    private MergeStage Stage { get; set; }
-
-    /// <summary>The sequence number of the snapshot with its current mean.</summary>
-    private ulong Sequence { get; set; }
+    /// <summary>The peer whose wait for workers that train was much shorter than this worker's; null if there is none.</summary>
+    public string? WaitShortenedBy { get; private set; }
 
     /// <summary>The number of other workers that the mean includes.</summary>
-    public int Merged => _mean.Included.Count(id => id != worker.Id);
+    public int Merged => _mean.Members.Included.Count(id => id != _worker.Id);
 
     /// <summary>The workers that it does not include.</summary>
-    public IEnumerable<string> Missing =>
-        worker.PeerIds().Append(worker.Id).Where(id => !_mean.Included.Contains(id)).Select(worker.NameOf);
+    public IEnumerable<string> Missing => _worker.PeerIds().Append(_worker.Id).Except(_mean.Members.Included).Select(_worker.NameOf);
 
     /// <summary>The workers that the mean leaves out as outliers.</summary>
-    public IEnumerable<string> Outliers => _mean.Outliers.Select(worker.NameOf);
+    public IEnumerable<string> Outliers => _mean.Outliers.Select(_worker.NameOf);
 
-    private bool IsOver
-    {
-        get
-        {
-            lock (worker.Gate)
-                return worker.Now >= _latestEnd || (worker.Now >= _end && !(worker.Now < _progressedAt + 2 * worker.Deadline));
-        }
-    }
+    private bool MustEnd => _hasLeft || _worker.IsClosing || _worker.Now >= _deadlines.End;
+
+    private bool HasHeardOfEnd =>
+        _tree.Peers.Any(peer => peer.State is { Stage: MergeStage.Over } theirs && theirs.Mean.IsSameAs(_mean.Members));
 
     /// <summary>Begins the merge.</summary>
-    /// <param name="number">The number after that of this worker's last merge.</param>
-    /// <param name="wait">How long this worker waits for workers that are still training.</param>
-    /// <param name="hasModel">false if it has nothing to merge, so that the others go on without it.</param>
-    /// <param name="relays">true to accept exchanges while it waits for them.</param>
-    public void Begin(ulong number, TimeSpan wait, bool hasModel, bool relays)
+    /// <param name="hasModel">false if this worker has nothing to merge, so that the others go on without it.</param>
+    public void Begin(bool hasModel)
     {
-        // The shorter name comes first, so that w2 is before w10.
-        IEnumerable<Member> members = worker.PeerIds().Append(worker.Id).Select(id => new Member(id, worker.NameOf(id)));
-        _order = [.. members.OrderBy(member => member.Name.Length).ThenBy(member => member.Name, StringComparer.Ordinal)];
-        _place = Array.FindIndex(_order, m => m.Id == worker.Id);
-        (Number, _relays) = (number, relays);
-
-        // Up and down the blocks, with one transfer after the other in each direction.
-        int transfers = 2 * BitOperations.Log2((uint)(2 * _order.Length - 1));
-        _began = worker.Now;
-        (_trainersUntil, _end) = (_began + wait, _began + wait + transfers * worker.Deadline);
-        _latestEnd = _end + transfers * Watchdog.SlowestTransfer(worker.Layout!.Range(withOptimizerState: false).Length, worker.Options);
-        _isActive = hasModel && !worker.IsClosing;
+        _isActive = hasModel && !_worker.IsClosing;
         if (_isActive)
             _ = RunAsync();
         else
@@ -120,424 +87,327 @@ internal sealed class FinalMerge(Worker worker)
     /// <summary>Ends the merge of a worker that shuts down. Peers go on without it.</summary>
     public void Leave()
     {
-        lock (worker.Gate)
-            (Stage, Sequence, _mean, _latestEnd) = (MergeStage.Over, 0, MergeMembers.Of(worker.Id), TimeSpan.Zero);
+        lock (_worker.Gate)
+            _hasLeft = true;
         _isActive = false;
     }
 
-    /// <summary>Notes that a fragment of a model has crossed at a time.</summary>
-    public void Progressed(TimeSpan time)
+    /// <summary>Notes that a peer fetches a part of this worker's mean.</summary>
+    public void Served()
     {
-        lock (worker.Gate)
-            _progressedAt = _progressedAt > time ? _progressedAt : time;
+        _deadlines.Progressed();
+        lock (_worker.Gate)
+        {
+            if (_stage == MergeStage.Averaging)
+                _tree.Contributed();
+        }
     }
 
-    /// <summary>Handles the request of a peer in its merge.</summary>
-    /// <returns>true if this worker is in the same merge; false if it is training.</returns>
-    public bool TryJoin(in MessageHeader request)
-    {
-        // It has left this merge, and may be training again.
-        if (Stage == MergeStage.Over && Sequence == 0 && request.Sequence == Number)
-            return true;
-        if (!worker.IsFinal || Stage == MergeStage.None)
-            return false;
-
-        // A restarted worker counts its merges from 1 again. A worker that already has its mean joins the peer's merge
-        // later.
-        if (request.Sequence > Number && Stage < MergeStage.Merged)
-            Number = request.Sequence;
-        if (request.Sequence != Number)
-            return false;
-
-        // The peer waits for this worker, so this worker must not wait longer for others than the peer does.
-        TimeSpan theirs = worker.Now + TimeSpan.FromMilliseconds(request.Flags);
-        if (theirs < _trainersUntil)
-            _trainersUntil = theirs;
-        return true;
-    }
-
-    /// <summary>Says which stage this worker has reached, which snapshot has its mean, and the ids of the workers in that.</summary>
+    /// <summary>Answers a peer's request with this worker's state, unless the two are not in the same merge.</summary>
     public ValueTask AnswerAsync(Link link)
     {
-        MessageHeader answer = worker.Message(MessageType.MergeState, link.Peer);
-        MergeMembers mean;
-        lock (worker.Gate)
+        MergeState? state;
+        MessageHeader answer = _worker.Message(MessageType.MergeState, link.Peer);
+        lock (_worker.Gate)
         {
-            ulong age = worker.Now - _progressedAt is { } time ? (ulong)time.TotalMicroseconds + 1 : 0;
-            (answer, mean) = (answer with { Flags = (uint)Stage, Sequence = Sequence, AgeMicroseconds = age }, _mean);
+            state = StateFor(_tree.PeerOf(link.Peer, _worker.NameOf(link.Peer)), link.Theirs);
+            answer = answer with { AgeMicroseconds = (ulong)_deadlines.SinceProgress.TotalMicroseconds };
         }
 
-        return link.AnswerAsync(answer, mean.Encode());
+        if (state is not null)
+            return link.AnswerAsync(answer with { Flags = (uint)state.Stage, Sequence = state.Sequence }, state.Encode());
+        link.Refuse(RefusalReason.NotReady);
+        return default;
+    }
+
+    /// <summary>Notes a peer's request, and returns the state for it; null if the two are not in the same merge.</summary>
+    private MergeState? StateFor(MergePeer peer, in MessageHeader request)
+    {
+        // This worker may be training again.
+        if ((_hasLeft || peer.IsExcluded) && request.Sequence == Number)
+            return MergeState.Of(_worker.Name) with { Stage = MergeStage.Over };
+        if (!_worker.IsFinal || _stage == MergeStage.None || peer.IsExcluded)
+            return null;
+
+        // A restarted worker counts its merges from 1 again. A worker that already has its mean joins the peer's merge later.
+        if (request.Sequence > Number && _stage < MergeStage.Merged)
+            Number = request.Sequence;
+        if (request.Sequence != Number)
+            return null;
+
+        // The peer waits for this worker, so this worker must not wait longer for others than the peer does.
+        if (_deadlines.WaitAtMost(TimeSpan.FromMilliseconds(request.Flags)) > _wait / 2 && _stage == MergeStage.Waiting)
+            WaitShortenedBy = peer.Name;
+        _polling.Requested(peer, request.Revision);
+        return _tree.State;
     }
 
     private async Task RunAsync()
     {
         try
         {
-            await MergeAsync().ConfigureAwait(false);
+            await WaitForTrainersAsync().ConfigureAwait(false);
+            await AverageAsync().ConfigureAwait(false);
+            await SpreadAsync().ConfigureAwait(false);
         }
         catch (Exception e)
         {
             // The trainer waits for the end.
-            worker.Unexpected(e);
+            _worker.Unexpected(e);
             Leave();
         }
 
-        worker.Changed?.Invoke();
-    }
-
-    private async ValueTask MergeAsync()
-    {
-        await EndExchangesAsync(() => worker.Exchange.IsAsking).ConfigureAwait(false);
-        await GreetAsync().ConfigureAwait(false);
-        await GatherAsync().ConfigureAwait(false);
-        lock (worker.Gate)
-            _relays = false;
-        await EndExchangesAsync(() => !worker.Exchange.IsIdle).ConfigureAwait(false);
-        if (worker.IsClosing)
-            return;
-
-        // From now on, only the merge changes the state.
-        worker.Replica!.BeginMerge();
-
-        // This worker leads its block until a worker before it fetches the block's mean.
-        lock (worker.Gate)
-            (Stage, Sequence) = (MergeStage.Leading, worker.Newest!.Sequence);
-        int size = 1;
-        while (size < _order.Length && !await MergeWithNeighborAsync(size).ConfigureAwait(false))
-            size *= 2;
-
-        // It has the mean of all workers. It stays until all others have it too, because they may need it if another
-        // worker fails.
-        (Stage, _trainersUntil, IsFirst) = (MergeStage.Merged, worker.Now, size >= _order.Length);
-        for (int half = size / 2; half > 0; half /= 2)
-        {
-            if (IsBefore(half))
-                await FetchNeighborMeanAsync(half, MergeStage.Settled).ConfigureAwait(false);
-        }
-
-        Stage = MergeStage.Settled;
-        if (size < _order.Length)
-            await FetchNeighborMeanAsync(size, MergeStage.Over).ConfigureAwait(false);
-        Stage = MergeStage.Over;
         _isActive = false;
+        _worker.Changed?.Invoke();
     }
 
-    /// <summary>
-    /// Connects to the peers that have said goodbye: one may have been restarted, and has learned something that must not be lost. And to
-    /// those that will ask this worker, which would take it for dead if they cannot connect to it.
-    /// </summary>
-    private async ValueTask GreetAsync()
+    /// <summary>Waits until all workers have ended their training or are missing, and then ends this worker's exchanges.</summary>
+    private async ValueTask WaitForTrainersAsync()
     {
-        PeerRecord[] peers;
-        lock (worker.Gate)
-            peers = IsOver ? [] : [.. worker.Peers.Left.Union(LaterNeighbors().Where(peer => worker.Connections.Find(peer) is null))];
-        foreach (PeerRecord[] some in peers.Chunk(Connections.MaxConnecting))
+        await EndExchangesAsync(() => _worker.Exchange.IsUnderWay).ConfigureAwait(false);
+        Enter(MergeStage.Waiting);
+        await UntilAsync(() => _tree.Parent is { } parent ? parent.State!.Stage > MergeStage.Waiting : _tree.State.IsComplete)
+            .ConfigureAwait(false);
+        lock (_worker.Gate)
+            (_relays, WaitShortenedBy) = (false, _worker.Now < _deadlines.TrainersUntil ? null : WaitShortenedBy);
+        await EndExchangesAsync(() => _worker.Method!.IsAnswering).ConfigureAwait(false);
+    }
+
+    /// <summary>Averages with the means of the children, until this worker is the root and has all, or a peer has the final mean.</summary>
+    private async ValueTask AverageAsync()
+    {
+        if (_worker.IsClosing)
+            return;
+        _mean.Begin();
+        Enter(MergeStage.Averaging);
+        while (_stage == MergeStage.Averaging && !MustEnd)
+            await Decide(NextStep)().ConfigureAwait(false);
+        _mean.End();
+        foreach (MergePeer peer in Decide(() => _tree.Overdue.Where(peer => !_mean.Members.All.Contains(peer.Id)).ToArray()))
+            _worker.Log.Visible.MergeGivesUp(peer.Name);
+    }
+
+    /// <summary>Stays until all workers have the final mean, because they may need this one's if another worker fails.</summary>
+    private async ValueTask SpreadAsync()
+    {
+        lock (_worker.Gate)
+            _deadlines.WaitAtMost(TimeSpan.Zero);
+        while (!MustEnd && !Decide(() => HasHeardOfEnd || _tree is { Parent: null, State.IsComplete: true }))
         {
-            foreach (PeerRecord peer in some)
-                _ = worker.Exchange.ConnectAsync(peer);
-            await WhileAsync(() => worker.Exchange.IsAsking).ConfigureAwait(false);
-            if (IsOver || worker.Now >= _trainersUntil)
+            // After failures, two parts of the tree may have a final mean each.
+            if (Decide(() => BestFinalMean(_tree.Neighbors)) is { } source)
+                await AdoptAsync(source).ConfigureAwait(false);
+            else
+                await TickAsync().ConfigureAwait(false);
+        }
+
+        IsFirst = Decide(() => !HasHeardOfEnd && (_tree.Parent is null || _stage < MergeStage.Merged));
+        Enter(MergeStage.Over);
+        TimeSpan end = _worker.Now + _worker.Options.Timeout;
+        await UntilAsync(() => _worker.Now >= end || _tree.Children.All(child => child.HasSeenEnd)).ConfigureAwait(false);
+    }
+
+    private Func<ValueTask> NextStep()
+    {
+        // A root may also find a final mean whose tree has lost it.
+        if (BestFinalMean(_tree.Parent is null ? _tree.Peers : _tree.Neighbors) is { } final)
+            return () => AdoptAsync(final);
+        if (_averaged.Any(child => !_tree.Children.Contains(child.Key) || !child.Key.State!.Subtree.SetEquals(child.Value)))
+            return RestartAsync;
+        if (Source.Of(_tree.Children.FirstOrDefault(CanAverageWith)) is { } ready)
+            return () => AverageWithAsync(ready);
+        return _tree is { Parent: null, State: { IsComplete: true, IsReady: true } } ? FinishAsync : TickAsync;
+    }
+
+    private bool CanAverageWith(MergePeer child) =>
+        child is { Failures: 0, State.IsReady: true } && !child.State.Mean.Overlaps(_mean.Members) && !_tree.ClaimsSibling(child);
+
+    /// <summary>Returns the peer whose final mean should replace this worker's mean, or null.</summary>
+    private Source? BestFinalMean(IEnumerable<MergePeer> peers) => Source.Of(peers
+        .Where(peer => peer.State is { HasFinalMean: true } && !_tree.IsApart(peer))
+        .Where(peer => _stage < MergeStage.Merged || IsBetter(peer.State!.Mean, winsTie: peer == _tree.Parent))
+        .MaxBy(peer => peer.State!.Mean.Included.Count));
+
+    private bool IsBetter(MergeMembers theirs, bool winsTie) =>
+        !theirs.IsSameAs(_mean.Members) && theirs.Included.Count + (winsTie ? 1 : 0) > _mean.Members.Included.Count;
+
+    private async ValueTask AverageWithAsync(Source child)
+    {
+        if (await TakeAsync(child, isAgreed: false).ConfigureAwait(false) is not null)
+            _averaged[child.Peer] = child.State.Mean.All;
+    }
+
+    /// <summary>Begins again with this worker's own model, because the mean includes workers that are no longer below it.</summary>
+    private ValueTask RestartAsync()
+    {
+        if (_mean.TryRestart())
+            _averaged.Clear();
+        return TickAsync();
+    }
+
+    /// <summary>Makes the root's mean the final one. If other workers have merged before, their mean joins it first.</summary>
+    private async ValueTask FinishAsync()
+    {
+        if (Decide(() => Source.Of(_tree.Peers.Where(HasMergedEarlier).MaxBy(peer => peer.State!.Mean.Included.Count))) is { } earlier)
+        {
+            if (await TakeAsync(earlier, isAgreed: false).ConfigureAwait(false) is not { } outcome)
                 return;
+            HasComeLate = outcome != CommitOutcome.Rejected;
         }
+
+        Enter(MergeStage.Merged);
     }
 
-    /// <summary>Returns the first workers of the neighbor blocks that this one meets after the first, if nobody is missing.</summary>
-    private IEnumerable<PeerRecord> LaterNeighbors()
+    /// <summary>A restarted worker is in both means. The earlier one then replaces this one, unless that would lose more workers.</summary>
+    private bool HasMergedEarlier(MergePeer peer) =>
+        peer.State is { HasFinalMean: true, Mean: var theirs }
+        && (!theirs.Overlaps(_mean.Members) || theirs.Included.Except(_mean.Members.All).Count() >= _mean.Members.Included.Count);
+
+    private async ValueTask AdoptAsync(Source source)
     {
-        for (int size = 2; size < _order.Length && _place % size == 0; size *= 2)
+        if (await TakeAsync(source, isAgreed: true).ConfigureAwait(false) is not { } outcome)
+            return;
+        if (outcome == CommitOutcome.Rejected)
+            _polling.Exclude(source.Peer);
+        else
+            Enter(MergeStage.Merged);
+    }
+
+    /// <summary>Fetches a peer's mean and commits it. Returns null if it has not arrived.</summary>
+    private async ValueTask<CommitOutcome?> TakeAsync(Source source, bool isAgreed)
+    {
+        (MergePeer peer, MergeState state, ulong incarnation) = source;
+        if (Decide(() => peer.Failures > 0) || _worker.Record(peer.Id) is not { } record)
         {
-            if ((_place ^ size) < _order.Length && worker.Peers.Record(_order[_place ^ size].Id) is { } peer)
-                yield return peer;
+            await TickAsync().ConfigureAwait(false);
+            return null;
         }
+
+        Response response = await FetchAsync(peer, record, state.Sequence).ConfigureAwait(false);
+        using IncomingPayload? theirs = response.Body;
+
+        // A restarted peer numbers its snapshots from 1 again.
+        if (theirs is null || response.Header.Incarnation != incarnation)
+        {
+            await FetchFailedAsync(peer).ConfigureAwait(false);
+            return null;
+        }
+
+        using IDisposable work = _deadlines.Work();
+        CommitOutcome outcome = _mean.Commit(theirs, response.Header, state.Mean, isAgreed);
+        return outcome == CommitOutcome.Stale ? null : outcome;
+    }
+
+    /// <summary>Downloads a snapshot, and keeps in touch with the other peers meanwhile.</summary>
+    private async ValueTask<Response> FetchAsync(MergePeer peer, PeerRecord record, ulong sequence)
+    {
+        var download = new Download(_worker, record, "for the final merge")
+        {
+            Sequence = sequence,
+            IsWanted = () => !MustEnd,
+            Progressed = _deadlines.Progressed,
+        };
+
+        // One fragment may take long. But a peer that has failed before must show its progress.
+        using IDisposable? work = peer.HasFailedFetch ? null : _deadlines.Work();
+        _polling.Source = peer;
+        Task<Response> running = download.RunAsync().AsTask();
+        while (!running.IsCompleted)
+            await TickAsync().ConfigureAwait(false);
+        _polling.Source = null;
+        return await running.ConfigureAwait(false);
+    }
+
+    private async ValueTask FetchFailedAsync(MergePeer peer)
+    {
+        peer.HasFailedFetch = true;
+        if (Decide(() => _deadlines.Stall > _deadlines.StallUnit))
+            GiveUp(peer);
+        TimeSpan retryAt = _worker.Now + RetryPause;
+        await UntilAsync(() => _worker.Now >= retryAt).ConfigureAwait(false);
     }
 
     /// <summary>A running exchange must first end on both sides, but a slow peer must not keep the trainer waiting.</summary>
     private async ValueTask EndExchangesAsync(Func<bool> isRunning)
     {
-        await WhileAsync(() => isRunning() && worker.Now < _trainersUntil).ConfigureAwait(false);
-        if (isRunning())
-            worker.Connections.AbortBusy();
-        await WhileAsync(isRunning).ConfigureAwait(false);
+        using IDisposable work = _deadlines.Work();
+        await UntilAsync(() => !isRunning() || _worker.Now >= _deadlines.TrainersUntil).ConfigureAwait(false);
+        if (Decide(isRunning))
+            _worker.Connections.AbortBusy();
+        await UntilAsync(() => !isRunning()).ConfigureAwait(false);
     }
 
-    private async ValueTask WhileAsync(Func<bool> holds)
+    private async ValueTask UntilAsync(Func<bool> holds)
     {
-        while (holds() && !IsOver)
-            await worker.PauseAsync(ShortPause).ConfigureAwait(false);
+        while (!MustEnd && !Decide(holds))
+            await TickAsync().ConfigureAwait(false);
     }
 
-    /// <summary>Waits until all workers have ended their training, or are missing.</summary>
-    private async ValueTask GatherAsync()
+    /// <summary>Tells and asks the peers, and waits a moment.</summary>
+    private ValueTask TickAsync()
     {
-        for (int size = 1; size < _order.Length && !IsOver; size *= 2)
+        if (Decide(FindStalling) is { } stalling)
+            GiveUp(stalling);
+        if (_stage != MergeStage.None)
+            _polling.Poll();
+        return _worker.PauseAsync(Tick);
+    }
+
+    private MergePeer? FindStalling()
+    {
+        double stall = _deadlines.Stall / _deadlines.StallUnit;
+        if (stall <= 1 || _polling.Source is not null || _stage is MergeStage.None or MergeStage.Over)
+            return null;
+        _tree.StopAwaiting();
+        return _tree.FindStalling(stall);
+    }
+
+    private void GiveUp(MergePeer peer)
+    {
+        _worker.Log.Visible.MergeGivesUp(peer.Name);
+        peer.HasStalled = true;
+        _polling.Exclude(peer);
+    }
+
+    private void Enter(MergeStage stage)
+    {
+        lock (_worker.Gate)
         {
-            Stage = IsBefore(size) ? MergeStage.Gathering : MergeStage.Gathered;
-            MergeStage awaited = IsBefore(size) ? MergeStage.Gathered : MergeStage.Leading;
-            if (await FetchNeighborMeanAsync(size, awaited).ConfigureAwait(false) && !IsBefore(size))
-                return;
+            _stage = stage;
+            UpdateTree();
         }
     }
 
-    /// <summary>Merges this worker's block with the neighbor block of the same size.</summary>
-    /// <returns>true if the neighbor leads and has provided the mean of all workers; false if this worker leads both
-    /// blocks.</returns>
-    private async ValueTask<bool> MergeWithNeighborAsync(int size)
+    /// <summary>Evaluates something under the gate, with the tree as the last answers have left it.</summary>
+    private T Decide<T>(Func<T> decision)
     {
-        if (IsBefore(size))
+        lock (_worker.Gate)
         {
-            await FetchNeighborMeanAsync(size, MergeStage.Ready).ConfigureAwait(false);
-            return false;
+            UpdateTree();
+            return decision();
         }
-
-        Stage = MergeStage.Ready;
-        bool isLed = await FetchNeighborMeanAsync(size, MergeStage.Merged).ConfigureAwait(false);
-        Stage = MergeStage.Leading;
-        return isLed;
     }
 
-    /// <summary>Whether this worker's block of a size comes before its neighbor.</summary>
-    private bool IsBefore(int size) => (_place & size) == 0;
-
-    /// <summary>
-    /// Waits until the first worker of the neighbor block has reached a stage, and fetches its mean if that stage has one. If that
-    /// worker is missing, the next one replaces it.
-    /// </summary>
-    /// <returns>true if there was such a worker; false if the whole block is missing.</returns>
-    private async ValueTask<bool> FetchNeighborMeanAsync(int size, MergeStage stage)
+    private void UpdateTree()
     {
-        int first = (_place & -size) ^ size;
-        for (int place = first; place < Math.Min(first + size, _order.Length); place++)
-        {
-            Member peer = _order[place];
-            while (!peer.IsMissing && !IsOver)
-            {
-                Response response = await AskAsync(peer).ConfigureAwait(false);
-                bool isAway = response.Failure.Kind is FailureKind.NotReady or FailureKind.Leaving;
-                if (!response.IsSuccess && !peer.HasCome && !peer.IsMissing)
-                    TellWait(peer, response.Failure);
-                if (response.IsSuccess && peer is { Stage: MergeStage.Over, Sequence: 0 })
-                {
-                    // It has nothing to merge.
-                    peer.IsMissing = true;
-                    break;
-                }
-
-                if (response.IsSuccess && peer.Stage >= stage)
-                {
-                    HasComeLate |= stage == MergeStage.Gathered && peer.Stage >= MergeStage.Merged;
-                    if (stage < MergeStage.Ready || await TakeAsync(peer).ConfigureAwait(false))
-                        return true;
-                }
-                else if (response.IsSuccess)
-                {
-                    peer.Failures = 0;
-                }
-                else if (isAway && peer.HasCome && stage >= MergeStage.Settled)
-                {
-                    // It has left the merge, as workers do once all of them have the mean.
-                    return true;
-                }
-                else if (isAway)
-                {
-                    peer.IsMissing = peer.HasCome || response.Failure.Kind == FailureKind.Leaving || worker.Now >= _trainersUntil;
-                }
-
-                if (!peer.IsMissing)
-                    await worker.PauseAsync(isAway || peer.Failures >= MaxFailures ? LongPause : ShortPause).ConfigureAwait(false);
-            }
-        }
-
-        return false;
-    }
-
-    /// <summary>Asks a peer which stage of the merge it has reached.</summary>
-    private async ValueTask<Response> AskAsync(Member peer)
-    {
-        if (worker.Record(peer.Id) is not { Left: false } record)
-            return new(new(FailureKind.Leaving, "the peer has shut down"));
-        TimeSpan left = _trainersUntil > worker.Now ? _trainersUntil - worker.Now : TimeSpan.Zero;
-        MessageHeader request = worker.Message(MessageType.MergeRequest, peer.Id) with
-        {
-            Sequence = Number,
-            Flags = (uint)left.TotalMilliseconds,
-        };
-        TimeSpan asked = worker.Now;
-        Response response = await worker.Client.AskAsync(record, request).ConfigureAwait(false);
-        if (!response.IsSuccess)
-        {
-            Failed(peer, response.Failure);
-            return response;
-        }
-
-        peer.Answered(response, worker.Now);
-        if (response.Header.AgeMicroseconds is > 0 and < long.MaxValue / 100)
-            Progressed(asked - TimeSpan.FromMicroseconds((long)response.Header.AgeMicroseconds));
-        return response;
-    }
-
-    /// <summary>
-    /// Fetches a peer's mean if it includes new workers. If some workers are in both means, which happens only after a
-    /// failure, the mean of more workers replaces the other.
-    /// </summary>
-    /// <returns>true if this succeeded or was not needed; otherwise, false.</returns>
-    private async ValueTask<bool> TakeAsync(Member peer)
-    {
-        bool overlaps = peer.Mean.Overlaps(_mean);
-        if (overlaps && peer.Mean.Count <= _mean.Count)
-            return true;
-        if (worker.Record(peer.Id) is not { Left: false } record)
-            return false;
-        var download = new Download(worker, record, "for the final merge")
-        {
-            Sequence = peer.Sequence,
-            IsWanted = () => !IsOver,
-            Progressed = () => Progressed(worker.Now),
-        };
-        Response response = await download.RunAsync().ConfigureAwait(false);
-        if (!response.IsSuccess)
-        {
-            // A peer that is not ready has published its next mean meanwhile.
-            Failed(peer, response.Failure);
-            return false;
-        }
-
-        peer.Failures = 0;
-
-        // Readers may hold every snapshot. Try again until one is free.
-        using IncomingPayload theirs = response.Body!;
-        while (!TryCommit(theirs, response.Header, peer.Mean) && !IsOver)
-            await worker.PauseAsync(ShortPause).ConfigureAwait(false);
-        return true;
-    }
-
-    /// <summary>Merges a peer's mean into this worker's, unless one is an outlier. Returns false if that is not possible now.</summary>
-    private bool TryCommit(IncomingPayload payload, in MessageHeader theirs, MergeMembers mean)
-    {
-        if (worker.Newest is not { } own)
-            return false;
-        ModelVersion before = own.Version;
-        bool overlaps = mean.Overlaps(_mean);
-
-        // A worker that came too late to exchange takes over the mean of the others.
-        ExchangeAction action = overlaps ? ExchangeAction.Adopt : Takeover.DecideInMerge(before, theirs.Version, worker.Options);
-        double share = (double)mean.Included.Count / (mean.Included.Count + _mean.Included.Count);
-        var plan = new ExchangePlan(ExchangeAction.Merge, payload.Range)
-        {
-            Factor = action == ExchangeAction.Average ? share : action == ExchangeAction.Adopt ? 1 : 0,
-        };
-
-        // A jump speaks only against this worker's own model, not against a mean with others or a model that has replaced it. All workers
-        // must end alike, so a mean on which several have agreed is not judged again by each one's own history.
-        Encounter encounter = worker.EncounterWith(theirs, [.. mean.Included]);
-        encounter = encounter with
-        {
-            HasJumped = encounter.HasJumped && _mean.Included.Count == 1 && _mean.Included.Contains(worker.Id),
-            IsAgreed = overlaps && mean.Included.Count > 1,
-            Majority = mean.Included.Count - _mean.Included.Count,
-        };
-        CommitResult result = worker.Replica!.Commit(plan, payload, theirs, own, encounter);
-        if (result.Outcome == CommitOutcome.Unwritable || worker.Newest is not { } merged)
-            return false;
-        lock (worker.Gate)
-            (_mean, Sequence) = (_mean.With(mean, result.Outcome), merged.Sequence);
-        Report(result, overlaps ? ExchangeAction.Merge : action, before, theirs, mean);
-        return true;
-    }
-
-    private void Report(in CommitResult result, ExchangeAction action, in ModelVersion own, in MessageHeader theirs, MergeMembers mean)
-    {
-        string names = string.Join(", ", mean.Included.Select(worker.NameOf).Order(StringComparer.Ordinal));
-        if (result.IsApplied && own.Loads != theirs.Version.Loads)
-            worker.Log.Visible.Once("merged load")?.MergeMixesLoaded(own.IsLoadedAfter(theirs.Version) ? worker.Name : names);
-        if (result.Outcome == CommitOutcome.Rejected)
-            worker.Log.Visible.MergeRejects(names, DecisionLog.Times(result.TimesUsual));
-        else if (result.Outcome == CommitOutcome.AppliedToOutlier)
-            worker.Log.Visible.MergeReplacesOutlier(worker.Name, names, DecisionLog.Times(result.TimesUsual));
-        else if (action == ExchangeAction.Donate && theirs.Clock >= Takeover.FewSteps)
-            worker.Log.Visible.WorkDiscarded(names, theirs.Version.Work, worker.Name, own.Work);
-        else if (action != ExchangeAction.Merge)
-            worker.Decisions.Met(action, own, theirs);
-    }
-
-    /// <summary>Says once for whom the trainer waits, and for how long at most.</summary>
-    private void TellWait(Member peer, in Failure failure)
-    {
-        TimeSpan left = _trainersUntil - worker.Now;
-        if (peer.IsNamed || left <= TimeSpan.Zero || worker.Now < _began + UnexplainedWait || failure.Kind == FailureKind.Leaving)
+        MergeState before = _tree.State;
+        _tree.Update(_stage, _mean.Sequence, _mean.Members);
+        MergeState after = _tree.State;
+        if (after.Revision == before.Revision)
             return;
-        peer.IsNamed = true;
-        string why = failure.Kind is FailureKind.NotReady or FailureKind.Busy ? "is still training" : "cannot be reached";
-        worker.Log.Visible.MergeWaits(peer.Name, why, Math.Ceiling(left.TotalSeconds));
+
+        // The parent has given up on the root, so this worker must not join that one again on another path.
+        if (after.Root != before.Root && after.Parent == before.Parent && _deadlines.Stall > 2 * _deadlines.StallUnit)
+            _tree.Find(before.Path[0])?.HasStalled = true;
+
+        // Another path to the same root does not help if that is the one that stalls.
+        if (after.Root != before.Root || !after.IsSameAs(before with { Path = after.Path }))
+            _deadlines.Changed();
     }
 
-    /// <summary>
-    /// Whether a peer that does not answer may still come. In a run of seconds, one worker may finish before another has started. And
-    /// a worker to which nobody can connect opens a connection itself, once it has noticed that the old one is dead and has drawn this
-    /// worker as its peer. If it stays silent for longer than that takes, it is dead.
-    /// </summary>
-    private bool MayStillCome(Member peer)
+    /// <summary>A peer's mean, as it was when this worker chose it. The next answer may change the peer's state at any time.</summary>
+    private sealed record Source(MergePeer Peer, MergeState State, ulong Incarnation)
     {
-        TimeSpan timeout = worker.Options.Timeout;
-        return worker.Now < _trainersUntil && worker.Record(peer.Id) switch
-        {
-            { Incarnation: > 0, HasAccepted: true } => false,
-            { Incarnation: > 0 } met => worker.Now < SilentSince(met) + TimeToStart + timeout + TimeToDraw(met),
-            _ => worker.Now < (worker.Lineage.Number == 0 ? TimeToStart : TimeBetweenTrainings) || worker.Now < _began + 2 * timeout,
-        };
-
-        TimeSpan SilentSince(PeerRecord met) => met.HeardAt > _began ? met.HeardAt : _began;
-        TimeSpan TimeToDraw(PeerRecord met) => 3 * _order.Length * met.Estimate.Step.GetValueOrDefault();
-    }
-
-    private void Failed(Member peer, in Failure failure)
-    {
-        bool isNormal = failure.Kind is FailureKind.NotReady or FailureKind.Busy;
-        if (!isNormal && ++peer.Failures >= MaxFailures)
-            peer.IsMissing = !MayStillCome(peer) && !MayComeBack(peer);
-    }
-
-    /// <summary>
-    /// Whether a peer that was in the merge may only be cut off for a moment. One that nobody can connect to must notice that itself.
-    /// </summary>
-    private bool MayComeBack(Member peer) =>
-        worker.Record(peer.Id) is { } record
-        && worker.Now < peer.AnsweredAt + Download.Patience(worker, record) + (record.HasAccepted ? 0 : 4) * worker.Options.Timeout;
-
-    private sealed class Member(ulong id, string name)
-    {
-        public ulong Id => id;
-
-        public string Name => name;
-
-        /// <summary>Whether the log has said that this worker waits for it.</summary>
-        public bool IsNamed { get; set; }
-
-        public bool HasCome => AnsweredAt is not null;
-
-        /// <summary>The time of its last answer in this merge.</summary>
-        public TimeSpan? AnsweredAt { get; private set; }
-
-        /// <summary>Whether the worker has shut down, is unreachable or did not finish in time.</summary>
-        public bool IsMissing { get; set; }
-
-        /// <summary>The number of failures since the worker last made progress.</summary>
-        public int Failures { get; set; }
-
-        /// <summary>The stage in its last answer.</summary>
-        public MergeStage Stage { get; private set; }
-
-        /// <summary>The sequence number of its snapshot in its last answer.</summary>
-        public ulong Sequence { get; private set; }
-
-        /// <summary>The workers that the snapshot includes.</summary>
-        public MergeMembers Mean { get; private set; } = MergeMembers.Of(id);
-
-        public void Answered(in Response response, TimeSpan now)
-        {
-            using IPayload ids = response.Body!;
-            (AnsweredAt, Stage, Sequence) = (now, (MergeStage)response.Header.Flags, response.Header.Sequence);
-            Mean = MergeMembers.Decode(ids.AsSpan());
-        }
+        public static Source? Of(MergePeer? peer) => peer is null ? null : new(peer, peer.State!, peer.Incarnation);
     }
 }

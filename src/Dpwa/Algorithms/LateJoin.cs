@@ -55,12 +55,20 @@ internal sealed class LateJoin(Worker worker)
 
     private async ValueTask<Response> FindModelAsync(TimeSpan timeout, bool isOptional)
     {
+        TimeSpan began = worker.Now;
+        while (worker.Discovery is { IsStarting: true } && worker.Now < began + timeout)
+            await worker.PauseAsync(RetryDelay).ConfigureAwait(false);
         _progressedAt = worker.Now;
         string why = "there is no peer";
         Dictionary<ulong, int> failures = worker.PeerIds().ToDictionary(peer => peer, _ => 0);
         while (worker.Now < _progressedAt + timeout && failures.Count > 0 && !worker.IsClosing)
         {
-            ulong id = failures.Keys.ElementAt(worker.Random.Next(failures.Count));
+            // An address may be silent for a whole timeout.
+            ulong[] connected = [.. failures.Keys.Where(worker.Connections.IsConnected)];
+            ulong[] candidates = connected.Length > 0 && worker.ConnectsAhead ? connected : [.. failures.Keys];
+            ulong id;
+            lock (worker.Gate)
+                id = candidates[worker.Random.Next(candidates.Length)];
             if (worker.Record(id) is { } peer)
             {
                 Response response = await CopyAsync(peer, isOnlyIfNewer: isOptional || worker.Round > 0).ConfigureAwait(false);

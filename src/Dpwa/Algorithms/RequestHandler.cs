@@ -14,6 +14,8 @@ internal sealed class RequestHandler(Worker worker)
     /// <summary>The numbers of the snapshots that are being sent, one for each receiver.</summary>
     private readonly List<ulong> _serving = [];
 
+    private readonly StatusForwarding _forwarding = new(worker);
+
     public ValueTask AnswerAsync(Link link)
     {
         MessageHeader request = link.Theirs;
@@ -26,8 +28,11 @@ internal sealed class RequestHandler(Worker worker)
             MessageType.MapRequest => MemorySharing.AnswerAsync(worker, link),
             MessageType.Ping => AnswerPingAsync(link),
             MessageType.LayoutRequest => link.AnswerAsync(worker.Message(MessageType.Layout, link.Peer), worker.Layout!.Encode()),
+            MessageType.AddressRequest => worker.Discovery!.AnswerAsync(link),
+            MessageType.PlaceRequest => worker.Discovery!.AdmitAsync(link),
+            MessageType.StatusRequest when request.Subject != 0 => _forwarding.AnswerAsync(link),
             MessageType.StatusRequest => link.AnswerAsync(worker.Message(MessageType.Status, link.Peer), worker.Status(request)),
-            MessageType.MergeRequest when worker.Merge is { } merge && merge.TryJoin(request) => merge.AnswerAsync(link),
+            MessageType.MergeRequest when worker.Merge is { } merge => merge.AnswerAsync(link),
             _ => Refuse(link, RefusalReason.NotReady),
         };
     }
@@ -37,10 +42,14 @@ internal sealed class RequestHandler(Worker worker)
     {
         if (request.Type is MessageType.Ping or MessageType.StatusRequest)
             return null;
+        if (request.Type == MessageType.PlaceRequest)
+            return worker.Discovery is null || worker.Options.ClusterKey is null ? RefusalReason.Unsupported : null;
         if (request.Sender == Operator && worker.Peers.Find(Operator) is null)
             return RefusalReason.Unsupported;
         if (worker.IsClosing)
             return RefusalReason.Leaving;
+        if (request.Type == MessageType.AddressRequest)
+            return worker.Discovery is null || worker.Peers.Find(request.Sender) is null ? RefusalReason.Unsupported : null;
         if (worker.Lineage.IsApartFrom(request.Lineage))
             return RefusalForOtherTraining(request);
         if (worker.Layout is not { } layout || worker.Method is null)
@@ -87,6 +96,8 @@ internal sealed class RequestHandler(Worker worker)
         try
         {
             ModelRange range = RangeOf(request, snapshot)!.Value;
+            if (request.Wanted != 0 && link.Record is not null)
+                worker.Merge?.Served();
             link.Answer(worker.Message(MessageType.Snapshot, link.Peer, snapshot) with
             {
                 BodyLength = (ulong)range.Length,
@@ -95,8 +106,6 @@ internal sealed class RequestHandler(Worker worker)
             });
             await link.Transfer.CopyAsync(snapshot, incoming: null, range).ConfigureAwait(false);
             hasFailed = false;
-            if (request is { Wanted: not 0, Fragment.Count: > 0 } && link.Record is not null)
-                worker.Merge?.Progressed(worker.Now);
         }
         finally
         {

@@ -49,17 +49,7 @@ internal sealed class StepExchange(Worker worker)
         get
         {
             lock (worker.Gate)
-                return !IsAsking && !worker.Method!.IsAnswering;
-        }
-    }
-
-    /// <summary>Whether a request of this worker may be pending. A connection has room for only one.</summary>
-    public bool IsAsking
-    {
-        get
-        {
-            lock (worker.Gate)
-                return IsUnderWay || _connecting.Count > 0;
+                return !IsUnderWay && _connecting.Count == 0 && !worker.Method!.IsAnswering;
         }
     }
 
@@ -81,7 +71,7 @@ internal sealed class StepExchange(Worker worker)
     }
 
     /// <summary>Opens a connection for a later exchange. It sends a ping, because peers close connections without a request.</summary>
-    public async Task ConnectAsync(PeerRecord peer)
+    private async Task ConnectAsync(PeerRecord peer)
     {
         lock (worker.Gate)
         {
@@ -95,8 +85,14 @@ internal sealed class StepExchange(Worker worker)
         lock (worker.Gate)
             _connecting.Remove(peer.Id);
         if (!pong.IsSuccess && !(peer.Left && pong.Failure.IsAway))
-            Note(peer, pong.Failure, cost: worker.Now - began);
+            Note(peer, Explain(peer, pong.Failure), cost: worker.Now - began);
     }
+
+    /// <summary>With gossip, workers also learn the addresses of those behind a router, at which no peer can be reached.</summary>
+    private Failure Explain(PeerRecord peer, in Failure failure) =>
+        worker.Discovery is not null && peer is { HasAccepted: false, IsUnreachable: true }
+            ? new(FailureKind.NoRoute, $"there is no connection with {worker.NameOf(peer.Id)}: {failure.Text}")
+            : failure;
 
     /// <summary>
     /// Carries out the exchange of a step. If the link limits the fragments, each step counts: a worker that is busy, or finds its peers
@@ -187,7 +183,7 @@ internal sealed class StepExchange(Worker worker)
         return new(FailureKind.OtherModel, $"{worker.Describe(peer.Id)} runs another model: {UntrustedText.Printable(difference)}");
     }
 
-    /// <summary>Returns false if this worker is already asking a peer. A connection has room for only one request.</summary>
+    /// <summary>Returns false if this worker is already asking a peer, so that the request would have to wait.</summary>
     public bool TryReserve(PeerRecord peer)
     {
         lock (worker.Gate)

@@ -20,6 +20,7 @@ internal sealed class Worker : RpcEndpoint
     {
         (Clock, Weight) = (new(incarnation), 1.0 / Math.Max(1, members.Nodes.Length));
         (_handler, Exchange, Results, Decisions, Frozen, End) = (new(this), new(this), new(this), new(this), new(this), new(this));
+        Discovery = options.Members?.Gossip is null ? null : new(this);
         (_number, SlowAskers, Claims) = (new(this), new(this), new(this));
     }
 
@@ -34,6 +35,9 @@ internal sealed class Worker : RpcEndpoint
     public FrozenSnapshots Frozen { get; }
 
     public TrainingEnd End { get; }
+
+    /// <summary>Learns the addresses of the peers from each other; null if the options provide them in another way.</summary>
+    public Discovery? Discovery { get; }
 
     public SlowAskers SlowAskers { get; }
 
@@ -87,6 +91,9 @@ internal sealed class Worker : RpcEndpoint
 
     /// <summary>Whether it accepts no exchanges either, because no peer trains any more.</summary>
     public bool HasStoppedExchanging => IsFinal && !Merge!.IsRelaying;
+
+    /// <inheritdoc/>
+    public override bool AvoidsConnecting => base.AvoidsConnecting || IsFinal;
 
     public bool HasTrained { get; set; }
 

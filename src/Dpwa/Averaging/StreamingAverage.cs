@@ -72,13 +72,6 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     /// <summary>Lets the result keep this worker's optimizer state.</summary>
     public void DropOptimizerState() => Range = Range.Intersect(result.Layout.Range(withOptimizerState: false));
 
-    /// <summary>Replaces the mean with the peer's values.</summary>
-    public void Overwrite(IPayload theirs)
-    {
-        foreach (Piece piece in Range.PiecesOf(result.Layout))
-            piece.In(theirs).CopyTo(piece.In(result));
-    }
-
     /// <summary>
     /// Fills in the blocks outside of the range, and what has been published since the basis. Returns whether the result is finite.
     /// </summary>

@@ -13,10 +13,11 @@ internal static class ConfigurationReader
 
     /// <param name="path">The file.</param>
     /// <param name="nodes">The workers from a launcher's list; null to use those in the file.</param>
-    public static DpwaOptions Load(string path, IReadOnlyList<DpwaNode>? nodes = null)
+    /// <param name="prefersFile">true to use that list only if the file has none.</param>
+    public static DpwaOptions Load(string path, IReadOnlyList<DpwaNode>? nodes = null, bool prefersFile = false)
     {
         ArgumentNullException.ThrowIfNull(path);
-        DpwaOptions options = Parse(Text(path), path, nodes);
+        DpwaOptions options = Parse(Text(path), path, nodes, prefersFile);
 
         // All workers that read the file meet in the same folder, wherever they are started.
         return options.Members is { Folder: { } folder } members
@@ -24,7 +25,7 @@ internal static class ConfigurationReader
             : options;
     }
 
-    public static DpwaOptions Parse(string yaml, string? file, IReadOnlyList<DpwaNode>? nodes = null)
+    public static DpwaOptions Parse(string yaml, string? file, IReadOnlyList<DpwaNode>? nodes = null, bool prefersFile = false)
     {
         ArgumentNullException.ThrowIfNull(yaml);
         var start = new Place(file, 1, 1);
@@ -38,9 +39,9 @@ internal static class ConfigurationReader
         var errors = new ErrorList();
         YamlValue document = YamlReader.Read(file, yaml.TrimStart('\uFEFF'));
         var map = new YamlMap(document.Place, Entries(document, errors));
-        if (nodes is not null)
+        if (nodes is not null && !prefersFile)
             map.Entries.RemoveAll(entry => entry.Key == "nodes");
-        else if (!map.Entries.Exists(entry => entry.Key is "nodes" or "members"))
+        if (nodes is null && !map.Entries.Exists(entry => entry.Key is "nodes" or "members"))
             errors.Add(map.Place, "nodes is missing: list every worker, for example 'nodes: [{name: w1, host: 10.0.0.1, port: 23700}]'");
 
         DpwaOptions options = GossipMethods.Options(Method(document, map)) with { Source = file, Nodes = nodes ?? [] };

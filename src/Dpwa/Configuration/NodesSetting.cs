@@ -15,7 +15,11 @@ internal sealed class NodesSetting() : Setting<DpwaOptions>("nodes", "The worker
             IsWhole = true,
             IsRequired = true,
         },
-        new TextSetting<DpwaNode>("listen", n => n.Listen, (n, v) => n with { Listen = v }, TextRules.Host));
+        new TextSetting<DpwaNode>("listen", n => n.Listen, (n, v) => n with { Listen = v }, TextRules.Host),
+        new NumberSetting<DpwaNode>("listen_port", 1, 65_535, n => n.ListenPort, (n, v) => n with { ListenPort = (int)v })
+        {
+            IsWhole = true,
+        });
 
     public override string Expected => $"a list such as [{Example}]";
 

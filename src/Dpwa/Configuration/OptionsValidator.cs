@@ -47,8 +47,10 @@ internal static class OptionsValidator
             yield return ("codec", "the codec difference applies only to the method ad-psgd; use 'codec: auto'");
         if (o is { Transport: TransportChoice.SharedMemory, Exchange: ExchangeKind.PushSum })
             yield return ("transport", "shared_memory does not apply to push-sum; use 'transport: auto'");
-        if (o.Members is { } members && new[] { members.Folder, members.Dns, members.Command }.Count(place => place is not null) != 1)
-            yield return ("members", "members needs exactly one of folder, dns and command");
+        if (o.Members is { } m && new object?[] { m.Gossip, m.Folder, m.Dns, m.Command }.Count(place => place is not null) != 1)
+            yield return ("members", "members needs exactly one of gossip, folder, dns and command");
+        if (o.Members?.Gossip is { } workers && o.Nodes.FirstOrDefault(node => Places.IndexOf(node.Name, workers) is null) is { } other)
+            yield return ("nodes", $"with 'gossip: {workers}', the workers are named w1 to w{workers}, not {Words.Quote(other.Name)}");
         if (o.ClusterKey is { } key && key.File is null == key.Environment is null)
             yield return ("cluster_key", "cluster_key needs either a file or an environment variable");
         if (o is { Tls: not null, ClusterKey: not null })

@@ -12,8 +12,12 @@ internal static class Settings
     public static SettingTable<DpwaOptions> Table { get; } = new(
         new NodesSetting { Default = "required without `members`", More = "#nodes" },
         new MapSetting<DpwaOptions, MembersOptions>(
-            "members", "{folder: PATH}, {dns: HOST} or {command: COMMAND}",
+            "members", "{gossip: WORKERS}, {folder: PATH}, {dns: HOST} or {command: COMMAND}",
             new(
+                new NumberSetting<MembersOptions>("gossip", 1, Places.MaxWorkers, o => o.Gossip, (o, v) => o with { Gossip = (int)v })
+                {
+                    IsWhole = true,
+                },
                 new TextSetting<MembersOptions>("folder", o => o.Folder, (o, v) => o with { Folder = v }, TextRules.NotEmpty),
                 new TextSetting<MembersOptions>("dns", o => o.Dns, (o, v) => o with { Dns = v }, TextRules.Host),
                 new NumberSetting<MembersOptions>("port", 1, 65_535, o => o.Port, (o, v) => o with { Port = (int)v }) { IsWhole = true },

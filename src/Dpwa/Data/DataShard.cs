@@ -1,3 +1,4 @@
+using Dpwa.Configuration;
 using Dpwa.Protocol;
 
 namespace Dpwa.Data;
@@ -31,13 +32,15 @@ public readonly record struct DataShard
     internal ulong Order { get; init; }
 
     /// <summary>
-    /// Returns the share of a worker. Its number is its position in the configuration's list of workers.
+    /// Returns the share of a worker. Its number is its position in the configuration's list of workers, or with
+    /// <see cref="MembersOptions.Gossip"/> the one in its name.
     /// </summary>
     /// <exception cref="DpwaConfigurationException">No worker has this name.</exception>
     public static DataShard Of(DpwaOptions options, string name)
     {
         ArgumentNullException.ThrowIfNull(options);
-        return new(options.IndexOf(name), options.Nodes.Count);
+        int index = options.IndexOf(name);
+        return options.Members?.Gossip is { } workers ? new(Places.IndexOf(name, workers) ?? 0, workers) : new(index, options.Nodes.Count);
     }
 
     /// <summary>Returns all of the data, in an order that depends on the worker's name.</summary>

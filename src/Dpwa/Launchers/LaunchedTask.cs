@@ -44,6 +44,9 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
 
     public string? RunFile { get; init; }
 
+    /// <summary>The first worker, if the launcher tells only its machine. The workers then learn the other addresses from it.</summary>
+    public DpwaNode? First { get; init; }
+
     /// <summary>
     /// Launchers that number the workers and give their run an id, but do not tell where the workers are. `srun` may set
     /// the variables of MPICH's process manager too, which Intel MPI and others also use.
@@ -143,7 +146,12 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         string place = here.Number("LOCAL_WORLD_SIZE") == rank.Count && logs.Length > 3
             ? string.Join('-', logs[^4..^2])
             : $"{run}-{here.Text("MASTER_ADDR")}";
-        return FromRank(here, "torchrun", rank, "LOCAL_RANK", "LOCAL_WORLD_SIZE", $"{place}-{here.Text("MASTER_PORT")}");
+        LaunchedTask task = FromRank(here, "torchrun", rank, "LOCAL_RANK", "LOCAL_WORLD_SIZE", $"{place}-{here.Text("MASTER_PORT")}");
+
+        // torchrun itself may use its port, but that tells the runs of a machine apart.
+        return !task.IsOnOneMachine && here.Text("MASTER_ADDR") is { } host && here.Number("MASTER_PORT") is { } port
+            ? task with { First = new(Places.NameOf(0), host, FirstPort + port % (Runs * PortsOfARun)) }
+            : task;
     }
 
     private static LaunchedTask? Numbered(LaunchEnvironment here)

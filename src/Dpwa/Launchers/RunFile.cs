@@ -30,7 +30,7 @@ internal sealed class RunFile : IDisposable
             // If the workers find each other at run time, the first one writes the file. The others would write the
             // same.
             Directory.CreateDirectory(Path.GetDirectoryName(path)!);
-            if (options.Members is null || !File.Exists(path))
+            if (options.Members is null or { Gossip: not null } || !File.Exists(path))
                 Write(path, options);
             return new(path, options.Members?.Folder);
         }
@@ -46,8 +46,8 @@ internal sealed class RunFile : IDisposable
     {
         File.WriteAllText(path, Settings.Write(options with
         {
-            // A reader of the file gets the current workers from 'members'.
-            Nodes = options.Members is null ? options.Nodes : [],
+            // A reader of the file gets the current workers from 'members'. With gossip, it asks those with a known port.
+            Nodes = options.Members is null or { Gossip: not null } ? [.. options.Nodes.Where(node => node.Port > 0)] : [],
             Members = options.Members is { Folder: { } folder } members
                 ? members with { Folder = Path.GetFullPath(folder) }
                 : options.Members,

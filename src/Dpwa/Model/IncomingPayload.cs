@@ -15,6 +15,9 @@ internal class IncomingPayload : IPayload
     /// <inheritdoc/>
     public long Length => _memory.Length;
 
+    /// <summary>The memory that the body fills: for parameters, a snapshot that is not published.</summary>
+    public IPayload Memory => _memory;
+
     /// <summary>The layout of the parameters; null for a small body.</summary>
     public ParameterLayout? Layout { get; }
 

@@ -182,6 +182,16 @@ internal static partial class LogMessages
     [LoggerMessage(41, LogLevel.Warning, "keeps its own model and is left out of the final merge: {Problem}")]
     public static partial void KeepsOwnModel(this ILogger logger, string problem);
 
+    [LoggerMessage(
+        51,
+        LogLevel.Warning,
+        "the final merge goes on without {Peer}, which answers but does not do its part. Check that it runs the same "
+            + "version of Dpwa, and set 'cluster_key' if strangers can reach the workers")]
+    public static partial void MergeGivesUp(this ILogger logger, string peer);
+
+    [LoggerMessage(52, LogLevel.Warning, "the final merge has waited less than this worker wanted, because {Peer} reports a shorter wait")]
+    public static partial void MergeWaitShortened(this ILogger logger, string peer);
+
     [LoggerMessage(30, LogLevel.Warning, "{Description}")]
     public static partial void TrainsAlone(this ILogger logger, string description);
 

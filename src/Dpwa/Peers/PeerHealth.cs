@@ -139,6 +139,7 @@ internal sealed class PeerHealth
                     or FailureKind.Closed
                     or FailureKind.Broken
                     or FailureKind.Leaving
+                    or FailureKind.NoRoute
                     or FailureKind.NotReady;
         if (isRenewed)
             (_score, _scoredAt) = (MaxScore, now);

@@ -43,11 +43,14 @@ internal sealed class PeerRecord(ulong id)
     /// <summary>The number of the peer's share of the data, from 1; 0 if it has not told it.</summary>
     public ushort Share { get; set; }
 
-    /// <summary>Whether the last attempt to connect to the peer has failed. Perhaps only the peer can connect.</summary>
+    /// <summary>Whether this worker's last connection to the peer has failed. Perhaps only the peer can connect.</summary>
     public bool IsUnreachable { get; set; }
 
-    /// <summary>Whether this worker has ever connected to the peer. If not, perhaps only the peer can connect.</summary>
+    /// <summary>Whether the peer has ever answered on a connection of this worker. If not, perhaps only the peer can connect.</summary>
     public bool HasAccepted { get; set; }
+
+    /// <summary>The number of requests in a row that were refused or have failed on connections that the peer has opened.</summary>
+    public byte VainRequests { get; set; }
 
     /// <summary>Whether the peer was drawn while it was not connected, and has not had its exchange since.</summary>
     public bool IsDue { get; set; }
@@ -90,6 +93,9 @@ internal sealed class PeerRecord(ulong id)
     /// <inheritdoc cref="PeerHealth.Failed"/>
     public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, Random random) =>
         (_health ??= new()).Failed(now, failure, cost, random, MayBeStarting(now, failure));
+
+    /// <summary>Forgets the attempts from the time when the peer's address was not known.</summary>
+    public void ForgetFailures() => _health = null;
 
     /// <summary>Returns true if a peer may only be unreachable because it still loads its libraries and its data.</summary>
     public bool MayBeStarting(TimeSpan now, in Failure failure) =>

@@ -12,6 +12,9 @@ internal sealed class PeerTable
     private static readonly PeerRecord Unknown = new(0);
 
     private readonly Dictionary<ulong, PeerRecord> _records = [];
+
+    /// <summary>The addresses from the configuration, for the peers that have announced another one.</summary>
+    private readonly Dictionary<ulong, DpwaNode> _configured = [];
     private readonly List<TimeSpan> _steps = [];
     private readonly ulong _self;
     private readonly PeerChoice _choice;
@@ -37,6 +40,9 @@ internal sealed class PeerTable
     /// <summary>The index of this worker among all workers, or −1 if it is not one of them.</summary>
     public int Self { get; private set; }
 
+    /// <summary>All workers, with this one.</summary>
+    public IReadOnlyList<DpwaNode> Nodes => _members.Nodes;
+
     /// <summary>The names of all workers.</summary>
     public IReadOnlyList<string> Names => _members.Names;
 
@@ -49,8 +55,36 @@ internal sealed class PeerTable
     {
         if (Find(MessageHeader.IdOf(node.Name)) is { } known && known != node)
             _records.Remove(MessageHeader.IdOf(node.Name));
+        _configured.Remove(MessageHeader.IdOf(node.Name));
         Use(_members.With(node));
     }
+
+    /// <summary>Notes the addresses that known workers have announced. Their records and their configured addresses stay.</summary>
+    public void Learn(IReadOnlyList<DpwaNode> announced)
+    {
+        DpwaNode[] nodes = [.. _members.Nodes];
+        foreach (DpwaNode node in announced)
+        {
+            ulong id = MessageHeader.IdOf(node.Name);
+            if (_members.IndexOf(id) < 0)
+                continue;
+            ref DpwaNode known = ref nodes[_members.IndexOf(id)];
+            _configured.TryAdd(id, known);
+            if (!known.HasAddress)
+                _records.GetValueOrDefault(id)?.ForgetFailures();
+            known = node;
+        }
+
+        Use(new(nodes));
+    }
+
+    /// <summary>Returns the addresses at which to try a peer. The configured one comes first, because it may be that of a tunnel.</summary>
+    public DpwaNode[] AddressesOf(ulong id) => (_configured.GetValueOrDefault(id), Find(id)) switch
+    {
+        (_, not { HasAddress: true }) => [],
+        ({ HasAddress: true } configured, var announced) when configured.Address != announced.Address => [configured, announced],
+        (_, var only) => [only],
+    };
 
     public bool Remove(string name)
     {

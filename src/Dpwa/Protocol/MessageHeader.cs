@@ -18,7 +18,7 @@ internal readonly record struct MessageHeader
     /// <summary>The size of the checksum after a body in bytes. An empty body has none.</summary>
     public const int TrailerSize = 8;
 
-    public const byte CurrentVersion = 5;
+    public const byte CurrentVersion = 6;
 
     private const int FieldsOffset = 5, ChecksumOffset = Size - 8;
     private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, OptimizerStateBit = 8, IsolatedBit = 16, JumpedBit = 32;
@@ -104,6 +104,12 @@ internal readonly record struct MessageHeader
     /// <see cref="NewerOnly"/>. It has the place of the age, which a fetch does not have.
     /// </summary>
     public ulong SeenIncarnation { get => AgeMicroseconds; init => AgeMicroseconds = value; }
+
+    /// <summary>In a merge request, the revision of the sender's state. It has the place of the age, too.</summary>
+    public ulong Revision { get => AgeMicroseconds; init => AgeMicroseconds = value; }
+
+    /// <summary>In a status request, the id of the peer whose status the receiver should fetch; 0 for its own.</summary>
+    public ulong Subject { get => AgeMicroseconds; init => AgeMicroseconds = value; }
 
     /// <summary>The sender's clock when it published the snapshot.</summary>
     public double Clock { get; init; }

@@ -59,7 +59,7 @@ internal enum MessageType : byte
     Status = 18,
 
     /// <summary>
-    /// Asks for the receiver's stage in a final merge. The sequence is the number of the sender's merge;
+    /// Asks for the receiver's state in a final merge. The sequence is the number of the sender's merge;
     /// <see cref="MessageHeader.Flags"/> is the time in milliseconds that the sender still waits for workers that are
     /// training. No body.
     /// </summary>
@@ -67,9 +67,21 @@ internal enum MessageType : byte
 
     /// <summary>
     /// Answers <see cref="MergeRequest"/>. <see cref="MessageHeader.Flags"/> is the stage, the sequence is the number
-    /// of the snapshot with the current mean, and the body has the ids of the workers that it includes.
+    /// of the snapshot with the current mean, and the body has the sender's place in the tree.
     /// </summary>
     MergeState = 20,
+
+    /// <summary>Offers the addresses that the sender knows. The sequence is the hash of its list. No body.</summary>
+    AddressRequest = 21,
+
+    /// <summary>Accepts an <see cref="AddressRequest"/>. The list of the side that has asked follows, and then that of the other.</summary>
+    Addresses = 22,
+
+    /// <summary>Requests a free place in the training. The sequence is a random number, the same in each retry. No body.</summary>
+    PlaceRequest = 23,
+
+    /// <summary>Answers <see cref="PlaceRequest"/>. The flags are the place, from 1; 0 if all are taken. No body.</summary>
+    Place = 24,
 }
 
 /// <summary>Extensions of <see cref="MessageType"/>.</summary>
@@ -84,7 +96,9 @@ internal static class MessageTypes
                 or MessageType.MapRequest
                 or MessageType.Offer
                 or MessageType.StatusRequest
-                or MessageType.MergeRequest;
+                or MessageType.MergeRequest
+                or MessageType.AddressRequest
+                or MessageType.PlaceRequest;
 
     /// <summary>Returns true if a message is a valid response to a request: a refusal, or the type with the next number.</summary>
     public static bool Answers(this MessageType type, MessageType request) =>

@@ -23,6 +23,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>Each block as the live model last had it in common with the replica.</summary>
     private readonly Snapshot _synced = store.CreatePrivate();
 
+    /// <summary>The state at the beginning of the final merge, until its result is known.</summary>
+    private Snapshot? _unmerged;
+
     /// <summary>The number of the last snapshot that does not continue the one before: after a takeover or a load.</summary>
     private ulong _replacedAt;
 
@@ -100,6 +103,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
                 return new(CommitOutcome.Stale);
             if (plan.Action == ExchangeAction.Donate)
                 return Apply(plan, theirs, own, next: null, new(CommitOutcome.Applied));
+            if (plan.Action == ExchangeAction.Merge)
+                return Merge(plan, (Snapshot)payload.Memory, theirs, own, encounter);
 
             using StreamingAverage? buffered = payload is StreamingAverage ? null : TryBeginAverage(plan, own, isInMemory: true);
             buffered?.Read(payload);
@@ -109,8 +114,6 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             CommitResult result = Judge(plan, average, encounter);
             if (!result.IsApplied)
                 return result;
-            if (plan.Action == ExchangeAction.Merge && result.Outcome == CommitOutcome.AppliedToOutlier)
-                average.Overwrite(payload);
             if (plan.Action == ExchangeAction.Average && plan.Range.End > Model.End
                 && policies.Outliers.RejectsOptimizerState(average.MeasureSecondMoments()))
                 average.DropOptimizerState();
@@ -254,6 +257,33 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         {
             (_isMerging, _replacesModel, _mayBeLoaded, _hasRemoteUpdates) = (true, true, false, true);
             _synced.Clear();
+            _unmerged = Newest is null ? null : CopyOf(Newest, store.CreatePrivate());
+        }
+    }
+
+    /// <summary>Publishes the state from the beginning of the merge again. Returns false if readers hold every snapshot.</summary>
+    public bool TryRestartMerge()
+    {
+        lock (Writer)
+        {
+            if (store.TryWrite() is not { } next)
+                return false;
+            lock (gate)
+            {
+                clock.Restore(_unmerged!.Version);
+                Publish(CopyOf(_unmerged, next), Newest!.Loss);
+                return true;
+            }
+        }
+    }
+
+    /// <summary>Frees the state from the beginning of the merge.</summary>
+    public void EndMerge()
+    {
+        lock (Writer)
+        {
+            _unmerged?.Clear();
+            _unmerged = null;
         }
     }
 
@@ -284,17 +314,45 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         }
     }
 
+    /// <summary>Lets an empty snapshot share all blocks of another, and returns it.</summary>
+    private Snapshot CopyOf(Snapshot source, Snapshot copy)
+    {
+        for (int block = 0; block < Layout.Grid.Count; block++)
+            copy.Share(source, block);
+        copy.Version = source.Version;
+        return copy;
+    }
+
+    /// <summary>Averages in the memory of the peer's mean, which is judged first, so that the final merge needs no further copy.</summary>
+    private CommitResult Merge(in ExchangePlan plan, Snapshot mean, in MessageHeader theirs, Snapshot own, in Encounter encounter)
+    {
+        bool isJudged = policies.Outliers.CanJudge && plan.Factor > 0;
+        ModelDistance distance = isJudged ? ModelDistance.Between(mean, own) : default;
+        CommitResult result = ResultOf(isJudged ? policies.Outliers.JudgeFinal(distance, encounter) : Verdict.Accept, distance.Squared);
+        if (!result.IsApplied)
+            return result;
+        using StreamingAverage average = AverageIn(mean).Begin(own, basis: own, plan.Range, plan.Factor);
+        if (plan.Factor < 1 && result.Outcome != CommitOutcome.AppliedToOutlier)
+            average.ArrivedUntil(plan.Range.End);
+        return average.IsFinite && average.TryComplete(own)
+            ? Apply(plan, theirs, own, mean, result)
+            : new(CommitOutcome.Rejected, double.PositiveInfinity);
+    }
+
     private CommitResult Judge(in ExchangePlan plan, StreamingAverage average, in Encounter encounter)
     {
-        OutlierFilter filter = policies.Outliers;
         double squared = average.SquaredDistance;
         Verdict verdict = plan.Action switch
         {
             ExchangeAction.Average => policies.FragmentFilter.Judge(average, encounter, out squared),
-            ExchangeAction.Adopt when filter.CanJudge => filter.JudgeTakeover(average.Measure(), encounter),
-            ExchangeAction.Merge when filter.CanJudge && plan.Factor > 0 => filter.JudgeFinal(average.Measure(), encounter),
+            ExchangeAction.Adopt when policies.Outliers.CanJudge => policies.Outliers.JudgeTakeover(average.Measure(), encounter),
             _ => Verdict.Accept,
         };
+        return ResultOf(verdict, squared);
+    }
+
+    private CommitResult ResultOf(Verdict verdict, double squared)
+    {
         CommitOutcome outcome = verdict switch
         {
             Verdict.Accept => CommitOutcome.Applied,
@@ -302,7 +360,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             Verdict.OwnIsOutlier => CommitOutcome.AppliedToOutlier,
             _ => CommitOutcome.Rejected,
         };
-        return new(outcome, verdict == Verdict.Accept ? 0 : filter.TimesUsual(squared));
+        return new(outcome, verdict == Verdict.Accept ? 0 : policies.Outliers.TimesUsual(squared));
     }
 
     private CommitResult Apply(in ExchangePlan plan, in MessageHeader theirs, Snapshot own, Snapshot? next, CommitResult result)

@@ -29,6 +29,9 @@ internal sealed class ReplicaClock(ulong incarnation)
     public void Restore(WorkerState state) =>
         (Version, Round) = (new() { Clock = state.Clock, Work = (float)state.Work, Lineage = Version.Lineage }, state.Round);
 
+    /// <summary>Goes back to the version before a final merge that begins again.</summary>
+    public void Restore(in ModelVersion version) => Version = version;
+
     /// <summary>Counts a step, which each of so many workers takes in about the same time.</summary>
     public void Step(int workers) =>
         (Version, Round) = (Version with { Clock = Version.Clock + 1, Work = Version.Work + workers }, Round + 1);

@@ -13,48 +13,74 @@ internal sealed class Connections(RpcEndpoint worker)
     /// <summary>The maximum number of connections that are opened in the background. Each blocks a thread.</summary>
     public const int MaxConnecting = 16;
 
+    /// <summary>The number of requests in a row that a peer may refuse on its connections before this worker opens one itself.</summary>
+    private const int MaxVainRequests = 16;
+
     private readonly ConnectionLimits _limits = new(worker);
-    private readonly Dictionary<ulong, Link> _byPeer = [];
+    private readonly RequestQueue _requests = new(worker);
+
+    // For each peer, the connection that this worker has opened, and the peer's on which it has asked last.
+    private readonly Dictionary<ulong, Link> _mine = [], _theirs = [];
     private Func<Link, ValueTask>? _answer;
 
     /// <summary>The peers of the kept connections, the newest first. The caller holds <see cref="RpcEndpoint.Gate"/>.</summary>
     public IEnumerable<PeerRecord> Kept => _limits.Kept.Select(link => worker.Peers.Record(link.Peer)).OfType<PeerRecord>();
 
     /// <summary>
-    /// Sends a request on an open connection, or else on a new one. The caller disposes the response to end the call.
+    /// Sends a request, after this worker's earlier ones to that peer have ended. The caller disposes the response to end the call.
     /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<ResponseLease> AskAsync(PeerRecord peer, MessageHeader request)
     {
-        TimeSpan timeout = peer.Estimate.ResponseTimeout(worker.Options.Timeout), asked = worker.Now;
-        Link? link = Find(peer, isForExchange: request.Type is MessageType.Offer or MessageType.MapRequest);
-        if (link is not null)
-        {
-            TimeSpan idle = asked - link.LastUsed;
-            await link.AskAsync(request, timeout).ConfigureAwait(false);
-            if (!WasStale(link, idle) || worker.IsClosing)
-                return ResponseOn(link, peer, request, asked);
-        }
-
+        await _requests.WaitForTurnAsync(peer.Id).ConfigureAwait(false);
         try
         {
-            link = await ConnectAsync(peer).ConfigureAwait(false);
+            return await AskOnAnyAsync(peer, request).ConfigureAwait(false) with { Turn = (_requests, peer.Id) };
         }
-        catch (TransportException e)
+        catch
         {
-            // Perhaps only the peer can connect, and has done so.
-            bool isUnreachable = e.Failure.Kind is FailureKind.Unreachable or FailureKind.ConnectTimedOut;
-            peer.IsUnreachable |= isUnreachable;
-            link = isUnreachable ? Find(peer.Id) : null;
-            if (link is null)
-                return new(null, e.Failure, e.InnerException);
+            _requests.EndTurn(peer.Id);
+            throw;
+        }
+    }
+
+    /// <summary>Asks on an open connection, or else on a new one. If that fails in any way, it asks on the peer's.</summary>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    private async ValueTask<ResponseLease> AskOnAnyAsync(PeerRecord peer, MessageHeader request)
+    {
+        Link? open = Find(peer, isForExchange: request.Type is MessageType.Offer or MessageType.MapRequest);
+        TimeSpan idle = worker.Now - (open?.LastUsed ?? default);
+        ResponseLease response = open is null ? default : await AskOnAsync(open, peer, request).ConfigureAwait(false);
+        if (open is null || (response.Link is null && WasStale(open, idle) && !worker.IsClosing))
+        {
+            try
+            {
+                response = await AskOnAsync(await ConnectAsync(peer).ConfigureAwait(false), peer, request).ConfigureAwait(false);
+            }
+            catch (TransportException e)
+            {
+                (response, peer.IsUnreachable) = (new(null, e.Failure, e.InnerException), true);
+            }
         }
 
-        if (worker.IsClosing)
+        bool hasFailed = response is { Link: null, Failure.IsNormal: false } && !worker.IsClosing;
+        if (!hasFailed || Find(_theirs, peer.Id) is not { } theirs || theirs == open)
+            return response;
+        peer.IsUnreachable = true;
+        return await AskOnAsync(theirs, peer, request).ConfigureAwait(false);
+    }
+
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    private async ValueTask<ResponseLease> AskOnAsync(Link link, PeerRecord peer, MessageHeader request)
+    {
+        if (worker.IsClosing && !link.IsUsed)
             return new(null, new(FailureKind.Leaving, "nobody waits for the answer any more"));
-        asked = worker.Now;
-        await link.AskAsync(request, timeout).ConfigureAwait(false);
-        return ResponseOn(link, peer, request, asked);
+        TimeSpan asked = worker.Now;
+        await link.AskAsync(request, peer.Estimate.ResponseTimeout(worker.Options.Timeout)).ConfigureAwait(false);
+        ResponseLease response = ResponseOn(link, peer, request, asked);
+        bool isVain = !link.IsMine && response.Failure.Text is not null;
+        peer.VainRequests = isVain ? (byte)Math.Min(peer.VainRequests + 1, MaxVainRequests) : default;
+        return response;
     }
 
     /// <summary>
@@ -88,20 +114,32 @@ internal sealed class Connections(RpcEndpoint worker)
         {
             peer.AnsweredAt = worker.Now;
             peer.Estimate.Answered(peer.AnsweredAt - asked);
+            if (link.IsMine)
+                (peer.HasAccepted, peer.IsUnreachable) = (true, false);
         }
 
         return new(link, link.Theirs.Type == MessageType.Refusal ? MessageChecks.OfRefusal(link, link.Theirs.Reason) : default);
     }
 
     /// <summary>
-    /// Returns an open connection on which to ask a peer, or null. If both ask at the same moment, only one of them is answered, so
-    /// each asks on its own connection if it can. Two workers that swap need only one.
+    /// Returns an open connection on which to ask a peer; null if this worker should try to open one. If both ask at the same moment, one
+    /// must wait, so each pulls and pushes on its own connection if it can. Two workers that swap need only one.
     /// </summary>
     public Link? Find(PeerRecord peer, bool isForExchange = true)
     {
-        bool isSwap = isForExchange && worker.Options.Exchange == ExchangeKind.Swap;
-        return Find(peer.Id) is { } link && (link.IsMine || peer.IsUnreachable || isSwap) ? link : null;
+        if (Find(_mine, peer.Id) is { } mine)
+            return mine;
+        if (Find(_theirs, peer.Id) is not { } theirs)
+            return null;
+        bool isEnough = (isForExchange && worker.Options.Exchange == ExchangeKind.Swap) || (worker.AvoidsConnecting && !peer.HasAccepted);
+
+        // Without encryption, anybody may have opened it in the peer's name, to refuse what is meant for the peer.
+        bool isDoubtful = theirs.Duplex.Identity is null && peer.VainRequests >= MaxVainRequests;
+        return peer.IsUnreachable || (isEnough && !isDoubtful) ? theirs : null;
     }
+
+    /// <summary>Returns true if a connection to a peer is open, whichever side has opened it; otherwise, false.</summary>
+    public bool IsConnected(ulong peer) => (Find(_mine, peer) ?? Find(_theirs, peer)) is not null;
 
     /// <summary>Serves a connection that a peer has opened.</summary>
     public async ValueTask AcceptedAsync(IDuplex duplex)
@@ -125,16 +163,16 @@ internal sealed class Connections(RpcEndpoint worker)
             return default;
         }
 
+        // Otherwise, requests to two peers would share the connection.
+        if (link.CarriesOwnRequests && link.Theirs.Sender != link.Peer)
+            throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent a request in the name of another worker"));
         link.Record = worker.MessageReceived(link.Theirs);
         Link? evicted;
         lock (worker.Gate)
         {
-            ulong sender = link.Theirs.Sender;
-            if (link.Peer != sender)
-                Forget(link);
-            link.Peer = sender;
-            if (link.Record is not null && _byPeer.GetValueOrDefault(sender) is not { HasEnded: false })
-                _byPeer[sender] = link;
+            link.Peer = link.Theirs.Sender;
+            if (link is { Record: not null, IsMine: false })
+                (_theirs[link.Peer], link.CarriesOwnRequests) = (link, true);
             evicted = _limits.Used(link);
         }
 
@@ -170,12 +208,16 @@ internal sealed class Connections(RpcEndpoint worker)
     /// </summary>
     public void Finished(PeerRecord peer)
     {
-        if (worker.Options.Exchange == ExchangeKind.Swap && _limits.RarelyMeetsAgain && Find(peer.Id) is { IsMine: true } link)
+        if (worker.Options.Exchange == ExchangeKind.Swap && _limits.RarelyMeetsAgain && Find(_mine, peer.Id) is { } link)
             link.Retire();
     }
 
-    /// <summary>Ends the connection to a peer that has been removed or has moved.</summary>
-    public void Drop(ulong peer) => Find(peer)?.Abort();
+    /// <summary>Ends the connections to a peer that has been removed or has moved.</summary>
+    public void Drop(ulong peer)
+    {
+        Find(_mine, peer)?.Abort();
+        Find(_theirs, peer)?.Abort();
+    }
 
     public Link[] All()
     {
@@ -183,16 +225,21 @@ internal sealed class Connections(RpcEndpoint worker)
             return _limits.All;
     }
 
-    private Link? Find(ulong peer)
+    private Link? Find(Dictionary<ulong, Link> links, ulong peer)
     {
         lock (worker.Gate)
-            return _byPeer.GetValueOrDefault(peer) is { HasEnded: false } link ? link : null;
+            return links.GetValueOrDefault(peer) is { HasEnded: false } link ? link : null;
     }
 
     /// <summary>Opens a connection. The caller then continues on its thread.</summary>
     /// <exception cref="TransportException">The peer cannot be reached.</exception>
     private ValueTask<Link> ConnectAsync(PeerRecord peer)
     {
+        DpwaNode[] addresses;
+        lock (worker.Gate)
+            addresses = worker.Peers.AddressesOf(peer.Id);
+        if (addresses.Length == 0)
+            throw new TransportException(new(FailureKind.Unreachable, $"the address of {worker.NameOf(peer.Id)} is not known"));
         var opened = new TaskCompletionSource<Link>();
         ContinuationScope.BeforeWait(worker);
         worker.Host.Run(async () =>
@@ -201,9 +248,7 @@ internal sealed class Connections(RpcEndpoint worker)
             try
             {
                 worker.WaitUntilDispatched();
-                DpwaNode node = worker.Peers.Find(peer.Id)
-                    ?? throw new TransportException(new(FailureKind.Unreachable, "the peer was removed"));
-                link = new Link(await worker.Host.ConnectAsync(node).ConfigureAwait(false), worker, peer.Id);
+                link = new Link(await ConnectToAnyAsync(addresses).ConfigureAwait(false), worker, peer.Id);
             }
             catch (Exception e)
             {
@@ -216,7 +261,7 @@ internal sealed class Connections(RpcEndpoint worker)
             Link? evicted;
             lock (worker.Gate)
             {
-                (peer.HasAccepted, peer.IsUnreachable, _byPeer[peer.Id]) = (true, false, link);
+                _mine[peer.Id] = link;
                 evicted = _limits.Opened(link);
             }
 
@@ -229,13 +274,30 @@ internal sealed class Connections(RpcEndpoint worker)
         return new(opened.Task);
     }
 
+    private async ValueTask<IDuplex> ConnectToAnyAsync(DpwaNode[] addresses)
+    {
+        for (int i = 0; ; i++)
+        {
+            try
+            {
+                return await worker.Host.ConnectAsync(addresses[i]).ConfigureAwait(false);
+            }
+            catch (TransportException) when (i + 1 < addresses.Length)
+            {
+                // The failure at the last address is reported.
+            }
+        }
+    }
+
     private void Ended(Link link)
     {
         link.Dispose();
         lock (worker.Gate)
         {
             _limits.Remove(link);
-            Forget(link);
+            Dictionary<ulong, Link> links = link.IsMine ? _mine : _theirs;
+            if (links.GetValueOrDefault(link.Peer) == link)
+                links.Remove(link.Peer);
         }
 
         Failure failure = link.Error?.Failure ?? default;
@@ -265,7 +327,7 @@ internal sealed class Connections(RpcEndpoint worker)
             if (isCurrent && link.IsMine)
                 record!.SaidGoodbye(worker.Now, worker.Random);
             else if (isFirstNotice)
-                record!.MayHaveSaidGoodbye(worker.Now, worker.Random, isStillConnected: Find(link.Peer) is not null);
+                record!.MayHaveSaidGoodbye(worker.Now, worker.Random, isStillConnected: IsConnected(link.Peer));
         }
 
         if (!isFirstNotice)
@@ -273,12 +335,6 @@ internal sealed class Connections(RpcEndpoint worker)
         worker.Log.PeerLeft(worker.NameOf(link.Peer));
         if (link.Theirs.End != 0)
             worker.EndReceived(link.Theirs);
-    }
-
-    private void Forget(Link link)
-    {
-        if (_byPeer.GetValueOrDefault(link.Peer) == link)
-            _byPeer.Remove(link.Peer);
     }
 }
 
@@ -288,6 +344,13 @@ internal sealed class Connections(RpcEndpoint worker)
 /// <param name="Cause">The underlying exception, if any.</param>
 internal readonly record struct ResponseLease(Link? Link, Failure Failure, Exception? Cause = null) : IDisposable
 {
+    /// <summary>The queue in which the next request to the peer waits for the end of this call.</summary>
+    public (RequestQueue Queue, ulong Peer) Turn { get; init; }
+
     /// <summary>Ends the call.</summary>
-    public void Dispose() => Link?.Release();
+    public void Dispose()
+    {
+        Link?.Release();
+        Turn.Queue.EndTurn(Turn.Peer);
+    }
 }

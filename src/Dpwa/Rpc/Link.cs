@@ -80,6 +80,9 @@ internal sealed class Link : IDisposable
     /// <summary>Whether this worker has opened the connection.</summary>
     public bool IsMine { get; }
 
+    /// <summary>Whether this worker may ask on it. Then it stays with its peer, and no answer on it may wait for a request.</summary>
+    public bool CarriesOwnRequests { get => IsMine || field; set; }
+
     /// <summary>The peer's last message.</summary>
     public ref readonly MessageHeader Theirs => ref _theirs;
 

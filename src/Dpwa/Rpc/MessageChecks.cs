@@ -27,7 +27,8 @@ internal static class MessageChecks
             throw new TransportException(IdentityFailures.Found(from.Remote, IdentityFault.OtherSender, name));
         }
 
-        if (header.BodyLength > 0 && (header.Type is MessageType.Refusal or MessageType.Accepted || header.Type.IsRequest()))
+        bool hasNoBody = header.Type is MessageType.Refusal or MessageType.Accepted or MessageType.Addresses or MessageType.Place;
+        if (header.BodyLength > 0 && (hasNoBody || header.Type.IsRequest()))
             throw Wrong(FailureKind.Protocol, $"sent a body of {header.BodyLength:N0} bytes where none belongs");
         if (!(double.IsFinite(header.Clock) && header.Clock >= 0))
             throw Wrong(FailureKind.BadState, $"has the clock {header.Clock}, which is not a finite number ≥ 0");

@@ -34,6 +34,8 @@ internal sealed class RpcClient(RpcEndpoint worker)
             return new(response.Failure) { Cause = response.Cause };
         Link link = response.Link!;
         MessageHeader header = link.Theirs;
+        if (header.Type == MessageType.Place)
+            return new(default, header);
         if (Check(request, header, link) is { Text: not null } fault)
         {
             link.Abort();
@@ -87,8 +89,8 @@ internal sealed class RpcClient(RpcEndpoint worker)
         {
             MessageType.Snapshot => RangeOf(request, response)!.Value.Length,
             MessageType.Layout => 4L * worker.Layout!.EncodedLength + 64 * 1024,
-            MessageType.Status => NodeStatus.MaxBytes(worker.Options.Nodes.Count),
-            MessageType.MergeState => 2L * sizeof(ulong) * worker.Peers.MemberCount,
+            MessageType.Status => NodeStatus.MaxBytes(worker.Options.Members?.Gossip ?? worker.Options.Nodes.Count),
+            MessageType.MergeState => MergeState.MaxBytes(Math.Max(worker.Peers.MemberCount, worker.Options.Members?.Workers ?? 0)),
             _ => MaxText,
         };
         bool fits = response.Type == MessageType.Snapshot

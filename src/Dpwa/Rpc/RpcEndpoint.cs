@@ -70,6 +70,12 @@ internal class RpcEndpoint
     /// <summary>Whether an address was silent, so that this worker opens connections before it needs them.</summary>
     public bool ConnectsAhead { get; set; }
 
+    /// <summary>
+    /// Whether this worker would rather share a peer's connection than wait for an address that may be silent. Of two pushes that collide
+    /// on one connection, one is lost.
+    /// </summary>
+    public virtual bool AvoidsConnecting => ConnectsAhead && Options.Exchange != ExchangeKind.PushSum;
+
     public bool IsClosing { get; set; }
 
     /// <summary>The bytes of models that this worker has sent.</summary>

@@ -46,6 +46,9 @@ internal sealed class NodeQuery : INodeQuery
         _worker = _self.Peers.Record(MessageHeader.IdOf(node.Name))!;
     }
 
+    /// <summary>The name of a peer whose status the worker should fetch; null for its own.</summary>
+    public string? Subject { get; init; }
+
     /// <inheritdoc/>
     public async Task<NodeStatus> AskAsync(bool withSketch, CancellationToken ct = default)
     {
@@ -53,6 +56,7 @@ internal sealed class NodeQuery : INodeQuery
         {
             Sequence = _after,
             Flags = withSketch ? MessageHeader.WithSketch : 0,
+            Subject = Subject is null ? 0 : MessageHeader.IdOf(Subject),
         };
         Response response = await AskAsync(request, ct).ConfigureAwait(false);
         using IPayload body = response.Body!;
@@ -80,6 +84,16 @@ internal sealed class NodeQuery : INodeQuery
         return header.Sender == _worker.Id
             ? new(name, header.Clock, header.Round, header.Fingerprint)
             : throw new TransportException(new(FailureKind.OtherNode, $"another worker answers at the address of {_node}: {name}"));
+    }
+
+    /// <summary>Asks the worker for a free place in its training. Returns the place from 1; 0 if all are taken.</summary>
+    /// <param name="number">A random number. A request that is repeated with it gets the same place.</param>
+    /// <exception cref="TransportException">No worker answers, or a different one does; the failure has the details.</exception>
+    public async Task<uint> AskForPlaceAsync(ulong number)
+    {
+        MessageHeader request = _self.Message(MessageType.PlaceRequest, _worker.Id) with { Sequence = number };
+        Response response = await AskAsync(request, CancellationToken.None).ConfigureAwait(false);
+        return response.Header.Flags;
     }
 
     /// <inheritdoc/>

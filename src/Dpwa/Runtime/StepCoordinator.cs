@@ -259,14 +259,13 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
 
     private void BeginMerge(TimeSpan longest, bool hasModel)
     {
-        ulong number = (worker.Merge?.Number ?? 0) + 1;
-        lock (worker.Gate)
-            (worker.Merge, worker.IsFinal, _mergeBeganAt) = (new(worker), true, worker.Clock.Version.Clock);
-
         // In a push-sum, a worker that only receives would collect the weight of all others.
         bool relays = worker.Options.Exchange == ExchangeKind.Swap && !_model.IsConstrained;
+        var merge = new FinalMerge(worker, (worker.Merge?.Number ?? 0) + 1, longest, relays);
+        lock (worker.Gate)
+            (worker.Merge, worker.IsFinal, _mergeBeganAt) = (merge, true, worker.Clock.Version.Clock);
         lock (worker.Dispatching)
-            worker.Merge.Begin(number, longest, hasModel, relays);
+            merge.Begin(hasModel);
     }
 
     /// <summary>The merge has replaced what earlier exchanges have brought.</summary>
@@ -310,5 +309,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
             worker.Log.Visible.MergeIsPartial(merged == 1 ? "1 worker" : $"{merged} workers", string.Join(", ", absent));
         else if (worker.Options.Members is { } members && members.Workers > merged + outliers.Length)
             worker.Log.Visible.MergeWithoutUnknown(merged, members.Workers, members.ToString());
+        if (absent.Length > 0 && worker.Merge.WaitShortenedBy is { } peer)
+            worker.Log.Visible.MergeWaitShortened(peer);
     }
 }

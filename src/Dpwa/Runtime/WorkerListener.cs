@@ -27,7 +27,7 @@ internal static class WorkerListener
     public static IReadOnlyList<EndPoint> Open(
         INetwork network, DpwaNode self, DpwaOptions options, WorkerLog log, Func<IDuplex, ValueTask> accepted)
     {
-        TimeProvider time = DedicatedTimers.For(options.TimeProvider);
+        (self, TimeProvider time) = (OnOwnPort(self), DedicatedTimers.For(options.TimeProvider));
         long start = time.GetTimestamp();
         for (bool isFirst = true; ; isFirst = false)
         {
@@ -48,7 +48,7 @@ internal static class WorkerListener
     /// <summary>Tries whether a worker can listen now, and returns what must be disposed to free the address again.</summary>
     /// <exception cref="DpwaBindException">The worker cannot listen now.</exception>
     public static IDisposable Try(IHost host, DpwaNode self, DpwaOptions options) =>
-        Explained(() => SocketListener.Listen(self, OpenSockets.Close), host, self, options);
+        Explained(() => SocketListener.Listen(OnOwnPort(self), OpenSockets.Close), host, OnOwnPort(self), options);
 
     /// <summary>
     /// Warns if other machines can connect without encryption: in the log, or on the standard error stream if there is
@@ -60,6 +60,8 @@ internal static class WorkerListener
         if (isOpen && options is { Tls: null, ClusterKey: null })
             log.Visible.OpenToAll(listening.ToString()!);
     }
+
+    private static DpwaNode OnOwnPort(DpwaNode self) => self with { Port = self.ListenPort ?? self.Port };
 
     /// <summary>Listens. If another worker uses the port, the message says which.</summary>
     private static T Explained<T>(Func<T> listen, IHost host, DpwaNode self, DpwaOptions options)

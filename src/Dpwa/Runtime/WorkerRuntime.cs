@@ -1,9 +1,10 @@
 using System.Net;
 using Dpwa.Algorithms;
+using Dpwa.Configuration;
+using Dpwa.Launchers;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Network.SharedMemory;
-using Dpwa.Peers;
 using Dpwa.Protocol;
 using Dpwa.Rpc;
 
@@ -30,7 +31,7 @@ internal sealed class WorkerRuntime
         _started = options.TimeProvider.GetUtcNow();
         Random random = options.Seed is { } seed ? new Random(HashSeed(seed, self.Name)) : new Random();
         Worker = new Worker(
-            self, options, new Membership(options.Nodes), random, incarnation: (ulong)_started.UtcTicks, network, WorkerLog.Of(options))
+            self, options, new(Places.AllNodes(options)), random, incarnation: (ulong)_started.UtcTicks, network, WorkerLog.Of(options))
         {
             Status = StatusFor,
         };
@@ -40,6 +41,7 @@ internal sealed class WorkerRuntime
         Worker.Changed = Waiter.Changed;
         EndPoints = WorkerListener.Open(network, self, options, Log, Worker.Connections.AcceptedAsync);
         Log.Listening(self.Name, string.Join(" and ", EndPoints));
+        Worker.Discovery?.Begin(self.Port == 0 ? self with { Port = ((IPEndPoint)EndPoints[0]).Port } : self);
         _observed = DpwaMeter.Observe(() => Status(after: ulong.MaxValue));
     }
 
@@ -175,8 +177,7 @@ internal sealed class WorkerRuntime
 
     /// <summary>Whether another worker runs on the same host, according to the configuration.</summary>
     private bool HasNeighbors() =>
-        string.Equals(_self.Host, "localhost", StringComparison.OrdinalIgnoreCase)
-        || (IPAddress.TryParse(_self.Host, out IPAddress? address) && IPAddress.IsLoopback(address))
+        OwnAddress.IsLoopback(_self.Host)
         || _options.Nodes.Any(node => node.Name != _self.Name && string.Equals(node.Host, _self.Host, StringComparison.OrdinalIgnoreCase));
 
     private static int HashSeed(int seed, string name) =>

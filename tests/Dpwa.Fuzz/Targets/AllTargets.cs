@@ -1,4 +1,6 @@
 using Dpwa.Fuzz.Targets.Files;
+using Dpwa.Fuzz.Targets.Frames;
+using Dpwa.Fuzz.Targets.Joining;
 using Dpwa.Fuzz.Targets.Sessions;
 
 namespace Dpwa.Fuzz.Targets;
@@ -11,6 +13,9 @@ internal static class AllTargets
         new SessionTarget(),
         new ConfigurationTarget(),
         new CheckpointTarget(),
+        new TokenTarget(),
+        new AddressListTarget(),
+        new MergeStateTarget(),
     ];
 
     public static IEnumerable<FuzzTarget> Supported => All.Where(t => t.IsSupported);

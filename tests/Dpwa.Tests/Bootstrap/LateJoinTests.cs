@@ -204,6 +204,7 @@ public class LateJoinTests
     {
         VirtualCluster cluster = Cluster(2, 3);
         Train(cluster, [0], steps: 1);
+        cluster.Restart(1);
         int directions = 0;
         cluster.Faults = _ => directions++ % 2 == 0 ? new() { SilentFrom = 0 } : new();
 
@@ -213,6 +214,28 @@ public class LateJoinTests
         Assert.Contains("did not answer", result.Reason, StringComparison.Ordinal);
         Assert.Equal(3, directions / 2);
         Assert.Equal(0, cluster.Node(1).Worker.Round);
+    }
+
+    /// <summary>A tunnel or a mapped port accepts a connection even if nothing is behind it.</summary>
+    [Theory]
+    [InlineData("silent")]
+    [InlineData("closed")]
+    [InlineData("cut")]
+    [InlineData("damaged")]
+    public void The_connection_of_the_donor_is_used_however_the_own_one_fails(string fault)
+    {
+        VirtualCluster cluster = Cluster(2, 3);
+        Train(cluster, [0], steps: 1);
+        cluster.Faults = _ => fault switch
+        {
+            "silent" => new() { SilentFrom = 0 },
+            "closed" => new() { CutAt = 0 },
+            "cut" => new() { CutAt = 50 },
+            _ => new() { DamagedAt = 0 },
+        };
+
+        Assert.True(Join(cluster, 1).HasModel);
+        AssertHas(cluster, 1, donor: 0);
     }
 
     /// <summary>Correct workers never publish such a model, but a hostile one might, so the joiner checks.</summary>

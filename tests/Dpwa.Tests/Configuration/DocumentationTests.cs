@@ -11,9 +11,8 @@ public sealed partial class DocumentationTests
     private static readonly string Page = Configs.RepositoryFile("docs", "configuration.md");
 
     [Theory]
-    [InlineData("configuration.md", 1)]
+    [InlineData("configuration.md", 2)]
     [InlineData("encryption.md", 2)]
-    [InlineData("several-machines.md", 2)]
     public void Files_of_the_documents_load(string page, int count)
     {
         MatchCollection files = Yaml().Matches(File.ReadAllText(Configs.RepositoryFile("docs", page)).ReplaceLineEndings("\n"));

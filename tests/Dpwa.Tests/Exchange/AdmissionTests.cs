@@ -56,7 +56,7 @@ public class AdmissionTests
         Assert.Equal(taken - Most, _closed.Count);
         Assert.InRange(taken, 2 * Most, Most * 100);
         Assert.DoesNotContain(_closed, members.Contains);
-        Assert.All(members, link => Assert.True(IsAnswered(link, "w1", 10_000)));
+        Assert.All(members, (link, i) => Assert.True(IsAnswered(link, $"w{i + 1}", 10_000)));
     }
 
     [Fact]

@@ -42,7 +42,7 @@ public class SentenceTests
     private static readonly FailureKind[] OnTheirOwn =
     [
         FailureKind.None, FailureKind.Unreachable, FailureKind.ConnectTimedOut, FailureKind.NotShared, FailureKind.OtherModel,
-        FailureKind.NothingNewer,
+        FailureKind.NothingNewer, FailureKind.NoRoute,
     ];
 
     public static TheoryData<FailureKind> Kinds => [.. Enum.GetValues<FailureKind>().Except(OnTheirOwn)];

@@ -61,7 +61,7 @@ public class SilentAddressTests
 
         // Besides the timeout, steps wait for the responses of the live peer.
         Assert.All(waited, time => Assert.InRange(time, TimeSpan.Zero, new DpwaOptions().Timeout + TimeSpan.FromSeconds(1)));
-        Assert.InRange(averaged, Steps / 2, Steps);
+        Assert.InRange(averaged, Steps * 9 / 10, Steps);
 
         // The power is back. The first worker to return only listens, but it must be found.
         Assert.InRange(cluster.Now, TimeSpan.Zero, power);

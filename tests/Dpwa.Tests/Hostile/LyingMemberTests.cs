@@ -32,6 +32,57 @@ public class LyingMemberTests
         AssertWarned(cluster, "the model of w1 is replaced with that of w4");
     }
 
+    /// <summary>The worker would ask two peers on one connection, and lose the first request.</summary>
+    [Fact]
+    public void A_connection_cannot_change_its_sender()
+    {
+        using var cluster = new AttackedCluster();
+        bool isAnswered = false;
+        cluster.Attack(0, async peer =>
+        {
+            await Ask(peer, cluster.Request(MessageType.Ping, sender: "w2"));
+            await Ask(peer, cluster.Request(MessageType.Ping, sender: "w3"));
+            isAnswered = true;
+        });
+        cluster.KeepsAveraging();
+        Assert.False(isAnswered);
+    }
+
+    [Fact]
+    public void A_connection_in_the_name_of_a_peer_does_not_keep_a_worker_from_that_peer()
+    {
+        using var cluster = new AttackedCluster();
+        foreach ((int victim, int posed) in from a in Enumerable.Range(0, 3) from b in Enumerable.Range(0, 3) where a != b select (a, b))
+        {
+            cluster.Attack(victim, async peer =>
+            {
+                await Ask(peer, cluster.Request(MessageType.Ping, sender: $"w{posed + 1}"));
+                while (await peer.Header() is var request)
+                    peer.Send(Frames.Of(Frames.Reply(request, MessageType.Refusal, $"w{posed + 1}") with { Reason = RefusalReason.Busy }));
+            });
+        }
+
+        cluster.Train(30);
+        cluster.KeepsAveraging();
+    }
+
+    /// <summary>The worker would pass the request on through the connection that waits for the answer.</summary>
+    [Fact]
+    public void A_peer_cannot_ask_for_its_own_status()
+    {
+        using var cluster = new AttackedCluster(new() { Members = new() { Gossip = 4 } });
+        cluster.Train(5);
+        MessageHeader answer = default;
+        cluster.Serve(async peer =>
+        {
+            peer.Send(Frames.Of(Frames.Reply(await peer.Header(), MessageType.Refusal, Liar) with { Reason = RefusalReason.Busy }));
+            peer.Send(Frames.Of(cluster.Request(MessageType.StatusRequest) with { Incarnation = 0, Subject = MessageHeader.IdOf(Liar) }));
+            answer = await peer.Header();
+        });
+        cluster.KeepsAveraging();
+        Assert.Equal(RefusalReason.NotReady, answer.Reason);
+    }
+
     /// <summary>The case <c>isolate</c>.</summary>
     [Fact]
     public void An_answer_of_another_training_isolates_nobody()

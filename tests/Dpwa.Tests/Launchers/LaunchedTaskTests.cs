@@ -31,7 +31,7 @@ public class LaunchedTaskTests
 
     [Theory]
     [InlineData(OpenMpi, "mpirun: worker rank3, 4 of 4; the others are found by the folder /home/me/.dpwa/1154940929")]
-    [InlineData(TorchRun, "torchrun: worker rank3, 4 of 4; the others are found by the folder /here/.dpwa/7-node01-42545")]
+    [InlineData(TorchRun, "torchrun: worker w4, 4 of 4; the workers meet at node01:13249")]
     [InlineData(Hydra, "mpiexec: worker rank1, 2 of 4; the others are found by the folder /here/.dpwa/kvs_311_0")]
     [InlineData(SlurmStep, "Slurm job 2: worker node04-0, 5 of 5")]
     [InlineData(
@@ -80,7 +80,18 @@ public class LaunchedTaskTests
     /// <summary>On several machines, the folder in which the program was started is the only one that they share.</summary>
     [Fact]
     public void Workers_on_several_machines_meet_where_they_were_started() => Assert.Equal(
-        "/shared/.dpwa/7-node01-42545", Find($"{TorchRun} LOCAL_WORLD_SIZE=2 PWD=/shared", "/shared/outputs/1").Options.Members!.Folder);
+        "/shared/.dpwa/kvs_311_0", Find($"{Hydra} PWD=/shared", "/shared/outputs/1").Options.Members!.Folder);
+
+    [Fact]
+    public void Torchrun_on_several_machines_needs_only_the_address_of_the_first()
+    {
+        WorkerPlace first = Find($"{TorchRun} RANK=0 LOCAL_WORLD_SIZE=2"), last = Find($"{TorchRun} LOCAL_WORLD_SIZE=2", "/elsewhere");
+
+        Assert.All([first, last], place => Assert.Equal((4, null), (place.Options.Members!.Gossip, place.Options.Members.Folder)));
+        Assert.Equal(first.Options.Cluster, last.Options.Cluster);
+        Assert.Equal(first.Options.Nodes.Single().Address, last.Options.Nodes[0].Address);
+        Assert.Equal((new DataShard(0, 4), new DataShard(3, 4)), (first.Shard, last.Shard));
+    }
 
     /// <summary>Hydra gives each process a folder of its own. The next attempt of torchrun must not meet the last one.</summary>
     [Fact]
@@ -102,7 +113,7 @@ public class LaunchedTaskTests
     /// </summary>
     [Theory]
     [InlineData(OpenMpi, "rank3")]
-    [InlineData(TorchRun, "rank3")]
+    [InlineData(TorchRun, "w4")]
     [InlineData(Hydra, "rank1")]
     public void A_launcher_inside_a_Slurm_job_comes_before_Slurm(string launcher, string name) =>
         Assert.Equal(name, Find($"{SlurmStep} {launcher}").Name);

@@ -24,6 +24,20 @@ public sealed class WorkerPlaceTests : IDisposable
         Assert.Equal(PayloadCodec.Difference, place.Options.Codec);
     }
 
+    /// <summary>A list of workers on 127.0.0.1 is left over from a run on one machine.</summary>
+    [Theory]
+    [InlineData("10.0.0.", "10.0.0.2:1")]
+    [InlineData("127.0.0.", "10.0.0.7:0")]
+    public void Torchrun_on_several_machines_uses_the_workers_in_the_file(string network, string address)
+    {
+        WorkerPlace place = Find(
+            "RANK=1 WORLD_SIZE=2 LOCAL_RANK=0 LOCAL_WORLD_SIZE=1 MASTER_ADDR=node01 MASTER_PORT=29500 TORCHELASTIC_RUN_ID=7",
+            TwoWorkers.Replace("10.0.0.", network, StringComparison.Ordinal));
+
+        Assert.Equal((address, new DataShard(1, 2)), (place.Options.Nodes.Single(node => node.Name == place.Name).Address, place.Shard));
+        Assert.Equal(PayloadCodec.Difference, place.Options.Codec);
+    }
+
     [Fact]
     public void A_name_comes_before_every_launcher() =>
         Assert.Equal("w2", Find("DPWA_NAME=w2 OMPI_COMM_WORLD_RANK=0 OMPI_COMM_WORLD_SIZE=2", TwoWorkers).Name);
@@ -105,8 +119,8 @@ public sealed class WorkerPlaceTests : IDisposable
         Assert.Equal("10.0.0.7 at 10.0.0.7:4000", Find("", "members: {dns: train.default.svc, port: 4000}").Options.Nodes[0].ToString());
 
     [Theory]
-    [InlineData("members: {}", "members needs exactly one of folder, dns and command")]
-    [InlineData("members: {folder: a, dns: b}", "members needs exactly one of folder, dns and command")]
+    [InlineData("members: {}", "members needs exactly one of gossip, folder, dns and command")]
+    [InlineData("members: {folder: a, dns: b}", "members needs exactly one of gossip, folder, dns and command")]
     [InlineData("members: {port: 0}", "members.port must be a whole number from 1 to 65535, but is '0'")]
     [InlineData("codec: difference", "nodes is missing")]
     public void A_wrong_place_to_meet_is_an_error(string yaml, string message) =>

@@ -1,6 +1,5 @@
 using System.Runtime.CompilerServices;
 using System.Text.RegularExpressions;
-using Dpwa.Algorithms;
 using Dpwa.Protocol;
 using Dpwa.Rpc;
 using Dpwa.Simulation;
@@ -38,9 +37,9 @@ public class GoldenFrameTests
     [Fact]
     public void The_values_of_the_enumerations_are_those_of_the_protocol()
     {
-        Assert.Equal([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 17, 18, 19, 20], Enum.GetValues<MessageType>().Select(v => (int)v));
+        Assert.Equal([.. Enumerable.Range(1, 12), .. Enumerable.Range(17, 8)], Enum.GetValues<MessageType>().Select(v => (int)v));
         Assert.Equal([0, 2, 3], Enum.GetValues<ExchangeKind>().Select(v => (int)v));
-        Assert.Equal([0, 1, 2, 3, 4, 5, 6, 7], Enum.GetValues<MergeStage>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<MergeStage>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13], Enum.GetValues<RefusalReason>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4, 5, 6, 7, 8, 9], Enum.GetValues<IdentityFault>().Select(v => (int)v));
         Assert.Equal([1, 2, 3, 4], Enum.GetValues<ElementType>().Select(v => (int)v));

@@ -1,6 +1,5 @@
 using System.Collections.Immutable;
 using System.Text;
-using Dpwa.Algorithms;
 using Dpwa.Protocol;
 
 namespace Dpwa.Tests.Protocol;
@@ -91,12 +90,21 @@ internal static class GoldenFrames
             Asking with { Type = MessageType.StatusRequest, Receiver = 0, Fingerprint = 0, Sequence = 7, Flags = MessageHeader.WithSketch },
             []),
         ("status", Answering with { Type = MessageType.Status, Sequence = 7 }, StatusBody()),
-        ("merge-request", Asking with { Type = MessageType.MergeRequest, Sequence = 1, Flags = 2500 }, []),
-        (
-            "merge-state",
-            Answering with { Type = MessageType.MergeState, Sequence = 4, Flags = (uint)MergeStage.Ready },
-            [.. BitConverter.GetBytes(Asking.Receiver), .. BitConverter.GetBytes(MessageHeader.IdOf("w3"))]),
+        ("merge-request", Asking with { Type = MessageType.MergeRequest, Sequence = 1, Flags = 2500, Revision = 3 }, []),
+        ("merge-state", Answering with { Type = MessageType.MergeState, Sequence = 4, Flags = (uint)MergeStage.Averaging }, MergeBody()),
+        ("address-request", Asking with { Type = MessageType.AddressRequest, Sequence = 0x3132333435363738 }, []),
+        ("addresses", Answering with { Type = MessageType.Addresses }, []),
+        ("place-request", Asking with { Type = MessageType.PlaceRequest, Sequence = 0x4142434445464748 }, []),
+        ("place", Answering with { Type = MessageType.Place, Flags = 3 }, []),
     ];
+
+    /// <summary>Returns the state of w2, which is a child of w1 and has averaged with its own child w3.</summary>
+    private static byte[] MergeBody()
+    {
+        (ulong w1, ulong w2, ulong w3) = (Asking.Sender, Asking.Receiver, MessageHeader.IdOf("w3"));
+        var state = new MergeState("w1", [w1, w2], new HashSet<ulong> { w1, w2, w3 }, new HashSet<ulong> { w2, w3 }, new([w2, w3], []));
+        return (state with { IsComplete = true, Revision = 5 }).Encode();
+    }
 
     /// <summary>Returns the status of a worker that has averaged once.</summary>
     private static byte[] StatusBody() => new NodeStatus

@@ -34,17 +34,21 @@ internal static class Inside
     /// <summary>Returns true if a connection to a peer is in use, as it is for a moment after an exchange; otherwise, false.</summary>
     public static bool HasBusyLink(DpwaConnection connection)
     {
+        Connections connections = RuntimeOf(connection).Worker.Connections;
         lock (RuntimeOf(connection).Worker.Gate)
+            return HasBusy(OwnLinksOf(connections)) || HasBusy(AcceptedLinksOf(connections));
+
+        // A query would allocate.
+        static bool HasBusy(Dictionary<ulong, Link> links)
         {
-            // A query would allocate.
-            foreach (Link link in LinksOf(RuntimeOf(connection).Worker.Connections).Values)
+            foreach (Link link in links.Values)
             {
                 if (!link.IsFree && !link.HasEnded)
                     return true;
             }
-        }
 
-        return false;
+            return false;
+        }
     }
 
     /// <summary>Returns true if a trainer is inside of a call; otherwise, false.</summary>
@@ -59,8 +63,11 @@ internal static class Inside
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_runtime")]
     private static extern ref WorkerRuntime RuntimeOf(DpwaConnection connection);
 
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_byPeer")]
-    private static extern ref Dictionary<ulong, Link> LinksOf(Connections connections);
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_mine")]
+    private static extern ref Dictionary<ulong, Link> OwnLinksOf(Connections connections);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_theirs")]
+    private static extern ref Dictionary<ulong, Link> AcceptedLinksOf(Connections connections);
 
     // The parameter of the constructor.
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<store>P")]

@@ -18,6 +18,9 @@ internal sealed class RecordingLogs : ILoggerFactory, ILogger
         }
     }
 
+    /// <summary>The texts of all warnings and errors.</summary>
+    public IReadOnlyList<string> Warnings => [.. Lines.Where(l => l.Level >= LogLevel.Warning).Select(l => l.Text)];
+
     /// <summary>Returns the texts of all entries for an event.</summary>
     public IReadOnlyList<string> Of(int eventId) => [.. Lines.Where(l => l.Id == eventId).Select(l => l.Text)];
 

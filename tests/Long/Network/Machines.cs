@@ -18,6 +18,8 @@ internal sealed class Machines : IAsyncDisposable
     // A MAC address that no machine has: the switch forwards such frames, and every machine drops them.
     private const string Nobody = "02:00:00:00:00:ff";
 
+    private const string Gateway = "192.168.1.1", PrivateAddress = "192.168.1.2";
+
     private static readonly Lazy<Task> Sweeping = new(SweepAsync);
     private static int _made;
     private readonly string _mark = $"{Prefix}{Environment.ProcessId}-{Interlocked.Increment(ref _made)}-";
@@ -61,9 +63,37 @@ internal sealed class Machines : IAsyncDisposable
     public static string AddressOf(string machine) => $"10.0.0.{NumberOf(machine)}";
 
     /// <summary>Adds a machine, or replaces a lost one with the same IP address and MAC address.</summary>
-    public async Task AddAsync(string machine)
+    public Task AddAsync(string machine) => ConnectAsync(machine, NamespaceOf(machine));
+
+    /// <summary>
+    /// Adds a machine behind a router that translates addresses, as at home. The router has the machine's usual address, and all such
+    /// machines have the same private one. Skips the test if the kernel cannot do that.
+    /// </summary>
+    /// <param name="machine">The machine.</param>
+    /// <param name="mapped">A port of the router that leads to a port of the machine; null if nobody can connect to the machine.</param>
+    public async Task AddBehindRouterAsync(string machine, (int Outer, int Inner)? mapped = null)
     {
-        string name = NamespaceOf(machine);
+        (string name, string router) = (NamespaceOf(machine), NamespaceOf($"{machine}-router"));
+        await ConnectAsync(machine, router);
+        await AddNamespaceAsync(name);
+        await IpAsync($"-n {router} link add lan type veth peer name eth0 netns {name}");
+        await IpAsync($"-n {router} address add {Gateway}/24 dev lan");
+        await IpAsync($"-n {router} link set lan up");
+        await IpAsync($"-n {name} address add {PrivateAddress}/24 dev eth0");
+        await IpAsync($"-n {name} link set lo up");
+        await IpAsync($"-n {name} link set eth0 up");
+        await IpAsync($"-n {name} route add default via {Gateway}");
+        await RunAsync("ip", $"netns exec {router} sh -c \"echo 1 > /proc/sys/net/ipv4/ip_forward\"");
+        await AddRuleAsync(router, "nat hook postrouting priority 100", "oifname eth0 masquerade");
+        if (mapped is var (outer, inner))
+            await AddRuleAsync(router, "nat hook prerouting priority 0", $"iifname eth0 tcp dport {outer} dnat {PrivateAddress}:{inner}");
+    }
+
+    /// <summary>Kills all processes of a machine.</summary>
+    public Task KillAllAsync(string machine) => KillAllInAsync(NamespaceOf(machine));
+
+    private async Task ConnectAsync(string machine, string name)
+    {
         await AddNamespaceAsync(name);
         await IpAsync($"-n {name} link set lo up");
         string card = $"name eth0 address 02:00:00:00:00:{NumberOf(machine):x2} netns {name}";
@@ -115,20 +145,21 @@ internal sealed class Machines : IAsyncDisposable
     /// <summary>Adds a firewall to a machine that blocks all new connections to it. The machine itself can connect to others.</summary>
     public Task HideAsync(string machine, bool drops) => BlockAsync(machine, "tcp flags & (syn | ack) == syn", drops);
 
-    private async Task BlockAsync(string machine, string packets, bool drops)
+    private Task BlockAsync(string machine, string packets, bool drops) =>
+        AddRuleAsync(NamespaceOf(machine), "filter hook input priority 0", $"{packets} {(drops ? "drop" : "reject with tcp reset")}");
+
+    private static async Task AddRuleAsync(string name, string type, string rule)
     {
-        string rules =
-            "add table ip dpwa; add chain ip dpwa in { type filter hook input priority 0; }; "
-                + $"add rule ip dpwa in {packets} {(drops ? "drop" : "reject with tcp reset")}";
+        string chain = $"ip dpwa at_{type.Split(' ')[2]}";
         try
         {
-            await IpAsync($"netns exec {NamespaceOf(machine)} nft {rules}");
+            await IpAsync($"netns exec {name} nft add table ip dpwa; add chain {chain} {{ type {type}; }}; add rule {chain} {rule}");
         }
         catch (CommandException e)
         {
             Assert.Skip(
-                $"A machine cannot have a firewall here: {e.Message}. This takes Debian's nftables; `bash tests/network.sh` installs it "
-                    + "and runs these tests."
+                $"A machine cannot have a firewall or a router here: {e.Message}. This takes Debian's nftables; "
+                    + "`bash tests/network.sh` installs it and runs these tests."
             );
         }
     }
@@ -178,6 +209,12 @@ internal sealed class Machines : IAsyncDisposable
 
     private static async Task RemoveAsync(string name)
     {
+        await KillAllInAsync(name);
+        await IpAsync($"netns delete {name}");
+    }
+
+    private static async Task KillAllInAsync(string name)
+    {
         foreach (string process in (await IpAsync($"netns pids {name}")).Split('\n', StringSplitOptions.RemoveEmptyEntries))
         {
             try
@@ -191,8 +228,6 @@ internal sealed class Machines : IAsyncDisposable
                 // The process has already exited.
             }
         }
-
-        await IpAsync($"netns delete {name}");
     }
 
     /// <summary>Removes the namespaces of test processes that were killed.</summary>

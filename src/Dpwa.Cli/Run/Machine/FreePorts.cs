@@ -19,11 +19,15 @@ internal static class FreePorts
         for (int attempt = 0; attempt < 100 && count <= End - First; attempt++)
         {
             int start = random.Next(First, End - count + 1);
-            if (Enumerable.Range(start, count).All(port => IsFree(address, port))) return start;
+            if (AreFree(address, start, count)) return start;
         }
 
         throw new IOException($"Found no {count} free ports in a row between {First} and {End - 1} at {address}.");
     }
+
+    /// <summary>Returns true if <paramref name="count"/> ports from <paramref name="first"/> on are free; otherwise, false.</summary>
+    public static bool AreFree(IPAddress address, int first, int count) =>
+        Enumerable.Range(first, count).All(port => IsFree(address, port));
 
     private static bool IsFree(IPAddress address, int port)
     {

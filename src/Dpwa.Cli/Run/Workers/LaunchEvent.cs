@@ -1,3 +1,4 @@
+using Dpwa.Cli.Join;
 using Dpwa.Cli.Run.Machine;
 
 namespace Dpwa.Cli.Run.Workers;
@@ -10,6 +11,12 @@ internal abstract record LaunchEvent
 }
 
 internal sealed record RunPlanned(RunPlan Plan) : LaunchEvent;
+
+/// <summary>The line for other machines. It is shown only where the user has started the run, never in a log.</summary>
+internal sealed record RunInvites(JoinLine Line) : LaunchEvent;
+
+/// <summary>News from the wait for other machines.</summary>
+internal sealed record RunWaits(string Text) : LaunchEvent;
 
 /// <summary>The run continues in the background.</summary>
 internal sealed record RunDetached(RunDirectory Directory) : LaunchEvent;

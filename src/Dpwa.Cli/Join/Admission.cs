@@ -1,0 +1,63 @@
+using Dpwa.Cli.Watch;
+using Dpwa.Configuration;
+using Dpwa.Rpc;
+using Dpwa.Runtime;
+
+namespace Dpwa.Cli.Join;
+
+/// <summary>Asks the worker in a token for places in its training.</summary>
+internal static class Admission
+{
+    /// <summary>How long a machine tries to reach a training before it gives up.</summary>
+    public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
+
+    private static readonly TimeSpan RetryPause = TimeSpan.FromSeconds(1);
+
+    /// <summary>Returns the name of a free place.</summary>
+    /// <param name="options">The training, with its key.</param>
+    /// <param name="inviter">The worker to ask.</param>
+    /// <param name="timeout">How long to try again while nobody answers.</param>
+    /// <param name="say">Receives a message for the user when the first try has failed.</param>
+    /// <exception cref="LaunchException">Nobody answers, another training does, or all places are taken.</exception>
+    public static async Task<string> AskAsync(DpwaOptions options, DpwaNode inviter, TimeSpan timeout, Action<string> say)
+    {
+        using NodeQuery query = Operator.Of(options, options.Timeout).Query(inviter, options);
+        (long start, ulong number) = (TimeProvider.System.GetTimestamp(), BitConverter.ToUInt64(Guid.NewGuid().ToByteArray()));
+        int workers = options.Members!.Gossip!.Value;
+        for (bool isFirst = true; ; isFirst = false)
+        {
+            try
+            {
+                uint place = await query.AskForPlaceAsync(number);
+                return place > 0 && place <= workers ? Places.NameOf((int)place - 1) : throw Full(workers);
+            }
+            catch (TransportException e)
+            {
+                if (!e.Failure.IsAway || TimeProvider.System.GetElapsedTime(start) >= timeout) throw Explain(e.Failure, inviter);
+                if (isFirst) say($"Nobody answers at {inviter.Address}. Trying again for {timeout.TotalSeconds:0} s.");
+            }
+
+            await Task.Delay(RetryPause);
+        }
+    }
+
+    /// <summary>Returns the error for a failed attempt to reach a training, with its remedy.</summary>
+    public static LaunchException Explain(in Failure failure, DpwaNode inviter) => new(failure switch
+    {
+        { IsAway: true } => $"""
+            Cannot join: {failure.Text}.
+            - Does the training still run there? If that machine has failed, run 'dpwa invite' on another one that can be reached.
+            - Does its firewall allow port {inviter.Port}?
+            - Is {inviter.Host} its address from here? If not, invite with --address, or add --via HOST:PORT to this line.
+            """,
+        { Identity: IdentityFault.OtherAuthority or IdentityFault.Encrypted } =>
+            $"The token is of another training than the one at {inviter.Address}. Run 'dpwa invite' on that machine for the present line.",
+        { Identity: IdentityFault.OtherName } =>
+            $"Another worker than {inviter.Name} answers at {inviter.Address}. Run 'dpwa invite' on that machine for its own line.",
+        _ => $"Cannot join: {failure.Sentence}.",
+    });
+
+    private static LaunchException Full(int workers) => new(
+        $"All {workers} places of this training are taken. If this machine replaces one that is lost, add its worker's name, such as "
+            + $"'--names w{workers}'. 'dpwa status' on another machine shows which one does not answer.");
+}

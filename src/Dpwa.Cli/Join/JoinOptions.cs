@@ -1,0 +1,119 @@
+using System.CommandLine;
+using System.CommandLine.Parsing;
+using System.Net;
+using Dpwa.Cli.Run.Processes;
+using Dpwa.Configuration;
+using Dpwa.Security;
+using static Dpwa.Cli.CommonOptions;
+
+namespace Dpwa.Cli.Join;
+
+/// <summary>The request to begin a training that other machines can join, or to join one.</summary>
+/// <param name="Token">The token of the training to join; null to invite.</param>
+/// <param name="Workers">The number of workers on all machines.</param>
+/// <param name="Local">The number of workers on this machine.</param>
+/// <param name="Names">The places to take over; empty for this machine's earlier ones, or free ones.</param>
+/// <param name="Wait">How long to wait for the other machines.</param>
+internal sealed record JoinRequest(JoinToken? Token, int Workers, int? Local, IReadOnlyList<string> Names, TimeSpan Wait)
+{
+    /// <summary>The address at which others reach this machine; null for that of its network card.</summary>
+    public HostAndPort? Address { get; init; }
+
+    /// <summary>The port to listen on, if the user has named one.</summary>
+    public int? Port { get; init; }
+
+    /// <summary>The address at which this machine reaches the inviter, if that is not the one in the token.</summary>
+    public HostAndPort? Via { get; init; }
+}
+
+/// <summary>The options of <c>dpwa run</c> for a training whose machines join with a token.</summary>
+/// <param name="workers">The option for the number of workers.</param>
+/// <param name="names">The option for the workers to start.</param>
+internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
+{
+    private const string TokenVariable = "DPWA_TOKEN";
+    private const double UsualWait = 300;
+
+    private readonly Option<bool> _invite =
+        Flag("--invite", "Begin a training of --workers workers, and print the line with which other machines join it.");
+    private readonly Option<string?> _join = new("--join")
+    {
+        Description = $"Join a training with its token, with a file that contains it, or without a value with {TokenVariable}.",
+        HelpName = "TOKEN",
+        Arity = ArgumentArity.ZeroOrOne,
+    };
+    private readonly Option<int?> _local =
+        Value<int?>("--local", "N", "With --invite or --join: the number of workers on this machine. [default: 1]").AtLeast(1);
+    private readonly Option<HostAndPort?> _address = HostAndPort.Option(
+        "--address", "With --invite or --join: where others reach this machine. [default: the address of its network card]");
+    private readonly Option<int?> _port = Value<int?>(
+        "--port", "PORT",
+        $"With --invite or --join: the port to listen on. [default: that of --address, or {JoinedTraining.InviterPort} with --invite]")
+        .AtLeast(1).AtMost(IPEndPoint.MaxPort);
+    private readonly Option<HostAndPort?> _via =
+        HostAndPort.Option("--via", "With --join: an address to use instead of that in the token, such as the end of a tunnel.");
+    private readonly Option<double?> _wait = Value<double?>(
+        "--wait", "SECONDS", $"With --invite or --join: how long to wait for the other machines before training. [default: {UsualWait}]")
+        .AtLeast(0).AtMostADay();
+
+    public Option[] All => [_invite, _join, _local, _address, _port, _via, _wait];
+
+    /// <summary>Returns what is wrong with a combination of options, or null.</summary>
+    public string? Problem(CommandResult result)
+    {
+        bool Has(Option option) => result.GetResult(option) is { Implicit: false };
+        return (Has(_invite), Has(_join)) switch
+        {
+            (true, true) => "--invite and --join cannot be combined. To invite from a machine that has joined, run 'dpwa invite' there.",
+            (true, _) when !Has(workers) => "--invite needs --workers, the number of workers on all machines together.",
+            (true, _) when Has(_via) => "--via needs --join. To put another address into the token, use --address.",
+            (_, true) when Has(workers) => "--join takes the number of workers from the token. For several on this machine, use --local.",
+            (_, true) when Has(names) && Has(_local) => "--names and --local cannot be combined.",
+            (false, false) when All.FirstOrDefault(Has) is { } option => $"{option.Name} needs --invite or --join.",
+            _ => null,
+        };
+    }
+
+    /// <summary>Returns the request; null without --invite and --join.</summary>
+    /// <exception cref="LaunchException">The options do not fit each other.</exception>
+    /// <exception cref="DpwaConfigurationException">The token is invalid.</exception>
+    public JoinRequest? Request(ParseResult arguments)
+    {
+        string? variable = Environment.GetEnvironmentVariable(TokenVariable);
+
+        // The workers inherit this process's variables, and programs log theirs.
+        Environment.SetEnvironmentVariable(TokenVariable, null);
+        JoinToken? token = arguments.GetResult(_join) is null ? null : ReadToken(arguments.GetValue(_join), variable);
+        if (token is null && !arguments.GetValue(_invite)) return null;
+
+        int count = token?.Workers ?? arguments.GetValue(workers)!.Value;
+        (int? local, IReadOnlyList<string> chosen) = (arguments.GetValue(_local), [.. arguments.GetList(names).Distinct()]);
+        if (count > Places.MaxWorkers) throw new LaunchException($"--invite supports at most {Places.MaxWorkers} workers.");
+        if (local > count) throw new LaunchException($"--local is {local}, but the whole training has only {count} workers.");
+        if (chosen.FirstOrDefault(name => Places.IndexOf(name, count) is null) is { } unknown)
+            throw new LaunchException($"The workers of this training are named w1 to w{count}, not {Words.Quote(unknown)}.");
+        return new(token, count, local, chosen, TimeSpan.FromSeconds(arguments.GetValue(_wait) ?? UsualWait))
+        {
+            Address = arguments.GetValue(_address),
+            Port = arguments.GetValue(_port),
+            Via = arguments.GetValue(_via),
+        };
+    }
+
+    private static JoinToken ReadToken(string? argument, string? variable)
+    {
+        if (argument is null)
+        {
+            return string.IsNullOrWhiteSpace(variable)
+                ? throw new LaunchException($"--join needs the token from the first machine, a file with it, or {TokenVariable}.")
+                : JoinToken.Parse(variable);
+        }
+
+        if (File.Exists(argument)) return JoinToken.Parse(SecretFile.ReadPublic(argument, "a token"));
+        OwnArguments.Hide(argument);
+        return argument.TrimStart().StartsWith(JoinToken.Prefix, StringComparison.Ordinal)
+            ? JoinToken.Parse(argument)
+            : throw new LaunchException($"The value of --join is neither a file nor a token, which begins with '{JoinToken.Prefix}'. "
+                + "Copy the line that the first machine has printed; 'dpwa invite' prints it again there.");
+    }
+}

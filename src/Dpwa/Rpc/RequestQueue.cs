@@ -1,0 +1,55 @@
+namespace Dpwa.Rpc;
+
+/// <summary>Lets this worker's requests to a peer take turns, because a connection has room for only one.</summary>
+internal sealed class RequestQueue(RpcEndpoint worker)
+{
+    /// <summary>For each peer that is being asked, the callers that wait; null if there have been none.</summary>
+    private readonly Dictionary<ulong, Queue<InlineSignal>?> _waiting = [];
+
+    /// <summary>Waits until the earlier calls to a peer have ended. Call <see cref="EndTurn"/> after the own one.</summary>
+    public ValueTask WaitForTurnAsync(ulong peer)
+    {
+        lock (worker.Gate)
+        {
+            if (_waiting.TryAdd(peer, null))
+                return default;
+        }
+
+        return WaitInQueueAsync(peer);
+    }
+
+    public void EndTurn(ulong peer)
+    {
+        InlineSignal? next = null;
+        lock (worker.Gate)
+        {
+            if (_waiting[peer]?.TryDequeue(out next) is not true)
+                _waiting.Remove(peer);
+        }
+
+        if (next is not null)
+            Resume(next);
+    }
+
+    /// <summary>Continues a caller on another thread, because this one still belongs to the call that has ended.</summary>
+    private void Resume(InlineSignal turn) => worker.Host.Run(() =>
+    {
+        using (new ContinuationScope(worker))
+            turn.Resume();
+        return default;
+    });
+
+    private async ValueTask WaitInQueueAsync(ulong peer)
+    {
+        var turn = new InlineSignal();
+        ContinuationScope.BeforeWait(worker);
+        lock (worker.Gate)
+        {
+            if (_waiting.TryAdd(peer, null))
+                return;
+            (_waiting[peer] ??= new()).Enqueue(turn);
+        }
+
+        await turn.WaitAsync().ConfigureAwait(false);
+    }
+}

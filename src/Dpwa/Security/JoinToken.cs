@@ -1,0 +1,81 @@
+using System.Buffers.Text;
+using System.IO.Hashing;
+using System.Security.Cryptography;
+using System.Text;
+using Dpwa.Configuration;
+using static System.Buffers.Binary.BinaryPrimitives;
+
+namespace Dpwa.Security;
+
+/// <summary>
+/// All that a machine needs to join a training, as one word: <c>dpwa1-</c> and the fields in base64url. It is as secret as the key, so only
+/// <see cref="Encode"/> shows that.
+/// </summary>
+/// <param name="key">The cluster key.</param>
+/// <param name="workers">The number of workers of the training.</param>
+/// <param name="inviter">A worker that can be reached.</param>
+internal sealed class JoinToken(byte[] key, int workers, DpwaNode inviter)
+{
+    public const string Prefix = "dpwa1-";
+
+    // The key; the number of workers, the inviter's index and its port as u16; its host; the CRC-32 of all that.
+    private const int KeyBytes = 16, HostOffset = KeyBytes + 3 * sizeof(ushort), MaxLength = 400;
+
+    /// <summary>The cluster key in hexadecimal, as a key file has it.</summary>
+    public string Key => Convert.ToHexStringLower(key);
+
+    public int Workers => workers;
+
+    public DpwaNode Inviter => inviter;
+
+    /// <summary>The name of the cluster. It follows from the key, but does not reveal it.</summary>
+    public string Cluster => $"training-{Convert.ToHexStringLower(SHA256.HashData(key), 0, 6)}";
+
+    /// <summary>Returns a random key, in hexadecimal.</summary>
+    public static string NewKey() => RandomNumberGenerator.GetHexString(2 * KeyBytes, lowercase: true);
+
+    /// <summary>Returns the token for a key in hexadecimal; null if that is not one of <see cref="NewKey"/>.</summary>
+    public static JoinToken? Of(string key, int workers, DpwaNode inviter) =>
+        key.Length == 2 * KeyBytes && key.All(char.IsAsciiHexDigit) ? new(Convert.FromHexString(key), workers, inviter) : null;
+
+    /// <summary>Reads an untrusted token. White space is ignored, because mail and chat programs break long lines.</summary>
+    /// <exception cref="DpwaConfigurationException">The text is no token, or a damaged one. The message does not repeat it.</exception>
+    public static JoinToken Parse(string text)
+    {
+        text = string.Concat(text.Where(c => !char.IsWhiteSpace(c)));
+        if (!text.StartsWith(Prefix, StringComparison.Ordinal))
+            throw SecretFile.Wrong(null, $"This is not a token, which begins with '{Prefix}'. Copy the line that 'dpwa invite' prints.");
+        return TryDecode(text.AsSpan(Prefix.Length))
+            ?? throw SecretFile.Wrong(
+                null, "The token is damaged: a part is missing or was changed. Copy the whole line again; 'dpwa invite' prints it.");
+    }
+
+    /// <summary>Returns the token as text.</summary>
+    public string Encode()
+    {
+        byte[] bytes = [.. key, .. new byte[HostOffset - KeyBytes], .. Encoding.UTF8.GetBytes(inviter.Host)];
+        int[] numbers = [workers, Places.IndexOf(inviter.Name, workers)!.Value, inviter.Port];
+        for (int i = 0; i < numbers.Length; i++)
+            WriteUInt16LittleEndian(bytes.AsSpan(KeyBytes + i * sizeof(ushort)), (ushort)numbers[i]);
+        return Prefix + Base64Url.EncodeToString([.. bytes, .. Crc32.Hash(bytes)]);
+    }
+
+    /// <summary>Returns a description without the secret.</summary>
+    public override string ToString() => $"a token of {Cluster}";
+
+    private static JoinToken? TryDecode(ReadOnlySpan<char> text)
+    {
+        if (text.Length > MaxLength || !Base64Url.IsValid(text, out int length) || length <= HostOffset + sizeof(uint))
+            return null;
+        byte[] all = Base64Url.DecodeFromChars(text), bytes = all[..^sizeof(uint)];
+        if (!Crc32.Hash(bytes).SequenceEqual(all.AsSpan(^sizeof(uint))))
+            return null;
+        (int count, int index, int port) = (Number(0), Number(1), Number(2));
+        string host = Encoding.UTF8.GetString(bytes.AsSpan(HostOffset));
+        return count <= Places.MaxWorkers && index < count && port > 0 && TextRules.Host(host) is null
+            ? new(bytes[..KeyBytes], count, new(Places.NameOf(index), host, port))
+            : null;
+
+        int Number(int i) => ReadUInt16LittleEndian(bytes.AsSpan(KeyBytes + i * sizeof(ushort)));
+    }
+}

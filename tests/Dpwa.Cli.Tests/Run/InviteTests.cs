@@ -1,0 +1,67 @@
+using System.Net;
+using Dpwa.Cli.Run.Machine;
+using Dpwa.Cli.Tests.Support;
+using Dpwa.Security;
+
+namespace Dpwa.Cli.Tests.Run;
+
+/// <summary>Tests <c>dpwa run --invite</c> and <c>--join</c> on one machine. tests/Long has the tests on several.</summary>
+public sealed class InviteTests : CommandTest
+{
+    private readonly int _port = FreePorts.FindRange(IPAddress.Any, 1, new Random());
+
+    [Theory]
+    [InlineData("--invite", "--invite needs --workers")]
+    [InlineData("--invite --workers 2 --local 3", "the whole training has only 2 workers")]
+    [InlineData("--invite --workers 2 --address 0.0.0.0", "--address must be a host that others can connect to")]
+    [InlineData("--invite --workers 2 --join", "run 'dpwa invite' there")]
+    [InlineData("--port 23700", "--port needs --invite or --join")]
+    [InlineData("--join", "DPWA_TOKEN")]
+    [InlineData("--join token.txt", "neither a file nor a token")]
+    [InlineData("--join dpwa1-WDEQj25QO8M-C-pEWYMbUwMAAACUXDIwMy4wLjExMy", "The token is damaged")]
+    public async Task A_mistake_starts_nothing_and_says_what_to_do(string options, string message)
+    {
+        Command run = await RunAsync("machine", options.Split(' '));
+
+        Assert.Equal(2, run.ExitCode);
+        Assert.Contains(message, run.ErrorText);
+        Assert.False(File.Exists(Folder["started"]));
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task An_address_that_nobody_answers_at_gets_advice_and_leaves_no_key_behind()
+    {
+        Command run = await RunAsync("machine", "--join", NewToken(), "--wait", "0");
+
+        Assert.Equal(2, run.ExitCode);
+        Assert.Contains($"Does its firewall allow port {_port}?", run.ErrorText);
+        Assert.Empty(Directory.GetFiles(Folder.Location, "key", SearchOption.AllDirectories));
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task A_training_admits_only_its_own_token_and_only_as_many_as_it_has_places()
+    {
+        Assert.SkipUnless(OperatingSystem.IsLinux(), "Only Linux lets a test choose the folder for the key.");
+        await using var first = DpwaProcess.StartCommand(Folder.Location, Home("first"), [
+            "dotnet", DpwaProcess.PathOf("Dpwa.Cli.dll"), "run", "--invite", "--workers", "3", "--address", $"127.0.0.1:{_port}",
+            "--wait", "0", "--", "dotnet", DpwaProcess.Worker, "member", "end"]);
+        string token = (await first.Output.FirstAsync(line => line.Contains("--join"))).Trim().Split(' ')[3];
+        await first.Output.FirstAsync(line => line.Contains("has share 1 of 3"));
+
+        Assert.Contains("The token is of another training", (await RunAsync("stranger", "--join", NewToken())).ErrorText);
+        Command byFile = await RunAsync("second", "--join", Folder.Write("token.txt", $"{token}\n"));
+        Assert.Contains("This machine runs w2 of 3 workers.", byFile.OutputText);
+        Dictionary<string, string> variables = new(Home("third")) { ["DPWA_TOKEN"] = token };
+        Command byVariable = await Command.RunAsync(Folder.Location, variables, "run", "--logs", "third", "--join", "--", "env");
+        Assert.Contains("DPWA_NAME=w3", byVariable.OutputText);
+        Assert.DoesNotContain(token, byVariable.OutputText);
+        Assert.Contains("All 3 places of this training are taken", (await RunAsync("fourth", "--join", token)).ErrorText);
+    }
+
+    private string NewToken() => JoinToken.Of(JoinToken.NewKey(), workers: 3, new("w1", "127.0.0.1", _port))!.Encode();
+
+    private Dictionary<string, string> Home(string machine) => new() { ["XDG_DATA_HOME"] = Folder[$"{machine}-data"] };
+
+    private Task<Command> RunAsync(string machine, params string[] options) =>
+        Command.RunAsync(Folder.Location, Home(machine), ["run", "--logs", machine, .. options, "--", "touch", "started"]);
+}

@@ -1,0 +1,37 @@
+using System.Globalization;
+
+namespace Dpwa.TestWorker;
+
+/// <summary>
+/// A worker that finds its place as a user's program does. Like <see cref="Specialist"/>, it can learn most parameters only from its peers.
+/// Its noise keeps the models apart until the final merge.
+/// </summary>
+internal static class Member
+{
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(20);
+
+    /// <summary>Trains until a file exists, and says when it knows all workers' parameters.</summary>
+    public static void Run(string endFile)
+    {
+        using var logs = new LineLogs();
+        using var node = new DpwaConnection(WorkerPlace.Find(options => options with { LoggerFactory = logs }));
+        (int own, float[] x, bool knowsAll) = (node.Shard.Worker, new float[node.Shard.Workers + 1], false);
+        LineLogs.Say($"has share {own + 1} of {node.Shard.Workers}");
+        var random = new Random(own);
+        while (!File.Exists(endFile) && !StopSignal.Token.IsCancellationRequested)
+        {
+            node.UpdateSend(x, 1);
+            (x[own], x[^1]) = (x[own] + 0.1f * (1 - x[own]), x[^1] + 0.1f * (random.NextSingle() - 0.5f));
+            Thread.Sleep(Pause);
+            node.UpdateWait(x, 1);
+            if (!knowsAll && (knowsAll = x[..^1].All(value => value > 0.9)))
+                LineLogs.Say("knows all");
+        }
+
+        MergeResult merge = node.FinalMerge(x, 1, TimeSpan.FromMinutes(1));
+        string model = string.Join(' ', x.Select(value => value.ToString(CultureInfo.InvariantCulture)));
+        LineLogs.Say($"merged without [{string.Join(' ', merge.Missing)}]: {model}");
+        if (merge.Saves)
+            LineLogs.Say("saves");
+    }
+}

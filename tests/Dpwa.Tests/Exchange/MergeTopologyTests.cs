@@ -1,0 +1,147 @@
+using Dpwa.Simulation;
+using Dpwa.Tests.Simulation;
+using Dpwa.Tests.Support;
+
+namespace Dpwa.Tests.Exchange;
+
+/// <summary>Tests the final merge on networks on which most workers cannot connect to each other.</summary>
+public sealed class MergeTopologyTests : IDisposable
+{
+    private static readonly TimeSpan Wait = TimeSpan.FromMinutes(1);
+
+    private readonly RecordingLogs _logs = new();
+
+    [Theory]
+    [InlineData(3, true)]
+    [InlineData(3, false)]
+    [InlineData(9, true)]
+    public void One_reachable_worker_is_enough_whichever_it_is(int workers, bool drops)
+    {
+        for (int hub = 0; hub < workers; hub++)
+        {
+            VirtualCluster cluster = Cluster(workers, seed: hub);
+            if (drops)
+                cluster.IsDropped = (_, to) => to != hub;
+            else
+                cluster.IsBehindFirewall = to => to != hub;
+
+            AssertOneMean(cluster, Merge(cluster, limit: TimeSpan.FromSeconds(drops ? 4 : 1)));
+        }
+
+        Assert.Empty(_logs.Warnings);
+    }
+
+    /// <summary>Each network is a random tree with a few more connections, and each connection can be opened from one side only.</summary>
+    [Fact]
+    public void All_end_with_the_same_mean_whenever_they_are_connected_in_any_way()
+    {
+        for (int seed = 0; seed < 60; seed++)
+        {
+            var random = new Random(seed);
+            VirtualCluster cluster = Cluster(random.Next(2, 13), seed);
+            HashSet<(int, int)> routes = Routes(cluster.Count, random);
+            cluster.IsDropped = (from, to) => !routes.Contains((from, to));
+
+            AssertOneMean(cluster, Merge(cluster, limit: TimeSpan.FromSeconds(5), _ => TimeSpan.FromMilliseconds(random.Next(1000))));
+        }
+    }
+
+    /// <summary>The first worker has no connection to the one that still trains, and must not go on without it.</summary>
+    [Fact]
+    public void All_wait_for_a_worker_that_only_one_of_them_can_hear()
+    {
+        VirtualCluster cluster = Cluster(4, seed: 1);
+        cluster.IsDropped = (from, to) => to != from + 1;
+
+        AssertOneMean(cluster, Merge(cluster, limit: Wait, worker => TimeSpan.FromSeconds(worker == 3 ? 50 : 0)));
+    }
+
+    /// <summary>Two workers are reachable, so the others stay connected whoever dies.</summary>
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void If_one_is_killed_at_some_moment_the_others_end_alike_and_one_of_them_saves(bool silently)
+    {
+        const int workers = 5;
+        for (int victim = 0; victim < workers; victim++)
+        {
+            for (TimeSpan time = TimeSpan.Zero; ; time += TimeSpan.FromMilliseconds(29))
+            {
+                VirtualCluster cluster = Cluster(workers, seed: victim, timeout: TimeSpan.FromMilliseconds(200));
+                cluster.IsDropped = (_, to) => to is not (1 or 3);
+                cluster.StepTogether(30, TimeSpan.FromMilliseconds(50));
+                MergeResult?[] results = Merge(cluster, limit: time);
+                if (results.Any(result => result is not null))
+                    break;
+                cluster.Kill(victim, silently);
+                cluster.Run(TimeSpan.FromSeconds(40));
+
+                int[] others = [.. Enumerable.Range(0, workers).Where(worker => worker != victim)];
+                Assert.True(others.All(worker => results[worker] is not null), $"w{victim + 1} is killed after {time}, and one waits");
+                Assert.All(others, worker => Assert.Subset(new HashSet<string> { $"w{victim + 1}" }, results[worker]!.Missing.ToHashSet()));
+                float sum = (1 << workers) - 1 - results[others[0]]!.Missing.Count * (1 << victim);
+                Assert.All(others, worker => Assert.Equal(sum / (results[worker]!.Merged + 1), cluster.Model(worker).Values()[0], 1e-5f));
+
+                // The first worker may have told the others that the merge is over, and that it saves.
+                Assert.InRange(others.Count(worker => results[worker]!.Saves), victim == 0 ? 0 : 1, 1);
+            }
+        }
+
+        Assert.Empty(_logs.Of(51));
+    }
+
+    /// <summary>Each worker knows only the next one and the one before.</summary>
+    [Fact]
+    public void Workers_that_know_only_some_peers_end_with_the_mean_of_all()
+    {
+        const int workers = 6;
+        using var mesh = new VirtualMesh(workers);
+        for (int i = 0; i < workers; i++)
+            mesh.Connect(i, options: mesh.Options with { Nodes = [.. mesh.Options.Nodes.Where((_, other) => Math.Abs(other - i) <= 1)] });
+        float[][] models = [.. Enumerable.Range(0, workers).Select(i => new float[] { i })];
+
+        MergeResult[] results = mesh.Together([.. Enumerable.Range(0, workers)], i => mesh.Nodes[i].FinalMerge(models[i], 1));
+
+        Assert.All(results, result => Assert.Equal(workers - 1, result.Merged));
+        Assert.All(models, model => Assert.Equal(2.5f, model[0], 1e-6f));
+    }
+
+    public void Dispose() => _logs.Dispose();
+
+    private static HashSet<(int, int)> Routes(int workers, Random random)
+    {
+        int[] order = [.. Enumerable.Range(0, workers)];
+        random.Shuffle(order);
+        IEnumerable<(int A, int B)> tree = order.Skip(1).Select((worker, place) => (worker, order[random.Next(place + 1)]));
+        IEnumerable<(int A, int B)> more = Enumerable.Range(0, random.Next(3)).Select(_ => (random.Next(workers), random.Next(workers)));
+        return [.. tree.Concat(more).Select(pair => random.Next(2) == 0 ? pair : (pair.B, pair.A))];
+    }
+
+    private VirtualCluster Cluster(int workers, int seed, TimeSpan? timeout = null)
+    {
+        DpwaOptions options = new DpwaOptions { Policies = new() { OutlierFilter = false }, LoggerFactory = _logs }.Nodes(workers);
+        return new(options with { Timeout = timeout ?? options.Timeout }, ParameterLayout.Flat(3), seed);
+    }
+
+    /// <summary>Lets worker i merge the model 2^i. Returns the results, which fill as the simulation goes on.</summary>
+    private static MergeResult?[] Merge(VirtualCluster cluster, TimeSpan limit, Func<int, TimeSpan>? delay = null)
+    {
+        var results = new MergeResult?[cluster.Count];
+        foreach (int worker in Enumerable.Range(0, cluster.Count))
+        {
+            cluster.Model(worker).Values().Fill(1 << worker);
+            cluster.After(delay?.Invoke(worker) ?? default, () => cluster.FinalMerge(worker, Wait, result => results[worker] = result));
+        }
+
+        cluster.Run(limit);
+        return results;
+    }
+
+    private static void AssertOneMean(VirtualCluster cluster, MergeResult?[] results)
+    {
+        Assert.All(results, result => Assert.Equal(cluster.Count - 1, result?.Merged));
+        Assert.Equal([true, .. new bool[cluster.Count - 1]], results.Select(result => result!.Saves));
+        Assert.Single(Enumerable.Range(0, cluster.Count).Select(worker => cluster.Model(worker).Values()[0]).Distinct());
+        Assert.Equal(((1 << cluster.Count) - 1f) / cluster.Count, cluster.Model(0).Values()[0], 1e-3f);
+    }
+}

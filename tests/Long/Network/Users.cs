@@ -1,0 +1,106 @@
+using System.Text.RegularExpressions;
+using Dpwa.Cli.Tests.Support;
+
+namespace Dpwa.Long.Tests.Network;
+
+/// <summary>
+/// The users of some machines, who type the commands of a page of the documentation. Each has a home folder of its own. Their program
+/// out/MyTraining.dll is the test worker.
+/// </summary>
+internal sealed partial class Users : IAsyncDisposable
+{
+    private readonly TemporaryFolder _folder = new();
+    private readonly List<DpwaProcess> _started = [];
+    private readonly Machines _machines;
+    private readonly string _page;
+
+    public Users(Machines machines, string page)
+    {
+        (_machines, _page) = (machines, File.ReadAllText(Path.Combine(Fuzz.FuzzTarget.Tests, "..", "docs", page)));
+        Directory.CreateDirectory(_folder["bin"]);
+        AddProgram("dpwa", $"exec dotnet {DpwaProcess.PathOf("Dpwa.Cli.dll")} \"$@\"");
+        AddProgram("dotnet", $"""
+            [ "$1" != out/MyTraining.dll ] || set -- {DpwaProcess.Worker} member {_folder["end"]}
+            exec {Cli.Run.Processes.Programs.Find("dotnet")} "$@"
+            """);
+    }
+
+    /// <summary>The text of all files that the commands have written to log folders.</summary>
+    public string Logs => string.Concat(
+        Directory.GetDirectories(_folder.Location, "dpwa-logs", SearchOption.AllDirectories)
+            .SelectMany(Directory.GetFiles).Select(File.ReadAllText));
+
+    /// <summary>Returns the only command of the page that contains all these texts.</summary>
+    public string Command(params string[] texts) => Assert.Single(
+        Block().Matches(_page).SelectMany(block => block.Groups["code"].Value.Split('\n')).Select(line => line.Split(" #")[0].Trim()),
+        line => texts.All(text => line.Contains(text, StringComparison.Ordinal)));
+
+    /// <summary>Starts a command on a machine.</summary>
+    public DpwaProcess Type(string machine, string command)
+    {
+        string home = Directory.CreateDirectory(_folder[machine]).FullName;
+        string variables = $"export PATH={_folder["bin"]}:$PATH XDG_DATA_HOME={home}/data";
+        _started.Add(_machines.Start(machine, home, $"{variables}; exec {command} 2>&1"));
+        return _started[^1];
+    }
+
+    /// <summary>Runs a command on a machine, and returns its output.</summary>
+    public async Task<string> RunAsync(string machine, string command, int exitCode = 0)
+    {
+        DpwaProcess process = Type(machine, command);
+        Assert.True(exitCode == await process.ExitCodeAsync(), $"{command}\n{process.OutputText}");
+        return process.OutputText;
+    }
+
+    /// <summary>Waits for a line of a command. Fails with its output if it ends before.</summary>
+    public static async Task<string> SeeAsync(DpwaProcess process, string text)
+    {
+        Task<string> line = process.Output.FirstAsync(line => line.Contains(text, StringComparison.Ordinal));
+        await Task.WhenAny(line, process.ExitCodeAsync());
+        return process.Output.All.FirstOrDefault(line => line.Contains(text, StringComparison.Ordinal))?.Trim()
+            ?? throw new InvalidOperationException($"'{text}' is missing in:\n{process.OutputText}");
+    }
+
+    /// <summary>Ends the training, and checks that the runs end with one model, which one of them saves.</summary>
+    public async Task AssertOneModelAsync(params DpwaProcess[] runs)
+    {
+        _folder.Write("end", "");
+        string[] merged = await Task.WhenAll(runs.Select(run => SeeAsync(run, "merged without []")));
+        Assert.Single(merged.Select(line => line.Split('|')[1]).Distinct());
+        Assert.All(await Task.WhenAll(runs.Select(run => run.ExitCodeAsync())), code => Assert.Equal(0, code));
+        Assert.Single(runs, run => run.OutputText.Contains("| saves", StringComparison.Ordinal));
+    }
+
+    /// <summary>Starts OpenSSH's server on some machines, and lets everybody log in there. Skips the test if it is not installed.</summary>
+    public async Task AllowSshAsync(params string[] machines)
+    {
+        const string server = "/usr/sbin/sshd";
+        Assert.SkipUnless(File.Exists(server), "This takes Debian's openssh-server; `bash tests/network.sh` installs it.");
+        string key = _folder["key"], client = Cli.Run.Processes.Programs.Find("ssh")!;
+        if (!File.Exists(key))
+            await RunAsync(machines[0], $"ssh-keygen -q -t ed25519 -N '' -f {key}");
+        AddProgram("ssh", $"exec {client} -F none -i {key} -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \"$@\"");
+
+        // The server needs an empty folder, which only this machine sees.
+        string options = $"-f /dev/null -h {key} -o AuthorizedKeysFile={key}.pub -o StrictModes=no -o PidFile=none";
+        string start = $"sh -c 'mount -t tmpfs none /run && mkdir -m 755 /run/sshd && exec {server} -D -e {options}'";
+        await Task.WhenAll(machines.Select(machine => SeeAsync(Type(machine, start), "Server listening on 0.0.0.0")));
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        foreach (DpwaProcess process in _started)
+            await process.DisposeAsync();
+        _folder.Dispose();
+    }
+
+    private void AddProgram(string name, string script)
+    {
+        string file = _folder.Write($"bin/{name}", $"#!/bin/sh\n{script}\n");
+        if (!OperatingSystem.IsWindows())
+            File.SetUnixFileMode(file, UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.UserExecute);
+    }
+
+    [GeneratedRegex(@"^```sh\n(?<code>.*?)^```$", RegexOptions.Multiline | RegexOptions.Singleline | RegexOptions.ExplicitCapture)]
+    private static partial Regex Block();
+}
