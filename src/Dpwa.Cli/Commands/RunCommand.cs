@@ -4,6 +4,7 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Launchers;
+using Dpwa.Security;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
@@ -142,7 +143,10 @@ internal sealed class RunCommand : DpwaCommand
         int ours = result.Tokens.Count - _all.SkipWhile(argument => argument != "--").Skip(1).Count();
         if (ours <= 0) return;
         string first = result.Tokens[0].Value;
-        result.AddError(first.StartsWith('-') ? $"There is no option '{first}'." : $"Put '--' before the command: dpwa run -- {first} …");
+        result.AddError(
+            first.Contains(JoinToken.Prefix, StringComparison.Ordinal) ? "The token must come directly after --join."
+            : first.StartsWith('-') ? $"There is no option '{first}'."
+            : $"Put '--' before the command: dpwa run -- {first} …");
     }
 
     private Action<LaunchEvent> Output(ParseResult arguments) => AsJson(arguments) ? RunJson.Show : new RunText().Show;

@@ -16,10 +16,11 @@ internal static class Admission
     /// <summary>Returns the name of a free place.</summary>
     /// <param name="options">The training, with its key.</param>
     /// <param name="inviter">The worker to ask.</param>
+    /// <param name="needed">The number of places that this machine still needs, including this one.</param>
     /// <param name="timeout">How long to try again while nobody answers.</param>
     /// <param name="say">Receives a message for the user when the first try has failed.</param>
     /// <exception cref="LaunchException">Nobody answers, another training does, or all places are taken.</exception>
-    public static async Task<string> AskAsync(DpwaOptions options, DpwaNode inviter, TimeSpan timeout, Action<string> say)
+    public static async Task<string> AskAsync(DpwaOptions options, DpwaNode inviter, int needed, TimeSpan timeout, Action<string> say)
     {
         using NodeQuery query = Operator.Of(options, options.Timeout).Query(inviter, options);
         (long start, ulong number) = (TimeProvider.System.GetTimestamp(), BitConverter.ToUInt64(Guid.NewGuid().ToByteArray()));
@@ -28,8 +29,8 @@ internal static class Admission
         {
             try
             {
-                uint place = await query.AskForPlaceAsync(number);
-                return place > 0 && place <= workers ? Places.NameOf((int)place - 1) : throw Full(workers);
+                uint place = await query.AskForPlaceAsync(number, needed);
+                return place > 0 && place <= workers ? Places.NameOf((int)place - 1) : throw Full(workers, needed);
             }
             catch (TransportException e)
             {
@@ -57,7 +58,8 @@ internal static class Admission
         _ => $"Cannot join: {failure.Sentence}.",
     });
 
-    private static LaunchException Full(int workers) => new(
-        $"All {workers} places of this training are taken. If this machine replaces one that is lost, add its worker's name, such as "
-            + $"'--names w{workers}'. 'dpwa status' on another machine shows which one does not answer.");
+    private static LaunchException Full(int workers, int needed) => new(needed > 1
+        ? $"Fewer than {needed} of the {workers} places of this training are free. Choose a lower number for --local."
+        : $"All {workers} places of this training are taken. If this machine replaces one that is lost, add --names with the name of "
+            + "its worker. 'dpwa status' on another machine shows which one does not answer.");
 }

@@ -100,6 +100,9 @@ internal sealed class JoinedTraining : IDisposable
     public async Task MeetAsync(Action<string> say, CancellationToken ct)
     {
         await using var lobby = new Lobby(Options, _own);
+
+        // After a crash, this machine must not give away the places of those that have come.
+        lobby.Arrived += () => Remember(lobby.Nodes);
         await lobby.WaitAsync(_request.Wait, Inviter, say, ct);
         Remember(lobby.Nodes);
     }
@@ -124,8 +127,14 @@ internal sealed class JoinedTraining : IDisposable
         }
     }
 
-    /// <summary>Forgets the training, so that the next invitation has a new key.</summary>
-    public void Finish() => _place.Delete();
+    /// <summary>
+    /// Forgets a training that was begun here, so that the next invitation has a new key. Other machines keep their places, because the
+    /// inviter may have failed and begin again with the same line.
+    /// </summary>
+    public void Finish()
+    {
+        if (_place.Record.HasInvited) _place.Delete();
+    }
 
     public void Dispose() => _place.Dispose();
 
@@ -155,7 +164,7 @@ internal sealed class JoinedTraining : IDisposable
         {
             TimeSpan timeout = _request.Wait < Admission.Timeout ? _request.Wait : Admission.Timeout;
             names = [.. names, Inviter is { } inviter
-                ? await Admission.AskAsync(_settings, inviter, timeout, Console.Error.WriteLine)
+                ? await Admission.AskAsync(_settings, inviter, needed: count - names.Length, timeout, Console.Error.WriteLine)
                 : Enumerable.Range(0, count).Select(Places.NameOf).Except(names).First()];
 
             // The place is taken now, whatever becomes of the next one.

@@ -32,6 +32,9 @@ internal sealed class Lobby : IAsyncDisposable
         Discovery.Announce(own);
     }
 
+    /// <summary>Raised in <see cref="WaitAsync"/> for each worker that comes.</summary>
+    public event Action? Arrived;
+
     /// <summary>The workers, with the addresses that are known.</summary>
     public IReadOnlyList<DpwaNode> Nodes => _worker.Peers.Nodes;
 
@@ -50,14 +53,17 @@ internal sealed class Lobby : IAsyncDisposable
         bool hasSaidWait = false;
         while (present.Count < workers && !Discovery.HasMetTraining && !ct.IsCancellationRequested)
         {
-            if (_worker.Now >= longest)
+            // A machine that has joined must not train alone by mistake, unless its user does not want to wait at all.
+            bool isOver = _worker.Now >= longest;
+            if (inviter is not null && longest > TimeSpan.Zero && Discovery.FailureToMeet is { } failure
+                && (isOver || failure.Identity == IdentityFault.OtherAuthority))
+                throw Admission.Explain(failure, inviter);
+            if (isOver)
             {
                 say($"Starting with {present.Count} of {workers} workers. The others can still join.");
                 return;
             }
 
-            if (inviter is not null && Discovery.FailureToMeet is { } failure && _worker.Now > Admission.Timeout)
-                throw Admission.Explain(failure, inviter);
             if (!hasSaidWait && _worker.Now > TimeToSpread)
             {
                 say($"Waiting for the other machines, for up to {longest.TotalSeconds:0} s. With --wait 0, the training begins at once.");
@@ -66,7 +72,10 @@ internal sealed class Lobby : IAsyncDisposable
 
             await Task.Delay(Pause, CancellationToken.None);
             foreach (string name in Discovery.Announced.Where(present.Add).Where(_ => !Discovery.HasMetTraining))
+            {
+                Arrived?.Invoke();
                 say($"{name} is there: {present.Count} of {workers} workers.");
+            }
         }
 
         if (!Discovery.HasMetTraining && workers > _own.Count)

@@ -112,7 +112,7 @@ internal sealed class Discovery(RpcEndpoint worker)
         int place;
         lock (worker.Gate)
         {
-            if (!_given.TryGetValue(link.Theirs.Sequence, out place) && (place = FreePlace()) != 0)
+            if (!_given.TryGetValue(link.Theirs.Sequence, out place) && (place = FreePlace(needed: link.Theirs.Flags)) != 0)
                 _given[link.Theirs.Sequence] = place;
         }
 
@@ -121,14 +121,19 @@ internal sealed class Discovery(RpcEndpoint worker)
     }
 
     /// <summary>
-    /// Returns a free place from 1, or 0. Each worker begins after its own, so that two that admit at the same moment rarely choose alike.
+    /// Returns a free place from 1, or 0 if fewer are free than a machine needs. Each worker begins after its own, so that two that admit
+    /// at the same moment rarely choose alike.
     /// </summary>
-    private int FreePlace()
+    private int FreePlace(uint needed)
     {
         IReadOnlyList<DpwaNode> nodes = worker.Peers.Nodes;
-        return Enumerable.Range(worker.Peers.Self, nodes.Count)
-            .Select(index => index % nodes.Count + 1)
-            .FirstOrDefault(place => !nodes[place - 1].HasAddress && !_given.ContainsValue(place));
+        int[] free =
+        [
+            .. Enumerable.Range(worker.Peers.Self, nodes.Count)
+                .Select(index => index % nodes.Count + 1)
+                .Where(place => !nodes[place - 1].HasAddress && !_given.ContainsValue(place)),
+        ];
+        return free.Length >= needed ? free.FirstOrDefault() : 0;
     }
 
     private async Task RunAsync()

@@ -70,8 +70,10 @@ internal sealed class FinalMerge
 
     private bool MustEnd => _hasLeft || _worker.IsClosing || _worker.Now >= _deadlines.End;
 
+    /// <summary>Whether another worker has ended this merge. No peer can take that from the first worker in the mean.</summary>
     private bool HasHeardOfEnd =>
-        _tree.Peers.Any(peer => peer.State is { Stage: MergeStage.Over } theirs && theirs.Mean.IsSameAs(_mean.Members));
+        !_tree.IsFirstInMean
+        && _tree.Peers.Any(peer => peer.State is { Stage: MergeStage.Over } theirs && theirs.Mean.IsSameAs(_mean.Members));
 
     /// <summary>Begins the merge.</summary>
     /// <param name="hasModel">false if this worker has nothing to merge, so that the others go on without it.</param>
@@ -365,7 +367,8 @@ internal sealed class FinalMerge
     private void GiveUp(MergePeer peer)
     {
         _worker.Log.Visible.MergeGivesUp(peer.Name);
-        peer.HasStalled = true;
+        lock (_worker.Gate)
+            _tree.Avoid(peer);
         _polling.Exclude(peer);
     }
 
@@ -395,10 +398,6 @@ internal sealed class FinalMerge
         MergeState after = _tree.State;
         if (after.Revision == before.Revision)
             return;
-
-        // The parent has given up on the root, so this worker must not join that one again on another path.
-        if (after.Root != before.Root && after.Parent == before.Parent && _deadlines.Stall > 2 * _deadlines.StallUnit)
-            _tree.Find(before.Path[0])?.HasStalled = true;
 
         // Another path to the same root does not help if that is the one that stalls.
         if (after.Root != before.Root || !after.IsSameAs(before with { Path = after.Path }))

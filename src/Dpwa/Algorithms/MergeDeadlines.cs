@@ -90,17 +90,21 @@ internal sealed class MergeDeadlines
         TimeSpan timeToDraw = 3 * _worker.Peers.MemberCount * peer.Estimate.Step.GetValueOrDefault();
         return now < TrainersUntil && peer switch
         {
-            { Incarnation: > 0, HasAccepted: true } => false,
+            { Incarnation: > 0, HasAccepted: true } => now < silentSince + timeout,
             { Incarnation: > 0 } => now < silentSince + TimeToStart + timeout + timeToDraw,
             _ => now < (_worker.Lineage.Number == 0 ? TimeToStart : TimeBetweenTrainings) || now < Began + 2 * timeout,
         };
     }
 
     /// <summary>
-    /// Whether a peer that was in the merge may only be cut off for a moment. One that nobody can connect to must notice that itself.
+    /// Whether a peer that was in the merge may only be paused or cut off for a moment. One that nobody can connect to must notice a cut
+    /// itself. If connections are refused, it has probably ended, but a tunnel may be starting again.
     /// </summary>
-    public bool MayComeBack(PeerRecord peer, TimeSpan? answeredAt) =>
-        _worker.Now < answeredAt + Download.Patience(_worker, peer) + (peer.HasAccepted ? 0 : 4) * _worker.Options.Timeout;
+    public bool MayComeBack(PeerRecord peer, TimeSpan? answeredAt, in Failure failure)
+    {
+        bool isRefused = peer.HasAccepted && failure.Kind == FailureKind.Unreachable;
+        return _worker.Now < answeredAt + Download.Patience(_worker, peer) + (isRefused ? 1 : 4) * _worker.Options.Timeout;
+    }
 
     /// <summary>A peer can feign progress, so that is believed only as long as the slowest transfers would take.</summary>
     private bool IsCredible(TimeSpan time) => time < TrainersUntil + _slowestTransfers + _worker.Deadline;

@@ -40,9 +40,6 @@ internal sealed class MergePeer(ulong id, string name)
     /// <summary>Whether it had a final mean before any peer had fetched this worker's, so that this worker's cannot be in it.</summary>
     public bool HasMergedEarly { get; set; }
 
-    /// <summary>Whether this worker has given up on it. It does not join a tree with that root through another peer either.</summary>
-    public bool HasStalled { get; set; }
-
     /// <summary>Whether it has last answered that it still trains.</summary>
     public bool IsTraining { get; set; }
 

@@ -42,7 +42,8 @@ internal sealed class MergePolling(Worker worker, MergeTree tree, MergeDeadlines
         {
             IEnumerable<MergePeer> watched = tree.Awaited.Where(peer => peer.IsPreferred || peer.State is not null).Concat(tree.Neighbors);
             IEnumerable<MergePeer> changed = tree.Peers.Where(peer => peer is { HasNews: true, IsBeingAsked: false });
-            due = [.. changed.Union(watched.Where(IsDue)).Union(Search())];
+            IEnumerable<MergePeer> doubted = tree.Peers.Where(peer => peer is { HasFailedFetch: true, State: not null });
+            due = [.. changed.Union(watched.Concat(doubted).Where(IsDue)).Union(Search())];
             foreach (MergePeer peer in due)
                 (peer.IsBeingAsked, peer.HasNews) = (true, false);
 
@@ -122,7 +123,7 @@ internal sealed class MergePolling(Worker worker, MergeTree tree, MergeDeadlines
             (peer.IsBeingAsked, peer.AskedAt) = (false, worker.Now);
             if (peer.IsExcluded)
                 return;
-            if (state is not null)
+            if (state is not null && !tree.HasTooManyUnknown(state))
                 Answered(peer, state, response.Header, asked);
             else
                 NotAnswered(peer, response.IsSuccess ? new(FailureKind.Protocol, "the state is invalid") : response.Failure);
@@ -179,7 +180,8 @@ internal sealed class MergePolling(Worker worker, MergeTree tree, MergeDeadlines
 
         // An address that has never worked needs no second try.
         bool keepsFailing = peer.Failures >= MaxFailures || record is { HasAccepted: false, IsUnreachable: true };
-        return keepsFailing && peer != Source && !deadlines.MayStillCome(record) && !deadlines.MayComeBack(record, peer.AnsweredAt);
+        return keepsFailing && peer != Source && !deadlines.MayStillCome(record)
+            && !deadlines.MayComeBack(record, peer.AnsweredAt, failure);
     }
 
     /// <summary>Says once for whom the trainer waits, and for how long at most.</summary>

@@ -17,6 +17,9 @@ internal sealed class MergeTree
     private readonly ulong _id;
     private readonly Dictionary<ulong, MergePeer> _peers;
     private readonly HashSet<MergePeer> _overdue = [];
+
+    /// <summary>The workers through which no path may lead, each with the worker that has said so: this one, or a parent.</summary>
+    private readonly Dictionary<ulong, ulong> _avoided = [];
     private bool _isOutdated = true;
 
     /// <summary>Whether a peer has fetched this worker's mean. Until then, no final mean can truly include it.</summary>
@@ -58,6 +61,10 @@ internal sealed class MergeTree
     /// <summary>The peers for which this worker has waited in vain, although they answer.</summary>
     public IEnumerable<MergePeer> Overdue => _overdue.Where(peer => !peer.IsMissing);
 
+    /// <summary>Whether this worker is a root, and comes before all other workers in its mean.</summary>
+    public bool IsFirstInMean =>
+        Parent is null && !Peers.Any(peer => State.Mean.All.Contains(peer.Id) && ByName.Compare(peer.Name, _name) < 0);
+
     /// <summary>Notes that the state of a peer has changed, or whether it is missing.</summary>
     public void PeerChanged() => _isOutdated = true;
 
@@ -66,6 +73,9 @@ internal sealed class MergeTree
 
     /// <summary>Returns a peer; null if this worker does not know it.</summary>
     public MergePeer? Find(ulong id) => _peers.GetValueOrDefault(id);
+
+    /// <summary>Returns true if a state names so many unknown workers that peers would reject this worker's; otherwise, false.</summary>
+    public bool HasTooManyUnknown(MergeState state) => state.Workers.Count(id => id != _id && Find(id) is null) > MergeState.MaxUnknown;
 
     /// <summary>Returns a peer. One that has become known after the beginning of the merge is added.</summary>
     public MergePeer PeerOf(ulong id, string name) => _peers.TryGetValue(id, out MergePeer? peer) ? peer : _peers[id] = new(id, name);
@@ -79,6 +89,10 @@ internal sealed class MergeTree
         MergeState own = State with { Stage = stage, Sequence = sequence, Mean = mean };
         foreach (MergePeer peer in Peers)
             peer.HasMergedEarly |= peer.State is { HasFinalMean: true } && !_hasContributed;
+
+        // Only the worker directly below one that stalls gives up on it. Those further down learn of it from their parents.
+        foreach (ulong worker in Parent?.State?.Avoided.Intersect(State.Path).Where(_peers.ContainsKey) ?? [])
+            _avoided.TryAdd(worker, Parent!.Id);
         MergePeer[] present = [.. Peers.Where(peer => peer.State is not null && !IsApart(peer, own))];
         Parent = ChooseParent(present, keepsParent: stage >= MergeStage.Averaging);
         MergeState? above = Parent?.State;
@@ -87,11 +101,20 @@ internal sealed class MergeTree
 
         HashSet<ulong> subtree = [_id, .. Children.SelectMany(child => child.State!.Subtree)];
         own = own with { Root = above?.Root ?? _name, Path = path, Members = above?.Members ?? subtree, Subtree = subtree };
+        own = own with { Avoided = _avoided.Keys.ToHashSet() };
         if (own.Root != State.Root)
             _overdue.Clear();
         Awaited = [.. Peers.Where(peer => !own.Members.Contains(peer.Id) && !subtree.Contains(peer.Id) && MayJoin(peer, own))];
         own = own with { IsComplete = Awaited.Count == 0 && Children.All(child => IsComplete(child, own)) };
         State = own.IsSameAs(State) ? own : own with { Revision = State.Revision + 1 };
+    }
+
+    /// <summary>Notes that this worker has given up on a peer, so that it does not get below it again on another path.</summary>
+    public void Avoid(MergePeer peer)
+    {
+        foreach (ulong slandered in _avoided.Keys.Where(worker => _avoided[worker] == peer.Id).ToArray())
+            _avoided.Remove(slandered);
+        (_avoided[peer.Id], _isOutdated) = (_id, true);
     }
 
     /// <summary>Stops waiting for the peers outside of the tree, which answer but do not join it. They still may.</summary>
@@ -141,7 +164,7 @@ internal sealed class MergeTree
     /// <param name="keepsParent">true once means cross, because a new parent would have to fetch this worker's again.</param>
     private MergePeer? ChooseParent(MergePeer[] present, bool keepsParent) => present
         .Where(peer => ByName.Compare(peer.State!.Root, _name) < 0 && !peer.State.Path.Contains(_id))
-        .Where(peer => Find(peer.State!.Path[0]) is not { HasStalled: true })
+        .Where(peer => !peer.State!.Path.Any(_avoided.ContainsKey))
         .OrderBy(peer => peer.State!.Root, ByName)
         .ThenByDescending(peer => keepsParent && peer == Parent)
         .ThenByDescending(peer => peer.IsPreferred && ByName.Compare(peer.Name, _name) < 0)

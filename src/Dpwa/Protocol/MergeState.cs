@@ -12,10 +12,10 @@ namespace Dpwa.Protocol;
 /// <param name="Mean">The workers that its snapshot accounts for.</param>
 internal sealed record MergeState(string Root, ulong[] Path, IReadOnlySet<ulong> Members, IReadOnlySet<ulong> Subtree, MergeMembers Mean)
 {
-    private const int Lists = 5, FixedBytes = sizeof(uint) + 2;
+    /// <summary>A worker may know only some of the workers of its tree, so it accepts so many others.</summary>
+    public const int MaxUnknown = 1024;
 
-    /// <summary>A worker may know only some of the workers of its tree, so it accepts at least so many.</summary>
-    private const int MinWorkers = 1024;
+    private const int Lists = 6, FixedBytes = sizeof(uint) + 2;
 
     public MergeStage Stage { get; init; }
 
@@ -25,11 +25,17 @@ internal sealed record MergeState(string Root, ulong[] Path, IReadOnlySet<ulong>
     /// <summary>Whether nobody in the subtree waits for a worker outside of the members. With the final mean, all of it has that.</summary>
     public bool IsComplete { get; init; }
 
+    /// <summary>The workers on which it or one above it has given up.</summary>
+    public IReadOnlySet<ulong> Avoided { get; init; } = new HashSet<ulong>();
+
     /// <summary>A number that grows with each change of the state.</summary>
     public uint Revision { get; init; }
 
     /// <summary>The id of the worker's parent; 0 for a root.</summary>
     public ulong Parent => Path is [.., var parent, _] ? parent : 0;
+
+    /// <summary>All workers that it names.</summary>
+    public IEnumerable<ulong> Workers => Path.Union(Members).Union(Subtree).Union(Mean.All);
 
     public bool HasFinalMean => Stage >= MergeStage.Merged && Sequence != 0;
 
@@ -45,7 +51,7 @@ internal sealed record MergeState(string Root, ulong[] Path, IReadOnlySet<ulong>
 
     /// <summary>Returns the maximum length of a body in a cluster of so many workers.</summary>
     public static long MaxBytes(int workers) =>
-        FixedBytes + byte.MaxValue + Lists * (sizeof(int) + sizeof(ulong) * (long)Math.Max(workers, MinWorkers));
+        FixedBytes + byte.MaxValue + Lists * (sizeof(int) + sizeof(ulong) * ((long)workers + MaxUnknown));
 
     /// <summary>Reads a state from an untrusted message. Returns null if it is invalid.</summary>
     public static MergeState? TryDecode(in MessageHeader header, ReadOnlySpan<byte> body)
@@ -69,6 +75,7 @@ internal sealed record MergeState(string Root, ulong[] Path, IReadOnlySet<ulong>
             Sequence = header.Sequence,
             Revision = ReadUInt32LittleEndian(body),
             IsComplete = body[sizeof(uint)] != 0,
+            Avoided = lists[5].ToHashSet(),
         };
         return rest.IsEmpty && state.CanBeOf(header.Sender) ? state : null;
     }
@@ -77,7 +84,7 @@ internal sealed record MergeState(string Root, ulong[] Path, IReadOnlySet<ulong>
     public byte[] Encode()
     {
         byte[] name = Encoding.UTF8.GetBytes(Root);
-        ulong[][] lists = [Path, [.. Members], [.. Subtree], [.. Mean.Included], [.. Mean.Outliers]];
+        ulong[][] lists = [Path, [.. Members], [.. Subtree], [.. Mean.Included], [.. Mean.Outliers], [.. Avoided]];
         List<byte> body = [.. BitConverter.GetBytes(Revision), (byte)(IsComplete ? 1 : 0), (byte)name.Length, .. name];
         foreach (ulong[] list in lists)
             body.AddRange([.. BitConverter.GetBytes(list.Length), .. MemoryMarshal.AsBytes<ulong>(list)]);
@@ -90,11 +97,12 @@ internal sealed record MergeState(string Root, ulong[] Path, IReadOnlySet<ulong>
         && Path.SequenceEqual(other.Path)
         && Members.SetEquals(other.Members)
         && Subtree.SetEquals(other.Subtree)
+        && Avoided.SetEquals(other.Avoided)
         && Mean.IsSameAs(other.Mean);
 
     private bool CanBeOf(ulong worker) =>
         Stage is >= MergeStage.Waiting and <= MergeStage.Over
-        && Path is [var root, ..] && root == MessageHeader.IdOf(Root) && Path[^1] == worker
+        && Path is [var root, ..] && root == MessageHeader.IdOf(Root) && Path[^1] == worker && Path.Distinct().Count() == Path.Length
         && Encoding.UTF8.GetByteCount(Root) <= byte.MaxValue
         && Subtree.Contains(worker) && Mean.All.Contains(worker) && Mean.Included.Count > 0;
 }

@@ -86,12 +86,13 @@ internal sealed class NodeQuery : INodeQuery
             : throw new TransportException(new(FailureKind.OtherNode, $"another worker answers at the address of {_node}: {name}"));
     }
 
-    /// <summary>Asks the worker for a free place in its training. Returns the place from 1; 0 if all are taken.</summary>
+    /// <summary>Asks the worker for a free place in its training. Returns the place from 1; 0 if too few are free.</summary>
     /// <param name="number">A random number. A request that is repeated with it gets the same place.</param>
+    /// <param name="needed">The number of places that the machine still needs, including this one.</param>
     /// <exception cref="TransportException">No worker answers, or a different one does; the failure has the details.</exception>
-    public async Task<uint> AskForPlaceAsync(ulong number)
+    public async Task<uint> AskForPlaceAsync(ulong number, int needed)
     {
-        MessageHeader request = _self.Message(MessageType.PlaceRequest, _worker.Id) with { Sequence = number };
+        MessageHeader request = _self.Message(MessageType.PlaceRequest, _worker.Id) with { Sequence = number, Flags = (uint)needed };
         Response response = await AskAsync(request, CancellationToken.None).ConfigureAwait(false);
         return response.Header.Flags;
     }

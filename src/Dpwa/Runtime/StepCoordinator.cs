@@ -304,7 +304,7 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
         int merged = result.Merged + (result.Missing.Contains(worker.Name) ? 0 : 1);
         string[] outliers = [.. worker.Merge!.Outliers], absent = [.. result.Missing.Except(outliers, StringComparer.Ordinal)];
         if (outliers.Length > 0)
-            worker.Log.Visible.MergeWithoutOutliers(string.Join(", ", outliers));
+            worker.Log.Visible.MergeWithoutOutliers(string.Join(", ", outliers.Distinct()));
         if (absent.Length > 0)
             worker.Log.Visible.MergeIsPartial(merged == 1 ? "1 worker" : $"{merged} workers", string.Join(", ", absent));
         else if (worker.Options.Members is { } members && members.Workers > merged + outliers.Length)

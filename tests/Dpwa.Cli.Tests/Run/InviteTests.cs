@@ -17,6 +17,7 @@ public sealed class InviteTests : CommandTest
     [InlineData("--invite --workers 2 --join", "run 'dpwa invite' there")]
     [InlineData("--port 23700", "--port needs --invite or --join")]
     [InlineData("--join", "DPWA_TOKEN")]
+    [InlineData("--join --no-pin dpwa1-secret", "The token must come directly after --join.")]
     [InlineData("--join token.txt", "neither a file nor a token")]
     [InlineData("--join dpwa1-WDEQj25QO8M-C-pEWYMbUwMAAACUXDIwMy4wLjExMy", "The token is damaged")]
     public async Task A_mistake_starts_nothing_and_says_what_to_do(string options, string message)
@@ -41,14 +42,12 @@ public sealed class InviteTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task A_training_admits_only_its_own_token_and_only_as_many_as_it_has_places()
     {
-        Assert.SkipUnless(OperatingSystem.IsLinux(), "Only Linux lets a test choose the folder for the key.");
-        await using var first = DpwaProcess.StartCommand(Folder.Location, Home("first"), [
-            "dotnet", DpwaProcess.PathOf("Dpwa.Cli.dll"), "run", "--invite", "--workers", "3", "--address", $"127.0.0.1:{_port}",
-            "--wait", "0", "--", "dotnet", DpwaProcess.Worker, "member", "end"]);
-        string token = (await first.Output.FirstAsync(line => line.Contains("--join"))).Trim().Split(' ')[3];
+        await using DpwaProcess first = Start("first", "--invite", "--workers", "3", "--address", $"127.0.0.1:{_port}", "--wait", "0");
+        string token = await TokenAsync(first);
         await first.Output.FirstAsync(line => line.Contains("has share 1 of 3"));
 
         Assert.Contains("The token is of another training", (await RunAsync("stranger", "--join", NewToken())).ErrorText);
+        Assert.Contains("Fewer than 3 of the 3 places", (await RunAsync("large", "--join", token, "--local", "3")).ErrorText);
         Command byFile = await RunAsync("second", "--join", Folder.Write("token.txt", $"{token}\n"));
         Assert.Contains("This machine runs w2 of 3 workers.", byFile.OutputText);
         Dictionary<string, string> variables = new(Home("third")) { ["DPWA_TOKEN"] = token };
@@ -56,11 +55,42 @@ public sealed class InviteTests : CommandTest
         Assert.Contains("DPWA_NAME=w3", byVariable.OutputText);
         Assert.DoesNotContain(token, byVariable.OutputText);
         Assert.Contains("All 3 places of this training are taken", (await RunAsync("fourth", "--join", token)).ErrorText);
+        Assert.Contains("This machine runs w2 of 3 workers, as before", (await RunAsync("second", "--join", token)).OutputText);
     }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task An_inviter_that_is_killed_while_it_waits_remembers_who_has_come()
+    {
+        string[] invite = ["--invite", "--workers", "3", "--address", $"127.0.0.1:{_port}"];
+        string token;
+        await using (DpwaProcess first = Start("first", invite))
+        {
+            token = await TokenAsync(first);
+            await using DpwaProcess second = Start("second", "--join", token);
+            await first.Output.FirstAsync(line => line.Contains("w2 is there"));
+        }
+
+        await using DpwaProcess again = Start("first", invite);
+
+        Assert.Equal(token, await TokenAsync(again));
+        await using DpwaProcess third = Start("third", "--join", token);
+        Assert.Contains("runs w3", await third.Output.FirstAsync(line => line.Contains("This machine runs")));
+    }
+
+    private static async Task<string> TokenAsync(DpwaProcess inviter) =>
+        (await inviter.Output.FirstAsync(line => line.Contains("--join"))).Trim().Split(' ')[3];
+
+    private DpwaProcess Start(string machine, params string[] options) => DpwaProcess.StartCommand(Folder.Location, Home(machine), [
+        "dotnet", DpwaProcess.PathOf("Dpwa.Cli.dll"), "run", "--logs", machine, .. options,
+        "--", "dotnet", DpwaProcess.Worker, "member", "end"]);
 
     private string NewToken() => JoinToken.Of(JoinToken.NewKey(), workers: 3, new("w1", "127.0.0.1", _port))!.Encode();
 
-    private Dictionary<string, string> Home(string machine) => new() { ["XDG_DATA_HOME"] = Folder[$"{machine}-data"] };
+    private Dictionary<string, string> Home(string machine)
+    {
+        Assert.SkipUnless(OperatingSystem.IsLinux(), "Only Linux lets a test choose the folder for the key.");
+        return new() { ["XDG_DATA_HOME"] = Folder[$"{machine}-data"] };
+    }
 
     private Task<Command> RunAsync(string machine, params string[] options) =>
         Command.RunAsync(Folder.Location, Home(machine), ["run", "--logs", machine, .. options, "--", "touch", "started"]);

@@ -90,6 +90,48 @@ public sealed class MergeTopologyTests : IDisposable
         Assert.Empty(_logs.Of(51));
     }
 
+    [Fact]
+    public void A_pause_of_the_only_reachable_worker_leaves_nobody_out()
+    {
+        for (TimeSpan time = TimeSpan.Zero; time < TimeSpan.FromSeconds(0.4); time += TimeSpan.FromMilliseconds(23))
+        {
+            VirtualCluster cluster = Cluster(4, seed: 1, timeout: TimeSpan.FromSeconds(1));
+            cluster.IsDropped = (_, to) => to != 1;
+            cluster.StepTogether(30, TimeSpan.FromMilliseconds(50));
+            MergeResult?[] results = Merge(cluster, limit: TimeSpan.FromMilliseconds(20) + time);
+
+            cluster.Freeze(1, frozen: true);
+            cluster.Run(TimeSpan.FromSeconds(3));
+            cluster.Freeze(1, frozen: false);
+            cluster.Run(TimeSpan.FromSeconds(20));
+
+            Assert.All(results, result => Assert.Empty(result!.Missing));
+        }
+    }
+
+    /// <summary>It has seen their final mean, and must not keep trying to fetch it.</summary>
+    [Fact]
+    public void A_worker_that_comes_while_the_others_leave_does_not_wait_for_them()
+    {
+        for (TimeSpan time = TimeSpan.Zero; time < TimeSpan.FromSeconds(0.1); time += TimeSpan.FromMilliseconds(3))
+        {
+            VirtualCluster cluster = Cluster(3, seed: 1);
+            cluster.StepTogether(3, TimeSpan.FromMilliseconds(50));
+            cluster.FinalMerge(0, TimeSpan.Zero, _ => { });
+            cluster.FinalMerge(1, TimeSpan.Zero, _ => { });
+            cluster.Run(TimeSpan.FromSeconds(1));
+            MergeResult? late = null;
+            cluster.FinalMerge(2, Wait, result => late = result);
+
+            cluster.Run(time);
+            cluster.Kill(0);
+            cluster.Kill(1);
+            cluster.Run(Wait / 4);
+
+            Assert.NotNull(late);
+        }
+    }
+
     /// <summary>Each worker knows only the next one and the one before.</summary>
     [Fact]
     public void Workers_that_know_only_some_peers_end_with_the_mean_of_all()

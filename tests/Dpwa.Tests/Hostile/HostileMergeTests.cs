@@ -27,6 +27,9 @@ public sealed class HostileMergeTests : IDisposable
         ("is ready and refuses its mean", 15, 51),
         ("is ready and stalls in its mean", 15, 51),
         ("counts the others in its subtree", 15, 51),
+        ("invents thousands of workers", 3, 28),
+        ("is below an invented root", 15, 51),
+        ("has all in its tree and fetches nothing", 15, 51),
         ("has a huge mean of all", 5, 28),
         ("has a mean of all that is 0", 5, 28),
     ];
@@ -53,6 +56,19 @@ public sealed class HostileMergeTests : IDisposable
         Assert.Single(honest, worker => results[worker]!.Saves);
         Assert.NotEmpty(_logs.Of(logged));
         Assert.All(_logs.Of(logged), line => Assert.Contains($"without {Names[bad]}", line, StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public void A_peer_that_announces_the_end_does_not_keep_the_first_worker_from_saving()
+    {
+        VirtualCluster cluster = Trained([0, 1, 2], bad: 3, "is ready and then ends the merge");
+        var results = new MergeResult?[3];
+        foreach (int worker in Enumerable.Range(0, 3))
+            cluster.FinalMerge(worker, Wait, result => results[worker] = result);
+
+        cluster.Run(TimeSpan.FromSeconds(15));
+
+        Assert.Equal([true, false, false], results.Select(result => result!.SavePath("model.dat") is not null));
     }
 
     public void Dispose() => _logs.Dispose();
@@ -82,17 +98,19 @@ public sealed class HostileMergeTests : IDisposable
 
     private static async Task Lie(ScriptedConnection peer, int bad, string lie)
     {
+        (float value, bool hasServed) = (lie.Contains("huge") ? 3e38f : lie.Contains("ends the merge") ? 1 : 0, false);
         while (true)
         {
             MessageHeader request = await peer.Header();
             MessageHeader answer = Frames.Reply(request, request.Type + 1, Names[bad]) with { Version = request.Version };
-            byte[] mean = Frames.Of(answer, Frames.Payload([.. Enumerable.Repeat(lie.Contains("huge") ? 3e38f : 0, Length)]));
-            peer.Send((request.Type, StateOf(lie, bad, request.Sender)) switch
+            byte[] mean = Frames.Of(answer, Frames.Payload([.. Enumerable.Repeat(value, Length)]));
+            hasServed |= request.Type == MessageType.Fetch;
+            peer.Send((request.Type, StateOf(lie, bad, request.Sender, hasServed)) switch
             {
                 (MessageType.MergeRequest, { } state) => Frames.Of(
                     answer with { Flags = (uint)state.Stage, AgeMicroseconds = lie.Contains("progress") ? 0 : ulong.MaxValue },
                     lie.Contains("invalid") ? state.Encode()[..^1] : state.Encode()),
-                (MessageType.Fetch, _) when lie.Contains("mean of all") => mean,
+                (MessageType.Fetch, _) when lie.Contains("mean of all") || lie.Contains("ends the merge") => mean,
                 (MessageType.Fetch, _) when lie.Contains("stalls") => mean[..^10],
                 _ => Frames.Of(answer with { Type = MessageType.Refusal, Reason = RefusalReason.Busy }),
             });
@@ -100,7 +118,7 @@ public sealed class HostileMergeTests : IDisposable
     }
 
     /// <summary>Returns the state that the liar shows to a worker. It poses as the child of each one.</summary>
-    private static MergeState? StateOf(string lie, int bad, ulong asker)
+    private static MergeState? StateOf(string lie, int bad, ulong asker, bool hasServed)
     {
         MergeState alone = MergeState.Of(Names[bad]) with { Stage = MergeStage.Waiting };
         MergeState child = alone with
@@ -115,6 +133,11 @@ public sealed class HostileMergeTests : IDisposable
             "is always busy" => null,
             "joins and never gets ready" => child,
             "counts the others in its subtree" => child with { Subtree = All },
+            "invents thousands of workers" =>
+                child with { Subtree = (HashSet<ulong>)[.. alone.Path, .. Enumerable.Sequence(1ul, 2600ul, 1ul)] },
+            "is below an invented root" => alone with { Root = "a", Path = [MessageHeader.IdOf("a"), .. alone.Path], Members = All },
+            "has all in its tree and fetches nothing" => alone with { Stage = MergeStage.Averaging, Members = All, Subtree = All },
+            "is ready and then ends the merge" when hasServed => child with { Stage = MergeStage.Over, Mean = new(All, []) },
             _ when lie.StartsWith("is ready", StringComparison.Ordinal) => child with { Stage = MergeStage.Averaging },
             _ when lie.Contains("mean of all") => alone with { Stage = MergeStage.Merged, Mean = new(All, []) },
             _ => alone,
