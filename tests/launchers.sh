@@ -11,7 +11,7 @@ if ! command -v apt-get > /dev/null || ! unshare --net --mount --pid --fork moun
   exit
 fi
 
-packages=(slurmctld slurmd slurm-client munge openmpi-bin iproute2
+packages=(slurmctld slurmd slurm-client munge openmpi-bin iproute2 procps
   podman podman-compose runc netavark aardvark-dns catatonit iptables dnsmasq-base
   containerd containernetworking-plugins busybox-static)
 dpkg -s "${packages[@]}" > /dev/null 2>&1 || bash tests/install.sh "${packages[@]}" > /dev/null

@@ -46,6 +46,7 @@ eventually() {
   exit 1
 }
 has_results() { [ "$(accuracies "$2" | wc -l)" = "$1" ]; }
+has_running() { [ "$("$slurm" run squeue --noheader --states running | wc -l)" = "$1" ]; }
 # Without arguments, the commands find the newest job in this folder.
 watch_finds() { "$slurm" run dpwa status | grep -q "$1 of $1 workers running"; }
 is_idle() { [ -z "$("$slurm" run squeue --noheader)" ]; }
@@ -75,6 +76,11 @@ expect 4 "srun: four nodes" srun.log
 eventually grep '"step":1000' worker-0.log
 eventually watch_finds 4
 "$slurm" run srun --partition urgent true 2> /dev/null
+# Slurm needs half a minute to start the task again. On a fast machine, the others would be done by then.
+eventually grep '"step":3000' worker-?.log
+pkill -STOP -f '^[^ ]*dotnet out/Digits.dll'
+eventually has_running 4
+pkill -CONT -f '^[^ ]*dotnet out/Digits.dll'
 eventually is_idle
 grep -q PREEMPTION worker-?.log
 expect 4 "sbatch array.sbatch: one is pre-empted and returns" worker-?.log

@@ -1,6 +1,7 @@
 """The integrations with the real frameworks and the real launchers. tests/python.sh runs it."""
 import importlib.util
 import json
+import socket
 import subprocess
 import sys
 import tempfile
@@ -97,3 +98,21 @@ class Accelerate(FrameworkCases, unittest.TestCase):
 @unittest.skipIf(MISSING, f"needs {', '.join(MISSING)}")
 class Loop(FrameworkCases, unittest.TestCase):
     framework, saved = "loop", "model*.pt"
+
+    def test_torchrun_on_two_machines_needs_no_shared_folder(self):
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            port = free.getsockname()[1]
+        homes, runs = [self.folder / "first", self.folder / "second"], []
+        for node, home in enumerate(homes):
+            home.mkdir()
+            for name in ("progress0", "progress1"):  # only the test's own means to begin together
+                (home / name).symlink_to(self.folder / name)
+            torchrun = [*TORCHRUN[:3], "--nnodes", 2, "--node_rank", node, "--master_addr", "127.0.0.1", "--master_port", port]
+            command = list(map(str, [*torchrun, "--nproc_per_node", 1, HERE / "programs.py", self.framework]))
+            runs.append(subprocess.Popen(command, cwd=home, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))
+            self.addCleanup(runs[-1].kill)
+        output = "".join(run.communicate(timeout=600)[0] for run in runs)
+
+        self.assertEqual([0, 0], [run.returncode for run in runs], output)
+        first, second = (json.loads((home / f"report{node}.json").read_text()) for node, home in enumerate(homes))
+        self.assertEqual(first["model"], second["model"], output)
