@@ -1,4 +1,5 @@
 using System.Net.Sockets;
+using Dpwa.Cli.Run;
 using Dpwa.Launchers;
 
 namespace Dpwa.Cli;
@@ -9,7 +10,8 @@ internal static class RunningCluster
     public static bool IsHere(DpwaNode node) => node is { Listen: not null, ListenPort: not null };
 
     /// <summary>Returns a worker of a joined training with its address from here. That of a router often works only from outside.</summary>
-    public static DpwaNode FromHere(DpwaNode node) => IsHere(node) ? new(node.Name, "127.0.0.1", node.ListenPort!.Value) : node;
+    public static DpwaNode FromHere(DpwaNode node) =>
+        IsHere(node) ? node with { Host = "127.0.0.1", Port = node.ListenPort!.Value } : node;
 
     /// <summary>
     /// Reads the configuration. If workers discover each other at run time, the result contains the workers that are
@@ -17,9 +19,15 @@ internal static class RunningCluster
     /// </summary>
     /// <param name="mayBeEmpty">true to return no workers if none is running; false to throw.</param>
     /// <exception cref="DpwaConfigurationException">The file is missing or invalid.</exception>
-    /// <exception cref="LaunchException">No worker is running, or the list of workers cannot be read.</exception>
+    /// <exception cref="LaunchException">There is no run here, no worker is running, or the list of workers cannot be read.</exception>
     public static async Task<DpwaOptions> LoadAsync(string path, CancellationToken ct, bool mayBeEmpty = false)
     {
+        if (path == RunPlan.DefaultConfig && !File.Exists(path))
+        {
+            throw new LaunchException($"No run is active in {Environment.CurrentDirectory}, and there is no {path}. If a training runs, "
+                + "change to its folder or use --config; 'dpwa init' writes a configuration.");
+        }
+
         var options = DpwaOptions.Load(path);
         if (options.Members is not { } members) return options;
         if (members.Gossip is not null) return options with { Nodes = [.. options.Nodes.Select(FromHere)] };

@@ -66,6 +66,8 @@ internal sealed class Lobby : IAsyncDisposable
 
             if (!hasSaidWait && _worker.Now > TimeToSpread)
             {
+                if (inviter is not null && Discovery.FailureToMeet is not null)
+                    say($"Nobody answers at {inviter.Address} yet. If the training is over, press Ctrl-C.");
                 say($"Waiting for the other machines, for up to {longest.TotalSeconds:0} s. With --wait 0, the training begins at once.");
                 hasSaidWait = true;
             }

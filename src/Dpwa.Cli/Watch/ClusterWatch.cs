@@ -81,7 +81,10 @@ internal sealed class ClusterWatch : IDisposable
                 return await node.AskAsync(WithSketches, _timeout, ct);
         }
 
-        return view;
+        // The address of a worker behind a router may be that of any machine here, even of this one.
+        if (view is not { IsAbsent: true, Node.HasAddress: true } || RunningCluster.IsHere(view.Node)) return view;
+        string text = $"{view.Node} answers neither here nor through a peer; if it is behind a router, it may still train";
+        return view with { IsAbsent = false, Failure = new(FailureKind.TimedOut, text) };
 
         bool IsInTouch(NodeView peer) =>
             peer.Status!.Peers.Any(seen => seen.Name == view.Node.Name && seen is { Exchanges: > 0, LastError: null });

@@ -53,6 +53,9 @@ internal sealed class FinalMerge
     /// <summary>Whether no other worker saves this one's result: it is the first of those that have merged, or it was cut off.</summary>
     public bool IsFirst { get; private set; }
 
+    /// <summary>The name of the first worker of this worker's tree.</summary>
+    public string Root => _tree.State.Root;
+
     /// <summary>Whether others had merged before this worker came, so that one of them saves their mean.</summary>
     public bool HasComeLate { get; private set; }
 

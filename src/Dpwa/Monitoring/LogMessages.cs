@@ -192,6 +192,9 @@ internal static partial class LogMessages
     [LoggerMessage(52, LogLevel.Warning, "the final merge has waited less than this worker wanted, because {Peer} reports a shorter wait")]
     public static partial void MergeWaitShortened(this ILogger logger, string peer);
 
+    [LoggerMessage(53, LogLevel.Information, "{Worker} saves the merged model, on its machine")]
+    public static partial void OtherSaves(this ILogger logger, string worker);
+
     [LoggerMessage(30, LogLevel.Warning, "{Description}")]
     public static partial void TrainsAlone(this ILogger logger, string description);
 

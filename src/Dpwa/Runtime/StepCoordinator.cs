@@ -167,6 +167,10 @@ internal sealed class StepCoordinator(Worker worker, IParameterSet parameters) :
         MergeResult result = EndMerge(hasMerged: true);
         WarnIfPartial(result);
         WarnIfEndedApart();
+
+        // Such workers usually share no folder, and their users would look for the model on the wrong machine.
+        if (worker.Discovery is not null && result is { Claim: null, Merged: > 0 } && worker.Merge!.Root != worker.Name)
+            worker.Log.Visible.OtherSaves(UntrustedText.Printable(worker.Merge.Root));
         return result;
     }
 
