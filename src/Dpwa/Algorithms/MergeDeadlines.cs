@@ -97,13 +97,16 @@ internal sealed class MergeDeadlines
     }
 
     /// <summary>
-    /// Whether a peer that was in the merge may only be paused or cut off for a moment. One that nobody can connect to must notice a cut
-    /// itself. If connections are refused, it has probably ended, but a tunnel may be starting again.
+    /// Whether a peer that was there a moment ago may only be paused or cut off. One that nobody can connect to must notice a cut itself.
+    /// If connections are refused, it has probably ended, but a tunnel may be starting again.
     /// </summary>
     public bool MayComeBack(PeerRecord peer, TimeSpan? answeredAt, in Failure failure)
     {
         bool isRefused = peer.HasAccepted && failure.Kind == FailureKind.Unreachable;
-        return _worker.Now < answeredAt + Download.Patience(_worker, peer) + (isRefused ? 1 : 4) * _worker.Options.Timeout;
+        TimeSpan grace = (isRefused ? 1 : 4) * _worker.Options.Timeout;
+        return answeredAt is null
+            ? peer.Incarnation > 0 && failure.IsAway && _worker.Now < TrainersUntil && _worker.Now < peer.HeardAt + grace
+            : _worker.Now < answeredAt + Download.Patience(_worker, peer) + grace;
     }
 
     /// <summary>A peer can feign progress, so that is believed only as long as the slowest transfers would take.</summary>

@@ -95,13 +95,13 @@ public sealed class MergeTopologyTests : IDisposable
     {
         for (TimeSpan time = TimeSpan.Zero; time < TimeSpan.FromSeconds(0.4); time += TimeSpan.FromMilliseconds(23))
         {
-            VirtualCluster cluster = Cluster(4, seed: 1, timeout: TimeSpan.FromSeconds(1));
+            VirtualCluster cluster = Cluster(4, seed: 1);
             cluster.IsDropped = (_, to) => to != 1;
-            cluster.StepTogether(30, TimeSpan.FromMilliseconds(50));
+            cluster.StepTogether(100, TimeSpan.FromMilliseconds(100));
             MergeResult?[] results = Merge(cluster, limit: TimeSpan.FromMilliseconds(20) + time);
 
             cluster.Freeze(1, frozen: true);
-            cluster.Run(TimeSpan.FromSeconds(3));
+            cluster.Run(TimeSpan.FromSeconds(8));
             cluster.Freeze(1, frozen: false);
             cluster.Run(TimeSpan.FromSeconds(20));
 

@@ -16,6 +16,9 @@ internal sealed class ModelJudge(Evidence evidence, VirtualNode node)
 
     /// <summary>The shared state, and the one that the live model has last got.</summary>
     private double[]? _newest, _synced;
+
+    /// <summary>The shared state before the first mean of a final merge.</summary>
+    private double[]? _unmerged;
     private bool _isCommitting, _isTakenOver, _isLoaded;
     private byte _loads;
 
@@ -47,7 +50,11 @@ internal sealed class ModelJudge(Evidence evidence, VirtualNode node)
     {
         _isCommitting = next is not null;
         if (plan.Action == ExchangeAction.Merge)
+        {
+            _unmerged ??= _newest;
             return;
+        }
+
         Check();
         Assert.True(own.Sequence >= _replacedAt, "a plan was committed although the model has been replaced since");
         if (plan.Action == ExchangeAction.Adopt)
@@ -62,8 +69,13 @@ internal sealed class ModelJudge(Evidence evidence, VirtualNode node)
     public void Published(Snapshot next)
     {
         double[] published = evidence.Published[(node.Worker.Incarnation, next.Sequence)] = _values.Of(next);
-        if (!_isCommitting)
+        if (!_isCommitting && _unmerged is not null && node.Worker.Merge is { IsActive: true })
         {
+            _values.Same(_unmerged, published, .._values.ModelCount, "the merge has begun again with another model");
+        }
+        else if (!_isCommitting)
+        {
+            _unmerged = null;
             bool isLoad = _newest is not null && next.Version.Loads != _loads;
             if (_newest is not null)
                 Synced(isLoad);
