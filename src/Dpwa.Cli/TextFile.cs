@@ -8,6 +8,13 @@ internal static class TextFile
 {
     public const UnixFileMode Secret = UnixFileMode.UserRead | UnixFileMode.UserWrite;
 
+    /// <summary>Creates a folder for secret files. Except on Windows, only its owner can open it.</summary>
+    public static void CreateSecretFolder(string path)
+    {
+        if (OperatingSystem.IsWindows()) Directory.CreateDirectory(path);
+        else Directory.CreateDirectory(path, Secret | UnixFileMode.UserExecute);
+    }
+
     /// <summary>Writes a file, and replaces an earlier one.</summary>
     /// <param name="mode">The permissions; null for those of the earlier file, or the usual ones.</param>
     /// <exception cref="LaunchException">The file cannot be written.</exception>

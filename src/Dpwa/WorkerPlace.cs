@@ -184,7 +184,6 @@ public sealed class WorkerPlace
         string name = Places.NameOf(task.Index);
         options = options with
         {
-            Cluster = options.Cluster.Length > 0 ? options.Cluster : task.Run,
             Nodes = task.Index == 0 ? [first with { Listen = LaunchEnvironment.AllAddresses }] : [first, here.OwnNode(name)],
             Members = new() { Gossip = task.Count },
         };
@@ -196,6 +195,7 @@ public sealed class WorkerPlace
     {
         bool mayUseList = task.Nodes is null && !task.IsOnOneMachine;
         DpwaOptions options = file is null ? GossipMethods.Options("ad-psgd") : ConfigurationReader.Load(file, nodes: [], mayUseList);
+        options = options with { Cluster = options.Cluster.Length > 0 ? options.Cluster : task.Run };
         WorkerPlace place =
             task.Nodes is null && ListsWorkers(options, task) ? Numbered((new(task.Index, task.Count), task.By), file, here)
             : task.First is { } first && options.Members is null && task.Count <= Places.MaxWorkers ? ByGossip(task, first, options, here)
@@ -211,7 +211,6 @@ public sealed class WorkerPlace
         IReadOnlyList<DpwaNode> nodes = task.Nodes ?? [here.OwnNode(task.Name)];
         options = options with
         {
-            Cluster = options.Cluster.Length > 0 ? options.Cluster : task.Run,
             Nodes = task.IsOnOneMachine && options.Members is null ? [new(task.Name, "127.0.0.1", 0)] : nodes,
             Members = task.Nodes is not null
                 ? null

@@ -12,7 +12,6 @@ internal sealed class CertificateFolder(string path, TimeProvider time)
 {
     private const string Authority = "authority";
     private const int AuthorityDays = 3650;
-    private const UnixFileMode OwnerOnly = UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.UserExecute;
 
     // The clocks of other machines may be behind this one.
     private static readonly TimeSpan Before = TimeSpan.FromDays(1);
@@ -61,8 +60,7 @@ internal sealed class CertificateFolder(string path, TimeProvider time)
     {
         try
         {
-            if (OperatingSystem.IsWindows()) Directory.CreateDirectory(path);
-            else Directory.CreateDirectory(path, OwnerOnly);
+            TextFile.CreateSecretFolder(path);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {

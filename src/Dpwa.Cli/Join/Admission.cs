@@ -8,8 +8,8 @@ namespace Dpwa.Cli.Join;
 /// <summary>Asks the worker in a token for places in its training.</summary>
 internal static class Admission
 {
-    /// <summary>How long a machine tries to reach a training before it gives up.</summary>
-    public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
+    /// <summary>The longest time for which a new machine tries to reach a training.</summary>
+    private static readonly TimeSpan MaxTimeout = TimeSpan.FromSeconds(20);
 
     private static readonly TimeSpan RetryPause = TimeSpan.FromSeconds(1);
 
@@ -17,14 +17,15 @@ internal static class Admission
     /// <param name="options">The training, with its key.</param>
     /// <param name="inviter">The worker to ask.</param>
     /// <param name="needed">The number of places that this machine still needs, including this one.</param>
-    /// <param name="timeout">How long to try again while nobody answers.</param>
+    /// <param name="wait">How long the user wants to wait at most.</param>
     /// <param name="say">Receives a message for the user when the first try has failed.</param>
     /// <exception cref="LaunchException">Nobody answers, another training does, or all places are taken.</exception>
-    public static async Task<string> AskAsync(DpwaOptions options, DpwaNode inviter, int needed, TimeSpan timeout, Action<string> say)
+    public static async Task<string> AskAsync(DpwaOptions options, DpwaNode inviter, int needed, TimeSpan wait, Action<string> say)
     {
         using NodeQuery query = Operator.Of(options, options.Timeout).Query(inviter, options);
         (long start, ulong number) = (TimeProvider.System.GetTimestamp(), BitConverter.ToUInt64(Guid.NewGuid().ToByteArray()));
         int workers = options.Members!.Gossip!.Value;
+        TimeSpan timeout = wait < MaxTimeout ? wait : MaxTimeout;
         for (bool isFirst = true; ; isFirst = false)
         {
             try

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.CommandLine.Parsing;
 using System.Net;
+using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Configuration;
 using Dpwa.Security;
@@ -48,7 +49,8 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         "--address", "With --invite or --join: where others reach this machine. [default: the address of its network card]");
     private readonly Option<int?> _port = Value<int?>(
         "--port", "PORT",
-        $"With --invite or --join: the port to listen on. [default: that of --address, or {JoinedTraining.InviterPort} with --invite]")
+        "With --invite or --join: the port to listen on. "
+            + $"[default: that of --address, or {ConfigurationTemplate.DefaultFirstPort} with --invite]")
         .AtLeast(1).AtMost(IPEndPoint.MaxPort);
     private readonly Option<HostAndPort?> _via =
         HostAndPort.Option("--via", "With --join: an address to use instead of that in the token, such as the end of a tunnel.");

@@ -18,8 +18,6 @@ namespace Dpwa.Cli.Join;
 /// </summary>
 internal sealed class JoinedTraining : IDisposable
 {
-    public const int InviterPort = 23_700;
-
     private static readonly TimeSpan RememberEvery = TimeSpan.FromSeconds(2);
 
     private readonly JoinRequest _request;
@@ -147,8 +145,8 @@ internal sealed class JoinedTraining : IDisposable
         }
 
         if (SavedPlace.TryResume(logs, Invited) is { } earlier) return earlier;
-        JoinToken fresh = JoinToken.Of(JoinToken.NewKey(), request.Workers, new("", "", 0))!;
-        return SavedPlace.Create(new(fresh.Cluster, request.Workers, Environment.MachineName, logs, HasInvited: true), fresh.Key);
+        string key = JoinToken.NewKey();
+        return SavedPlace.Create(new(JoinToken.ClusterOf(key), request.Workers, Environment.MachineName, logs, HasInvited: true), key);
 
         bool Invited(PlaceRecord place) => place.HasInvited && place.Logs == logs && place.Workers == request.Workers;
         bool Joined(PlaceRecord place) => place.Cluster == token.Cluster && (!place.HasInvited || place.Logs == logs);
@@ -162,9 +160,8 @@ internal sealed class JoinedTraining : IDisposable
         string[] names = [.. _request.Names.Count > 0 ? _request.Names : earlier.Take(count)];
         while (names.Length < count)
         {
-            TimeSpan timeout = _request.Wait < Admission.Timeout ? _request.Wait : Admission.Timeout;
             names = [.. names, Inviter is { } inviter
-                ? await Admission.AskAsync(_settings, inviter, needed: count - names.Length, timeout, Console.Error.WriteLine)
+                ? await Admission.AskAsync(_settings, inviter, needed: count - names.Length, _request.Wait, Console.Error.WriteLine)
                 : Enumerable.Range(0, count).Select(Places.NameOf).Except(names).First()];
 
             // The place is taken now, whatever becomes of the next one.
@@ -187,7 +184,7 @@ internal sealed class JoinedTraining : IDisposable
     /// <exception cref="LaunchException">The user has chosen one that is in use.</exception>
     private int ChoosePort(int count)
     {
-        int? chosen = _request.Port ?? _request.Address?.Port ?? (_request.Token is null ? InviterPort : null);
+        int? chosen = _request.Port ?? _request.Address?.Port ?? (_request.Token is null ? ConfigurationTemplate.DefaultFirstPort : null);
         int port = chosen ?? _place.Record.Port;
         if (Math.Max(port, _request.Address?.Port ?? 0) + count - 1 > IPEndPoint.MaxPort)
             throw new LaunchException($"{count} workers need {count} ports in a row, so choose a lower one.");

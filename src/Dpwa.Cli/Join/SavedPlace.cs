@@ -28,8 +28,6 @@ internal sealed record PlaceRecord(string Cluster, int Workers, string Machine, 
 /// </summary>
 internal sealed class SavedPlace : IDisposable
 {
-    private const UnixFileMode Private = UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.UserExecute;
-
     /// <summary>The time after which the place of a training that was never resumed is deleted.</summary>
     private static readonly TimeSpan Lifetime = TimeSpan.FromDays(30);
 
@@ -71,7 +69,7 @@ internal sealed class SavedPlace : IDisposable
         string folder = Path.Combine(Root, $"{record.Cluster}-{Guid.NewGuid().ToString("N")[..6]}");
         try
         {
-            _ = OperatingSystem.IsWindows() ? Directory.CreateDirectory(folder) : Directory.CreateDirectory(folder, Private);
+            TextFile.CreateSecretFolder(folder);
             DeleteOld();
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)

@@ -10,7 +10,7 @@ internal sealed class MergePeer(ulong id, string name)
     public string Name => name;
 
     /// <summary>Whether it is this worker's parent or child in the tree of a cluster in which all reach each other.</summary>
-    public bool IsPreferred { get; set; }
+    public bool IsPreferred { get; init; }
 
     /// <summary>The state in its last answer; null if there is none, or if it no longer counts.</summary>
     public MergeState? State { get; set; }

@@ -77,10 +77,13 @@ internal enum MessageType : byte
     /// <summary>Accepts an <see cref="AddressRequest"/>. The list of the side that has asked follows, and then that of the other.</summary>
     Addresses = 22,
 
-    /// <summary>Requests a free place in the training. The sequence is a random number, the same in each retry. No body.</summary>
+    /// <summary>
+    /// Requests a free place in the training. The sequence is a random number, the same in each retry. The flags are the number of places
+    /// that the machine still needs. No body.
+    /// </summary>
     PlaceRequest = 23,
 
-    /// <summary>Answers <see cref="PlaceRequest"/>. The flags are the place, from 1; 0 if all are taken. No body.</summary>
+    /// <summary>Answers <see cref="PlaceRequest"/>. The flags are the place, from 1; 0 if too few are free. No body.</summary>
     Place = 24,
 }
 

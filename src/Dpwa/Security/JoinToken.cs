@@ -28,8 +28,10 @@ internal sealed class JoinToken(byte[] key, int workers, DpwaNode inviter)
 
     public DpwaNode Inviter => inviter;
 
-    /// <summary>The name of the cluster. It follows from the key, but does not reveal it.</summary>
-    public string Cluster => $"training-{Convert.ToHexStringLower(SHA256.HashData(key), 0, 6)}";
+    public string Cluster => ClusterOf(Key);
+
+    /// <summary>Returns the name of the cluster for a key in hexadecimal. It does not reveal the key.</summary>
+    public static string ClusterOf(string key) => $"training-{Convert.ToHexStringLower(SHA256.HashData(Convert.FromHexString(key)), 0, 6)}";
 
     /// <summary>Returns a random key, in hexadecimal.</summary>
     public static string NewKey() => RandomNumberGenerator.GetHexString(2 * KeyBytes, lowercase: true);

@@ -18,7 +18,7 @@ internal static class OwnArguments
         {
             byte[] bytes = Encoding.UTF8.GetBytes(secret);
             int at = File.ReadAllBytes("/proc/self/cmdline").AsSpan().IndexOf(bytes);
-            string[] fields = File.ReadAllText("/proc/self/stat").Split(')')[^1].Split(' ', StringSplitOptions.RemoveEmptyEntries);
+            string[] fields = ProcessTable.StatFields(Environment.ProcessId);
             if (at < 0 || !long.TryParse(fields.ElementAtOrDefault(StartField), CultureInfo.InvariantCulture, out long start) || start == 0)
                 return;
             Array.Fill(bytes, (byte)'x');

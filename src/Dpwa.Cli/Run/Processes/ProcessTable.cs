@@ -37,14 +37,20 @@ internal static class ProcessTable
 
     public static ProcessEntry? Find(int id)
     {
-        // The format is "pid (name) state ppid pgrp session … starttime …". The name may contain spaces and
-        // parentheses, so count the fields from its last parenthesis. The start time is field 22.
-        string stat = IsSupported ? Read($"/proc/{id}/stat") : "";
-        if (stat.Length == 0) return null;
-        string[] fields = stat[(stat.LastIndexOf(')') + 2)..].Split(' ');
+        // The start time is field 22.
+        if (StatFields(id) is not { Length: > 0 } fields) return null;
         return new(id, Number(1), Number(3), fields[0] is not ("Z" or "X"), $"{Boot}/{fields[19]}");
 
         int Number(int field) => int.Parse(fields[field], CultureInfo.InvariantCulture);
+    }
+
+    /// <summary>Returns the fields of a process's <c>stat</c> from the third on; none if it has ended.</summary>
+    public static string[] StatFields(int id)
+    {
+        // The format is "pid (name) state ppid pgrp session …". The name may contain spaces and parentheses, so count the fields from its
+        // last parenthesis.
+        string stat = IsSupported ? Read($"/proc/{id}/stat") : "";
+        return stat.Length == 0 ? [] : stat[(stat.LastIndexOf(')') + 2)..].Split(' ');
     }
 
     public static bool IsShell(int id)
