@@ -58,9 +58,9 @@ internal sealed class MemberFolder(string path) : IMemberList
 
     private string? _own;
 
-    /// <summary>Throws if workers cannot meet in this folder. Otherwise each would train alone.</summary>
-    /// <exception cref="DpwaConfigurationException">The folder cannot be created or written to.</exception>
-    public static void ThrowIfUnusable(string path)
+    /// <summary>Checks that workers can meet in this folder, and reserves a name there until its worker leaves.</summary>
+    /// <exception cref="DpwaConfigurationException">The folder cannot be written to, or a running worker has the name.</exception>
+    public static void Reserve(string path, string name)
     {
         const int attempts = 3;
         for (int attempt = 1; ; attempt++)
@@ -68,9 +68,7 @@ internal sealed class MemberFolder(string path) : IMemberList
             try
             {
                 Directory.CreateDirectory(path);
-                string probe = Path.Combine(path, $".{Guid.NewGuid():N}");
-                File.WriteAllText(probe, "");
-                File.Delete(probe);
+                NameReservation.Take(path, name);
                 return;
             }
             catch (IOException) when (attempt < attempts && !File.Exists(path))
@@ -86,6 +84,9 @@ internal sealed class MemberFolder(string path) : IMemberList
         }
     }
 
+    /// <summary>Takes over the name that <see cref="Reserve"/> has reserved. Returns null if there is none.</summary>
+    public NameReservation? UseName(string name) => NameReservation.Use(path, name);
+
     public Task<IReadOnlyList<DpwaNode>> ReadAsync(CancellationToken ct)
     {
         (DpwaNode Node, DateTime Time)[] files = [.. Files("*")];
@@ -94,7 +95,15 @@ internal sealed class MemberFolder(string path) : IMemberList
         DateTime now = _own is null ? files.Select(file => file.Time).DefaultIfEmpty().Max() : File.GetLastWriteTimeUtc(_own);
         ILookup<bool, (DpwaNode Node, DateTime Time)> byState = files.ToLookup(file => now - file.Time < Lifetime);
         foreach ((DpwaNode failed, _) in _own is null ? [] : byState[false])
+        {
             File.Delete(FileOf(failed));
+
+            // A file server may keep the lock of a lost machine. A recent lock belongs to a restarted worker.
+            string reservation = NameReservation.FileOf(path, failed.Name);
+            if (now - File.GetLastWriteTimeUtc(reservation) >= Lifetime && byState[true].All(file => file.Node.Name != failed.Name))
+                File.Delete(reservation);
+        }
+
         IEnumerable<DpwaNode> alive = byState[true].GroupBy(file => file.Node.Name).Select(same => same.MaxBy(file => file.Time).Node);
         return Task.FromResult<IReadOnlyList<DpwaNode>>([.. alive]);
     }

@@ -33,6 +33,7 @@ internal sealed class MemberWatch : IAsyncDisposable
     private readonly Random _random = new();
     private readonly TaskCompletionSource _firstRead = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly TaskCompletionSource _over = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly NameReservation? _name;
     private readonly int _workers;
 
     /// <param name="list">The list.</param>
@@ -47,6 +48,7 @@ internal sealed class MemberWatch : IAsyncDisposable
     {
         (_list, _self, _workers, _add, _remove, _warn) = (list, self, workers, add, remove, warn);
         _time = DedicatedTimers.For(time);
+        _name = (list as MemberFolder)?.UseName(self.Name);
         DedicatedThreads.Start(Run);
     }
 
@@ -166,6 +168,8 @@ internal sealed class MemberWatch : IAsyncDisposable
     {
         try
         {
+            // The name comes first, because the last worker can remove only an empty folder.
+            _name?.Dispose();
             _list.Leave(_self);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)

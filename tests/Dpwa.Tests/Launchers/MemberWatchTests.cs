@@ -53,6 +53,27 @@ public sealed class MemberWatchTests : IDisposable
     }
 
     [Fact]
+    public async Task A_name_is_refused_until_its_worker_has_left()
+    {
+        DpwaOptions options = DpwaOptions.Parse($"members: {{folder: '{_directory.FullName}'}}") with
+        {
+            Nodes = [new("w1", "127.0.0.1", 0)],
+            TimeProvider = _time,
+        };
+
+        // A worker that has failed after its reservation does not block the next attempt.
+        MemberFolder.Reserve(_directory.FullName, "w1");
+        await using (new DpwaConnection("w1", options))
+        {
+            DpwaConfigurationException error = Assert.Throws<DpwaConfigurationException>(() => new DpwaConnection("w1", options));
+            Assert.Contains("a worker named 'w1' is already running", error.Message, StringComparison.Ordinal);
+        }
+
+        await Eventually.Is(() => !Directory.Exists(_directory.FullName), "the folder is removed");
+        await new DpwaConnection("w1", options).DisposeAsync();
+    }
+
+    [Fact]
     public void A_worker_does_not_train_alone_if_it_cannot_write_to_the_folder()
     {
         string file = Path.Combine(_directory.FullName, "file");
