@@ -35,7 +35,7 @@ internal static class CommonOptions
     {
         Description = "The configuration.",
         HelpName = "FILE",
-        DefaultValueFactory = _ => RunDirectory.ConfigInUse(RunDirectory.DefaultPath) ?? RunFile.Newest("") ?? RunPlan.DefaultConfig,
+        DefaultValueFactory = _ => RunDirectory.ConfigToShow(RunDirectory.DefaultPath) ?? RunFile.Newest("") ?? RunPlan.DefaultConfig,
     };
 
     public static Option<double> AnswerTimeout() =>

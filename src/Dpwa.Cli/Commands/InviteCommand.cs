@@ -31,7 +31,7 @@ internal sealed class InviteCommand : DpwaCommand
         JoinToken token = TokenOf(RunDirectory.ConfigInUse(logs), arguments.GetValue(_address))
             ?? throw new LaunchException($"No run that was started with --invite or --join uses {logs}. To begin a training, "
                 + "use 'dpwa run --invite --workers N -- COMMAND'.");
-        var line = new JoinLine(token, RunRecord.Read(RunDirectory.Find(logs))?.Command ?? ["COMMAND"]);
+        var line = new JoinLine(token, RunDirectory.ActiveRun(logs)?.Command ?? ["COMMAND"]);
         if (arguments.GetValue(_json)) Json.Print(new JsonObject { ["token"] = token.Encode(), ["line"] = line.Text });
         else line.Print();
         return Task.FromResult(ExitCode.Ok);

@@ -39,7 +39,7 @@ internal sealed class RunCommand : DpwaCommand
         Choice("--restart", "Restart workers that failed, after 1, 2, 4 … 30 seconds.", "never", "never", OnFailure);
     private readonly Option<double?> _grace = Value<double?>(
         "--grace", "SECONDS",
-        "The number of seconds that workers have to shut down before they are killed. [default: 10, or 600 under a scheduler, "
+        "The number of seconds that workers have to shut down before they are killed. [default: 120, or 600 under a scheduler, "
         + "which kills them itself]").AtLeast(0).AtMostADay();
     private readonly Option<bool> _noPin = Flag("--no-pin", "Let workers run on all CPUs instead of giving each one its own.");
     private readonly Option<string> _logFormat = Choice(
@@ -81,7 +81,9 @@ internal sealed class RunCommand : DpwaCommand
 
         JoinRequest? joining = _joining.Request(arguments);
         RunRequest request = Request(arguments, isJoining: joining is not null);
-        var grace = TimeSpan.FromSeconds(arguments.GetValue(_grace) ?? (request.Place is null ? 10 : 600));
+        bool isUnderScheduler = request.Place is not null || RunDirectory.SchedulerTask(Environment.GetEnvironmentVariable).Length > 0;
+        TimeSpan grace = arguments.GetValue(_grace) is { } seconds ? TimeSpan.FromSeconds(seconds)
+            : isUnderScheduler ? WorkerGroup.SchedulerGrace : WorkerGroup.DefaultGrace;
         using var directory = RunDirectory.Claim(RunDirectory.OfTask(arguments.GetRequiredValue(_logs)), grace, request.Names);
         using RunFile? runFile = request.Place is { } place ? RunFile.TryWrite(place.RunFile, place.Options) : null;
         using JoinedTraining? training = joining is null ? null : await JoinAsync(joining, request, directory);
@@ -95,9 +97,13 @@ internal sealed class RunCommand : DpwaCommand
             OnEnd = claims.Release,
             RestartDelay = arguments.GetValue(_restart) == OnFailure ? FirstDelay : null,
             Grace = grace,
+            IsUnderScheduler = isUnderScheduler,
+            FirstRestartCount = training?.EarlierStarts ?? 0,
+            OnStart = restartCount => training?.RecordStart(restartCount),
             RunId = directory.Record.RunId,
             Record = directory.Record.ToJson(),
         };
+        using CancellationTokenRegistration marking = group.Stopping.Register(directory.MarkStopping);
         using var signals = new StopSignals(group);
         if (training?.Invitation is { } token) show(new RunInvites(new(token, request.Command)));
         if (inBackground)
@@ -121,7 +127,7 @@ internal sealed class RunCommand : DpwaCommand
         // A typing error must not cost a place.
         RunPlan.FindProgram(request.Command[0]);
         directory.UseCommand(request.Command);
-        return JoinedTraining.EnterAsync(joining, request.Config, directory);
+        return JoinedTraining.EnterAsync(joining, request.Command, request.Config, directory);
     }
 
     private static async Task<IReadOnlyList<WorkerResult>> RunWithOthersAsync(WorkerGroup group, JoinedTraining training)

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Output;
+using Dpwa.Cli.Run;
 using Dpwa.Cli.Watch;
 using Dpwa.Monitoring;
 using Spectre.Console;
@@ -31,12 +32,12 @@ internal sealed class StatusCommand : DpwaCommand
         using var watch = ClusterWatch.Open(options, TimeSpan.FromSeconds(arguments.GetValue(_timeout)));
         ClusterView view = await watch.AskAsync(ct);
         if (arguments.GetValue(_json)) Json.Print(ViewJson.Of(view, path));
-        else Print(view);
+        else Print(view, IsStarting(view, path));
         return view.Nodes.All(node => node.State is WatchState.Running or WatchState.Left) ? ExitCode.Ok : ExitCode.Failed;
     }
 
     /// <summary>Prints a table of the workers, their problems and decisions, and a summary of the cluster.</summary>
-    internal static void Print(ClusterView view)
+    internal static void Print(ClusterView view, bool isStarting = false)
     {
         IAnsiConsole console = Screen.Create();
         console.Write(NodeTable.Build(view, [.. Enumerable.Range(0, view.Nodes.Count)], console.Profile.Width));
@@ -46,7 +47,17 @@ internal sealed class StatusCommand : DpwaCommand
             console.MarkupLineInterpolated($"[red]{duplicate.Node}:[/] {duplicate.Text}");
         if (ClusterDecision.Of(view) is { Count: > 0 } decisions)
             console.Write(new Rows(Text.Empty, DecisionLines.Full(decisions), Text.Empty));
-        console.WriteLine(Summary(view));
+        console.WriteLine(isStarting ? "The workers are starting: 'dpwa run' is active, but they are not listening yet." : Summary(view));
+    }
+
+    /// <summary>Returns true if <c>dpwa run</c> is active here with this configuration, and none of its workers is listening.</summary>
+    private static bool IsStarting(ClusterView view, string config)
+    {
+        NodeView[] own = [.. view.Nodes.Where(node => RunningCluster.IsHere(node.Node))];
+        return !view.Running.Any()
+            && (own.Length > 0 ? own : view.Nodes).All(node => node is { State: WatchState.Waiting, IsAbsent: true })
+            && RunDirectory.ActiveRun(RunDirectory.DefaultPath) is { IsElsewhere: false, IsStopping: false }
+            && RunDirectory.ConfigToShow(RunDirectory.DefaultPath) == config;
     }
 
     /// <summary>Returns a line such as <c>4 of 4 workers running, consensus distance 0.12, clock spread 1.5 steps.</c></summary>

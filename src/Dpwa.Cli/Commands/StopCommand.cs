@@ -24,7 +24,8 @@ internal sealed class StopCommand : DpwaCommand
     {
         string logs = arguments.GetRequiredValue(_logs);
         TimeSpan? grace = arguments.GetValue(_grace) is { } seconds ? TimeSpan.FromSeconds(seconds) : (TimeSpan?)null;
-        (StopOutcome outcome, int? processId) = await RunStopper.StopAsync(logs, grace);
+        Action<string>? say = arguments.GetValue(_json) ? null : Console.Out.WriteLine;
+        (StopOutcome outcome, int? processId) = await RunStopper.StopAsync(logs, grace, say);
         if (arguments.GetValue(_json))
             Json.Print(new JsonObject { ["outcome"] = Json.Word(outcome), ["processId"] = processId, ["logs"] = logs });
         else

@@ -43,6 +43,21 @@ internal static class Admission
         }
     }
 
+    /// <summary>Returns true if a worker of the training answers now; otherwise, false.</summary>
+    public static async Task<bool> AnswersAsync(DpwaOptions options, DpwaNode worker)
+    {
+        using NodeQuery query = Operator.Of(options, options.Timeout).Query(worker, options);
+        try
+        {
+            await query.AskAsync(withSketch: false, CancellationToken.None);
+            return true;
+        }
+        catch (TransportException)
+        {
+            return false;
+        }
+    }
+
     /// <summary>Returns the error for a failed attempt to reach a training, with its remedy.</summary>
     public static LaunchException Explain(in Failure failure, DpwaNode inviter) => new(failure switch
     {

@@ -12,7 +12,7 @@ internal sealed record JoinLine(JoinToken Token, IReadOnlyList<string> Command)
     private static readonly IPNetwork[] Private =
         [.. new[] { "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7" }.Select(IPNetwork.Parse)];
 
-    public string Text => $"dpwa run --join {Token.Encode()} -- {string.Join(' ', Command.Select(Quote))}";
+    public string Text => $"dpwa run --join {Token.Encode()} -- {Format(Command)}";
 
     /// <summary>The sentences that follow the line: where it leads, and who can use it.</summary>
     public IEnumerable<string> Advice
@@ -28,6 +28,9 @@ internal sealed record JoinLine(JoinToken Token, IReadOnlyList<string> Command)
             yield return "It contains the key of the training, so treat it like a password.";
         }
     }
+
+    /// <summary>Returns a command as a user would type it.</summary>
+    public static string Format(IEnumerable<string> command) => string.Join(' ', command.Select(Quote));
 
     /// <summary>Prints the line by itself, so that it is easy to copy.</summary>
     public void Print()

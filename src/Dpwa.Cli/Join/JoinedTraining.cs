@@ -22,12 +22,13 @@ internal sealed class JoinedTraining : IDisposable
 
     private readonly JoinRequest _request;
     private readonly SavedPlace _place;
+    private readonly RunDirectory _directory;
     private readonly DpwaOptions _settings;
     private DpwaNode[] _own = [];
 
-    private JoinedTraining(JoinRequest request, SavedPlace place, DpwaOptions settings, string config)
+    private JoinedTraining(JoinRequest request, SavedPlace place, DpwaOptions settings, RunDirectory directory)
     {
-        (_request, _place, Config) = (request, place, config);
+        (_request, _place, _directory, EarlierStarts) = (request, place, directory, place.Record.Starts);
         _settings = settings with
         {
             Cluster = place.Record.Cluster,
@@ -40,7 +41,10 @@ internal sealed class JoinedTraining : IDisposable
     }
 
     /// <summary>The path of the configuration of this machine's workers.</summary>
-    public string Config { get; }
+    public string Config => _directory.TemporaryConfig;
+
+    /// <summary>The number of times that earlier runs have started this machine's workers in this training.</summary>
+    public int EarlierStarts { get; }
 
     public IReadOnlyList<string> Names => _place.Record.Names;
 
@@ -69,19 +73,23 @@ internal sealed class JoinedTraining : IDisposable
 
     /// <summary>Takes this machine's places, which may need the inviter's answer, and writes the configuration.</summary>
     /// <param name="request">The request.</param>
+    /// <param name="command">The program of the workers, and its arguments.</param>
     /// <param name="file">The user's configuration, whose other settings apply; null for the default one, if it exists.</param>
     /// <param name="directory">The log directory of the run.</param>
     /// <exception cref="LaunchException">This machine cannot take part.</exception>
     /// <exception cref="DpwaConfigurationException">The user's configuration is invalid.</exception>
-    public static async Task<JoinedTraining> EnterAsync(JoinRequest request, string? file, RunDirectory directory)
+    public static async Task<JoinedTraining> EnterAsync(
+        JoinRequest request, IReadOnlyList<string> command, string? file, RunDirectory directory)
     {
         file ??= File.Exists(RunPlan.DefaultConfig) ? RunPlan.DefaultConfig : null;
         DpwaOptions settings = file is null ? new() : ConfigurationReader.Load(file, nodes: []);
-        SavedPlace place = FindPlace(request, directory.Record.Logs!);
-        var training = new JoinedTraining(request, place, settings, directory.TemporaryConfig);
+        (SavedPlace place, string? note) = PlaceChoice.Make(request, command, directory.Record.Logs!);
+        var training = new JoinedTraining(request, place, settings, directory);
+        if (note is not null) training.Notes.Add(note);
         if (file is not null) training.Notes.Add($"The settings in {file} apply, except those for workers and encryption.");
         try
         {
+            if (place.Record.IsFinished) await training.ReopenAsync();
             await training.TakePlacesAsync();
             return training;
         }
@@ -125,31 +133,35 @@ internal sealed class JoinedTraining : IDisposable
         }
     }
 
-    /// <summary>
-    /// Forgets a training that was begun here, so that the next invitation has a new key. Other machines keep their places, because the
-    /// inviter may have failed and begin again with the same line.
-    /// </summary>
+    /// <summary>Stores that a worker starts, so that the restart count continues if this machine rejoins.</summary>
+    public void RecordStart(int restartCount)
+    {
+        if (restartCount >= _place.Record.Starts)
+            BestEffort.Run(() => _place.Save(place => place with { Starts = Math.Max(place.Starts, restartCount + 1) }));
+    }
+
+    /// <summary>Stores that this machine has completed the training, so that it does not train it again by mistake.</summary>
     public void Finish()
     {
-        if (_place.Record.HasInvited) _place.Delete();
+        BestEffort.Run(() => _place.Save(place => place with { IsFinished = true }));
+        _place.DeleteKey();
     }
 
     public void Dispose() => _place.Dispose();
 
-    private static SavedPlace FindPlace(JoinRequest request, string logs)
+    /// <summary>Rejoins a training that this machine has completed, if the inviter still runs it, for example after a failure.</summary>
+    /// <exception cref="LaunchException">The training is over.</exception>
+    private async Task ReopenAsync()
     {
-        if (request.Token is { } token)
+        _place.WriteKey(_request.Token!.Key);
+        if (!await Admission.AnswersAsync(_settings, Inviter!))
         {
-            return SavedPlace.TryResume(logs, Joined)
-                ?? SavedPlace.Create(new(token.Cluster, token.Workers, Environment.MachineName, logs, HasInvited: false), token.Key);
+            _place.DeleteKey();
+            throw new LaunchException("The training of this token has already completed: this machine's workers have finished, and it "
+                + $"no longer runs at {Inviter!.Address}. To train again, run 'dpwa run --invite' and join with the new token.");
         }
 
-        if (SavedPlace.TryResume(logs, Invited) is { } earlier) return earlier;
-        string key = JoinToken.NewKey();
-        return SavedPlace.Create(new(JoinToken.ClusterOf(key), request.Workers, Environment.MachineName, logs, HasInvited: true), key);
-
-        bool Invited(PlaceRecord place) => place.HasInvited && place.Logs == logs && place.Workers == request.Workers;
-        bool Joined(PlaceRecord place) => place.Cluster == token.Cluster && (!place.HasInvited || place.Logs == logs);
+        _place.Save(place => place with { IsFinished = false });
     }
 
     private async Task TakePlacesAsync()
@@ -165,10 +177,10 @@ internal sealed class JoinedTraining : IDisposable
                 : Enumerable.Range(0, count).Select(Places.NameOf).Except(names).First()];
 
             // The place is taken now, whatever becomes of the next one.
-            _place.Save(_place.Record with { Names = names });
+            _place.Save(place => place with { Names = names });
         }
 
-        _place.Save(_place.Record with { Names = names, Port = port });
+        _place.Save(place => place with { Names = names, Port = port });
         var first = new DpwaNode("", OwnAddress.Find(), port) { Listen = LaunchEnvironment.AllAddresses };
         first = _request.Address?.Of(first) ?? first;
         _own = [.. names.Select((name, i) => first with { Name = name, Port = first.Port + i, ListenPort = port + i })];
@@ -176,8 +188,6 @@ internal sealed class JoinedTraining : IDisposable
 
         string who = $"This machine runs {string.Join(", ", names)} of {_request.Workers} workers";
         Notes.Add(earlier.Length == 0 ? $"{who}." : $"{who}, as before it was stopped.");
-        if (earlier.Length > 0 && _request.Token is null)
-            Notes.Add($"The line is still valid. For a new key, delete {_place.Folder}.");
     }
 
     /// <summary>Returns the first of so many ports on which the workers can listen.</summary>
@@ -201,8 +211,9 @@ internal sealed class JoinedTraining : IDisposable
         if (addresses == _place.Record.Addresses) return;
         try
         {
-            _place.Save(_place.Record with { Addresses = addresses });
+            _place.Save(place => place with { Addresses = addresses });
             WriteConfig();
+            _directory.CopyConfig();
         }
         catch (LaunchException)
         {

@@ -1,5 +1,6 @@
 using System.Text.Json;
 using Dpwa.Cli.Output;
+using Dpwa.Cli.Run;
 using Dpwa.Security;
 
 namespace Dpwa.Cli.Join;
@@ -20,6 +21,15 @@ internal sealed record PlaceRecord(string Cluster, int Workers, string Machine, 
 
     /// <summary>The last known addresses of the workers, as they tell them to each other.</summary>
     public string Addresses { get; init; } = "";
+
+    /// <summary>The program and its arguments with which this machine has entered the training.</summary>
+    public string[] Command { get; init; } = [];
+
+    /// <summary>The restart count for the next start of this machine's workers; 0 if they have never started.</summary>
+    public int Starts { get; init; }
+
+    /// <summary>Whether all workers of this machine have completed the training. The key is deleted then.</summary>
+    public bool IsFinished { get; init; }
 }
 
 /// <summary>
@@ -32,6 +42,7 @@ internal sealed class SavedPlace : IDisposable
     private static readonly TimeSpan Lifetime = TimeSpan.FromDays(30);
 
     private readonly FileStream _lock;
+    private readonly Lock _gate = new();
 
     private SavedPlace(string folder, FileStream held, PlaceRecord record) => (Folder, _lock, Record) = (folder, held, record);
 
@@ -41,25 +52,23 @@ internal sealed class SavedPlace : IDisposable
 
     public string KeyFile => Path.Combine(Folder, "key");
 
-    private static string Root
-    {
-        get
-        {
-            string data = Environment.GetFolderPath(Environment.SpecialFolder.LocalApplicationData, Environment.SpecialFolderOption.Create);
-            return data.Length > 0
-                ? Path.Combine(data, "dpwa")
-                : throw new LaunchException("This user has no folder for the key of a training. Set XDG_DATA_HOME to a private one.");
-        }
-    }
+    private static string Root => RunState.UserData
+        ?? throw new LaunchException("This user has no folder for the key of a training. Set XDG_DATA_HOME to a private one.");
+
+    /// <summary>Returns the stored places of this machine, the most recently used one first.</summary>
+    public static IEnumerable<(string Folder, PlaceRecord Record)> All() =>
+        from folder in Directory.Exists(Root) ? Directory.GetDirectories(Root) : []
+        let record = Read(folder)
+        where record?.Machine == Environment.MachineName
+        orderby File.GetLastWriteTimeUtc(RecordFile(folder)) descending
+        select (folder, record);
 
     /// <summary>Reserves an earlier place of this machine that no run uses: if possible, that of the same log directory.</summary>
     /// <returns>The place; null if none fits.</returns>
     public static SavedPlace? TryResume(string logs, Func<PlaceRecord, bool> fits) =>
-        (Directory.Exists(Root) ? Directory.GetDirectories(Root) : [])
-            .Select(folder => (Folder: folder, Record: Read(folder)))
-            .Where(place => place.Record is { } record && record.Machine == Environment.MachineName && fits(record))
-            .OrderByDescending(place => place.Record!.Logs == logs)
-            .Select(place => TryLock(place.Folder) is { } held ? new SavedPlace(place.Folder, held, place.Record!) : null)
+        All().Where(place => fits(place.Record))
+            .OrderByDescending(place => place.Record.Logs == logs)
+            .Select(place => TryLock(place.Folder) is { } held ? new SavedPlace(place.Folder, held, place.Record) : null)
             .FirstOrDefault(place => place is not null);
 
     /// <summary>Stores a new place with its key.</summary>
@@ -78,8 +87,8 @@ internal sealed class SavedPlace : IDisposable
         }
 
         var place = new SavedPlace(folder, TryLock(folder) ?? throw new LaunchException($"Cannot lock {folder}."), record);
-        TextFile.Write(place.KeyFile, $"{key}\n", TextFile.Secret);
-        place.Save(record);
+        place.WriteKey(key);
+        place.Save(same => same);
         return place;
     }
 
@@ -87,13 +96,23 @@ internal sealed class SavedPlace : IDisposable
     public string ReadKey() => SecretFile.ReadSecret(KeyFile, "the cluster key").Trim();
 
     /// <exception cref="LaunchException">The file cannot be written.</exception>
-    public void Save(PlaceRecord record)
+    public void WriteKey(string key) => TextFile.Write(KeyFile, $"{key}\n", TextFile.Secret);
+
+    public void DeleteKey() => BestEffort.Run(() => File.Delete(KeyFile));
+
+    /// <summary>Changes the record and stores it. This method is thread-safe.</summary>
+    /// <exception cref="LaunchException">The file cannot be written.</exception>
+    public void Save(Func<PlaceRecord, PlaceRecord> change)
     {
-        TextFile.Write(RecordFile(Folder), JsonSerializer.Serialize(record, JsonTypes.Default.PlaceRecord));
-        Record = record;
+        lock (_gate)
+        {
+            PlaceRecord record = change(Record);
+            TextFile.Write(RecordFile(Folder), JsonSerializer.Serialize(record, JsonTypes.Default.PlaceRecord));
+            Record = record;
+        }
     }
 
-    /// <summary>Deletes the place and its key, because the training is over.</summary>
+    /// <summary>Deletes the place and its key.</summary>
     public void Delete()
     {
         _lock.Dispose();
@@ -109,7 +128,8 @@ internal sealed class SavedPlace : IDisposable
         try
         {
             PlaceRecord? record = JsonSerializer.Deserialize(File.ReadAllText(RecordFile(folder)), JsonTypes.Default.PlaceRecord);
-            return record is { Names: not null, Addresses: not null } && File.Exists(Path.Combine(folder, "key")) ? record : null;
+            bool isComplete = record is { Names: not null, Addresses: not null, Command: not null };
+            return isComplete && (record!.IsFinished || File.Exists(Path.Combine(folder, "key"))) ? record : null;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or JsonException)
         {

@@ -1,31 +1,31 @@
-using System.Text.Json;
-using System.Text.Json.Serialization;
-using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
 
 namespace Dpwa.Cli.Run;
 
-/// <summary>The log directory of a run. One run at a time can use it.</summary>
+/// <summary>
+/// The log directory of a run, which also identifies the run: one at a time can use it. It contains only logs and copies. The
+/// files that the run depends on are in its <see cref="RunState"/>.
+/// </summary>
 internal sealed class RunDirectory : IDisposable
 {
     private const string Root = "dpwa-logs";
     private const string JoinedPrefix = "joined-";
-
-    // The errors of Linux, macOS and Windows for a file that another process has locked.
-    private static readonly int[] Locked = [11, 35, unchecked((int)0x80070020)];
+    private const string ConfigName = "dpwa-run.yaml";
 
     // A disk that hangs must not delay the end of a run.
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
+    private readonly RunState? _state;
     private FileStream? _lock;
 
-    private RunDirectory(string path, TimeSpan grace)
+    private RunDirectory(string path, TimeSpan grace, RunState? state)
     {
-        Location = path;
+        (Location, _state) = (path, state);
         Record = new(Guid.NewGuid().ToString("N"), ProcessIdentity.Own(), grace.TotalSeconds, Environment.MachineName)
         {
             Logs = Path.GetFullPath(path),
+            State = state?.Folder,
         };
     }
 
@@ -44,11 +44,14 @@ internal sealed class RunDirectory : IDisposable
     public string SupervisorLog => Path.Combine(Location, "dpwa-run.log");
 
     /// <summary>The path of the configuration that this run writes if the user's has no list of workers.</summary>
-    public string TemporaryConfig => Path.Combine(Location, "dpwa-run.yaml");
+    public string TemporaryConfig => Path.GetFullPath(Path.Combine(_state?.Folder ?? Location, ConfigName));
+
+    /// <summary>The path of the copy of <see cref="TemporaryConfig"/> for users and other machines.</summary>
+    public string ConfigCopy => Path.Combine(Location, ConfigName);
 
     /// <summary>
     /// Reserves the directory for this process. If a run on another machine uses it, returns a subdirectory. If the
-    /// directory is not writable, for example because the disk is full, the run continues without a record.
+    /// directory is not writable, for example because the disk is full, the run continues without logs.
     /// </summary>
     /// <param name="names">The workers that the user has named; empty for all. Named workers can join a run that uses the
     /// directory, for example because they have failed. They log to a subdirectory.</param>
@@ -101,16 +104,32 @@ internal sealed class RunDirectory : IDisposable
     }
 
     /// <summary>Returns the directories of the runs that have joined the one in <paramref name="path"/>.</summary>
-    public static IEnumerable<string> Joined(string path) =>
-        Directory.Exists(path) ? Directory.EnumerateDirectories(path, JoinedPrefix + "*") : [];
+    public static IEnumerable<string> Joined(string path)
+    {
+        string prefix = Path.GetFullPath(Path.Combine(path, JoinedPrefix));
+        IEnumerable<string> recorded = RunState.All().Select(folder => RunRecord.ReadFile(folder)?.Logs).OfType<string>()
+            .Where(logs => logs.StartsWith(prefix, StringComparison.Ordinal));
+        return recorded.Union(Directory.Exists(path) ? Directory.GetDirectories(Path.GetFullPath(path), JoinedPrefix + "*") : []);
+    }
+
+    /// <summary>Returns the record of the active run that uses this log directory; null if none does.</summary>
+    public static RunRecord? ActiveRun(string path) => RunRecord.Find(Find(path)) is { IsOver: false } run ? run : null;
 
     /// <summary>Returns the configuration of the run that uses this log directory; null if none does.</summary>
-    public static string? ConfigInUse(string path)
+    public static string? ConfigInUse(string path) => ActiveRun(path) switch
     {
-        path = Find(path);
-        return RunRecord.Read(path) is { IsOver: false, Config: { } config }
-            ? Path.GetRelativePath(Environment.CurrentDirectory, Path.Combine(path, config))
-            : null;
+        { IsElsewhere: false, GeneratedConfig: { } generated } when File.Exists(generated) => generated,
+        { Config: { } config } => Path.GetRelativePath(Environment.CurrentDirectory, Path.Combine(Find(path), config)),
+        _ => null,
+    };
+
+    /// <summary>Like <see cref="ConfigInUse"/>, but prefers an intact copy in the log directory, whose path users recognize.</summary>
+    public static string? ConfigToShow(string path)
+    {
+        if (ConfigInUse(path) is not { } config) return null;
+        string copy = Path.Combine(Find(path), ConfigName);
+        BestEffort.Run(() => config = File.ReadAllText(copy) == File.ReadAllText(config) ? copy : config);
+        return config;
     }
 
     /// <summary>Returns the option that makes <c>dpwa stop</c> find a run with this log directory.</summary>
@@ -134,15 +153,27 @@ internal sealed class RunDirectory : IDisposable
     /// <summary>Records the configuration of the run, so that other commands find its workers.</summary>
     public void UseConfig(string path)
     {
-        Record = Record with { Config = Path.GetRelativePath(Location, path) };
-        try
+        bool isGenerated = _state is not null && path == TemporaryConfig;
+        Record = Record with
         {
-            Record.Write(Location);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            // The user has been told when this run claimed the directory.
-        }
+            Config = Path.GetRelativePath(Location, isGenerated ? ConfigCopy : path),
+            GeneratedConfig = isGenerated ? path : null,
+        };
+        CopyConfig();
+        if (_state is not null) BestEffort.Run(() => Record.Write(_state.Folder));
+        BestEffort.Run(() => Record.Write(Location));
+    }
+
+    /// <summary>Updates the copy of a generated configuration.</summary>
+    public void CopyConfig()
+    {
+        if (Record.GeneratedConfig is { } config) BestEffort.Run(() => TextFile.Write(ConfigCopy, File.ReadAllText(config)));
+    }
+
+    /// <summary>Records that the workers were asked to exit, so that <c>dpwa stop</c> waits and sends no second signal.</summary>
+    public void MarkStopping()
+    {
+        if (Record.StoppingFile is { } file) Task.Run(() => BestEffort.Run(() => File.WriteAllText(file, ""))).Wait(Timeout);
     }
 
     /// <summary>Notes the command that other machines should run. It is recorded with the configuration.</summary>
@@ -167,119 +198,62 @@ internal sealed class RunDirectory : IDisposable
     /// <summary>Returns null if another run uses the directory.</summary>
     private static RunDirectory? TryClaim(string path, TimeSpan grace)
     {
-        var own = new RunDirectory(path, grace);
+        RunDirectory? own = null;
         try
         {
-            Directory.CreateDirectory(path);
-            // The system unlocks the file when this process ends, even if it is killed.
-            string file = Path.Combine(path, "run.lock");
-            own._lock = new(file, FileMode.OpenOrCreate, FileAccess.Write, FileShare.None, bufferSize: 1, FileOptions.DeleteOnClose);
-
-            // The run may be on another machine, and some network file systems have no locks.
-            if (RunRecord.Read(path) is { IsOver: false })
-            {
-                own._lock.Dispose();
-                return null;
-            }
-
-            own.Record.Write(path);
+            own = new(path, grace, RunState.Claim(path));
+            if (own.TryRecord()) return own;
         }
-        catch (IOException e) when (Locked.Contains(e.HResult))
+        catch (IOException e) when (RunState.IsLocked(e))
         {
-            return null;
+            // Another run has locked the state or the log directory.
         }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+
+        own?.Unlock();
+        return null;
+    }
+
+    /// <summary>Locks the log directory if possible, and writes the record. Returns false if another run uses the directory.</summary>
+    private bool TryRecord()
+    {
+        TryWriteLogs(() => _lock = RunState.Lock(Directory.CreateDirectory(Location).FullName));
+
+        // The run may be on another machine, and some network file systems have no locks.
+        if (RunRecord.Read(Location) is { IsOver: false }) return false;
+        if (_state is not null) BestEffort.Run(() => Record.Write(_state.Folder));
+        TryWriteLogs(() => Record.Write(Location));
+        BestEffort.Run(RunState.DeleteOld);
+        return true;
+    }
+
+    private void TryWriteLogs(Action write)
+    {
+        try
         {
-            string unseen = ProcessTable.IsSupported ? "" : ", and 'dpwa stop' will not find them";
-            own.Note = $"Cannot write to {path}: {LogFile.Reason(e)}. The workers train without logs until that works{unseen}. "
+            write();
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException && !RunState.IsLocked(e))
+        {
+            Note ??= $"Cannot write to {Location}: {LogFile.Reason(e)}. The workers train without logs until that works. "
                 + "Use --logs for another directory.";
         }
-
-        return own;
     }
 
     private void Release()
     {
-        try
+        Record.Delete(Location);
+        BestEffort.Run(() =>
         {
-            Record.Delete(Location);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            // The next run notices that this one is over.
-        }
+            // Runs that have joined this one restart their workers with its configuration.
+            if (_state is not null && !Joined(Location).Any(joined => RunRecord.Read(joined) is { IsOver: false }))
+                File.Delete(TemporaryConfig);
+        });
+        Unlock();
+    }
 
+    private void Unlock()
+    {
         _lock?.Dispose();
-    }
-}
-
-/// <summary>The record of a run in its log directory, which <c>dpwa stop</c> reads.</summary>
-/// <param name="RunId">The id that marks the processes of the run.</param>
-/// <param name="Machine">The name of the machine. Several machines may share the directory, and a process id is valid
-/// on only one of them.</param>
-internal sealed record RunRecord(string RunId, ProcessIdentity Supervisor, double GraceSeconds, string Machine)
-{
-    /// <summary>
-    /// The environment variable with which the workers carry the record too: the disk may be full, or the directory deleted.
-    /// </summary>
-    public const string Variable = "DPWA_RUN";
-
-    /// <summary>Gets the full path of the log directory on the run's machine.</summary>
-    public string? Logs { get; init; }
-
-    /// <summary>
-    /// Gets the path of the configuration, relative to the log directory, because machines may see both in different places; null
-    /// while the run is starting.
-    /// </summary>
-    public string? Config { get; init; }
-
-    /// <summary>Gets the command for the line of <c>dpwa invite</c>; null unless machines join this run with a token.</summary>
-    public IReadOnlyList<string>? Command { get; init; }
-
-    /// <summary>Gets whether the run is on another machine. Then only that machine knows whether it still runs.</summary>
-    [JsonIgnore]
-    public bool IsElsewhere => Machine != Environment.MachineName;
-
-    /// <summary>Gets whether the run was on this machine and its supervisor has ended.</summary>
-    [JsonIgnore]
-    public bool IsOver => !IsElsewhere && !Supervisor.IsAlive;
-
-    public static string FileIn(string directory) => Path.Combine(directory, "run.json");
-
-    /// <summary>Reads the record in a directory. Returns null if there is no valid one.</summary>
-    public static RunRecord? Read(string directory) => Parse(() => File.ReadAllText(FileIn(directory)));
-
-    /// <summary>Returns the record that the workers of a directory's run carry. Returns null if there are none.</summary>
-    public static RunRecord? OfWorkers(string directory) =>
-        ProcessTable.ValuesOf(Variable).Select(json => Parse(() => json)).OfType<RunRecord>()
-            .Where(run => run.Logs == Path.GetFullPath(directory)).MinBy(run => run.IsOver);
-
-    /// <summary>Deletes the record, unless it is that of another run.</summary>
-    public void Delete(string directory)
-    {
-        if (Read(directory)?.RunId == RunId) File.Delete(FileIn(directory));
-    }
-
-    /// <summary>Writes the record. No process reads an incomplete one.</summary>
-    public void Write(string directory)
-    {
-        string draft = Path.Combine(directory, "run.tmp");
-        File.WriteAllText(draft, ToJson());
-        File.Move(draft, FileIn(directory), overwrite: true);
-    }
-
-    public string ToJson() => JsonSerializer.Serialize(this, JsonTypes.Default.RunRecord);
-
-    private static RunRecord? Parse(Func<string> json)
-    {
-        try
-        {
-            RunRecord? record = JsonSerializer.Deserialize(json(), JsonTypes.Default.RunRecord);
-            return record is { Supervisor: not null, RunId: not null, Machine: not null } ? record : null;
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException or JsonException)
-        {
-            return null;
-        }
+        _state?.Dispose();
     }
 }

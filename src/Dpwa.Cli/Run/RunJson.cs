@@ -60,6 +60,11 @@ internal static class RunJson
         }),
         GroupStopping stopping =>
             (Information, "stopping", new() { ["running"] = stopping.Running, ["graceSeconds"] = stopping.Grace.TotalSeconds }),
+        GroupStillStopping waiting => (Information, "stillStopping", new()
+        {
+            ["workers"] = Json.Array(waiting.Workers),
+            ["secondsLeft"] = waiting.Left.TotalSeconds,
+        }),
         GroupKilling killing => (Warning, "killing", new() { ["workers"] = Json.Array(killing.Workers) }),
         GroupFinished { Results: var results } => results.All(result => result.IsSuccess)
             ? (Information, "finished", new() { ["success"] = true, ["workers"] = Json.Array(results.Select(Describe)) })

@@ -91,7 +91,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         // A worker that trains alone listens on any port, but 'dpwa status' has to know it.
         if (options is { Members: null, Nodes: [{ Port: 0 } only] })
             options = options with { Nodes = [only with { Port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random()) }] };
-        string config = Path.GetFullPath(directory.TemporaryConfig);
+        string config = directory.TemporaryConfig;
         try
         {
             RunFile.Write(config, options);
@@ -99,7 +99,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             throw new LaunchException($"Cannot write {config}, which the workers need: {LogFile.Reason(e)}. "
-                + "Use --logs for a directory that you can write to.", e);
+                + "Set XDG_DATA_HOME to a directory that you can write to.", e);
         }
 
         directory.UseConfig(config);
@@ -153,7 +153,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         string path = directory.TemporaryConfig;
         new ConfigurationTemplate(count, ConfigurationTemplate.DefaultHost, first).Write(path, overwrite: true);
         string workers = Screen.Plural(count, "worker");
-        notes.Add($"There is no {DefaultConfig} here: made {path} with {workers} on free ports of this machine, from {first} on.");
+        notes.Add($"There is no {DefaultConfig} here: made {directory.ConfigCopy} with {workers} on free ports of this machine, "
+            + $"from {first} on.");
         return path;
     }
 

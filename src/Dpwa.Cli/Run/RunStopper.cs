@@ -20,31 +20,39 @@ internal static class RunStopper
 
     /// <summary>Asks the run in a log directory and those that have joined it to end, and kills them if they do not.</summary>
     /// <param name="grace">The grace period for the workers; null for the one that the run was started with.</param>
+    /// <param name="say">Receives a message for the user before the wait.</param>
     /// <exception cref="LaunchException">The run belongs to another user or another machine.</exception>
-    public static async Task<(StopOutcome Outcome, int? ProcessId)> StopAsync(string directory, TimeSpan? grace)
+    public static async Task<(StopOutcome Outcome, int? ProcessId)> StopAsync(string directory, TimeSpan? grace, Action<string>? say = null)
     {
         directory = RunDirectory.Find(directory);
         (StopOutcome Outcome, int? ProcessId)[] all = await Task.WhenAll(
-            RunDirectory.Joined(directory).Prepend(directory).Select(each => StopOneAsync(each, grace)));
+            RunDirectory.Joined(directory).Prepend(directory).Select(each => StopOneAsync(each, grace, say)));
         return all.FirstOrDefault(stopped => stopped.Outcome is not StopOutcome.NotRunning, all[0]);
     }
 
-    private static async Task<(StopOutcome Outcome, int? ProcessId)> StopOneAsync(string directory, TimeSpan? grace)
+    private static async Task<(StopOutcome Outcome, int? ProcessId)> StopOneAsync(string directory, TimeSpan? grace, Action<string>? say)
     {
-        if ((RunRecord.Read(directory) ?? RunRecord.OfWorkers(directory)) is not { } run) return (StopOutcome.NotRunning, null);
+        if (RunRecord.Find(directory) is not { } run) return (StopOutcome.NotRunning, null);
         if (run.IsElsewhere) throw new LaunchException($"The run that uses {directory} is on {run.Machine}. Run 'dpwa stop' there.");
         var most = TimeSpan.FromSeconds(run.GraceSeconds);
         var processes = new MarkedTree(run.RunId);
         StopOutcome outcome = StopOutcome.Stopped;
+        if (!run.IsOver && grace > most)
+        {
+            throw new LaunchException($"The workers of this run are killed {most.TotalSeconds:0.#} seconds after they were asked to stop. "
+                + "'dpwa stop --grace' can only shorten that: use 'dpwa run --grace' for more.");
+        }
+
+        if (grace != TimeSpan.Zero && (!run.IsOver || processes.CountAlive() > 0))
+        {
+            say?.Invoke($"Waiting up to {(grace ?? most).TotalSeconds:0.#} s for the workers to save and exit. "
+                + "To kill them now, run 'dpwa stop --grace 0'.");
+        }
+
         if (run.IsOver)
         {
             outcome = processes.CountAlive() > 0 ? StopOutcome.CleanedUp : StopOutcome.NotRunning;
             await processes.EndAsync(grace ?? most, CancellationToken.None);
-        }
-        else if (grace > most)
-        {
-            throw new LaunchException($"The workers of this run are killed {most.TotalSeconds:0.#} seconds after they were asked to stop. "
-                + "'dpwa stop --grace' can only shorten that: use 'dpwa run --grace' for more.");
         }
         else if (!await AskAsync(run, PosixSignal.SIGTERM, grace ?? most + Margin))
         {
@@ -62,6 +70,8 @@ internal static class RunStopper
     /// <summary>Sends a signal to the supervisor, and returns true if it ends in time.</summary>
     private static async Task<bool> AskAsync(RunRecord run, PosixSignal signal, TimeSpan limit)
     {
+        // A second SIGTERM would kill workers that are saving.
+        if (signal is PosixSignal.SIGTERM && run.IsStopping) return await ProcessTree.WaitAsync(() => !run.Supervisor.IsAlive, limit);
         if (OperatingSystem.IsWindows())
         {
             if (!StopEvent.Send(StopSignals.EventName(run.RunId, signal))) return false;

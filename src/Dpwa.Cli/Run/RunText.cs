@@ -66,8 +66,10 @@ internal sealed class RunText
         WorkerLeftProcesses { Processes: 1 } left => $"{left.Worker} left 1 process behind: ending them too",
         WorkerLeftProcesses left => $"{left.Worker} left {left.Processes} processes behind: ending them too",
         WorkerRestarting again => $"{again.Worker} will be started again in {Numbers.Duration(again.Delay)} (restart {again.Restarts})",
-        GroupStopping stopping => $"stopping {Screen.Plural(stopping.Running, "worker")} "
-            + $"(by force in {Numbers.Duration(stopping.Grace)}; at once on another Ctrl-C)",
+        GroupStopping stopping => $"stopping {Screen.Plural(stopping.Running, "worker")}: waiting up to "
+            + $"{stopping.Grace.TotalSeconds:0.#} s for a clean exit (--grace). Press Ctrl-C to kill now.",
+        GroupStillStopping waiting =>
+            $"still waiting for {string.Join(", ", waiting.Workers)} to save and exit: {waiting.Left.TotalSeconds:0} s left",
         GroupKilling killing => $"ending by force: {string.Join(", ", killing.Workers)}",
         _ => $"{what}",
     };

@@ -77,6 +77,61 @@ public sealed class InviteTests : CommandTest
         Assert.Contains("runs w3", await third.Output.FirstAsync(line => line.Contains("This machine runs")));
     }
 
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task Only_the_same_command_rejoins_an_unfinished_training()
+    {
+        const string script = "echo count $DPWA_RESTART_COUNT; test -e succeed";
+        (string token, string output) = await InviteAsync(script);
+        Assert.Contains("| count 0", output);
+        foreach (int count in (int[])[1, 2])
+        {
+            (string same, output) = await InviteAsync(script);
+            Assert.Equal(token, same);
+            Assert.Contains("Rejoining the unfinished training", output);
+            Assert.Contains($"| count {count}", output);
+        }
+
+        (string other, output) = await InviteAsync($"{script} # another");
+        Assert.NotEqual(token, other);
+        Assert.Contains("Beginning a new training with a new token, because the previous one had another command", output);
+        Assert.Contains("| count 0", output);
+
+        Folder.Write("succeed", "");
+        Assert.Equal(token, (await InviteAsync(script)).Token);
+        (string next, output) = await InviteAsync(script);
+        Assert.DoesNotContain(next, (string[])[token, other]);
+        Assert.Contains("because the previous one has completed", output);
+        Assert.Contains("has already completed", (await RunAsync("first", "--join", token)).ErrorText);
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task A_machine_that_has_completed_a_training_does_not_train_it_again_alone()
+    {
+        string token;
+        await using (DpwaProcess first = Start("first", "--invite", "--workers", "2", "--address", $"127.0.0.1:{_port}", "--wait", "0"))
+        {
+            token = await TokenAsync(first);
+            await first.Output.FirstAsync(line => line.Contains("has share 1 of 2"));
+            Assert.Equal(0, (await RunAsync("second", "--join", token)).ExitCode);
+        }
+
+        File.Delete(Folder["started"]);
+        Command again = await RunAsync("second", "--join", token, "--wait", "0");
+
+        Assert.Equal(2, again.ExitCode);
+        Assert.Contains("The training of this token has already completed", again.ErrorText);
+        Assert.False(File.Exists(Folder["started"]));
+        Assert.Empty(Directory.GetFiles(Folder["second-data"], "key", SearchOption.AllDirectories));
+    }
+
+    private async Task<(string Token, string Output)> InviteAsync(string script)
+    {
+        Command run = await Command.RunAsync(
+            Folder.Location, Home("first"), "run", "--logs", "first", "--invite", "--workers", "1", "--address", $"127.0.0.1:{_port}",
+            "--", "sh", "-c", script);
+        return (run.Output.All.First(line => line.Contains("--join")).Trim().Split(' ')[3], run.OutputText);
+    }
+
     private static async Task<string> TokenAsync(DpwaProcess inviter) =>
         (await inviter.Output.FirstAsync(line => line.Contains("--join"))).Trim().Split(' ')[3];
 

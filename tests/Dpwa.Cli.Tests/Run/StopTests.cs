@@ -25,6 +25,10 @@ public sealed class StopTests : IAsyncDisposable
 
     private string Logs => _folder["dpwa-logs"];
 
+    // When it is told to stop, this worker saves, which takes until the file 'go' exists.
+    private string SavesUntilGo => $"cd {_folder.Location}; trap 'echo saving; until [ -e go ]; do sleep 0.05; done; exit 0' TERM; "
+        + "echo ready; while :; do sleep 0.05; done";
+
     public async ValueTask DisposeAsync()
     {
         await StopAsync("--grace", "0");
@@ -109,18 +113,17 @@ public sealed class StopTests : IAsyncDisposable
     }
 
     [Theory(Timeout = TestLimits.Milliseconds)]
-    [InlineData(PosixSignal.SIGINT, 0, "Stopped")]
-    [InlineData(PosixSignal.SIGINT, 2, "Killed")]
-    [InlineData(PosixSignal.SIGTERM, 2, "Stopped")]
-    public async Task A_second_signal_is_impatience_only_when_it_is_a_later_Ctrl_C(PosixSignal second, int seconds, string outcome)
+    [InlineData(PosixSignal.SIGINT, 0, false, "Stopped")]
+    [InlineData(PosixSignal.SIGINT, 2, true, "Killed")]
+    [InlineData(PosixSignal.SIGTERM, 2, false, "Killed")]
+    [InlineData(PosixSignal.SIGTERM, 2, true, "Stopped")]
+    [InlineData(PosixSignal.SIGHUP, 2, false, "Stopped")]
+    public async Task A_second_signal_kills_only_if_a_user_sends_it_later(PosixSignal second, int seconds, bool scheduler, string outcome)
     {
         TestLimits.NeedsLinux();
         var events = new Lines<LaunchEvent>();
         var time = new FakeTimeProvider();
-        // When it is told to stop, this worker saves, which takes until the file 'go' exists.
-        WorkerSpec worker = Worker(
-            $"cd {_folder.Location}; trap 'until [ -e go ]; do sleep 0.05; done; exit 0' TERM; echo ready; while :; do sleep 0.05; done");
-        using var group = new WorkerGroup([worker], events.Add) { Grace = TimeSpan.FromDays(1) };
+        using var group = new WorkerGroup([Worker(SavesUntilGo)], events.Add) { IsUnderScheduler = scheduler, Time = time };
         using var signals = new StopSignals(group, time);
         Task<IReadOnlyList<WorkerResult>> running = group.RunAsync();
         await events.FirstAsync(what => what is WorkerOutput);
@@ -131,6 +134,43 @@ public sealed class StopTests : IAsyncDisposable
         if (outcome == "Stopped") _folder.Write("go", "");
 
         Assert.Equal(outcome, Assert.Single(await running).Outcome.ToString());
+    }
+
+    [Theory(Timeout = TestLimits.Milliseconds)]
+    [InlineData(110, "Stopped")]
+    [InlineData(120, "Killed")]
+    public async Task A_worker_has_two_minutes_to_save_and_the_user_sees_the_time_left(int seconds, string outcome)
+    {
+        TestLimits.NeedsLinux();
+        var events = new Lines<LaunchEvent>();
+        var time = new FakeTimeProvider();
+        using var group = new WorkerGroup([Worker(SavesUntilGo)], events.Add) { Time = time };
+        Task<IReadOnlyList<WorkerResult>> running = group.RunAsync();
+        await events.FirstAsync(what => what is WorkerOutput);
+
+        group.Stop();
+        for (int i = 0; i < seconds; i++) time.Advance(TimeSpan.FromSeconds(1));
+        if (outcome == "Stopped") _folder.Write("go", "");
+
+        Assert.Equal(outcome, Assert.Single(await running).Outcome.ToString());
+        Assert.Equal(110, events.All.OfType<GroupStillStopping>().First().Left.TotalSeconds);
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task A_run_records_its_grace_period_and_that_it_is_stopping()
+    {
+        TestLimits.NeedsLinux();
+        await using DpwaProcess dpwa = Start("--workers", "1", "--", "sh", "-c", SavesUntilGo);
+        await ReadyAsync(dpwa, "w1");
+        RunRecord run = RunRecord.Read(Logs)!;
+        Assert.Equal((120, false), (run.GraceSeconds, run.IsStopping));
+
+        await dpwa.SignalAsync("TERM");
+        await dpwa.Output.FirstAsync(line => line.EndsWith("| saving", StringComparison.Ordinal));
+
+        Assert.True(run.IsStopping);
+        (StopOutcome outcome, _) = await RunStopper.StopAsync(Logs, grace: null, say: _ => _folder.Write("go", ""));
+        Assert.Equal(StopOutcome.Stopped, outcome);
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]

@@ -42,6 +42,9 @@ internal sealed record WorkerRestarting(string Worker, TimeSpan Delay, int Resta
 
 internal sealed record GroupStopping(int Running, TimeSpan Grace) : LaunchEvent;
 
+/// <summary>A periodic reminder that workers have not exited yet, with the time until they are killed.</summary>
+internal sealed record GroupStillStopping(IReadOnlyList<string> Workers, TimeSpan Left) : LaunchEvent;
+
 internal sealed record GroupKilling(IReadOnlyList<string> Workers) : LaunchEvent;
 
 /// <summary>All workers have ended. This is the last event.</summary>

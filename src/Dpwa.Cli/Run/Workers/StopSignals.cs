@@ -5,7 +5,7 @@ namespace Dpwa.Cli.Run.Workers;
 
 /// <summary>
 /// Makes signals stop the workers of a group instead of ending this process, until it is disposed. Ctrl-C, SIGTERM and
-/// a closed terminal ask the workers to end. A later Ctrl-C, or SIGQUIT (Ctrl-\) at any time, kills them.
+/// a closed terminal ask the workers to end. A later Ctrl-C or SIGTERM, or SIGQUIT (Ctrl-\) at any time, kills them.
 /// </summary>
 internal sealed class StopSignals : IDisposable
 {
@@ -59,7 +59,8 @@ internal sealed class StopSignals : IDisposable
             };
             _first ??= _time.GetTimestamp();
             // Slurm repeats SIGTERM at the end of the time limit, while the workers may be saving.
-            bool isImpatient = signal is PosixSignal.SIGINT && _time.GetElapsedTime(_first.Value) >= OneRequest;
+            bool isFromUser = signal is PosixSignal.SIGINT || (signal is PosixSignal.SIGTERM && !_group.IsUnderScheduler);
+            bool isImpatient = isFromUser && _time.GetElapsedTime(_first.Value) >= OneRequest;
             if (isImpatient || signal is PosixSignal.SIGQUIT) _group.Kill();
             // Workers that save at the end handle SIGTERM, but rarely SIGHUP.
             else _group.Stop(signal is PosixSignal.SIGINT ? Libc.SigInt : Libc.SigTerm);

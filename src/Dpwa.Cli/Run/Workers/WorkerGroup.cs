@@ -9,13 +9,23 @@ namespace Dpwa.Cli.Run.Workers;
 internal sealed class WorkerGroup : IDisposable
 {
     public const string RunIdVariable = "DPWA_RUN_ID";
+    public const string RestartCountVariable = "DPWA_RESTART_COUNT";
 
+    /// <summary>The default grace period. A large checkpoint takes longer than the 30 s of Slurm and Kubernetes.</summary>
+    public static readonly TimeSpan DefaultGrace = TimeSpan.FromMinutes(2);
+
+    /// <summary>The default grace period under a scheduler, which has its own deadline.</summary>
+    public static readonly TimeSpan SchedulerGrace = TimeSpan.FromMinutes(10);
+
+    private static readonly TimeSpan MaxCleanupGrace = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan ReminderInterval = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan ConsoleTimeout = TimeSpan.FromSeconds(3);
 
     private readonly WorkerProcess[] _workers;
     private readonly LineQueue<LaunchEvent> _events;
     private readonly CancellationTokenSource _stopping = new(), _killing = new();
     private readonly TaskCompletionSource _ended = new();
+    private ITimer? _deadline, _reminder;
 
     /// <param name="show">Shows an event. It may block: the workers continue, and lines of their output are left out.</param>
     public WorkerGroup(IReadOnlyList<WorkerSpec> workers, Action<LaunchEvent> show)
@@ -36,7 +46,22 @@ internal sealed class WorkerGroup : IDisposable
     public string? Record { get; init; }
 
     /// <summary>The time that workers have to end before they are killed.</summary>
-    public TimeSpan Grace { get; init; } = TimeSpan.FromSeconds(10);
+    public TimeSpan Grace { get; init; } = DefaultGrace;
+
+    /// <summary>The time for processes that a worker leaves behind. Unless the run is stopping, they only delay a restart.</summary>
+    public TimeSpan CleanupGrace => StopSignal is null && Grace > MaxCleanupGrace ? MaxCleanupGrace : Grace;
+
+    /// <summary>Whether a scheduler sends the signals to this process.</summary>
+    public bool IsUnderScheduler { get; init; }
+
+    /// <summary>The clock for the grace period.</summary>
+    public TimeProvider Time { get; init; } = TimeProvider.System;
+
+    /// <summary>The restart count of each worker's first process: above 0 if an earlier run has started these workers.</summary>
+    public int FirstRestartCount { get; init; }
+
+    /// <summary>Receives the restart count of each process before it starts.</summary>
+    public Action<int> OnStart { get; init; } = static _ => { };
 
     /// <summary>The delay before the first restart of a failed worker, which doubles each time; null for no restarts.</summary>
     public TimeSpan? RestartDelay { get; init; }
@@ -71,7 +96,7 @@ internal sealed class WorkerGroup : IDisposable
         WorkerResult[] results = await Task.WhenAll(_workers.Select(worker => worker.RunAsync()));
 
         // A daemon or a build server has left the session of its worker, but still has the variable of this run.
-        await new MarkedTree(RunId).EndAsync(Grace, Killing);
+        await new MarkedTree(RunId).EndAsync(CleanupGrace, Killing);
         Guard?.Dismiss();
         Raise(new GroupFinished(results));
 
@@ -89,10 +114,12 @@ internal sealed class WorkerGroup : IDisposable
     {
         if (StopSignal is not null) return;
         StopSignal = signal;
-        Raise(new GroupStopping(_workers.Count(worker => worker.IsRunning), Grace));
+        Raise(new GroupStopping(Running().Length, Grace));
         _stopping.Cancel();
         foreach (WorkerProcess worker in _workers) worker.Signal(signal);
-        _killing.CancelAfter(Grace);
+        long start = Time.GetTimestamp();
+        _deadline = Time.CreateTimer(_ => Kill(), null, Grace, Timeout.InfiniteTimeSpan);
+        _reminder = Time.CreateTimer(_ => Remind(Grace - Time.GetElapsedTime(start)), null, ReminderInterval, ReminderInterval);
     }
 
     /// <summary>Kills all workers and everything that they have started.</summary>
@@ -102,13 +129,21 @@ internal sealed class WorkerGroup : IDisposable
 
     public void Dispose()
     {
-        _stopping.Dispose();
-        _killing.Dispose();
+        // The token sources own nothing, and a timer or a signal may still cancel them.
+        _deadline?.Dispose();
+        _reminder?.Dispose();
+    }
+
+    private string[] Running() => [.. _workers.Where(worker => worker.IsRunning).Select(worker => worker.Name)];
+
+    private void Remind(TimeSpan left)
+    {
+        if (left > TimeSpan.Zero && Running() is { Length: > 0 } running) Raise(new GroupStillStopping(running, left));
     }
 
     private void KillAll()
     {
-        string[] running = [.. _workers.Where(worker => worker.IsRunning).Select(worker => worker.Name)];
+        string[] running = Running();
         if (running.Length > 0) Raise(new GroupKilling(running));
         _stopping.Cancel();
         foreach (WorkerProcess worker in _workers) worker.Kill();

@@ -102,7 +102,7 @@ internal sealed class WorkerProcess
         ProcessTree tree;
         try
         {
-            (process, tree) = Start();
+            (process, tree) = Start(_group.FirstRestartCount + restarts);
         }
         catch (Exception e) when (e is Win32Exception or InvalidOperationException or IOException)
         {
@@ -125,7 +125,7 @@ internal sealed class WorkerProcess
         if (left > 0)
         {
             _group.Raise(new WorkerLeftProcesses(Name, left));
-            bool isGentle = await tree.EndAsync(_group.Grace, _group.Killing);
+            bool isGentle = await tree.EndAsync(_group.CleanupGrace, _group.Killing);
             if (outcome is WorkerOutcome.Stopped && !isGentle) outcome = WorkerOutcome.Killed;
             await FinishReadingAsync();
         }
@@ -143,11 +143,13 @@ internal sealed class WorkerProcess
         }
     }
 
-    private (Process Process, ProcessTree Tree) Start()
+    private (Process Process, ProcessTree Tree) Start(int restartCount)
     {
+        _group.OnStart(restartCount);
         ProcessStartInfo start = Programs.InSession([.. LineBuffered, .. _spec.Command]);
         (start.StandardOutputEncoding, start.StandardErrorEncoding) = (Encoding.UTF8, Encoding.UTF8);
         start.Environment[WorkerGroup.RunIdVariable] = _group.RunId;
+        start.Environment[WorkerGroup.RestartCountVariable] = $"{restartCount}";
         start.Environment[RunRecord.Variable] = _group.Record;
         foreach (string variable in UnbufferedVariables) start.Environment.TryAdd(variable, "1");
         string stopEvent = $"dpwa-{Guid.NewGuid():N}";
