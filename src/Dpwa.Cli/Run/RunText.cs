@@ -66,6 +66,7 @@ internal sealed class RunText
         WorkerLeftProcesses { Processes: 1 } left => $"{left.Worker} left 1 process behind: ending them too",
         WorkerLeftProcesses left => $"{left.Worker} left {left.Processes} processes behind: ending them too",
         WorkerRestarting again => $"{again.Worker} will be started again in {Numbers.Duration(again.Delay)} (restart {again.Restarts})",
+        GroupStopping { Running: 0 } => "stopping",
         GroupStopping stopping => $"stopping {Screen.Plural(stopping.Running, "worker")}: waiting up to "
             + $"{stopping.Grace.TotalSeconds:0.#} s for a clean exit (--grace). Press Ctrl-C to kill now.",
         GroupStillStopping waiting =>
