@@ -223,7 +223,8 @@ internal sealed class AdPsgd(Worker worker, Replica replica, WorkerPolicies poli
             link.Record?.MetInRound = worker.Round;
             if (result.IsApplied)
             {
-                policies.NonIid.Exchanged(theirs is { IsNonIid: true, Rejects: false }, plan.IsQuantized);
+                double? peerSlowdown = link.Record?.Estimate.Step / policies.Steps.Step;
+                policies.NonIid.Exchanged(theirs is { IsNonIid: true, Rejects: false }, plan.IsQuantized, peerSlowdown);
                 policies.Isolation.Averaged();
                 policies.Rate.Averaged(Math.Min(1, (double)plan.Range.Length / _model.Length), plan.Limit, worker.Round);
                 worker.Results.Averaged(link, plan.Factor, began, codec?.EncodedLength ?? plan.Range.Length, isOwn);

@@ -4,7 +4,8 @@ namespace Dpwa.Policies;
 
 /// <summary>
 /// Detects non-IID data. Each worker then steps towards its own data, and gossip pulls it back, so the correction is consistently biased.
-/// With IID data, the correction is noise.
+/// With IID data, it is noise plus a multiple of the model's movement: a worker that advances faster than its peers is pulled back along
+/// their common path, and a slower one forward. Only the rest of the mean correction counts as bias.
 /// </summary>
 internal sealed class NonIidDetector(bool isOn)
 {
@@ -12,13 +13,27 @@ internal sealed class NonIidDetector(bool isOn)
     private const int Window = 150, MinCount = 40;
 
     /// <summary>
-    /// The threshold of ‖mean correction‖² / mean ‖correction‖². With LeNet, the ratio is 0.02 for IID data, and from 0.2 to 0.5 if each
+    /// The threshold of ‖bias‖² / mean ‖correction‖². With LeNet, the ratio is 0.02 for IID data, and from 0.2 to 0.5 if each
     /// worker has its own classes. Quantization errors are noise too, and make it smaller.
     /// </summary>
     private const double Threshold = 0.12, QuantizedThreshold = 0.05;
 
-    /// <summary>Noise alone gives a ratio of up to this number divided by the count, because momentum makes corrections alike.</summary>
-    private const double Chance = 8;
+    /// <summary>
+    /// The threshold is at least Chance / (Chance + count), because momentum makes successive corrections alike. With momentum 0.9,
+    /// noise alone gives a ratio of 0.36 after 40 corrections and 0.17 after 100. This limit is at least 1.5 times as high.
+    /// </summary>
+    private const double Chance = 48;
+
+    /// <summary>
+    /// The maximum ratio of a worker's speed to the model's. Without a limit, a model that hardly moves could explain any correction.
+    /// </summary>
+    private const double MaxSpeed = 10;
+
+    /// <summary>The part by which speeds may vary between parameters. Adam scales each by its noise, and so by the batch size.</summary>
+    private const float SpeedTolerance = 0.25f;
+
+    /// <summary>The ratio of step times above which a peer is slower. It exceeds jitter, so two workers never rely on each other.</summary>
+    private const double SlowerRatio = 2;
 
     /// <summary>
     /// The number of steps without a verdict after a disturbance: gossip also pulls back a worker whose learning rate is suddenly wrong.
@@ -28,9 +43,10 @@ internal sealed class NonIidDetector(bool isOn)
     /// <summary>The number of samples that are counted together. With fragments, a correction has news for only some of them.</summary>
     private const int GroupSize = 64;
 
-    private float[] _mean = [];
-    private (double Squared, int Count)[] _groups = [];
-    private int _disturbed, _suspected;
+    // Steps are summed from one correction to the next, so that both means cover the same time.
+    private float[] _meanCorrection = [], _meanSteps = [], _steps = [];
+    private (double SquaredCorrection, double SquaredSteps, int Count)[] _groups = [];
+    private int _disturbed, _suspected, _stragglerSeesBias;
     private bool _isBiased, _isQuantized;
 
     /// <summary>Whether this worker's own corrections are biased. Peers are told.</summary>
@@ -47,45 +63,125 @@ internal sealed class NonIidDetector(bool isOn)
     /// <summary>Whether this worker or a peer has recently seen a bias.</summary>
     public bool IsSuspected => _suspected > 0;
 
-    /// <summary>Notes a step, with a sample of the correction that gossip had applied before it.</summary>
-    public void Stepped(ReadOnlySpan<float> correction)
+    /// <summary>Notes a step, with samples of it and of the correction that gossip had applied before it.</summary>
+    public void Stepped(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
     {
-        _disturbed = Math.Max(0, _disturbed - 1);
-        if (isOn && TensorPrimitives.SumOfSquares(correction) is > 0 and < float.PositiveInfinity)
-            _isBiased = IsBiasedAfter(correction);
+        (_disturbed, _stragglerSeesBias) = (Math.Max(0, _disturbed - 1), Math.Max(0, _stragglerSeesBias - 1));
+        if (isOn)
+            Measure(step, correction);
         _suspected = SeesBias || PeerSeesBias ? MinCount : Math.Max(0, _suspected - 1);
     }
 
     /// <summary>Notes an exchange.</summary>
-    public void Exchanged(bool peerSeesBias, bool isQuantized) => (PeerSeesBias, _isQuantized) = (isOn && peerSeesBias, isQuantized);
+    /// <param name="peerSeesBias">Whether the peer sees a bias.</param>
+    /// <param name="isQuantized">Whether the exchange was quantized.</param>
+    /// <param name="peerSlowdown">The peer's step time divided by this worker's; null if it is unknown.</param>
+    public void Exchanged(bool peerSeesBias, bool isQuantized, double? peerSlowdown)
+    {
+        (PeerSeesBias, _isQuantized) = (isOn && peerSeesBias, isQuantized);
+        if (peerSlowdown > SlowerRatio)
+            _stragglerSeesBias = PeerSeesBias ? MinCount : 0;
+    }
 
     /// <summary>Notes a sudden step or an outlier.</summary>
     public void Disturbed() => _disturbed = CalmSteps;
 
-    private bool IsBiasedAfter(ReadOnlySpan<float> correction)
+    private void Measure(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
     {
-        if (_mean.Length == 0)
-            (_mean, _groups) = (new float[correction.Length], new (double, int)[(correction.Length - 1) / GroupSize + 1]);
-        (double bias, double total, double byChance) = (0, 0, 0);
-        for (int group = 0, at = 0; group < _groups.Length; group++, at += GroupSize)
+        if (_groups.Length == 0)
         {
-            Span<float> mean = _mean.AsSpan(at, Math.Min(GroupSize, _mean.Length - at));
-            (double squared, int count) = _groups[group];
-            if (TensorPrimitives.SumOfSquares(correction.Slice(at, mean.Length)) is var news and > 0)
-            {
-                count = Math.Min(count + 1, Window);
-                TensorPrimitives.Lerp(mean, correction.Slice(at, mean.Length), 1f / count, mean);
-                _groups[group] = (squared += (news - squared) / count, count);
-            }
-
-            if (count < MinCount)
-                continue;
-            bias += TensorPrimitives.SumOfSquares<float>(mean);
-            (total, byChance) = (total + squared, byChance + squared * Chance / count);
+            (_meanCorrection, _meanSteps, _steps) = (new float[step.Length], new float[step.Length], new float[step.Length]);
+            _groups = new (double, double, int)[(step.Length - 1) / GroupSize + 1];
         }
 
-        // The remedies make the bias smaller, which must not turn them off again.
-        double threshold = (_isQuantized ? QuantizedThreshold : Threshold) * total;
-        return bias > (_isBiased ? threshold / 2 : Math.Max(threshold, byChance));
+        if (TensorPrimitives.SumOfSquares(correction) is > 0 and < float.PositiveInfinity)
+        {
+            for (int group = 0; group < _groups.Length; group++)
+                Add(group, correction[SamplesOf(group)]);
+            _isBiased = IsBiased();
+        }
+
+        TensorPrimitives.Add(_steps, step, _steps);
+    }
+
+    private Range SamplesOf(int group) => (group * GroupSize)..Math.Min((group + 1) * GroupSize, _steps.Length);
+
+    /// <summary>Adds a group's correction, if it has one, and the steps since its last one to the running means.</summary>
+    private void Add(int group, ReadOnlySpan<float> correction)
+    {
+        float corrected = TensorPrimitives.SumOfSquares(correction);
+        if (corrected == 0)
+            return;
+        Range samples = SamplesOf(group);
+        Span<float> steps = _steps.AsSpan(samples), meanSteps = _meanSteps.AsSpan(samples), mean = _meanCorrection.AsSpan(samples);
+        if (TensorPrimitives.SumOfSquares<float>(steps) is var stepped and < float.PositiveInfinity)
+        {
+            ref (double SquaredCorrection, double SquaredSteps, int Count) sums = ref _groups[group];
+            sums.Count = Math.Min(sums.Count + 1, 3 * Window);
+            float weight = 1f / Math.Min(sums.Count, Window);
+            TensorPrimitives.Lerp(mean, correction, weight, mean);
+            TensorPrimitives.Lerp(meanSteps, steps, weight, meanSteps);
+            sums.SquaredCorrection += weight * (corrected - sums.SquaredCorrection);
+            sums.SquaredSteps += weight * (stepped - sums.SquaredSteps);
+        }
+
+        steps.Clear();
+    }
+
+    private bool IsBiased()
+    {
+        (double cc, double cs, double ss, double corrections, double steps) = (0, 0, 0, 0, 0);
+        for (int group = 0; group < _groups.Length; group++)
+        {
+            (double squaredCorrection, double squaredSteps, int count) = _groups[group];
+            if (count < MinCount)
+                continue;
+            ReadOnlySpan<float> c = _meanCorrection.AsSpan(SamplesOf(group)), s = _meanSteps.AsSpan(SamplesOf(group));
+            (cc, cs, ss) = (cc + TensorPrimitives.Dot(c, c), cs + TensorPrimitives.Dot(c, s), ss + TensorPrimitives.Dot(s, s));
+
+            // The remedies make the bias smaller, which must not turn them off again.
+            double factor = _isBiased ? 0.5 : Math.Max(1, Chance / (Chance + count) / Threshold);
+            (corrections, steps) = (corrections + factor * squaredCorrection, steps + factor * squaredSteps);
+        }
+
+        // A much faster worker drags the model towards its own data, which looks to it like speed. Only the straggler sees the difference.
+        double bias = _stragglerSeesBias > 0 ? cc : BeyondSpeed(along: ss + cs, moved: ss + 2 * cs + cc);
+
+        // A straggler's corrections are mostly the steps of its peers, so its own steps are the scale of its bias.
+        return bias > Math.Min((_isQuantized ? QuantizedThreshold : Threshold) * corrections, Threshold * steps);
+    }
+
+    /// <summary>
+    /// Returns the squared norm of the part of the mean correction c that speed cannot explain. With the mean steps s, the model moves by
+    /// m = s + c. With IID data, s = speed · m for some speed ≥ 0, so the rest is s − speed · m.
+    /// </summary>
+    /// <param name="along">The dot product of s and m.</param>
+    /// <param name="moved">The squared norm of m.</param>
+    private double BeyondSpeed(double along, double moved)
+    {
+        float speed = moved > 0 ? (float)Math.Clamp(along / moved, 0, MaxSpeed) : 1;
+
+        // Like the higher threshold, the tolerance only guards against a false start.
+        float tolerance = _isBiased ? 0 : SpeedTolerance * Math.Min(speed, 1);
+        double sum = 0;
+        Span<float> buffer = stackalloc float[2 * GroupSize];
+        for (int group = 0; group < _groups.Length; group++)
+        {
+            if (_groups[group].Count < MinCount)
+                continue;
+            ReadOnlySpan<float> s = _meanSteps.AsSpan(SamplesOf(group));
+            Span<float> m = buffer[..s.Length], rest = buffer[^s.Length..];
+            TensorPrimitives.Add(s, _meanCorrection.AsSpan(SamplesOf(group)), m);
+            TensorPrimitives.MultiplyAdd(m, -speed, s, rest);
+
+            // rest = max(0, |rest| − tolerance · |m|)
+            TensorPrimitives.Abs(rest, rest);
+            TensorPrimitives.Abs(m, m);
+            TensorPrimitives.MultiplyAdd(m, -tolerance, rest, rest);
+            TensorPrimitives.Max(rest, 0, rest);
+            sum += TensorPrimitives.SumOfSquares<float>(rest);
+        }
+
+        return sum;
     }
 }

@@ -73,7 +73,7 @@ internal sealed class WorkerPolicies
     /// <summary>Notes samples of a step that has changed the model, and of the correction that gossip had applied before it.</summary>
     public void Learned(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
     {
-        NonIid.Stepped(correction);
+        NonIid.Stepped(step, correction);
         Undo.Stepped(step, correction);
         if (Jumps.Stepped(TensorPrimitives.SumOfSquares(step)))
             NonIid.Disturbed();

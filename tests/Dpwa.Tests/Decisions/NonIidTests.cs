@@ -20,6 +20,42 @@ public class NonIidTests
         }
     }
 
+    [Theory]
+    [InlineData(2, 1, true)]
+    [InlineData(2, 1.5, false)]
+    [InlineData(2, 3, true)]
+    [InlineData(2, 10, false)]
+    [InlineData(4, 3, false)]
+    [InlineData(8, 10, true)]
+    public void IID_data_are_never_suspected_whatever_the_speed_of_a_worker(int workers, double slowdown, bool usesAdam) =>
+        AssertNoSuspicion(workers, usesAdam, worker => worker.Slowdown = slowdown);
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_smaller_learning_rate_is_not_mistaken_for_non_IID_data(bool usesAdam) =>
+        AssertNoSuspicion(2, usesAdam, worker => worker.Rate /= 5);
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_larger_batch_is_not_mistaken_for_non_IID_data(bool usesAdam) =>
+        AssertNoSuspicion(2, usesAdam, worker => worker.BatchSize *= 8);
+
+    [Theory]
+    [InlineData(2, 3, true)]
+    [InlineData(2, 10, true)]
+    [InlineData(2, 20, true)]
+    [InlineData(4, 10, false)]
+    [InlineData(8, 3, false)]
+    public void Non_IID_data_are_detected_with_a_straggler(int workers, double slowdown, bool usesAdam)
+    {
+        using var training = new Scenario(workers) { ByLabel = true, UsesAdam = usesAdam, Seed = workers };
+        training[0].Slowdown = slowdown;
+        training.Train((int)(300 + 40 * slowdown));
+        Assert.All(training.Workers, worker => Assert.True(worker.Decisions.IsNonIid));
+    }
+
     [Fact]
     public void Calls_that_only_accumulate_gradients_do_not_hide_them()
     {
@@ -56,7 +92,22 @@ public class NonIidTests
             int size = worker.Dpwa.BatchSize(32);
             worker.Slowdown = worker.Index > 0 ? 1 : areFaster ? 4.0 * size / 32 : 4;
         });
-        Assert.Equal([areFaster ? 9 : null, null, null, null], training.Workers.Select(worker => worker.Decisions.SmallerBatch));
+
+        // The size varies around a quarter of the usual one, so its last value depends on the step at which the bias was detected.
+        Assert.InRange(training[0].Decisions.SmallerBatch ?? 32, areFaster ? 8 : 32, areFaster ? 10 : 32);
+        Assert.All(training.Workers[1..], worker => Assert.Null(worker.Decisions.SmallerBatch));
         Assert.Single(training[0].Said("starts taking smaller batches"));
+    }
+
+    /// <summary>Trains on IID data with a change to the first worker. A small learning rate prolongs the steady descent.</summary>
+    private static void AssertNoSuspicion(int workers, bool usesAdam, Action<Trainee> change)
+    {
+        using var training = new Scenario(workers) { UsesAdam = usesAdam, Seed = workers };
+        foreach (Trainee worker in training.Workers)
+            worker.Rate /= 10;
+        change(training[0]);
+        training.Train(600);
+        Assert.Empty(training.Said("non-IID"));
+        Assert.Empty(training.Said("starts averaging the optimizer"));
     }
 }

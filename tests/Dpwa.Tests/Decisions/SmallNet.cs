@@ -34,10 +34,9 @@ internal static class SmallNet
             share /= total;
     }
 
-    /// <summary>Returns the gradient for 16 points: of one class, or of all.</summary>
-    public static float[] Gradient(ReadOnlySpan<float> model, SmallData data, Random random, int? label)
+    /// <summary>Returns the gradient for a batch of points: of one class, or of all.</summary>
+    public static float[] Gradient(ReadOnlySpan<float> model, SmallData data, Random random, int? label, int batch)
     {
-        const int batch = 16;
         float[] sum = new float[Length];
         Span<float> hidden = stackalloc float[Hidden], errors = stackalloc float[SmallData.Classes];
         for (int n = 0; n < batch; n++)

@@ -48,6 +48,8 @@ internal sealed class Trainee : IParameterSet
 
     public double Rate { get; set; }
 
+    public int BatchSize { get; set; } = 16;
+
     /// <summary>The factor of the loss, and so of the gradients.</summary>
     public double LossScale { get; set; } = 1;
 
@@ -106,7 +108,8 @@ internal sealed class Trainee : IParameterSet
     {
         if (Rate == 0)
             return;
-        float[] weights = Weights, gradient = SmallNet.Gradient(weights, _scenario.Data, _random, _scenario.ByLabel ? Index : null);
+        float[] weights = Weights;
+        float[] gradient = SmallNet.Gradient(weights, _scenario.Data, _random, _scenario.ByLabel ? Index : null, BatchSize);
         Optimizer ??= [new float[weights.Length], new float[weights.Length], [0]];
         (float[] mean, float[] square, float steps) = (Optimizer[0], Optimizer[1], ++Optimizer[2][0]);
         double firstBias = 1 - Math.Pow(0.9, steps), secondBias = 1 - Math.Pow(0.999, steps);
