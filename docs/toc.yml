@@ -20,6 +20,7 @@
 
 - name: Concepts
 - { name: How it works, href: methods.md }
+- { name: The run, href: run.md }
 - { name: Automatic decisions, href: decisions.md }
 - { name: Reliability, href: reliability.md }
 - { name: Security, href: ../SECURITY.md }

@@ -6,4 +6,4 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export DPWA_FAULT_SEEDS=${1:-20000} DPWA_FAULT_FIRST=${2:-1001}
-exec nice -n 19 dotnet test --project tests/Long -c Release --output detailed -- --filter-method '*SeedTests.*'
+exec nice -n 19 dotnet test --project tests/Long -c Release --output detailed -- --filter-method '*.SeedTests.*'

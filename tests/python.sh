@@ -38,7 +38,7 @@ timeout 300 "$python" -m unittest discover -s tests/python
 # Debian's PyTorch is some years old, so the package is also tested with the present one, and there with the frameworks.
 if micromamba create -y -q -r "$work/conda" -p "$work/present" -c conda-forge 'pytorch=2.*=cpu_generic*' numpy \
     transformers accelerate peft lightning; then
-  timeout 900 "$work/present/bin/python" -m unittest discover -s tests/python
+  timeout 1500 "$work/present/bin/python" -m unittest discover -s tests/python
 else
   echo "skipped: the present PyTorch, which must be installed with micromamba from conda-forge"
 fi

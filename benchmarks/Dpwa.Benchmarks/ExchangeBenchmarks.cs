@@ -51,7 +51,7 @@ public class ExchangeBenchmarks
         _nodes[0].UpdateSend(_mine, 1);
 
         // A training step would run here. Polling with UpdateWait would add passes over the parameters.
-        while (!RuntimeOf(_nodes[0]).Worker.Exchange.IsIdle || !RuntimeOf(_nodes[1]).Worker.Exchange.IsIdle)
+        while (!IsIdle(_nodes[0]) || !IsIdle(_nodes[1]))
             Thread.Yield();
         _nodes[1].UpdateWait(_theirs, 1);
         UpdateResult result = _nodes[0].UpdateWait(_mine, 1);
@@ -86,6 +86,8 @@ public class ExchangeBenchmarks
         for (int i = 0; i < 2; i++)
             _nodes[1 - i].AddPeer(names[i] with { Port = ((IPEndPoint)_nodes[i].ListenEndPoint).Port });
     }
+
+    private static bool IsIdle(DpwaConnection node) => RuntimeOf(node).Worker.Model!.Exchange.IsIdle;
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_runtime")]
     private static extern ref WorkerRuntime RuntimeOf(DpwaConnection connection);

@@ -25,7 +25,7 @@ public class HeaderBenchmarks
     public void Setup() => _header.Write(_bytes);
 
     [Benchmark(Baseline = true)]
-    public ulong Hash() => XxHash3.HashToUInt64(_bytes.AsSpan(0, 120));
+    public ulong Hash() => XxHash3.HashToUInt64(_bytes.AsSpan(0, MessageHeader.Size - 8));
 
     [Benchmark]
     public void Write() => _header.Write(_bytes);

@@ -16,8 +16,8 @@ trap finish EXIT
 cd "$work"
 
 "${dpwa[@]}" init --workers 4 --port $((20000 + RANDOM % 10000)) > /dev/null
-"${dpwa[@]}" run --restart on-failure --json -- dotnet "$digits" --non-iid --steps 1000000 --pause 20 > run.jsonl &
-"${terminal[@]}" new-session -d -x 124 -y 18 "${dpwa[*]} top"
+"${dpwa[@]}" run --restart on-failure --json -- dotnet "$digits" --non-iid --steps 3000 --pause 20 > run.jsonl &
+"${terminal[@]}" new-session -d -x 124 -y 20 "${dpwa[*]} top"
 sleep 30
 kill -9 "$(sed -nE 's/.*"event":"started","worker":"w3","processId":([0-9]+).*/\1/p' run.jsonl | tail -1)"
 sleep 8

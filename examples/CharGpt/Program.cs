@@ -35,8 +35,6 @@ static void RunWorker(Settings settings, Display display, Corpus corpus, Cancell
     using Gpt net = settings.CreateModel(corpus.Tokenizer.Count);
     var trainer = new Trainer(settings, corpus, DataShard.Of(cluster, settings.Name!));
     WorkerSummary summary = trainer.Run(settings.Name!, net, cluster, display.Say, interrupted);
-    if (settings.Save is not null)
-        net.save(settings.Save);
     display.Show(summary);
     display.ShowSample(net, corpus, settings);
 }

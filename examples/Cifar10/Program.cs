@@ -66,6 +66,10 @@ static int Train(Settings settings, Display display)
     var summary = new Summary(settings.Name, resumed);
     var steps = new StepTrace(settings);
     int stepsPerEpoch = train.Batches(data.Train.Count / shard.Workers);
+
+    // The plan counts the steps of all workers, so a fast one takes more of them, and survivors take those of a dead one.
+    using IEnumerator<long>? plan = joined?.Steps((long)settings.Epochs * stepsPerEpoch).GetEnumerator();
+    bool hasStep = plan?.MoveNext() ?? false;
     for (int epoch = summary.FirstEpoch; epoch <= settings.Epochs && !StopSignal.Token.IsCancellationRequested; epoch++)
     {
         net.train();
@@ -116,13 +120,9 @@ static int Train(Settings settings, Display display)
     // All workers end with the mean of their models, and one saves it.
     if (joined is not null && !StopSignal.Token.IsCancellationRequested)
     {
-        joined.EndTraining();
-        if (joined.FinalMerge().SavePath(Path.Combine(Path.GetDirectoryName(settings.CheckpointFile)!, "merged.dat")) is { } path)
-        {
-            Directory.CreateDirectory(Path.GetDirectoryName(Path.GetFullPath(path))!);
-            net.save(path);
+        string file = Path.Combine(Path.GetDirectoryName(settings.CheckpointFile)!, "merged.dat");
+        if (joined.FinalMerge().Save(file, temporary => net.save(temporary)) is { } path)
             display.Say($"{settings.Name}: the merged model gets {Evaluation.Accuracy(net, test):P1} right, and is saved as {path}");
-        }
     }
 
     // Leave before the last evaluation, so that peers do not average with a worker that no longer trains.
@@ -136,9 +136,15 @@ static int Train(Settings settings, Display display)
     IEnumerable<ImageBatch> BatchesOf(int epoch)
     {
         IEnumerable<ImageBatch> share = train.Augmented(own.Epoch(epoch), epoch);
-        return joined is null
-            ? share
-            : Enumerable.Repeat(share, int.MaxValue).SelectMany(batches => batches)
-                .TakeWhile(_ => joined.Clock + 1 <= (long)epoch * stepsPerEpoch && !joined.IsEnding);
+        return plan is null ? share : UntilEndOf(epoch, plan, Enumerable.Repeat(share, int.MaxValue).SelectMany(batches => batches));
+    }
+
+    IEnumerable<ImageBatch> UntilEndOf(int epoch, IEnumerator<long> commonStep, IEnumerable<ImageBatch> batches)
+    {
+        foreach (ImageBatch batch in batches.TakeWhile(_ => hasStep && commonStep.Current < (long)epoch * stepsPerEpoch))
+        {
+            yield return batch;
+            hasStep = commonStep.MoveNext();
+        }
     }
 }

@@ -68,7 +68,7 @@ return CommandLine.Run(args, settings =>
         else if (exchange.HasFailed)
             without++;
 
-        // The common clock may skip a step, or repeat one.
+        // The common step may skip a step, or repeat one.
         long due = settings.TestEvery > 0 ? (step + 1) / settings.TestEvery * settings.TestEvery : 0;
         if (due > tested)
             CommandLine.Print(new Progress(place.Name, tested = due, net.Test(test)), settings.Json);
@@ -78,6 +78,8 @@ return CommandLine.Run(args, settings =>
     if (place.Options.FetchProbability > 0)
         dpwa.FinalMerge(net.Parameters, loss);
     IReadOnlyList<PeerStatus> peers = dpwa.Peers;
+
+    // Each worker writes its own file, so that you can compare them. To save the model once, use MergeResult.Save.
     if (settings.Save is { } path)
         File.WriteAllLines(path, net.ParametersAsText());
     return new WorkerResult(

@@ -22,6 +22,5 @@ foreach (int[] batch in dpwa.Batches(60000, 4, steps: 3000))    // this worker's
     loss = error.item<float>();
     dpwa.UpdateWait(loss);                                      // share progress with the peers
 }
-if (dpwa.FinalMerge().SavePath("model.dat") is { } path)        // all end with the mean of their models, and one saves it
-    net.save(path);
+dpwa.FinalMerge().Save("model.dat", path => net.save(path));    // all end with the mean of their models, and one saves it
 Console.WriteLine($"{net.forward(points).argmax(1).eq(labels).to(float32).mean().item<float>():0.0 %} of the points are right");

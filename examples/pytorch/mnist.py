@@ -23,8 +23,8 @@ with DpwaPyTorchAdapter(net, optimizer=optimizer) as dpwa:  # joins the cluster;
         loss.backward()
         optimizer.step()
         dpwa.step(loss)                                     # averages with a random peer
-    if path := dpwa.final_merge().save_path("mnist.pt"):    # all end with the mean of their models, and one saves it
-        torch.save(net.state_dict(), path)
+    result = dpwa.final_merge()                             # all end with the mean of their models, and one saves it
+    result.save("mnist.pt", lambda path: torch.save(net.state_dict(), path))
     worker, workers = dpwa.shard
 
 net.eval()

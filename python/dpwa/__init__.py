@@ -3,10 +3,11 @@ from typing import Any
 
 from ._engine import ConfigurationError
 from ._place import Place, init, place
-from .worker import MergeResult, Shard, UpdateResult, Worker
+from .result import MergeResult, RunSummary, WorkerShare
+from .worker import Shard, UpdateResult, Worker
 
 __version__ = "0.1.0"
-__all__ = ["ConfigurationError", "MergeResult", "Place", "Shard", "UpdateResult", "Worker", "init", "place"]
+__all__ = ["ConfigurationError", "MergeResult", "Place", "RunSummary", "Shard", "UpdateResult", "Worker", "WorkerShare", "init", "place"]
 
 
 def __getattr__(name: str) -> Any:

@@ -17,6 +17,9 @@ LOGGER = logging.getLogger("dpwa")
 # Log events with this id or a higher one are decisions about the model.
 FIRST_DECISION = 100
 
+# Python handles Ctrl-C only between calls, so long waits are cut into pieces.
+PIECE_MS = 200
+
 _loaded: ctypes.CDLL | None = None
 _loaded_by = 0
 _hidden: dict[str, str] = {}

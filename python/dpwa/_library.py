@@ -6,10 +6,12 @@ import os
 import sys
 from ctypes import POINTER, c_char_p, c_double, c_int32, c_int64, c_uint8, c_uint32, c_void_p
 
-ABI = 4
+ABI = 5
 OK, PENDING, CONFIGURATION, ADDRESS, ARGUMENT = 0, 1, 3, 4, 5
 PARAMETER, FOREIGN, BUFFER = 1, 3, 4
 OWN, EXCHANGED, FROZEN = range(3)
+DIVIDED, OWN_DATA, COUNTED = 1, 2, 3
+STEPS, EPOCHS = 0, 1
 
 
 class Tensor(ctypes.Structure):
@@ -44,6 +46,24 @@ class Result(ctypes.Structure):
                 ("waited", c_double), ("bytes", c_int64), ("peer", c_char_p), ("reason", c_char_p)]
 
 
+class Plan(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("data", c_int32), ("unit", c_int32), ("samples", c_int32), ("batch", c_int32), ("prefetch", c_int32),
+                ("length", c_double), ("steps_done", c_double), ("seed", c_int64)]
+
+    def __init__(self, data: int, unit: int, length: float, samples: int, batch: int, seed: int = 0) -> None:
+        super().__init__(ctypes.sizeof(Plan), data, unit, samples, batch, length=length, seed=seed)
+
+
+class Position(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("is_ending", c_int32), ("clock", c_double), ("progress", c_double), ("step", c_double),
+                ("steps", c_int64)]
+
+
+class Batch(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("count", c_int32), ("positions", POINTER(c_int64)), ("seed", c_int64), ("founder_batch", c_int32),
+                ("reserved", c_int32)]
+
+
 def options(name: str | None, config: str | os.PathLike[str] | None, environment: dict[str, str]) -> Options:
     """Returns the options that find a worker."""
     entries = [os.fsencode(f"{variable}={value}") for variable, value in environment.items()]
@@ -56,7 +76,7 @@ def load() -> ctypes.CDLL:
     library = ctypes.CDLL(os.environ.get("DPWA_LIBRARY") or _path())
     if library.dpwa_abi() != ABI:
         raise ImportError(f"{library._name} has version {library.dpwa_abi()} of the interface, but this package needs {ABI}")
-    worker, tensors = c_int64, (POINTER(Memory), c_int32)
+    worker, merge, tensors = c_int64, c_int64, (POINTER(Memory), c_int32)
     for name, arguments in {
         "dpwa_sockets": (POINTER(c_void_p), POINTER(c_int32)),
         "dpwa_place": (POINTER(Options), POINTER(c_int32), POINTER(c_int32), POINTER(c_int32)),
@@ -70,14 +90,21 @@ def load() -> ctypes.CDLL:
         "dpwa_update_wait": (worker, *tensors, c_double, c_int32, POINTER(Result)),
         "dpwa_add_samples": (worker, c_int64),
         "dpwa_batch_size": (worker, c_int32, POINTER(c_int32)),
-        "dpwa_final_merge": (worker, *tensors, c_double, c_double, c_int32, POINTER(c_int32), POINTER(c_char_p)),
-        "dpwa_saves": (worker, c_char_p, POINTER(c_int32), POINTER(c_char_p)),
-        "dpwa_progress": (worker, POINTER(c_double), POINTER(c_int32)),
-        "dpwa_continues": (worker, *tensors, c_int64, c_int32, POINTER(c_int32)),
-        "dpwa_begin_batches": (worker, c_int32, c_int32, c_int32, c_int64, c_int64),
+        "dpwa_begin_plan": (worker, POINTER(Plan)),
+        "dpwa_continues": (worker, *tensors, c_int32, POINTER(c_int32)),
+        "dpwa_progress": (worker, POINTER(Position)),
+        "dpwa_draw": (worker, c_int32, POINTER(Batch)),
+        "dpwa_consume": (worker,),
+        "dpwa_discard": (worker, c_int32),
         "dpwa_next_batch": (worker, POINTER(c_int32), POINTER(c_int32)),
-        "dpwa_leftovers": (worker, c_int32, POINTER(c_int32), POINTER(c_int32)),
-        "dpwa_end_training": (worker,),
+        "dpwa_end_training": (worker, c_char_p),
+        "dpwa_final_merge": (worker, *tensors, c_double, c_double, c_int32, c_int32, POINTER(c_int64)),
+        "dpwa_merge_result": (merge, POINTER(c_char_p)),
+        "dpwa_await_saver": (merge, c_int32),
+        "dpwa_temporary_path": (merge, c_char_p, POINTER(c_char_p)),
+        "dpwa_save_path": (merge, c_char_p, c_char_p, POINTER(c_char_p)),
+        "dpwa_end_saving": (merge, c_int32),
+        "dpwa_free_merge": (merge,),
         "dpwa_bootstrap": (worker, *tensors, c_int32, POINTER(Result)),
         "dpwa_save": (worker, c_void_p, POINTER(c_int64)),
         "dpwa_load": (worker, c_char_p, c_int64),
@@ -89,6 +116,7 @@ def load() -> ctypes.CDLL:
     }.items():
         getattr(library, name).argtypes = arguments
     library.dpwa_error.restype = library.dpwa_log.restype = c_char_p
+    library.dpwa_free_merge.restype = None
     return library
 
 

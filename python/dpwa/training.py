@@ -13,13 +13,19 @@ from typing import Any, Iterator, Sequence
 import torch
 
 from ._engine import LOGGER
+from ._feed import Feed
 from ._place import init
+from ._signal import TerminationWatch
 from .adapters.pytorch import DpwaPyTorchAdapter
-from .worker import ENDLESS, MergeResult
+from .result import MergeResult
 
 # The rule for Adam has been measured up to this number of workers, and has done no harm up to this resulting rate: see docs/results.md.
 MOST_SCALED_WORKERS = 8
 HIGHEST_SCALED_RATE = 3e-3
+
+# The number of steps of a training without a limit, and the seconds for which it waits for workers that still train.
+ENDLESS = 2 ** 53
+ENDLESS_WAIT = 10 * 24 * 3600
 
 
 class Training:
@@ -39,7 +45,7 @@ class Training:
     """
 
     def __init__(self, model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, steps: float, *, scale_lr: bool = True,
-                 **options: Any) -> None:
+                 _feed: Feed | None = None, **options: Any) -> None:
         require_no_process_group()
         optimizers = [_unwrap(one) for one in (optimizer if isinstance(optimizer, (list, tuple)) else [optimizer])]
         if not hasattr(optimizers[-1], "register_state_dict_post_hook"):
@@ -51,22 +57,30 @@ class Training:
         self.loss: Any = None  #: set it before a step, so that ``dpwa status`` and the dashboard show it
         self.worker = DpwaPyTorchAdapter(model, optimizer=optimizers, same_start=True, **options)
         self._optimizers, self._optimizer, self._schedules = optimizers, optimizers[-1], []
+        self._feed = _feed or Feed()
         self._clock: float | None = None
+        self._termination: TerminationWatch | None = None
+        self._drops_step = False
         self._result: MergeResult | None = None
         self._state: dict[str, Any] = {"epochs": 0}
-        self._is_open, self._seed = True, torch.initial_seed()
+        self._is_open, self._seed, self._workers = True, torch.initial_seed(), self.worker.shard.workers
 
         # The training ends inside a hook, where hooks cannot be removed. So they stay, and do nothing from then on.
-        self._optimizer.register_step_pre_hook(lambda *_: self._begin())
-        self._scalings = [_RateScaling(one, self.worker.shard.workers) for one in optimizers if scale_lr]
+        self._optimizer.register_step_pre_hook(self._before_step)
+        self._scalings = [_RateScaling(one, self._workers) for one in optimizers if scale_lr]
         self._optimizer.register_step_post_hook(self._step)
         self._optimizer.register_state_dict_post_hook(self._save)
 
     @property
     def clock(self) -> float:
-        """The number of steps that the workers have taken, on average."""
+        """The position of the schedule, from 0 to :attr:`steps`. Without a limit, it is the mean of the workers' steps."""
         self._begin()
         return self._clock or 0.0
+
+    @property
+    def progress(self) -> float:
+        """The part of the training that all workers together have done, from 0 to 1."""
+        return self.clock / self.steps
 
     @property
     def done(self) -> bool:
@@ -84,24 +98,39 @@ class Training:
         if isinstance(scheduler, torch.optim.lr_scheduler.LRScheduler) and "metrics" not in inspect.signature(scheduler.step).parameters:
             self._schedules.append(_Schedule(scheduler, steps_per_step))
 
+    def stop(self, reason: str | None = None) -> MergeResult:
+        """Stops the run for all workers, for example to stop early, and returns the result of the final merge.
+
+        :param reason: the reason, for the summary of every worker
+        """
+        self._begin()
+        if not self.done:
+            self.worker.end_training(reason)
+        return self.finish()
+
     def finish(self) -> MergeResult:
-        """Returns the result of the final merge. If the training is not done, it first ends it for all workers, and merges."""
+        """Returns the result of the final merge. The worker stays in the cluster until the model is saved.
+
+        If the training is not done, the other workers complete it, and this one waits for them; see :meth:`stop`. After SIGTERM, it
+        leaves instead of waiting.
+        """
+        self._begin()
         if self._result is None:
-            self.worker.end_training()
-            self._result = self.worker.final_merge()
-            self.close()
+            has_plan = self.steps < ENDLESS
+            self._result = self.worker.final_merge(wait=None if has_plan else ENDLESS_WAIT, leaving=self._is_terminated)
+            summary = self._result.summary
+            if has_plan and summary.planned_samples:
+                self._move_clock(max(self._clock, self.steps * summary.samples_read / summary.planned_samples))
+            self._state["worker"] = self.worker.state_dict()
+            self._release()
+            self.worker._linger()
         return self._result
 
     def close(self) -> None:
-        """Leaves the cluster without a merge. The other workers train on."""
-        if self._is_open:
-            self._is_open = False
-            for part in (*self._schedules, *self._scalings):
-                part.release()
-            # The next training may split its data at random, which all workers must do alike.
-            if (workers := self.worker.shard.workers) > 1:
-                _seed(self._seed + workers)
-            self.worker.close()
+        """Leaves the cluster. Before the end, the other workers train on; after it, they learn that the model is saved."""
+        self._drops_step = False
+        self._release()
+        self.worker.close()
 
     @contextlib.contextmanager
     def without_updates(self) -> Iterator[None]:
@@ -113,38 +142,99 @@ class Training:
             for hook in hooks:
                 hook.remove()
 
+    @property
+    def _is_terminated(self) -> bool:
+        return self._termination is not None and self._termination.has_come
+
+    def _end_early(self, reason: str) -> None:
+        """Ends a training that a framework has stopped. If that is because of SIGTERM, only this worker leaves."""
+        if self._is_terminated:
+            self.finish()
+        else:
+            self.stop(reason)
+
+    def _release(self) -> None:
+        """Gives the optimizers, schedulers and loaders back to the program."""
+        if not self._is_open:
+            return
+        self._is_open = False
+        self._feed.end()
+        for part in (*self._schedules, *self._scalings):
+            part.release()
+        if self._termination:
+            self._termination.remove()
+        # The next training may split its data at random, which all workers must do alike.
+        if self._workers > 1:
+            _seed(self._seed + self._workers)
+
     def _begin(self) -> None:
         """Begins the first step, as late as possible, because programs load their checkpoints in any order."""
         if self._clock is not None or not self._is_open:
             return
         saved = self._optimizer.param_groups[0].pop("dpwa", None)
-        if saved:
-            self._state = saved
-            self.worker.load_state_dict(saved["worker"])
-        elif self.worker.shard.workers > 1:
+        if not saved and self._workers > 1:
             _seed(self._seed + self.worker.shard.worker)
-        self.worker._continues(ENDLESS)
-        with warnings.catch_warnings():
-            warnings.filterwarnings("ignore", "Detected call of `lr_scheduler.step")
-            self._begin_step()
+        self._declare_plan(saved)
+        self._termination = self._termination or TerminationWatch()
+        continues = self.worker._continues()
+        self._advance(continues)
+        # A checkpoint or a peer's model may be complete. The step that the program may have begun must not change it.
+        self._drops_step = not continues
 
-    def _begin_step(self) -> None:
-        self._clock = min(self.worker.clock, self.steps - 1)
-        for schedule in self._schedules:
-            schedule.advance(self._clock)
-        self._state["worker"] = self.worker.state_dict()  # before the clock counts the next step
-        self.worker.update_send(self.loss)
+    def _declare_plan(self, saved: dict[str, Any] | None) -> None:
+        feed, saved = self._feed, saved or {}
+        plan = feed.plan(self.steps, self._workers, saved.get("data")) if self.steps < ENDLESS else None
+        terms = {"data": plan and plan.data, "length": plan and plan.length}
+        is_same_length = saved.get("length") == terms["length"]
+        if saved.get("data") and plan and saved["data"] != plan.data:
+            # The ledger of a worker that has trained alone only counts samples. The new plan begins equally far in.
+            feed.steps_done = saved["progress"] * (self.steps if is_same_length else saved["steps"] / self._workers)
+        elif saved:
+            self.worker.load_state_dict(saved["worker"])
+        if is_same_length:
+            for schedule, length in zip(self._schedules, saved.get("schedules", ())):
+                schedule.resume(length / self.steps)
+        lengths = [schedule.steps_per_step * self.steps for schedule in self._schedules]
+        self._state = {**self._state, **saved, **terms, "steps": self.steps, "schedules": lengths}
+        if plan:
+            feed.begin(self.worker, plan)
+
+    def _before_step(self, *_: Any) -> None:
+        self._begin()
+        if self._drops_step:
+            self._drops_step = False
+            self._optimizer.zero_grad(set_to_none=True)
 
     def _step(self, *_: Any) -> None:
         if not self._is_open:
             return
+        self._feed.end_step()
         self.worker.update_wait(self.loss)
         self.steps_taken += 1
-        if self.worker._continues(self.steps):
-            self._begin_step()
+        self._advance(self.worker._continues())
+
+    def _advance(self, continues: bool) -> None:
+        """Follows the progress of all workers, and begins the next step or the final merge."""
+        position = self.worker._position()
+        # The engine's steps are those of the plan's founder. This worker's schedule has its own number, as its batch size may differ.
+        clock = position.clock if position.progress < 0 else position.progress * self.steps
+        clock = round(clock) if abs(clock - round(clock)) < 1e-6 else clock
+        self._move_clock(float(min(clock, self.steps - 1) if continues else clock))
+        self._state["worker"] = self.worker.state_dict()  # before the clock counts the next step
+        if continues:
+            self.worker.update_send(self.loss)
         else:
-            self._clock, self._state["worker"] = self.worker.clock, self.worker.state_dict()
             self.finish()
+
+    def _move_clock(self, clock: float) -> None:
+        with contextlib.ExitStack() as stack:
+            if self.steps_taken == 0:
+                stack.enter_context(warnings.catch_warnings())
+                warnings.filterwarnings("ignore", "Detected call of `lr_scheduler.step")
+            # The program's own call of scheduler.step() after the last step completes the schedule.
+            for schedule in self._schedules:
+                schedule.advance(min(clock, self.steps - 1))
+        self._clock, self._state["progress"] = clock, clock / self.steps
 
     def _save(self, _: Any, saved: dict[str, Any]) -> None:
         # An unknown key of a group survives load_state_dict, also one that runs before this object exists.
@@ -178,9 +268,22 @@ class _Schedule:
         """A copy or a pickle is an ordinary scheduler."""
         return object.__new__, (self.kind,), vars(self.scheduler)
 
+    @property
+    def _is_function(self) -> bool:
+        """Whether the schedule is a function of the step that the program creates anew, and not a part of the checkpoint."""
+        return issubclass(self.kind, torch.optim.lr_scheduler.LambdaLR)
+
+    def resume(self, steps_per_step: float) -> None:
+        """Continues from a checkpoint, which may be of another world size, and has restored the length that the schedule had then."""
+        if not self._is_function and getattr(self.scheduler, "last_epoch", 0) > 0:
+            self.steps_per_step = steps_per_step
+
     def advance(self, clock: float) -> None:
         if self.taken is None:
             self.taken = getattr(self.scheduler, "last_epoch", 0)
+            # With more workers than in the checkpoint, the same progress is an earlier step.
+            if self._is_function and clock > 0 and self.taken > clock * self.steps_per_step + 1:
+                self.taken = self.scheduler.last_epoch = int(clock * self.steps_per_step) - 1
         while self.taken + 1 <= clock * self.steps_per_step + 1e-6:
             self.kind.step(self.scheduler)
             self.taken += 1

@@ -3,6 +3,7 @@ from __future__ import annotations
 
 import math
 import os
+import sys
 from typing import Any, TypeVar
 
 from transformers import Trainer, TrainerCallback
@@ -10,11 +11,14 @@ from transformers.integrations import get_reporting_integration_callbacks
 from transformers.trainer_callback import ProgressCallback
 from transformers.trainer_utils import get_last_checkpoint
 
+from ._feed import Feed
 from ._place import place
 from ._sharing import Share, divide
 from .training import Training, require_no_process_group
 
 T = TypeVar("T", bound=Trainer)
+
+STOP_REASON = "its Trainer stopped early"
 
 
 def prepare_trainer(trainer: T, *, divide_data: bool = True, **options: Any) -> T:
@@ -24,7 +28,7 @@ def prepare_trainer(trainer: T, *, divide_data: bool = True, **options: Any) -> 
     of them, on average. Each worker keeps its checkpoints in ``output_dir/workerN``. After ``train()``, all have the merged model, and
     ``save_model()`` saves it in one of them. ``trainer.dpwa`` is the :class:`dpwa.training.Training` once it has begun.
 
-    :param divide_data: False if each worker has its own data. The learning rate then stays as it is.
+    :param divide_data: False if each worker has its own data, of any size. The learning rate then stays as it is.
     :param options: passed to :class:`dpwa.training.Training`, such as ``scale_lr``
     :raises RuntimeError: there is a process group, because ``dpwa.init()`` was not called in time
     """
@@ -42,6 +46,8 @@ class _Worker(Trainer):
     """The methods of the Trainer that a worker changes."""
 
     dpwa: Training | None = None
+    _is_setting_up = False
+    _loader: Any = None
     _share: Share | None = None
 
     def _become_worker(self, divide_data: bool, options: dict[str, Any]) -> None:
@@ -64,23 +70,30 @@ class _Worker(Trainer):
         try:
             return super().train(resume_from_checkpoint, *args, **kwargs)
         finally:
-            if self.dpwa:
+            # A worker that is done stays until it has saved the model.
+            if self.dpwa and not self.dpwa.done:
                 self.dpwa.close()
 
     def get_train_dataloader(self) -> Any:
         loader = super().get_train_dataloader()
         seed = self.args.seed if self.args.data_seed is None else self.args.data_seed
-        self._share = divide(loader, self._place, seed) if self._divides_data else None
-        if self._share is not None:
-            self.args.ignore_data_skip = True  # the share continues by itself, where the other workers are
+        share = divide(loader, self._place, seed, is_own=not self._divides_data)
+        # A callback may ask for another loader while the Trainer reads the first.
+        if self._is_setting_up:
+            self._loader, self._share, self._is_setting_up = loader, share, False
         return loader
 
+    def _inner_training_loop(self, *args: Any, **kwargs: Any) -> Any:
+        self._is_setting_up = True
+        return super()._inner_training_loop(*args, **kwargs)
+
     def set_initial_training_values(self, *args: Any, **kwargs: Any) -> tuple[Any, ...]:
-        # The clock ends the training, and a fast worker may do nearly all the work.
-        epochs, *others = super().set_initial_training_values(*args, **kwargs)
-        return (epochs * self._place.count + (self._place.count > 1), *others)
+        # The ledger ends the training, and a fast worker may need any number of passes until then.
+        self._epochs, *others = super().set_initial_training_values(*args, **kwargs)
+        return (sys.maxsize, *others)
 
     def training_step(self, *args: Any, **kwargs: Any) -> Any:
+        self.dpwa._feed.consume()
         loss = super().training_step(*args, **kwargs)
         self.dpwa.loss = self.dpwa.loss + loss
         return loss
@@ -88,12 +101,13 @@ class _Worker(Trainer):
     def save_model(self, output_dir: str | None = None, _internal_call: bool = False) -> None:
         if _internal_call or not (self.dpwa and self.dpwa.done):
             super().save_model(output_dir, _internal_call)
-        elif path := self.dpwa.finish().save_path(self._model_dir if output_dir in (None, self.args.output_dir) else output_dir):
-            super().save_model(path, _internal_call)
+        else:
+            save, path = super().save_model, self._model_dir if output_dir in (None, self.args.output_dir) else output_dir
+            self.dpwa.finish()._save_in_place(path, lambda chosen: save(chosen, _internal_call))
 
     def _load_best_model(self) -> None:
         # After early stopping, the merge is still to come. It would average the best checkpoints.
-        self.dpwa.finish()
+        self.dpwa._end_early(STOP_REASON)
         super()._load_best_model()
 
 
@@ -105,11 +119,19 @@ class _Callback(TrainerCallback):
         trainer = self._trainer
         if trainer.dpwa:
             trainer.dpwa.close()  # auto_find_batch_size begins again
-        trainer.dpwa = Training(trainer.model, trainer.optimizer, state.max_steps, **self._options)
+        feed = Feed(trainer._loader, trainer._share, epochs=None if args.max_steps > 0 else args.num_train_epochs,
+                    accumulation=args.gradient_accumulation_steps, is_own=not trainer._divides_data)
+        feed.steps_done = state.global_step
+        trainer.dpwa = Training(trainer.model, trainer.optimizer, state.max_steps, _feed=feed, **self._options)
         trainer.dpwa.follow(trainer.lr_scheduler)
-        if trainer._share is not None:
-            trainer._share.follow(trainer.dpwa, args.gradient_accumulation_steps)
+        trainer.dpwa._begin()
+        if feed.draws:
+            args.ignore_data_skip = True  # the ledger says which samples are left
+        state.num_train_epochs = trainer._epochs
         self._move_end(state, state.global_step)
+
+    def on_epoch_begin(self, *_: Any, **__: Any) -> None:
+        self._trainer.dpwa._feed.begin_pass()
 
     def on_step_begin(self, *_: Any, **__: Any) -> None:
         self._trainer.dpwa.loss = 0.0
@@ -119,7 +141,7 @@ class _Callback(TrainerCallback):
         self._move_end(state, state.global_step + 1)
 
     def on_train_end(self, *_: Any, **__: Any) -> None:
-        self._trainer.dpwa.finish()
+        self._trainer.dpwa._end_early(STOP_REASON)
 
     def _move_end(self, state: Any, step: int) -> None:
         """``global_step`` counts this worker's own steps, and ``max_steps`` becomes the one at which it expects the end."""

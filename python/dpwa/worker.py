@@ -5,22 +5,21 @@ import ctypes
 import json
 import math
 import os
+import sys
 import threading
 import weakref
 from typing import Any, Callable, Iterable, Iterator, NamedTuple, Sequence, TypeVar
 
 from . import _engine, _library, _signal
 from ._callback import Range, StagingCallback
-from ._engine import check, pass_messages, raise_if_failed
-from ._library import Memory
+from ._engine import PIECE_MS, check, pass_messages, raise_if_failed
+from ._library import COUNTED, DIVIDED, EPOCHS, OWN_DATA, STEPS, Memory, Plan
+from .result import Merge, MergeResult
 
-OUTCOMES = ("averaged", "skipped", "no_peer", "timed_out", "rejected", "in_progress", "nothing_newer", "unreachable")
+OUTCOMES = ("averaged", "skipped", "no_peer", "timed_out", "rejected", "in_progress", "unreachable")
 
-# Python handles Ctrl-C only between calls, so long waits are cut into pieces.
-PIECE_MS = 200
-
-# A number of steps that no training reaches.
-ENDLESS = 2 ** 53
+# The workers of trainings that have ended. They stay open for the saving, until another worker needs the port.
+_lingering: weakref.WeakSet[Worker] = weakref.WeakSet()
 
 T = TypeVar("T", bound="Worker")
 
@@ -29,8 +28,8 @@ class UpdateResult(NamedTuple):
     """The result of ``update_wait``."""
 
     #: "averaged", or why not. These are normal: "in_progress" (the exchange is still running in the background), "skipped" (this step started
-    #: none), "nothing_newer" (the peer has not trained since) and "no_peer" (all are busy, starting or shut down, or there are none; see
-    #: ``reason``). These are failures, and have a ``reason`` too: "unreachable", "timed_out" and "rejected".
+    #: none) and "no_peer" (all are busy, starting or shut down, or there are none; see ``reason``). These are failures, and have a
+    #: ``reason`` too: "unreachable", "timed_out" and "rejected".
     outcome: str
     peer: str | None  #: the peer that was asked
     factor: float  #: the mixing factor: ``x = (1 - factor) * x + factor * peer``
@@ -43,31 +42,13 @@ class UpdateResult(NamedTuple):
     model_was_replaced: bool  #: the model contained NaN or infinity and now is the shared state: create a new optimizer, unless the adapter has it
 
 
-class _Merge(NamedTuple):
-    merged: int
-    missing: list[str]
+class Drawn(NamedTuple):
+    """The samples that the engine has chosen for a batch."""
 
-
-class MergeResult(_Merge):
-    """The result of ``final_merge``.
-
-    ``merged`` is the number of workers in the mean, without this one. ``missing`` has the names of those that are not in it.
-    """
-
-    #: True in the one worker that saves the model: the first of those that have merged, by name. False in all others, and in a worker
-    #: that may have returned after the end. To write a file, prefer :meth:`save_path`, which keeps the model of such a worker too.
-    saves = False
-    _worker = 0
-
-    def save_path(self, path: str | os.PathLike[str]) -> str | None:
-        """Returns the file or folder to which this worker saves the model, or None if another worker saves it.
-
-        That is ``path``, unless this worker has merged with too few others to replace what may be their model. It then gets a name
-        beside it, such as ``model.w2.pt``, and a warning.
-        """
-        chosen = ctypes.c_char_p()
-        status = _engine.load().dpwa_saves(self._worker, os.fsencode(path), ctypes.c_int32(), chosen)
-        return check(status, lambda: chosen.value and os.fsdecode(chosen.value))
+    positions: list[int]  #: numbered through all epochs
+    seed: int  #: the seed of the plan, the same in all workers
+    founder_batch: int  #: the samples in a step of the worker that has founded the plan
+    samples: int = 0  #: the samples in an epoch
 
 
 class Shard(NamedTuple):
@@ -111,6 +92,8 @@ class Worker:
                  include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, same_start: bool = False) -> None:
         self._loaded = _engine.load()
         _signal.reinstall()
+        for finished in list(_lingering):
+            finished.close()
         self._process, self._is_closing = os.getpid(), False
         described = (_library.Tensor * len(tensors))(*(
             _library.Tensor(ctypes.sizeof(_library.Tensor), t.kind, t.name.encode(), t.type.encode(), (ctypes.c_int64 * len(t.shape))(*t.shape),
@@ -123,7 +106,9 @@ class Worker:
         uses, number = (ctypes.c_uint8 * len(tensors))(), ctypes.c_int64()
         self._open(number, options, described, len(tensors), uses, number)
         self._number = number.value
-        self._finalizer = weakref.finalize(self, _close, self._engine, self._number, self._process)
+        self._last_merge, self._state_buffer = ctypes.c_int64(), bytearray()
+        self._finalizer = weakref.finalize(self, _close, self._engine, self._number, self._last_merge, self._process)
+        _close_at_exit_of_child(self._finalizer)
         self._names = [t.name for t, use in zip(tensors, uses) if use == _library.EXCHANGED]
         self._frozen_names = [t.name for t, use in zip(tensors, uses) if use == _library.FROZEN]
         self._state_keys = self._read_state_keys(tensors)
@@ -159,50 +144,72 @@ class Worker:
     @property
     def clock(self) -> float:
         """The mean of the workers' steps: each ``update_send`` adds 1, and each exchange averages it with the peer's."""
-        return self._progress()[0]
+        return self._position().clock
+
+    @property
+    def progress(self) -> float | None:
+        """The part of the plan of :meth:`steps` or :meth:`batches` that the model has trained on, from 0 to 1; None without a plan.
+
+        It never falls within a loop. Use it for the learning rate.
+        """
+        progress = self._position().progress
+        return None if progress < 0 else progress
 
     @property
     def is_ending(self) -> bool:
-        """Whether this worker or a peer has ended the training, until the final merge."""
-        return self._progress()[1]
+        """Whether a worker has stopped the run or the others have completed it, until this worker's final merge."""
+        return bool(self._position().is_ending)
 
-    def end_training(self) -> None:
-        """Ends the training for all workers, for example to stop early.
+    def end_training(self, reason: str | None = None) -> None:
+        """Stops the run for all workers, for example to stop early.
 
         Their loops over :meth:`steps` or :meth:`batches` end within a few steps, and :attr:`is_ending` tells a loop of your own. Each
         worker then calls :meth:`final_merge` as usual.
+
+        :param reason: the reason, for the summary of every worker
         """
-        check(self._engine.dpwa_end_training(self._number))
+        check(self._engine.dpwa_end_training(self._number, reason.encode() if reason else None))
 
     def steps(self, steps: int) -> Iterator[int]:
-        """Runs a loop until the workers have taken so many steps on average, or one has ended the training.
+        """Runs a loop until the workers have taken so many steps on average, or one has stopped the run.
 
-        A fast worker takes more steps than a slow one, all end together, and a restarted worker continues where the others are.
+        A fast worker takes more steps than a slow one, survivors take those of a dead one, and all end together.
 
-        :param steps: the :attr:`clock` at which the loop ends, counted from the start of the training
-        :return: the clock before each step, rounded down. Use it for the learning rate.
+        :param steps: the number of steps of each worker on average, counted from the start of the training
+        :return: the common step before each one: :attr:`progress` × ``steps``, rounded down. Use it for the learning rate.
         """
-        while self._continues(steps):
-            yield int(self.clock)
+        self._begin_plan(Plan(COUNTED, STEPS, min(steps, 2 ** 53), 0, 1))
+        while self._continues():
+            self._count(1)
+            position = self._position()
+            yield min(int(position.step + 1e-6), position.steps - 1)
 
-    def batches(self, samples: int, batch_size: int, *, epochs: int | None = None, steps: int | None = None,
+    def batches(self, samples: int, batch_size: int, *, epochs: float | None = None, steps: int | None = None,
                 seed: int = 0) -> Iterator[list[int]]:
-        """Does the same as :meth:`steps`, and provides the indices of a batch for each step. For a ``DataLoader``, see ``dpwa.join``.
+        """Runs a loop until the model has trained on every sample of every epoch, and yields the indices of a batch for each step.
 
-        All samples are shuffled in each epoch and divided among the workers. A fast worker that has read its share reads what slower
-        ones leave.
+        The samples are shuffled in each epoch and divided among the workers. Fast workers read what slow, late and dead ones leave.
+        For a ``DataLoader``, see ``dpwa.join``.
 
         :param samples: the number of samples of all workers together
-        :param batch_size: the number of samples in a step of one worker. The last batch of an epoch may be smaller.
+        :param batch_size: the number of samples in a step of this worker. Workers may differ in it.
         :param epochs: how often the workers together read all samples. Pass this or ``steps``.
-        :param steps: the number of steps of each worker, on average
-        :param seed: the seed of the order, the same in all workers
+        :param steps: the number of steps of each worker on average, at the batch size of the first one
+        :param seed: the seed of the order. That of the first worker applies.
         """
-        self._continues(ENDLESS)
-        limits = (-1 if limit is None else limit for limit in (epochs, steps))
-        check(self._engine.dpwa_begin_batches(self._number, samples, batch_size, *limits, seed))
-        while batch := self._numbers(batch_size, self._engine.dpwa_next_batch):
-            yield batch
+        if (epochs is None) == (steps is None):
+            raise ValueError("Pass either the number of epochs or the number of steps.")
+        unit, length = (STEPS, steps) if epochs is None else (EPOCHS, epochs)
+        return self._batches(Plan(DIVIDED, unit, length, samples, batch_size, seed))
+
+    def own_batches(self, samples: int, batch_size: int, *, epochs: float, seed: int = 0) -> Iterator[list[int]]:
+        """Does the same as :meth:`batches` for workers that each have their own data, of any size.
+
+        The loop ends when every live worker has read its data in all epochs. The faster ones repeat theirs meanwhile.
+
+        :param samples: the number of samples of this worker
+        """
+        return self._batches(Plan(OWN_DATA, EPOCHS, epochs, samples, batch_size, seed))
 
     def weights_loaded(self) -> None:
         """Call it after you have set the weights yourself, as in a roll-back. Otherwise, the change counts as a step of the training.
@@ -224,23 +231,21 @@ class Worker:
         """Counts training samples, such as the batch size at each step, so that ``dpwa status`` and the dashboard show samples per second."""
         check(self._engine.dpwa_add_samples(self._number, count))
 
-    def final_merge(self, loss: Any = 0.0, wait: float | None = None) -> MergeResult:
+    def final_merge(self, loss: Any = 0.0, wait: float | None = None, *, leaving: bool = False) -> MergeResult:
         """Replaces the model with the mean of all workers' models. Call it in every worker, after the last batch.
 
-        It waits for workers that still train, and averages with them meanwhile. It does not wait for dead ones.
+        It waits for workers that still train, and averages with them meanwhile, so finishing early does not end the run. It does not
+        wait for dead ones. Save the model before you close the worker.
 
-        :param wait: how many seconds to wait at most. By default, ten minutes after :meth:`steps`, :meth:`batches` or
-            :meth:`end_training`; otherwise, as long as an exchange may take.
+        :param wait: how many seconds to wait at most. By default, ten minutes if the plan is complete or was stopped, without a limit
+            if it is not, and without a plan as long as an exchange may take.
+        :param leaving: True in a worker that was told to shut down. It leaves without the final model if others train on.
         """
         if wait is not None and not 0 <= wait < float("inf"):
             raise ValueError(f"wait must be a number of seconds from 0, but is {wait}")
-        merged, missing = ctypes.c_int32(), ctypes.c_char_p()
-        result = self._call(self._engine.dpwa_final_merge, _number(loss), -1.0 if wait is None else float(wait), PIECE_MS, merged, missing,
-                            read=lambda: MergeResult(merged.value, (missing.value or b"").decode().splitlines()))
-        saves = ctypes.c_int32()
-        check(self._engine.dpwa_saves(self._number, None, saves, ctypes.c_char_p()))
-        result.saves, result._worker = bool(saves.value), self._number
-        return result
+        seconds = -1.0 if wait is None else float(wait)
+        self._call(self._engine.dpwa_final_merge, _number(loss), seconds, leaving, PIECE_MS, self._last_merge)
+        return Merge(self._last_merge.value, self).result()
 
     def bootstrap(self) -> UpdateResult:
         """Copies the model of a peer that already trains. Call it before the first step of a worker that joins late."""
@@ -270,7 +275,11 @@ class Worker:
         return check(self._engine.dpwa_status(self._number, text), lambda: json.loads(text.value or b"{}"))
 
     def close(self) -> None:
-        """Leaves the cluster, and frees the worker's memory. The model keeps its parameters."""
+        """Leaves the cluster, and frees the worker's memory. The model keeps its parameters.
+
+        In the worker that saves the final model, this tells the others that it is saved.
+        """
+        _lingering.discard(self)
         # A signal handler may run inside a call of the engine, which must end first.
         self._is_closing = self._callback.is_running
         if not self._is_closing:
@@ -280,8 +289,20 @@ class Worker:
     def __enter__(self: T) -> T:
         return self
 
-    def __exit__(self, *exception: object) -> None:
+    def __exit__(self, _: object, exception: BaseException | None, __: object) -> None:
+        if _is_failure(exception):
+            self._give_up_saving()
         self.close()
+
+    def _give_up_saving(self) -> None:
+        """Lets the next worker save the final model, because this program has failed."""
+        if self._last_merge.value and os.getpid() == self._process:
+            self._loaded.dpwa_end_saving(self._last_merge, False)
+
+    def _linger(self) -> None:
+        """Stays open for the saving, until the program exits or creates another worker."""
+        _lingering.add(self)
+        self._free()
 
     def _open(self, number: ctypes.c_int64, *arguments: Any) -> None:
         """Joins the cluster on another thread: with a slow name server it takes a minute, in which Ctrl-C and messages must work."""
@@ -312,25 +333,43 @@ class Worker:
             keys.append(StateKey(tensors[parameter.value].name, name.decode(), bool(is_number.value)))
         return keys
 
-    def _progress(self) -> tuple[float, bool]:
-        clock, is_ending = ctypes.c_double(), ctypes.c_int32()
-        check(self._engine.dpwa_progress(self._number, clock, is_ending))
-        return clock.value, bool(is_ending.value)
+    def _position(self) -> _library.Position:
+        position = _library.Position(ctypes.sizeof(_library.Position))
+        check(self._engine.dpwa_progress(self._number, position))
+        return position
 
-    def _continues(self, steps: int) -> bool:
-        """Whether a loop to a clock takes another step. The first call copies the model of a peer that is far ahead."""
+    def _begin_plan(self, plan: Plan) -> None:
+        check(self._engine.dpwa_begin_plan(self._number, plan))
+
+    def _continues(self) -> bool:
+        """Whether the loop takes another step. The first call copies the model of a peer that is far ahead."""
         continues = ctypes.c_int32()
-        self._call(self._engine.dpwa_continues, steps, PIECE_MS, continues)
+        self._call(self._engine.dpwa_continues, PIECE_MS, continues)
         return bool(continues.value)
 
-    def _leftovers(self, batches: int) -> list[int]:
-        """Returns the numbers of the batches of an epoch that slower workers are likely to leave, the likeliest first."""
-        return self._numbers(batches, self._engine.dpwa_leftovers, batches)
+    def _batches(self, plan: Plan) -> Iterator[list[int]]:
+        self._begin_plan(plan)
+        while self._continues():
+            indices, length = (ctypes.c_int32 * plan.batch)(), ctypes.c_int32(plan.batch)
+            check(self._engine.dpwa_next_batch(self._number, indices, length))
+            yield indices[:length.value]
 
-    def _numbers(self, most: int, function: Any, *arguments: Any) -> list[int]:
-        numbers, length = (ctypes.c_int32 * most)(), ctypes.c_int32(most)
-        check(function(self._number, *arguments, numbers, length))
-        return numbers[:length.value]
+    def _draw(self, count: int) -> Drawn:
+        positions = (ctypes.c_int64 * count)()
+        batch = _library.Batch(ctypes.sizeof(_library.Batch), 0, positions)
+        check(self._engine.dpwa_draw(self._number, count, batch))
+        return Drawn(positions[:batch.count], batch.seed, batch.founder_batch)
+
+    def _consume(self) -> None:
+        check(self._engine.dpwa_consume(self._number))
+
+    def _discard(self, including_consumed: bool) -> None:
+        check(self._engine.dpwa_discard(self._number, including_consumed))
+
+    def _count(self, samples: int) -> None:
+        """Counts samples that the program has chosen itself towards the present step."""
+        check(self._engine.dpwa_draw(self._number, samples, None))
+        self._consume()
 
     def _accepts(self, name: str) -> bool:
         """Whether the include and exclude patterns accept the name of a tensor."""
@@ -352,11 +391,13 @@ class Worker:
         """Frees what the adapter holds, after the engine has ended."""
 
     def _save_state(self) -> bytearray:
-        length = ctypes.c_int64()
-        check(self._engine.dpwa_save(self._number, None, length))
-        state = bytearray(length.value)
-        check(self._engine.dpwa_save(self._number, (ctypes.c_char * len(state)).from_buffer(state), length))
-        return state
+        while True:
+            buffer = self._state_buffer
+            length = ctypes.c_int64(len(buffer))
+            check(self._engine.dpwa_save(self._number, (ctypes.c_char * len(buffer)).from_buffer(buffer), length))
+            if length.value <= len(buffer):
+                return buffer[:length.value]
+            self._state_buffer = bytearray(2 * length.value)
 
     def _load_state(self, state: bytes) -> None:
         check(self._engine.dpwa_load(self._number, state, len(state)))
@@ -393,7 +434,30 @@ def _lines(patterns: str | Iterable[str]) -> str:
     return patterns if isinstance(patterns, str) else "\n".join(patterns)
 
 
-def _close(engine: ctypes.CDLL, number: int, process: int) -> None:
+def _is_failure(exception: BaseException | None) -> bool:
+    return exception is not None and not (isinstance(exception, SystemExit) and not exception.code)
+
+
+def _close(engine: ctypes.CDLL, number: int, last_merge: ctypes.c_int64, process: int) -> None:
     # A forked child, such as a worker of a DataLoader, has none of the engine's threads.
-    if os.getpid() == process:
-        engine.dpwa_close(number)
+    if os.getpid() != process:
+        return
+    # Python keeps the exception that has ended the program here.
+    if last_merge.value and not hasattr(sys, "ps1") and _is_failure(getattr(sys, "last_value", None)):
+        engine.dpwa_end_saving(last_merge, False)
+    engine.dpwa_close(number)
+
+
+def _close_at_exit_of_child(close: weakref.finalize) -> None:
+    """A process of multiprocessing skips atexit. Its peers would take it for dead, and save the final model again."""
+    multiprocessing = sys.modules.get("multiprocessing")
+    if multiprocessing is None or multiprocessing.parent_process() is None:
+        return
+
+    def close_worker() -> None:
+        if (alive := close.peek()) and _is_failure(sys.exc_info()[1]):
+            alive[0]._give_up_saving()
+        close()
+
+    from multiprocessing.util import Finalize
+    Finalize(None, close_worker, exitpriority=0)

@@ -1,9 +1,12 @@
 using System.Runtime.InteropServices;
 using Dpwa.Data;
+using Dpwa.Monitoring;
+using Dpwa.Progress;
+using Dpwa.Run;
 
 namespace Dpwa.Native;
 
-// The functions for one training of all workers: the place of each, the common loop, and the end.
+// The functions for the plan of a run: the rank of a worker, the progress of all, and the samples to read next.
 internal static unsafe partial class Exports
 {
     [UnmanagedCallersOnly(EntryPoint = "dpwa_place")]
@@ -17,87 +20,93 @@ internal static unsafe partial class Exports
         return Status.Ok;
     });
 
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_progress")]
-    public static Status Progress(long worker, double* clock, int* isEnding) => Call(() =>
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_begin_plan")]
+    public static Status BeginPlan(long worker, NativePlan* plan) => Call(worker, null, 0, own =>
     {
-        ArgumentNullException.ThrowIfNull(clock);
-        ArgumentNullException.ThrowIfNull(isEnding);
-        DpwaConnection connection = NativeWorker.Of(worker).Connection;
-        (*clock, *isEnding) = (connection.Clock, connection.IsEnding ? 1 : 0);
+        PlanRequest request = NativePlan.Read(plan);
+        own.Connection.BeginPlan(request);
+        (own.Order, own.IsLoopNew) = (null, request.Length > 0);
+        return Status.Ok;
+    });
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_progress")]
+    public static Status GetProgress(long worker, NativeProgress* progress) => Call(() =>
+    {
+        if (progress is null || progress->Size < sizeof(NativeProgress))
+            throw new ArgumentException("The progress is missing, or its size is not set.");
+        progress->Set(NativeWorker.Of(worker).Connection);
         return Status.Ok;
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_continues")]
     public static Status Continues(
-        long worker, TensorMemory* tensors, int count, long steps, int maxWait, int* continues) => Call(worker, tensors, count, own =>
+        long worker, TensorMemory* tensors, int count, int maxWait, int* continues) => Call(worker, tensors, count, own =>
     {
         ArgumentNullException.ThrowIfNull(continues);
         if (!own.Memory.IsAvailable && own.Connection.NeedsModel)
             return Status.Tensors;
-        if (own.Connection.Continues(steps, Limit(maxWait)) is not { } answer)
+        if (own.Connection.Continues(Limit(maxWait)) is not { } answer)
             return Status.Pending;
-        *continues = answer ? 1 : 0;
+        if (own.IsLoopNew && !answer && !own.Connection.IsEnding)
+            own.Connection.Log.LoopIsEmpty();
+        (*continues, own.IsLoopNew) = (answer ? 1 : 0, false);
         return Status.Ok;
     });
 
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_begin_batches")]
-    public static Status BeginBatches(long worker, int samples, int batchSize, int epochs, long steps, long seed) => Call(() =>
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_draw")]
+    public static Status Draw(long worker, int count, NativeBatch* batch) => OnLoop(worker, (_, loop) =>
     {
-        var own = NativeWorker.Of(worker);
-        if (own.Connection.NeedsModel)
-            throw new InvalidOperationException("Call dpwa_continues first, which copies the model of a peer that is far ahead.");
-        own.Batches = own.Connection.Batches(samples, batchSize, epochs < 0 ? null : epochs, steps < 0 ? null : steps, seed)
-            .GetEnumerator();
-        return Status.Ok;
+        ArgumentOutOfRangeException.ThrowIfLessThan(count, 1);
+        if (batch is not null && (batch->Size < sizeof(NativeBatch) || batch->Positions is null))
+            throw new ArgumentException("The batch has no buffer, or its size is not set.");
+        DrawnBatch drawn = loop.Draw(count);
+        if (batch is not null)
+            batch->Set(drawn);
     });
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_consume")]
+    public static Status Consume(long worker) => OnLoop(worker, static (_, loop) => loop.Consume());
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_discard")]
+    public static Status Discard(long worker, int includingConsumed) => OnLoop(worker, (_, loop) => loop.Discard(includingConsumed != 0));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_next_batch")]
-    public static Status NextBatch(long worker, int* indices, int* length) => Call(() =>
+    public static Status NextBatch(long worker, int* indices, int* length) => OnLoop(worker, (own, loop) =>
     {
-        IEnumerator<int[]> batches = NativeWorker.Of(worker).Batches
-            ?? throw new InvalidOperationException("Call dpwa_begin_batches first.");
-        Span<int> buffer = Buffer(indices, length);
-        int[] batch = batches.MoveNext() ? batches.Current : [];
-        if (!batch.AsSpan().TryCopyTo(buffer))
-            throw new ArgumentException($"The batch has {batch.Length} indices, but the buffer has room for {buffer.Length}.");
+        ArgumentNullException.ThrowIfNull(indices);
+        ArgumentNullException.ThrowIfNull(length);
+        PlanRequest request = loop.Request!;
+        if (request.Samples == 0)
+            throw new InvalidOperationException("The plan has no data set.");
+        if (*length < request.Batch)
+            throw new ArgumentException($"A batch has {request.Batch} indices, but the buffer has room for {*length}.");
+        int[] batch = (own.Order ??= new(request.Samples)).IndicesOf(loop.Draw(request.Batch));
+        loop.Consume();
+        batch.CopyTo(new Span<int>(indices, *length));
         *length = batch.Length;
-        return Status.Ok;
-    });
-
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_leftovers")]
-    public static Status GetLeftovers(long worker, int batches, int* numbers, int* length) => Call(() =>
-    {
-        ArgumentOutOfRangeException.ThrowIfNegative(batches);
-        Span<int> buffer = Buffer(numbers, length);
-        int[] order = [.. NativeWorker.Of(worker).Connection.LeftoversOf(batches).Take(buffer.Length)];
-        order.CopyTo(buffer);
-        *length = order.Length;
-        return Status.Ok;
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_end_training")]
-    public static Status EndTraining(long worker) => Call(() =>
+    public static Status EndTraining(long worker, byte* reason) => Call(() =>
     {
-        NativeWorker.Of(worker).Connection.EndTraining();
+        NativeWorker.Of(worker).Connection.EndTraining(Texts.Read(reason));
         return Status.Ok;
     });
 
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_saves")]
-    public static Status Saves(long worker, byte* path, int* saves, byte** savePath) => Call(() =>
+    /// <summary>Calls a function that needs a plan, but not the model.</summary>
+    private static Status OnLoop(long worker, Action<NativeWorker, TrainingLoop> function) => Call(() =>
     {
-        ArgumentNullException.ThrowIfNull(saves);
-        ArgumentNullException.ThrowIfNull(savePath);
-        MergeResult result = NativeWorker.Merges.GetValueOrDefault(worker)
-            ?? throw new InvalidOperationException("This worker has not merged.");
-        *saves = result.Saves ? 1 : 0;
-        *savePath = path is null ? null : Texts.Return(result.SavePath(Texts.Read(path)!));
-        return Status.Ok;
+        var own = NativeWorker.Of(worker);
+        own.Enter(mayUseModel: false);
+        try
+        {
+            TrainingLoop loop = own.Connection.TrainingLoop;
+            function(own, loop.Request is null ? throw new InvalidOperationException("Call dpwa_begin_plan first.") : loop);
+            return Status.Ok;
+        }
+        finally
+        {
+            own.Exit();
+        }
     });
-
-    private static Span<int> Buffer(int* numbers, int* length)
-    {
-        ArgumentNullException.ThrowIfNull(numbers);
-        ArgumentNullException.ThrowIfNull(length);
-        return new(numbers, *length);
-    }
 }

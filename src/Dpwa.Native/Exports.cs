@@ -1,6 +1,5 @@
 using System.Runtime.InteropServices;
 using System.Text;
-using Dpwa.Algorithms;
 using Dpwa.Data;
 using Dpwa.Model;
 using Dpwa.Network;
@@ -11,7 +10,7 @@ namespace Dpwa.Native;
 /// <summary>Implements the functions of <c>dpwa.h</c>. Exceptions never reach the caller.</summary>
 internal static unsafe partial class Exports
 {
-    private const int Version = 4;
+    private const int Version = 5;
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_abi")]
     public static int Abi() => Version;
@@ -129,22 +128,6 @@ internal static unsafe partial class Exports
         return Status.Ok;
     });
 
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_final_merge")]
-    public static Status FinalMerge(
-        long worker, TensorMemory* tensors, int count, double loss, double wait, int maxWait, int* merged, byte** missing) =>
-        Call(worker, tensors, count, own =>
-    {
-        ArgumentNullException.ThrowIfNull(merged);
-        ArgumentNullException.ThrowIfNull(missing);
-        if (!own.Memory.IsAvailable)
-            return Status.Tensors;
-        if (own.Connection.FinalMerge(loss, wait < 0 ? null : TimeSpan.FromSeconds(wait), Limit(maxWait)) is not { } done)
-            return Status.Pending;
-        (*merged, NativeWorker.Merges[worker]) = (done.Merged, done);
-        *missing = Texts.Return(string.Join('\n', done.Missing));
-        return Status.Ok;
-    });
-
     [UnmanagedCallersOnly(EntryPoint = "dpwa_bootstrap")]
     public static Status Bootstrap(
         long worker, TensorMemory* tensors, int count, int maxWait, NativeResult* result) => Call(worker, tensors, count, own =>
@@ -162,15 +145,10 @@ internal static unsafe partial class Exports
     public static Status Save(long worker, byte* buffer, long* length) => Call(() =>
     {
         ArgumentNullException.ThrowIfNull(length);
-        WorkerState state = NativeWorker.Of(worker).ExportState();
-        if (buffer is not null)
-        {
-            if (*length < SavedState.Length)
-                throw new ArgumentException($"The state has {SavedState.Length} bytes, but the buffer only {*length}.");
-            SavedState.Write(state, buffer);
-        }
-
-        *length = SavedState.Length;
+        byte[] state = SavedState.Write(NativeWorker.Of(worker).ExportState());
+        if (buffer is not null && *length >= state.Length)
+            state.CopyTo(new Span<byte>(buffer, state.Length));
+        *length = state.Length;
         return Status.Ok;
     });
 
@@ -239,7 +217,7 @@ internal static unsafe partial class Exports
     private static Status Call(long worker, TensorMemory* tensors, int count, Func<NativeWorker, Status> function) => Call(() =>
     {
         var own = NativeWorker.Of(worker);
-        own.Enter();
+        own.Enter(mayUseModel: true);
         try
         {
             if (tensors is not null)

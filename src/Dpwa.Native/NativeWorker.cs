@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using Dpwa.Data;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Replicas;
@@ -23,11 +24,11 @@ internal sealed unsafe class NativeWorker : IDisposable
     /// <summary>The exchanged optimizer state, with the index of its parameter in the caller's list.</summary>
     public required IReadOnlyList<(int Parameter, OptimizerState State)> State { get; init; }
 
-    /// <summary>The result of each worker's last final merge. It outlives the worker, as programs save after leaving.</summary>
-    public static ConcurrentDictionary<long, MergeResult> Merges { get; } = new();
+    /// <summary>The order of the samples for <c>dpwa_next_batch</c>; null before the first batch of a plan.</summary>
+    public EpochOrder? Order { get; set; }
 
-    /// <summary>The batches that the caller's loop is reading; null before the first loop.</summary>
-    public IEnumerator<int[]>? Batches { get; set; }
+    /// <summary>Whether a plan has begun, and its loop has not asked for a step yet.</summary>
+    public bool IsLoopNew { get; set; }
 
     /// <exception cref="ObjectDisposedException">There is no such worker.</exception>
     public static NativeWorker Of(long number) => All.TryGetValue(number, out NativeWorker? worker) ? worker : throw Closed();
@@ -71,16 +72,17 @@ internal sealed unsafe class NativeWorker : IDisposable
             worker.Dispose();
     }
 
-    /// <summary>Begins a call that may use the model. <see cref="Exit"/> ends it.</summary>
+    /// <summary>Begins a call. <see cref="Exit"/> ends it.</summary>
+    /// <param name="mayUseModel">true if the call may run the staging callback.</param>
     /// <exception cref="InvalidOperationException">Another call is running.</exception>
-    public void Enter()
+    public void Enter(bool mayUseModel)
     {
         ThrowIfInCallback();
         if (!_call.TryEnter())
             throw new InvalidOperationException("Another thread is using this worker. Use it from one thread at a time.");
         try
         {
-            if (Memory.HasStaging)
+            if (mayUseModel && Memory.HasStaging)
                 _stateBeforeCall = Connection.ExportState();
         }
         catch (InvalidOperationException)
@@ -102,7 +104,7 @@ internal sealed unsafe class NativeWorker : IDisposable
     {
         if (_call.IsHeldByCurrentThread && _stateBeforeCall is { } state)
             return state;
-        Enter();
+        Enter(mayUseModel: false);
         try
         {
             return Connection.ExportState();

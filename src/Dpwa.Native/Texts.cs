@@ -67,6 +67,7 @@ internal static unsafe class Texts
         .Replace("UpdateWait", "update_wait", StringComparison.Ordinal)
         .Replace("WeightsLoaded", "weights_loaded", StringComparison.Ordinal)
         .Replace("FinalMerge", "final_merge", StringComparison.Ordinal)
+        .Replace("EndTraining", "end_training", StringComparison.Ordinal)
         .Replace("Bootstrap ", "bootstrap ", StringComparison.Ordinal)
         .Replace("UpdateResult.ModelWasReplaced", "the result's model_was_replaced", StringComparison.Ordinal)
         .Replace("torch.random.manual_seed", "torch.manual_seed", StringComparison.Ordinal);

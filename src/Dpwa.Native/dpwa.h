@@ -1,5 +1,5 @@
 /* Dpwa: training with several workers that average their models with random peers in the background.
- * The C interface, version 4.
+ * The C interface, version 5.
  *
  * Call dpwa_open and dpwa_weights_loaded. Then call dpwa_update_send before each batch and dpwa_update_wait after it.
  *
@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 4
+#define DPWA_ABI 5
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -54,8 +54,18 @@ enum dpwa_outcome {
   DPWA_TIMED_OUT = 3,
   DPWA_REJECTED = 4,
   DPWA_IN_PROGRESS = 5,
-  DPWA_NOTHING_NEWER = 6,
-  DPWA_UNREACHABLE = 7
+  DPWA_UNREACHABLE = 6
+};
+
+enum dpwa_data {
+  DPWA_DIVIDED = 1,  /* all workers have the same data set, and divide it */
+  DPWA_OWN_DATA = 2, /* each worker has its own data set, of any size; the plan must count epochs */
+  DPWA_COUNTED = 3   /* you choose the samples, as from a stream; the plan only counts them */
+};
+
+enum dpwa_unit {
+  DPWA_STEPS = 0, /* of each worker on average, at the batch size of the first one */
+  DPWA_EPOCHS = 1
 };
 
 /* A tensor of the model. All workers need the same names, shapes and types in the same order. */
@@ -131,6 +141,37 @@ typedef struct dpwa_result {
   const char *reason;         /* why nothing was averaged; may be NULL */
 } dpwa_result;
 
+/* The training that a worker asks for. Workers that differ in data, unit, length, or the size of divided data refuse each other. */
+typedef struct dpwa_plan {
+  uint32_t size;
+  int32_t data;      /* dpwa_data */
+  int32_t unit;      /* dpwa_unit */
+  int32_t samples;   /* the size of the data set that this worker sees; may be 0 for counted steps */
+  int32_t batch;     /* the samples in one step of this worker, including gradient accumulation */
+  int32_t prefetch;  /* the number of steps for which you draw batches ahead */
+  double length;     /* the number of steps or epochs; may be fractional */
+  double steps_done; /* the steps per worker in a checkpoint that has no state of dpwa_save; usually 0 */
+  int64_t seed;      /* of the order of the samples; that of the first worker applies */
+} dpwa_plan;
+
+typedef struct dpwa_position {
+  uint32_t size;
+  int32_t is_ending; /* 1: a worker has stopped the run, or the others have completed it */
+  double clock;      /* the mean of the workers' steps */
+  double progress;   /* the part of the plan that the model contains, from 0 to 1; negative without a plan */
+  double step;       /* progress * steps, for the learning rate; without a plan, the clock */
+  int64_t steps;     /* the planned steps of each worker; 0 without a plan */
+} dpwa_position;
+
+typedef struct dpwa_batch {
+  uint32_t size;
+  int32_t count;         /* set by the library: the number of positions */
+  int64_t *positions;    /* your buffer. Position p is number p % samples in the order of the epoch p / samples. */
+  int64_t seed;          /* set by the library: derive the order of each epoch from it, so that all workers have the same */
+  int32_t founder_batch; /* set by the library: the batch of the first worker, for an order that depends on the batch size */
+  int32_t reserved;
+} dpwa_batch;
+
 /* Returns the DPWA_ABI of the library. */
 int32_t dpwa_abi(void);
 
@@ -191,43 +232,69 @@ int32_t dpwa_add_samples(int64_t worker, int64_t samples);
 /* Returns the number of samples for this worker's next batch: the usual one, or less in a slow worker if the workers' data differ. */
 int32_t dpwa_batch_size(int64_t worker, int32_t usual, int32_t *size);
 
-/* Returns the clock, which is the mean of the workers' steps, and whether a worker has ended the training. */
-int32_t dpwa_progress(int64_t worker, double *clock, int32_t *is_ending);
+/* Declares the plan of a loop. Call it after dpwa_load. After a final merge, it begins a new run. */
+int32_t dpwa_begin_plan(int64_t worker, const dpwa_plan *plan);
 
-/* Returns 1 in continues until the workers have taken so many steps on average, or one has ended the training. Call it before
- * each step, so that all workers end together. The first call may copy a peer's model; tensors may be NULL, as above. */
-int32_t dpwa_continues(int64_t worker, const dpwa_memory *tensors, int32_t count, int64_t steps, int32_t max_wait_ms, int32_t *continues);
+/* Returns 1 in continues until the model contains all samples of the plan, or a worker has stopped the run. Call it before each
+ * step. The first call may copy a peer's model; tensors may be NULL, as above. */
+int32_t dpwa_continues(int64_t worker, const dpwa_memory *tensors, int32_t count, int32_t max_wait_ms, int32_t *continues);
 
-/* Begins a loop over shuffled batches, equal to those in .NET, after a first dpwa_continues. One of epochs and steps is negative. */
-int32_t dpwa_begin_batches(int64_t worker, int32_t samples, int32_t batch_size, int32_t epochs, int64_t steps, int64_t seed);
+/* Returns the progress of all workers, as of the last dpwa_continues. */
+int32_t dpwa_progress(int64_t worker, dpwa_position *position);
 
-/* Writes the indices of the next batch. Set *length to the size of the buffer; it becomes their number, which is 0 at the end. */
+/* Chooses the next count samples, without waiting. A worker without peers gets fewer at the end of an epoch. If none are left, it
+ * repeats others. The buffer of the batch needs room for count positions. With a counted plan, batch may be NULL. */
+int32_t dpwa_draw(int64_t worker, int32_t count, dpwa_batch *batch);
+
+/* Says that the present step trains on the oldest batch that has been drawn. The next dpwa_update_wait enters it into the ledger. */
+int32_t dpwa_consume(int64_t worker);
+
+/* Forgets the batches that have been drawn but not consumed, so that their samples are drawn again. With including_consumed, it
+ * also forgets those of the present step, as after a pass that only evaluates. */
+int32_t dpwa_discard(int64_t worker, int32_t including_consumed);
+
+/* Draws and consumes the batch of one step, and writes its indices in a shuffled order, equal to that in .NET. Set *length to the
+ * size of the buffer; it becomes their number. */
 int32_t dpwa_next_batch(int64_t worker, int32_t *indices, int32_t *length);
 
-/* For your own order of an epoch, in which worker w of N reads the batches w, w + N, ...: writes the numbers of the batches that
- * slower workers are likely to leave, the likeliest first. *length works as in dpwa_next_batch. */
-int32_t dpwa_leftovers(int64_t worker, int32_t batches, int32_t *numbers, int32_t *length);
+/* Stops the run for all workers, for example to stop early. The reason is for their summaries, and may be NULL. */
+int32_t dpwa_end_training(int64_t worker, const char *reason);
 
-/* Ends the training for all workers, for example to stop early. */
-int32_t dpwa_end_training(int64_t worker);
+/* Sets the tensors to the final model of the run. Each worker calls it once, at the end. It does not stop the others.
+ * wait: how many seconds to wait for workers that still train; negative: ten minutes if the plan is complete or was stopped, no
+ * limit if it is not, and without a plan as long as an exchange may take.
+ * is_leaving: 1 in a worker that was told to shut down. It leaves without the final model if others train on for two seconds.
+ * merge: identifies the result for the functions below, also after dpwa_close, until dpwa_free_merge. */
+int32_t dpwa_final_merge(int64_t worker, const dpwa_memory *tensors, int32_t count, double loss, double wait, int32_t is_leaving, int32_t max_wait_ms, int64_t *merge);
 
-/* Sets the tensors to the mean of all workers. Each worker calls it once, at the end.
- * wait: how many seconds to wait for workers that still train; negative: ten minutes if the training has ended for all, otherwise
- * as long as an exchange may take.
- * merged: the number of other workers in the mean; missing: those that are not, one a line. */
-int32_t dpwa_final_merge(int64_t worker, const dpwa_memory *tensors, int32_t count, double loss, double wait, int32_t max_wait_ms, int32_t *merged, const char **missing);
+/* Describes a merge as JSON, without waiting. "merged" is the number of other workers in the mean, "missing" names those that are
+ * not, "saves" is true in the one worker that saves the model, and "summary" is the account of the run, with its "text". */
+int32_t dpwa_merge_result(int64_t merge, const char **json);
 
-/* After the final merge, and also after dpwa_close: returns 1 in saves in the one worker that saves the model. With a path,
- * save_path becomes the file to write, or NULL in the other workers. It is a name beside path if that may hold the model of
- * workers that have ended without this one. */
-int32_t dpwa_saves(int64_t worker, const char *path, int32_t *saves, const char **save_path);
+/* Waits until another worker has saved the model, or it is this worker's turn because those before it have failed; for ten minutes
+ * at most. It returns at once in the saver. Call it before the next two functions. */
+int32_t dpwa_await_saver(int64_t merge, int32_t max_wait_ms);
+
+/* Returns a name beside path to write the model to first, or NULL if another worker saves. */
+int32_t dpwa_temporary_path(int64_t merge, const char *path, const char **temporary);
+
+/* Returns the file or folder of the final model, or NULL if another worker saves. It is a name beside path if that may hold a
+ * better model of this run. Unless written is NULL, that file or folder is moved there. */
+int32_t dpwa_save_path(int64_t merge, const char *path, const char *written, const char **chosen);
+
+/* Tells the other workers that the model is saved, or with has_saved 0 that the next one must step in. Any thread may call it.
+ * Closing the worker or training on counts as saved. */
+int32_t dpwa_end_saving(int64_t merge, int32_t has_saved);
+
+/* Frees the result of a merge. */
+void dpwa_free_merge(int64_t merge);
 
 /* Copies the model of a peer that is already training. Call it in a worker that joins late, before its first
  * dpwa_update_send. result->peer is NULL if no peer has a model. */
 int32_t dpwa_bootstrap(int64_t worker, const dpwa_memory *tensors, int32_t count, int32_t max_wait_ms, dpwa_result *result);
 
 /* Writes the worker's state, which you save together with the model. Set *length to the size of the buffer; it becomes
- * the size of the state. Pass a NULL buffer to get only the size. */
+ * the size of the state, which varies. If that is larger, or the buffer is NULL, nothing is written: call it again. */
 int32_t dpwa_save(int64_t worker, void *buffer, int64_t *length);
 
 /* Restores a state into a new worker. A worker that has started to train keeps its own. */
@@ -236,8 +303,8 @@ int32_t dpwa_load(int64_t worker, const void *buffer, int64_t length);
 /* Returns the position of this worker, from 0, and the number of workers. */
 int32_t dpwa_shard(int64_t worker, int32_t *index, int32_t *workers);
 
-/* Writes the indices of this worker's samples in an epoch, equal to those in .NET. *length works as in dpwa_save, but
- * counts elements. */
+/* Writes the indices of this worker's samples in an epoch, equal to those in .NET. Set *length to the size of the buffer;
+ * it becomes their number. Pass a NULL buffer to get only the number. */
 int32_t dpwa_samples(int64_t worker, int32_t samples, int64_t seed, int32_t epoch, int32_t *indices, int32_t *length);
 
 /* Returns the state of the worker and of its peers as JSON. */

@@ -1,11 +1,10 @@
-using Dpwa.Algorithms;
 using Dpwa.Rpc;
 using Dpwa.Runtime;
 
 namespace Dpwa.Simulation;
 
 /// <summary>Lets a training loop wait in virtual time.</summary>
-internal sealed class VirtualWaiter(Worker worker, VirtualHost host) : IWaiter
+internal sealed class VirtualWaiter(VirtualHost host) : IWaiter
 {
     private readonly InlineSignal _change = new();
 
@@ -17,23 +16,23 @@ internal sealed class VirtualWaiter(Worker worker, VirtualHost host) : IWaiter
 
     /// <summary>Runs the simulation meanwhile, so that the other workers go on.</summary>
     /// <exception cref="SimulationException">The condition can never hold, because nothing is left to happen.</exception>
-    public ValueTask<bool> Block(Func<Worker, bool> holds, TimeSpan limit)
+    public ValueTask<bool> Block(Func<bool> holds, TimeSpan limit)
     {
         TimeSpan end = WakeAfter(holds, limit);
-        while (!holds(worker) && Events.Now < end)
+        while (!holds() && Events.Now < end)
         {
             if (!Events.RunNext())
-                throw new SimulationException($"{worker.Name} waits forever: the simulation has no more events.");
+                throw new SimulationException($"{host.Description} waits forever: the simulation has no more events.");
         }
 
-        return new(holds(worker));
+        return new(holds());
     }
 
-    public async ValueTask<bool> WaitAsync(Func<Worker, bool> holds, TimeSpan limit, CancellationToken ct = default)
+    public async ValueTask<bool> WaitAsync(Func<bool> holds, TimeSpan limit, CancellationToken ct = default)
     {
         TimeSpan end = WakeAfter(holds, limit);
         using CancellationTokenRegistration cancellation = ct.CanBeCanceled ? ct.Register(Changed) : default;
-        while (!holds(worker))
+        while (!holds())
         {
             if (Events.Now >= end)
                 return false;
@@ -44,9 +43,9 @@ internal sealed class VirtualWaiter(Worker worker, VirtualHost host) : IWaiter
         return true;
     }
 
-    private TimeSpan WakeAfter(Func<Worker, bool> holds, TimeSpan limit)
+    private TimeSpan WakeAfter(Func<bool> holds, TimeSpan limit)
     {
-        if (limit == Timeout.InfiniteTimeSpan || holds(worker))
+        if (limit == Timeout.InfiniteTimeSpan || holds())
             return TimeSpan.MaxValue;
         Events.At(Events.Now + limit, EventPhase.Network, Changed);
         return Events.Now + limit;

@@ -1,6 +1,5 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
-using Dpwa.Algorithms;
 using Dpwa.Data;
 using Dpwa.Model;
 using Dpwa.Monitoring;
@@ -166,11 +165,14 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// </summary>
     public double Clock => Connection.Clock;
 
+    /// <inheritdoc cref="DpwaConnection.Progress"/>
+    public double? Progress => Connection.Progress;
+
     /// <inheritdoc cref="DpwaConnection.IsEnding"/>
     public bool IsEnding => Connection.IsEnding;
 
     /// <inheritdoc cref="DpwaConnection.EndTraining"/>
-    public void EndTraining() => Connection.EndTraining();
+    public void EndTraining(string? reason = null) => Connection.EndTraining(reason);
 
     /// <inheritdoc cref="DpwaConnection.Steps"/>
     public IEnumerable<long> Steps(long steps) => Connection.Steps(steps);
@@ -179,8 +181,13 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     public IEnumerable<int[]> Batches(int samples, int batchSize, int? epochs = null, long? steps = null, long seed = 0) =>
         Connection.Batches(samples, batchSize, epochs, steps, seed);
 
+    /// <inheritdoc cref="DpwaConnection.OwnBatches"/>
+    public IEnumerable<int[]> OwnBatches(int samples, int batchSize, int epochs, long seed = 0) =>
+        Connection.OwnBatches(samples, batchSize, epochs, seed);
+
     /// <summary>
-    /// Lets a learning-rate scheduler follow the common <see cref="Clock"/>, so that fast and slow workers have the same rate.
+    /// Lets a learning-rate scheduler follow the <see cref="Progress"/> of all workers, or without a plan the <see cref="Clock"/>,
+    /// so that fast and slow workers have the same rate.
     /// <see cref="UpdateSend"/> steps it from now on: do not step it yourself.
     /// </summary>
     /// <param name="scheduler">The scheduler, made for as many steps as the training has.</param>
@@ -223,10 +230,11 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
         Connection.UpdateSend(loss);
         WarnOfFrozen(_frozen.Step());
 
-        // The clock already counts the step that begins.
+        // The clock already counts the step that begins. The tolerance covers the rounding of the progress.
+        double taken = Progress is null ? Clock - 1 : Connection.ScheduleStep + 1e-6;
         foreach (ref (optim.lr_scheduler.LRScheduler Scheduler, long Steps) schedule in CollectionsMarshal.AsSpan(_schedules))
         {
-            for (; schedule.Steps + 2 <= Clock; schedule.Steps++)
+            for (; schedule.Steps + 1 <= taken; schedule.Steps++)
                 schedule.Scheduler.step();
         }
     }

@@ -59,7 +59,7 @@ public enum FailureKind
     /// <summary>The peer neither accepted nor refused a connection within the timeout.</summary>
     ConnectTimedOut,
 
-    /// <summary>The peer has published nothing since this worker last averaged with it.</summary>
+    /// <summary>The peer has nothing that this worker lacks.</summary>
     NothingNewer,
 
     /// <summary>The peer does not know this worker, or has removed it.</summary>
@@ -70,6 +70,9 @@ public enum FailureKind
     /// router, so that its progress arrives through other workers.
     /// </summary>
     NoRoute,
+
+    /// <summary>The peer belongs to another experiment, or its plan has other terms, such as another number of epochs.</summary>
+    OtherRun,
 }
 
 /// <summary>A failure and its description.</summary>
@@ -93,6 +96,9 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
                 or FailureKind.ConnectTimedOut
                 or FailureKind.NoRoute
                 or FailureKind.Leaving;
+
+    /// <summary>true if a transfer that has failed this way is worth another try; otherwise, false.</summary>
+    public bool MayPass => (IsAway && Kind != FailureKind.Leaving) || Kind is FailureKind.Busy or FailureKind.Checksum;
 
     /// <summary>The remedy; empty if <see cref="Text"/> already names it.</summary>
     public string Advice => Kind switch
@@ -144,7 +150,6 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
     public UpdateOutcome Outcome => Kind switch
     {
         FailureKind.TimedOut or FailureKind.ConnectTimedOut => UpdateOutcome.TimedOut,
-        FailureKind.NothingNewer => UpdateOutcome.NothingNewer,
         FailureKind.Unreachable => UpdateOutcome.Unreachable,
         FailureKind.None or FailureKind.NotReady or FailureKind.Busy or FailureKind.Leaving or FailureKind.NoRoute => UpdateOutcome.NoPeer,
         _ => UpdateOutcome.Rejected,

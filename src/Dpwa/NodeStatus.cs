@@ -45,6 +45,12 @@ public sealed record NodeStatus
     /// <summary>The part of its training that the worker has reached.</summary>
     public WorkerPhase Phase { get; init; }
 
+    /// <summary>The progress of all workers through the plan, from 0 to 1; null if the program has no plan.</summary>
+    public double? Progress { get; init; }
+
+    /// <summary>The estimated time until the plan is complete, in seconds; null if it is not known.</summary>
+    public double? SecondsLeft { get; init; }
+
     /// <summary>
     /// The loss that the last <c>UpdateWait</c> was given; null before the first, and if it is not finite. Before its
     /// first batch, a program has no loss, and passes an arbitrary number to <c>UpdateSend</c>.

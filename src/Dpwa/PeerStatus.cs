@@ -58,6 +58,11 @@ public sealed record PeerStatus(
     public double? Throughput { get; init; }
 
     /// <summary>
+    /// Whether heartbeats of the peer arrive, directly or through others. More than 32 workers without a plan send none until the end.
+    /// </summary>
+    public bool IsAlive { get; init; }
+
+    /// <summary>
     /// true if the last attempt failed; false if it succeeded, or the peer was only starting, busy or shut down.
     /// </summary>
     internal bool IsFailing => LastError is not null && !new Failure(LastFailure, LastError).IsNormal;

@@ -6,7 +6,7 @@ namespace Dpwa;
 /// </summary>
 public sealed record PolicyOptions
 {
-    /// <summary>Whether outliers are rejected, and implausible clocks ignored (<c>outlier_filter</c>).</summary>
+    /// <summary>Whether outliers are rejected (<c>outlier_filter</c>).</summary>
     public bool OutlierFilter { get; init; } = true;
 
     /// <summary>
@@ -29,12 +29,6 @@ public sealed record PolicyOptions
     /// Whether a worker that has loaded weights averages only with peers that have loaded too, for 50 steps (<c>load_isolation</c>).
     /// </summary>
     public bool LoadIsolation { get; init; } = true;
-
-    /// <summary>
-    /// Whether peers whose requests stall, or take much of the worker's time, are answered beside the others and one at a time
-    /// (<c>stall_protection</c>).
-    /// </summary>
-    public bool StallProtection { get; init; } = true;
 
     /// <summary>Whether a model with a NaN or an infinity is replaced with the shared state (<c>nan_recovery</c>).</summary>
     public bool NanRecovery { get; init; } = true;

@@ -34,12 +34,6 @@ public enum UpdateOutcome
     /// </summary>
     InProgress,
 
-    /// <summary>
-    /// The peers have not published new parameters since this worker last averaged with them. This is normal if it is
-    /// faster than its peers. The parameters are unchanged.
-    /// </summary>
-    NothingNewer,
-
     /// <summary>No peer could be reached.</summary>
     Unreachable,
 }

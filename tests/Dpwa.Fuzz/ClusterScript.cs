@@ -48,7 +48,7 @@ internal static class ClusterScript
         VirtualNode node = cluster.Node(index);
         cluster.Events.Watch(RunAsync());
 
-        async ValueTask RunAsync() => then((await node.Steps.MergeAsync(wait, node.Wait, Forever).ConfigureAwait(false))!);
+        async ValueTask RunAsync() => then((await node.Steps.MergeAsync(new(wait), node.Wait, Forever).ConfigureAwait(false))!);
     }
 
     /// <summary>Shuts a worker down. It tells its peers.</summary>

@@ -24,7 +24,7 @@ public sealed partial class InstrumentTests
             Rows().Select(r => (r.Name, r.Kind, r.Unit)).Order());
         Assert.All(listener.Instruments, i => Assert.EndsWith(".", i.Description, StringComparison.Ordinal));
 
-        workers.Average();
+        workers.AverageWithPlan();
         listener.Read();
         Assert.True(listener.Attributes.Count >= StatusMetric.All.Count + 5);
         foreach ((string name, string attributes) in listener.Attributes)

@@ -33,7 +33,7 @@ public sealed class OtlpTests : IDisposable
         await using var workers = new Workers(2);
 
         // The exporter sends everything when it is disposed.
-        Snippets.Otlp(workers.Average);
+        Snippets.Otlp(workers.AverageWithPlan);
 
         // Names are plain text within the protobuf messages.
         string metrics = collector.Received("/v1/metrics"), traces = collector.Received("/v1/traces");

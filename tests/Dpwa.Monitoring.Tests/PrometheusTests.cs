@@ -40,7 +40,7 @@ public sealed class PrometheusTests
             ct.ThrowIfCancellationRequested();
             if (prometheus.HasExited)
                 Assert.Fail(prometheus.Said);
-            workers.Average();
+            workers.AverageWithPlan();
             await dashboard.WatchAsync(new[] { View(workers) }.ToAsyncEnumerable(), ct);
         }
 

@@ -177,7 +177,7 @@ public sealed partial class RunTests : IDisposable
     public void Only_the_newest_runs_and_events_stay()
     {
         for (int i = 1; i <= RunStore.MaxRuns + 5; i++) _store.Begin("c", ["w1"], Views.Start.AddSeconds(i));
-        IReadOnlyList<RunSummary> runs = new RunReader(Data).Runs();
+        IReadOnlyList<StoredRun> runs = new RunReader(Data).Runs();
         Assert.Equal((RunStore.MaxRuns, RunStore.MaxRuns + 5), (runs.Count, runs[0].Id));
         Assert.Null(new RunReader(Data).History(1, 10));
 

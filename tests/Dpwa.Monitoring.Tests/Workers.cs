@@ -7,6 +7,7 @@ namespace Dpwa.Monitoring.Tests;
 internal sealed class Workers : IAsyncDisposable
 {
     private readonly float[][] _values;
+    private IEnumerator<long>[]? _plans;
 
     public Workers(int count)
     {
@@ -48,6 +49,18 @@ internal sealed class Workers : IAsyncDisposable
             node.AddSamples(10);
             Exchanges.UntilAveragedAsync(node, values).GetAwaiter().GetResult();
         }
+    }
+
+    /// <summary>Averages in a loop with a plan, until each worker has estimated the time left, so that it has every metric.</summary>
+    public void AverageWithPlan()
+    {
+        _plans ??= [.. Nodes.Select(node => node.Steps(1_000_000_000).GetEnumerator())];
+        do
+        {
+            Assert.All(_plans, plan => Assert.True(plan.MoveNext()));
+            Average();
+        }
+        while (Nodes.Any(node => node.Status.SecondsLeft is null));
     }
 
     public async ValueTask DisposeAsync() => await Task.WhenAll(Nodes.Select(n => n.DisposeAsync().AsTask()));

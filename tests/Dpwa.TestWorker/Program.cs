@@ -6,6 +6,7 @@
 //   learn [PAUSE_MS]
 //   teach STEPS
 //   flood silent|drip COUNT RENEWAL_MS ADDRESS:PORT...
+//   read SAMPLES BATCH_SIZE SEED
 //   save PATH
 //   member END_FILE
 //   starved SETTINGS FOLDER
@@ -39,6 +40,10 @@ switch (args)
 
     case ["member", var endFile]:
         Member.Run(endFile);
+        return;
+
+    case ["read", var samples, var batchSize, var seed]:
+        Reader.Run(Number(samples), Number(batchSize), Number(seed));
         return;
 
     case ["save", var path]:

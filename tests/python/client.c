@@ -101,6 +101,37 @@ int main(int argc, char **argv) {
   EXPECT(dpwa_update_send(worker[0], memory[0], 3, 0, -1) == DPWA_STATE && strcmp(dpwa_error(), "The worker is closed.") == 0);
   EXPECT(dpwa_close(12345) == DPWA_STATE && dpwa_close(worker[1]) == DPWA_OK);
 
+  /* A worker without peers reads its plan in order, reads a discarded batch again, and saves. */
+  int64_t single, merge, positions[4], length = 0;
+  int32_t continues, steps = 0;
+  const char *path;
+  uint8_t use;
+  dpwa_tensor only = tensor("a", "float32", values[0][0]);
+  snprintf(config, sizeof config, "nodes:\n  - {name: w1, host: 127.0.0.1, port: %s}\n", argv[1]);
+  dpwa_options alone = {.size = sizeof alone, .name = "w1", .config = config};
+  dpwa_plan plan = {.size = sizeof plan, .data = DPWA_DIVIDED, .unit = DPWA_EPOCHS, .samples = 10, .length = 1, .seed = 7};
+  dpwa_batch batch = {.size = sizeof batch, .positions = positions};
+  dpwa_position position = {.size = sizeof position};
+  EXPECT(dpwa_open(&alone, &only, 1, &use, &single) == DPWA_OK);
+  EXPECT(dpwa_draw(single, 4, &batch) == DPWA_STATE && dpwa_begin_plan(single, &plan) == DPWA_ARGUMENT);
+  plan.batch = 4;
+  EXPECT(dpwa_begin_plan(single, &plan) == DPWA_OK);
+  while (dpwa_continues(single, memory[0], 1, -1, &continues) == DPWA_OK && continues) {
+    EXPECT(dpwa_draw(single, 4, &batch) == DPWA_OK && dpwa_discard(single, 0) == DPWA_OK);
+    EXPECT(dpwa_draw(single, 4, &batch) == DPWA_OK && dpwa_consume(single) == DPWA_OK);
+    EXPECT(positions[0] == 4 * steps && batch.count == (steps < 2 ? 4 : 2) && batch.seed == 7);
+    EXPECT(dpwa_update_send(single, memory[0], 1, 0, -1) == DPWA_OK && dpwa_update_wait(single, memory[0], 1, 0, -1, &result) == DPWA_OK);
+    steps++;
+  }
+  EXPECT(dpwa_progress(single, &position) == DPWA_OK && steps == 3 && position.steps == 3 && position.progress == 1);
+  EXPECT(dpwa_save(single, NULL, &length) == DPWA_OK && length > 0);
+  EXPECT(dpwa_final_merge(single, memory[0], 1, 0, -1, 0, -1, &merge) == DPWA_OK && dpwa_await_saver(merge, -1) == DPWA_OK);
+  EXPECT(dpwa_save_path(merge, "model", NULL, &path) == DPWA_OK && strcmp(path, "model") == 0);
+  EXPECT(dpwa_end_saving(merge, 1) == DPWA_OK && dpwa_close(single) == DPWA_OK);
+  EXPECT(dpwa_merge_result(merge, &path) == DPWA_OK && strstr(path, "\"outcome\":\"completed\""));
+  dpwa_free_merge(merge);
+  EXPECT(dpwa_merge_result(merge, &path) == DPWA_STATE);
+
   int32_t level = 0, messages = 0;
   while (dpwa_log(&level, NULL)) messages++;
   EXPECT(messages >= 4 && level >= 20);

@@ -124,8 +124,7 @@ def with_loop():
     for epoch in range(first, options.epochs):
         train_epoch(model, optimizer, scheduler, loader)
         torch.save([epoch + 1, model.state_dict(), optimizer.state_dict(), scheduler.state_dict()], checkpoint)
-    if path := loader.finish().save_path("model.pt"):
-        torch.save(model.state_dict(), path)
+    loader.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))
     return model
 
 

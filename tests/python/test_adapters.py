@@ -12,7 +12,6 @@ import os
 import random
 import signal
 import socket
-import struct
 import subprocess
 import sys
 import threading
@@ -941,11 +940,6 @@ class Checkpoints(unittest.TestCase):
             self.assertTrue(torch.equal(state["worker"], resumed.state_dict()["worker"]))
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as other, self.assertRaises(ValueError):
             other.load_state_dict({"worker": state["worker"][:-1]})
-
-    def test_a_state_of_an_earlier_version_is_continued(self):
-        with alone(nn.Linear(2, 2)) as worker:
-            worker.load_state_dict({"worker": torch.tensor(list(struct.pack("<IdqdQ", 1, 7, 7, 1, 0)), dtype=torch.uint8)})
-            self.assertEqual(7, worker.status()["clock"])
 
     def test_saving_does_not_touch_the_model(self):
         with alone(nn.Linear(2, 2)) as worker:

@@ -34,9 +34,11 @@ class FrameworkCases:
         reports, output = self.train(TORCHRUN, "--in-step", 55)
 
         self.assertEqual([False, False], [report["has_group"] for report in reports])
-        rows = [row for report in reports for row in report["rows"]]
-        self.assertEqual(len(rows), len(set(rows)))
-        self.assertGreater(len(rows), 440)
+        self.assertEqual(480, len({row for report in reports for row in report["rows"]}))
+        # Near the end, a worker helps with what it has not seen the other one read.
+        first, second = (set(report["rows"][:4 * 50]) for report in reports)
+        self.assertFalse(first & second)
+        self.assertEqual(1, output.count("Samples: 480 of 480 read"), output)
         self.assertEqual(reports[0]["model"], reports[1]["model"])
         self.assert_saved(reports[0])
         self.assertEqual(2, output.count("multiplies Adam's learning rate by 1.41"), output)
@@ -52,7 +54,8 @@ class FrameworkCases:
 
         # Both had saved after 60 of 180 batches, so the schedule continues at two thirds of the rate.
         self.assertAlmostEqual(2 / 3, report["rates"][0] / 1e-3, delta=0.08)
-        self.assertAlmostEqual(120, len(report["rows"]) / 4, delta=14)
+        # The survivor takes its own 120 batches, and about 100 that the other has left.
+        self.assertAlmostEqual(230, len(report["rows"]) / 4, delta=20)
         self.assert_saved(report)
 
     def train(self, launcher, *options, survivors=(0, 1)):

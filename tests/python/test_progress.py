@@ -1,5 +1,6 @@
 """One progress and one end, the place of a worker, and the plain loop. tests/python.sh runs it."""
 import copy
+import operator
 import os
 import pickle
 import subprocess
@@ -38,7 +39,8 @@ class CommonLoop(unittest.TestCase):
             batches = [(batch, worker.step())[0] for batch in worker.batches(10, 4, epochs=2)]
             self.assertEqual([4, 4, 2] * 2, list(map(len, batches)))
             self.assertEqual(list(range(10)), sorted(sum(batches[3:], [])))
-            self.assertEqual([6, 7], [(step, worker.step())[0] for step in worker.steps(8)])
+            self.assertEqual(1, worker.progress)
+            self.assertEqual([0, 1], [(step, worker.step())[0] for step in worker.steps(2)])
             self.assertEqual((8, None), (worker.clock, worker.status().get("loss")))
             with self.assertRaisesRegex(ValueError, "epochs or the number of steps"):
                 next(worker.batches(10, 4))
@@ -49,13 +51,14 @@ class CommonLoop(unittest.TestCase):
         def train(worker):
             for _ in worker.steps(10 ** 9):
                 if worker.step().outcome == "averaged" and worker is second:
-                    worker.end_training()
+                    worker.end_training("it is good enough")
             return worker.is_ending, worker.final_merge()
 
         with numpy_worker("w1", config) as first, numpy_worker("w2", config) as second:
             endings, results = zip(*together(lambda: train(first), lambda: train(second)))
         self.assertEqual(((True, True), ((1, []), (1, []))), (endings, results))
         self.assertEqual([(True, "model.pt"), (False, None)], [(result.saves, result.save_path(Path("model.pt"))) for result in results])
+        self.assertEqual(("stopped", "w2", "it is good enough"), operator.attrgetter("outcome", "stopped_by", "stop_reason")(results[0].summary))
         self.assertTrue(pickle.loads(pickle.dumps(results[0])).saves)
 
 

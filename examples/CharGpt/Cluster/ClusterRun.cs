@@ -35,9 +35,10 @@ internal sealed class ClusterRun(Settings settings, Display display, Corpus corp
             display.Say(
                 $"Together: {settings.Workers} workers, {settings.Method}, an exchange at every "
                     + $"{(cluster.ExchangeEvery == 1 ? "step" : $"{cluster.ExchangeEvery} steps")}");
-            IReadOnlyList<WorkerSummary> workers = await TrainAsync(config, ModelFile, interrupted);
+            string modelFile = Path.Combine(directory.FullName, "mean.model");
+            IReadOnlyList<WorkerSummary> workers = await TrainAsync(config, modelFile, interrupted);
             string first = settings.Names[0];
-            mean.load(ModelFile(first));
+            mean.load(modelFile);
             double meanLoss = Evaluation.Loss(mean, corpus.Validation);
 
             display.Say($"Alone: {first} once more, the same batches, no exchanges");
@@ -64,16 +65,13 @@ internal sealed class ClusterRun(Settings settings, Display display, Corpus corp
         {
             directory.Delete(recursive: true);
         }
-
-        string ModelFile(string name) => Path.Combine(directory.FullName, $"{name}.model");
     }
 
     /// <summary>Runs all workers until they end, and returns their results in the order of their names.</summary>
-    private async Task<IReadOnlyList<WorkerSummary>> TrainAsync(
-        string config, Func<string, string> modelFile, CancellationToken interrupted)
+    private async Task<IReadOnlyList<WorkerSummary>> TrainAsync(string config, string modelFile, CancellationToken interrupted)
     {
         var summaries = new Dictionary<string, WorkerSummary>(StringComparer.Ordinal);
-        await new LocalWorkers(settings.Names, name => settings.WorkerArguments(name, config, modelFile(name)), Take).RunAsync(
+        await new LocalWorkers(settings.Names, name => settings.WorkerArguments(name, config, modelFile), Take).RunAsync(
             done: null, interrupted);
         return
         [

@@ -18,7 +18,7 @@ internal sealed class Trainer(Settings settings, Corpus corpus, DataShard shard)
 
     /// <summary>
     /// Trains and validates <paramref name="net"/>, as a worker of <paramref name="cluster"/>, or alone if that is
-    /// null. A worker ends with the mean of all models, and reports the loss of its own before that.
+    /// null. A worker ends with the mean of all models, and reports the loss of its own before that. One worker saves the mean.
     /// </summary>
     public WorkerSummary Run(string name, Gpt net, DpwaOptions? cluster, Action<string> say, CancellationToken interrupted)
     {
@@ -69,7 +69,9 @@ internal sealed class Trainer(Settings settings, Corpus corpus, DataShard shard)
 
         IReadOnlyList<PeerStatus> peers = dpwa?.Peers ?? [];
         double ownLoss = Evaluation.Loss(net, corpus.Validation);
-        dpwa?.FinalMerge();
+        MergeResult? merge = dpwa?.FinalMerge();
+        if (settings.Save is not null)
+            merge?.Save(settings.Save, path => net.save(path));
         return new(name, taken, loss.Value, ownLoss, peers.Sum(p => p.Exchanges), failed, peers.Sum(p => p.BytesReceived));
     }
 

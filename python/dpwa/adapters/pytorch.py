@@ -11,7 +11,8 @@ import torch
 from .._callback import Range
 from .._engine import LOGGER
 from .._library import BUFFER, FOREIGN, PARAMETER
-from ..worker import MergeResult, ModelTensor, Worker
+from ..result import MergeResult
+from ..worker import ModelTensor, Worker
 from ._changes import FrozenWatch, LoadHooks
 from ._optimizers import Optimizers
 from ._staging import Staging
@@ -80,11 +81,11 @@ class DpwaPyTorchAdapter(Worker):
         super().update_send(loss)
         self._warn_of_frozen(self._frozen.step())
 
-    def final_merge(self, loss: Any = 0.0, wait: float | None = None) -> MergeResult:
+    def final_merge(self, loss: Any = 0.0, wait: float | None = None, *, leaving: bool = False) -> MergeResult:
         self._report_load()
         self._search()
         self._warn_of_frozen(self._frozen.changed())
-        return super().final_merge(loss, wait)
+        return super().final_merge(loss, wait, leaving=leaving)
 
     def weights_loaded(self) -> None:
         self._hooks.take()

@@ -93,7 +93,7 @@ internal sealed class DashboardCommand : DpwaCommand
     private static int Export(string data, long? number, string file, bool asJson)
     {
         var runs = new RunReader(data);
-        IReadOnlyList<RunSummary> known = runs.Runs();
+        IReadOnlyList<StoredRun> known = runs.Runs();
         if (known.Count == 0) throw new LaunchException($"There are no stored runs in {data} yet.");
         long run = number ?? known[0].Id;
         string others = string.Join(", ", known.Select(one => one.Id));

@@ -11,6 +11,8 @@ namespace Dpwa.Cli.Commands;
 
 internal sealed class StatusCommand : DpwaCommand
 {
+    private const int BarLength = 40;
+
     private readonly Option<string> _path = RunningConfig();
     private readonly Option<double> _timeout = AnswerTimeout();
     private readonly Option<bool> _json = JsonOption();
@@ -36,7 +38,7 @@ internal sealed class StatusCommand : DpwaCommand
         return view.Nodes.All(node => node.State is WatchState.Running or WatchState.Left) ? ExitCode.Ok : ExitCode.Failed;
     }
 
-    /// <summary>Prints a table of the workers, their problems and decisions, and a summary of the cluster.</summary>
+    /// <summary>Prints a table of the workers, their problems and decisions, the progress, and a summary of the cluster.</summary>
     internal static void Print(ClusterView view, bool isStarting = false)
     {
         IAnsiConsole console = Screen.Create();
@@ -47,6 +49,8 @@ internal sealed class StatusCommand : DpwaCommand
             console.MarkupLineInterpolated($"[red]{duplicate.Node}:[/] {duplicate.Text}");
         if (ClusterDecision.Of(view) is { Count: > 0 } decisions)
             console.Write(new Rows(Text.Empty, DecisionLines.Full(decisions), Text.Empty));
+        if (view.Progress is { } progress)
+            console.Write(new Rows(progress.Line(Math.Min(BarLength, console.Profile.Width - RunProgress.TextWidth))));
         console.WriteLine(isStarting ? "The workers are starting: 'dpwa run' is active, but they are not listening yet." : Summary(view));
     }
 

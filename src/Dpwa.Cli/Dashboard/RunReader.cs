@@ -10,7 +10,7 @@ internal sealed class RunReader(string path)
 {
     /// <summary>Returns the runs, the newest first.</summary>
     /// <exception cref="LaunchException">The file cannot be read.</exception>
-    public IReadOnlyList<RunSummary> Runs()
+    public IReadOnlyList<StoredRun> Runs()
     {
         using SqliteConnection connection = RunDatabase.Open(path, create: false);
         return Runs(connection);
@@ -56,13 +56,13 @@ internal sealed class RunReader(string path)
         return new(summary, width / 1000.0, times, [.. nodes.Values], cluster, edges, events);
     }
 
-    internal static List<RunSummary> Runs(SqliteConnection connection) => connection.Rows(
+    internal static List<StoredRun> Runs(SqliteConnection connection) => connection.Rows(
         """
         SELECT id, title, started, ended, (SELECT json_group_array(name) FROM
             (SELECT name FROM worker WHERE worker.run = run.id ORDER BY rowid))
         FROM run ORDER BY id DESC
         """,
-        row => new RunSummary(
+        row => new StoredRun(
             row.GetInt64(0), row.GetString(1), Time(row, 2), Time(row, 3),
             JsonSerializer.Deserialize(row.GetString(4), JsonTypes.Default.StringArray)!));
 
@@ -77,7 +77,7 @@ internal sealed class RunReader(string path)
 
 /// <param name="Title">The path of the configuration.</param>
 /// <param name="Ended">The time when one of its workers was last seen running.</param>
-internal sealed record RunSummary(long Id, string Title, DateTimeOffset Started, DateTimeOffset Ended, IReadOnlyList<string> Nodes);
+internal sealed record StoredRun(long Id, string Title, DateTimeOffset Started, DateTimeOffset Ended, IReadOnlyList<string> Nodes);
 
 /// <summary>The data of a run. Each series has one value for each of the times; null where it is unknown.</summary>
 /// <param name="Width">The number of seconds that one point covers.</param>
@@ -85,7 +85,7 @@ internal sealed record RunSummary(long Id, string Title, DateTimeOffset Started,
 /// <param name="Cluster">The series of the whole cluster, by their names in <see cref="ClusterPoint"/>.</param>
 /// <param name="Events">The event log, oldest first.</param>
 internal sealed record RunHistory(
-    RunSummary Run,
+    StoredRun Run,
     double Width,
     IReadOnlyList<double> Times,
     IReadOnlyList<NodeSeries> Nodes,

@@ -69,6 +69,7 @@ internal sealed class RunRecorder
             ["at"] = view.At,
             ["nodes"] = Json.Array(view.Nodes.Select(ForPage)),
             ["cluster"] = Json.Of(cluster, JsonTypes.Default.ClusterPoint),
+            ["progress"] = view.Progress is { } progress ? ForPage(progress) : null,
             ["exchanges"] = Json.Array(known.OrderBy(exchange => exchange.Ago).Take(MaxExchanges).Select(ForPage)),
             ["decisions"] = Json.Of(ClusterDecision.Of(view), JsonTypes.Default.Decisions),
             ["events"] = Json.Of(events, JsonTypes.Default.Events),
@@ -126,6 +127,9 @@ internal sealed class RunRecorder
 
     private JsonObject ForPage(Exchange exchange) =>
         new() { ["from"] = _places[exchange.From], ["to"] = _places[exchange.To], ["ok"] = exchange.Ok, ["ago"] = exchange.Ago };
+
+    private static JsonObject ForPage(RunProgress progress) =>
+        new() { ["done"] = progress.Done, ["percent"] = progress.Percent, ["timeLeft"] = progress.TimeLeft };
 
     private static JsonObject ForPage(NodeView node) => new()
     {

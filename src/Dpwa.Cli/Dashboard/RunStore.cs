@@ -63,7 +63,7 @@ internal sealed class RunStore : IDisposable
     }
 
     /// <summary>Returns the last run and the incarnations of its workers, to continue it; null if there is no run.</summary>
-    public (RunSummary Run, Dictionary<string, ulong> Incarnations)? Last()
+    public (StoredRun Run, Dictionary<string, ulong> Incarnations)? Last()
     {
         if (RunReader.Runs(_connection) is not [var run, ..]) return null;
         const string all = "SELECT name, incarnation FROM worker WHERE run = $0 AND incarnation <> 0";

@@ -1,5 +1,6 @@
-using Dpwa.Algorithms;
+using Dpwa.Membership;
 using Dpwa.Network;
+using Dpwa.Rpc;
 using Dpwa.Runtime;
 using Microsoft.Extensions.Logging;
 
@@ -18,7 +19,8 @@ internal sealed class Lobby : IAsyncDisposable
 
     private readonly LoggerFactory _silent = new();
     private readonly SocketHost _host;
-    private readonly Worker _worker;
+    private readonly RpcEndpoint _endpoint;
+    private readonly AddressGossip _addresses;
     private readonly IReadOnlyList<DpwaNode> _own;
 
     /// <param name="options">The training.</param>
@@ -28,17 +30,16 @@ internal sealed class Lobby : IAsyncDisposable
     {
         (_own, _host) = (own, new(options, own[0].Name));
         options = options with { LoggerFactory = _silent };
-        _worker = new WorkerRuntime(own[0], options, _host, static worker => new ThreadWaiter(worker)).Worker;
-        Discovery.Announce(own);
+        WorkerParts worker = new WorkerRuntime(own[0], options, _host, new() { IsLobby = true }, new ThreadWaiter()).Worker;
+        (_endpoint, _addresses) = (worker.Endpoint, worker.Addresses!);
+        _addresses.Announce(own);
     }
 
     /// <summary>Raised in <see cref="WaitAsync"/> for each worker that comes.</summary>
     public event Action? Arrived;
 
     /// <summary>The workers, with the addresses that are known.</summary>
-    public IReadOnlyList<DpwaNode> Nodes => _worker.Peers.Nodes;
-
-    private Discovery Discovery => _worker.Discovery!;
+    public IReadOnlyList<DpwaNode> Nodes => _endpoint.Peers.Nodes;
 
     /// <summary>Waits until all workers have come or some train already, and reports each one that comes.</summary>
     /// <param name="longest">The time after which the training begins without the others.</param>
@@ -51,11 +52,11 @@ internal sealed class Lobby : IAsyncDisposable
         HashSet<string> present = [.. _own.Select(node => node.Name)];
         int workers = Nodes.Count;
         bool hasSaidWait = false;
-        while (present.Count < workers && !Discovery.HasMetTraining && !ct.IsCancellationRequested)
+        while (present.Count < workers && !_addresses.HasMetTraining && !ct.IsCancellationRequested)
         {
             // A machine that has joined must not train alone by mistake, unless its user does not want to wait at all.
-            bool isOver = _worker.Now >= longest;
-            if (inviter is not null && longest > TimeSpan.Zero && Discovery.FailureToMeet is { } failure
+            bool isOver = _endpoint.Now >= longest;
+            if (inviter is not null && longest > TimeSpan.Zero && _addresses.FailureToMeet is { } failure
                 && (isOver || failure.Identity == IdentityFault.OtherAuthority))
                 throw Admission.Explain(failure, inviter);
             if (isOver)
@@ -64,30 +65,30 @@ internal sealed class Lobby : IAsyncDisposable
                 return;
             }
 
-            if (!hasSaidWait && _worker.Now > TimeToSpread)
+            if (!hasSaidWait && _endpoint.Now > TimeToSpread)
             {
-                if (inviter is not null && Discovery.FailureToMeet is not null)
+                if (inviter is not null && _addresses.FailureToMeet is not null)
                     say($"Nobody answers at {inviter.Address} yet. If the training is over, press Ctrl-C.");
                 say($"Waiting for the other machines, for up to {longest.TotalSeconds:0} s. With --wait 0, the training begins at once.");
                 hasSaidWait = true;
             }
 
             await Task.Delay(Pause, CancellationToken.None);
-            foreach (string name in Discovery.Announced.Where(present.Add).Where(_ => !Discovery.HasMetTraining))
+            foreach (string name in _addresses.Announced.Where(present.Add).Where(_ => !_addresses.HasMetTraining))
             {
                 Arrived?.Invoke();
                 say($"{name} is there: {present.Count} of {workers} workers.");
             }
         }
 
-        if (!Discovery.HasMetTraining && workers > _own.Count)
+        if (!_addresses.HasMetTraining && workers > _own.Count)
             await Task.Delay(TimeToSpread, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     /// <summary>Frees the port without a goodbye, because the real worker follows.</summary>
     public async ValueTask DisposeAsync()
     {
-        _worker.IsClosing = true;
+        _endpoint.IsClosing = true;
         await _host.DisposeAsync();
         _silent.Dispose();
     }

@@ -25,7 +25,7 @@ namespace Dpwa.Cli.Output;
 [JsonSerializable(typeof(IReadOnlyList<ClusterDecision>), TypeInfoPropertyName = "Decisions")]
 [JsonSerializable(typeof(IReadOnlyList<ClusterEvent>), TypeInfoPropertyName = "Events")]
 [JsonSerializable(typeof(IReadOnlyList<Finding>), TypeInfoPropertyName = "Findings")]
-[JsonSerializable(typeof(IReadOnlyList<RunSummary>), TypeInfoPropertyName = "Runs")]
+[JsonSerializable(typeof(IReadOnlyList<StoredRun>), TypeInfoPropertyName = "Runs")]
 [JsonSerializable(typeof(JsonObject))]
 [JsonSerializable(typeof(List<StepMeasures>))]
 [JsonSerializable(typeof(PlaceRecord))]

@@ -41,6 +41,9 @@ internal sealed record ClusterView(DateTimeOffset At, IReadOnlyList<NodeView> No
         }
     }
 
+    /// <summary>The progress of the run through its plan; null if no running worker has one.</summary>
+    public RunProgress? Progress => RunProgress.Of(Running.Select(node => node.Status!));
+
     // Totals of the running workers; null if unknown for all.
     public double? StepsPerSecond => Sum(node => node.StepsPerSecond);
     public double? SamplesPerSecond => Sum(node => node.SamplesPerSecond);

@@ -54,7 +54,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
     public string? Advice => Kind switch
     {
         DecisionKind.Rejection => "Check its data and its learning rate.",
-        DecisionKind.Takeover when DiscardedSteps >= Takeover.FewSteps => "To average instead, set 'bootstrap: none'.",
+        DecisionKind.Takeover when DiscardedSteps >= Staleness.FewSteps => "To average instead, set 'bootstrap: none'.",
         DecisionKind.Fragments when StepsPerAverage >= AveragingRate.TooManySteps => $"{AveragingRate.Advice}.",
         _ => null,
     };
@@ -67,7 +67,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
             yield return new(DecisionKind.Rejection, peer);
 
         // In most healthy runs, a worker starts a moment after the first one and copies its model. That is no news.
-        if (made.TookOverFrom is { } source && (made.DiscardedSteps >= Takeover.FewSteps || HasJoinedLate(node, view)))
+        if (made.TookOverFrom is { } source && (made.DiscardedSteps >= Staleness.FewSteps || HasJoinedLate(node, view)))
             yield return new(DecisionKind.Takeover, source) { Step = made.TookOverAtRound, DiscardedSteps = (long)made.DiscardedSteps };
         if (made.IsIsolated) yield return new(DecisionKind.Isolation);
         if (made.IsNonIid) yield return new(DecisionKind.NonIid);

@@ -7,8 +7,8 @@ using Spectre.Console.Rendering;
 namespace Dpwa.Cli.Watch;
 
 /// <summary>
-/// The screen of <c>dpwa top</c>: figures of the cluster, a table of the workers, their decisions, and the latest events. It
-/// draws on the terminal's alternate screen, so that the previous content returns afterwards.
+/// The screen of <c>dpwa top</c>: the progress, figures of the cluster, a table of the workers, their decisions, and the latest
+/// events. It draws on the terminal's alternate screen, so that the previous content returns afterwards.
 /// </summary>
 internal sealed class TopScreen : IDisposable
 {
@@ -66,17 +66,19 @@ internal sealed class TopScreen : IDisposable
         // Decisions get a quarter of the screen at most. The important ones come first.
         IRenderable[] decisions = [.. DecisionLines.Short(ClusterDecision.Of(view), width).Take(height / 4)];
         if (decisions.Length > 0) decisions = [Text.Empty, .. decisions];
-        int room = height - HeadLines - TableHead - decisions.Length - 2;
+        IRenderable[] progress = view.Progress is { } plan && width >= NarrowestFigures ? [plan.Line(width - RunProgress.TextWidth)] : [];
+        int room = height - HeadLines - progress.Length - TableHead - decisions.Length - 2;
         int[] rows = Choose(view, room - MinEvents);
         int hidden = view.Nodes.Count - rows.Length;
-        var lines = new List<IRenderable>
-        {
+        List<IRenderable> lines =
+        [
             Title(view, width),
+            .. progress,
             Text.Empty,
             width < NarrowestFigures ? Text.Empty : Figures(view, width),
             Text.Empty,
             NodeTable.Build(view, rows, width, _history),
-        };
+        ];
         if (hidden > 0) lines.Add(new Markup($"[dim]and {Screen.Plural(hidden, "more worker")}[/]"));
         lines.AddRange(decisions);
         int left = room - rows.Length - (hidden > 0 ? 1 : 0);
@@ -103,11 +105,12 @@ internal sealed class TopScreen : IDisposable
             : view.Nodes.All(node => node.State is WatchState.Running) ? "green"
             : "default";
         var title = new Markup($"[bold]dpwa top[/]  {Markup.Escape(_config)}  [{colour}]{view.Headline}[/]");
-        if (width < NarrowestFigures) return title;
+        var hint = new Markup($"[dim]{Time(view.At)}  q to quit[/]");
+        if (width < title.Length + 2 + hint.Length) return title;
         var grid = new Grid { Width = width, Expand = true };
         grid.AddColumn(new GridColumn { NoWrap = true, Padding = new(0, 0, 0, 0) });
         grid.AddColumn(new GridColumn { NoWrap = true, Padding = new(0, 0, 0, 0), Alignment = Justify.Right });
-        return grid.AddRow(title, new Markup($"[dim]{Time(view.At)}  q to quit[/]"));
+        return grid.AddRow(title, hint);
     }
 
     /// <summary>Builds two lines with two figures of the cluster each, and their curves.</summary>

@@ -18,9 +18,6 @@ public sealed class TrainingSimulation
     // The key of the random stream for step durations; see NormalStream.
     private const long StepTimes = -5;
 
-    // Every worker arrives, so the merge waits for the slowest. This is the longest wait that a real worker accepts.
-    private static readonly TimeSpan MergeWait = TimeSpan.FromDays(10);
-
     private readonly TrainingSettings _settings;
     private readonly IReadOnlyList<VirtualTrainer> _trainers;
     private readonly VirtualCluster? _cluster;
@@ -189,7 +186,7 @@ public sealed class TrainingSimulation
 
         VirtualNode node = _cluster!.Node(worker);
         trainer.Parameters.Load();
-        MergeResult? result = await node.Steps.MergeAsync(MergeWait, node.Wait, Timeout.InfiniteTimeSpan).ConfigureAwait(false);
+        MergeResult? result = await node.Steps.MergeAsync(new(Wait: null), node.Wait, Timeout.InfiniteTimeSpan).ConfigureAwait(false);
         trainer.Parameters.Store();
         _merged[worker] = result!;
     }

@@ -1,19 +1,20 @@
 using System.Globalization;
 using Dpwa.Replicas;
+using Dpwa.Run;
 
 namespace Dpwa.Checkpoints;
 
 /// <summary>The state of a worker as texts in a checkpoint.</summary>
 internal static class WorkerTexts
 {
-    private const string Clock = "dpwa.clock", Round = "dpwa.round", Weight = "dpwa.weight", Work = "dpwa.work";
+    private const string Clock = "dpwa.clock", Round = "dpwa.round", Weight = "dpwa.weight", Run = "dpwa.run";
 
     public static Dictionary<string, string> Of(WorkerState state) => new(StringComparer.Ordinal)
     {
         [Clock] = state.Clock.ToString("R", CultureInfo.InvariantCulture),
         [Round] = state.Round.ToString(CultureInfo.InvariantCulture),
         [Weight] = state.Weight.ToString("R", CultureInfo.InvariantCulture),
-        [Work] = state.Work.ToString("R", CultureInfo.InvariantCulture),
+        [Run] = state.Run,
     };
 
     /// <summary>Returns the saved state. Refuses the file if it has none.</summary>
@@ -21,11 +22,10 @@ internal static class WorkerTexts
     {
         if (double.TryParse(file.Texts.GetValueOrDefault(Clock), CultureInfo.InvariantCulture, out double clock)
             && long.TryParse(file.Texts.GetValueOrDefault(Round), CultureInfo.InvariantCulture, out long round)
-            && double.TryParse(file.Texts.GetValueOrDefault(Weight), CultureInfo.InvariantCulture, out double weight)
-            && double.TryParse(file.Texts.GetValueOrDefault(Work, "0"), CultureInfo.InvariantCulture, out double work))
+            && double.TryParse(file.Texts.GetValueOrDefault(Weight), CultureInfo.InvariantCulture, out double weight))
         {
-            var state = new WorkerState(clock, round, weight, work);
-            if (state.Problem() is { } problem)
+            var state = new WorkerState(clock, round, weight, file.Texts.GetValueOrDefault(Run, ""));
+            if (RunCheckpoint.ProblemOf(state) is { } problem)
                 file.Refuse(problem);
             return state;
         }

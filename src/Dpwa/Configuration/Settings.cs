@@ -64,7 +64,6 @@ internal static class Settings
                 Switch("average_optimizer_state", o => o.AverageOptimizerState, (o, v) => o with { AverageOptimizerState = v }),
                 Switch("smaller_batches", o => o.SmallerBatches, (o, v) => o with { SmallerBatches = v }),
                 Switch("load_isolation", o => o.LoadIsolation, (o, v) => o with { LoadIsolation = v }),
-                Switch("stall_protection", o => o.StallProtection, (o, v) => o with { StallProtection = v }),
                 Switch("nan_recovery", o => o.NanRecovery, (o, v) => o with { NanRecovery = v }),
                 Switch("fragments", o => o.Fragments, (o, v) => o with { Fragments = v })),
             new(), o => o.Policies, (o, v) => o with { Policies = v },

@@ -6,16 +6,16 @@ internal readonly record struct ModelVersion
     /// <summary>The number of steps, averaged like the model.</summary>
     public double Clock { get; init; }
 
-    /// <summary>An estimate of the steps that all workers together have put into the model. It is at least the clock.</summary>
-    public float Work { get => Math.Max(field, (float)Math.Min(Clock, float.MaxValue)); init; }
-
     /// <summary>The weights that the training has started from.</summary>
     public InitialWeights InitialWeights { get; init; }
 
     /// <summary>Whether they are those of the first worker.</summary>
     public bool IsFromFirst { get; init; }
 
-    public Lineage Lineage { get; init; }
+    /// <summary>
+    /// A number that models share once they have been averaged with each other, directly or not; 0 before the first exchange.
+    /// </summary>
+    public ushort Lineage { get; init; }
 
     /// <summary>The number of times that the program has loaded weights during the training, modulo 256.</summary>
     public byte Loads { get; init; }

@@ -1,3 +1,5 @@
+using Dpwa.Progress;
+
 namespace Dpwa.Model;
 
 /// <summary>
@@ -26,6 +28,9 @@ internal sealed class Snapshot : IPayload
 
     /// <summary>The version of the model when the worker published the snapshot.</summary>
     public ModelVersion Version { get; internal set; }
+
+    /// <summary>The work that the snapshot contains.</summary>
+    public Ledger Ledger => field ??= new();
 
     /// <summary>The worker's loss when it published the snapshot.</summary>
     public double Loss { get; internal set; }

@@ -142,13 +142,6 @@ internal static partial class LogMessages
     public static partial void MergeWithoutUnknown(this ILogger logger, int count, int workers, string place);
 
     [LoggerMessage(
-        28,
-        LogLevel.Warning,
-        "the final merge is the mean of {Workers}, without {Missing}: they have not started yet, have shut down, are unreachable or are "
-            + "still training. If they are still training, pass a longer 'wait' to FinalMerge in every worker")]
-    public static partial void MergeIsPartial(this ILogger logger, string workers, string missing);
-
-    [LoggerMessage(
         44,
         LogLevel.Warning,
         "{Tensor} contains infinities, which stay as they are and are not averaged. If other workers have numbers there, theirs become "
@@ -162,38 +155,11 @@ internal static partial class LogMessages
             + "normalizes with its own data only. Use GroupNorm or LayerNorm instead")]
     public static partial void BatchNormWithOwnData(this ILogger logger);
 
-    [LoggerMessage(
-        42,
-        LogLevel.Warning,
-        "{Peer} trains an earlier or a later model of its program. They exchange once both train the same one. If that never happens, "
-            + "restart both")]
-    public static partial void OtherTraining(this ILogger logger, string peer);
-
     [LoggerMessage(49, LogLevel.Information, "{Peer} may not have started yet: {Text}")]
     public static partial void PeerHasNotStarted(this ILogger logger, string peer, string text);
 
-    [LoggerMessage(
-        50,
-        LogLevel.Warning,
-        "this loop has no steps, because the clock has already reached {Goal}. Steps and epochs count from the start of the training: "
-            + "pass the total number, and use one loop for all epochs")]
-    public static partial void LoopIsEmpty(this ILogger logger, long goal);
-
     [LoggerMessage(41, LogLevel.Warning, "keeps its own model and is left out of the final merge: {Problem}")]
     public static partial void KeepsOwnModel(this ILogger logger, string problem);
-
-    [LoggerMessage(
-        51,
-        LogLevel.Warning,
-        "the final merge goes on without {Peer}, which answers but does not do its part. Check that it runs the same "
-            + "version of Dpwa, and set 'cluster_key' if strangers can reach the workers")]
-    public static partial void MergeGivesUp(this ILogger logger, string peer);
-
-    [LoggerMessage(52, LogLevel.Warning, "the final merge has waited less than this worker wanted, because {Peer} reports a shorter wait")]
-    public static partial void MergeWaitShortened(this ILogger logger, string peer);
-
-    [LoggerMessage(53, LogLevel.Information, "{Worker} saves the merged model, on its machine")]
-    public static partial void OtherSaves(this ILogger logger, string worker);
 
     [LoggerMessage(30, LogLevel.Warning, "{Description}")]
     public static partial void TrainsAlone(this ILogger logger, string description);
@@ -292,12 +258,6 @@ internal static partial class LogMessages
     public static partial void MergeReplacesOutlier(this ILogger logger, string worker, string workers, string howFar);
 
     [LoggerMessage(
-        114,
-        LogLevel.Warning,
-        "the final merge leaves out {Workers} as an outlier. To merge all models, set 'policies: {{outlier_filter: off}}'")]
-    public static partial void MergeWithoutOutliers(this ILogger logger, string workers);
-
-    [LoggerMessage(
         115,
         LogLevel.Warning,
         "peers have rejected this worker's model {Count} times in a row, so its steps are lost: its training has diverged and does not "
@@ -326,12 +286,6 @@ internal static partial class LogMessages
     [LoggerMessage(119, LogLevel.Warning, "the whole model is averaged only once in {Steps:0} steps, because {Reason}. {Advice}")]
     public static partial void AveragingIsTooRare(this ILogger logger, double steps, string reason, string advice);
 
-    [LoggerMessage(120, LogLevel.Information, "the final merge waits for {Worker}, which {Why}, for up to {Seconds} s")]
-    public static partial void MergeWaits(this ILogger logger, string worker, string why, double seconds);
-
-    [LoggerMessage(121, LogLevel.Information, "the training ends: a worker is done or has stopped it for all, as {Peer} reports")]
-    public static partial void TrainingEnds(this ILogger logger, string peer);
-
     [LoggerMessage(
         122,
         LogLevel.Warning,
@@ -349,44 +303,74 @@ internal static partial class LogMessages
     [LoggerMessage(124, LogLevel.Information, "starts from the weights of {Peer}, because its own initial weights differ")]
     public static partial void StartsFromPeer(this ILogger logger, string peer);
 
-    [LoggerMessage(
-        125,
-        LogLevel.Information,
-        "the requests of {Peer} take much of this worker's time, so other peers no longer wait for them ('policies: {{stall_protection: "
-            + "off}}' prevents it)")]
-    public static partial void PeerAsksSlowly(this ILogger logger, string peer);
+    [LoggerMessage(120, LogLevel.Information, "{Worker} is still training, so the final merge waits {HowLong}")]
+    public static partial void MergeWaits(this ILogger logger, string worker, string howLong);
 
-    [LoggerMessage(
-        126,
-        LogLevel.Warning,
-        "{Peer} keeps starting transfers that it does not complete; other peers do not wait for them. Check that worker and its network. "
-            + "If both are well, somebody else uses its name: set 'cluster_key'")]
-    public static partial void PeerStalls(this ILogger logger, string peer);
-
-    [LoggerMessage(
-        127,
-        LogLevel.Warning,
-        "{Peer} claims the clock {PeerClock:G6} and the work {PeerWork:G6}, which it cannot have reached while this worker got to "
-            + "{Clock:0}, so both are ignored. Check that worker. To believe it, set 'policies: {{outlier_filter: off}}'")]
-    public static partial void ClockIsImplausible(this ILogger logger, string peer, double peerClock, double peerWork, double clock);
-
-    [LoggerMessage(
-        128,
-        LogLevel.Warning,
-        "the clock of {Peer} is {PeerClock:G6}, far from this worker's {Clock:0}. Averaging them moves the schedule and the end of the "
-            + "training. Unless a worker was paused or cut off, check {Peer}")]
-    public static partial void ClockIsDistant(this ILogger logger, string peer, double peerClock, double clock);
+    [LoggerMessage(121, LogLevel.Information, "{Worker} has stopped the run: {Reason}")]
+    public static partial void RunWasStopped(this ILogger logger, string worker, string reason);
 
     [LoggerMessage(
         129,
         LogLevel.Warning,
-        "{Peer} has announced a model with more work, but has not delivered it: {Why}. This worker trains on, and tries again later")]
+        "Cannot copy the model of {Peer}, which is ahead: {Why}. This worker trains on, and tries again later")]
     public static partial void TakeoverFailed(this ILogger logger, string peer, string why);
 
     [LoggerMessage(
-        130,
+        131,
+        LogLevel.Information,
+        "The weights of {Worker} were stale, {Steps:0} steps of all workers behind, so they are replaced with those of {Peer}. To "
+        + "average them instead, set 'bootstrap: none'")]
+    public static partial void WeightsWereStale(this ILogger logger, string worker, string peer, double steps);
+
+    [LoggerMessage(132, LogLevel.Warning, "{Difference}. Until then, the two train apart and do not wait for each other")]
+    public static partial void PeerIsInOtherRun(this ILogger logger, string difference);
+
+    [LoggerMessage(
+        133,
         LogLevel.Warning,
-        "{Peer} has led this worker into a later training of the program than its other peers are in, so it leaves that again. Restart "
-            + "{Peer}")]
-    public static partial void FalseTraining(this ILogger logger, string peer);
+        "This worker cannot reach any of its peers, so it trains on alone until one answers. If they have already finished the run,"
+        + " stop this worker")]
+    public static partial void TrainsOnAlone(this ILogger logger);
+
+    [LoggerMessage(
+        134,
+        LogLevel.Warning,
+        "The run ended while this worker was away, and {Saver} has saved its model, so there is nothing left to train. To train "
+        + "anyway, start this worker again")]
+    public static partial void RunHasEnded(this ILogger logger, string saver);
+
+    [LoggerMessage(135, LogLevel.Information, "{Summary}")]
+    public static partial void RunEnded(this ILogger logger, string summary);
+
+    [LoggerMessage(136, LogLevel.Warning, "{Summary}")]
+    public static partial void RunEndedShort(this ILogger logger, string summary);
+
+    [LoggerMessage(137, LogLevel.Information, "Saving the final model to {Path}")]
+    public static partial void SavesTo(this ILogger logger, string path);
+
+    [LoggerMessage(138, LogLevel.Information, "{Worker} has saved the final model to {Path}")]
+    public static partial void SavedByPeer(this ILogger logger, string worker, string path);
+
+    [LoggerMessage(139, LogLevel.Warning, "The worker that should save the final model has not done so, so this one saves it")]
+    public static partial void StepsInAsSaver(this ILogger logger);
+
+    [LoggerMessage(
+        140,
+        LogLevel.Warning,
+        "{Worker} has not confirmed within {Minutes} minutes that it has saved the final model. It confirms when it closes its "
+        + "connection")]
+    public static partial void SaverIsLate(this ILogger logger, string worker, double minutes);
+
+    [LoggerMessage(
+        141,
+        LogLevel.Warning,
+        "Cannot download the final model from the workers that have it, so this worker ends with another one")]
+    public static partial void SealNotDelivered(this ILogger logger);
+
+    [LoggerMessage(
+        142,
+        LogLevel.Warning,
+        "This loop has no steps, because the model already contains its whole plan. Steps and epochs count from the start of the "
+        + "training: pass the total number, and use one loop for all epochs")]
+    public static partial void LoopIsEmpty(this ILogger logger);
 }

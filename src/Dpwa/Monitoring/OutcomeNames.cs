@@ -13,7 +13,6 @@ internal static class OutcomeNames
         UpdateOutcome.NoPeer => "no_peer",
         UpdateOutcome.TimedOut => "timed_out",
         UpdateOutcome.InProgress => "in_progress",
-        UpdateOutcome.NothingNewer => "nothing_newer",
         UpdateOutcome.Unreachable => "unreachable",
         _ => "rejected",
     };

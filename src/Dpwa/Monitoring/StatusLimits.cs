@@ -22,6 +22,8 @@ internal static class StatusLimits
         && AreFinite(s.Clock, s.Loss, s.Weight, s.BlockedSeconds)
         && AreCounts(s.Round, s.Samples, s.ModelReplacements, s.Elements, s.SnapshotBytes, s.PublishedRound)
         && s.BlockedSeconds >= 0
+        && s.Progress is null or (>= 0 and <= 1)
+        && s.SecondsLeft is null or (>= 0 and <= MaxCounted)
         && s.Sketch.All(float.IsFinite)
         && s.Outcomes.All(IsCount)
         && s.Peers.All(p =>

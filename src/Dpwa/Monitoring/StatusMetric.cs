@@ -54,6 +54,8 @@ internal sealed class StatusMetric
             s => s.ModelReplacements ?? 0),
         Gauge("dpwa.clock", "{step}", "The clock of the method: it increases by 1 with each step and is averaged with the peer's.", s =>
             s.Clock),
+        Gauge("dpwa.progress", null, "The progress of all workers through the plan, from 0 to 1.", s => s.Progress),
+        Gauge("dpwa.remaining.time", "s", "The estimated time until the plan is complete.", s => s.SecondsLeft),
         Gauge("dpwa.loss", null, "The loss of the last batch.", s => s.Loss),
         Gauge("dpwa.snapshot.size", "By", "The size of a snapshot.", s => s.SnapshotBytes),
         new(
@@ -72,6 +74,7 @@ internal sealed class StatusMetric
             (s, _) => [new(s.Peers.Sum(p => (double)p.BytesReceived), "receive"), new(s.Peers.Sum(p => (double)p.BytesSent), "transmit")]),
         new("dpwa.peers", StatusMetricKind.UpDownCounter, "{peer}", "The number of peers, by state.", "dpwa.peer.state", (s, _) =>
             States.Select(state => new StatusReading(s.Peers.Count(p => p.State == state.State), state.Name))),
+        Gauge("dpwa.peers.alive", "{peer}", "The number of peers whose heartbeats arrive.", s => s.Peers.Count(p => p.IsAlive)),
         PeerCounter("dpwa.peer.exchanges", "{exchange}", "The number of exchanges in which a peer's parameters arrived.", p => p.Exchanges),
         PeerCounter(
             "dpwa.peer.failures",

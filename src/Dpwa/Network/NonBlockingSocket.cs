@@ -24,6 +24,11 @@ internal sealed class NonBlockingSocket : IDisposable
     /// <summary>The maximum time that a thread waits for data. Starting one costs little, but not nothing.</summary>
     private static readonly TimeSpan MaxPollTime = TimeSpan.FromSeconds(2);
 
+    /// <summary>
+    /// Held by a thread that begins or continues this connection, until it has returned from all calls. Otherwise, an await could complete
+    /// synchronously, so that a client that does not read holds the thread that accepts others; or continue on the thread pool.
+    /// </summary>
+    private readonly Lock _running = new();
     private readonly Socket _socket;
     private readonly List<Socket> _readable = new(1), _writable = new(1);
     private readonly InlineSignal _arrival;
@@ -46,12 +51,6 @@ internal sealed class NonBlockingSocket : IDisposable
     }
 
     public Socket Socket => _socket;
-
-    /// <summary>
-    /// Held by a thread that begins or continues this connection, until it has returned from all calls. Otherwise, an await could complete
-    /// synchronously, so that a client that does not read holds the thread that accepts others; or continue on the thread pool.
-    /// </summary>
-    public Lock Running { get; } = new();
 
     /// <summary>Whether a client has had no answer yet. It may be one of thousands in a flood, so no thread waits for its bytes.</summary>
     public bool IsPending { get; private set; }
@@ -133,6 +132,13 @@ internal sealed class NonBlockingSocket : IDisposable
     public ValueTask WhenReadableAsync() =>
         !IsPending && (_socket.Poll(MaxPollTime, SelectMode.SelectRead) || _isAborted) ? default : _arrival.WaitAsync();
 
+    /// <summary>Begins to serve this connection on the calling thread, until it has to wait for data.</summary>
+    public void Run(Action begin)
+    {
+        lock (_running)
+            begin();
+    }
+
     /// <summary>Runs the continuation that waits for data, on another thread.</summary>
     public void Continue()
     {
@@ -143,7 +149,7 @@ internal sealed class NonBlockingSocket : IDisposable
 
         void Resume()
         {
-            lock (Running)
+            lock (_running)
                 _arrival.Resume();
         }
     }

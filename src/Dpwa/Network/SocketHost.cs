@@ -36,8 +36,7 @@ internal sealed class SocketHost(DpwaOptions options, NodeIdentity? identity) : 
         {
             var socket = new NonBlockingSocket(client, isAccepted: true) { Aborted = _aborted, Handshakes = _handshakes };
             IDuplex duplex = Open(socket, $"{client.RemoteEndPoint}");
-            lock (socket.Running)
-                Begin(() => accepted(duplex));
+            socket.Run(() => Begin(() => accepted(duplex)));
             _aborted.WaitUntilFew();
         });
         _listeners.Add(listener);

@@ -25,7 +25,7 @@ internal struct LinkEstimate
     private float _secondsPerByte;
     private bool _hasAnswered;
     private float _step;
-    private float _countedAt;
+    private TimeSpan _countedAt;
     private uint _counted;
 
     /// <summary>The smoothed latency; null before the first response.</summary>
@@ -60,12 +60,11 @@ internal struct LinkEstimate
     public void Reached(ulong round, TimeSpan now)
     {
         const int fewSteps = 10;
-        float seconds = (float)now.TotalSeconds;
         if (round >= _counted && round < (ulong)_counted + fewSteps)
             return;
         if (round > _counted && _counted > 0)
-            _step = (seconds - _countedAt) / (round - _counted);
-        (_counted, _countedAt) = ((uint)Math.Min(round, uint.MaxValue), seconds);
+            _step = (float)(now - _countedAt).TotalSeconds / (round - _counted);
+        (_counted, _countedAt) = ((uint)Math.Min(round, uint.MaxValue), now);
     }
 
     /// <summary>Notes the transfer time of a body.</summary>

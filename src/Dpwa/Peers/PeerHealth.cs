@@ -32,7 +32,6 @@ internal sealed class PeerHealth
 
     /// <summary>The end of the back-off after a failure that has cost this worker time. No message but a restart shortens it.</summary>
     private TimeSpan? _stalledUntil;
-    private TimeSpan? _saidGoodbyeAt;
     private int _backOffs;
     private uint _kindsReported;
     private ulong _formerIncarnation;
@@ -78,7 +77,7 @@ internal sealed class PeerHealth
     /// Notes a failed attempt, and how long it took. Returns true if it is the first failure of its kind since the last success,
     /// which should be logged; otherwise, false.
     /// </summary>
-    public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, Random random, bool mayBeStarting = false)
+    public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, double jitter, bool mayBeStarting = false)
     {
         uint kind = 1u << (int)(mayBeStarting ? FailureKind.NotReady : failure.IsAway ? FailureKind.Unreachable : failure.Kind);
         bool isFirstOfKind = (_kindsReported & kind) == 0;
@@ -93,7 +92,7 @@ internal sealed class PeerHealth
         // again.
         TimeSpan first = cost > FirstBackOff ? cost : FirstBackOff, max = cost > MaxBackOff ? cost : MaxBackOff;
         TimeSpan next = first * Math.Pow(2, Math.Min(_backOffs++, 10));
-        BackOff(now, next < max ? next : max, random);
+        BackOff(now, next < max ? next : max, jitter);
         if (cost > Stall && failure.Kind is not (FailureKind.Unreachable or FailureKind.ConnectTimedOut))
             _stalledUntil = _retryAt;
         return isFirstOfKind;
@@ -102,23 +101,10 @@ internal sealed class PeerHealth
     /// <summary>
     /// Notes that the peer has shut down. It is asked again when it sends a message, or after the longest back-off.
     /// </summary>
-    public void SaidGoodbye(TimeSpan now, Random random)
+    public void SaidGoodbye(TimeSpan now, double jitter)
     {
         Left = true;
-        BackOff(now, MaxBackOff, random);
-    }
-
-    /// <summary>
-    /// Notes a goodbye on a connection that anybody could have opened. Forged ones must not keep two workers from asking each other, so
-    /// the peer is soon asked again if another connection to it is open, or if it has just said goodbye before.
-    /// </summary>
-    public void MayHaveSaidGoodbye(TimeSpan now, Random random, bool isStillConnected)
-    {
-        Left = true;
-        if (now < _saidGoodbyeAt + 2 * MaxBackOff)
-            return;
-        _saidGoodbyeAt = now;
-        BackOff(now, isStillConnected ? FirstBackOff : MaxBackOff, random);
+        BackOff(now, MaxBackOff, jitter);
     }
 
     /// <summary>Notes that a message came from another incarnation of the peer than the one before.</summary>
@@ -149,10 +135,10 @@ internal sealed class PeerHealth
             (Left, _retryAt) = (false, _stalledUntil!.Value);
     }
 
-    /// <summary>Starts a back-off. A failure after a goodbye does not shorten it.</summary>
-    private void BackOff(TimeSpan now, TimeSpan delay, Random random)
+    /// <summary>Starts a back-off, which a number in [0, 1) varies. A failure after a goodbye does not shorten it.</summary>
+    private void BackOff(TimeSpan now, TimeSpan delay, double jitter)
     {
-        TimeSpan next = now + delay * (0.75 + 0.5 * random.NextDouble());
+        TimeSpan next = now + delay * (0.75 + 0.5 * jitter);
         _retryAt = next > _retryAt ? next : _retryAt;
     }
 

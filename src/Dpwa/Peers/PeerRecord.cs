@@ -3,54 +3,71 @@ using Dpwa.Policies;
 namespace Dpwa.Peers;
 
 /// <summary>
-/// The state of a peer, as this worker sees it. A large simulation has a million of them, so the fields that few peers need are in
-/// <see cref="Health"/>.
+/// The statistics of a peer and its link, which determine timeouts and when it is asked again. They do not say whether it is alive. A
+/// large simulation has a million of them, so the fields that few peers need are in a <see cref="PeerHealth"/>.
 /// </summary>
 internal sealed class PeerRecord(ulong id)
 {
     private static readonly PeerHealth None = new();
     private static readonly TimeSpan TimeToStart = TimeSpan.FromMinutes(1);
 
+    private readonly Lock _lock = new();
     private PeerHealth? _health;
     private LinkEstimate _estimate;
     private LinkSpeed _speed;
-    private float _renewedAt, _heardAt;
+    private long _bytesReceived, _bytesSent, _exchanges;
 
     public ulong Id => id;
 
     /// <summary>The last known incarnation of the peer; 0 if unknown.</summary>
     public ulong Incarnation { get; private set; }
 
-    /// <summary>The peer's failures, and how long they keep it from being asked.</summary>
-    public PeerHealth Health => _health ?? None;
+    /// <summary>Whether the peer has said goodbye, so that a failure to reach it is not reported.</summary>
+    public bool HasSaidGoodbye => _health?.Left ?? false;
 
-    public bool Left => Health.Left;
-
-    public Failure LastFailure => Health.LastFailure;
+    /// <summary>The last failure; none if the peer has succeeded since.</summary>
+    public Failure LastFailure
+    {
+        get
+        {
+            lock (_lock)
+                return Health.LastFailure;
+        }
+    }
 
     /// <summary>The speed of the peer, which determines its timeouts.</summary>
-    public ref LinkEstimate Estimate => ref _estimate;
+    public LinkEstimate Estimate
+    {
+        get
+        {
+            lock (_lock)
+                return _estimate;
+        }
+    }
 
     /// <summary>The speed of the link, which determines the codec and the size of fragments.</summary>
-    public ref LinkSpeed Speed => ref _speed;
+    public LinkSpeed Speed
+    {
+        get
+        {
+            lock (_lock)
+                return _speed;
+        }
+        set
+        {
+            lock (_lock)
+                _speed = value;
+        }
+    }
 
     /// <summary>The time at which the peer's last response began to arrive.</summary>
-    public TimeSpan AnsweredAt { get; set; }
-
-    /// <summary>The time of the peer's last message, in either direction.</summary>
-    public TimeSpan HeardAt => TimeSpan.FromSeconds(_heardAt);
-
-    /// <summary>The number of the peer's share of the data, from 1; 0 if it has not told it.</summary>
-    public ushort Share { get; set; }
+    public TimeSpan AnsweredAt { get; private set; }
 
     /// <summary>Whether this worker's last connection to the peer has failed. Perhaps only the peer can connect.</summary>
     public bool IsUnreachable { get; set; }
 
     /// <summary>Whether the peer has ever answered on a connection of this worker. If not, perhaps only the peer can connect.</summary>
-    public bool HasAccepted { get; set; }
-
-    /// <summary>The number of requests in a row that were refused or have failed on connections that the peer has opened.</summary>
-    public byte VainRequests { get; set; }
+    public bool HasAccepted { get; private set; }
 
     /// <summary>Whether the peer was drawn while it was not connected, and has not had its exchange since.</summary>
     public bool IsDue { get; set; }
@@ -67,64 +84,137 @@ internal sealed class PeerRecord(ulong id)
     /// <summary>The number of the exchange in which the peer was last tried. An exchange tries each peer once.</summary>
     public ulong TriedIn { get; set; }
 
-    /// <summary>
-    /// The peer's snapshot that this worker last averaged with, and the incarnation that published it. No snapshot is
-    /// averaged with twice.
-    /// </summary>
-    public (ulong Incarnation, ulong Sequence) Averaged { get; set; }
+    private PeerHealth Health => _health ?? None;
 
-    public long BytesReceived { get; private set; }
+    /// <summary>Returns the flow-control score; null while the peer is backed off.</summary>
+    public double? ScoreIfAvailable(TimeSpan now)
+    {
+        lock (_lock)
+            return Health.IsAvailable(now) ? Health.Score(now) : null;
+    }
 
-    public long BytesSent { get; set; }
+    /// <inheritdoc cref="PeerHealth.HasDuplicateName"/>
+    public bool HasDuplicateName(TimeSpan now)
+    {
+        lock (_lock)
+            return Health.HasDuplicateName(now);
+    }
 
-    public long Exchanges { get; private set; }
+    /// <summary>Notes the start of a response.</summary>
+    public void Answered(TimeSpan now, TimeSpan latency, bool isOnOwnConnection)
+    {
+        lock (_lock)
+        {
+            AnsweredAt = now;
+            _estimate.Answered(latency);
+            if (isOnOwnConnection)
+                (HasAccepted, IsUnreachable) = (true, false);
+        }
+    }
 
     /// <summary>Notes that parameters have arrived.</summary>
     public void Received(long bytes, TimeSpan time)
     {
-        Exchanges++;
-        BytesReceived += bytes;
-        Estimate.Moved(bytes, time);
+        lock (_lock)
+        {
+            (_exchanges, _bytesReceived) = (_exchanges + 1, _bytesReceived + bytes);
+            _estimate.Moved(bytes, time);
+        }
+    }
+
+    /// <summary>Notes that parameters have been sent.</summary>
+    public void Sent(long bytes)
+    {
+        lock (_lock)
+            _bytesSent += bytes;
     }
 
     /// <summary>Notes a successful exchange. Returns whether the peer had failed before.</summary>
-    public bool Succeeded(TimeSpan now) => _health is not null && _health.Succeeded(now);
+    public bool Succeeded(TimeSpan now)
+    {
+        lock (_lock)
+            return _health is not null && _health.Succeeded(now);
+    }
 
     /// <inheritdoc cref="PeerHealth.Failed"/>
-    public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, Random random) =>
-        (_health ??= new()).Failed(now, failure, cost, random, MayBeStarting(now, failure));
+    public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, double jitter)
+    {
+        lock (_lock)
+            return (_health ??= new()).Failed(now, failure, cost, jitter, MayBeStarting(now, failure));
+    }
+
+    /// <inheritdoc cref="LinkEstimate.TimedOut"/>
+    public void TimedOut(TimeSpan bound)
+    {
+        lock (_lock)
+            _estimate.TimedOut(bound);
+    }
+
+    /// <summary>Forgets the speed of the peer, so that its next response may take a whole timeout.</summary>
+    public void ForgetEstimate()
+    {
+        lock (_lock)
+            _estimate = default;
+    }
 
     /// <summary>Forgets the attempts from the time when the peer's address was not known.</summary>
-    public void ForgetFailures() => _health = null;
+    public void ForgetFailures()
+    {
+        lock (_lock)
+            _health = null;
+    }
 
     /// <summary>Returns true if a peer may only be unreachable because it still loads its libraries and its data.</summary>
     public bool MayBeStarting(TimeSpan now, in Failure failure) =>
         Incarnation == 0 && failure.Kind == FailureKind.Unreachable && now < TimeToStart;
 
-    /// <inheritdoc cref="PeerHealth.SaidGoodbye"/>
-    public void SaidGoodbye(TimeSpan now, Random random) => (_health ??= new()).SaidGoodbye(now, random);
-
-    /// <inheritdoc cref="PeerHealth.MayHaveSaidGoodbye"/>
-    public void MayHaveSaidGoodbye(TimeSpan now, Random random, bool isStillConnected) =>
-        (_health ??= new()).MayHaveSaidGoodbye(now, random, isStillConnected);
+    /// <summary>Notes a goodbye, unless the peer has been restarted since. Returns true if it is the first; otherwise, false.</summary>
+    public bool SaidGoodbye(TimeSpan now, ulong incarnation, double jitter)
+    {
+        lock (_lock)
+        {
+            if (Health.Left || (Incarnation != 0 && Incarnation != incarnation))
+                return false;
+            (_health ??= new()).SaidGoodbye(now, jitter);
+            return true;
+        }
+    }
 
     /// <summary>
-    /// Notes a message of the peer. If it was restarted, had shut down or was unreachable, it is asked again at once.
-    /// If it was only slow or sent bad data, its requests do not reset its back-off.
+    /// Notes a message of the peer. If it was restarted, had shut down or was unreachable, it is asked again at once. If it was only slow
+    /// or sent bad data, its messages do not reset its back-off.
     /// </summary>
-    public void MessageReceived(TimeSpan now, ulong incarnation)
+    public void MessageReceived(TimeSpan now, ulong incarnation, ulong round)
     {
-        // A restart ends a back-off only once in a while, so that a peer cannot escape it by claiming one with each request.
-        bool isFirst = Incarnation == 0, isOther = incarnation != Incarnation;
-        bool isRenewed = isFirst || (isOther && now >= TimeSpan.FromSeconds(_renewedAt) + PeerHealth.MaxBackOff);
-        if (isRenewed)
-            _renewedAt = (float)now.TotalSeconds;
+        lock (_lock)
+        {
+            // Perhaps it could not be reached only because it was not running.
+            bool isRestarted = incarnation != Incarnation;
+            IsUnreachable &= !isRestarted;
+            if (isRestarted && Incarnation != 0)
+                (_health ??= new()).Restarted(now, Incarnation, incarnation);
+            _health?.MessageReceived(now, isRestarted);
+            _estimate.Reached(round, now);
+            Incarnation = incarnation;
+        }
+    }
 
-        // Perhaps it could not be reached only because it was not running.
-        IsUnreachable &= !isOther;
-        if (isOther && !isFirst)
-            (_health ??= new()).Restarted(now, Incarnation, incarnation);
-        _health?.MessageReceived(now, isRenewed);
-        (Incarnation, _heardAt) = (incarnation, (float)now.TotalSeconds);
+    public PeerStatus StatusAs(DpwaNode node, TimeSpan now)
+    {
+        lock (_lock)
+        {
+            PeerHealth health = Health;
+            PeerState state = health.Left ? PeerState.Left : health.IsAvailable(now) ? PeerState.Available : PeerState.BackingOff;
+            return new(
+                node.Name, node.Address, health.Score(now), state, health.LastFailure.Text, _bytesReceived, _bytesSent, _exchanges,
+                health.Failures)
+            {
+                LastFailure = health.LastFailure.Kind,
+                FailuresInARow = health.FailuresInARow,
+                BadPayloads = health.BadPayloads,
+                Latency = _estimate.Latency,
+                Throughput = _estimate.Throughput,
+            };
+        }
     }
 }

@@ -11,6 +11,7 @@ internal sealed class PeerTable
 {
     private static readonly PeerRecord Unknown = new(0);
 
+    private readonly Lock _lock = new();
     private readonly Dictionary<ulong, PeerRecord> _records = [];
 
     /// <summary>The addresses from the configuration, for the peers that have announced another one.</summary>
@@ -18,16 +19,17 @@ internal sealed class PeerTable
     private readonly List<TimeSpan> _steps = [];
     private readonly ulong _self;
     private readonly PeerChoice _choice;
-    private Membership _members;
+    private PeerList _members;
     private TimeSpan _now;
     private ulong _exchange;
 
-    public PeerTable(Membership members, ulong self, Random random)
+    public PeerTable(PeerList members, ulong self, Random random)
     {
         (_self, Random, _choice) = (self, random, new PeerChoice(this));
         Use(members);
     }
 
+    /// <summary>The worker's random numbers, for a rule while it chooses. All others use <see cref="NextRandom()"/>.</summary>
     public Random Random { get; }
 
     /// <summary>The number of steps that this worker has started.</summary>
@@ -51,49 +53,82 @@ internal sealed class PeerTable
         Self < 0 ? [] : _members.OnMachineOf(Self).Where(member => member != Self).Select(member => _members.Nodes[member].Name);
 
     /// <summary>Adds a worker, or gives a known one a new address. It then keeps its position, and begins a new record.</summary>
-    public void Add(DpwaNode node)
+    /// <returns>true if a known worker has moved; otherwise, false.</returns>
+    public bool Add(DpwaNode node)
     {
-        if (Find(MessageHeader.IdOf(node.Name)) is { } known && known != node)
-            _records.Remove(MessageHeader.IdOf(node.Name));
-        _configured.Remove(MessageHeader.IdOf(node.Name));
-        Use(_members.With(node));
+        lock (_lock)
+        {
+            ulong id = MessageHeader.IdOf(node.Name);
+            bool hasMoved = Find(id) is { } known && known != node;
+            if (hasMoved)
+                _records.Remove(id);
+            _configured.Remove(id);
+            Use(_members.With(node));
+            return hasMoved;
+        }
+    }
+
+    /// <summary>Returns a random number in [0, 1).</summary>
+    public double NextRandom()
+    {
+        lock (_lock)
+            return Random.NextDouble();
+    }
+
+    /// <summary>Returns a random number from 0 to below a limit.</summary>
+    public int NextRandom(int limit)
+    {
+        lock (_lock)
+            return Random.Next(limit);
     }
 
     /// <summary>Notes the addresses that known workers have announced. Their records and their configured addresses stay.</summary>
     public void Learn(IReadOnlyList<DpwaNode> announced)
     {
-        DpwaNode[] nodes = [.. _members.Nodes];
-        foreach (DpwaNode node in announced)
+        lock (_lock)
         {
-            ulong id = MessageHeader.IdOf(node.Name);
-            if (_members.IndexOf(id) < 0)
-                continue;
-            ref DpwaNode known = ref nodes[_members.IndexOf(id)];
-            _configured.TryAdd(id, known);
-            if (!known.HasAddress)
-                _records.GetValueOrDefault(id)?.ForgetFailures();
-            known = node;
-        }
+            DpwaNode[] nodes = [.. _members.Nodes];
+            foreach (DpwaNode node in announced)
+            {
+                ulong id = MessageHeader.IdOf(node.Name);
+                if (_members.IndexOf(id) < 0)
+                    continue;
+                ref DpwaNode known = ref nodes[_members.IndexOf(id)];
+                _configured.TryAdd(id, known);
+                if (!known.HasAddress)
+                    _records.GetValueOrDefault(id)?.ForgetFailures();
+                known = node;
+            }
 
-        Use(new(nodes));
+            Use(new(nodes));
+        }
     }
 
     /// <summary>Returns the addresses at which to try a peer. The configured one comes first, because it may be that of a tunnel.</summary>
-    public DpwaNode[] AddressesOf(ulong id) => (_configured.GetValueOrDefault(id), Find(id)) switch
+    public DpwaNode[] AddressesOf(ulong id)
     {
-        (_, not { HasAddress: true }) => [],
-        ({ HasAddress: true } configured, var announced) when configured.Address != announced.Address => [configured, announced],
-        (_, var only) => [only],
-    };
+        lock (_lock)
+        {
+            return (_configured.GetValueOrDefault(id), Find(id)) switch
+            {
+                (_, not { HasAddress: true }) => [],
+                ({ HasAddress: true } configured, var announced) when configured.Address != announced.Address => [configured, announced],
+                (_, var only) => [only],
+            };
+        }
+    }
 
     public bool Remove(string name)
     {
-        ulong id = MessageHeader.IdOf(name);
-        if (id == _self || _members.IndexOf(id) < 0)
-            return false;
-        Use(_members.Without(name));
-        _records.Remove(id);
-        return true;
+        lock (_lock)
+        {
+            ulong id = MessageHeader.IdOf(name);
+            if (id == _self || _members.IndexOf(id) < 0)
+                return false;
+            Use(_members.Without(name));
+            _records.Remove(id);
+            return true;
+        }
     }
 
     /// <summary>Returns a worker, or null. This needs no lock, because the list is immutable.</summary>
@@ -102,11 +137,14 @@ internal sealed class PeerTable
     /// <summary>Returns the record of a worker, creating it if needed; null if the worker is unknown.</summary>
     public PeerRecord? Record(ulong id)
     {
-        if (_records.TryGetValue(id, out PeerRecord? record))
-            return record;
-        if (id == _self || _members.IndexOf(id) < 0)
-            return null;
-        return _records[id] = new PeerRecord(id);
+        lock (_lock)
+        {
+            if (_records.TryGetValue(id, out PeerRecord? record))
+                return record;
+            if (id == _self || _members.IndexOf(id) < 0)
+                return null;
+            return _records[id] = new PeerRecord(id);
+        }
     }
 
     /// <summary>
@@ -116,33 +154,41 @@ internal sealed class PeerTable
     /// <exception cref="ArgumentException">The rule has chosen a worker that does not exist, or this one.</exception>
     public PeerRecord? Draw(GossipRule rule, TimeSpan now, ulong exchange, long round, out bool choseNone)
     {
-        Prepare(now, exchange, round);
-        string? name = rule.ChoosePeer(_choice);
-        choseNone = name is null && (Count > _records.Count || _records.Values.Any(IsEligible));
-        if (name is null)
-            return null;
-        PeerRecord peer = Record(MessageHeader.IdOf(name))
-            ?? throw new ArgumentException(
-                $"it chose '{name}', which is {(MessageHeader.IdOf(name) == _self ? "this worker itself" : "not a worker")}");
-        return TryTake(peer) ? peer : null;
+        lock (_lock)
+        {
+            Prepare(now, exchange, round);
+            string? name = rule.ChoosePeer(_choice);
+            choseNone = name is null && (Count > _records.Count || _records.Values.Any(IsEligible));
+            if (name is null)
+                return null;
+            PeerRecord peer = Record(MessageHeader.IdOf(name))
+                ?? throw new ArgumentException(
+                    $"it chose '{name}', which is {(MessageHeader.IdOf(name) == _self ? "this worker itself" : "not a worker")}");
+            return TryTake(peer) ? peer : null;
+        }
     }
 
     /// <summary>Notes that the exchange of the last draw tries a peer. Returns false if that one is not available for it.</summary>
     public bool TryTake(PeerRecord peer)
     {
-        if (!IsEligible(peer))
-            return false;
-        peer.TriedIn = _exchange;
-        return true;
+        lock (_lock)
+        {
+            if (!IsEligible(peer))
+                return false;
+            peer.TriedIn = _exchange;
+            return true;
+        }
     }
 
     /// <summary>Whether two processes use the name of a peer.</summary>
-    public bool HasDuplicateName(ulong id, TimeSpan now) =>
-        _records.TryGetValue(id, out PeerRecord? record) && record.Health.HasDuplicateName(now);
+    public bool HasDuplicateName(ulong id, TimeSpan now)
+    {
+        lock (_lock)
+            return _records.TryGetValue(id, out PeerRecord? record) && record.HasDuplicateName(now);
+    }
 
     /// <summary>Returns the names that two processes use.</summary>
-    public IEnumerable<string> DuplicateNames(TimeSpan now) =>
-        _records.Values.Where(record => record.Health.HasDuplicateName(now)).Select(record => Find(record.Id)!.Name);
+    public string[] DuplicateNames(TimeSpan now) => NamesOf(record => record.HasDuplicateName(now));
 
     /// <summary>Sets the time and the exchange for which eligibility and scores are computed.</summary>
     internal void Prepare(TimeSpan now, ulong exchange, long round = 0) => (_now, _exchange, Round) = (now, exchange, round);
@@ -183,78 +229,57 @@ internal sealed class PeerTable
         return chosen;
     }
 
+    /// <summary>The ids of all workers, with this one.</summary>
+    public IReadOnlyList<ulong> AllIds => _members.Ids;
+
     /// <summary>The ids of all peers.</summary>
-    public IEnumerable<ulong> Ids => _members.Ids.Where((_, index) => index != Self);
+    public IEnumerable<ulong> Ids => _members.Ids.Where(id => id != _self);
 
-    /// <summary>Returns the median duration of the steps of the peers that are training; null if none is known.</summary>
-    public TimeSpan? MedianStep()
+    /// <summary>Returns the median duration of the steps of the peers that are not gone; null if none is known.</summary>
+    public TimeSpan? MedianStep(Func<ulong, bool> isGone)
     {
-        _steps.Clear();
-        foreach (PeerRecord record in _records.Values)
+        lock (_lock)
         {
-            if (record is { Left: false, Estimate.Step: { } step })
-                _steps.Add(step);
+            _steps.Clear();
+            foreach (PeerRecord record in _records.Values)
+            {
+                if (record.Estimate.Step is { } step && !isGone(record.Id))
+                    _steps.Add(step);
+            }
+
+            _steps.Sort();
+            return _steps.Count == 0 ? null : _steps[_steps.Count / 2];
         }
-
-        _steps.Sort();
-        return _steps.Count == 0 ? null : _steps[_steps.Count / 2];
     }
 
-    /// <summary>The ids of the peers whose models are rejected as outliers.</summary>
-    public IEnumerable<ulong> Rejected => _records.Values.Where(record => record is { IsRejected: true, Left: false }).Select(r => r.Id);
+    /// <summary>Returns the names of the peers whose models are rejected as outliers.</summary>
+    public string[] Rejected() => NamesOf(record => record is { IsRejected: true, HasSaidGoodbye: false });
 
-    /// <summary>
-    /// Returns the number of peers whose steps reach this worker's model: it has exchanged with them, and they still answer.
-    /// </summary>
-    public int CountContributors()
-    {
-        int count = 0;
-        foreach (PeerRecord record in _records.Values)
-            count += record is { Exchanges: > 0, Left: false, LastFailure.IsAway: false } ? 1 : 0;
-        return count;
-    }
-
-    /// <summary>The peers that have answered the last request, as far as there was one.</summary>
-    public IEnumerable<PeerRecord> Answering => _records.Values.Where(record => record is { Left: false, LastFailure.IsAway: false });
-
-    /// <summary>The peers that have shut down, as far as this worker knows.</summary>
-    public IEnumerable<PeerRecord> Left => _records.Values.Where(record => record.Left);
+    /// <summary>Returns the number of peers from which a message has come directly, without those that are gone.</summary>
+    public int CountMet(Func<ulong, bool> isGone) => NamesOf(record => record.Incarnation != 0 && !isGone(record.Id)).Length;
 
     public IReadOnlyList<PeerStatus> Statuses(TimeSpan now)
     {
-        var statuses = new List<PeerStatus>(Count);
-        foreach ((int index, DpwaNode node) in _members.Nodes.Index())
-        {
-            if (index == Self)
-                continue;
-            PeerRecord record = _records.GetValueOrDefault(_members.Ids[index], Unknown);
-            PeerHealth health = record.Health;
-            PeerState state = health.Left ? PeerState.Left : health.IsAvailable(now) ? PeerState.Available : PeerState.BackingOff;
-            statuses.Add(new PeerStatus(
-                node.Name, node.Address, health.Score(now), state, health.LastFailure.Text,
-                record.BytesReceived, record.BytesSent, record.Exchanges, health.Failures)
-            {
-                LastFailure = health.LastFailure.Kind,
-                FailuresInARow = health.FailuresInARow,
-                BadPayloads = health.BadPayloads,
-                Latency = record.Estimate.Latency,
-                Throughput = record.Estimate.Throughput,
-            });
-        }
-
-        return statuses;
+        lock (_lock)
+            return [.. Ids.Select(id => _records.GetValueOrDefault(id, Unknown).StatusAs(Find(id)!, now))];
     }
 
-    private bool IsEligible(PeerRecord record) => record.TriedIn != _exchange && record.Health.IsAvailable(_now);
+    private string[] NamesOf(Func<PeerRecord, bool> holds)
+    {
+        lock (_lock)
+            return [.. _records.Values.Where(holds).Select(record => Find(record.Id)!.Name)];
+    }
+
+    private bool IsEligible(PeerRecord record) => record.TriedIn != _exchange && record.ScoreIfAvailable(_now) is not null;
 
     /// <summary>Returns the score of a worker; null if this exchange cannot ask it.</summary>
     private double? ScoreOf(int index) =>
         index == Self ? null
         : !_records.TryGetValue(_members.Ids[index], out PeerRecord? peer) ? PeerHealth.MaxScore
-        : IsEligible(peer) ? peer.Health.Score(_now)
+        : peer.TriedIn != _exchange ? peer.ScoreIfAvailable(_now)
         : null;
 
     /// <summary>Sets the list of workers, and looks up this node's index once instead of in each conversion.</summary>
     [MemberNotNull(nameof(_members))]
-    private void Use(Membership members) => (_members, Self) = (members, members.IndexOf(_self));
+    private void Use(PeerList members) => (_members, Self) = (members, members.IndexOf(_self));
 }

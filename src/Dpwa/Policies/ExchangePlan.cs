@@ -2,7 +2,7 @@ using Dpwa.Model;
 
 namespace Dpwa.Policies;
 
-/// <summary>The effect of an exchange on this worker's model.</summary>
+/// <summary>The effect of an exchange on this worker's model. The first three values are part of the protocol.</summary>
 internal enum ExchangeAction
 {
     /// <summary>Both workers move half-way to each other.</summary>

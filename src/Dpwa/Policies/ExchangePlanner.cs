@@ -21,7 +21,7 @@ internal sealed class ExchangePlanner(ParameterLayout layout, FragmentSizer frag
     /// <summary>Returns the answer to an offer: this worker's own wishes, replaced with the decisions.</summary>
     /// <param name="offer">The peer's offer.</param>
     /// <param name="wishes">The offer that this worker would make.</param>
-    /// <param name="action">The decision of <see cref="Takeover"/>.</param>
+    /// <param name="action">The decision of <see cref="Staleness"/>.</param>
     /// <param name="isInMemory">Whether the two read each other's memory.</param>
     public MessageHeader Accept(in MessageHeader offer, in MessageHeader wishes, ExchangeAction action, bool isInMemory)
     {
@@ -35,6 +35,7 @@ internal sealed class ExchangePlanner(ParameterLayout layout, FragmentSizer frag
         return wishes with
         {
             Type = MessageType.Accepted,
+            Flags = (uint)action,
             Codec = isQuantized ? PayloadCodec.Difference : PayloadCodec.Float32,
             WithOptimizerState = helps && wishes.WithOptimizerState && AllowsOptimizerState(offer, isQuantized, isInMemory),
             Fragment = range == _model ? default : new(range),

@@ -1,15 +1,19 @@
 using System.Numerics.Tensors;
 using Dpwa.Codecs;
 using Dpwa.Model;
+using Dpwa.Protocol;
 
 namespace Dpwa.Policies;
 
 /// <summary>
-/// The policies of one worker. A policy takes facts and returns a decision: it has no lock, does no I/O and changes no model. The caller
-/// holds the worker's gate; for the two filters, the replica's writer lock instead.
+/// The policies of one worker, behind one lock. A policy takes facts and returns a decision: it has no lock, does no I/O and changes no
+/// model. Only the two outlier filters are used directly, by the replica while it writes.
 /// </summary>
 internal sealed class WorkerPolicies
 {
+    private readonly Lock _lock = new();
+    private readonly ExchangePlanner _planner;
+    private readonly long _modelBytes;
     private readonly bool _mayShareOptimizerState;
     private readonly long _optimizerBytes;
 
@@ -27,6 +31,7 @@ internal sealed class WorkerPolicies
         FragmentFilter = new(Outliers, model.Blocks);
         Codec = new(options.Codec, model.Length, QuantizedLayout.Of(layout).BytesOf(model), Steps);
         Fragments = new(options, layout, Steps);
+        (_planner, _modelBytes) = (new(layout, Fragments), model.Length);
         Copies = new(isSwap && options.Policies.Fragments, layout, Steps);
         _optimizerBytes = ExchangePlanner.CanQuantizeAll(layout) ? layout.Range(withOptimizerState: true).Length - model.Length : 0;
         _mayShareOptimizerState = isSwap && layout.HasOptimizerState && options.Policies.AverageOptimizerState;
@@ -34,49 +39,253 @@ internal sealed class WorkerPolicies
 
     public DpwaOptions Options { get; }
 
-    public StepTimer Steps { get; } = new();
+    private StepTimer Steps { get; } = new();
 
     public OutlierFilter Outliers { get; }
 
     public FragmentFilter FragmentFilter { get; }
 
-    public NonIidDetector NonIid { get; }
+    private NonIidDetector NonIid { get; }
 
-    public JumpDetector Jumps { get; } = new();
+    private JumpDetector Jumps { get; } = new();
 
-    public UndoDetector Undo { get; } = new();
+    private UndoDetector Undo { get; } = new();
 
-    public LoadIsolation Isolation { get; }
+    private LoadIsolation Isolation { get; }
 
-    public TrainerWaitPolicy Wait { get; }
+    private TrainerWaitPolicy Wait { get; }
 
-    public BatchSizer Batches { get; }
+    private BatchSizer Batches { get; }
 
-    public CodecSelector Codec { get; }
+    private CodecSelector Codec { get; }
 
     public FragmentSizer Fragments { get; }
 
     public CopySizer Copies { get; }
 
-    public AveragingRate Rate { get; } = new();
+    private AveragingRate Rate { get; } = new();
 
     /// <summary>Whether this worker asks for quantized differences on the link that it has used last.</summary>
-    public bool Quantizes => Codec.PrefersQuantized(Fragments.Expected(default));
+    private bool Quantizes => Codec.PrefersQuantized(Fragments.Expected(default));
 
     /// <summary>Whether the trainer publishes the optimizer's state. It helps only with non-IID data, and is never divided.</summary>
-    public bool SharesOptimizerState =>
+    private bool SharesOptimizerState =>
         _mayShareOptimizerState && NonIid.IsSuspected && Rate.Limit == FragmentLimit.None && Copies.HasTimeForOptimizerState;
 
+    /// <inheritdoc cref="FragmentSizer.FixedBudget"/>
+    public uint? FixedBudget => Fragments.FixedBudget;
+
+    /// <inheritdoc cref="TrainerWaitPolicy.AlwaysWaits"/>
+    public bool AlwaysWaits => Wait.AlwaysWaits;
+
+    /// <summary>Whether one of the last steps was suddenly much larger than usual.</summary>
+    public bool HasJumped
+    {
+        get
+        {
+            lock (_lock)
+                return Jumps.HasJumped;
+        }
+    }
+
+    /// <summary>Whether the data seem to be non-IID.</summary>
+    public bool IsNonIid
+    {
+        get
+        {
+            lock (_lock)
+                return NonIid.IsNonIid;
+        }
+    }
+
+    /// <summary>Whether the link limits the size of fragments.</summary>
+    public bool IsLimitedByLink
+    {
+        get
+        {
+            lock (_lock)
+                return Rate.Limit == FragmentLimit.Link;
+        }
+    }
+
+    /// <summary>The mean duration of the last steps; zero before the second.</summary>
+    public TimeSpan Step
+    {
+        get
+        {
+            lock (_lock)
+                return Steps.Step;
+        }
+    }
+
+    /// <summary>The age from which an exchange no longer keeps this worker from others; null for none.</summary>
+    public TimeSpan? Overdue
+    {
+        get
+        {
+            lock (_lock)
+                return Fragments.Overdue;
+        }
+    }
+
+    /// <summary>The level of the window that the trainer copies in a step, and whether it copies the optimizer's state.</summary>
+    public (ushort Level, bool WithOptimizerState) NextCopy
+    {
+        get
+        {
+            lock (_lock)
+                return (Copies.Level, SharesOptimizerState);
+        }
+    }
+
+    /// <summary>Returns the present decisions.</summary>
+    public PolicyState StateIn(long round)
+    {
+        lock (_lock)
+        {
+            return new(
+                NonIid.IsNonIid, Wait.NextWait(NonIid.IsNonIid) is not null, Batches.Smaller, Isolation.IsActive(round), Quantizes,
+                Rate.StepsPerModel, Rate.Limit, Rate.IsTooRare, Undo.IsUndone);
+        }
+    }
+
     /// <summary>Notes the start of a step.</summary>
-    public void StepBegan(TimeSpan now) => Batches.Stepped(Steps.Stepped(now));
+    public void StepBegan(TimeSpan now)
+    {
+        lock (_lock)
+            Batches.Stepped(Steps.Stepped(now));
+    }
 
     /// <summary>Notes samples of a step that has changed the model, and of the correction that gossip had applied before it.</summary>
     public void Learned(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
     {
-        NonIid.Stepped(step, correction);
-        Undo.Stepped(step, correction);
-        if (Jumps.Stepped(TensorPrimitives.SumOfSquares(step)))
+        lock (_lock)
+        {
+            NonIid.Stepped(step, correction);
+            Undo.Stepped(step, correction);
+            if (Jumps.Stepped(TensorPrimitives.SumOfSquares(step)))
+                NonIid.Disturbed();
+            Codec.OptimizerBytes = SharesOptimizerState ? _optimizerBytes : 0;
+        }
+    }
+
+    /// <summary>Notes that the program has loaded weights.</summary>
+    public void Loaded(long round)
+    {
+        lock (_lock)
+            Isolation.Loaded(round);
+    }
+
+    /// <summary>Notes how long the trainer has copied.</summary>
+    public void Copied(long bytes, TimeSpan duration)
+    {
+        lock (_lock)
+            Copies.Measured(bytes, duration);
+    }
+
+    /// <summary>Returns how long the trainer waits for one more exchange; null if it does not.</summary>
+    public TimeSpan? NextWait(int exchanges, TimeSpan waited)
+    {
+        lock (_lock)
+            return Wait.NextWait(NonIid.IsNonIid, exchanges, waited);
+    }
+
+    /// <summary>Returns the pause before a step tries again to exchange; null if it does not.</summary>
+    public TimeSpan? RetryPause(TimeSpan sinceStep)
+    {
+        lock (_lock)
+            return Fragments.RetryPause(sinceStep);
+    }
+
+    /// <summary>Returns the size of the next batch, given the median duration of the peers' steps.</summary>
+    public int BatchSize(int usual, TimeSpan? peerStep)
+    {
+        lock (_lock)
+            return Batches.Next(usual, NonIid.PeerSeesBias ? peerStep : null);
+    }
+
+    /// <summary>Adds this worker's wishes for a link to an offer.</summary>
+    public MessageHeader Wishes(in MessageHeader offer, in LinkSpeed speed, TimeSpan roundTrip, TimeSpan? peerStep, long round)
+    {
+        lock (_lock)
+        {
+            PayloadCodec codec = Codec.WishFor(Fragments.Expected(speed));
+            return offer with
+            {
+                Codec = codec,
+                Budget = Fragments.Budget(speed, codec == PayloadCodec.Difference, roundTrip, peerStep),
+                IsNonIid = NonIid.SeesBias,
+                IsIsolated = Isolation.IsActive(round),
+                HasJumped = Jumps.HasJumped,
+            };
+        }
+    }
+
+    /// <summary>Returns the answer to a peer's offer, and the plan that it states.</summary>
+    public (MessageHeader Answer, ExchangePlan Plan) Accept(
+        in MessageHeader offer, in MessageHeader wishes, ExchangeAction action, bool isInMemory)
+    {
+        lock (_lock)
+        {
+            MessageHeader answer = _planner.Accept(offer, wishes, action, isInMemory);
+            return (answer, _planner.Begin(answer, action));
+        }
+    }
+
+    /// <summary>Returns the plan that a peer's answer states; null if it goes beyond this worker's offer.</summary>
+    public ExchangePlan? PlanOf(in MessageHeader offer, in MessageHeader answer, ExchangeAction action, bool isInMemory)
+    {
+        lock (_lock)
+            return _planner.Respects(offer, answer, action, isInMemory) ? _planner.Begin(answer, action) : null;
+    }
+
+    /// <inheritdoc cref="ExchangePlanner.BytesOf"/>
+    public long BytesOf(in ExchangePlan plan) => _planner.BytesOf(plan.Range, plan.IsQuantized);
+
+    /// <summary>Notes the duration of an exchange that this worker has begun.</summary>
+    public void Exchanged(TimeSpan duration)
+    {
+        lock (_lock)
+            Wait.Exchanged(duration);
+    }
+
+    /// <summary>Notes the duration of a transfer, and returns the new speed of its link.</summary>
+    public LinkSpeed Measured(LinkSpeed speed, long bytes, TimeSpan duration, TimeSpan roundTrips, bool isQuantized)
+    {
+        lock (_lock)
+        {
+            Fragments.Measured(ref speed, bytes, duration, roundTrips, isQuantized);
+            return speed;
+        }
+    }
+
+    /// <summary>Notes that a range must cross again, because it is too far away for a difference, or may be an outlier.</summary>
+    public void Repeat(ModelRange range)
+    {
+        lock (_lock)
+            Fragments.Repeat(range);
+    }
+
+    /// <summary>Notes an outlier on either side of an exchange.</summary>
+    public void Disturbed()
+    {
+        lock (_lock)
             NonIid.Disturbed();
-        Codec.OptimizerBytes = SharesOptimizerState ? _optimizerBytes : 0;
+    }
+
+    /// <summary>Notes an exchange that has been applied.</summary>
+    public void Averaged(in ExchangePlan plan, in MessageHeader theirs, TimeSpan? peerStep, long round)
+    {
+        lock (_lock)
+        {
+            NonIid.Exchanged(theirs is { IsNonIid: true, Rejects: false }, plan.IsQuantized, peerStep / Steps.Step);
+            Isolation.Averaged();
+            Rate.Averaged(Math.Min(1, (double)plan.Range.Length / _modelBytes), plan.Limit, round);
+        }
     }
 }
+
+/// <summary>The decisions of the policies at one moment; see <see cref="WorkerDecisions"/>.</summary>
+internal readonly record struct PolicyState(
+    bool IsNonIid, bool Waits, int? SmallerBatch, bool IsIsolated, bool Quantizes, double? StepsPerModel, FragmentLimit Limit,
+    bool IsTooRare, bool IsUndone);

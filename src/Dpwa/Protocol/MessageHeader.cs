@@ -2,27 +2,28 @@ using System.IO.Hashing;
 using System.Runtime.InteropServices;
 using System.Text;
 using Dpwa.Model;
+using Dpwa.Progress;
 using static System.Buffers.Binary.BinaryPrimitives;
 
 namespace Dpwa.Protocol;
 
 /// <summary>
-/// The header of a message: 160 bytes. Between the version and the checksum are the fields of this struct, in this order, as
+/// The header of a message: 184 bytes. Between the version and the checksum are the fields of this struct, in this order, as
 /// <c>docs/protocol.md</c> specifies. Like tensors, they are sent as they are in memory: little-endian.
 /// </summary>
 [StructLayout(LayoutKind.Sequential, Pack = 1)]
 internal readonly record struct MessageHeader
 {
-    public const int Size = 160;
+    public const int Size = 184;
 
     /// <summary>The size of the checksum after a body in bytes. An empty body has none.</summary>
     public const int TrailerSize = 8;
 
-    public const byte CurrentVersion = 6;
+    public const byte CurrentVersion = 7;
 
     private const int FieldsOffset = 5, ChecksumOffset = Size - 8;
     private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, OptimizerStateBit = 8, IsolatedBit = 16, JumpedBit = 32;
-    private const int MergedBit = 64, FromFirstBit = 128;
+    private const int FromFirstBit = 128;
 
     private static ReadOnlySpan<byte> Magic => "DPWA"u8;
 
@@ -33,24 +34,25 @@ internal readonly record struct MessageHeader
 
     public RefusalReason Reason { get; init; }
 
-    /// <summary>
-    /// A flag of a fetch: the client wants only a snapshot newer than <see cref="Sequence"/>, with which it has already
-    /// averaged. <see cref="SeenIncarnation"/> is the incarnation that published that one.
-    /// </summary>
-    public const uint NewerOnly = 2;
+    /// <summary>A flag of a fetch: the collector wants the worker's last model, which no exchange changes any more.</summary>
+    public const uint Final = 1;
+
+    /// <summary>A flag of a fetch: the sender replaces its model with this one. In a ping: its download has ended.</summary>
+    public const uint Copy = 2;
+
+    /// <summary>A flag of a heartbeat: it answers the peer's, and needs no answer itself.</summary>
+    public const uint Reply = 1;
 
     /// <summary>A flag of a status request: the client also wants a sketch of the parameters.</summary>
     public const uint WithSketch = 1;
 
     /// <summary>
-    /// Depends on the type: the kind of an offer, the stage of a final merge,
-    /// <see cref="NewerOnly"/> in a fetch, the <see cref="IdentityFault"/> in a refusal, <see cref="WithSketch"/> in a
-    /// status request. Otherwise 0, reserved for later versions.
+    /// Depends on the type: the kind of an offer, the answerer's decision in the acceptance of a swap, <see cref="Final"/> in a fetch,
+    /// <see cref="Reply"/> in a heartbeat, the <see cref="IdentityFault"/> in a refusal, <see cref="WithSketch"/> in a status request.
     /// </summary>
     public uint Flags { get; init; }
 
-    private readonly byte _bits, _trainingNumber;
-    private readonly ushort _lineageOrigin;
+    private readonly byte _bits;
 
     /// <summary>Whether another process uses the receiver's name at the same time.</summary>
     public bool HasDuplicateName { get => (_bits & DuplicateNameBit) != 0; init => _bits = BitsWith(DuplicateNameBit, value); }
@@ -70,14 +72,11 @@ internal readonly record struct MessageHeader
     /// <summary>Whether one of the sender's last steps was suddenly much larger than usual.</summary>
     public bool HasJumped { get => (_bits & JumpedBit) != 0; init => _bits = BitsWith(JumpedBit, value); }
 
-    /// <summary>Whether the sender has completed the final merge of <see cref="End"/>.</summary>
-    public bool HasMerged { get => (_bits & MergedBit) != 0; init => _bits = BitsWith(MergedBit, value); }
-
     /// <inheritdoc cref="ModelVersion.IsFromFirst"/>
     public bool IsFromFirst { get => (_bits & FromFirstBit) != 0; init => _bits = BitsWith(FromFirstBit, value); }
 
-    /// <summary>The lineage of the sender's model.</summary>
-    public Lineage Lineage { get => new(_lineageOrigin, _trainingNumber); init => (_lineageOrigin, _trainingNumber) = value; }
+    /// <summary>The size of the <see cref="Attachment"/> that follows, with its checksum; 0 for none.</summary>
+    public ushort AttachmentLength { get; init; }
 
     /// <summary>The <see cref="IdOf">id</see> of the cluster's name; the next two are those of workers.</summary>
     public ulong Cluster { get; init; }
@@ -98,15 +97,6 @@ internal readonly record struct MessageHeader
 
     /// <summary>The age of the snapshot in microseconds when this message was created.</summary>
     public ulong AgeMicroseconds { get; init; }
-
-    /// <summary>
-    /// The incarnation that published the last snapshot that the sender has seen, in a fetch with
-    /// <see cref="NewerOnly"/>. It has the place of the age, which a fetch does not have.
-    /// </summary>
-    public ulong SeenIncarnation { get => AgeMicroseconds; init => AgeMicroseconds = value; }
-
-    /// <summary>In a merge request, the revision of the sender's state. It has the place of the age, too.</summary>
-    public ulong Revision { get => AgeMicroseconds; init => AgeMicroseconds = value; }
 
     /// <summary>In a status request, the id of the peer whose status the receiver should fetch; 0 for its own.</summary>
     public ulong Subject { get => AgeMicroseconds; init => AgeMicroseconds = value; }
@@ -132,17 +122,14 @@ internal readonly record struct MessageHeader
     /// <inheritdoc cref="ModelVersion.InitialWeights"/>
     public InitialWeights InitialWeights { get; init; }
 
-    /// <inheritdoc cref="ModelVersion.Work"/>
+    /// <summary>The steps of all workers that the sender's model contains. A ledger has the exact number.</summary>
     public float Work { get; init; }
 
     /// <inheritdoc cref="ModelVersion.Loads"/>
     public byte Loads { get; init; }
 
-    /// <summary>The number of the end of the training, from 1, if a worker has announced one; otherwise, 0.</summary>
-    public byte End { get; init; }
-
-    /// <summary>The number of the sender's share of the data, from 1; 0 if it is not known.</summary>
-    public ushort Share { get; init; }
+    /// <inheritdoc cref="ModelVersion.Lineage"/>
+    public ushort Lineage { get; init; }
 
     /// <summary>The blocks that cross, in a fetch and in the answer to an offer.</summary>
     public Fragment Fragment { get; init; }
@@ -153,6 +140,18 @@ internal readonly record struct MessageHeader
     /// <summary>In an offer, the blocks that the sender has just published. In its answer, those that the fragment is from.</summary>
     public CopyWindow Window { get; init; }
 
+    /// <summary>The run that the sender belongs to.</summary>
+    public RunId Run { get; init; }
+
+    /// <summary>The terms of the sender's plan.</summary>
+    public RunTerms Terms { get; init; }
+
+    /// <summary>The steps by which the sender's model may lag because it has just been copied.</summary>
+    public float Grace { get; init; }
+
+    /// <summary>Reserved; 0.</summary>
+    public ushort Reserved { get; init; }
+
     /// <summary>The version of the model that the message brings or belongs to.</summary>
     internal ModelVersion Version
     {
@@ -160,24 +159,16 @@ internal readonly record struct MessageHeader
         {
             Lineage = Lineage,
             Clock = Clock,
-            Work = Work,
             InitialWeights = InitialWeights,
             IsFromFirst = IsFromFirst,
             Loads = Loads,
         };
         init
         {
-            (Lineage, Clock, Work) = (value.Lineage, value.Clock, value.Work);
+            (Lineage, Clock) = (value.Lineage, value.Clock);
             (InitialWeights, IsFromFirst, Loads) = (value.InitialWeights, value.IsFromFirst, value.Loads);
         }
     }
-
-    /// <summary>The snapshot that a fetch requests; 0 for the newest.</summary>
-    internal ulong Wanted => Flags == NewerOnly ? 0 : Sequence;
-
-    /// <summary>Whether a fetch only wants a newer snapshot than this one.</summary>
-    internal bool HasSeen(ulong incarnation, ulong sequence) =>
-        Flags == NewerOnly && SeenIncarnation == incarnation && sequence <= Sequence;
 
     /// <summary>Returns the id of a name: the XXH3-64 hash of its UTF-8 bytes, or 1 if that is 0.</summary>
     public static ulong IdOf(string name)

@@ -18,7 +18,7 @@ internal enum MessageType : byte
     /// <summary>Answers <see cref="LayoutRequest"/> with the result of <see cref="ParameterLayout.Encode"/>.</summary>
     Layout = 5,
 
-    /// <summary>Says that the sender shuts down. No answer, no body.</summary>
+    /// <summary>Says that the sender shuts down, with its last record. No answer.</summary>
     Goodbye = 6,
 
     /// <summary>Asks for the receiver's name and state. No body.</summary>
@@ -48,6 +48,9 @@ internal enum MessageType : byte
     /// </summary>
     Accepted = 12,
 
+    /// <summary>Brings the sender's record. It is no call: it may be sent whenever the sender has none under way.</summary>
+    Heartbeat = 13,
+
     /// <summary>
     /// Requests the receiver's status. The sequence is the number of the last exchange that the client already has.
     /// With <see cref="MessageHeader.WithSketch"/> in the flags, the answer includes a sketch of the parameters. No
@@ -58,18 +61,11 @@ internal enum MessageType : byte
     /// <summary>Answers <see cref="StatusRequest"/> with a <see cref="NodeStatus"/> as JSON.</summary>
     Status = 18,
 
-    /// <summary>
-    /// Asks for the receiver's state in a final merge. The sequence is the number of the sender's merge;
-    /// <see cref="MessageHeader.Flags"/> is the time in milliseconds that the sender still waits for workers that are
-    /// training. No body.
-    /// </summary>
-    MergeRequest = 19,
+    /// <summary>Asks which sealed model the receiver holds. No body.</summary>
+    SealRequest = 19,
 
-    /// <summary>
-    /// Answers <see cref="MergeRequest"/>. <see cref="MessageHeader.Flags"/> is the stage, the sequence is the number
-    /// of the snapshot with the current mean, and the body has the sender's place in the tree.
-    /// </summary>
-    MergeState = 20,
+    /// <summary>Answers <see cref="SealRequest"/>. The sequence is the snapshot, and the body has the seal and its members.</summary>
+    Seal = 20,
 
     /// <summary>Offers the addresses that the sender knows. The sequence is the hash of its list. No body.</summary>
     AddressRequest = 21,
@@ -99,7 +95,7 @@ internal static class MessageTypes
                 or MessageType.MapRequest
                 or MessageType.Offer
                 or MessageType.StatusRequest
-                or MessageType.MergeRequest
+                or MessageType.SealRequest
                 or MessageType.AddressRequest
                 or MessageType.PlaceRequest;
 
@@ -138,15 +134,18 @@ internal enum RefusalReason : byte
     /// </summary>
     NotAuthenticated = 9,
 
-    /// <summary>Nothing has been published since the snapshot in the request. No body.</summary>
+    /// <summary>The sender's address list is the same as the receiver's.</summary>
     NothingNewer = 10,
 
     /// <summary>One of the two workers has just loaded weights, and the other has not.</summary>
     Isolated = 11,
 
-    /// <summary>The training has ended with a final merge, so no new worker copies its model.</summary>
-    Ended = 12,
+    /// <summary>The two workers belong to different runs. The header of the refusal tells how.</summary>
+    OtherRun = 12,
 
     /// <summary>The sender belongs to the cluster, but is not a peer of the receiver.</summary>
     NotAMember = 13,
+
+    /// <summary>The two workers have plans with different terms.</summary>
+    OtherTerms = 14,
 }

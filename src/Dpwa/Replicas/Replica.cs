@@ -1,6 +1,7 @@
 using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Policies;
+using Dpwa.Progress;
 using Dpwa.Protocol;
 
 namespace Dpwa.Replicas;
@@ -12,10 +13,11 @@ namespace Dpwa.Replicas;
 /// <param name="store">The memory of the snapshots.</param>
 /// <param name="clock">The worker's clock.</param>
 /// <param name="policies">The worker's policies.</param>
-/// <param name="gate">The worker's gate, which protects these two, <see cref="Newest"/> and <see cref="Window"/>.</param>
 /// <param name="now">Returns the worker's time.</param>
-internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPolicies policies, Lock gate, Func<TimeSpan> now) : IDisposable
+internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPolicies policies,  Func<TimeSpan> now) : IDisposable
 {
+    /// <summary>The first is held while the next state is written. The second, taken after it, only while it is published.</summary>
+    private readonly Lock _writer = new(), _publishing = new();
     private readonly List<StreamingAverage> _averages = [];
     private readonly StepSampler _sampler = new(store.Layout);
     private ulong _lastSequence;
@@ -23,24 +25,27 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>Each block as the live model last had it in common with the replica.</summary>
     private readonly Snapshot _synced = store.CreatePrivate();
 
-    /// <summary>The state at the beginning of the final merge, until its result is known.</summary>
-    private Snapshot? _unmerged;
-
     /// <summary>The number of the last snapshot that does not continue the one before: after a takeover or a load.</summary>
     private ulong _replacedAt;
 
     // Notes for the next sync.
     private bool _replacesModel, _mayBeLoaded, _hasOptimizerUpdates, _isMerging;
     private volatile bool _hasRemoteUpdates;
-
-    /// <summary>Held while the next state is written. Take it before the gate.</summary>
-    public Lock Writer { get; } = new();
+    private bool _isDisposed;
+    private CopyWindow _window;
 
     /// <summary>The state that peers get. The first one is a copy of the live model; until then and after the end, null.</summary>
     public Snapshot? Newest { get; private set; }
 
     /// <summary>The blocks that the trainer has published last. The others may lack some of its steps.</summary>
-    public CopyWindow Window { get; private set; }
+    public CopyWindow Window
+    {
+        get
+        {
+            lock (_publishing)
+                return _window;
+        }
+    }
 
     /// <summary>Whether exchanges have changed blocks since their last <see cref="Sync"/>.</summary>
     public bool HasRemoteUpdates => _hasRemoteUpdates;
@@ -49,22 +54,29 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     public long Bytes => store.Bytes;
 
     /// <summary>Called before a commit takes effect, for tests, with the peer's message, the own state and the next one, if any.</summary>
-    public Action<ExchangePlan, MessageHeader, Snapshot, Snapshot?>? Committing { get; set; }
+    public Action<ExchangePlan, MessageHeader, Snapshot?, Snapshot?>? Committing { get; set; }
 
     /// <summary>Called with each snapshot that peers get, for tests.</summary>
     public Action<Snapshot>? Published { get; set; }
 
-    private ParameterLayout Layout => store.Layout;
+    public ParameterLayout Layout => store.Layout;
 
     private ModelRange Model => Layout.Range(withOptimizerState: false);
 
     /// <summary>Whether the next sync must cover the whole model.</summary>
     private bool NeedsWholeModel => Newest is null || _mayBeLoaded || _replacesModel;
 
+    /// <summary>Returns the state that peers get, with a lease; null if there is none.</summary>
+    public Snapshot? LeaseNewest()
+    {
+        lock (_publishing)
+            return Newest?.Lease();
+    }
+
     /// <summary>Returns memory for a range of a peer's parameters; null if readers hold all.</summary>
     public IncomingPayload? TryRent(ModelRange range)
     {
-        lock (Writer)
+        lock (_writer)
             return store.TryWrite(range)?.Lease().Incoming.Expect(range);
     }
 
@@ -74,7 +86,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// </summary>
     public StreamingAverage? TryBeginAverage(in ExchangePlan plan, Snapshot own, bool isInMemory)
     {
-        lock (Writer)
+        lock (_writer)
         {
             if (store.TryWrite(plan.Range) is not { } next)
                 return null;
@@ -91,22 +103,24 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <param name="plan">The plan.</param>
     /// <param name="payload">The peer's parameters, which have arrived intact and finite.</param>
     /// <param name="theirs">The peer's message.</param>
-    /// <param name="own">The snapshot for which the plan was made.</param>
+    /// <param name="ledger">The ledger of the peer's model.</param>
+    /// <param name="own">The snapshot for which the plan was made; null if a late worker has published none.</param>
     /// <param name="encounter">The facts for the outlier filter.</param>
-    public CommitResult Commit(in ExchangePlan plan, IncomingPayload payload, in MessageHeader theirs, Snapshot own, in Encounter encounter)
+    public CommitResult Commit(
+        in ExchangePlan plan, IncomingPayload payload, in MessageHeader theirs, Ledger ledger, Snapshot? own, in Encounter encounter)
     {
-        lock (Writer)
+        lock (_writer)
         {
-            if (Newest is null || own.Sequence < _replacedAt)
+            if (_isDisposed || own?.Sequence < _replacedAt)
                 return new(CommitOutcome.Stale);
-            if (plan.Action == ExchangeAction.Adopt && JoinsIfOvertaken(theirs))
-                return new(CommitOutcome.Stale);
+            if (plan.Action == ExchangeAction.Adopt)
+                return Adopt(plan, (Snapshot)payload.Memory, theirs, ledger, own, encounter);
             if (plan.Action == ExchangeAction.Donate)
-                return Apply(plan, theirs, own, next: null, new(CommitOutcome.Applied));
+                return Apply(plan, theirs, ledger, own, next: null, new(CommitOutcome.Applied));
             if (plan.Action == ExchangeAction.Merge)
-                return Merge(plan, (Snapshot)payload.Memory, theirs, own, encounter);
+                return Merge(plan, (Snapshot)payload.Memory, theirs, ledger, own!, encounter);
 
-            using StreamingAverage? buffered = payload is StreamingAverage ? null : TryBeginAverage(plan, own, isInMemory: true);
+            using StreamingAverage? buffered = payload is StreamingAverage ? null : TryBeginAverage(plan, own!, isInMemory: true);
             buffered?.Read(payload);
             if ((buffered ?? payload as StreamingAverage) is not { IsFinite: true } average)
                 return new(CommitOutcome.Unwritable);
@@ -117,8 +131,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             if (plan.Action == ExchangeAction.Average && plan.Range.End > Model.End
                 && policies.Outliers.RejectsOptimizerState(average.MeasureSecondMoments()))
                 average.DropOptimizerState();
-            return average.TryComplete(Newest)
-                ? Apply(plan with { Range = average.Range }, theirs, own, average.Result, result)
+            return average.TryComplete(Newest!)
+                ? Apply(plan with { Range = average.Range }, theirs, ledger, own, average.Result, result)
                 : new(CommitOutcome.Unwritable);
         }
     }
@@ -134,7 +148,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>Plans a sync: the window that is due, and the blocks that exchanges have changed.</summary>
     public void Plan(CopyPlan plan, CopyWindow due, bool withOptimizerState)
     {
-        lock (Writer)
+        lock (_writer)
         {
             plan.Begin(NeedsWholeModel ? Model : due.In(Layout), due);
             if (withOptimizerState || _hasOptimizerUpdates)
@@ -161,7 +175,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <returns>The result; null if a takeover has made the plan too small.</returns>
     public SyncResult? Sync(IParameterSet model, CopyPlan plan, double loss)
     {
-        lock (Writer)
+        lock (_writer)
         {
             if (NeedsWholeModel && !plan.IsWhole)
                 return null;
@@ -171,6 +185,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
                 return PublishCopy(model, loss);
             if (!_replacesModel)
                 return AddRemoteUpdates(model, plan, loss);
+            clock.Synced(isReplaced: true);
             ReplaceModel(model, plan, withOptimizerState: _hasOptimizerUpdates && plan.HasOptimizerState);
             return new(IsPublished: false, IsFinite: true);
         }
@@ -182,10 +197,13 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// </summary>
     public void Recover(IParameterSet model, CopyPlan plan)
     {
-        lock (Writer)
+        lock (_writer)
         {
             if (!Newest!.HasOptimizerState && ModelUpdate.ResetOptimizerIfNotFinite(model))
                 plan.MarkChanged(Layout.Range(withOptimizerState: true));
+            
+            // The lost step stays counted. Its batch may be the cause, and would otherwise be read again for ever.
+            clock.Synced(isReplaced: false);
             ReplaceModel(model, plan, withOptimizerState: true);
         }
     }
@@ -193,23 +211,21 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>Publishes the live model as it is. In the original's pull, this is all that changes the shared state.</summary>
     public SyncResult PublishCopy(IParameterSet model, double loss)
     {
-        lock (Writer)
+        lock (_writer)
         {
             if (store.TryWrite(Model) is not { } next)
                 return new(IsPublished: false, IsFinite: true);
             if (!ModelUpdate.Publish(model, next))
                 return new(IsPublished: false, IsFinite: false);
-            lock (gate)
+            if (_mayBeLoaded)
             {
-                if (_mayBeLoaded)
-                {
-                    clock.Load();
-                    policies.Isolation.Loaded(clock.Round);
-                    _replacedAt = _lastSequence + 1;
-                }
-
-                Publish(next, loss);
+                clock.Load();
+                policies.Loaded(clock.Round);
+                _replacedAt = _lastSequence + 1;
             }
+
+            clock.Shared();
+            Publish(next, loss);
 
             _sampler.Restart(model);
             MarkSynced(plan: null);
@@ -222,7 +238,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// </summary>
     public void WeightsLoaded()
     {
-        lock (Writer)
+        lock (_writer)
             _mayBeLoaded = Newest is not null && !_isMerging;
     }
 
@@ -233,7 +249,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// </summary>
     public bool TryPublishConstrained(IParameterSet model, double loss)
     {
-        lock (Writer)
+        lock (_writer)
         {
             // If the trainer copies windows, the other blocks differ by its last steps, and only the samples tell.
             if (NeedsWholeModel || (Window.Level > 0 && !_sampler.HasChanged(model)))
@@ -253,101 +269,69 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>Lets the next sync replace the live model with the state, which only the final merge changes until then.</summary>
     public void BeginMerge()
     {
-        lock (Writer)
+        lock (_writer)
         {
             (_isMerging, _replacesModel, _mayBeLoaded, _hasRemoteUpdates) = (true, true, false, true);
             _synced.Clear();
-            _unmerged = Newest is null ? null : CopyOf(Newest, store.CreatePrivate());
-        }
-    }
-
-    /// <summary>Publishes the state from the beginning of the merge again. Returns false if readers hold every snapshot.</summary>
-    public bool TryRestartMerge()
-    {
-        lock (Writer)
-        {
-            if (store.TryWrite() is not { } next)
-                return false;
-            lock (gate)
-            {
-                clock.Restore(_unmerged!.Version);
-                Publish(CopyOf(_unmerged, next), Newest!.Loss);
-                return true;
-            }
-        }
-    }
-
-    /// <summary>Frees the state from the beginning of the merge.</summary>
-    public void EndMerge()
-    {
-        lock (Writer)
-        {
-            _unmerged?.Clear();
-            _unmerged = null;
         }
     }
 
     /// <summary>Frees the memory. An exchange that is still running changes nothing any more.</summary>
     public void Dispose()
     {
-        lock (Writer)
+        lock (_writer)
         {
-            lock (gate)
-                (Newest, _hasRemoteUpdates) = (null, false);
+            lock (_publishing)
+                (Newest, _hasRemoteUpdates, _isDisposed) = (null, false, true);
             store.Dispose();
         }
     }
 
     /// <summary>
-    /// Returns true if this worker's model has gained more work during the transfer than the one that should replace it. It then only joins
-    /// the peer's lineage, so that the two average from now on: on a slow network, each further takeover would be overtaken too.
+    /// Publishes a peer's model in the memory in which it has arrived. If this worker's has gained more work during the transfer, it only
+    /// joins the peer's lineage, so that the two average from now on: on a slow network, each further takeover would be overtaken too.
     /// </summary>
-    private bool JoinsIfOvertaken(in MessageHeader theirs)
+    private CommitResult Adopt(
+        in ExchangePlan plan, Snapshot model, in MessageHeader theirs, Ledger ledger, Snapshot? own, in Encounter encounter)
     {
-        lock (gate)
+        if (Newest?.Ledger.Work > ledger.Work && !ledger.IsFull && !NeedsSameStartAs(theirs))
         {
-            (ModelVersion own, ModelVersion peer) = (clock.Version, theirs.Version);
-            bool isOvertaken = own.Work > peer.Work && !Takeover.NeedSameStart(own, peer, policies.Options);
-            if (isOvertaken)
-                clock.JoinLineage(theirs);
-            return isOvertaken;
+            clock.JoinLineage(theirs);
+            return new(CommitOutcome.Stale);
         }
+
+        bool isJudged = policies.Outliers.CanJudge;
+        ModelDistance distance = isJudged ? ModelDistance.Between(model, Newest!) : default;
+        CommitResult result = ResultOf(isJudged ? policies.Outliers.JudgeTakeover(distance, encounter) : Verdict.Accept, distance.Squared);
+        return result.IsApplied ? Apply(plan, theirs, ledger, own, model, result) : result;
     }
 
-    /// <summary>Lets an empty snapshot share all blocks of another, and returns it.</summary>
-    private Snapshot CopyOf(Snapshot source, Snapshot copy)
-    {
-        for (int block = 0; block < Layout.Grid.Count; block++)
-            copy.Share(source, block);
-        copy.Version = source.Version;
-        return copy;
-    }
+    private bool NeedsSameStartAs(in MessageHeader theirs) => Staleness.NeedSameStart(clock.Version, theirs.Version, policies.Options);
 
     /// <summary>Averages in the memory of the peer's mean, which is judged first, so that the final merge needs no further copy.</summary>
-    private CommitResult Merge(in ExchangePlan plan, Snapshot mean, in MessageHeader theirs, Snapshot own, in Encounter encounter)
+    private CommitResult Merge(
+        ExchangePlan plan, Snapshot mean, in MessageHeader theirs, Ledger ledger, Snapshot own, in Encounter encounter)
     {
-        bool isJudged = policies.Outliers.CanJudge && plan.Factor > 0;
+        bool isJudged = policies.Outliers.CanJudge;
         ModelDistance distance = isJudged ? ModelDistance.Between(mean, own) : default;
         CommitResult result = ResultOf(isJudged ? policies.Outliers.JudgeFinal(distance, encounter) : Verdict.Accept, distance.Squared);
         if (!result.IsApplied)
             return result;
         using StreamingAverage average = AverageIn(mean).Begin(own, basis: own, plan.Range, plan.Factor);
-        if (plan.Factor < 1 && result.Outcome != CommitOutcome.AppliedToOutlier)
+        plan = result.Outcome == CommitOutcome.AppliedToOutlier ? plan with { Factor = 1 } : plan;
+        if (plan.Factor < 1)
             average.ArrivedUntil(plan.Range.End);
         return average.IsFinite && average.TryComplete(own)
-            ? Apply(plan, theirs, own, mean, result)
+            ? Apply(plan, theirs, ledger, own, mean, result)
             : new(CommitOutcome.Rejected, double.PositiveInfinity);
     }
 
     private CommitResult Judge(in ExchangePlan plan, StreamingAverage average, in Encounter encounter)
     {
         double squared = average.SquaredDistance;
-        Verdict verdict = plan.Action switch
-        {
-            ExchangeAction.Average => policies.FragmentFilter.Judge(average, encounter, out squared),
-            ExchangeAction.Adopt when policies.Outliers.CanJudge => policies.Outliers.JudgeTakeover(average.Measure(), encounter),
-            _ => Verdict.Accept,
-        };
+        Verdict verdict = plan.Action == ExchangeAction.Average
+            ? policies.FragmentFilter.Judge(average, encounter, out squared)
+            : Verdict.Accept;
         return ResultOf(verdict, squared);
     }
 
@@ -363,20 +347,15 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         return new(outcome, verdict == Verdict.Accept ? 0 : policies.Outliers.TimesUsual(squared));
     }
 
-    private CommitResult Apply(in ExchangePlan plan, in MessageHeader theirs, Snapshot own, Snapshot? next, CommitResult result)
+    private CommitResult Apply(
+        in ExchangePlan plan, in MessageHeader theirs, Ledger ledger, Snapshot? own, Snapshot? next, CommitResult result)
     {
         Committing?.Invoke(plan, theirs, own, next);
-        lock (gate)
-        {
-            ModelVersion before = clock.Version;
-            clock.Apply(plan, own.Version, theirs);
-            if (plan.Action == ExchangeAction.Adopt && Takeover.NeedSameStart(before, theirs.Version, policies.Options))
-                clock.KeepSteps(before);
-            if (next is null)
-                return result;
-            Publish(next, Newest!.Loss);
-            _hasRemoteUpdates = true;
-        }
+        clock.Apply(plan, own?.Version ?? default, theirs, ledger, plan.Action == ExchangeAction.Adopt && NeedsSameStartAs(theirs));
+        if (next is null)
+            return result;
+        Publish(next, Newest?.Loss ?? theirs.Loss);
+        _hasRemoteUpdates = true;
 
         _hasOptimizerUpdates |= plan.Range.End > Model.End;
         if (plan.Action == ExchangeAction.Adopt)
@@ -392,13 +371,15 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         double optimizerFactor = !_hasOptimizerUpdates ? 0 : hasStepped ? 0.5 : 1;
         Snapshot? next = TryContinue(plan);
         bool isFinite = ModelUpdate.Sync(model, plan, Newest!, _synced, next, optimizerFactor);
-        lock (gate)
+        if (hasStepped && isFinite)
+            policies.Learned(_sampler.Step, _sampler.Correction);
+        lock (_publishing)
+            _window = plan.Window;
+        clock.Synced(isReplaced: false);
+        if (isFinite && next is not null)
         {
-            if (hasStepped && isFinite)
-                policies.Learned(_sampler.Step, _sampler.Correction);
-            Window = plan.Window;
-            if (isFinite && next is not null)
-                Publish(next, loss);
+            clock.Shared();
+            Publish(next, loss);
         }
 
         if (_hasRemoteUpdates)
@@ -448,9 +429,16 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
     private void Publish(Snapshot next, double loss)
     {
-        (next.Sequence, next.Version, next.Round) = (++_lastSequence, clock.Version, (ulong)clock.Round);
-        (next.Loss, next.PublishedAt, Newest) = (loss, now(), next);
-        store.Published(next);
+        (next.Sequence, next.Loss, next.PublishedAt) = (++_lastSequence, loss, now());
+        clock.Stamp(next);
+
+        // A peer may read the shared memory as soon as the snapshot can be leased.
+        lock (_publishing)
+        {
+            Newest = next;
+            store.Published(next);
+        }
+
         Published?.Invoke(next);
     }
 

@@ -1,108 +1,219 @@
 using Dpwa.Model;
 using Dpwa.Policies;
+using Dpwa.Progress;
 using Dpwa.Protocol;
 
 namespace Dpwa.Replicas;
 
 /// <summary>
-/// The clock of a worker, with the rest of its model's version. These methods are the only ways in which it changes. The caller of each
-/// holds the worker's gate.
+/// The history of a worker's model: its version, and the ledgers of the live model and of the shared state. These methods are the only
+/// ways in which they change, and each moves them as the weights have moved.
 /// </summary>
-internal sealed class ReplicaClock(ulong incarnation)
+/// <param name="incarnation">The worker's incarnation.</param>
+/// <param name="counter">The index of its step counter in a ledger.</param>
+/// <param name="weight">Its first push-sum weight.</param>
+internal sealed class ReplicaClock(ulong incarnation, int counter, double weight)
 {
-    public ModelVersion Version { get; private set; }
+    private readonly Lock _lock = new();
+    private readonly Ledger _live = new(), _shared = new();
+    private ModelVersion _version;
+    private long _round;
+    private double _grace, _weight = weight;
+
+    public ModelVersion Version
+    {
+        get
+        {
+            lock (_lock)
+                return _version;
+        }
+    }
 
     /// <summary>The number of steps that have started.</summary>
-    public long Round { get; private set; }
+    public long Round => Volatile.Read(ref _round);
 
-    /// <summary>The peer from which this worker has taken its <see cref="Lineage.Number"/>; 0 if that is its own.</summary>
-    public ulong NumberSource { get; private set; }
+    /// <summary>The weight of this worker's state in a push-sum.</summary>
+    public double Weight { get => Volatile.Read(ref _weight); set => Volatile.Write(ref _weight, value); }
 
-    /// <summary>Sets the lineage of a new worker.</summary>
-    public void Begin(Lineage lineage) => Version = Version with { Lineage = lineage };
+    /// <inheritdoc cref="ModelHistory.Grace"/>
+    public double Grace { get => Volatile.Read(ref _grace); set => Volatile.Write(ref _grace, value); }
+
+    /// <summary>Adds the version and the work of the shared state to a message.</summary>
+    public MessageHeader Stamp(in MessageHeader message)
+    {
+        lock (_lock)
+            return message with { Version = _version, Round = (ulong)_round, Work = _shared.Work, Grace = (float)Grace };
+    }
+
+    /// <summary>Gives a snapshot the history of the shared state.</summary>
+    public void Stamp(Snapshot next)
+    {
+        lock (_lock)
+        {
+            (next.Version, next.Round) = (_version, (ulong)_round);
+            next.Ledger.CopyFrom(_shared);
+        }
+    }
+
+    /// <summary>Copies the ledger of the live model into another one, and returns that.</summary>
+    public Ledger LiveLedger(Ledger copy)
+    {
+        lock (_lock)
+            copy.CopyFrom(_live);
+        return copy;
+    }
 
     /// <summary>Notes the weights that the training starts from.</summary>
-    public void Begin(InitialWeights weights, bool isFirstWorker) =>
-        Version = Version with { InitialWeights = weights, IsFromFirst = isFirstWorker };
+    public void Begin(InitialWeights weights, bool isFirstWorker)
+    {
+        lock (_lock)
+            _version = _version with { InitialWeights = weights, IsFromFirst = isFirstWorker };
+    }
 
-    /// <summary>Continues from a checkpoint.</summary>
-    public void Restore(WorkerState state) =>
-        (Version, Round) = (new() { Clock = state.Clock, Work = (float)state.Work, Lineage = Version.Lineage }, state.Round);
+    /// <summary>Continues from a checkpoint. Without a ledger, its steps count as this worker's.</summary>
+    public void Restore(WorkerState state, ushort lineage, Ledger? ledger)
+    {
+        lock (_lock)
+        {
+            (_version, _round, Weight) = (new() { Clock = state.Clock, Lineage = lineage }, state.Round, state.Weight);
+            _live.CopyFrom(ledger ?? new());
+            if (ledger is null)
+                _live.Steps[counter] = (uint)Math.Min(state.Clock, int.MaxValue);
+            _shared.CopyFrom(_live);
+        }
+    }
 
-    /// <summary>Goes back to the version before a final merge that begins again.</summary>
-    public void Restore(in ModelVersion version) => Version = version;
+    /// <summary>Gives the live model a plan with the terms of a request, unless it has one.</summary>
+    public void EnsurePlan(PlanRequest request, int rank, int worldSize, int exchangeEvery)
+    {
+        lock (_lock)
+        {
+            if (_live.Plan.Terms != request.Terms)
+                request.Found(_live, rank, worldSize, exchangeEvery, _version.Clock);
+        }
+    }
 
-    /// <summary>Counts a step, which each of so many workers takes in about the same time.</summary>
-    public void Step(int workers) =>
-        (Version, Round) = (Version with { Clock = Version.Clock + 1, Work = Version.Work + workers }, Round + 1);
+    /// <summary>Counts the start of a step.</summary>
+    public void Step()
+    {
+        lock (_lock)
+            (_version, _round) = (_version with { Clock = _version.Clock + 1 }, _round + 1);
+    }
+
+    /// <summary>Counts a step that has changed the live model. Returns the part of the plan that its batches have added.</summary>
+    public double Trained(List<DrawnBatch> batches)
+    {
+        lock (_lock)
+        {
+            double before = _live.Coverage;
+            _live.Steps[counter]++;
+            foreach (DrawnBatch batch in batches)
+                batch.AddTo(_live);
+            return _live.Coverage - before;
+        }
+    }
 
     /// <summary>Counts weights that the program has loaded.</summary>
-    public void Load() => Version = Version with { Loads = (byte)(Version.Loads + 1) };
+    public void Load()
+    {
+        lock (_lock)
+            _version = _version with { Loads = (byte)(_version.Loads + 1) };
+    }
 
-    /// <summary>Moves the clock as an exchange has moved the model.</summary>
+    /// <summary>Notes that the live model has got what exchanges have brought, or has been replaced with the shared state.</summary>
+    public void Synced(bool isReplaced)
+    {
+        lock (_lock)
+            Combine(_live, _shared, isReplaced);
+    }
+
+    /// <summary>Notes that the live model becomes the shared state.</summary>
+    public void Shared()
+    {
+        lock (_lock)
+            _shared.CopyFrom(_live);
+    }
+
+    /// <summary>Moves the history as an exchange has moved the shared state.</summary>
     /// <param name="plan">The plan of the exchange.</param>
     /// <param name="own">The version that the peer has got.</param>
     /// <param name="theirs">The peer's message.</param>
-    public void Apply(in ExchangePlan plan, in ModelVersion own, in MessageHeader theirs)
+    /// <param name="ledger">The ledger of the peer's model.</param>
+    /// <param name="keepsSteps">true if the clock must not fall, because only the initial weights are replaced.</param>
+    public void Apply(in ExchangePlan plan, in ModelVersion own, in MessageHeader theirs, Ledger ledger, bool keepsSteps = false)
     {
-        ModelVersion now = Version, peer = theirs.Version;
-        double a = plan.Factor;
-        Version = plan.Action switch
+        lock (_lock)
         {
-            _ when a == 1 && plan.Action != ExchangeAction.Mix => peer with { Lineage = Joined(peer.Lineage, theirs) },
+            double clock = _version.Clock;
+            Move(_shared, plan, own, theirs, ledger);
+            if (keepsSteps)
+                _version = _version with { Clock = Math.Max(_version.Clock, clock) };
+        }
+    }
+
+    /// <summary>Moves the history as a pull has moved the live model.</summary>
+    public void Pulled(in ExchangePlan plan, in MessageHeader theirs, Ledger ledger)
+    {
+        lock (_lock)
+        {
+            if (plan.Action == ExchangeAction.Mix)
+                _version = _version with { Lineage = Joined(Math.Max(_version.Lineage, theirs.Lineage), theirs) };
+            Move(_live, plan, _version, theirs, ledger);
+        }
+    }
+
+    /// <summary>Founds the lineage that a peer founds when it has copied this worker's model, unless this worker has one.</summary>
+    public void FoundLineage(in MessageHeader theirs)
+    {
+        lock (_lock)
+            _version = _version with { Lineage = Joined(_version.Lineage, theirs) };
+    }
+
+    /// <summary>Joins the lineage of a peer without taking over its model.</summary>
+    public void JoinLineage(in MessageHeader theirs)
+    {
+        lock (_lock)
+            _version = _version with { Lineage = Joined(theirs.Lineage, theirs) };
+    }
+
+    /// <summary>Continues with the round of the peer whose model was copied before the first step.</summary>
+    public void JoinedLate(long round) => Volatile.Write(ref _round, round);
+
+    private static void Combine(Ledger target, Ledger source, bool isReplaced)
+    {
+        if (isReplaced)
+            target.CopyFrom(source);
+        else
+            target.Join(source);
+    }
+
+    private void Move(Ledger target, in ExchangePlan plan, ModelVersion own, in MessageHeader theirs, Ledger ledger)
+    {
+        (ModelVersion now, ModelVersion peer, double a) = (_version, theirs.Version, plan.Factor);
+        bool isReplaced = a == 1 && plan.Action != ExchangeAction.Mix;
+        _version = plan.Action switch
+        {
+            _ when isReplaced => peer with { Lineage = Joined(peer.Lineage, theirs) },
             ExchangeAction.Donate => now with { Lineage = Joined(own.Lineage, theirs) },
             ExchangeAction.Average => now with
             {
                 // Other exchanges may have lowered the clock since this one began.
                 Clock = Math.Clamp(now.Clock + a * (peer.Clock - own.Clock), 0, double.MaxValue),
-                Work = Math.Clamp(now.Work + (float)a * (peer.Work - own.Work), 0, float.MaxValue),
-                Lineage = Joined(Later(own.Lineage, peer.Lineage), theirs),
+                Lineage = Joined(Math.Max(own.Lineage, peer.Lineage), theirs),
                 Loads = peer.IsLoadedAfter(now) ? peer.Loads : now.Loads,
             },
-            ExchangeAction.Mix => now with
-            {
-                Clock = a * peer.Clock + (1 - a) * now.Clock,
-                Work = (float)(a * peer.Work + (1 - a) * now.Work),
-            },
+            ExchangeAction.Mix => now with { Clock = a * peer.Clock + (1 - a) * now.Clock },
             _ => now,
         };
+        if (a == 0)
+            return;
+        Combine(target, ledger, isReplaced);
+        Grace = 0;
     }
-
-    /// <summary>Still counts the steps before the common initial weights arrived, because their batches have been read.</summary>
-    public void KeepSteps(in ModelVersion before) => Version = Version with { Clock = Math.Max(Version.Clock, before.Clock) };
-
-    /// <summary>
-    /// Joins the lineage of a peer whose model was pulled. A push-sum has no lineages, because the sender would not know.
-    /// </summary>
-    public void Meet(in MessageHeader theirs) =>
-        Version = Version with { Lineage = Joined(Later(Version.Lineage, theirs.Version.Lineage), theirs) };
-
-    /// <summary>Founds the lineage that a peer founds when it has copied this worker's model.</summary>
-    public void Found(in MessageHeader theirs) => Version = Version with { Lineage = Joined(Version.Lineage, theirs) };
-
-    /// <summary>Joins the lineage of a peer without taking over its model.</summary>
-    public void JoinLineage(in MessageHeader theirs) => Version = Version with { Lineage = Joined(theirs.Version.Lineage, theirs) };
-
-    /// <summary>Continues from the model of a peer that was copied before the first step.</summary>
-    public void JoinLate(in MessageHeader theirs) =>
-        (Version, Round) = (theirs.Version with { Lineage = Joined(theirs.Version.Lineage, theirs) }, (long)theirs.Round);
-
-    /// <summary>Returns to the number of a process that has ended no training.</summary>
-    public void DropNumber() => Version = Version with { Lineage = Version.Lineage with { Number = 0 } };
-
-    private static Lineage Later(Lineage one, Lineage other) => one.Origin >= other.Origin ? one : other;
 
     /// <summary>
     /// Returns the lineage of both workers after an exchange. Their first one founds it, with the same result on both sides.
     /// </summary>
-    private Lineage Joined(Lineage source, in MessageHeader theirs)
-    {
-        ushort origin = source.IsNew ? (ushort)(((incarnation + theirs.Incarnation) * 0x9E3779B97F4A7C15 >> 48) | 1) : source.Origin;
-
-        // Only a process that has just started takes a peer's number, whatever an exchange has been planned with.
-        if (Version.Lineage != default || theirs.Lineage.Number == 0)
-            return new(origin, Version.Lineage.Number);
-        NumberSource = theirs.Sender;
-        return new(origin, theirs.Lineage.Number);
-    }
+    private ushort Joined(ushort lineage, in MessageHeader theirs) =>
+        lineage == 0 ? (ushort)(((incarnation + theirs.Incarnation) * 0x9E3779B97F4A7C15 >> 48) | 1) : lineage;
 }

@@ -8,8 +8,8 @@ namespace Dpwa.Replicas;
 /// <param name="Round">The number of steps that have started, from 0 to 2^53. It determines local steps.</param>
 /// <param name="Weight">The push-sum weight of the parameters, above 0, without weight in flight, which is lost when a
 /// worker ends.</param>
-/// <param name="Work">The steps of all workers that are in the model: finite, at least 0.</param>
-internal sealed record WorkerState(double Clock, long Round, double Weight, double Work = 0)
+/// <param name="Run">The run's id, the model's ledger and the workers' counts, in Base64; empty if the checkpoint has none.</param>
+internal sealed record WorkerState(double Clock, long Round, double Weight, string Run = "")
 {
     /// <summary>The largest valid round, far from an overflow.</summary>
     internal const ulong MaxRounds = 1UL << 53;
@@ -19,6 +19,5 @@ internal sealed record WorkerState(double Clock, long Round, double Weight, doub
         !double.IsFinite(Clock) || Clock < 0 ? $"the clock {Clock} is not a finite number ≥ 0"
         : Round is < 0 or > (long)MaxRounds ? $"the round {Round} is not from 0 to 2^53"
         : !double.IsFinite(Weight) || Weight <= 0 ? $"the weight {Weight} is not a finite number > 0"
-        : Work is not (>= 0 and <= float.MaxValue) ? $"the work {Work} is not a finite number ≥ 0"
         : null;
 }

@@ -2,14 +2,14 @@ namespace Dpwa.Rpc;
 
 /// <summary>
 /// Limits the number of connections. An accepted connection is pending until its first request. Pending ones have a limit of their own,
-/// so that a flood of them never closes a connection on which models are exchanged. The caller of each method holds
-/// <see cref="RpcEndpoint.Gate"/>.
+/// so that a flood of them never closes a connection on which models are exchanged. It has no lock: <see cref="Connections"/>
+/// serializes the calls.
 /// </summary>
-internal sealed class ConnectionLimits(RpcEndpoint worker)
+internal sealed class ConnectionLimits(RpcEndpoint endpoint)
 {
     private const int ManyPeers = 50;
 
-    private readonly PendingEviction _eviction = new(worker);
+    private readonly PendingEviction _eviction = new(endpoint);
 
     // Accepted connections, each list in LRU order: without a request yet, from tools and unknown workers, and from members.
     private readonly LinkedList<Link> _pending = [], _guests = [], _members = [];
@@ -23,12 +23,12 @@ internal sealed class ConnectionLimits(RpcEndpoint worker)
     public Link[] All => [.. _outgoing, .. _members, .. _guests, .. _pending, .. _evicted];
 
     /// <summary>Whether this worker rarely meets the same peer again, because it draws from a large cluster.</summary>
-    public bool RarelyMeetsAgain => worker.Peers.Count > ManyPeers && worker.Options is { Topology: Topology.Random, Rule: null };
+    public bool RarelyMeetsAgain => endpoint.Peers.Count > ManyPeers && endpoint.Options is { Topology: Topology.Random, Rule: null };
 
     /// <summary>The few connections that this worker has opened and kept, the newest first.</summary>
     public IEnumerable<Link> Kept => _outgoing.Reverse();
 
-    private int MaxKept => worker.ConnectsAhead ? Connections.MaxConnecting : RarelyMeetsAgain ? 1 : 8;
+    private int MaxKept => endpoint.ConnectsAhead ? Connections.MaxConnecting : RarelyMeetsAgain ? 1 : 8;
 
     /// <summary>Adds a connection that this worker has opened.</summary>
     /// <returns>The connection that must be closed, or null.</returns>
@@ -46,7 +46,7 @@ internal sealed class ConnectionLimits(RpcEndpoint worker)
     public Link? Accepted(Link link)
     {
         Place(link, _pending);
-        return _pending.Count > worker.Options.MaxConnections ? Evict(_eviction.Choose(_pending)) : null;
+        return _pending.Count > endpoint.Options.MaxConnections ? Evict(_eviction.Choose(_pending)) : null;
     }
 
     /// <summary>
@@ -58,9 +58,9 @@ internal sealed class ConnectionLimits(RpcEndpoint worker)
     {
         if (link.IsMine || link.Place.List == _evicted)
             return null;
-        bool isMember = worker.Peers.Find(link.Peer) is not null, isNew = link.Place.List == _pending;
+        bool isMember = endpoint.Peers.Find(link.Peer) is not null, isNew = link.Place.List == _pending;
         Place(link, isMember ? _members : _guests);
-        if (!isNew || _guests.Count + _members.Count <= worker.Options.MaxConnections)
+        if (!isNew || _guests.Count + _members.Count <= endpoint.Options.MaxConnections)
             return null;
         return Evict(OldestIdle(_guests) ?? (isMember ? OldestIdle(_members) : null) ?? link);
     }
@@ -79,6 +79,6 @@ internal sealed class ConnectionLimits(RpcEndpoint worker)
     {
         Remove(link);
         list.AddLast(link.Place);
-        link.LastUsed = worker.Now;
+        link.LastUsed = endpoint.Now;
     }
 }

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
+using Dpwa.Progress;
 using Dpwa.Protocol;
 
 namespace Dpwa.Rpc;
@@ -8,34 +9,37 @@ namespace Dpwa.Rpc;
 /// <summary>
 /// The connections to peers. A peer behind a firewall takes full part: the others send their requests on the connection that it has opened.
 /// </summary>
-internal sealed class Connections(RpcEndpoint worker)
+internal sealed class Connections(RpcEndpoint endpoint)
 {
     /// <summary>The maximum number of connections that are opened in the background. Each blocks a thread.</summary>
     public const int MaxConnecting = 16;
 
-    /// <summary>The number of requests in a row that a peer may refuse on its connections before this worker opens one itself.</summary>
-    private const int MaxVainRequests = 16;
-
-    private readonly ConnectionLimits _limits = new(worker);
-    private readonly RequestQueue _requests = new(worker);
+    private readonly Lock _lock = new();
+    private readonly ConnectionLimits _limits = new(endpoint);
+    private readonly RequestQueue _requests = new(endpoint);
 
     // For each peer, the connection that this worker has opened, and the peer's on which it has asked last.
     private readonly Dictionary<ulong, Link> _mine = [], _theirs = [];
     private Func<Link, ValueTask>? _answer;
+    private Action<Link>? _notified;
 
-    /// <summary>The peers of the kept connections, the newest first. The caller holds <see cref="RpcEndpoint.Gate"/>.</summary>
-    public IEnumerable<PeerRecord> Kept => _limits.Kept.Select(link => worker.Peers.Record(link.Peer)).OfType<PeerRecord>();
+    /// <summary>Returns the peers of the kept connections, the newest first.</summary>
+    public PeerRecord[] Kept()
+    {
+        lock (_lock)
+            return [.. _limits.Kept.Select(link => link.Record).OfType<PeerRecord>()];
+    }
 
     /// <summary>
     /// Sends a request, after this worker's earlier ones to that peer have ended. The caller disposes the response to end the call.
     /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<ResponseLease> AskAsync(PeerRecord peer, MessageHeader request)
+    public async ValueTask<ResponseLease> AskAsync(PeerRecord peer, MessageHeader request, Ledger? ledger = null)
     {
         await _requests.WaitForTurnAsync(peer.Id).ConfigureAwait(false);
         try
         {
-            return await AskOnAnyAsync(peer, request).ConfigureAwait(false) with { Turn = (_requests, peer.Id) };
+            return await AskOnAnyAsync(peer, request, ledger).ConfigureAwait(false) with { Turn = (_requests, peer.Id) };
         }
         catch
         {
@@ -46,16 +50,17 @@ internal sealed class Connections(RpcEndpoint worker)
 
     /// <summary>Asks on an open connection, or else on a new one. If that fails in any way, it asks on the peer's.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<ResponseLease> AskOnAnyAsync(PeerRecord peer, MessageHeader request)
+    private async ValueTask<ResponseLease> AskOnAnyAsync(PeerRecord peer, MessageHeader request, Ledger? ledger)
     {
         Link? open = Find(peer, isForExchange: request.Type is MessageType.Offer or MessageType.MapRequest);
-        TimeSpan idle = worker.Now - (open?.LastUsed ?? default);
-        ResponseLease response = open is null ? default : await AskOnAsync(open, peer, request).ConfigureAwait(false);
-        if (open is null || (response.Link is null && WasStale(open, idle) && !worker.IsClosing))
+        TimeSpan began = endpoint.Now, idle = began - (open?.LastUsed ?? default);
+        ResponseLease response = open is null ? default : await AskOnAsync(open, peer, request, ledger).ConfigureAwait(false);
+        if (open is null || (response.Link is null && WasStale(open, idle) && !endpoint.IsClosing))
         {
             try
             {
-                response = await AskOnAsync(await ConnectAsync(peer).ConfigureAwait(false), peer, request).ConfigureAwait(false);
+                Link opened = await ConnectAsync(peer).ConfigureAwait(false);
+                response = await AskOnAsync(opened, peer, request, ledger).ConfigureAwait(false);
             }
             catch (TransportException e)
             {
@@ -63,24 +68,25 @@ internal sealed class Connections(RpcEndpoint worker)
             }
         }
 
-        bool hasFailed = response is { Link: null, Failure.IsNormal: false } && !worker.IsClosing;
+        bool hasFailed = response is { Link: null, Failure.IsNormal: false } && !endpoint.IsClosing;
         if (!hasFailed || Find(_theirs, peer.Id) is not { } theirs || theirs == open)
             return response;
+
+        // If the peer's connection has been silent too, the peer stands still, and asking there would only double the wait.
+        if (response.Failure.Kind == FailureKind.TimedOut && theirs.LastUsed <= began + (endpoint.Now - began) / 2)
+            return response;
         peer.IsUnreachable = true;
-        return await AskOnAsync(theirs, peer, request).ConfigureAwait(false);
+        return await AskOnAsync(theirs, peer, request, ledger).ConfigureAwait(false);
     }
 
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<ResponseLease> AskOnAsync(Link link, PeerRecord peer, MessageHeader request)
+    private async ValueTask<ResponseLease> AskOnAsync(Link link, PeerRecord peer, MessageHeader request, Ledger? ledger)
     {
-        if (worker.IsClosing && !link.IsUsed)
+        if (endpoint.IsClosing && !link.IsUsed)
             return new(null, new(FailureKind.Leaving, "nobody waits for the answer any more"));
-        TimeSpan asked = worker.Now;
-        await link.AskAsync(request, peer.Estimate.ResponseTimeout(worker.Options.Timeout)).ConfigureAwait(false);
-        ResponseLease response = ResponseOn(link, peer, request, asked);
-        bool isVain = !link.IsMine && response.Failure.Text is not null;
-        peer.VainRequests = isVain ? (byte)Math.Min(peer.VainRequests + 1, MaxVainRequests) : default;
-        return response;
+        TimeSpan asked = endpoint.Now;
+        await link.AskAsync(request, ledger, peer.Estimate.ResponseTimeout(endpoint.Options.Timeout)).ConfigureAwait(false);
+        return ResponseOn(link, peer, request, asked);
     }
 
     /// <summary>
@@ -91,7 +97,7 @@ internal sealed class Connections(RpcEndpoint worker)
     {
         null => true,
         FailureKind.Broken or FailureKind.Closed => link.IsUsed,
-        FailureKind.TimedOut => link.IsUsed && idle >= worker.Options.Timeout,
+        FailureKind.TimedOut => link.IsUsed && idle >= endpoint.Options.Timeout,
         _ => false,
     };
 
@@ -109,15 +115,8 @@ internal sealed class Connections(RpcEndpoint worker)
             return new(null, fault);
         }
 
-        link.Record = worker.MessageReceived(link.Theirs);
-        lock (worker.Gate)
-        {
-            peer.AnsweredAt = worker.Now;
-            peer.Estimate.Answered(peer.AnsweredAt - asked);
-            if (link.IsMine)
-                (peer.HasAccepted, peer.IsUnreachable) = (true, false);
-        }
-
+        link.Record = endpoint.MessageReceived(link.Theirs);
+        peer.Answered(endpoint.Now, endpoint.Now - asked, isOnOwnConnection: link.IsMine);
         return new(link, link.Theirs.Type == MessageType.Refusal ? MessageChecks.OfRefusal(link, link.Theirs.Reason) : default);
     }
 
@@ -131,44 +130,79 @@ internal sealed class Connections(RpcEndpoint worker)
             return mine;
         if (Find(_theirs, peer.Id) is not { } theirs)
             return null;
-        bool isEnough = (isForExchange && worker.Options.Exchange == ExchangeKind.Swap) || (worker.AvoidsConnecting && !peer.HasAccepted);
+        bool isEnough = (isForExchange && endpoint.Options.Exchange == ExchangeKind.Swap)
+            || (endpoint.AvoidsConnecting && !peer.HasAccepted);
 
-        // Without encryption, anybody may have opened it in the peer's name, to refuse what is meant for the peer.
-        bool isDoubtful = theirs.Duplex.Identity is null && peer.VainRequests >= MaxVainRequests;
-        return peer.IsUnreachable || (isEnough && !isDoubtful) ? theirs : null;
+        return peer.IsUnreachable || isEnough ? theirs : null;
     }
 
     /// <summary>Returns true if a connection to a peer is open, whichever side has opened it; otherwise, false.</summary>
     public bool IsConnected(ulong peer) => (Find(_mine, peer) ?? Find(_theirs, peer)) is not null;
 
+    /// <summary>Opens a connection without a request, so that no call has to wait for it. Returns null if that fails.</summary>
+    public async ValueTask<Link?> TryOpenAsync(PeerRecord peer)
+    {
+        try
+        {
+            Link link = await ConnectAsync(peer, isSpare: true).ConfigureAwait(false);
+            return link.HasEnded ? null : link;
+        }
+        catch (TransportException)
+        {
+            return null;
+        }
+    }
+
     /// <summary>Serves a connection that a peer has opened.</summary>
     public async ValueTask AcceptedAsync(IDuplex duplex)
     {
-        var link = new Link(duplex, worker);
+        var link = new Link(duplex, endpoint);
         Link? evicted;
-        lock (worker.Gate)
+        lock (_lock)
             evicted = _limits.Accepted(link);
         evicted?.Abort();
         if (evicted != link)
-            await link.ServeAsync(_answer ??= AnswerAsync).ConfigureAwait(false);
+            await link.ServeAsync(_answer ??= AnswerAsync, _notified ??= Notified).ConfigureAwait(false);
         Ended(link);
     }
 
     /// <summary>Answers a request. From now on, this worker can ask the peer on the same connection, too.</summary>
     private ValueTask AnswerAsync(Link link)
     {
-        if (worker.Misdirected(link.Theirs) is { } reason)
+        if (endpoint.Misdirected(link.Theirs) is { } reason)
         {
             link.Refuse(reason);
             return default;
         }
 
+        Register(link);
+        if (endpoint.Owner is { } owner)
+            return owner.AnswerAsync(link);
+        link.Refuse(RefusalReason.Unsupported);
+        return default;
+    }
+
+    /// <summary>Passes on the heartbeat or goodbye of a peer. Anybody else's ends the connection; a request would be told why.</summary>
+    private void Notified(Link link)
+    {
+        bool isExpected = endpoint.Misdirected(link.Theirs) is null && (link.Peer == 0 || link.Theirs.Sender == link.Peer);
+        if (isExpected && link.Theirs.Type == MessageType.Heartbeat)
+            Register(link);
+        if (isExpected && link.Record is not null)
+            endpoint.Owner?.Notified(link);
+        else
+            link.Abort();
+    }
+
+    /// <summary>Notes the sender of a request or a heartbeat as the peer of its connection.</summary>
+    private void Register(Link link)
+    {
         // Otherwise, requests to two peers would share the connection.
         if (link.CarriesOwnRequests && link.Theirs.Sender != link.Peer)
             throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent a request in the name of another worker"));
-        link.Record = worker.MessageReceived(link.Theirs);
+        link.Record = endpoint.MessageReceived(link.Theirs);
         Link? evicted;
-        lock (worker.Gate)
+        lock (_lock)
         {
             link.Peer = link.Theirs.Sender;
             if (link is { Record: not null, IsMine: false })
@@ -180,18 +214,17 @@ internal sealed class Connections(RpcEndpoint worker)
             link.Abort();
         else
             evicted?.Retire();
-        return worker.AnswerAsync(link);
     }
 
     /// <summary>
     /// Tells the peers that this worker shuts down, and ends the connections. Returns false if a call is still in progress; call it again
     /// then.
     /// </summary>
-    public bool TryClose()
+    public bool TryClose(byte[] record)
     {
         bool areClosed = true;
         foreach (Link link in All())
-            areClosed &= link.TrySayGoodbye();
+            areClosed &= link.TrySayGoodbye(record);
         return areClosed;
     }
 
@@ -208,7 +241,7 @@ internal sealed class Connections(RpcEndpoint worker)
     /// </summary>
     public void Finished(PeerRecord peer)
     {
-        if (worker.Options.Exchange == ExchangeKind.Swap && _limits.RarelyMeetsAgain && Find(_mine, peer.Id) is { } link)
+        if (endpoint.Options.Exchange == ExchangeKind.Swap && _limits.RarelyMeetsAgain && Find(_mine, peer.Id) is { } link)
             link.Retire();
     }
 
@@ -221,54 +254,56 @@ internal sealed class Connections(RpcEndpoint worker)
 
     public Link[] All()
     {
-        lock (worker.Gate)
+        lock (_lock)
             return _limits.All;
     }
 
     private Link? Find(Dictionary<ulong, Link> links, ulong peer)
     {
-        lock (worker.Gate)
+        lock (_lock)
             return links.GetValueOrDefault(peer) is { HasEnded: false } link ? link : null;
     }
 
-    /// <summary>Opens a connection. The caller then continues on its thread.</summary>
+    /// <summary>Opens a connection. The caller then continues on its thread. A spare one yields to one that was opened meanwhile.</summary>
     /// <exception cref="TransportException">The peer cannot be reached.</exception>
-    private ValueTask<Link> ConnectAsync(PeerRecord peer)
+    private ValueTask<Link> ConnectAsync(PeerRecord peer, bool isSpare = false)
     {
-        DpwaNode[] addresses;
-        lock (worker.Gate)
-            addresses = worker.Peers.AddressesOf(peer.Id);
+        DpwaNode[] addresses = endpoint.Peers.AddressesOf(peer.Id);
         if (addresses.Length == 0)
-            throw new TransportException(new(FailureKind.Unreachable, $"the address of {worker.NameOf(peer.Id)} is not known"));
+            throw new TransportException(new(FailureKind.Unreachable, $"the address of {endpoint.NameOf(peer.Id)} is not known"));
         var opened = new TaskCompletionSource<Link>();
-        ContinuationScope.BeforeWait(worker);
-        worker.Host.Run(async () =>
+        endpoint.Dispatcher.BeforeWait();
+        endpoint.Host.Run(async () =>
         {
             Link link;
             try
             {
-                worker.WaitUntilDispatched();
-                link = new Link(await ConnectToAnyAsync(addresses).ConfigureAwait(false), worker, peer.Id);
+                endpoint.Dispatcher.WaitUntilDispatched();
+                link = new Link(await ConnectToAnyAsync(addresses).ConfigureAwait(false), endpoint, peer.Id);
             }
             catch (Exception e)
             {
                 // The caller waits for the connection, so every exception must reach it.
-                using (new ContinuationScope(worker))
-                    opened.SetException(e as TransportException ?? new(worker.Unexpected(e)));
+                using (endpoint.Dispatcher.Continue())
+                    opened.SetException(e as TransportException ?? new(endpoint.Unexpected(e)));
                 return;
             }
 
-            Link? evicted;
-            lock (worker.Gate)
+            Link? evicted, redundant;
+            link.Record = isSpare ? peer : null;
+            lock (_lock)
             {
-                _mine[peer.Id] = link;
-                evicted = _limits.Opened(link);
+                redundant = Find(_mine, peer.Id) is { } other ? isSpare ? link : other : null;
+                if (redundant != link)
+                    _mine[peer.Id] = link;
+                evicted = redundant == link ? null : _limits.Opened(link);
             }
 
             evicted?.Retire();
-            using (new ContinuationScope(worker))
+            redundant?.Retire();
+            using (endpoint.Dispatcher.Continue())
                 opened.SetResult(link);
-            await link.ServeAsync(_answer ??= AnswerAsync).ConfigureAwait(false);
+            await link.ServeAsync(_answer ??= AnswerAsync, _notified ??= Notified).ConfigureAwait(false);
             Ended(link);
         });
         return new(opened.Task);
@@ -280,7 +315,7 @@ internal sealed class Connections(RpcEndpoint worker)
         {
             try
             {
-                return await worker.Host.ConnectAsync(addresses[i]).ConfigureAwait(false);
+                return await endpoint.Host.ConnectAsync(addresses[i]).ConfigureAwait(false);
             }
             catch (TransportException) when (i + 1 < addresses.Length)
             {
@@ -292,7 +327,7 @@ internal sealed class Connections(RpcEndpoint worker)
     private void Ended(Link link)
     {
         link.Dispose();
-        lock (worker.Gate)
+        lock (_lock)
         {
             _limits.Remove(link);
             Dictionary<ulong, Link> links = link.IsMine ? _mine : _theirs;
@@ -303,38 +338,22 @@ internal sealed class Connections(RpcEndpoint worker)
         Failure failure = link.Error?.Failure ?? default;
         if (!link.IsFailureKnown && (failure.IsBadPayload || failure.Kind is FailureKind.TimedOut or FailureKind.NotAuthenticated))
             Rejected(link, failure);
-        if (failure.Kind == FailureKind.Leaving && link.Theirs.Sender == link.Peer && worker.Misdirected(link.Theirs) is null)
+        if (failure.Kind == FailureKind.Leaving && link.Theirs.Sender == link.Peer && endpoint.Misdirected(link.Theirs) is null)
             SaidGoodbye(link);
     }
 
     /// <summary>Reports a client that misbehaves. Each one is counted, but only the first of its kind is logged.</summary>
     private void Rejected(Link link, in Failure failure)
     {
-        DpwaMeter.ClientRejected(worker.Name, failure.Kind.ToString());
-        string client = worker.Peers.Find(link.Peer)?.Name ?? "a client";
-        worker.Log.Once("rejected", $"{failure.Kind} {failure.Identity}")?.ClientRejected(client, failure.Kind, failure.Text);
+        DpwaMeter.ClientRejected(endpoint.Name, failure.Kind.ToString());
+        string client = endpoint.Peers.Find(link.Peer)?.Name ?? "a client";
+        endpoint.Log.Once("rejected", $"{failure.Kind} {failure.Identity}")?.ClientRejected(client, failure.Kind, failure.Text);
     }
 
     private void SaidGoodbye(Link link)
     {
-        bool isFirstNotice;
-        lock (worker.Gate)
-        {
-            // If the peer has already been restarted, this goodbye is an old one.
-            PeerRecord? record = worker.Peers.Record(link.Peer);
-            bool isCurrent = record is not null && (record.Incarnation == 0 || record.Incarnation == link.Theirs.Incarnation);
-            isFirstNotice = isCurrent && !record!.Left;
-            if (isCurrent && link.IsMine)
-                record!.SaidGoodbye(worker.Now, worker.Random);
-            else if (isFirstNotice)
-                record!.MayHaveSaidGoodbye(worker.Now, worker.Random, isStillConnected: IsConnected(link.Peer));
-        }
-
-        if (!isFirstNotice)
-            return;
-        worker.Log.PeerLeft(worker.NameOf(link.Peer));
-        if (link.Theirs.End != 0)
-            worker.EndReceived(link.Theirs);
+        if (endpoint.Peers.Record(link.Peer)?.SaidGoodbye(endpoint.Now, link.Theirs.Incarnation, endpoint.Peers.NextRandom()) is true)
+            endpoint.Log.PeerLeft(endpoint.NameOf(link.Peer));
     }
 }
 

@@ -1,7 +1,8 @@
+using System.Buffers;
 using System.Runtime.CompilerServices;
-using Dpwa.Algorithms;
 using Dpwa.Model;
 using Dpwa.Peers;
+using Dpwa.Progress;
 using Dpwa.Protocol;
 
 namespace Dpwa.Rpc;
@@ -18,6 +19,7 @@ namespace Dpwa.Rpc;
 /// <item>the caller moves the models (<see cref="PayloadTransfer"/>) and calls <see cref="Release"/>;</item>
 /// <item><see cref="ServeAsync"/> receives the next message.</item>
 /// </list>
+/// A heartbeat is no call. It is sent when the sender has none under way, and the loop receives it between any two.
 /// </remarks>
 internal sealed class Link : IDisposable
 {
@@ -27,25 +29,35 @@ internal sealed class Link : IDisposable
     private MessageHeader _theirs;
     private PayloadTransfer? _transfer;
     private string? _busy;
-    private bool _isRetired;
+    private bool _isRetired, _lingers;
+    private volatile bool _isServed;
+    private byte[] _attachment = [];
+
+    // Heartbeats: the one that waits for the end of a call, and the ticks since one has had no reply, or −1.
+    private (byte[] Message, bool ExpectsReply)? _notice;
+    private int _silentTicks = -1;
+
+    /// <summary>Whether a body that has no receipt may still fill the socket's buffer, so that nothing else would fit.</summary>
+    private bool _isDraining;
 
     // Only for a connection on which this worker asks.
     private InlineSignal? _response, _release;
-    private byte[]? _request;
+    private byte[] _request = [];
+    private int _requestLength;
     private TimeSpan _responseTimeout;
     private bool _queuesIfBusy;
     private bool _isQueued;
     private bool _hasCaller;
 
     /// <param name="duplex">The connection.</param>
-    /// <param name="worker">This worker.</param>
+    /// <param name="endpoint">This worker.</param>
     /// <param name="peer">The id of the peer that this worker has connected to; 0 for an accepted connection, until its first
     /// request.</param>
-    public Link(IDuplex duplex, RpcEndpoint worker, ulong peer = 0)
+    public Link(IDuplex duplex, RpcEndpoint endpoint, ulong peer = 0)
     {
-        (Duplex, Worker, Peer, IsMine) = (duplex, worker, peer, peer != 0);
+        (Duplex, Endpoint, Peer, IsMine) = (duplex, endpoint, peer, peer != 0);
         Place = new(this);
-        Watchdog = new(duplex, worker, isAsking: IsMine);
+        Watchdog = new(duplex, endpoint, isAsking: IsMine);
     }
 
     private enum LinkState
@@ -58,7 +70,7 @@ internal sealed class Link : IDisposable
 
     public IDuplex Duplex { get; }
 
-    public RpcEndpoint Worker { get; }
+    public RpcEndpoint Endpoint { get; }
 
     public Watchdog Watchdog { get; }
 
@@ -68,7 +80,7 @@ internal sealed class Link : IDisposable
     public PeerRecord? Record { get; set; }
 
     /// <summary>The name and address of the peer, for messages.</summary>
-    public string PeerName => Worker.Describe(Peer);
+    public string PeerName => Endpoint.Describe(Peer);
 
     /// <summary>The failure of a request to a busy peer. That happens often, so the text is cached.</summary>
     public Failure Busy => new(
@@ -86,6 +98,21 @@ internal sealed class Link : IDisposable
     /// <summary>The peer's last message.</summary>
     public ref readonly MessageHeader Theirs => ref _theirs;
 
+    /// <summary>The content of the attachment of the peer's last message.</summary>
+    public ReadOnlySpan<byte> TheirAttachment => _attachment.AsSpan(0, Math.Max(0, _theirs.AttachmentLength - MessageHeader.TrailerSize));
+
+    /// <summary>The ledger of the model that the peer's last offer, acceptance or snapshot is about.</summary>
+    public Ledger TheirLedger => field ??= new();
+
+    /// <summary>Whether the other side is a worker that expects heartbeats: this one has connected to it, or it has sent one.</summary>
+    public bool TakesHeartbeats { get => Record is not null && (IsMine || field); private set; }
+
+    /// <summary>The time at which the last heartbeat was sent.</summary>
+    public TimeSpan NotifiedAt { get; private set; } = TimeSpan.MinValue;
+
+    /// <summary>Whether a call is moving a payload. The watchdog ends it unless the peer does its part.</summary>
+    public bool IsTransferring => _transfer is not null && !HasEnded;
+
     /// <summary>Moves payloads, until the call has ended.</summary>
     public PayloadTransfer Transfer => _transfer ??= PayloadTransfer.Begin(this);
 
@@ -100,7 +127,7 @@ internal sealed class Link : IDisposable
     /// <summary>The reason why shared memory is not used; null if it is, or has not been negotiated.</summary>
     public string? WhyNoMemory { get; set; }
 
-    /// <summary>Whether a call has ended on it. Such a connection may have become stale.</summary>
+    /// <summary>Whether a call has ended on it, or a heartbeat has arrived. Such a connection may have become stale.</summary>
     public bool IsUsed { get; private set; }
 
     /// <summary>Whether the response to this worker's request has arrived, until <see cref="Release"/>.</summary>
@@ -125,18 +152,21 @@ internal sealed class Link : IDisposable
     /// Otherwise, the peer is asking this worker, or the connection has ended. Only one request may be pending.
     /// </summary>
     /// <param name="request">The request.</param>
+    /// <param name="ledger">The ledger of the model that it offers, or null.</param>
     /// <param name="timeout">The timeout for the response.</param>
-    public ValueTask AskAsync(in MessageHeader request, TimeSpan timeout)
+    public ValueTask AskAsync(in MessageHeader request, Ledger? ledger, TimeSpan timeout)
     {
-        request.Write(_request ??= new byte[MessageHeader.Size]);
+        if (_request.Length < MaxLength(ledger))
+            _request = new byte[MaxLength(ledger)];
+        _requestLength = Write(_request, request, ledger);
 
         // If two offers collide, one exchange is enough. Any other request is queued behind the peer's.
         (_responseTimeout, _queuesIfBusy) = (timeout, request.Type != MessageType.Offer);
 
         // The next message may come in hours. The thread that has ended a call must not wait for it.
-        _release ??= new(host: Worker.Host);
+        _release ??= new(host: Endpoint.Host);
         _response ??= new();
-        ContinuationScope.BeforeWait(Worker);
+        Endpoint.Dispatcher.BeforeWait();
         lock (_stateLock)
         {
             _isQueued = _queuesIfBusy && !HasEnded;
@@ -158,13 +188,18 @@ internal sealed class Link : IDisposable
 
     /// <summary>Serves the connection until it ends.</summary>
     /// <param name="answer">Answers a request of the peer.</param>
-    public async ValueTask ServeAsync(Func<Link, ValueTask> answer)
+    /// <param name="notified">Receives a heartbeat or a goodbye of the peer.</param>
+    public async ValueTask ServeAsync(Func<Link, ValueTask> answer, Action<Link> notified)
     {
         try
         {
             while (await ReceiveHeaderAsync().ConfigureAwait(false))
             {
-                if (!_theirs.Type.IsRequest())
+                if (_theirs.Type is MessageType.Heartbeat or MessageType.Goodbye)
+                {
+                    ReceivedNotice(notified);
+                }
+                else if (!_theirs.Type.IsRequest())
                 {
                     await HandOverAsync().ConfigureAwait(false);
                 }
@@ -178,19 +213,42 @@ internal sealed class Link : IDisposable
         catch (Exception e)
         {
             // Every exception must end this connection, or the peer would wait.
-            Error = e as TransportException ?? new(Worker.Unexpected(e));
+            Error = e as TransportException ?? new(Endpoint.Unexpected(e));
         }
 
         lock (_stateLock)
-            (IsFailureKnown, _state) = (IsFailureKnown || _state == LinkState.Asking, LinkState.Ended);
+            (IsFailureKnown, _state) = (IsFailureKnown || _state == LinkState.Asking || (IsMine && !IsUsed), LinkState.Ended);
+        _isServed = true;
         ResumeCaller();
     }
 
+    /// <summary>Sends a heartbeat, now or after the call that is under way. A later one replaces it until then.</summary>
+    public void Notify(byte[] message, bool expectsReply)
+    {
+        lock (_stateLock)
+        {
+            _notice = (message, expectsReply);
+            TrySendNotice();
+        }
+    }
+
+    /// <summary>Counts a tick. Returns the number of those in which a heartbeat has had no reply.</summary>
+    public int CountSilentTick()
+    {
+        lock (_stateLock)
+            return _silentTicks < 0 ? 0 : ++_silentTicks;
+    }
+
     /// <summary>Answers the peer's request.</summary>
-    public void Answer(in MessageHeader answer)
+    /// <param name="answer">The answer.</param>
+    /// <param name="ledger">The ledger of the model that it is about, or null.</param>
+    public void Answer(in MessageHeader answer, Ledger? ledger = null)
     {
         Watchdog.Restart();
-        Send(answer with { Request = _theirs.Request });
+        byte[] bytes = ArrayPool<byte>.Shared.Rent(MaxLength(ledger));
+        Duplex.Post(bytes.AsSpan(0, Write(bytes, answer with { Request = _theirs.Request }, ledger)));
+        ArrayPool<byte>.Shared.Return(bytes);
+        _isDraining = answer.BodyLength > 0;
         if (!IsAskedInstead)
             return;
 
@@ -207,7 +265,7 @@ internal sealed class Link : IDisposable
             await Transfer.MoveAsync(new BytesPayload(body), incoming: null).ConfigureAwait(false);
     }
 
-    public void Refuse(RefusalReason reason) => Answer(Worker.Message(MessageType.Refusal, _theirs.Sender) with { Reason = reason });
+    public void Refuse(RefusalReason reason) => Answer(Endpoint.Message(MessageType.Refusal, _theirs.Sender) with { Reason = reason });
 
     /// <summary>Reports the bytes of a send or receive to the watchdog, and returns them.</summary>
     /// <exception cref="TransportException">Nothing has moved: the connection has ended.</exception>
@@ -224,14 +282,21 @@ internal sealed class Link : IDisposable
         return moved;
     }
 
-    /// <summary>Sends a goodbye, and ends the connection. Returns false if it is in use.</summary>
-    public bool TrySayGoodbye()
+    /// <summary>
+    /// Sends a goodbye with the last record. Returns false if the connection is in use, or the peer has not closed it yet.
+    /// </summary>
+    public bool TrySayGoodbye(byte[] record)
     {
-        if (!TryEnter(LinkState.Ended))
-            return HasEnded;
-        Send(Worker.Message(MessageType.Goodbye, Peer));
-        Abort();
-        return true;
+        if (TryEnter(LinkState.Ended))
+        {
+            // Closing first could reset the connection, and the peer would not learn that the model is saved.
+            _lingers = TakesHeartbeats && record.Length > 0 && Endpoint.IsEnding;
+            Duplex.Post(Attachment.Message(Endpoint.Message(MessageType.Goodbye, Peer), Record is null ? [] : record));
+            if (!_lingers)
+                Abort();
+        }
+
+        return HasEnded && (!_lingers || _isServed);
     }
 
     /// <summary>Ends the connection, now or after the call that is under way.</summary>
@@ -270,9 +335,48 @@ internal sealed class Link : IDisposable
         }
 
         _theirs = MessageChecks.Read(_header, Duplex);
+        lock (_stateLock)
+            (_silentTicks, _isDraining) = (-1, false);
+
+        int length = _theirs.AttachmentLength;
+        if (_attachment.Length < length)
+            _attachment = new byte[length + length / 4];
+        if (length > 0 && IsFree)
+            Watchdog.Restart();
+        for (int have = 0; have < length;)
+        {
+            await Duplex.WhenReadableAsync().ConfigureAwait(false);
+            int count = (await Duplex.MoveAsync(default, _attachment.AsMemory(have..length)).ConfigureAwait(false)).Received;
+            have += count > 0 ? count : throw Broken(isSilent: false);
+        }
+
+        MessageChecks.ReadAttachment(this, _attachment.AsSpan(0, length));
+        return true;
+    }
+
+    /// <exception cref="TransportException">The peer shuts down, or its record is invalid.</exception>
+    private void ReceivedNotice(Action<Link> notified)
+    {
+        (TakesHeartbeats, IsUsed, LastUsed) = (true, true, Endpoint.Now);
+        notified(this);
         if (_theirs.Type == MessageType.Goodbye)
             throw new TransportException(new(FailureKind.Leaving, $"{Duplex.Remote} has shut down"));
-        return true;
+
+        lock (_stateLock)
+        {
+            if (IsFree)
+                Watchdog.Stop();
+            TrySendNotice();
+        }
+    }
+
+    /// <summary>Sends the heartbeat that waits, unless the connection is in use. The caller holds the lock.</summary>
+    private void TrySendNotice()
+    {
+        if (_notice is not var (message, expectsReply) || !IsFree || _isDraining)
+            return;
+        (_notice, NotifiedAt, _silentTicks) = (null, Endpoint.Now, expectsReply ? Math.Max(0, _silentTicks) : _silentTicks);
+        Duplex.Post(message);
     }
 
     /// <summary>Resumes the caller that waits for the response, and waits until it has released the connection.</summary>
@@ -307,10 +411,11 @@ internal sealed class Link : IDisposable
     {
         Watchdog.EndCall();
         _transfer?.End();
-        (_transfer, IsUsed, LastUsed) = (null, true, Worker.Now);
+        (_transfer, IsUsed, LastUsed) = (null, true, Endpoint.Now);
         lock (_stateLock)
         {
             _state = LinkState.Free;
+            TrySendNotice();
             if (_isQueued)
                 TrySendRequest();
         }
@@ -330,7 +435,7 @@ internal sealed class Link : IDisposable
             _hasCaller = false;
         }
 
-        using (new ContinuationScope(Worker))
+        using (Endpoint.Dispatcher.Continue())
             _response!.Resume();
     }
 
@@ -341,7 +446,7 @@ internal sealed class Link : IDisposable
             return false;
         _isQueued = false;
         Watchdog.Start(_responseTimeout);
-        Duplex.Post(_request);
+        Duplex.Post(_request.AsSpan(0, _requestLength));
         return true;
     }
 
@@ -356,11 +461,16 @@ internal sealed class Link : IDisposable
         }
     }
 
-    private void Send(in MessageHeader message)
+    private static int MaxLength(Ledger? ledger) =>
+        ledger is null ? MessageHeader.Size : Attachment.Overhead + LedgerFormat.MaxBytes(ledger);
+
+    /// <summary>Writes a message, and returns its length.</summary>
+    private static int Write(Span<byte> bytes, in MessageHeader header, Ledger? ledger)
     {
-        Span<byte> bytes = stackalloc byte[MessageHeader.Size];
-        message.Write(bytes);
-        Duplex.Post(bytes);
+        var attachment = new WireWriter(bytes[MessageHeader.Size..]);
+        if (ledger is not null)
+            LedgerFormat.Write(ref attachment, ledger);
+        return Attachment.Complete(bytes, header, attachment.Length);
     }
 
     private TransportException Broken(bool isSilent) => new((Watchdog.HasExpired, isSilent) switch

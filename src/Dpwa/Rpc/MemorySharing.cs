@@ -8,7 +8,7 @@ namespace Dpwa.Rpc;
 /// <summary>
 /// Negotiates shared memory with a peer, once on each connection. The two are on one host if each can open the other's memory.
 /// </summary>
-internal sealed class MemorySharing(RpcEndpoint worker)
+internal sealed class MemorySharing(RpcEndpoint endpoint)
 {
     /// <summary>
     /// Negotiates with a peer, unless that is already done. Returns a failure if the peer does not answer, or if the options
@@ -18,46 +18,46 @@ internal sealed class MemorySharing(RpcEndpoint worker)
     public async ValueTask<Failure> AgreeAsync(PeerRecord peer)
     {
         string? problem = "this worker has none";
-        if (worker.Memory is not null)
+        if (endpoint.Memory is not null)
         {
-            Link? link = worker.Connections.Find(peer);
+            Link? link = endpoint.Connections.Find(peer);
             if (link is null or { Memory: null, WhyNoMemory: null })
             {
                 Failure failure = await AskAsync(peer).ConfigureAwait(false);
                 if (failure.Text is not null)
                     return failure;
-                link = worker.Connections.Find(peer);
+                link = endpoint.Connections.Find(peer);
             }
 
             problem = link?.WhyNoMemory;
         }
 
-        return problem is null || worker.Options.Transport != TransportChoice.SharedMemory
+        return problem is null || endpoint.Options.Transport != TransportChoice.SharedMemory
             ? default
-            : new(FailureKind.NotShared, $"{worker.Describe(peer.Id)} and this worker cannot use shared memory: {problem}");
+            : new(FailureKind.NotShared, $"{endpoint.Describe(peer.Id)} and this worker cannot use shared memory: {problem}");
     }
 
     /// <summary>Answers a peer's request for shared memory.</summary>
-    public static async ValueTask AnswerAsync(RpcEndpoint worker, Link link)
+    public static async ValueTask AnswerAsync(RpcEndpoint endpoint, Link link)
     {
-        if (worker.Memory is null)
+        if (endpoint.Memory is null)
         {
             link.Refuse(RefusalReason.NotShared);
             return;
         }
 
-        link.Answer(worker.Message(MessageType.Map, link.Peer));
-        await OpenAsync(link, worker.Memory).ConfigureAwait(false);
+        link.Answer(endpoint.Message(MessageType.Map, link.Peer));
+        await OpenAsync(link, endpoint.Memory).ConfigureAwait(false);
     }
 
     private async ValueTask<Failure> AskAsync(PeerRecord peer)
     {
-        MessageHeader request = worker.Message(MessageType.MapRequest, peer.Id);
-        using ResponseLease answer = await worker.Connections.AskAsync(peer, request).ConfigureAwait(false);
+        MessageHeader request = endpoint.Message(MessageType.MapRequest, peer.Id);
+        using ResponseLease answer = await endpoint.Connections.AskAsync(peer, request).ConfigureAwait(false);
         if (answer.Link is not { } link)
             return answer.Failure;
         if (answer.Failure.Text is null)
-            await OpenAsync(link, worker.Memory!).ConfigureAwait(false);
+            await OpenAsync(link, endpoint.Memory!).ConfigureAwait(false);
         else if (link.Theirs.Reason is RefusalReason.NotShared or RefusalReason.Unsupported)
             link.WhyNoMemory = "the peer has none";
 

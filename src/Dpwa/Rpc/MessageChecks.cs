@@ -1,4 +1,3 @@
-using Dpwa.Algorithms;
 using Dpwa.Protocol;
 using Dpwa.Security;
 
@@ -28,17 +27,38 @@ internal static class MessageChecks
         }
 
         bool hasNoBody = header.Type is MessageType.Refusal or MessageType.Accepted or MessageType.Addresses or MessageType.Place;
-        if (header.BodyLength > 0 && (hasNoBody || header.Type.IsRequest()))
+        bool isNotice = header.Type is MessageType.Heartbeat or MessageType.Goodbye;
+        if (header.AttachmentLength > (isNotice || HasLedger(header.Type) ? Attachment.MaxBytes : 0))
+            throw Wrong(FailureKind.Protocol, $"sent an attachment of {header.AttachmentLength:N0} bytes, which is too long");
+        if (header.BodyLength > 0 && (hasNoBody || isNotice || header.Type.IsRequest()))
             throw Wrong(FailureKind.Protocol, $"sent a body of {header.BodyLength:N0} bytes where none belongs");
         if (!(double.IsFinite(header.Clock) && header.Clock >= 0))
             throw Wrong(FailureKind.BadState, $"has the clock {header.Clock}, which is not a finite number ≥ 0");
         if (!(float.IsFinite(header.Work) && header.Work >= 0))
             throw Wrong(FailureKind.BadState, $"has the work {header.Work}, which is not a finite number ≥ 0");
+        if (!(float.IsFinite(header.Grace) && header.Grace >= 0 && Enum.IsDefined(header.Run.Standing)))
+            throw Wrong(FailureKind.Protocol, "sent an invalid header");
         if (!(double.IsFinite(header.Weight) && header.Weight > 0))
             throw Wrong(FailureKind.BadState, $"has the weight {header.Weight}, which is not a finite number > 0");
         return header;
 
         TransportException Wrong(FailureKind kind, string what) => new(new(kind, $"{from.Remote} {what}"));
+    }
+
+    /// <summary>Checks the attachment of the last message on a link, and reads it if it is a ledger.</summary>
+    /// <exception cref="TransportException">It is damaged or invalid.</exception>
+    public static void ReadAttachment(Link link, ReadOnlySpan<byte> attachment)
+    {
+        if (!attachment.IsEmpty && !Attachment.IsIntact(attachment))
+            throw new TransportException(new(FailureKind.Checksum, $"{link.Duplex.Remote} sent a message that was damaged in transit"));
+        if (!HasLedger(link.Theirs.Type))
+            return;
+
+        // Without an attachment, this empties the ledger.
+        var reader = new WireReader(link.TheirAttachment);
+        LedgerFormat.Read(ref reader, link.TheirLedger);
+        if (!attachment.IsEmpty && !reader.IsComplete)
+            throw new TransportException(new(FailureKind.Protocol, $"{link.Duplex.Remote} sent an invalid ledger"));
     }
 
     /// <summary>Returns a failure if the last message on a link is not the response to a request.</summary>
@@ -50,36 +70,48 @@ internal static class MessageChecks
             return OfRefusal(link, RefusalReason.OtherNode);
         if (link.Theirs.Type == MessageType.Accepted && link.Theirs.Fingerprint != request.Fingerprint)
             return OfRefusal(link, RefusalReason.OtherModel);
-        if (link.Theirs.Type is MessageType.Accepted or MessageType.Snapshot && request.Lineage.IsApartFrom(link.Theirs.Lineage))
-            return new(FailureKind.Protocol, $"{link.PeerName} answered with the model of another training");
-        bool isForThisWorker = link.Worker.Misdirected(link.Theirs) is null;
+        bool isForThisWorker = link.Endpoint.Misdirected(link.Theirs) is null;
         return isForThisWorker && link.Theirs.Request == request.Request && link.Theirs.Type.Answers(request.Type)
             ? default
             : new(FailureKind.Protocol, $"{link.PeerName} sent an unexpected answer");
     }
 
-    /// <summary>Explains a refusal. The first two are part of any training, and allocate nothing.</summary>
+    /// <summary>Explains a refusal. The first one is part of any training, and allocates nothing.</summary>
     public static Failure OfRefusal(Link link, RefusalReason reason) => reason switch
     {
         RefusalReason.Busy => link.Busy,
-        RefusalReason.NothingNewer => new(
-            FailureKind.NothingNewer,
-            "the peers have published nothing new since this worker last averaged with them; this is normal: this worker is faster than "
-                + "its peers"),
-        RefusalReason.NotReady when link.Worker.Lineage.IsApartFrom(link.Theirs.Lineage) => new(
-            FailureKind.NotReady, $"{link.PeerName} still trains an earlier model of its program"),
+        RefusalReason.NothingNewer => new(FailureKind.NothingNewer, "the peer has nothing new"),
+        RefusalReason.OtherRun or RefusalReason.OtherTerms => OfOtherRun(link, link.Endpoint.Message(MessageType.Ping, to: 0), link.Theirs),
         RefusalReason.NotReady => new(FailureKind.NotReady, $"{link.PeerName} has published nothing yet"),
         RefusalReason.Isolated => new(FailureKind.Busy, "only one of the two workers has loaded weights, so they do not average yet"),
-        RefusalReason.Ended => new(FailureKind.Leaving, $"{link.PeerName} has ended its training with the final merge"),
         RefusalReason.OtherModel => new(FailureKind.OtherModel, $"{link.PeerName} runs another model"),
         RefusalReason.OtherCluster => new(FailureKind.OtherCluster, $"{link.PeerName} belongs to another cluster"),
         RefusalReason.NotAMember => new(FailureKind.NotAMember, $"{link.PeerName} does not have this worker among its peers"),
         RefusalReason.OtherNode => new(FailureKind.OtherNode, $"another worker answers at the address of {link.PeerName}"),
 
         // The connection on which the two had opened their memory has just ended.
-        RefusalReason.NotShared when link is { Worker.Memory: not null, WhyNoMemory: null } => link.Busy,
+        RefusalReason.NotShared when link is { Endpoint.Memory: not null, WhyNoMemory: null } => link.Busy,
         RefusalReason.NotShared => new(FailureKind.NotShared, $"{link.PeerName} accepts only shared memory, which the two do not have yet"),
         RefusalReason.Leaving => new(FailureKind.Leaving, $"{link.PeerName} is shutting down"),
         _ => new(FailureKind.Protocol, $"{link.PeerName} does not support this exchange: all workers of a cluster need the same 'method'"),
     };
+
+    /// <summary>Explains why a peer is not in this worker's run. Between the runs of a sweep, that is normal for a while.</summary>
+    private static Failure OfOtherRun(Link link, in MessageHeader own, in MessageHeader theirs)
+    {
+        if (own.Run.HasOtherNumberThan(theirs.Run))
+        {
+            return (sbyte)(theirs.Run.Number - own.Run.Number) > 0
+                ? new(FailureKind.Leaving, $"{link.PeerName} has ended this run, and trains the next model of its program")
+                : new(FailureKind.NotReady, $"{link.PeerName} still trains an earlier model of its program");
+        }
+
+        return theirs.Run.Standing == RunStanding.Sealed || own.Run.Standing == RunStanding.Sealed
+            ? new(FailureKind.NotReady, $"{link.PeerName} and this worker belong to different runs, of which one has ended")
+            : own.Terms.ConflictWith(theirs.Terms)
+            ? new(FailureKind.OtherRun, $"{link.PeerName} {own.Terms.DifferenceOf(theirs.Terms)}; use the same settings in every worker")
+            : new(FailureKind.OtherRun, $"{link.PeerName} has resumed another experiment; load checkpoints of one run in every worker");
+    }
+
+    private static bool HasLedger(MessageType type) => type is MessageType.Offer or MessageType.Accepted or MessageType.Snapshot;
 }

@@ -77,7 +77,7 @@ internal sealed class PayloadTransfer
         }
 
         if (outgoing is Snapshot)
-            _link.Worker.Sent(_link.Record, codec.EncodedLength);
+            _link.Endpoint.Sent(_link.Record, codec.EncodedLength);
         return incoming is null ? default : Validate(incoming, IsIntact());
     }
 
@@ -157,7 +157,7 @@ internal sealed class PayloadTransfer
         }
         catch (TransportException e) when (changesPeer && isGood && send.IsEmpty)
         {
-            _link.Worker.OneSided(_link.Peer, e.Failure.Text);
+            _link.Endpoint.OneSided(_link.Peer, e.Failure.Text);
             throw;
         }
     }

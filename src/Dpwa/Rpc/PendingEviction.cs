@@ -6,7 +6,7 @@ namespace Dpwa.Rpc;
 /// Chooses the pending connection that makes room for a new one, so that a flood displaces itself: the oldest of the most frequent
 /// source, in the most frequent stage of the handshake.
 /// </summary>
-internal sealed class PendingEviction(RpcEndpoint worker)
+internal sealed class PendingEviction(RpcEndpoint endpoint)
 {
     /// <summary>Up to this number of connections, all sources count the same: a machine may run several workers.</summary>
     private const int FewPerSource = 8;
@@ -56,9 +56,9 @@ internal sealed class PendingEviction(RpcEndpoint worker)
 
     private bool IsProtected(Link link)
     {
-        TimeSpan age = worker.Now - link.LastUsed;
+        TimeSpan age = endpoint.Now - link.LastUsed;
         return link.Duplex.Stage == HandshakeStage.Waiting
             ? age < FirstMessageGrace
-            : age < HandshakeGrace && worker.Random.Next(AdmitOneIn) != 0;
+            : age < HandshakeGrace && endpoint.Peers.NextRandom(AdmitOneIn) != 0;
     }
 }

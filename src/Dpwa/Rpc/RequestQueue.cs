@@ -1,15 +1,17 @@
 namespace Dpwa.Rpc;
 
 /// <summary>Lets this worker's requests to a peer take turns, because a connection has room for only one.</summary>
-internal sealed class RequestQueue(RpcEndpoint worker)
+internal sealed class RequestQueue(RpcEndpoint endpoint)
 {
+    private readonly Lock _lock = new();
+
     /// <summary>For each peer that is being asked, the callers that wait; null if there have been none.</summary>
     private readonly Dictionary<ulong, Queue<InlineSignal>?> _waiting = [];
 
     /// <summary>Waits until the earlier calls to a peer have ended. Call <see cref="EndTurn"/> after the own one.</summary>
     public ValueTask WaitForTurnAsync(ulong peer)
     {
-        lock (worker.Gate)
+        lock (_lock)
         {
             if (_waiting.TryAdd(peer, null))
                 return default;
@@ -21,7 +23,7 @@ internal sealed class RequestQueue(RpcEndpoint worker)
     public void EndTurn(ulong peer)
     {
         InlineSignal? next = null;
-        lock (worker.Gate)
+        lock (_lock)
         {
             if (_waiting[peer]?.TryDequeue(out next) is not true)
                 _waiting.Remove(peer);
@@ -32,9 +34,9 @@ internal sealed class RequestQueue(RpcEndpoint worker)
     }
 
     /// <summary>Continues a caller on another thread, because this one still belongs to the call that has ended.</summary>
-    private void Resume(InlineSignal turn) => worker.Host.Run(() =>
+    private void Resume(InlineSignal turn) => endpoint.Host.Run(() =>
     {
-        using (new ContinuationScope(worker))
+        using (endpoint.Dispatcher.Continue())
             turn.Resume();
         return default;
     });
@@ -42,8 +44,8 @@ internal sealed class RequestQueue(RpcEndpoint worker)
     private async ValueTask WaitInQueueAsync(ulong peer)
     {
         var turn = new InlineSignal();
-        ContinuationScope.BeforeWait(worker);
-        lock (worker.Gate)
+        endpoint.Dispatcher.BeforeWait();
+        lock (_lock)
         {
             if (_waiting.TryAdd(peer, null))
                 return;

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Model;
 using Dpwa.Peers;
+using Dpwa.Progress;
 using Dpwa.Protocol;
 
 namespace Dpwa.Rpc;
@@ -17,19 +18,33 @@ internal readonly record struct Response(Failure Failure, MessageHeader Header =
     public Exception? Cause { get; init; }
 }
 
-/// <summary>Sends the requests whose response has a body: a model, a layout, or the state of the final merge.</summary>
-internal sealed class RpcClient(RpcEndpoint worker)
+/// <summary>The memory for a model that is fetched.</summary>
+/// <param name="Rent">Returns memory for a range; null if there is none.</param>
+/// <param name="Ledger">Receives the model's ledger.</param>
+internal sealed record ModelSink(Func<ModelRange, IncomingPayload?> Rent, Ledger Ledger);
+
+/// <summary>Sends the requests whose response has a body, such as a model, a layout or a seal.</summary>
+internal sealed class RpcClient(RpcEndpoint endpoint)
 {
     private const long MaxText = 4 * 1024;
+
+    /// <summary>Asks a peer for its state, which is in the header of the response.</summary>
+    public async ValueTask<Response> PingAsync(PeerRecord peer, uint flags = 0)
+    {
+        Response pong = await AskAsync(peer, endpoint.Message(MessageType.Ping, peer.Id) with { Flags = flags }).ConfigureAwait(false);
+        pong.Body?.Dispose();
+        return pong with { Body = null };
+    }
 
     /// <summary>Sends a request. The caller disposes the body.</summary>
     /// <param name="peer">The peer.</param>
     /// <param name="request">The request.</param>
+    /// <param name="sink">For a fetch, the memory for the model.</param>
     /// <param name="into">For a further fragment of a model, the body of the first one. A failure leaves it to the caller.</param>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<Response> AskAsync(PeerRecord peer, MessageHeader request, IncomingPayload? into = null)
+    public async ValueTask<Response> AskAsync(PeerRecord peer, MessageHeader request, ModelSink? sink = null, IncomingPayload? into = null)
     {
-        using ResponseLease response = await worker.Connections.AskAsync(peer, request).ConfigureAwait(false);
+        using ResponseLease response = await endpoint.Connections.AskAsync(peer, request).ConfigureAwait(false);
         if (response.Failure.Text is not null)
             return new(response.Failure) { Cause = response.Cause };
         Link link = response.Link!;
@@ -43,8 +58,10 @@ internal sealed class RpcClient(RpcEndpoint worker)
         }
 
         bool isModel = header.Type == MessageType.Snapshot;
+        if (isModel)
+            sink!.Ledger.CopyFrom(link.TheirLedger);
         IncomingPayload? body = isModel
-            ? (into ?? worker.TryRent(worker.Layout!.Range(header.WithOptimizerState)))?.Expect(RangeOf(request, header)!.Value)
+            ? (into ?? sink!.Rent(endpoint.Layout!.Range(header.WithOptimizerState)))?.Expect(RangeOf(request, header)!.Value)
             : IncomingPayload.Small((long)header.BodyLength);
         if (body is null)
         {
@@ -75,22 +92,22 @@ internal sealed class RpcClient(RpcEndpoint worker)
     private ModelRange? RangeOf(in MessageHeader request, in MessageHeader response) =>
         response.WithOptimizerState && !request.WithOptimizerState
             ? null
-            : request.Fragment.In(worker.Layout!, worker.Layout!.Range(response.WithOptimizerState));
+            : request.Fragment.In(endpoint.Layout!, endpoint.Layout!.Range(response.WithOptimizerState));
 
     /// <summary>Returns a failure if the body of a response must not be received.</summary>
     private Failure Check(in MessageHeader request, in MessageHeader response, Link link)
     {
-        if (response.Type == MessageType.Snapshot && response.Fingerprint != worker.Layout!.Fingerprint)
+        if (response.Type == MessageType.Snapshot && response.Fingerprint != endpoint.Layout!.Fingerprint)
             return new(FailureKind.OtherModel, $"{link.PeerName} sent the parameters of another model");
         if (response.Type == MessageType.Snapshot
-            && ((request.Wanted != 0 && request.Wanted != response.Sequence) || RangeOf(request, response) is null))
+            && ((request.Sequence != 0 && request.Sequence != response.Sequence) || RangeOf(request, response) is null))
             return new(FailureKind.Protocol, $"{link.PeerName} sent other parameters than requested");
         long maxLength = response.Type switch
         {
             MessageType.Snapshot => RangeOf(request, response)!.Value.Length,
-            MessageType.Layout => 4L * worker.Layout!.EncodedLength + 64 * 1024,
-            MessageType.Status => NodeStatus.MaxBytes(worker.Options.Members?.Gossip ?? worker.Options.Nodes.Count),
-            MessageType.MergeState => MergeState.MaxBytes(Math.Max(worker.Peers.MemberCount, worker.Options.Members?.Workers ?? 0)),
+            MessageType.Layout => 4L * endpoint.Layout!.EncodedLength + 64 * 1024,
+            MessageType.Status => NodeStatus.MaxBytes(endpoint.Options.Members?.Gossip ?? endpoint.Options.Nodes.Count),
+            MessageType.Seal => MaxText + 300L * Math.Max(endpoint.Peers.MemberCount, Configuration.Places.MaxWorkers),
             _ => MaxText,
         };
         bool fits = response.Type == MessageType.Snapshot

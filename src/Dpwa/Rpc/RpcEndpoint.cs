@@ -6,16 +6,19 @@ using Dpwa.Protocol;
 namespace Dpwa.Rpc;
 
 /// <summary>One end of the wire protocol: an identity, its peers and the connections to them. It knows nothing about averaging.</summary>
-internal class RpcEndpoint
+internal sealed class RpcEndpoint
 {
     private readonly long _start;
+    private readonly Lock _lock = new();
     private TimeSpan? _toldOfDuplicateName;
+    private long _bytesSent;
+    private volatile bool _isClosing;
     private ulong _lastRequest;
 
-    public RpcEndpoint(DpwaNode self, DpwaOptions options, Membership members, Random random, ulong incarnation, IHost host, WorkerLog log)
+    public RpcEndpoint(DpwaNode self, DpwaOptions options, PeerList members, Random random, ulong incarnation, IHost host, WorkerLog log)
     {
         (Name, Id, Cluster, Incarnation) = (self.Name, MessageHeader.IdOf(self.Name), MessageHeader.IdOf(options.Cluster), incarnation);
-        (Options, Random, Host, Log) = (options, random, host, log);
+        (Options, Host, Log) = (options, host, log);
         _start = host.Time.GetTimestamp();
 
         // A tool has no incarnation, but may have the certificate of a worker.
@@ -23,11 +26,10 @@ internal class RpcEndpoint
         (Connections, Client) = (new(this), new(this));
     }
 
-    /// <summary>Protects the state that connections share. It is never held while data is sent, received or averaged.</summary>
-    public Lock Gate { get; } = new();
+    /// <summary>The worker that answers requests; null for a tool, which refuses all.</summary>
+    public IEndpointOwner? Owner { get; set; }
 
-    /// <summary>Held by a thread from the request that it sends until it has returned from the exchange's calls.</summary>
-    public Lock Dispatching { get; } = new();
+    public Dispatcher Dispatcher { get; } = new();
 
     public string Name { get; }
 
@@ -41,8 +43,6 @@ internal class RpcEndpoint
 
     public IHost Host { get; }
 
-    public Random Random { get; }
-
     /// <summary>The log. Write to it without a lock, because the user's logger may be slow.</summary>
     public WorkerLog Log { get; }
 
@@ -55,11 +55,8 @@ internal class RpcEndpoint
     /// <summary>The time since the start of the worker.</summary>
     public TimeSpan Now => Host.Time.GetElapsedTime(_start);
 
-    /// <summary>The lineage of the model, which tells trainings apart.</summary>
-    public virtual Lineage Lineage => default;
-
     /// <summary>The layout of the model; null until it is known.</summary>
-    public ParameterLayout? Layout { get; protected set; }
+    public ParameterLayout? Layout { get; set; }
 
     /// <summary>The memory of the snapshots if peers on this host may read it; otherwise, null.</summary>
     public ISharedMemory? Memory { get; set; }
@@ -74,68 +71,59 @@ internal class RpcEndpoint
     /// Whether this worker would rather share a peer's connection than wait for an address that may be silent. Of two pushes that collide
     /// on one connection, one is lost.
     /// </summary>
-    public virtual bool AvoidsConnecting => ConnectsAhead && Options.Exchange != ExchangeKind.PushSum;
+    public bool AvoidsConnecting => IsEnding || (ConnectsAhead && Options.Exchange != ExchangeKind.PushSum);
 
-    public bool IsClosing { get; set; }
+    /// <summary>Whether this worker has taken its last step, so that it has no exchanges of its own that could collide.</summary>
+    public bool IsEnding { get; set; }
+
+    public bool IsClosing { get => _isClosing; set => _isClosing = value; }
 
     /// <summary>The bytes of models that this worker has sent.</summary>
-    public long BytesSent { get; private set; }
+    public long BytesSent => Interlocked.Read(ref _bytesSent);
 
     /// <summary>Creates a message of this worker.</summary>
     /// <param name="type">The type.</param>
     /// <param name="to">The id of the receiver.</param>
-    public virtual MessageHeader Message(MessageType type, ulong to) => new()
+    public MessageHeader Message(MessageType type, ulong to)
     {
-        Type = type,
-        Cluster = Cluster,
-        Sender = Id,
-        Receiver = to,
-        HasDuplicateName = HasDuplicateName(to),
-        Incarnation = Incarnation,
-        Request = Interlocked.Increment(ref _lastRequest),
-        Weight = 1,
-        Fingerprint = Layout?.Fingerprint ?? 0,
+        var message = new MessageHeader
+        {
+            Type = type,
+            Cluster = Cluster,
+            Sender = Id,
+            Receiver = to,
+            HasDuplicateName = to != 0 && Peers.HasDuplicateName(to, Now),
+            Incarnation = Incarnation,
+            Request = Interlocked.Increment(ref _lastRequest),
+            Weight = 1,
+            Fingerprint = Layout?.Fingerprint ?? 0,
+        };
+        return Owner?.Stamp(message) ?? message;
+    }
+
+    /// <summary>Creates a message about a snapshot. Send the snapshot's ledger with it.</summary>
+    public MessageHeader Message(MessageType type, ulong to, Snapshot about) => Message(type, to) with
+    {
+        Version = about.Version,
+        Work = about.Ledger.Work,
+        Sequence = about.Sequence,
+        AgeMicroseconds = (ulong)Math.Max(0, (Now - about.PublishedAt).TotalMicroseconds),
+        Loss = about.Loss,
+        Round = about.Round,
     };
 
-    /// <summary>Returns memory for a range of a peer's model; null if there is none.</summary>
-    public virtual IncomingPayload? TryRent(ModelRange range) => null;
+    /// <summary>Begins work in the background, and returns at its first wait. An exception of it is logged.</summary>
+    public void Start(Func<Task> work) => Dispatcher.Run((this, work), static state => _ = state.Item1.GuardAsync(state.work));
 
     /// <summary>Notes that a model has been sent to a peer.</summary>
     public void Sent(PeerRecord? peer, long bytes)
     {
-        lock (Gate)
-        {
-            BytesSent += bytes;
-            peer?.BytesSent += bytes;
-        }
-    }
-
-    /// <summary>
-    /// Waits until no thread is <see cref="Dispatching"/>. Otherwise, an exchange could continue synchronously on that thread, which may
-    /// be the trainer's.
-    /// </summary>
-    public void WaitUntilDispatched()
-    {
-        Dispatching.Enter();
-        Dispatching.Exit();
+        Interlocked.Add(ref _bytesSent, bytes);
+        peer?.Sent(bytes);
     }
 
     /// <summary>Waits for a time.</summary>
-    public async ValueTask PauseAsync(TimeSpan time)
-    {
-        var over = new TaskCompletionSource();
-        ContinuationScope.BeforeWait(this);
-        using ITimer timer = Host.Time.CreateTimer(
-            _ =>
-            {
-                using (new ContinuationScope(this))
-                    over.TrySetResult();
-            },
-            null,
-            time,
-            Timeout.InfiniteTimeSpan);
-        await over.Task.ConfigureAwait(false);
-    }
+    public ValueTask PauseAsync(TimeSpan time) => new Alarm(this).WaitAsync(time);
 
     /// <summary>Returns the refusal for a message of another cluster or for another receiver, which must change nothing; or null.</summary>
     public RefusalReason? Misdirected(in MessageHeader message) =>
@@ -144,53 +132,33 @@ internal class RpcEndpoint
         : null;
 
     /// <summary>
-    /// Notes a message: its sender is alive. If two processes use the sender's name or, as the sender says, this worker's, that is
+    /// Notes a message of a peer. If two processes use the sender's name or, as the sender says, this worker's, that is
     /// reported once. Returns the sender's record, if it is a peer.
     /// </summary>
     public PeerRecord? MessageReceived(in MessageHeader message)
     {
-        string? duplicate = null;
-        PeerRecord? peer;
-        lock (Gate)
+        // Tools may have the certificate of a worker, but no incarnation.
+        PeerRecord? peer = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
+        TimeSpan now = Now;
+        peer?.MessageReceived(now, message.Incarnation, message.Round);
+        bool isOwnName = message.HasDuplicateName && message.Receiver == Id;
+        if (isOwnName)
         {
-            // Tools may have the certificate of a worker, but no incarnation.
-            peer = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
-            peer?.MessageReceived(Now, message.Incarnation);
-            peer?.Estimate.Reached(message.Round, Now);
-            peer?.Share = message.Share;
-            if (message.HasDuplicateName && message.Receiver == Id)
-                (_toldOfDuplicateName, duplicate) = (Now, Name);
-            else if (peer?.Health.HasDuplicateName(Now) is true)
-                duplicate = NameOf(message.Sender);
+            lock (_lock)
+                _toldOfDuplicateName = now;
         }
 
-        if (duplicate is not null)
+        if ((isOwnName ? Name : peer?.HasDuplicateName(now) is true ? NameOf(message.Sender) : null) is { } duplicate)
             Log.Once("duplicate", duplicate)?.TwoProcesses(duplicate);
-        if (peer is not null)
-            LineageReceived(message);
-        if (peer is not null && message.End != 0)
-            EndReceived(message);
         return peer;
     }
 
-    /// <summary>Notes a message of a peer that tells of the end of the training.</summary>
-    public virtual void EndReceived(in MessageHeader message)
-    {
-    }
-
-    /// <summary>Notes the lineage in a message of a peer.</summary>
-    protected virtual void LineageReceived(in MessageHeader message)
-    {
-    }
-
     /// <summary>Returns the names that two processes use at the same time, as far as this worker knows.</summary>
-    public IEnumerable<string> DuplicateNames() =>
-        Now < _toldOfDuplicateName + PeerHealth.DuplicateNameMemory ? Peers.DuplicateNames(Now).Append(Name) : Peers.DuplicateNames(Now);
-
-    private bool HasDuplicateName(ulong peer)
+    public string[] DuplicateNames()
     {
-        lock (Gate)
-            return Peers.HasDuplicateName(peer, Now);
+        string[] peers = Peers.DuplicateNames(Now);
+        lock (_lock)
+            return Now < _toldOfDuplicateName + PeerHealth.DuplicateNameMemory ? [.. peers, Name] : peers;
     }
 
     /// <summary>Counts and logs that perhaps only the peer has applied an exchange.</summary>
@@ -207,20 +175,6 @@ internal class RpcEndpoint
         return new(FailureKind.Closed, $"an internal error ended the exchange: {error.Message}");
     }
 
-    /// <summary>Returns the record of a peer, or null if it is none.</summary>
-    public PeerRecord? Record(ulong peer)
-    {
-        lock (Gate)
-            return Peers.Record(peer);
-    }
-
-    /// <summary>Returns the ids of all peers.</summary>
-    public ulong[] PeerIds()
-    {
-        lock (Gate)
-            return [.. Peers.Ids];
-    }
-
     /// <summary>Returns a peer's name and address, for messages.</summary>
     public string Describe(ulong peer) => Peers.Find(peer)?.ToString() ?? "a removed peer";
 
@@ -229,26 +183,15 @@ internal class RpcEndpoint
     /// <summary>Adds a worker, or changes the address of a known one.</summary>
     public void AddPeer(DpwaNode node)
     {
-        ulong id = MessageHeader.IdOf(node.Name);
-        bool hasMoved;
-        lock (Gate)
-        {
-            hasMoved = Peers.Find(id) is { } known && known != node;
-            Peers.Add(node);
-        }
-
-        if (hasMoved)
-            Connections.Drop(id);
+        if (Peers.Add(node))
+            Connections.Drop(MessageHeader.IdOf(node.Name));
     }
 
     /// <summary>Removes a worker. Returns whether it was known.</summary>
     public bool RemovePeer(string name)
     {
-        lock (Gate)
-        {
-            if (!Peers.Remove(name))
-                return false;
-        }
+        if (!Peers.Remove(name))
+            return false;
 
         Connections.Drop(MessageHeader.IdOf(name));
         return true;
@@ -257,16 +200,22 @@ internal class RpcEndpoint
     /// <summary>
     /// Shuts down: no new exchange starts, and the peers are told. Returns false if some are still under way: call it again then.
     /// </summary>
-    public bool TryClose()
+    /// <param name="record">The last record, which the goodbye carries.</param>
+    public bool TryClose(byte[] record)
     {
         IsClosing = true;
-        return Connections.TryClose();
+        return Connections.TryClose(record);
     }
 
-    /// <summary>Answers the request that has just arrived on a link. A tool refuses all.</summary>
-    public virtual ValueTask AnswerAsync(Link link)
+    private async Task GuardAsync(Func<Task> work)
     {
-        link.Refuse(RefusalReason.Unsupported);
-        return default;
+        try
+        {
+            await work().ConfigureAwait(false);
+        }
+        catch (Exception e)
+        {
+            Unexpected(e);
+        }
     }
 }

@@ -7,7 +7,7 @@ internal sealed class Watchdog : IDisposable
     private const int MinBytes = 64 * 1024;
 
     private readonly IDuplex _duplex;
-    private readonly RpcEndpoint _worker;
+    private readonly RpcEndpoint _endpoint;
     private readonly ITimer _timer;
     private TimeSpan _timeout;
     private TimeSpan _deadline = TimeSpan.MaxValue;
@@ -15,18 +15,18 @@ internal sealed class Watchdog : IDisposable
     private int _moved;
 
     /// <summary>Starts the timeout for the first message.</summary>
-    public Watchdog(IDuplex duplex, RpcEndpoint worker, bool isAsking)
+    public Watchdog(IDuplex duplex, RpcEndpoint endpoint, bool isAsking)
     {
-        (_duplex, _worker) = (duplex, worker);
+        (_duplex, _endpoint) = (duplex, endpoint);
         _timeout = TimeoutOf(isAsking);
-        _timer = worker.Host.Time.CreateTimer(static self => ((Watchdog)self!).Expire(), this, _timeout, Timeout.InfiniteTimeSpan);
+        _timer = endpoint.Host.Time.CreateTimer(static self => ((Watchdog)self!).Expire(), this, _timeout, Timeout.InfiniteTimeSpan);
     }
 
     public bool HasExpired { get; private set; }
 
     /// <summary>The limit that has expired. The clock cannot tell which it was, because a timer may fire a little early.</summary>
     public string ExpiredLimit => _isDeadlineNext
-        ? $"{_worker.Deadline.TotalSeconds:0.###} s, the deadline of an exchange ('exchange_deadline_ms')"
+        ? $"{_endpoint.Deadline.TotalSeconds:0.###} s, the deadline of an exchange ('exchange_deadline_ms')"
         : $"{_timeout.TotalSeconds:0.###} s";
 
     /// <summary>Returns the time that some bytes take at the lowest rate that counts as progress.</summary>
@@ -36,7 +36,7 @@ internal sealed class Watchdog : IDisposable
     public void BeginCall(bool isAsking)
     {
         TimeSpan timeout = TimeoutOf(isAsking);
-        _deadline = _worker.Now + _worker.Deadline + timeout - _worker.Options.Timeout;
+        _deadline = _endpoint.Now + _endpoint.Deadline + timeout - _endpoint.Options.Timeout;
         Start(timeout);
     }
 
@@ -53,7 +53,7 @@ internal sealed class Watchdog : IDisposable
         // Bytes that were on their way must not change which limit is reported.
         if (HasExpired)
             return;
-        TimeSpan left = _deadline - _worker.Now;
+        TimeSpan left = _deadline - _endpoint.Now;
         (_timeout, _moved, _isDeadlineNext) = (timeout, 0, left < timeout);
         _timer.Change(TimeSpan.FromTicks(Math.Clamp(left.Ticks, 0, timeout.Ticks)), Timeout.InfiniteTimeSpan);
     }
@@ -75,7 +75,7 @@ internal sealed class Watchdog : IDisposable
     public void Dispose() => _timer.Dispose();
 
     /// <summary>The caller times out first, so that it reports a timeout and not a closed connection.</summary>
-    private TimeSpan TimeoutOf(bool isAsking) => _worker.Options.Timeout * (isAsking ? 1 : 2);
+    private TimeSpan TimeoutOf(bool isAsking) => _endpoint.Options.Timeout * (isAsking ? 1 : 2);
 
     private void Expire()
     {

@@ -1,9 +1,7 @@
-using Dpwa.Algorithms;
-
 namespace Dpwa.Runtime;
 
 /// <summary>Waits until a condition on the worker holds. Returns false if it does not within the limit.</summary>
-internal delegate ValueTask<bool> WaitUntil(Func<Worker, bool> holds, TimeSpan limit);
+internal delegate ValueTask<bool> WaitUntil(Func<bool> holds, TimeSpan limit);
 
 /// <summary>Waits for a task. A blocking call must not await it, because the continuation would need the thread pool.</summary>
 internal delegate ValueTask WaitForTask(ValueTask task);
@@ -18,9 +16,9 @@ internal interface IWaiter
     void Changed();
 
     /// <summary>Does the same as <see cref="WaitAsync"/>, but returns only a completed task.</summary>
-    ValueTask<bool> Block(Func<Worker, bool> holds, TimeSpan limit);
+    ValueTask<bool> Block(Func<bool> holds, TimeSpan limit);
 
     /// <summary>Waits until a condition holds. Returns false if it does not within the limit.</summary>
     /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
-    ValueTask<bool> WaitAsync(Func<Worker, bool> holds, TimeSpan limit, CancellationToken ct = default);
+    ValueTask<bool> WaitAsync(Func<bool> holds, TimeSpan limit, CancellationToken ct = default);
 }

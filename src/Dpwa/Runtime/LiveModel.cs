@@ -1,9 +1,9 @@
-using Dpwa.Algorithms;
 using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Policies;
 using Dpwa.Replicas;
+using Dpwa.Rpc;
 
 namespace Dpwa.Runtime;
 
@@ -11,7 +11,7 @@ namespace Dpwa.Runtime;
 /// The model that the training thread changes. Publishes it, applies what peers contribute, and warns if it is unwell. Each method stages
 /// the parts that it needs.
 /// </summary>
-internal sealed class LiveModel(Worker worker, IParameterSet model)
+internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, ReplicaClock clock, WorkerPolicies policies, IParameterSet model)
 {
     /// <summary>The number of consecutive lost steps that triggers a warning.</summary>
     private const int ManyLostSteps = 20;
@@ -27,15 +27,15 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
     /// <summary>Whether the program has changed the model after its last step, as a constraint does. Averaging would undo that.</summary>
     public bool IsConstrained { get; private set; }
 
-    private Replica Replica => worker.Replica!;
+    private ParameterLayout Layout => replica.Layout;
 
-    private ParameterLayout Layout => worker.Layout!;
+    private WorkerLog Log => endpoint.Log.Visible;
 
-    private WorkerLog Log => worker.Log.Visible;
+    private bool IsPull => endpoint.Options.Exchange == ExchangeKind.Pull;
 
-    private bool Recovers => worker.Options.Policies.NanRecovery;
+    private bool Recovers => endpoint.Options.Policies.NanRecovery;
 
-    private CopyPlan Plan => field ??= Replica.CreatePlan();
+    private CopyPlan Plan => field ??= replica.CreatePlan();
 
     private ModelRange Whole => Layout.Range(withOptimizerState: false);
 
@@ -46,16 +46,16 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
         while (synced is null)
             synced = TrySync(isWhole);
         SyncResult result = synced.Value;
-        if (!result.IsFinite && Recovers && Replica.Newest is not null)
+        if (!result.IsFinite && Recovers && replica.Newest is not null)
         {
             Open(Plan.Begin(Layout.Range(withOptimizerState: true)));
-            Replica.Recover(model, Plan);
+            replica.Recover(model, Plan);
             Close();
         }
 
         if (!result.IsFinite)
         {
-            WarnOfLostStep(isReplaced: Recovers && Replica.Newest is not null);
+            WarnOfLostStep(isReplaced: Recovers && replica.Newest is not null);
             return result;
         }
 
@@ -69,7 +69,7 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
     public SyncResult PublishCopy(double loss)
     {
         Open(Plan.Begin(Whole));
-        SyncResult result = Replica.PublishCopy(model, loss);
+        SyncResult result = replica.PublishCopy(model, loss);
         Close();
         if (result.IsPublished)
         {
@@ -77,7 +77,7 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
             return result;
         }
 
-        DpwaMeter.PublishSkipped(worker.Name, result.IsFinite ? "readers" : "not_finite");
+        DpwaMeter.PublishSkipped(endpoint.Name, result.IsFinite ? "readers" : "not_finite");
         if (!result.IsFinite)
             Log.Once("not finite")?.NotPublishedNotFinite();
         return result;
@@ -108,15 +108,15 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
     public bool? TryPublishLast()
     {
         // With local steps, a change since the last sync is training.
-        IsConstrained = worker.Options is { Exchange: ExchangeKind.Swap, ExchangeEvery: 1 } && TryPublishConstrained();
+        IsConstrained = endpoint.Options is { Exchange: ExchangeKind.Swap, ExchangeEvery: 1 } && TryPublishConstrained();
         if (IsConstrained)
             return true;
-        SyncResult result = worker.Method is Pull ? PublishCopy(Loss) : Sync(isWhole: true);
+        SyncResult result = IsPull ? PublishCopy(Loss) : Sync(isWhole: true);
         if (result.IsFinite)
             return result.IsPublished ? true : null;
 
         // The shared state has replaced the model, if there is one.
-        return worker.Method is not Pull && Recovers && Replica.Newest is not null;
+        return !IsPull && Recovers && replica.Newest is not null;
     }
 
     /// <summary>Returns the name of the first tensor with a value that is not finite.</summary>
@@ -131,29 +131,21 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
 
     private SyncResult? TrySync(bool isWhole)
     {
-        WorkerPolicies policies = worker.Policies!;
-        CopyWindow due;
-        bool withOptimizerState;
-        lock (worker.Gate)
-        {
-            ushort tick = (ushort)(worker.Clock.Version.Clock / worker.Options.ExchangeEvery % (ushort.MaxValue + 1));
-            (due, withOptimizerState) = (new(tick, isWhole ? default : policies.Copies.Level), policies.SharesOptimizerState);
-        }
-
-        Replica.Plan(Plan, due, withOptimizerState);
-        TimeSpan began = worker.Now;
+        ushort tick = (ushort)(clock.Version.Clock / endpoint.Options.ExchangeEvery % (ushort.MaxValue + 1));
+        (ushort level, bool withOptimizerState) = policies.NextCopy;
+        replica.Plan(Plan, new(tick, isWhole ? default : level), withOptimizerState);
+        TimeSpan began = endpoint.Now;
         Open(Plan);
-        SyncResult? result = Replica.Sync(model, Plan, Loss);
+        SyncResult? result = replica.Sync(model, Plan, Loss);
         Close();
-        lock (worker.Gate)
-            policies.Copies.Measured(Plan.Bytes, worker.Now - began);
+        policies.Copied(Plan.Bytes, endpoint.Now - began);
         return result;
     }
 
     private bool TryPublishConstrained()
     {
         Open(Plan.Begin(Whole));
-        bool isPublished = Replica.TryPublishConstrained(model, Loss);
+        bool isPublished = replica.TryPublishConstrained(model, Loss);
         Close();
         return isPublished;
     }
@@ -196,7 +188,7 @@ internal sealed class LiveModel(Worker worker, IParameterSet model)
 
     private void WarnOfBatchNorm()
     {
-        if (_warnedBatchNorm || !worker.Policies!.NonIid.IsNonIid)
+        if (_warnedBatchNorm || !policies.IsNonIid)
             return;
         _warnedBatchNorm = true;
         if (Layout.Tensors.Any(static tensor => tensor is { Role: TensorRole.Statistic, IsNeverNegative: true }))

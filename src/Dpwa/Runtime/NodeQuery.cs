@@ -115,7 +115,8 @@ internal sealed class NodeQuery : INodeQuery
     private async Task<Response> AskAsync(MessageHeader request, CancellationToken ct)
     {
         // Nobody else waits for the worker, so it has all the time for each answer.
-        (_self.IsClosing, _worker.Estimate) = (false, default);
+        _self.IsClosing = false;
+        _worker.ForgetEstimate();
         using CancellationTokenRegistration hangUp = ct.Register(HangUp);
         Response response = await _self.Client.AskAsync(_worker, request).ConfigureAwait(false);
 
@@ -123,7 +124,8 @@ internal sealed class NodeQuery : INodeQuery
         await Task.Yield();
         if (response.IsSuccess)
             return response;
-        Failure failure = _worker.Left && response.Failure.IsAway ? new(FailureKind.Leaving, $"{_node} has shut down") : response.Failure;
+        Failure failure =
+            _worker.HasSaidGoodbye && response.Failure.IsAway ? new(FailureKind.Leaving, $"{_node} has shut down") : response.Failure;
         throw new TransportException(failure, response.Cause);
     }
 }

@@ -1,10 +1,9 @@
 using System.Diagnostics;
-using Dpwa.Algorithms;
 
 namespace Dpwa.Runtime;
 
 /// <summary>Lets a real thread wait for its worker.</summary>
-internal sealed class ThreadWaiter(Worker worker) : IWaiter
+internal sealed class ThreadWaiter : IWaiter
 {
     private readonly object _monitor = new();
     private TaskCompletionSource? _change;
@@ -28,16 +27,16 @@ internal sealed class ThreadWaiter(Worker worker) : IWaiter
     /// another thread for the remaining work. Any other waits on a monitor, which allocates nothing and does not spin, so that a worker
     /// with a single core leaves it to the exchange.
     /// </summary>
-    public ValueTask<bool> Block(Func<Worker, bool> holds, TimeSpan limit)
+    public ValueTask<bool> Block(Func<bool> holds, TimeSpan limit)
     {
-        if (holds(worker))
+        if (holds())
             return new(true);
         if (Thread.CurrentThread.IsThreadPoolThread)
             return new(BlockPoolThread(holds, limit));
         long start = Stopwatch.GetTimestamp();
         lock (_monitor)
         {
-            while (!holds(worker))
+            while (!holds())
             {
                 TimeSpan left = Left(limit, start);
                 if (left == TimeSpan.Zero)
@@ -50,7 +49,7 @@ internal sealed class ThreadWaiter(Worker worker) : IWaiter
     }
 
     /// <inheritdoc/>
-    public async ValueTask<bool> WaitAsync(Func<Worker, bool> holds, TimeSpan limit, CancellationToken ct = default)
+    public async ValueTask<bool> WaitAsync(Func<bool> holds, TimeSpan limit, CancellationToken ct = default)
     {
         long start = Stopwatch.GetTimestamp();
         while (!Holds(holds, out Task change))
@@ -66,7 +65,7 @@ internal sealed class ThreadWaiter(Worker worker) : IWaiter
     }
 
     /// <summary>Does not call <see cref="WaitAsync"/>, whose continuation would need a second thread of the pool.</summary>
-    private bool BlockPoolThread(Func<Worker, bool> holds, TimeSpan limit)
+    private bool BlockPoolThread(Func<bool> holds, TimeSpan limit)
     {
         long start = Stopwatch.GetTimestamp();
         while (!Holds(holds, out Task change))
@@ -80,11 +79,11 @@ internal sealed class ThreadWaiter(Worker worker) : IWaiter
         return true;
     }
 
-    private bool Holds(Func<Worker, bool> holds, out Task nextChange)
+    private bool Holds(Func<bool> holds, out Task nextChange)
     {
         lock (_monitor)
         {
-            bool isTrue = holds(worker);
+            bool isTrue = holds();
             nextChange = isTrue ? Task.CompletedTask : (_change ??= new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
             return isTrue;
         }

@@ -1,29 +1,67 @@
 using System.Collections.Concurrent;
-using Dpwa.Algorithms;
-using Dpwa.Model;
+using Dpwa.Data;
+using Dpwa.Protocol;
+using Dpwa.Run;
 
 namespace Dpwa.Runtime;
 
-/// <summary>
-/// Remembers how the trainings of a process have ended. After a final merge, the next connection begins a new training, such as the next
-/// fold of a cross-validation, although peers may still be in the last one. Without one, as after an exception, it rejoins its peers.
-/// </summary>
-internal sealed class TrainingSeries
+/// <summary>The circumstances in which a worker starts.</summary>
+internal sealed record WorkerStart
 {
-    /// <summary>For each worker that has trained, the lineage of its next connection, and whether that rejoins a training.</summary>
-    private readonly ConcurrentDictionary<(string Cluster, string Worker), (Lineage, bool)> _next = new();
+    public DataShard Shard { get; init; }
 
-    public static TrainingSeries OfThisProcess { get; } = new();
+    /// <inheritdoc cref="RunId.Number"/>
+    public byte RunNumber { get; init; }
 
-    /// <summary>Returns how a new connection begins. The first one of a process joins any training.</summary>
-    public (Lineage Lineage, bool IsRejoining) Next(DpwaOptions options, DpwaNode self) => _next.GetValueOrDefault(Key(options, self));
+    /// <summary>Whether a launcher has restarted the process, or the process has left a run without a final merge.</summary>
+    public bool IsReturning { get; init; }
+
+    /// <summary>Whether it is the second of these.</summary>
+    public bool IsRejoining { get; init; }
+
+    /// <summary>Whether the worker only spreads addresses, and takes no part in a run.</summary>
+    public bool IsLobby { get; init; }
+
+    /// <summary>The notes of runs that have ended; null for none.</summary>
+    public EndedRuns? EndedRuns { get; init; }
+}
+
+/// <summary>
+/// Remembers how the runs of a process have ended. After a final merge, the next connection begins a new run, such as the next fold of a
+/// cross-validation, although peers may still be in the last one. Without one, as after an exception, it rejoins its peers.
+/// </summary>
+/// <param name="isRestarted">Whether a launcher has restarted the process.</param>
+/// <param name="endedRuns">Returns the notes of runs that have ended.</param>
+internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions, EndedRuns?>? endedRuns = null)
+{
+    private static readonly string[] RestartCounts = ["DPWA_RESTART_COUNT", "SLURM_RESTART_COUNT", "TORCHELASTIC_RESTART_COUNT"];
+
+    /// <summary>For each worker that has trained, the number of its next run, and whether that is the same one.</summary>
+    private readonly ConcurrentDictionary<(string Cluster, string Worker), (byte Number, bool IsRejoining)> _next = new();
+
+    public static TrainingSeries OfThisProcess { get; } = new(
+        RestartCounts.Any(name => Environment.GetEnvironmentVariable(name) is not (null or "" or "0")), EndedRuns.OfThisUser);
+
+    /// <summary>Returns how a new connection begins. The first one of a process joins a run with any number.</summary>
+    public WorkerStart Next(DpwaOptions options, DpwaNode self, DataShard shard)
+    {
+        bool isFirst = !_next.TryGetValue(Key(options, self), out (byte Number, bool IsRejoining) next);
+        return new()
+        {
+            Shard = shard,
+            RunNumber = next.Number,
+            IsRejoining = next.IsRejoining,
+            IsReturning = next.IsRejoining || (isFirst && isRestarted),
+            EndedRuns = endedRuns?.Invoke(options),
+        };
+    }
 
     /// <summary>Notes that a worker's connection has been closed.</summary>
-    public void Closed(DpwaOptions options, DpwaNode self, Lineage lineage, bool hasMerged)
+    public void Closed(DpwaOptions options, DpwaNode self, RunId run, bool hasMerged)
     {
         // Without a fixed address or a common place, nobody can tell whether the next connection is the same worker.
         if (self.Port != 0 || options.Members is not null)
-            _next[Key(options, self)] = hasMerged ? (lineage.Following(), false) : (lineage with { Origin = 0 }, true);
+            _next[Key(options, self)] = hasMerged ? (run.NextNumber, false) : (run.Number, true);
     }
 
     private static (string, string) Key(DpwaOptions options, DpwaNode self) => (options.Cluster, $"{self} {options.Members}");

@@ -1,5 +1,4 @@
 using System.Net;
-using Dpwa.Algorithms;
 using Dpwa.Configuration;
 using Dpwa.Launchers;
 using Dpwa.Model;
@@ -10,7 +9,7 @@ using Dpwa.Rpc;
 
 namespace Dpwa.Runtime;
 
-/// <summary>Runs a <see cref="Algorithms.Worker"/> on a network, and reports its status.</summary>
+/// <summary>Runs the parts of a worker on a network, and reports its status.</summary>
 internal sealed class WorkerRuntime
 {
     /// <summary>How long an exchange may take that is under way when the worker shuts down.</summary>
@@ -22,60 +21,60 @@ internal sealed class WorkerRuntime
     private readonly SketchCache _sketches;
     private readonly DateTimeOffset _started;
     private readonly IDisposable _observed;
-    private TrainingSeries? _series;
+    private readonly RpcEndpoint _endpoint;
 
     /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
-    public WorkerRuntime(DpwaNode self, DpwaOptions options, INetwork network, Func<Worker, IWaiter> waiterOf)
+    public WorkerRuntime(DpwaNode self, DpwaOptions options, INetwork network, WorkerStart start, IWaiter waiter)
     {
         (_self, _options, _network) = (self, options, network);
         _started = options.TimeProvider.GetUtcNow();
         Random random = options.Seed is { } seed ? new Random(HashSeed(seed, self.Name)) : new Random();
-        Worker = new Worker(
-            self, options, new(Places.AllNodes(options)), random, incarnation: (ulong)_started.UtcTicks, network, WorkerLog.Of(options))
-        {
-            Status = StatusFor,
-        };
+        _endpoint = new(self, options, new(Places.AllNodes(options)), random, (ulong)_started.UtcTicks, network, WorkerLog.Of(options));
+        Worker = new(_endpoint, start, waiter);
         _sketches = new SketchCache(options.TimeProvider);
         StepHistory = new StepHistory(options.TimeProvider);
-        Waiter = waiterOf(Worker);
-        Worker.Changed = Waiter.Changed;
-        EndPoints = WorkerListener.Open(network, self, options, Log, Worker.Connections.AcceptedAsync);
+        Worker.Status = StatusFor;
+        EndPoints = WorkerListener.Open(network, self, options, Log, _endpoint.Connections.AcceptedAsync);
         Log.Listening(self.Name, string.Join(" and ", EndPoints));
-        Worker.Discovery?.Begin(self.Port == 0 ? self with { Port = ((IPEndPoint)EndPoints[0]).Port } : self);
+        Worker.Addresses?.Begin(self.Port == 0 ? self with { Port = ((IPEndPoint)EndPoints[0]).Port } : self);
+        Worker.Begin();
         _observed = DpwaMeter.Observe(() => Status(after: ulong.MaxValue));
     }
 
-    public Worker Worker { get; }
+    public WorkerParts Worker { get; }
+
+    /// <summary>The calls of the training loop; null until the layout of the model is known.</summary>
+    public StepCoordinator? Steps { get; private set; }
 
     /// <summary>Lets the training thread wait for the worker.</summary>
-    public IWaiter Waiter { get; }
+    public IWaiter Waiter => Worker.Waiter;
 
     /// <summary>The addresses on which the worker listens.</summary>
     public IReadOnlyList<EndPoint> EndPoints { get; }
 
-    public WorkerLog Log => Worker.Log;
+    public WorkerLog Log => _endpoint.Log;
 
     /// <summary>The results of the steps.</summary>
     public StepHistory StepHistory { get; }
 
-    public double Clock => Worker.Version.Clock;
+    public double Clock => Worker.Clock.Version.Clock;
 
     public IReadOnlyList<PeerStatus> Peers
     {
         get
         {
-            lock (Worker.Gate)
-                return Worker.Peers.Statuses(Worker.Now);
+            HashSet<string> live = [.. Worker.Heartbeats.View.Live.Where(peer => peer.Heartbeat > 0).Select(peer => peer.Name)];
+            return [.. _endpoint.Peers.Statuses(_endpoint.Now).Select(peer => peer with { IsAlive = live.Contains(peer.Name) })];
         }
     }
 
     private WorkerPhase Phase =>
-        Worker.IsFinal ? Worker.Merge!.IsActive ? WorkerPhase.Merging : WorkerPhase.Merged
-        : Worker.HasTrained ? WorkerPhase.Training
+        _endpoint.IsEnding ? Steps!.Merge.IsActive ? WorkerPhase.Merging : WorkerPhase.Merged
+        : Steps is { HasTrained: true } ? WorkerPhase.Training
         : WorkerPhase.Starting;
 
     /// <summary>Whether the worker has made a step, or has taken a clock from a peer or a checkpoint.</summary>
-    public bool HasBegun => Worker.Round != 0 || Clock != 0;
+    public bool HasBegun => Worker.Clock.Round != 0 || Clock != 0;
 
     /// <summary>Throws if it is too late to restore a state.</summary>
     /// <exception cref="InvalidOperationException">Training has started, also if that was in an earlier run or by a peer.
@@ -84,21 +83,16 @@ internal sealed class WorkerRuntime
     {
         if (HasBegun)
             throw new InvalidOperationException(
-                $"Training has already started (round {Worker.Round}, clock {Clock:0.###}). Restore a state before the first "
+                $"Training has already started (round {Worker.Clock.Round}, clock {Clock:0.###}). Restore a state before the first "
                     + "UpdateSend of a new connection, and before you copy the model of a peer.");
     }
 
-    /// <summary>Begins the next training of a process's series, or rejoins one that it has left.</summary>
-    public void Follow(TrainingSeries series)
+    /// <summary>Sets the live model, once its layout is known.</summary>
+    public void Bind(IParameterSet parameters)
     {
-        _series = series;
-        (Lineage lineage, Worker.Decisions.IsRejoining) = series.Next(_options, _self);
-        lock (Worker.Gate)
-            Worker.Clock.Begin(lineage);
+        Worker.Bind(parameters.Layout, ShareMemory(parameters.Layout));
+        Steps = new(Worker, parameters);
     }
-
-    /// <summary>Sets the layout of the model, once.</summary>
-    public void Bind(ParameterLayout layout) => Worker.Bind(layout, ShareMemory(layout));
 
     /// <summary>
     /// Creates memory for the snapshots that peers on this host can read. Returns null if it is not wanted, not useful or not
@@ -114,51 +108,50 @@ internal sealed class WorkerRuntime
         SharedSnapshots? memory = Memfd.IsSupported ? SharedSnapshots.TryCreate(layout, out problem) : null;
         if (memory is null && (isRequired || Memfd.IsSupported))
             Log.NotShared(problem);
-        Worker.Memory = memory;
+        _endpoint.Memory = memory;
         return memory;
     }
 
     /// <summary>Returns the status, without a sketch and without the exchanges that the caller already has.</summary>
     public NodeStatus Status(ulong after)
     {
-        lock (Worker.Gate)
+        using Snapshot? newest = Worker.Model?.Replica.LeaseNewest();
+        var status = new NodeStatus
         {
-            Snapshot? newest = Worker.Newest;
-            var status = new NodeStatus
-            {
-                Name = _self.Name,
-                Version = DpwaMeter.Version,
-                Incarnation = Worker.Incarnation,
-                Process = Environment.ProcessId,
-                Started = _started,
-                Now = _options.TimeProvider.GetUtcNow(),
-                Phase = Phase,
-                Clock = Clock,
-                Round = Worker.Round,
-                Weight = Worker.Weight,
-                Fingerprint = Worker.Layout?.Fingerprint ?? 0,
-                Elements = Worker.Layout?.Elements ?? 0,
-                SnapshotBytes = newest?.Layout.Range(newest.HasOptimizerState).Length ?? 0,
-                PublishedRound = (long?)newest?.Round,
-                DuplicateNames = [.. Worker.DuplicateNames()],
-                Peers = Peers,
-                Decisions = Worker.Decisions.Status(),
-            };
-            return StepHistory.Complete(status, after);
-        }
+            Name = _self.Name,
+            Version = DpwaMeter.Version,
+            Incarnation = _endpoint.Incarnation,
+            Process = Environment.ProcessId,
+            Started = _started,
+            Now = _options.TimeProvider.GetUtcNow(),
+            Phase = Phase,
+            Clock = Clock,
+            Round = Worker.Clock.Round,
+            Weight = Worker.Clock.Weight,
+            Fingerprint = _endpoint.Layout?.Fingerprint ?? 0,
+            Elements = _endpoint.Layout?.Elements ?? 0,
+            SnapshotBytes = newest?.Layout.Range(newest.HasOptimizerState).Length ?? 0,
+            PublishedRound = (long?)newest?.Round,
+            DuplicateNames = _endpoint.DuplicateNames(),
+            Peers = Peers,
+            Decisions = Worker.Model?.Decisions.Status() ?? new(),
+            Progress = Worker.Loop.Progress,
+            SecondsLeft = Worker.Loop.TimeLeft?.TotalSeconds,
+        };
+        return StepHistory.Complete(status, after);
     }
 
     /// <summary>Tells the peers that the worker shuts down, and ends its connections.</summary>
     public async ValueTask CloseAsync(WaitUntil wait, WaitForTask finish)
     {
-        if (Worker.HasTrained)
-            _series?.Closed(_options, _self, Worker.Lineage, hasMerged: Worker.IsFinal);
+        Steps?.Merge.Close();
+        byte[] record = Worker.Heartbeats.Close();
         _observed.Dispose();
 
         // What is under way usually ends in a moment. Peers then know that this worker has left, instead of a failure.
         long start = Waiter.Time.GetTimestamp();
-        while (!Worker.TryClose() && Waiter.Time.GetElapsedTime(start) < TimeToFinish)
-            await wait(static _ => false, TimeToFinish / 40).ConfigureAwait(false);
+        while (!_endpoint.TryClose(record) && Waiter.Time.GetElapsedTime(start) < TimeToFinish)
+            await wait(static () => false, TimeToFinish / 40).ConfigureAwait(false);
         Worker.Close();
         await finish(_network.DisposeAsync()).ConfigureAwait(false);
         Log.Closed(_self.Name);
@@ -171,7 +164,8 @@ internal sealed class WorkerRuntime
     private byte[] StatusFor(MessageHeader request)
     {
         NodeStatus status = Status(after: request.Sequence);
-        using Snapshot? snapshot = request.Flags == MessageHeader.WithSketch && Phase == WorkerPhase.Training ? Worker.LeaseNewest() : null;
+        bool hasSketch = request.Flags == MessageHeader.WithSketch && Phase == WorkerPhase.Training;
+        using Snapshot? snapshot = hasSketch ? Worker.Model!.Replica.LeaseNewest() : null;
         return (snapshot is null ? status : status with { Sketch = _sketches.Of(snapshot) }).Encode();
     }
 

@@ -1,6 +1,6 @@
 using Dpwa.Fuzz.Targets.Files;
-using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Fuzz.Targets.Joining;
+using Dpwa.Fuzz.Targets.Run;
 using Dpwa.Fuzz.Targets.Sessions;
 
 namespace Dpwa.Fuzz.Targets;
@@ -15,7 +15,10 @@ internal static class AllTargets
         new CheckpointTarget(),
         new TokenTarget(),
         new AddressListTarget(),
-        new MergeStateTarget(),
+        new RecordTarget(),
+        new LedgerTarget(),
+        new SealTarget(),
+        new RunStateTarget(),
     ];
 
     public static IEnumerable<FuzzTarget> Supported => All.Where(t => t.IsSupported);

@@ -37,20 +37,24 @@ public class TakeoverTests
         Assert.All(Models(cluster), model => Assert.Equal(Trained, model, 1e-3f));
     }
 
-    [Fact]
-    public void A_worker_that_fell_behind_in_the_same_training_is_averaged_and_loses_nothing()
+    /// <summary>Two workers may lag by 64 steps.</summary>
+    [Theory]
+    [InlineData(50, 15)]
+    [InlineData(500, 20)]
+    public void A_worker_that_fell_behind_in_the_same_training_is_averaged_unless_its_weights_are_stale(int lag, float expected)
     {
         VirtualCluster cluster = Cluster(2);
         Train(cluster, [0, 1], steps: 5);
         cluster.Freeze(0, true);
-        Train(cluster, [1], steps: 500);
+        cluster.Model(1).Values()[0] = 20;
+        Train(cluster, [1], steps: lag);
+        cluster.Model(0).Values()[0] = 10;
         cluster.Freeze(0, false);
-        cluster.Run(TimeSpan.FromMinutes(2));
-        (cluster.Model(0).Values()[0], cluster.Model(1).Values()[0]) = (10, 20);
+        cluster.Run(TimeSpan.FromMinutes(1));
 
         Train(cluster, [0, 1], steps: 20);
 
-        Assert.All(Models(cluster), model => Assert.Equal(15, model, 1e-3f));
+        Assert.All(Models(cluster), model => Assert.Equal(expected, model, 1e-3f));
     }
 
     /// <summary>The model of a worker is then up to 49 steps newer than what its peers know of it.</summary>
@@ -184,7 +188,7 @@ public class TakeoverTests
     private static void Resume(VirtualCluster cluster, int worker, double clock)
     {
         cluster.Model(worker).Values().Fill(Trained);
-        cluster.Node(worker).Worker.Clock.Restore(new(clock, (long)clock, Weight: 1));
+        cluster.Node(worker).Worker.Clock.Restore(new(clock, (long)clock, Weight: 1), lineage: 0, ledger: null);
     }
 
     private static void Train(VirtualCluster cluster, int[] workers, int steps)

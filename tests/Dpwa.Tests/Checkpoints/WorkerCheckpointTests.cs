@@ -41,7 +41,7 @@ public sealed class WorkerCheckpointTests : IDisposable
     public async Task Numbers_of_a_state_are_kept_exactly(double clock, long round, double weight)
     {
         await using var node = new DpwaConnection("w1", Alone);
-        WorkerState state = node.ExportState() with { Clock = clock, Round = round, Weight = weight, Work = float.MaxValue };
+        WorkerState state = node.ExportState() with { Clock = clock, Round = round, Weight = weight };
         node.ImportState(state);
         DpwaCheckpoint.Save(_scratch.Path, node, new float[1]);
         await using var next = new DpwaConnection("w1", Alone);

@@ -170,10 +170,12 @@ public class OutlierTests
             training.Train(150);
             double before = training.WorstAccuracy;
             training.Train(stepsLeft, worker => worker.LossScale = worker.Index == bad && worker.Step == 150 ? 3000 : 1);
-            Assert.All(training.Merge(), merge => Assert.Equal([$"w{bad + 1}"], merge.Missing));
+            MergeResult[] merges = training.Merge();
+            Assert.All(merges, merge => Assert.Equal([$"w{bad + 1}"], merge.Missing));
             Assert.InRange(training.WorstAccuracy, before - 0.02, 1);
             Assert.All(training.Workers, worker => Assert.Equal(training[0].Weights, worker.Weights));
-            Assert.Equal(workers, training.Said($"leaves out w{bad + 1} as an outlier").Length);
+            Assert.All(merges, merge => Assert.Equal(Contribution.Outlier, merge.Summary.Workers[bad].Contribution));
+            Assert.Single(training.Said("left out as an outlier"));
         }
     }
 
@@ -199,7 +201,9 @@ public class OutlierTests
         using var training = new Scenario(2) { ByLabel = true, Network = Scenario.Partition(0, 0, from: 30, to: 500) };
         training.Train(30);
         training.Train(480, only: [1]);
-        Assert.All(training.Merge(), merge => Assert.Empty(merge.Missing));
+        Assert.All(training.Merge(), merge =>
+            Assert.Equal([Contribution.Stale, Contribution.Merged], merge.Summary.Workers.Select(worker => worker.Contribution)));
+        Assert.Equal(training[1].Weights, training[0].Weights);
     }
 
     /// <summary>The filter once dropped its verdict here, so that a worker lost its weight without a word.</summary>

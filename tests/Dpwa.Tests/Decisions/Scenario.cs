@@ -54,9 +54,12 @@ internal sealed class Scenario(int workers) : IDisposable
     public string[] Said(string text) => [.. Workers.SelectMany(worker => worker.Said(text))];
 
     /// <summary>Gives a worker a new connection.</summary>
-    public void Connect(Trainee worker)
+    public void Connect(Trainee worker) => Connect(worker, isRestarted: false);
+
+    /// <summary>Gives a worker a new connection, perhaps in a process that a launcher has restarted.</summary>
+    public void Connect(Trainee worker, bool isRestarted)
     {
-        worker.Dpwa = Cluster.Connect(worker.Index, worker, Options.Nodes(workers) with { LoggerFactory = worker.Logs });
+        worker.Dpwa = Cluster.Connect(worker.Index, worker, Options.Nodes(workers) with { LoggerFactory = worker.Logs }, isRestarted);
         _connections.Add(worker.Dpwa);
     }
 

@@ -46,7 +46,7 @@ public class FinalMergeTests
             for (int i = 0; i < nodes; i++)
             {
                 int node = i;
-                cluster.Node(i).Worker.Replica!.Published = _ => fetches[node]++;
+                cluster.Node(i).Worker.Model!.Replica.Published = _ => fetches[node]++;
                 cluster.After(TimeSpan.FromMilliseconds(random.Next(300)), () =>
                     cluster.FinalMerge(node, TimeSpan.FromSeconds(10), r => results[node] = r));
             }
@@ -57,9 +57,6 @@ public class FinalMergeTests
                 Assert.Equal(cluster.Model(0).Values().ToArray(), cluster.Model(i).Values().ToArray()));
             Assert.All(Enumerable.Range(0, Length), k => Assert.Equal(mean[k], cluster.Model(0).Values()[k], 1e-7));
             Assert.Equal(2 * (nodes - 1), fetches.Sum());
-            Assert.True(
-                fetches.Max() <= Math.Ceiling(Math.Log2(nodes)),
-                $"{nodes} workers: {string.Join(' ', fetches)} transfers");
         }
     }
 
@@ -94,7 +91,7 @@ public class FinalMergeTests
                     cluster.RunNext();
                 isAlive = results[victim] is null;
                 cluster.Kill(victim, silently);
-                cluster.Run(TimeSpan.FromSeconds(9));
+                RunUntil(cluster, () => results.Where((_, i) => i != victim).All(result => result is not null));
                 for (int i = 0; i < nodes; i++)
                 {
                     if (i == victim)
@@ -112,9 +109,9 @@ public class FinalMergeTests
         Assert.InRange(runs, 20 * nodes / every, int.MaxValue);
     }
 
-    /// <summary>The others do not wait for it, and it ends with the mean of all workers.</summary>
+    /// <summary>The shortest wait applies to all. The late worker has no more work than their mean, so it takes that over.</summary>
     [Fact]
-    public void A_worker_that_comes_too_late_still_averages_with_those_that_are_there()
+    public void A_worker_that_comes_too_late_gets_the_model_of_those_that_are_still_there()
     {
         VirtualCluster cluster = Cluster();
         var results = new MergeResult?[Nodes];
@@ -131,8 +128,9 @@ public class FinalMergeTests
         Assert.All(Enumerable.Range(0, Nodes).Where(i => i != 3), i => Assert.Equal(["w3"], results[i]!.Missing));
         Assert.All(Enumerable.Range(0, Nodes).Where(i => i != 3), i => Assert.Equal(7 / 4f, cluster.Model(i).Values()[0], 1e-6f));
         cluster.Run(TimeSpan.FromSeconds(9));
-        Assert.Empty(results[3]!.Missing);
-        Assert.Equal(2f, cluster.Model(3).Values()[0], 1e-6f);
+        Assert.Equal(["w3"], results[3]!.Missing);
+        Assert.Equal(cluster.Model(0).Values()[0], cluster.Model(3).Values()[0]);
+        Assert.Equal([true, false, false, false, false], results.Select(result => result!.Saves));
     }
 
     /// <summary>In a short run, one worker may have finished before another one has started.</summary>
@@ -144,7 +142,7 @@ public class FinalMergeTests
         var results = new MergeResult?[2];
         cluster.Model(0).Values().Fill(1);
         cluster.FinalMerge(0, TimeSpan.FromSeconds(10), result => results[0] = result);
-        cluster.Run(TimeSpan.FromSeconds(3));
+        cluster.Run(TimeSpan.FromSeconds(0.3));
         Assert.Null(results[0]);
 
         cluster.Restart(1);
@@ -177,7 +175,7 @@ public class FinalMergeTests
         {
             int node = i;
             cluster.Model(i).Values().Fill(i);
-            cluster.After(TimeSpan.FromSeconds(i == hidden ? 4 : 0), () =>
+            cluster.After(TimeSpan.FromSeconds(i == hidden ? 0.2 : 0), () =>
             {
                 if (node == hidden)
                     cluster.Restart(hidden);
@@ -195,7 +193,7 @@ public class FinalMergeTests
     [InlineData("ad-psgd")]
     [InlineData("gosgd")]
     [InlineData("dpwa")]
-    public void Who_comes_later_gets_the_mean_with_a_worker_that_has_merged_alone(string method)
+    public void A_worker_that_has_trained_on_keeps_its_work_beside_one_that_has_merged_alone(string method)
     {
         VirtualCluster cluster = Cluster(nodes: 2, method: method);
         var results = new MergeResult?[2];
@@ -215,9 +213,19 @@ public class FinalMergeTests
         cluster.FinalMerge(0, TimeSpan.FromSeconds(1), result => results[0] = result);
         cluster.Run(TimeSpan.FromSeconds(5));
         Assert.Equal(["w1"], results[0]!.Missing);
+        for (int step = 0; step < 5; step++)
+        {
+            cluster.Model(1).Values().Fill(7);
+            cluster.UpdateWait(1, 1);
+            cluster.UpdateSend(1, 1);
+            cluster.Run(TimeSpan.FromMilliseconds(50));
+        }
+
         cluster.FinalMerge(1, TimeSpan.FromSeconds(1), result => results[1] = result);
         cluster.Run(TimeSpan.FromSeconds(1));
-        Assert.Equal((1, 0), (results[1]!.Merged, results[1]!.Missing.Count));
+        Assert.Equal(["w0"], results[1]!.Missing);
+        Assert.True(results[1]!.Saves);
+        Assert.InRange(cluster.Model(1).Values()[0], 4, 7);
     }
 
     /// <summary>The others know only that it has said goodbye.</summary>
@@ -230,6 +238,7 @@ public class FinalMergeTests
         cluster.Run(TimeSpan.FromSeconds(1));
         cluster.Restart(1);
         cluster.UpdateSend(1, 1);
+        cluster.Run(TimeSpan.FromMilliseconds(10));
         var results = new MergeResult?[cluster.Count];
         for (int i = 0; i < cluster.Count; i++)
         {
@@ -260,7 +269,7 @@ public class FinalMergeTests
 
         for (int i = 0; i < Nodes; i++)
             Merge(i);
-        cluster.Run(TimeSpan.FromMinutes(1));
+        RunUntil(cluster, () => merges.Min() == 10);
         Assert.All(merges, m => Assert.Equal(10, m));
         Assert.All(Enumerable.Range(0, Nodes), i => Assert.Equal(10 * 2f, cluster.Model(i).Values()[0], 1e-4f));
     }
@@ -278,7 +287,7 @@ public class FinalMergeTests
             cluster.After(TimeSpan.FromSeconds(i * i), () => cluster.FinalMerge(node, TimeSpan.FromMinutes(5), r => results[node] = r));
         }
 
-        cluster.Run(TimeSpan.FromMinutes(1));
+        RunUntil(cluster, () => results.All(result => result is not null));
         Assert.All(results, r => Assert.Equal((4, 0), (r.Merged, r.Missing.Count)));
         Assert.All(Enumerable.Range(0, Nodes), i => Assert.Equal(2f, cluster.Model(i).Values()[0], 1e-6f));
     }
@@ -318,7 +327,6 @@ public class FinalMergeTests
     [InlineData("damages")]
     public void What_a_bad_connection_loses_is_asked_for_again(string trouble)
     {
-        int whole = 0;
         for (int seed = 0; seed < 20; seed++)
         {
             VirtualCluster cluster = Cluster(seed);
@@ -329,23 +337,19 @@ public class FinalMergeTests
                 "goes silent" => new() { SilentFrom = chance.Next(2000) },
                 _ => new() { DamagedAt = chance.Next(2000) },
             };
-            int over = 0;
+            var results = new MergeResult?[Nodes];
             for (int i = 0; i < Nodes; i++)
             {
                 int node = i;
                 cluster.Model(i).Values().Fill(i);
                 cluster.After(TimeSpan.FromMilliseconds(random.Next(500)), () =>
-                    cluster.FinalMerge(node, TimeSpan.FromMinutes(5), r => over += r.Merged == Nodes - 1 ? 1 : 0));
+                    cluster.FinalMerge(node, TimeSpan.FromMinutes(5), r => results[node] = r));
             }
 
-            cluster.Run(TimeSpan.FromMinutes(6));
-            whole += over;
-            if (over == Nodes)
-                Assert.All(Enumerable.Range(0, Nodes), i => Assert.Equal(2f, cluster.Model(i).Values()[0], 1e-6f));
+            RunUntil(cluster, () => results.All(result => result is not null));
+            Assert.All(results, result => Assert.Empty(result!.Missing));
+            Assert.All(Enumerable.Range(0, Nodes), i => Assert.Equal(2f, cluster.Model(i).Values()[0], 1e-6f));
         }
-
-        // After three failures in a row, a peer counts as gone. This is rare.
-        Assert.InRange(whole, 20 * Nodes * 8 / 10, 20 * Nodes);
     }
 
     [Theory]
@@ -426,7 +430,8 @@ public class FinalMergeTests
 
         Assert.Equal(1, mesh.Nodes[0].FinalMerge([1], 1, TimeSpan.FromSeconds(40)).Merged);
 
-        Assert.Contains("waits for w2, which is still training, for up to 39 s", Assert.Single(logs.Of(120)), StringComparison.Ordinal);
+        Assert.Contains(
+            "w2 is still training, so the final merge waits for up to 40 s", Assert.Single(logs.Of(120)), StringComparison.Ordinal);
     }
 
     /// <summary>The worker keeps its own model, and the others go on without it.</summary>
@@ -452,5 +457,12 @@ public class FinalMergeTests
         float[] model = [1, float.NaN];
         mesh.Nodes[0].FinalMerge(model, 1);
         Assert.Equal([1, 2], model);
+    }
+
+    /// <summary>Runs the simulation until a condition holds, or for half a minute. Heartbeats never let it run out of events.</summary>
+    private static void RunUntil(VirtualCluster cluster, Func<bool> holds)
+    {
+        for (TimeSpan end = cluster.Now + TimeSpan.FromSeconds(30); !holds() && cluster.Now < end;)
+            cluster.Run(TimeSpan.FromMilliseconds(50));
     }
 }

@@ -35,9 +35,9 @@ public class LinkTests
 
         async Task<Thread> ExchangeAsync()
         {
-            await a.AskAsync(offer, _worker.Options.Timeout).ConfigureAwait(false);
+            await a.AskAsync(offer, ledger: null, _worker.Options.Timeout).ConfigureAwait(false);
             a.Release();
-            ValueTask response = b.AskAsync(offer, _worker.Options.Timeout);
+            ValueTask response = b.AskAsync(offer, ledger: null, _worker.Options.Timeout);
             ofB.Start();
             SpinWait.SpinUntil(() => b.HasAnswer && ofB.ThreadState.HasFlag(ThreadState.WaitSleepJoin));
             await response.ConfigureAwait(false);
@@ -62,7 +62,8 @@ public class LinkTests
         Assert.EndsWith(limit, watchdog.ExpiredLimit, StringComparison.Ordinal);
     }
 
-    private static Thread ThreadOf(Link link) => new(() => link.ServeAsync(static _ => default).AsTask().Wait()) { IsBackground = true };
+    private static Thread ThreadOf(Link link) =>
+        new(() => link.ServeAsync(static _ => default, static _ => { }).AsTask().Wait()) { IsBackground = true };
 
     private Link LinkTo(string peer, MessageHeader response) =>
         new(new RecordingDuplex(Frames.Of(response)), _worker, MessageHeader.IdOf(peer));

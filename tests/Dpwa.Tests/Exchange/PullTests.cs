@@ -23,25 +23,14 @@ public class PullTests
     }
 
     [Fact]
-    public void A_snapshot_is_averaged_once_and_then_another_peer_is_asked()
+    public void The_last_snapshot_of_a_peer_that_pauses_is_averaged_again()
     {
-        float[][] models = [[0], [1], [2]];
+        float[][] models = [[0], [1]];
         using var mesh = VirtualMesh.Published(models, Pull);
-        Assert.Equal((UpdateOutcome.Averaged, "w2"), Step());
-        Assert.Equal((UpdateOutcome.Averaged, "w3"), Step());
-        Assert.Equal((UpdateOutcome.NothingNewer, 1.25f), (Step().Outcome, models[0][0]));
 
-        // A slower peer is not penalized, and its next snapshot is averaged.
-        mesh.Step(1, models[1]);
-        Assert.Equal((UpdateOutcome.Averaged, "w2"), Step());
-        Assert.All(mesh.Nodes[0].Peers, peer => Assert.Equal((0, PeerState.Available), (peer.Failures, peer.State)));
+        foreach (float expected in new[] { 0.5f, 0.75f, 0.875f })
+            Assert.Equal((UpdateOutcome.Averaged, expected), (mesh.Step(0, models[0]).Outcome, models[0][0]));
         mesh.AssertNothingIsLeased();
-
-        (UpdateOutcome Outcome, string? Peer) Step()
-        {
-            UpdateResult result = mesh.Step(0, models[0]);
-            return (result.Outcome, result.Peer);
-        }
     }
 
     [Fact]

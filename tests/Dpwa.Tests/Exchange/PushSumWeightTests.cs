@@ -55,7 +55,7 @@ public class PushSumWeightTests
                 }
             }
 
-            least = Math.Min(least, Enumerable.Range(1, Nodes - 1).Min(i => cluster.Node(i).Worker.Weight));
+            least = Math.Min(least, Enumerable.Range(1, Nodes - 1).Min(i => cluster.Node(i).Worker.Clock.Weight));
         }
 
         Assert.InRange(most, 0.1, 0.8 + 1e-9);
@@ -75,7 +75,7 @@ public class PushSumWeightTests
         DpwaOptions options = Mesh.Options with { Method = "gosgd", FetchProbability = 1, TimeProvider = new PatientTime() };
         await using var mesh = Mesh.Published(2, i => [i], options);
         DpwaConnection giver = mesh.Nodes[0], receiver = mesh.Nodes[1];
-        lock (Inside.WriterOf(giver))
+        lock (Inside.WeighingOf(giver))
         {
             giver.UpdateSend([0], 1);
 

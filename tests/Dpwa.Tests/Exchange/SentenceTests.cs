@@ -28,6 +28,7 @@ public class SentenceTests
         [FailureKind.NotAMember] = (Refusal(RefusalReason.NotAMember), "does not have this worker among its peers", "with AddPeer"),
         [FailureKind.OtherNode] = (
             Refusal(RefusalReason.OtherNode), "another worker answers at the address of", "same configuration for all workers"),
+        [FailureKind.OtherRun] = (Refusal(RefusalReason.OtherRun), "has resumed another experiment", "load checkpoints of one run"),
         [FailureKind.NotReady] = (Refusal(RefusalReason.NotReady), "has published nothing yet", "with its first UpdateSend"),
         [FailureKind.Busy] = (Refusal(RefusalReason.Busy), "is busy", "is exchanging at this moment"),
         [FailureKind.Leaving] = (Refusal(RefusalReason.Leaving), "is shutting down", "restart it"),
@@ -144,13 +145,14 @@ public class SentenceTests
             $"{reason} is new: give it a kind of failure, and bring it about here");
 
     public static TheoryData<object> Refusals =>
-        [.. Enum.GetValues<RefusalReason>().Except([RefusalReason.None, RefusalReason.Unsupported, .. OfPolicies.Keys])];
+        [.. Enum.GetValues<RefusalReason>().Except([RefusalReason.None, .. InOtherTests, .. OfPolicies.Keys])];
+
+    private static RefusalReason[] InOtherTests => [RefusalReason.Unsupported, RefusalReason.OtherTerms];
 
     /// <summary>The refusals that are no failures, with what they say.</summary>
     private static Dictionary<RefusalReason, string> OfPolicies => new()
     {
         [RefusalReason.Isolated] = "only one of the two workers has loaded weights",
-        [RefusalReason.Ended] = "has ended its training with the final merge",
     };
 
     [Fact]
@@ -176,9 +178,8 @@ public class SentenceTests
     public void A_peer_that_is_gone_is_news_once_and_what_is_wrong_with_it_when_it_is_back_is_news_too()
     {
         var peer = new Dpwa.Peers.PeerRecord(1);
-        peer.MessageReceived(TimeSpan.Zero, incarnation: 1);
-        var random = new Random(1);
-        bool Fails(FailureKind kind) => peer.Failed(TimeSpan.Zero, new Failure(kind, "w2 failed"), TimeSpan.Zero, random);
+        peer.MessageReceived(TimeSpan.Zero, incarnation: 1, round: 0);
+        bool Fails(FailureKind kind) => peer.Failed(TimeSpan.Zero, new Failure(kind, "w2 failed"), TimeSpan.Zero, jitter: 0.5);
         Assert.Equal(
             [true, false, false, false],
             new[] { FailureKind.Closed, FailureKind.Unreachable, FailureKind.ConnectTimedOut, FailureKind.Broken }.Select(Fails));
@@ -201,6 +202,9 @@ public class SentenceTests
     {
         using var mesh = VirtualMesh.Start(2, new() { Method = method });
         mesh.Cluster.Host(1)!.Accept = AnswerAsync;
+
+        // Otherwise, the real worker behind the script would connect for its heartbeats.
+        mesh.Nodes[1].RemovePeer("w1");
         mesh.Nodes[0].UpdateSend([1], 1);
         mesh.RunUntil(() => Inside.IsIdle(mesh.Nodes[0]));
         return mesh.Nodes[0].UpdateWait([1], 1);
@@ -210,6 +214,8 @@ public class SentenceTests
             byte[] question = new byte[MessageHeader.Size];
             await connection.MoveAsync(default, question);
             Assert.Equal(HeaderFault.None, MessageHeader.TryRead(question, out MessageHeader request));
+            if (request.Type == MessageType.Heartbeat)
+                return;
             connection.Post(answer(request));
             if (closes)
                 connection.Dispose();

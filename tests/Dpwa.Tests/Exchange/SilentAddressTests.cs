@@ -41,7 +41,7 @@ public class SilentAddressTests
     public void Training_waits_for_one_time_out_in_all_and_goes_on_averaging(string method, int silent)
     {
         // Far more than the steps take.
-        var power = TimeSpan.FromHours(1);
+        var power = TimeSpan.FromMinutes(2);
         VirtualCluster cluster = Cluster(method, silent, power);
         var waited = new TimeSpan[2];
         int averaged = 0;
@@ -69,8 +69,8 @@ public class SilentAddressTests
         cluster.UpdateSend(2, 1);
         for (
             int step = 0;
-            cluster.Node(0).Worker.Peers.Statuses(cluster.Now).Single(p => p.Name == "w2")
-                is { Exchanges: 0, LastFailure: not Dpwa.FailureKind.None };
+            cluster.Node(0).Worker.Endpoint.Peers.Statuses(cluster.Now).Single(p => p.Name == "w2")
+                is { Latency: null, LastFailure: not Dpwa.FailureKind.None };
             step++)
         {
             Assert.InRange(cluster.Now, power, power + TimeSpan.FromMinutes(10));

@@ -80,6 +80,10 @@ internal sealed class ClusterPlan
     /// <summary>Whether each worker's steps lead to an optimum of its own.</summary>
     public bool IsNonIid { get; }
 
+    /// <summary>Whether the training lasts until non-IID data are detected, because only then the optimizer's state crosses.</summary>
+    public bool TrainsLong => IsNonIid && Options.Exchange == ExchangeKind.Swap && Layout.HasOptimizerState && Workers <= 5
+        && (Options.Codec != PayloadCodec.Difference || Layout.Tensors[^1].Role == TensorRole.Momentum);
+
     /// <summary>Whether all workers start from the same weights.</summary>
     public bool StartsAlike { get; }
 

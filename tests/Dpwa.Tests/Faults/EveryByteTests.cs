@@ -9,8 +9,8 @@ namespace Dpwa.Tests.Faults;
 /// <summary>Cuts, damages or silences one exchange of two workers at each of its bytes, in each direction.</summary>
 public class EveryByteTests
 {
-    /// <summary>More than a header, the model, its checksum and a receipt.</summary>
-    private const int Bytes = MessageHeader.Size + 322;
+    /// <summary>More than a header, a ledger, the model, its checksum and a receipt.</summary>
+    private const int Bytes = MessageHeader.Size + 340;
 
     private static readonly ParameterLayout Layout = new(
         [new("weight", [16], ElementType.Float32, TensorRole.Parameter), new("mean", [5], ElementType.Float32, TensorRole.Statistic)]);
@@ -61,6 +61,7 @@ public class EveryByteTests
     private sealed class Scene
     {
         private readonly VirtualCluster _cluster;
+        private readonly TimeSpan _duration;
 
         public Scene(string method, int direction = 0, ConnectionFault? fault = null)
         {
@@ -68,8 +69,15 @@ public class EveryByteTests
                 ? GossipMethods.Options("ad-psgd") with { Codec = PayloadCodec.Difference }
                 : GossipMethods.Options(method);
             options = options.Nodes(2) with { FetchProbability = 1, Rule = new FirstAsksRule(), LoggerFactory = Logs };
+            _duration = fault?.SilentFrom < long.MaxValue ? 3 * options.Timeout : options.Timeout / 10;
             int ends = 0;
-            _cluster = new(options, Layout, seed: 1) { Faults = _ => (ends++ == direction ? fault : null) ?? ConnectionFault.None };
+            _cluster = new(options, Layout, seed: 1)
+            {
+                Faults = _ => (ends++ == direction ? fault : null) ?? ConnectionFault.None,
+
+                // Otherwise, the peer's heartbeats would open a second connection, on which the exchange is repeated.
+                IsBehindFirewall = worker => worker == 0,
+            };
             var random = new Random(1);
             foreach ((int worker, int tensor) in new[] { (0, 0), (0, 1), (1, 0), (1, 1) })
             {
@@ -83,12 +91,12 @@ public class EveryByteTests
         /// <summary>All bits of both models.</summary>
         public string[] Models => [Bits(_cluster.Model(0)), Bits(_cluster.Model(1))];
 
-        /// <summary>Takes a step that is longer than all timeouts, and returns the models after it.</summary>
+        /// <summary>Takes a step that outlasts the exchange and its back-off, and returns the models after it.</summary>
         public string[] Exchange()
         {
             _cluster.UpdateSend(0, loss: 1);
             _cluster.UpdateSend(1, loss: 1);
-            _cluster.Run(TimeSpan.FromMinutes(1));
+            _cluster.Run(_duration);
             _cluster.UpdateWait(0, loss: 1);
             _cluster.UpdateWait(1, loss: 1);
             return Models;

@@ -44,11 +44,7 @@ internal sealed class RandomCluster
     {
         if (_plan.HasFaults)
             _faults.Begin();
-
-        // Quantization errors hide non-IID data for longer, and the optimizer's state crosses only once they are detected.
-        bool canQuantizeMomentum = _plan is { IsNonIid: true, Options.Codec: PayloadCodec.Difference }
-            && _plan.Layout.Tensors[^1].Role == TensorRole.Momentum;
-        Train(TimeSpan.FromSeconds(canQuantizeMomentum ? 40 : 9));
+        Train(TimeSpan.FromSeconds(_plan.TrainsLong ? 40 : 9));
         AllGoOnExchanging();
         _faults.End();
         AllAverageWithEachOtherAgain();
@@ -66,6 +62,7 @@ internal sealed class RandomCluster
         {
             string unreachable = $"({FailureKind.Unreachable})";
             Assert.All(_plan.Logs.Of(LogIds.PeerFailed), line => Assert.Contains(unreachable, line, StringComparison.Ordinal));
+            Assert.Empty(_plan.Logs.Of(LogIds.ClientRejected));
         }
     }
 
@@ -96,7 +93,7 @@ internal sealed class RandomCluster
         TrainUntil(seconds: 60, () => First(blocks.Except(_evidence.AveragedBlocks), b => $"w{b.Item1} does not average block {b.Item2}"));
     }
 
-    private long Round(int worker) => _cluster.Node(worker).Worker.Round;
+    private long Round(int worker) => _cluster.Node(worker).Worker.Clock.Round;
 
     private void TrainUntil(int seconds, Func<string?> problem)
     {

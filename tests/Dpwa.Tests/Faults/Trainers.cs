@@ -1,4 +1,5 @@
-using Dpwa.Algorithms;
+using Dpwa.Gossip;
+using Dpwa.Model;
 using Dpwa.Simulation;
 using Dpwa.Tests.Faults.Judges;
 
@@ -38,20 +39,22 @@ internal sealed class Trainers
     public void Begin(int worker)
     {
         VirtualNode node = Cluster.Node(worker);
-        _plan.Configure(node.Worker.Policies!);
+        _plan.Configure(node.Worker.Model!.Policies);
         ModelJudge model = _judges[worker] = new(_evidence, node);
-        node.Worker.Replica!.Committing = (plan, theirs, own, next) => _evidence.Judge(() =>
+        model.Begin();
+        node.Worker.Model!.Replica.Committing = (plan, theirs, before, next) => _evidence.Judge(() =>
         {
+            Snapshot own = before!;
             model.Committing(plan, theirs, own, next);
             _decisions.Committing(node, plan, theirs, own);
             _exchanges.Committing(node, plan, theirs, own, next);
         });
-        (node.Worker.Method as AdPsgd)?.Decided = (theirs, own, outcome) => _evidence.Judge(() =>
+        (node.Worker.Model!.Method as AdPsgd)?.Decided = (theirs, own, outcome) => _evidence.Judge(() =>
         {
             _decisions.Decided(node, theirs, outcome);
             _exchanges.Decided(node, theirs, own, outcome);
         });
-        node.Worker.Replica.Published = next => _evidence.Judge(() => model.Published(next));
+        node.Worker.Model!.Replica.Published = next => _evidence.Judge(() => model.Published(next));
         Cluster.After(_plan.Seconds(0.001, 0.1), () => Train(worker, node));
     }
 
@@ -60,7 +63,10 @@ internal sealed class Trainers
     {
         double[] own = _evidence.Model(worker);
         VirtualHost host = Cluster.Node(worker).Host;
-        _plan.Configure(Cluster.Node(worker).Worker.Policies!);
+        _plan.Configure(Cluster.Node(worker).Worker.Model!.Policies);
+        ulong incarnation = Cluster.Node(worker).Worker.Endpoint.Incarnation;
+        Cluster.Node(worker).Worker.Model!.Replica.Published = copy =>
+            _evidence.Published[(incarnation, copy.Sequence)] = _evidence.Values.Of(copy);
         Cluster.Bootstrap(worker, TimeSpan.FromSeconds(5), result =>
         {
             if (host.IsDown)
@@ -88,7 +94,7 @@ internal sealed class Trainers
         for (int worker = 0; worker < _plan.Workers; worker++)
         {
             Cluster.Node(worker).Steps.ApplyRemoteUpdates();
-            Assert.False(Cluster.Node(worker).Worker.Replica!.HasRemoteUpdates, "a model does not get its last changes");
+            Assert.False(Cluster.Node(worker).Worker.Model!.Replica.HasRemoteUpdates, "a model does not get its last changes");
             _judges[worker].Check();
             if (Models[worker].OutlierScale is not null)
                 Models[worker].Step();
@@ -116,7 +122,7 @@ internal sealed class Trainers
         _changes[worker]?.Invoke();
         _changes[worker] = null;
         judge.Trained();
-        float work = node.Worker.Clock.Version.Work;
+        float work = node.Worker.Clock.LiveLedger(new()).Work;
         Cluster.UpdateWait(worker, _loss, result =>
         {
             if (_plan.Options.Exchange == ExchangeKind.Pull && !node.Host.IsDown)

@@ -73,7 +73,7 @@ public class SlowLinkTests
     public void A_merge_resumes_after_a_cut_and_shows_its_progress()
     {
         var cut = new NetworkPartition(0, 0, TimeSpan.FromSeconds(4), TimeSpan.FromSeconds(7));
-        DpwaOptions options = Impatient with { ExchangeDeadline = 40 * StepTime };
+        DpwaOptions options = new() { Timeout = 20 * StepTime };
         using var cluster = new DeviceCluster(2, Layout, Slow with { Partitions = [cut] }, options);
         cluster.Train(20);
         long before = cluster.Cluster.Network.BytesBetweenHosts;
@@ -81,7 +81,9 @@ public class SlowLinkTests
         Assert.All(cluster.Merge(), result => Assert.Equal(1, result.Merged));
 
         Assert.True(cluster[0].Device[0].SequenceEqual(cluster[1].Device[0]));
-        Assert.InRange(cluster.Cluster.Network.BytesBetweenHosts - before, 2 * Bytes, 2.3 * Bytes);
+
+        // The model goes there and back. The cut comes after two thirds of the first, which a new start would send again.
+        Assert.InRange(cluster.Cluster.Network.BytesBetweenHosts - before, 2 * Bytes, 2.4 * Bytes);
         string[] progress = [.. cluster.Workers.SelectMany(worker => worker.Said("for the final merge: "))];
         Assert.Contains(progress, line => line.EndsWith(" s left", StringComparison.Ordinal));
     }
@@ -98,9 +100,10 @@ public class SlowLinkTests
 
         Assert.Equal(Bytes, result.Bytes);
         Assert.True(frozen.SequenceEqual(cluster[1].Device[0]));
-        Assert.False(Inside.HoldsLeases(cluster[0].Dpwa));
         cluster.Train(30, only: 1);
         Assert.Equal([0.5], cluster[1].Results.Where(r => r.Outcome == UpdateOutcome.Averaged).Select(r => r.Factor).Distinct());
+        cluster.Cluster.Run(150 * StepTime);
+        Assert.False(Inside.HoldsLeases(cluster[0].Dpwa));
     }
 
     [Fact]

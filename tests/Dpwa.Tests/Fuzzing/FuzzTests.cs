@@ -20,7 +20,8 @@ public class FuzzTests
         FuzzTarget target = AllTargets.Find(name)!;
         Assert.All(target.Corpus, file => Assert.Null(target.FailureOf(File.ReadAllBytes(file), out _)));
         var fuzzer = new Fuzzer(target, seed: 1);
-        Assert.Null(fuzzer.Run(() => fuzzer.Inputs < 1500));
+        string? failure = fuzzer.Run(() => fuzzer.Inputs < 1500)?.Failure;
+        Assert.True(failure is null, failure);
         Assert.True(fuzzer.Accepted > 0, "no input was valid: only the first refusal is tested");
     });
 

@@ -26,7 +26,7 @@ internal static class Answers
     public static byte[] Snapshot(in MessageHeader request, Func<MessageHeader, MessageHeader> change, byte[] body)
     {
         MessageHeader header = request.Type == MessageType.Offer
-            ? Frames.Reply(request, MessageType.Accepted, HostilePeer.Name) with { Flags = request.Flags }
+            ? Frames.Reply(request, MessageType.Accepted, HostilePeer.Name)
             : Frames.Reply(request, MessageType.Snapshot, HostilePeer.Name) with { BodyLength = (ulong)body.Length };
         byte[] answer = Frames.Of(header, body);
         change(header).Write(answer);

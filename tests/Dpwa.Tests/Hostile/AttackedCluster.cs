@@ -34,7 +34,7 @@ internal sealed class AttackedCluster : IDisposable
             _mesh.Connect(i, options: _mesh.Options with { LoggerFactory = Logs });
 
         // Only the machine of this worker is needed. The script answers in its place.
-        _mesh.Connect(Honest);
+        _mesh.Connect(Honest, options: _mesh.Options with { Nodes = [Nodes[Honest]], Members = null });
         Serve(RefuseAsync);
     }
 
@@ -111,11 +111,11 @@ internal sealed class AttackedCluster : IDisposable
     });
 
     /// <summary>Repeats a request until it is accepted, and returns the answer. It wins against those of the worker.</summary>
-    public static async Task<MessageHeader> Ask(ScriptedConnection peer, MessageHeader request)
+    public static async Task<MessageHeader> Ask(ScriptedConnection peer, MessageHeader request, byte[]? ledger = null)
     {
         while (true)
         {
-            peer.Send(Frames.Of(request));
+            peer.Send(Frames.With(ledger ?? [], request));
             MessageHeader answer = await peer.Header();
             while (answer.Type.IsRequest())
                 answer = await peer.Header();

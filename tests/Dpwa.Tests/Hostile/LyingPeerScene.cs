@@ -119,7 +119,7 @@ internal sealed class LyingPeerScene : IDisposable
     private void Impersonate(int index, Func<ScriptedConnection, Task> script)
     {
         // Only the machine of this worker is needed. The script answers in its place.
-        _cluster.Connect(index);
+        _cluster.Connect(index, options: _options with { Nodes = [_options.Nodes[index]] });
         _cluster.Host(index)!.Accept = duplex => new ScriptedConnection(duplex, _cluster).RunAsync(script);
     }
 

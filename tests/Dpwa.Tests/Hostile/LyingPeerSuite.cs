@@ -1,4 +1,5 @@
 using System.Text;
+using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Protocol;
 using Dpwa.Tests.Support;
 
@@ -82,6 +83,43 @@ public abstract class LyingPeerSuite(string method)
         long before = GC.GetAllocatedBytesForCurrentThread();
         IsRejected(r => Answers.Snapshot(r, h => h with { BodyLength = length }), "Protocol", " a body of ");
         Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 0, 1L << 26);
+    }
+
+    /// <summary>The first ledger shows that the others fail only because of their fault.</summary>
+    [Theory]
+    [InlineData("none", "", "")]
+    [InlineData("damaged", "Checksum", "damaged in transit")]
+    [InlineData("shorter than a checksum", "Checksum", "damaged in transit")]
+    [InlineData("too long", "Protocol", "which is too long")]
+    [InlineData("cut", "Protocol", "invalid ledger")]
+    [InlineData("with a rest", "Protocol", "invalid ledger")]
+    [InlineData("too many counters", "Protocol", "invalid ledger")]
+    [InlineData("a cursor beyond its lane", "Protocol", "invalid ledger")]
+    public void A_model_counts_only_with_a_valid_ledger(string fault, string kind, string text)
+    {
+        byte[] good = FrameBytes.Body("offer-swap").ToArray();
+        byte[] ledger = fault switch
+        {
+            "too long" => new byte[Attachment.MaxBytes],
+            "cut" => good[..^1],
+            "with a rest" => [.. good, 0],
+            "too many counters" => [33, .. new byte[34]],
+            "a cursor beyond its lane" => [.. good[..^1], 0xFF, 0x7F],
+            _ => good,
+        };
+        using var scene = new LyingPeerScene(Options, Always(request =>
+        {
+            byte[] attached = Frames.Of(default, ledger)[MessageHeader.Size..];
+            attached = fault == "shorter than a checksum" ? attached[..5] : attached;
+            attached[1] ^= (byte)(fault == "damaged" ? 1 : 0);
+            byte[] answer = Answers.Snapshot(request, header => header with { AttachmentLength = (ushort)attached.Length });
+            return [.. answer[..MessageHeader.Size], .. attached, .. answer[MessageHeader.Size..]];
+        }));
+        if (fault == "none")
+            Assert.Equal(UpdateOutcome.Averaged, scene.Step().Outcome);
+        else
+            scene.Fails(UpdateOutcome.Rejected, kind, text);
+        Assert.Equal(fault == "none" ? 250 : 0, Inside.PartsOf(scene.Worker).Clock.LiveLedger(new()).Samples);
     }
 
     [Fact]

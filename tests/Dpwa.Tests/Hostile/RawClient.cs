@@ -76,6 +76,8 @@ internal sealed class RawClient : IDisposable
     {
         byte[] bytes = await Exactly(MessageHeader.Size);
         Assert.Equal(HeaderFault.None, MessageHeader.TryRead(bytes, out MessageHeader header));
+        if (header.AttachmentLength > 0)
+            await Exactly(header.AttachmentLength);
         if (header.BodyLength == 0)
             return (header, []);
         byte[] body = await Exactly((int)header.BodyLength);

@@ -27,10 +27,21 @@ internal sealed class ScriptedConnection(IDuplex duplex, VirtualCluster cluster)
 
     public void Send(ReadOnlySpan<byte> bytes) => duplex.Post(bytes);
 
-    /// <summary>Reads the header of a request or of an answer.</summary>
+    /// <summary>Reads the header of a request or of an answer. Heartbeats before it get no reply.</summary>
     public async Task<MessageHeader> Header()
     {
+        while (true)
+        {
+            if (await AnyHeader() is { Type: not MessageType.Heartbeat } header)
+                return header;
+        }
+    }
+
+    /// <summary>Reads the header of the next message, and discards its attachment.</summary>
+    public async Task<MessageHeader> AnyHeader()
+    {
         Assert.Equal(HeaderFault.None, MessageHeader.TryRead(await Receive(MessageHeader.Size), out MessageHeader header));
+        await Receive(header.AttachmentLength);
         return header;
     }
 

@@ -1,4 +1,4 @@
-using Dpwa.Model;
+using Dpwa.Policies;
 using Dpwa.Protocol;
 using Dpwa.Tests.Support;
 using static Dpwa.Tests.Hostile.AttackedCluster;
@@ -10,54 +10,26 @@ public class StallingPeerTests
 {
     private const int Always = int.MaxValue;
 
-    /// <summary>With one name, this is the case <c>busy</c>. With three, the liar also poses as the other workers.</summary>
+    /// <summary>The peer crashes in each exchange, and is restarted. A push-sum takes one push at a time, so it only recovers.</summary>
     [Theory]
-    [InlineData("ad-psgd", "w4")]
-    [InlineData("ad-psgd", "w4", "w2", "w3")]
-    [InlineData("gosgd", "w4")]
-    [InlineData("gosgd", "w4", "w2", "w3")]
-    public void Offers_that_are_followed_by_silence_keep_nobody_waiting(string method, params string[] names)
+    [InlineData("ad-psgd", Always)]
+    [InlineData("gosgd", 3)]
+    public void Offers_that_are_followed_by_silence_keep_nobody_waiting(string method, int crashes)
     {
         using var cluster = new AttackedCluster(GossipMethods.Options(method));
         cluster.Train(20);
-        ulong incarnation = 0;
-        foreach ((int worker, string name) in names.SelectMany(name => new[] { (0, name), (1, name == "w2" ? "w1" : name) }))
+        ulong incarnation = 100;
+        foreach (int worker in (int[])[0, 1])
         {
-            cluster.Attack(worker, times: Always, script: async peer =>
+            cluster.Attack(worker, times: crashes, script: async peer =>
             {
-                await Ask(peer, cluster.Request(MessageType.Offer, name) with { Incarnation = ++incarnation });
+                await Ask(peer, cluster.Request(MessageType.Offer) with { Incarnation = ++incarnation });
                 await peer.Pause(TimeSpan.FromSeconds(4));
             });
         }
 
         cluster.Train(150);
         cluster.KeepsAveraging(300);
-        Assert.Contains(cluster.Warnings, line => line.StartsWith("w4 keeps starting transfers", StringComparison.Ordinal));
-    }
-
-    /// <summary>No exchange fails, and none lasts long enough to be overdue.</summary>
-    [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public void Slow_exchanges_one_after_the_other_keep_nobody_waiting(bool isProtected)
-    {
-        using var cluster = new AttackedCluster(new() { Policies = new() { StallProtection = isProtected } });
-        cluster.Train(20);
-        cluster.Attack(0, times: Always, script: async peer =>
-        {
-            while (true)
-            {
-                await Ask(peer, cluster.Request(MessageType.Offer) with { Version = Copied() });
-                await peer.Pause(TimeSpan.FromMilliseconds(90));
-                await Swap(peer, cluster.Models[0][0]);
-            }
-        });
-
-        cluster.Train(60);
-        Assert.Equal(isProtected, cluster.Train(100) > 0.5);
-        Assert.Equal(isProtected, cluster.Logs.Of(125).Any(line => line.Contains("of w4", StringComparison.Ordinal)));
-
-        ModelVersion Copied() => Inside.StateOf(cluster.Workers[0])!.Newest!.Version;
     }
 
     /// <summary>Each pause is shorter than a timeout, so no exchange fails.</summary>
@@ -81,8 +53,7 @@ public class StallingPeerTests
         cluster.Train(5);
         for (int worker = 0; worker < 3; worker++)
         {
-            // In a name of its own, the liar would be in one exchange at a time.
-            MessageHeader offer = cluster.Request(MessageType.Offer, $"w{(worker + 1) % 3 + 1}");
+            MessageHeader offer = cluster.Request(MessageType.Offer);
             cluster.Attack(worker, times: Always, script: async peer =>
             {
                 await Ask(peer, offer with { Version = Inside.StateOf(cluster.Workers[0])!.Newest!.Version });
@@ -146,7 +117,6 @@ public class StallingPeerTests
         long before = cluster.Workers[1].Peers[0].Exchanges;
         cluster.KeepsAveraging();
         Assert.InRange(cluster.Workers[1].Peers[0].Exchanges - before, 30, 100);
-        Assert.Contains(cluster.Warnings, line => line.StartsWith("a client keeps starting transfers", StringComparison.Ordinal));
     }
 
     [Theory]
@@ -163,7 +133,7 @@ public class StallingPeerTests
                 MessageHeader reply = Frames.Reply(request, request.Type + 1, Liar) with { Clock = 5000 };
                 if (request.Type != MessageType.Fetch)
                 {
-                    peer.Send(Frames.Of(reply with { Fragment = new(cluster.Layout.Range(0, 1)) }));
+                    peer.Send(Frames.Of(reply with { Flags = (uint)ExchangeAction.Donate, Fragment = new(cluster.Layout.Range(0, 1)) }));
                     continue;
                 }
 

@@ -1,7 +1,8 @@
-using Dpwa.Algorithms;
+using Dpwa.Gossip;
 using Dpwa.Network;
 using Dpwa.Peers;
 using Dpwa.Protocol;
+using Dpwa.Rpc;
 using Dpwa.Runtime;
 using Dpwa.Security;
 using Dpwa.Simulation;
@@ -16,7 +17,8 @@ internal sealed class NetworkWorker : IAsyncDisposable
 
     private readonly SocketHost _host;
     private readonly VirtualModel _model = new(Layout);
-    private readonly Worker _worker;
+    private readonly WorkerParts _worker;
+    private readonly ModelParts _parts;
     private readonly StepCoordinator _trainer;
     private int _exchanges;
 
@@ -45,23 +47,24 @@ internal sealed class NetworkWorker : IAsyncDisposable
         };
         NodeIdentity? identity = encrypts ? Identities.Member(name) : null;
         _host = new SocketHost(options, identity);
-        _worker = new Worker(
-            self, options, new Membership(options.Nodes), new Random(1), MessageHeader.IdOf(name), _host, new(new RecordingLogs()));
+        var endpoint = new RpcEndpoint(
+            self, options, new PeerList(options.Nodes), new Random(1), MessageHeader.IdOf(name), _host, new(new RecordingLogs()));
+        _worker = new(endpoint, new(), new ThreadWaiter());
+        _parts = _worker.Bind(Layout, memory: null);
         _trainer = new StepCoordinator(_worker, _model);
-        _worker.Bind(Layout, memory: null);
-        if (_worker.Method is AdPsgd)
-            _worker.Replica!.Committing = (_, _, _, _) => Interlocked.Increment(ref _exchanges);
+        if (_parts.Method is AdPsgd)
+            _parts.Replica.Committing = (_, _, _, _) => Interlocked.Increment(ref _exchanges);
         _model.Values().Fill(value);
-        Node = self with { Port = DuplexPair.PortOf(_host.Listen(self, _worker.Connections.AcceptedAsync)[0]) };
+        Node = self with { Port = DuplexPair.PortOf(_host.Listen(self, endpoint.Connections.AcceptedAsync)[0]) };
     }
 
     public DpwaNode Node { get; }
 
     /// <summary>The weight in a push-sum.</summary>
-    public double Weight => _worker.Weight;
+    public double Weight => _worker.Clock.Weight;
 
     /// <summary>Held while the worker averages.</summary>
-    public Lock Writer => _worker.Replica!.Writer;
+    public Lock Writer => Inside.WriterOf(_parts.Replica);
 
     public int Exchanges => Volatile.Read(ref _exchanges);
 
@@ -89,5 +92,5 @@ internal sealed class NetworkWorker : IAsyncDisposable
         await _host.DisposeAsync();
     }
 
-    private void Share() => new LiveModel(_worker, _model).Sync();
+    private void Share() => new LiveModel(_worker.Endpoint, _parts.Replica, _worker.Clock, _parts.Policies, _model).Sync();
 }

@@ -1,7 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
-using Dpwa.Algorithms;
 using Dpwa.Network;
 using Dpwa.Peers;
 using Dpwa.Protocol;
@@ -196,8 +195,8 @@ public class RejectionTests
         {
             IDuplex duplex = await host.ConnectAsync(peer);
             using var link = new Link(duplex, Worker("w2", options, host), MessageHeader.IdOf(peer.Name));
-            Task asking = link.AskAsync(Frames.Request(MessageType.Ping, "w2"), options.Timeout).AsTask();
-            await link.ServeAsync(_ => default);
+            Task asking = link.AskAsync(Frames.Request(MessageType.Ping, "w2"), ledger: null, options.Timeout).AsTask();
+            await link.ServeAsync(_ => default, _ => { });
             await asking;
             Assert.False(link.HasAnswer);
             return link.Error!.Failure;
@@ -208,8 +207,8 @@ public class RejectionTests
         }
     });
 
-    private static Worker Worker(string name, DpwaOptions options, SocketHost host) =>
-        new(new(name, "127.0.0.1", 0), options, new Membership([]), new Random(1), incarnation: 1, host, new(NullLogger.Instance));
+    private static RpcEndpoint Worker(string name, DpwaOptions options, SocketHost host) =>
+        new(new(name, "127.0.0.1", 0), options, new PeerList([]), new Random(1), incarnation: 1, host, new(NullLogger.Instance));
 
     /// <summary>The worker w1, which serves one connection.</summary>
     private sealed class Server(SocketHost host, DpwaNode node, Task<Failure> failure) : IAsyncDisposable
@@ -226,7 +225,7 @@ public class RejectionTests
             IReadOnlyList<EndPoint> there = host.Listen(new DpwaNode("w1", "127.0.0.1", 0), async duplex =>
             {
                 using var link = new Link(duplex, Worker("w1", options, host));
-                await link.ServeAsync(_ => default);
+                await link.ServeAsync(_ => default, _ => { });
                 failure.TrySetResult(link.Error?.Failure ?? default);
             });
             return new(host, new DpwaNode("w1", "127.0.0.1", DuplexPair.PortOf(there[0])), failure.Task);

@@ -36,8 +36,8 @@ public class DuplicateNameTests
         for (ulong life = 1; life < 20; life++)
         {
             foreach (ulong heard in (ulong[])[life, life + 1, life, life + 1])
-                peer.MessageReceived(TimeSpan.FromMinutes(2 * life), heard);
-            Assert.False(peer.Health.HasDuplicateName(TimeSpan.FromMinutes(2 * life)));
+                peer.MessageReceived(TimeSpan.FromMinutes(2 * life), heard, round: 0);
+            Assert.False(peer.HasDuplicateName(TimeSpan.FromMinutes(2 * life)));
         }
     }
 
@@ -46,8 +46,8 @@ public class DuplicateNameTests
     {
         var peer = new PeerRecord(1);
         for (ulong i = 0; i < 10; i++)
-            peer.MessageReceived(TimeSpan.Zero, 1 + i % 2);
-        Assert.True(peer.Health.HasDuplicateName(TimeSpan.FromSeconds(10)));
-        Assert.False(peer.Health.HasDuplicateName(TimeSpan.FromSeconds(61)));
+            peer.MessageReceived(TimeSpan.Zero, 1 + i % 2, round: 0);
+        Assert.True(peer.HasDuplicateName(TimeSpan.FromSeconds(10)));
+        Assert.False(peer.HasDuplicateName(TimeSpan.FromSeconds(61)));
     }
 }

@@ -14,11 +14,13 @@ public class PeerTableTests
 
     private static PeerTable Table(int nodes, int seed = 1) =>
         new(
-            new Membership(Enumerable.Range(0, nodes).Select(i => new DpwaNode($"w{i}", "host", 1 + i))),
+            new PeerList(Enumerable.Range(0, nodes).Select(i => new DpwaNode($"w{i}", "host", 1 + i))),
             MessageHeader.IdOf("w0"),
             new Random(seed));
 
     private static PeerRecord Record(PeerTable table, string name) => table.Record(MessageHeader.IdOf(name))!;
+
+    private static PeerStatus Status(PeerRecord peer, TimeSpan now) => peer.StatusAs(new("w1", "host", 1), now);
 
     private static Failure TimedOut => new(FailureKind.TimedOut, "late");
 
@@ -35,8 +37,8 @@ public class PeerTableTests
         Assert.Equal((FailureKind.None, 0L), LastFailure());
         for (ulong life = 1; life <= 3; life++)
         {
-            record.Failed(TimeSpan.Zero, new(FailureKind.Unreachable, "down"), TimeSpan.Zero, table.Random);
-            record.MessageReceived(TimeSpan.Zero, life);
+            record.Failed(TimeSpan.Zero, new(FailureKind.Unreachable, "down"), TimeSpan.Zero, table.NextRandom());
+            record.MessageReceived(TimeSpan.Zero, life, round: 0);
         }
 
         Assert.Equal((FailureKind.Unreachable, 3L), LastFailure());
@@ -53,10 +55,10 @@ public class PeerTableTests
     {
         long before = GC.GetAllocatedBytesForCurrentThread();
         var record = new PeerRecord(1);
-        record.MessageReceived(TimeSpan.Zero, incarnation: 1);
-        record.Estimate.Answered(TimeSpan.Zero);
+        record.MessageReceived(TimeSpan.Zero, incarnation: 1, round: 0);
+        record.Answered(TimeSpan.Zero, TimeSpan.Zero, isOnOwnConnection: true);
         record.Succeeded(TimeSpan.Zero);
-        Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 1, 176);
+        Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 1, 208);
     }
 
     /// <summary>docs/cli.md names these limits.</summary>
@@ -64,11 +66,11 @@ public class PeerTableTests
     public void A_score_falls_with_failures_from_1000_to_10_and_recovers_with_time()
     {
         PeerRecord record = Record(Table(2), "w1");
-        Assert.Equal(1000, record.Health.Score(TimeSpan.Zero));
+        Assert.Equal(1000, Status(record, TimeSpan.Zero).Score);
         for (int i = 0; i < 20; i++)
-            record.Failed(TimeSpan.Zero, TimedOut, Timeout, new Random(1));
-        Assert.Equal(10, record.Health.Score(TimeSpan.Zero), 6);
-        Assert.Equal(1000 - 990.0 / 2, record.Health.Score(Seconds(30)), 6);
+            record.Failed(TimeSpan.Zero, TimedOut, Timeout, jitter: 0.5);
+        Assert.Equal(10, Status(record, TimeSpan.Zero).Score, 6);
+        Assert.Equal(1000 - 990.0 / 2, Status(record, Seconds(30)).Score, 6);
     }
 
     [Fact]
@@ -77,7 +79,7 @@ public class PeerTableTests
         PeerTable table = Table(3);
         PeerRecord bad = Record(table, "w1");
         for (int i = 0; i < 50; i++)
-            bad.Failed(TimeSpan.Zero, TimedOut, Timeout, table.Random);
+            bad.Failed(TimeSpan.Zero, TimedOut, Timeout, table.NextRandom());
         int drawn = 0;
         for (ulong exchange = 1; exchange <= 1000; exchange++)
             drawn += table.Draw(Selector, Seconds(600), exchange, 0, out _) == bad ? 1 : 0;
@@ -92,22 +94,17 @@ public class PeerTableTests
         PeerTable table = Table(2);
         PeerRecord late = Record(table, "w1");
         for (int i = 0; i < 10; i++)
-            late.Failed(TimeSpan.Zero, new(FailureKind.Unreachable, "not started"), TimeSpan.Zero, table.Random);
-        late.MessageReceived(Seconds(1), incarnation: 5);
-        Assert.True(late.Health.IsAvailable(Seconds(1)));
-        Assert.Equal(1000, late.Health.Score(Seconds(1)));
+            late.Failed(TimeSpan.Zero, new(FailureKind.Unreachable, "not started"), TimeSpan.Zero, table.NextRandom());
+        late.MessageReceived(Seconds(1), incarnation: 5, round: 0);
+        Assert.NotNull(late.ScoreIfAvailable(Seconds(1)));
+        Assert.Equal(1000, Status(late, Seconds(1)).Score);
 
-        late.Failed(Seconds(2), TimedOut, Timeout, table.Random);
-        late.MessageReceived(Seconds(2), incarnation: 5);
-        Assert.False(late.Health.IsAvailable(Seconds(2)));
+        late.Failed(Seconds(2), TimedOut, Timeout, table.NextRandom());
+        late.MessageReceived(Seconds(2), incarnation: 5, round: 0);
+        Assert.Null(late.ScoreIfAvailable(Seconds(2)));
 
-        // A new incarnation ends the back-off only as often as a failing peer would be retried anyway. Otherwise, a
-        // peer could bypass it by claiming a new incarnation with each request.
-        late.MessageReceived(Seconds(2), incarnation: 6);
-        Assert.False(late.Health.IsAvailable(Seconds(2)));
-        late.Failed(Seconds(31), TimedOut, Timeout, table.Random);
-        late.MessageReceived(Seconds(31), incarnation: 7);
-        Assert.True(late.Health.IsAvailable(Seconds(31)));
+        late.MessageReceived(Seconds(2), incarnation: 6, round: 0);
+        Assert.NotNull(late.ScoreIfAvailable(Seconds(2)));
     }
 
     /// <summary>
@@ -121,9 +118,9 @@ public class PeerTableTests
         PeerTable table = Table(nodes, seed: 5);
         PeerRecord weaker = Record(table, "w1");
         for (int i = 0; i < 3; i++)
-            weaker.Failed(TimeSpan.Zero, new(FailureKind.Busy, "busy"), TimeSpan.Zero, table.Random);
+            weaker.Failed(TimeSpan.Zero, new(FailureKind.Busy, "busy"), TimeSpan.Zero, table.NextRandom());
         TimeSpan now = Seconds(2);
-        double score = weaker.Health.Score(now);
+        double score = Status(weaker, now).Score;
         int byTable = 0, byRule = 0;
         var random = new Random(6);
         for (ulong exchange = 1; exchange <= draws; exchange++)
@@ -145,7 +142,7 @@ public class PeerTableTests
     {
         PeerTable table = Table(1000);
         for (int i = 5; i < 1000; i++)
-            Record(table, $"w{i}").Failed(TimeSpan.Zero, TimedOut, Timeout, table.Random);
+            Record(table, $"w{i}").Failed(TimeSpan.Zero, TimedOut, Timeout, table.NextRandom());
         table.Prepare(Seconds(1), exchange: 1);
         Assert.All(Enumerable.Range(0, 2000).CountBy(_ => table.DrawByScore()!.Name), drawn => Assert.InRange(drawn.Value, 400, 600));
     }

@@ -2,7 +2,7 @@ using Dpwa.Tests.Decisions;
 
 namespace Dpwa.Tests.Progress;
 
-/// <summary>The common clock drives the loops of all workers, and they have one end.</summary>
+/// <summary>The ledger drives the loops of all workers, and they have one end.</summary>
 public class CommonLoopTests
 {
     [Fact]
@@ -28,10 +28,14 @@ public class CommonLoopTests
         Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(steps)));
         training.RunLoops();
 
-        Assert.InRange(training.Workers.Sum(worker => worker.Step), 3 * (steps - 3), 3 * steps);
-        Assert.InRange(training.Cluster.Now / (steps * Scenario.StepTime), 1.3, 1.4);
+        Assert.InRange(training.Workers.Sum(worker => worker.Step), 3 * steps, 3 * steps * 102 / 100);
+
+        // The mean speed gives 1.36. The steps that are taken twice add 2 %, and the last step of the slow worker 1 %.
+        Assert.InRange(training.Cluster.Now / (steps * Scenario.StepTime), 1.36, 1.41);
         TimeSpan[] ends = [.. training.Workers.Select(worker => worker.EndedAt)];
-        Assert.InRange(ends.Max() - ends.Min(), TimeSpan.Zero, 5 * Scenario.StepTime);
+
+        // The slow worker ends its step, which may have begun just before the news of the last sample arrived.
+        Assert.InRange(ends.Max() - ends.Min(), TimeSpan.Zero, (5 + 2) * Scenario.StepTime);
         Assert.All(training.Workers, worker => Assert.Equal(training[0].Weights, worker.Weights));
         Assert.Equal([true, false, false], training.Workers.Select(worker => worker.Merged!.Saves));
         Assert.Empty(training.Warnings);
@@ -41,18 +45,18 @@ public class CommonLoopTests
     [InlineData(1.0, 1.0, 1.0)]
     [InlineData(1.0, 1.1)]
     [InlineData(1.0, 5.0)]
-    public void No_sample_is_read_twice_by_equal_workers_or_by_two(params double[] slowdowns)
+    public void Equal_workers_or_two_read_every_sample_and_hardly_any_twice(params double[] slowdowns)
     {
         int[] read = ReadOneEpoch(slowdowns);
-        Assert.Equal(read.Length, read.Distinct().Count());
-        Assert.InRange(read.Length, 1185, 1200);
+        Assert.Equal(1200, read.Distinct().Count());
+        Assert.InRange(read.Length, 1200, 1212);
     }
 
     [Theory]
     [InlineData(1.0, 1.0, 5.0)]
     [InlineData(5.0, 1.0, 1.5, 1.0, 3.0, 1.0)]
     public void Fast_workers_divide_what_slow_ones_leave(params double[] slowdowns) =>
-        Assert.InRange(ReadOneEpoch(slowdowns).Distinct().Count(), 1150, 1200);
+        Assert.Equal(1200, ReadOneEpoch(slowdowns).Distinct().Count());
 
     [Fact]
     public void A_restarted_worker_continues_where_the_others_are()
@@ -64,8 +68,9 @@ public class CommonLoopTests
         training.StartLoop(training[1], Epoch, read.AddRange, after: 150);
         training.RunLoops();
 
-        Assert.InRange(training[1].Step, 245, 252);
-        Assert.Equal(read.Count, read.Distinct().Count());
+        Assert.InRange(training[1].Step, 270, 280);
+        Assert.Equal(600, read.Distinct().Count());
+        Assert.InRange(read.Count, 600, 610);
         Assert.Equal(training[0].Weights, training[1].Weights);
 
         static IEnumerable<int[]> Epoch(DpwaConnection dpwa) => dpwa.Batches(samples: 600, batchSize: 1, epochs: 1);
@@ -79,12 +84,13 @@ public class CommonLoopTests
     {
         using var training = new Scenario(8) { Options = GossipMethods.Options(method) };
         Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(10_000)));
-        training.Cluster.After(50 * Scenario.StepTime, () => training[5].Dpwa.EndTraining());
+        training.Cluster.After(50 * Scenario.StepTime, () => training[5].Dpwa.EndTraining("the loss has stopped falling"));
         training.RunLoops();
 
         Assert.All(training.Workers, worker => Assert.InRange(worker.Step, 45, 56));
         Assert.All(training.Workers, worker => Assert.Equal(training[0].Weights, worker.Weights));
-        Assert.Equal(7, training.Said("the training ends").Length);
+        Assert.Equal(7, training.Said("w6 has stopped the run: the loss has stopped falling").Length);
+        Assert.All(training.Workers, worker => Assert.Equal(RunOutcome.Stopped, worker.Merged!.Summary.Outcome));
         Assert.All(training.Workers, worker => Assert.False(worker.Dpwa.IsEnding));
     }
 
@@ -97,7 +103,8 @@ public class CommonLoopTests
         {
             Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(goal)));
             training.RunLoops();
-            Assert.All(training.Workers, worker => Assert.InRange(worker.Dpwa.Clock, goal - 4, goal));
+            Assert.All(training.Workers, worker => Assert.Equal(4 * goal, worker.Merged!.Summary.SamplesRead));
+            Assert.InRange(training.Workers.Sum(worker => worker.Step), 4 * goal, 5 * goal);
             Assert.All(training.Workers, worker => Assert.Equal(3, worker.Merged!.Merged));
         }
     }
@@ -112,7 +119,8 @@ public class CommonLoopTests
         training[1].Results.Clear();
         training.StartLoop(training[1], dpwa => dpwa.Steps(30), after: 1);
         training.RunLoops();
-        Assert.Equal(30, training[1].Step);
+        // It takes the steps of its peer too, which never comes.
+        Assert.Equal(60, training[1].Step);
     }
 
     [Fact]
@@ -123,7 +131,7 @@ public class CommonLoopTests
         training.StartLoop(training[1], dpwa => dpwa.Steps(100), step => training[1].Slowdown = step < 80 ? 1 : 3000);
         training.RunLoops();
         Assert.Equal(training[0].Weights, training[1].Weights);
-        Assert.Single(training[0].Said("waits for w2, which is still training"));
+        Assert.Single(training[0].Said("w2 is still training, so the final merge waits"));
     }
 
     [Fact]

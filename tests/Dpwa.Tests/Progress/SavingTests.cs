@@ -24,8 +24,10 @@ public sealed class SavingTests : IDisposable
         training.RunLoops();
 
         Assert.Equal([saver], training.Workers.Where(worker => worker.Merged?.Saves is true).Select(worker => worker.Index));
-        Assert.Equal([Model], training.Workers.Select(worker => worker.Merged?.SavePath(Model)).OfType<string>());
         Assert.InRange(training.Cluster.Now - training[saver].EndedAt, TimeSpan.Zero, TimeSpan.FromSeconds(10));
+        Assert.Equal(Model, training[saver].Merged!.Save(Model, path => File.WriteAllText(path, "new")));
+        Assert.All(training.Workers.Where(worker => worker.Index != saver), worker => Assert.Null(worker.Merged?.SavePath(Model)));
+        Assert.Equal("new", File.ReadAllText(Model));
     }
 
     [Fact]
@@ -37,7 +39,7 @@ public sealed class SavingTests : IDisposable
         training.Cluster.After(90 * Scenario.StepTime, () => training.Cluster.Kill(1));
         training.RunLoops();
         Assert.InRange(training.Cluster.Now - training[0].EndedAt, TimeSpan.Zero, TimeSpan.FromSeconds(10));
-        Assert.Single(training[0].Said("waits for w2, which cannot be reached"));
+        Assert.Equal(Contribution.Gone, training[0].Merged!.Summary.Workers[1].Contribution);
     }
 
     [Theory]
@@ -51,7 +53,6 @@ public sealed class SavingTests : IDisposable
         training.StartLoop(training[0], dpwa => dpwa.Steps(20));
         training.RunLoops();
 
-        Assert.False(training[0].Merged!.Saves);
         string path = training[0].Merged!.SavePath(Model)!;
         Assert.Equal(isSaved ? "model.w1.dat" : "model.dat", Path.GetFileName(path));
         Assert.Equal(isSaved ? 1 : 0, training.Said("so it is kept").Length);
@@ -63,14 +64,14 @@ public sealed class SavingTests : IDisposable
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public void A_worker_that_wakes_up_after_the_end_stops_and_saves_beside_the_model(bool hasPeerLeft)
+    public void A_worker_that_wakes_up_after_the_end_stops_and_keeps_the_saved_model(bool hasPeerLeft)
     {
         using var training = new Scenario(2) { MergeWait = TimeSpan.FromSeconds(5) };
         training.StartLoop(training[1], dpwa => dpwa.Steps(100));
         training.StartLoop(training[0], dpwa => dpwa.Steps(100), step => training[0].Slowdown = step < 30 ? 1 : 1000);
         training.Cluster.After(900 * Scenario.StepTime, () =>
         {
-            Write(training[1].Merged!.SavePath(_folder.FullName) + "/model.dat", training, secondsAgo: 0);
+            Write(training[1].Merged!.SavePath(Model)!, training, secondsAgo: 0);
             if (hasPeerLeft)
                 training[1].Dpwa.Dispose();
         });
@@ -78,7 +79,43 @@ public sealed class SavingTests : IDisposable
 
         Assert.InRange(training[0].Step, 30, 33);
         Assert.Equal([false, true], training.Workers.Select(worker => worker.Merged!.Saves));
-        Assert.Equal($"{_folder.FullName}.w1", training[0].Merged!.SavePath(_folder.FullName));
+        Assert.Equal(hasPeerLeft ? RunOutcome.AlreadyEnded : RunOutcome.Completed, training[0].Merged!.Summary.Outcome);
+        training[1].Dpwa.Dispose();
+        Assert.Null(training[0].Merged!.SavePath(Model));
+    }
+
+    [Theory]
+    [InlineData("is killed")]
+    [InlineData("throws")]
+    public void The_next_rank_steps_in_if_the_saver(string failure)
+    {
+        using var training = new Scenario(3);
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(20)));
+        training.RunLoops();
+
+        if (failure == "throws")
+            Assert.Throws<IOException>(() => training[0].Merged!.Save(Model, _ => throw new IOException("The disk is full.")));
+        else
+            training.Cluster.Kill(0);
+
+        Assert.Equal(Model, training[1].Merged!.Save(Model, path => File.WriteAllText(path, "w2")));
+        Assert.Null(training[2].Merged!.Save(Model, path => File.WriteAllText(path, "w3")));
+        Assert.Equal(("w2", Model), (training[2].Merged!.Summary.SavedBy, training[2].Merged!.Summary.SavedTo));
+        Assert.Equal([Model], Directory.GetFileSystemEntries(_folder.FullName));
+    }
+
+    [Fact]
+    public void A_folder_is_saved_into_one_that_has_checkpoints()
+    {
+        using var training = new Scenario(1);
+        training.StartLoop(training[0], dpwa => dpwa.Steps(2));
+        training.RunLoops();
+        string output = Directory.CreateDirectory(Path.Combine(_folder.FullName, "out", "checkpoint-1")).Parent!.FullName;
+
+        training[0].Merged!.Save(output, path => File.WriteAllText(Path.Combine(Directory.CreateDirectory(path).FullName, "weights"), ""));
+
+        Assert.Equal(["checkpoint-1", "weights"], Directory.GetFileSystemEntries(output).Select(Path.GetFileName).Order());
+        Assert.Equal([output], Directory.GetFileSystemEntries(_folder.FullName));
     }
 
     private static void Write(string path, Scenario training, int secondsAgo)

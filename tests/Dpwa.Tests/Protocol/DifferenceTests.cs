@@ -222,7 +222,7 @@ public class DifferenceTests
         Assert.Equal(areDifferences, bytes < 2 * Length);
 
         long Exchanges() => Enumerable.Range(0, cluster.Count).Sum(i =>
-            cluster.Node(i).Worker.Peers.Statuses(cluster.Now).Sum(peer => peer.Exchanges));
+            cluster.Node(i).Worker.Endpoint.Peers.Statuses(cluster.Now).Sum(peer => peer.Exchanges));
     }
 
     private static VirtualCluster Cluster(

@@ -1,5 +1,8 @@
 using System.Runtime.CompilerServices;
 using System.Text.RegularExpressions;
+using Dpwa.Membership;
+using Dpwa.Model;
+using Dpwa.Progress;
 using Dpwa.Protocol;
 using Dpwa.Rpc;
 using Dpwa.Simulation;
@@ -23,11 +26,31 @@ public class GoldenFrameTests
     public async Task A_message_is_encoded_to_exactly_the_golden_bytes_and_decoded_from_them(string name)
     {
         (_, MessageHeader header, byte[] body) = GoldenFrames.All.Single(f => f.Name == name);
-        byte[] encoded = await Sent(header with { BodyLength = (ulong)body.Length }, body);
+        byte[] encoded = await Sent(name, header with { BodyLength = (ulong)body.Length }, body);
         Assert.Equal(Golden(name, encoded), encoded);
-        Assert.Equal(Frames.Of(header, body), encoded);
         Assert.Equal(HeaderFault.None, MessageHeader.TryRead(encoded, out MessageHeader read));
-        Assert.Equal(header with { BodyLength = (ulong)body.Length }, read);
+        Assert.Equal(header with { BodyLength = (ulong)body.Length, AttachmentLength = read.AttachmentLength }, read);
+        Assert.Equal(Frames.With(AttachmentOf(encoded), header, body), encoded);
+    }
+
+    [Fact]
+    public void A_ledger_has_the_fields_of_the_documentation()
+    {
+        Assert.Equal([2, 3, 2, 0], AttachmentOf(File.ReadAllBytes(FileOf("offer"))));
+        byte[] terms = [1, 1, .. BitConverter.GetBytes(50_000), .. BitConverter.GetBytes(2.0)];
+        byte[] plan = [2, .. terms, 0xA0, 0x8D, 0x06, 50, 0x90, 0x03, .. BitConverter.GetBytes(7L), 0];
+        Assert.Equal([2, 3, 2, .. plan, 0x96, 0x01, 100, .. new byte[30]], AttachmentOf(File.ReadAllBytes(FileOf("offer-swap"))));
+    }
+
+    [Theory]
+    [InlineData("heartbeat")]
+    [InlineData("goodbye")]
+    public void A_record_is_decoded_from_the_golden_bytes(string name)
+    {
+        RecordMessage expected = GoldenFrames.RecordOf(name)!,
+            read = RecordFormat.TryDecode(AttachmentOf(File.ReadAllBytes(FileOf(name))))!;
+        Assert.Equal(expected.Entries, read.Entries);
+        Assert.Equal((expected.Stop, expected.Saved), (read.Stop, read.Saved));
     }
 
     [Fact]
@@ -37,10 +60,13 @@ public class GoldenFrameTests
     [Fact]
     public void The_values_of_the_enumerations_are_those_of_the_protocol()
     {
-        Assert.Equal([.. Enumerable.Range(1, 12), .. Enumerable.Range(17, 8)], Enum.GetValues<MessageType>().Select(v => (int)v));
+        Assert.Equal([.. Enumerable.Range(1, 13), .. Enumerable.Range(17, 8)], Enum.GetValues<MessageType>().Select(v => (int)v));
         Assert.Equal([0, 2, 3], Enum.GetValues<ExchangeKind>().Select(v => (int)v));
-        Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<MergeStage>().Select(v => (int)v));
-        Assert.Equal([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13], Enum.GetValues<RefusalReason>().Select(v => (int)v));
+        Assert.Equal(Enumerable.Range(0, 9), Enum.GetValues<RunStage>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RunStanding>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2, 3], Enum.GetValues<DataKind>().Select(v => (int)v));
+        Assert.Equal([0, 1], Enum.GetValues<LengthUnit>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14], Enum.GetValues<RefusalReason>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4, 5, 6, 7, 8, 9], Enum.GetValues<IdentityFault>().Select(v => (int)v));
         Assert.Equal([1, 2, 3, 4], Enum.GetValues<ElementType>().Select(v => (int)v));
         Assert.Equal([1, 2, 3, 4, 5], Enum.GetValues<TensorRole>().Select(v => (int)v));
@@ -69,19 +95,35 @@ public class GoldenFrameTests
     }
 
     /// <summary>Returns the bytes that a worker sends: an answer on a connection on which it was asked, or a message of its own.</summary>
-    private static async Task<byte[]> Sent(MessageHeader header, byte[] body)
+    private static async Task<byte[]> Sent(string name, MessageHeader header, byte[] body)
     {
-        var duplex = new RecordingDuplex(Frames.Of(GoldenFrames.All[0].Header));
-        if (header.Type.IsRequest() || header.Type == MessageType.Goodbye || header.Reason == RefusalReason.NotAuthenticated)
-        {
-            duplex.Post(Frames.Of(header));
-            return [.. duplex.Sent];
-        }
+        if (GoldenFrames.RecordOf(name) is { } record)
+            return Attachment.Message(header, RecordFormat.Encode(record));
+        if (header.Reason == RefusalReason.NotAuthenticated)
+            return Attachment.Message(header, []);
 
+        var duplex = new RecordingDuplex(header.Type.IsRequest() ? default : Frames.Of(GoldenFrames.All[0].Header));
         var cluster = new VirtualCluster(new DpwaOptions { Nodes = [new("w2", "virtual", 1)] }, GoldenFrames.Layout, seed: 1);
-        using var link = new Link(duplex, cluster.Node(0).Worker);
-        await link.ServeAsync(asked => asked.AnswerAsync(header, body));
+        using var link = new Link(duplex, cluster.Node(0).Worker.Endpoint);
+        Task asked = header.Type.IsRequest()
+            ? link.AskAsync(header, GoldenFrames.LedgerOf(name), TimeSpan.FromSeconds(1)).AsTask()
+            : Task.CompletedTask;
+        await link.ServeAsync(AnswerAsync, notified: _ => Assert.Fail("nobody has sent a heartbeat"));
+        await asked;
         return [.. duplex.Sent];
+
+        async ValueTask AnswerAsync(Link asking)
+        {
+            asking.Answer(header, GoldenFrames.LedgerOf(name));
+            if (body.Length > 0)
+                await asking.Transfer.MoveAsync(new BytesPayload(body), incoming: null);
+        }
+    }
+
+    private static byte[] AttachmentOf(byte[] frame)
+    {
+        MessageHeader.TryRead(frame, out MessageHeader header);
+        return frame[MessageHeader.Size..][..Math.Max(0, header.AttachmentLength - MessageHeader.TrailerSize)];
     }
 
     private static byte[] Golden(string name, byte[] encoded)

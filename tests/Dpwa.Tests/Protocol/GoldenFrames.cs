@@ -1,6 +1,9 @@
 using System.Collections.Immutable;
 using System.Text;
+using Dpwa.Membership;
+using Dpwa.Progress;
 using Dpwa.Protocol;
+using Dpwa.Run;
 
 namespace Dpwa.Tests.Protocol;
 
@@ -17,6 +20,9 @@ internal static class GoldenFrames
         new TensorInfo("größe", [1], ElementType.BFloat16, TensorRole.Parameter),
     ]);
 
+    private static readonly RunTerms Terms = new(DataKind.Divided, LengthUnit.Epochs, Samples: 50_000, Length: 2);
+    private static readonly Seal Sealed = new(Progress: 0.5, Members: 2, Collector: 0, Nonce: 0x61626364, EndsRun: false);
+
     private static readonly MessageHeader Asking = new()
     {
         Cluster = MessageHeader.IdOf("demo"),
@@ -31,6 +37,7 @@ internal static class GoldenFrames
         Work = 5,
         InitialWeights = new(0x21222325, 0x21222325),
         Fingerprint = Layout.Fingerprint,
+        Run = new(0x51525355, Number: 1, RunStanding.Shared),
     };
 
     private static readonly MessageHeader Answering = Asking with
@@ -48,16 +55,6 @@ internal static class GoldenFrames
     public static ImmutableArray<(string Name, MessageHeader Header, byte[] Body)> All { get; } =
     [
         ("fetch", Asking with { Type = MessageType.Fetch }, []),
-        (
-            "fetch-newer",
-            Asking with
-            {
-                Type = MessageType.Fetch,
-                Flags = MessageHeader.NewerOnly,
-                Sequence = 4,
-                AgeMicroseconds = Answering.Incarnation,
-            },
-            []),
         ("nothing-newer", Answering with { Type = MessageType.Refusal, Reason = RefusalReason.NothingNewer }, []),
         ("snapshot", Answering with { Type = MessageType.Snapshot, Sequence = 4, AgeMicroseconds = 1500 }, SnapshotBody()),
         ("refusal", Answering with { Type = MessageType.Refusal, Reason = RefusalReason.NotReady }, []),
@@ -73,6 +70,7 @@ internal static class GoldenFrames
             []),
         ("layout-request", Asking with { Type = MessageType.LayoutRequest }, []),
         ("layout", Answering with { Type = MessageType.Layout }, Layout.Encode()),
+        ("heartbeat", Asking with { Type = MessageType.Heartbeat, Receiver = 0, Terms = Terms }, []),
         ("goodbye", Asking with { Type = MessageType.Goodbye }, []),
         ("ping", Asking with { Type = MessageType.Ping, Receiver = 0, Fingerprint = 0 }, []),
         ("pong", Answering with { Type = MessageType.Pong }, Encoding.UTF8.GetBytes("w2")),
@@ -81,29 +79,62 @@ internal static class GoldenFrames
         ("offer", Asking with { Type = MessageType.Offer, Flags = (uint)ExchangeKind.PushSum, Sequence = 7, Weight = 0.125 }, []),
         (
             "offer-swap",
-            Asking with { Type = MessageType.Offer, Flags = (uint)ExchangeKind.Swap, Sequence = 7, Budget = 65_536, Window = new(2, 3) },
+            Asking with
+            {
+                Type = MessageType.Offer,
+                Flags = (uint)ExchangeKind.Swap,
+                Sequence = 7,
+                Budget = 65_536,
+                Window = new(2, 3),
+                Terms = Terms,
+            },
             []),
         ("accepted", Answering with { Type = MessageType.Accepted, Sequence = 4 }, []),
-        ("accepted-fragment", Answering with { Type = MessageType.Accepted, Sequence = 4, Fragment = new(33, 5), Window = new(2, 3) }, []),
+        (
+            "accepted-fragment",
+            Answering with { Type = MessageType.Accepted, Sequence = 4, Fragment = new(33, 5), Window = new(2, 3), Terms = Terms },
+            []),
         (
             "status-request",
             Asking with { Type = MessageType.StatusRequest, Receiver = 0, Fingerprint = 0, Sequence = 7, Flags = MessageHeader.WithSketch },
             []),
         ("status", Answering with { Type = MessageType.Status, Sequence = 7 }, StatusBody()),
-        ("merge-request", Asking with { Type = MessageType.MergeRequest, Sequence = 1, Flags = 2500, Revision = 3 }, []),
-        ("merge-state", Answering with { Type = MessageType.MergeState, Sequence = 4, Flags = (uint)MergeStage.Averaging }, MergeBody()),
+        ("seal-request", Asking with { Type = MessageType.SealRequest }, []),
+        ("seal", Answering with { Type = MessageType.Seal, Sequence = 4 }, new SealedModel(Sealed, ["w1", "w2"], ["w3"], ["w4"]).Encode()),
         ("address-request", Asking with { Type = MessageType.AddressRequest, Sequence = 0x3132333435363738 }, []),
         ("addresses", Answering with { Type = MessageType.Addresses }, []),
         ("place-request", Asking with { Type = MessageType.PlaceRequest, Sequence = 0x4142434445464748 }, []),
         ("place", Answering with { Type = MessageType.Place, Flags = 3 }, []),
     ];
 
-    /// <summary>Returns the state of w2, which is a child of w1 and has averaged with its own child w3.</summary>
-    private static byte[] MergeBody()
+    /// <summary>Returns the ledger that follows the header of a message, or null.</summary>
+    public static Ledger? LedgerOf(string name)
     {
-        (ulong w1, ulong w2, ulong w3) = (Asking.Sender, Asking.Receiver, MessageHeader.IdOf("w3"));
-        var state = new MergeState("w1", [w1, w2], new HashSet<ulong> { w1, w2, w3 }, new HashSet<ulong> { w2, w3 }, new([w2, w3], []));
-        return (state with { IsComplete = true, Revision = 5 }).Encode();
+        if (name is not ("offer" or "offer-swap" or "accepted" or "accepted-fragment" or "snapshot"))
+            return null;
+        var ledger = new Ledger();
+        (ledger.Steps[0], ledger.Steps[1]) = name.StartsWith("offer", StringComparison.Ordinal) ? (3u, 2u) : (4u, 4u);
+        if (name is not ("offer-swap" or "accepted-fragment"))
+            return ledger;
+        ledger.Begin(new(Terms, Total: 100_000, WorldSize: 2, Batch: 50, Chunk: 400, Seed: 7), founder: 0);
+        (ledger.Cursors[0], ledger.Cursors[1]) = (50 * ledger.Steps[0], 50 * ledger.Steps[1]);
+        return ledger;
+    }
+
+    /// <summary>Returns the record that follows the header of a message, or null.</summary>
+    public static RecordMessage? RecordOf(string name)
+    {
+        WorkerEntry w1 = new("w1", 0) { Incarnation = Asking.Incarnation, Heartbeat = 200, Steps = 3, Samples = 150 };
+        WorkerEntry w2 = new("w2", 1) { Incarnation = Answering.Incarnation, Heartbeat = 198, Steps = 4, Samples = 200 };
+        return name switch
+        {
+            "heartbeat" => new([(w1, 0), (w2, 1)], null, null),
+            "goodbye" => new(
+                [(w1 with { Stage = RunStage.Left, Reach = 1, Seal = Sealed, Saves = true }, 0)],
+                new("w2", "converged"),
+                new(Sealed, "w1", "/runs/model.dat")),
+            _ => null,
+        };
     }
 
     /// <summary>Returns the status of a worker that has averaged once.</summary>

@@ -25,8 +25,12 @@ public class ConservationTests
         Eventually.Idle(mesh.Nodes);
         for (int i = 0; i < workers; i++)
             mesh.Nodes[i].UpdateWait(models[i], 1);
-        Assert.All(models, model => Assert.Equal(-1, model.AsSpan().IndexOfAnyExcept(model[0])));
-        Assert.Equal(learned.Sum(), models.Sum(model => (double)model[0]), 1e-3);
+
+        // The first exchange on a link is a fragment, which measures its speed. So blocks may differ, but none is torn.
+        int block = (int)(ParameterLayout.Flat(length).Grid.Size / sizeof(float));
+        Assert.All(models.SelectMany(model => model.Chunk(block)), part => Assert.Equal(-1, part.AsSpan().IndexOfAnyExcept(part[0])));
+        for (int first = 0; first < length; first += block)
+            Assert.Equal(learned.Sum(), models.Sum(model => (double)model[first]), 1e-3);
 
         double Train(int worker)
         {

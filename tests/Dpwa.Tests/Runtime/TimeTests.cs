@@ -77,8 +77,8 @@ public class TimeTests
 
         UpdateResult result = mesh.Step(0, models[0]);
 
-        // The request arrives after a round trip to connect, and one more way.
-        Assert.Equal(TimeSpan.FromSeconds(7) + RoundTrip + Millisecond, result.Age - result.Transfer);
+        // The heartbeats have opened a connection, so the request arrives after one way.
+        Assert.Equal(TimeSpan.FromSeconds(7) + Millisecond, result.Age - result.Transfer);
     }
 
     /// <summary>Runs a step with a peer that pauses before each piece of its snapshot. A pull's answer is the simplest to script.</summary>

@@ -80,11 +80,7 @@ public class UpdateWaitTests
         Assert.Equal(10, averaged);
     }
 
-    /// <summary>
-    /// Returns true if the step succeeded; otherwise, false. A trainer that is faster than the others sometimes finds
-    /// nothing newer.
-    /// </summary>
-    private static bool IsWell(in UpdateResult result) => result.Outcome is UpdateOutcome.Averaged or UpdateOutcome.NothingNewer;
+    private static bool IsWell(in UpdateResult result) => result.Outcome is UpdateOutcome.Averaged;
 
     /// <summary>
     /// Checks that every step succeeded. All workers are healthy and have published, so a failure would mean a delay or

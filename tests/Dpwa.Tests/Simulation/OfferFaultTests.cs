@@ -1,4 +1,4 @@
-using Dpwa.Algorithms;
+using Dpwa.Runtime;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Simulation;
@@ -21,14 +21,14 @@ public class OfferFaultTests
         for (int round = 0; round < 60; round++)
         {
             Round(cluster);
-            Assert.Equal(1, Enumerable.Range(0, Nodes).Sum(i => cluster.Node(i).Worker.Weight), 12);
+            Assert.Equal(1, Enumerable.Range(0, Nodes).Sum(i => cluster.Node(i).Worker.Clock.Weight), 12);
             Assert.Equal(mass, Mass(), 5);
         }
 
         Assert.All(Enumerable.Range(0, Nodes), i => Assert.Equal(mass, cluster.Model(i).Values()[0], 1e-2));
 
 
-        double Mass() => Enumerable.Range(0, Nodes).Sum(i => cluster.Node(i).Worker.Weight * cluster.Model(i).Values()[0]);
+        double Mass() => Enumerable.Range(0, Nodes).Sum(i => cluster.Node(i).Worker.Clock.Weight * cluster.Model(i).Values()[0]);
     }
 
     /// <summary>
@@ -55,7 +55,7 @@ public class OfferFaultTests
             float[] values = cluster.Model(survivor).Values().ToArray();
             Assert.True(values.All(v => v == survivor) || values.All(v => v == 0.5f), $"at {at} ms: {string.Join(' ', values)}");
             seen.Add(values[0]);
-            Assert.False(cluster.Node(survivor).Worker.Newest!.IsLeased);
+            Assert.False(cluster.Node(survivor).Worker.Model!.Replica.Newest!.IsLeased);
         }
 
         Assert.Equal(2, seen.Count);
@@ -90,18 +90,18 @@ public class OfferFaultTests
             for (int i = 0; i < Nodes; i++)
                 cluster.UpdateSend(i, 1);
             cluster.Run(TimeSpan.FromMilliseconds(moment * 0.7));
-            Worker worker = cluster.Node(0).Worker;
+            WorkerParts worker = cluster.Node(0).Worker;
             for (int other = 1; other < Nodes; other++)
-                Assert.True(worker.RemovePeer($"w{other}"));
+                Assert.True(worker.Endpoint.RemovePeer($"w{other}"));
             cluster.Run(TimeSpan.FromMinutes(1));
-            Assert.False(cluster.Node(0).Worker.Newest!.IsLeased);
+            Assert.False(cluster.Node(0).Worker.Model!.Replica.Newest!.IsLeased);
             cluster.UpdateWait(0, 1);
 
             for (int other = 1; other < Nodes; other++)
-                worker.AddPeer(new DpwaNode($"w{other}", "virtual", 45_000 + other));
+                worker.Endpoint.AddPeer(new DpwaNode($"w{other}", "virtual", 45_000 + other));
             cluster.UpdateSend(0, 1);
             cluster.Run(Step);
-            Assert.Equal(1, cluster.Node(0).Worker.Peers.Statuses(cluster.Now).Count(peer => peer.BytesSent > 0));
+            Assert.Equal(1, cluster.Node(0).Worker.Endpoint.Peers.Statuses(cluster.Now).Count(peer => peer.BytesSent > 0));
         }
     }
 

@@ -22,6 +22,14 @@ internal static class Frames
         return frame;
     }
 
+    /// <summary>Returns the header, an attachment with its checksum, and the body with its checksum.</summary>
+    public static byte[] With(byte[] attachment, MessageHeader header, byte[]? body = null)
+    {
+        byte[] attached = Of(default, attachment)[MessageHeader.Size..];
+        byte[] frame = Of(header with { AttachmentLength = (ushort)attached.Length }, body);
+        return [.. frame.AsSpan(..MessageHeader.Size), .. attached, .. frame.AsSpan(MessageHeader.Size..)];
+    }
+
     /// <summary>Returns the frame with a changed header and a valid header checksum.</summary>
     public static byte[] Changed(byte[] frame, Action<byte[]> change)
     {
@@ -50,7 +58,7 @@ internal static class Frames
         Receiver = request.Sender,
         Incarnation = 7,
         Request = request.Request,
-        Sequence = request is { Type: MessageType.Fetch, Flags: MessageHeader.NewerOnly } ? request.Sequence + 1 : 1,
+        Sequence = 1,
         Clock = 1,
         Loss = 1,
         Weight = 1,

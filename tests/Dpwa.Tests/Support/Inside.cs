@@ -1,4 +1,6 @@
 using System.Runtime.CompilerServices;
+using Dpwa.Gossip;
+using Dpwa.Membership;
 using Dpwa.Model;
 using Dpwa.Policies;
 using Dpwa.Replicas;
@@ -19,23 +21,27 @@ internal static class Inside
     public static int Leased(DpwaConnection connection) =>
         StateOf(connection) is { } state ? SnapshotsOf(StoreOf(state)).Count(s => s.IsLeased) : 0;
 
-    public static Replica? StateOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Replica;
+    public static WorkerParts PartsOf(DpwaConnection connection) => RuntimeOf(connection).Worker;
 
-    public static WorkerPolicies PoliciesOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Policies!;
+    public static Replica? StateOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Model?.Replica;
 
-    public static Link[] LinksOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Connections.All();
+    public static WorkerPolicies PoliciesOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Model!.Policies;
+
+    public static Heartbeats RecordOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Heartbeats;
+
+    public static Link[] LinksOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Endpoint.Connections.All();
 
     /// <summary>Returns the number of connections that the worker still serves.</summary>
-    public static int Open(DpwaConnection connection) => RuntimeOf(connection).Worker.Connections.All().Length;
+    public static int Open(DpwaConnection connection) => RuntimeOf(connection).Worker.Endpoint.Connections.All().Length;
 
     /// <summary>Returns true if no exchange of the worker is under way, its own or a peer's; otherwise, false.</summary>
-    public static bool IsIdle(DpwaConnection connection) => RuntimeOf(connection).Worker is { Layout: null } or { Exchange.IsIdle: true };
+    public static bool IsIdle(DpwaConnection connection) => RuntimeOf(connection).Worker.Model is null or { Exchange.IsIdle: true };
 
     /// <summary>Returns true if a connection to a peer is in use, as it is for a moment after an exchange; otherwise, false.</summary>
     public static bool HasBusyLink(DpwaConnection connection)
     {
-        Connections connections = RuntimeOf(connection).Worker.Connections;
-        lock (RuntimeOf(connection).Worker.Gate)
+        Connections connections = RuntimeOf(connection).Worker.Endpoint.Connections;
+        lock (LockOf(connections))
             return HasBusy(OwnLinksOf(connections)) || HasBusy(AcceptedLinksOf(connections));
 
         // A query would allocate.
@@ -55,7 +61,19 @@ internal static class Inside
     public static bool IsInUse(DpwaConnection connection) => Volatile.Read(ref InUseOf(connection)) != 0;
 
     /// <summary>Returns the lock that the worker holds while it averages.</summary>
-    public static Lock WriterOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Replica!.Writer;
+    public static Lock WriterOf(DpwaConnection connection) => WriterOf(StateOf(connection)!);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_writer")]
+    public static extern ref Lock WriterOf(Replica state);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_lock")]
+    private static extern ref Lock LockOf(Connections connections);
+
+    /// <summary>Returns the lock that a push-sum holds while it changes its weight.</summary>
+    public static Lock WeighingOf(DpwaConnection connection) => WeighingOf((PushSum)RuntimeOf(connection).Worker.Model!.Method);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_weighing")]
+    private static extern ref Lock WeighingOf(PushSum method);
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_inUse")]
     private static extern ref int InUseOf(DpwaConnection connection);

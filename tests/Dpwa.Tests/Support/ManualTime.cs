@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using Dpwa.Rpc;
 
 namespace Dpwa.Tests.Support;
 
@@ -24,14 +25,17 @@ internal sealed class ManualTime : TimeProvider
     {
         var timer = new ManualTimer(this, () => callback(state));
         timer.Change(dueTime, period);
-        _timers.Enqueue(timer);
+
+        // The pause between two heartbeats always runs, and is no timeout.
+        if (callback.Method.DeclaringType is var owner && owner != typeof(Alarm) && owner?.DeclaringType != typeof(Alarm))
+            _timers.Enqueue(timer);
         return timer;
     }
 
     /// <summary>Moves the clock ahead. No timer expires.</summary>
     public void Skip(TimeSpan time) => Interlocked.Add(ref _ticks, time.Ticks);
 
-    /// <summary>Waits until exactly one timer runs, and returns it. A connection keeps its timer for life.</summary>
+    /// <summary>Waits until exactly one timeout runs, and returns it. A connection keeps its timer for life.</summary>
     public async Task<ManualTimer> RunningTimerAsync()
     {
         ManualTimer[] running = [];

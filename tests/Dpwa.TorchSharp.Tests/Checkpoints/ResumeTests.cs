@@ -1,5 +1,4 @@
 using System.Reflection;
-using Dpwa.Algorithms;
 using Dpwa.Replicas;
 using TorchSharp;
 using TorchSharp.Modules;

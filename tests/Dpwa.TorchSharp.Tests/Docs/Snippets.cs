@@ -179,8 +179,8 @@ internal static class Snippets
         }
 
         TorchCheckpoint.Save(checkpoint, net, optimizer, dpwa);
-        if (!StopSignal.Token.IsCancellationRequested && dpwa.FinalMerge().SavePath("model.dat") is { } path)
-            net.save(path);
+        if (!StopSignal.Token.IsCancellationRequested)
+            dpwa.FinalMerge().Save("model.dat", path => net.save(path));
     }
 
     private static void ByLabel(DpwaTorchAdapter dpwa, Tensor labels)

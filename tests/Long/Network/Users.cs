@@ -69,7 +69,7 @@ internal sealed partial class Users : IAsyncDisposable
         Assert.Single(merged.Select(line => line.Split('|')[1]).Distinct());
         Assert.All(await Task.WhenAll(runs.Select(run => run.ExitCodeAsync())), code => Assert.Equal(0, code));
         Assert.Single(runs, run => run.OutputText.Contains("| saves", StringComparison.Ordinal));
-        Assert.Equal(runs.Length - 1, runs.Count(run => run.OutputText.Contains("w1 saves the merged model", StringComparison.Ordinal)));
+        Assert.All(runs, run => Assert.Contains("w1 saves the final model", run.OutputText, StringComparison.Ordinal));
     }
 
     /// <summary>Starts OpenSSH's server on some machines, and lets everybody log in there. Skips the test if it is not installed.</summary>

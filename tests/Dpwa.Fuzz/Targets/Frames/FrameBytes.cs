@@ -1,4 +1,5 @@
 using System.IO.Hashing;
+using System.Runtime.InteropServices;
 using Dpwa.Protocol;
 using static System.Buffers.Binary.BinaryPrimitives;
 
@@ -7,7 +8,8 @@ namespace Dpwa.Fuzz.Targets.Frames;
 /// <summary>The golden frames as bytes, and a way to repair changed ones.</summary>
 internal static class FrameBytes
 {
-    private const int BodyLengthOffset = 112, ChecksumOffset = 120;
+    /// <summary>The fields follow the magic and the version.</summary>
+    private const int FieldsOffset = 5;
 
     /// <summary>The golden frames by name.</summary>
     public static IReadOnlyDictionary<string, byte[]> Golden { get; } =
@@ -21,7 +23,9 @@ internal static class FrameBytes
             ? layout!
             : throw new InvalidOperationException("the golden layout cannot be read");
 
-    /// <summary>Returns the body of a golden frame.</summary>
+    /// <summary>
+    /// Returns the body of a golden frame that has no attachment, or the content of the attachment of one without a body.
+    /// </summary>
     public static ReadOnlySpan<byte> Body(string name) => Golden[name].AsSpan(MessageHeader.Size..^MessageHeader.TrailerSize);
 
     /// <summary>
@@ -32,22 +36,27 @@ internal static class FrameBytes
     {
         for (Span<byte> rest = bytes.AsSpan(Math.Min(start, bytes.Length)); rest.Length >= MessageHeader.Size && random.Next(32) != 0;)
         {
-            "DPWA"u8.CopyTo(rest);
-            rest[4] = MessageHeader.CurrentVersion;
-            ulong length = ReadUInt64LittleEndian(rest[BodyLengthOffset..]);
-            int room = rest.Length - MessageHeader.Size - MessageHeader.TrailerSize;
-            if (length > 0 && (long)length > room && random.Next(8) != 0)
-                WriteUInt64LittleEndian(rest[BodyLengthOffset..], length = (ulong)Math.Max(0, room));
-            WriteUInt64LittleEndian(rest[ChecksumOffset..], XxHash3.HashToUInt64(rest[..ChecksumOffset]));
-            rest = rest[MessageHeader.Size..];
-            if (length == 0)
-                continue;
-            if (length > (ulong)Math.Max(0, room))
+            MessageHeader header = MemoryMarshal.Read<MessageHeader>(rest[FieldsOffset..]);
+            int attachment = Math.Min(header.AttachmentLength, rest.Length - MessageHeader.Size);
+            int room = Math.Max(0, rest.Length - Attachment.Overhead - attachment);
+            if (random.Next(8) != 0)
+                header = header with { AttachmentLength = (ushort)attachment, BodyLength = Math.Min(header.BodyLength, (ulong)room) };
+            header.Write(rest);
+            rest = AfterChecksum(rest[MessageHeader.Size..], attachment - MessageHeader.TrailerSize);
+            if (header.BodyLength > (ulong)room)
                 break;
-            WriteUInt64LittleEndian(rest[(int)length..], XxHash3.HashToUInt64(rest[..(int)length]));
-            rest = rest[((int)length + MessageHeader.TrailerSize)..];
+            rest = AfterChecksum(rest, (int)header.BodyLength);
         }
 
         return bytes;
+    }
+
+    /// <summary>Writes the checksum behind some bytes, if there are any, and returns what follows it.</summary>
+    private static Span<byte> AfterChecksum(Span<byte> bytes, int length)
+    {
+        if (length <= 0 || length + MessageHeader.TrailerSize > bytes.Length)
+            return bytes;
+        WriteUInt64LittleEndian(bytes[length..], XxHash3.HashToUInt64(bytes[..length]));
+        return bytes[(length + MessageHeader.TrailerSize)..];
     }
 }

@@ -12,8 +12,9 @@ namespace Dpwa.Fuzz.Targets.Sessions;
 internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte> input)
 {
     private ReadOnlyMemory<byte> _input = input;
+    private int _questions;
 
-    /// <summary>The number of connections that the worker has opened, and of messages that it has sent.</summary>
+    /// <summary>The number of exchanges that the worker has asked for.</summary>
     public int Calls { get; private set; }
 
     public bool HasMore => !_input.IsEmpty;
@@ -24,25 +25,26 @@ internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte>
     public async ValueTask TalkAsync(IDuplex duplex, bool begins)
     {
         using IDuplex connection = duplex;
-        Calls += begins ? 0 : 1;
         var said = new List<byte>();
         byte[] received = new byte[1024];
         ReadOnlyMemory<byte> say = begins ? Next(new() { Sender = MessageHeader.IdOf(Session.Name) }) : default;
         const int trailer = MessageHeader.TrailerSize;
         int model = (int)FrameBytes.Layout.PayloadLength + trailer;
-        while (!settings.Closes || HasMore || !say.IsEmpty)
+        for (int before = _questions; !settings.Closes || HasMore || !say.IsEmpty || (!begins && _questions == before);)
         {
             Moved moved = await connection.MoveAsync(say, received).ConfigureAwait(false);
             if (moved == default)
                 return;
             say = say[moved.Sent..];
             said.AddRange(received.AsSpan(0, moved.Received));
-            if (TakeMessage(said) is { } message)
+            while (TakeMessage(said) is { } message)
             {
-                byte[] answer = Next(message);
+                // A heartbeat is no question. Answers to it would use the input up before the first exchange.
+                byte[] answer = message.Type == MessageType.Heartbeat && !begins ? [] : Next(message);
                 say = (byte[])[.. say.Span, .. answer];
             }
-            else if (said.Count >= model)
+
+            if (said.Count >= model && !CollectionsMarshal.AsSpan(said).StartsWith("DPWA"u8))
             {
                 say = (byte[])[.. say.Span, .. said[(model - trailer)..model]];
                 said.RemoveRange(0, model);
@@ -58,8 +60,12 @@ internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte>
         if (at < 0 || said.Count < at + MessageHeader.Size)
             return null;
         FuzzTarget.Require(MessageHeader.TryRead(bytes[at..], out MessageHeader message) == HeaderFault.None, "the worker sent no message");
-        said.RemoveRange(0, at + MessageHeader.Size);
-        Calls++;
+        int end = at + MessageHeader.Size + message.AttachmentLength;
+        if (said.Count < end)
+            return null;
+        said.RemoveRange(0, end);
+        _questions += message.Type == MessageType.Heartbeat ? 0 : 1;
+        Calls += message.Type is MessageType.Offer or MessageType.Fetch ? 1 : 0;
         return message;
     }
 
@@ -69,9 +75,12 @@ internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte>
         int end = _input.Length < 4 ? -1 : _input.Span[4..].IndexOf("DPWA"u8);
         byte[] next = _input[..(end < 0 ? _input.Length : end + 4)].ToArray();
         _input = _input[next.Length..];
-        if (!settings.Has(SessionSettings.Fits)
-            || next.Length < MessageHeader.Size
-            || MessageHeader.TryRead(next, out MessageHeader header) != HeaderFault.None)
+        return settings.Has(SessionSettings.Fits) ? Fitted(next, heard) : next;
+    }
+
+    private byte[] Fitted(byte[] next, MessageHeader heard)
+    {
+        if (next.Length < MessageHeader.Size || MessageHeader.TryRead(next, out MessageHeader header) != HeaderFault.None)
             return next;
         (
             header with

@@ -1,6 +1,6 @@
-using Dpwa.Algorithms;
 using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Model;
+using Dpwa.Runtime;
 using Dpwa.Simulation;
 using static Dpwa.Fuzz.FuzzTarget;
 
@@ -25,17 +25,20 @@ internal sealed class Session
         (_settings, _peer) = (settings, new(settings, input));
         _cluster = new VirtualCluster(settings.Options, FrameBytes.Layout, seed: 1) { Faults = _ => new() { Window = settings.Window } };
         _worker = _cluster.Node(0);
+
+        // Only the machine of the second worker is needed. The input speaks in its place.
+        _cluster.Node(1).Worker.Close();
         _cluster.Node(1).Host.Accept = duplex => _peer.TalkAsync(duplex, begins: false);
     }
 
     /// <summary>Whether the worker has exchanged.</summary>
     public bool HasExchanged =>
-        _worker.Worker.Lineage.Origin != 0 || _worker.Worker.Peers.Statuses(_cluster.Now).Any(peer => peer.Exchanges > 0);
+        _worker.Worker.Clock.Version.Lineage != 0 || _worker.Worker.Endpoint.Peers.Statuses(_cluster.Now).Any(peer => peer.Exchanges > 0);
 
     /// <summary>Trains for some steps. Throws if the worker breaks a promise.</summary>
     public void Run()
     {
-        TimeSpan wait = _worker.Worker.Deadline;
+        TimeSpan wait = _worker.Worker.Endpoint.Deadline;
         if (_settings.Has(SessionSettings.HasEnds))
             Await(done => _cluster.Bootstrap(0, wait, _ => done()), 4 * wait);
         for (int step = 0; step < 3; step++)
@@ -43,7 +46,7 @@ internal sealed class Session
             if (_settings.Has(SessionSettings.Asks) && _peer.HasMore)
                 _cluster.Node(1).Host.Run(AskAsync);
             Step();
-            _cluster.Run(TimeSpan.FromSeconds(1));
+            _cluster.Run(_settings.Options.Timeout);
         }
 
         if (_settings.Has(SessionSettings.HasEnds))
@@ -55,7 +58,7 @@ internal sealed class Session
     private void Step()
     {
         _cluster.UpdateSend(0, loss: 1);
-        Await(done => _cluster.UpdateWait(0, loss: 1, _ => done()), _worker.Worker.Deadline);
+        Await(done => _cluster.UpdateWait(0, loss: 1, _ => done()), _worker.Worker.Endpoint.Deadline);
     }
 
     /// <summary>Whatever has happened, the worker continues to ask.</summary>
@@ -64,7 +67,7 @@ internal sealed class Session
         _cluster.Run(Rest);
         int before = _peer.Calls;
         Step();
-        _cluster.Run(_worker.Worker.Deadline);
+        _cluster.Run(_worker.Worker.Endpoint.Deadline);
         Require(_peer.Calls > before, "the worker does not ask any more");
     }
 
@@ -72,14 +75,14 @@ internal sealed class Session
     {
         _worker.Worker.Close();
         _cluster.Run(Rest);
-        Worker worker = _worker.Worker;
+        WorkerParts worker = _worker.Worker;
         Require(_worker.Host.Connections == 0, "a connection is still open");
-        Require(!worker.Newest!.IsLeased, "a snapshot is still leased");
+        Require(!worker.Model!.Replica.Newest!.IsLeased, "a snapshot is still leased");
         Require(double.IsFinite(worker.Clock.Version.Clock) && worker.Clock.Version.Clock >= 0, "the clock is not a finite number ≥ 0");
-        Require(worker.Weight is > 0 and < double.PositiveInfinity, "the weight is not a number > 0");
+        Require(worker.Clock.Weight is > 0 and < double.PositiveInfinity, "the weight is not a number > 0");
         for (int i = 0; i < FrameBytes.Layout.Tensors.Length; i++)
             Require(FiniteCopy.IsFinite(_worker.Model.Segment(i), FrameBytes.Layout.Tensors[i].Type), "the model is not finite");
-        foreach (PeerStatus status in worker.Peers.Statuses(_cluster.Now))
+        foreach (PeerStatus status in worker.Endpoint.Peers.Statuses(_cluster.Now))
         {
             if (status.LastError is { } error)
                 ForPeople.Check(error);

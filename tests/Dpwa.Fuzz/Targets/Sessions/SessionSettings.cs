@@ -25,7 +25,7 @@ internal readonly struct SessionSettings(byte first, byte second)
         Exchange = Kinds[first & 3],
         Codec = (first & 4) != 0 ? PayloadCodec.Difference : PayloadCodec.Float32,
         Interpolation = (second & 128) != 0 ? "loss" : "clock",
-        Timeout = TimeSpan.FromSeconds(1),
-        ExchangeDeadline = TimeSpan.FromSeconds(3),
+        Timeout = TimeSpan.FromSeconds(10),
+        ExchangeDeadline = TimeSpan.FromSeconds(30),
     };
 }

@@ -11,7 +11,7 @@ namespace Dpwa.Fuzz.Targets.Sessions;
 internal sealed class SessionTarget : FuzzTarget
 {
     private static readonly string[] Questions =
-        ["fetch", "fetch-newer", "layout-request", "ping", "status-request", "merge-request"];
+        ["fetch", "heartbeat", "layout-request", "ping", "status-request", "seal-request"];
 
     public override string Name => "sessions";
 
@@ -19,12 +19,12 @@ internal sealed class SessionTarget : FuzzTarget
 
     public override IEnumerable<byte[]> Seeds()
     {
-        byte[] model = FrameBytes.Golden["snapshot"][MessageHeader.Size..];
+        byte[] model = FrameBytes.Golden["snapshot"][^((int)FrameBytes.Layout.PayloadLength + MessageHeader.TrailerSize)..];
         for (byte first = SessionSettings.Fits; first < SessionSettings.Fits + 16; first++)
         {
             yield return [first, 0, .. Golden("snapshot", "refusal", "snapshot", "nothing-newer")];
             yield return [first, 9, .. Golden("accepted"), .. model, .. Golden("refusal", "layout", "accepted"), .. model];
-            yield return [(byte)(first | SessionSettings.HasEnds), 0, .. Golden("pong", "snapshot", "snapshot", "merge-state", "snapshot")];
+            yield return [(byte)(first | SessionSettings.HasEnds), 0, .. Golden("snapshot", "pong", "heartbeat", "seal", "snapshot")];
             yield return [(byte)(first | SessionSettings.Asks), 0, .. Golden("offer"), .. model, .. Golden("snapshot", "offer"), .. model];
             foreach (string question in Questions)
                 yield return [(byte)(first | SessionSettings.Asks), 0, .. Golden(question, "goodbye")];

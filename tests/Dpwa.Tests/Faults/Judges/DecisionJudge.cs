@@ -16,12 +16,12 @@ internal sealed class DecisionJudge(Evidence evidence)
     public void Committing(VirtualNode node, in ExchangePlan plan, in MessageHeader theirs, Snapshot own)
     {
         if (plan.Action == ExchangeAction.Donate)
-            Assert.True(own.Version.Work > theirs.Version.Work, "a worker wants to replace a model that has more work");
+            Assert.True(own.Ledger.Work > theirs.Work, "a worker wants to replace a model that has more work");
         if (plan.Action != ExchangeAction.Adopt)
             return;
 
         // The model may have changed since the plan was made.
-        TookOver(node.Worker.Clock.Version.Work, theirs.Version.Work);
+        TookOver(node.Worker.Model!.Replica.Newest!.Ledger.Work, theirs.Work);
         evidence.Count(Occurrence.TakeoverOfSlowerClock, theirs.Clock < own.Version.Clock);
     }
 
@@ -36,7 +36,9 @@ internal sealed class DecisionJudge(Evidence evidence)
     public void Joined(int worker, double[] own, in BootstrapResult result)
     {
         (double[] now, int count) = (evidence.Model(worker), evidence.Values.ModelCount);
-        IEnumerable<double[]> sources = result.HasModel ? evidence.Published.Values : [own];
+        ulong self = evidence.Cluster.Node(worker).Worker.Endpoint.Incarnation;
+        IEnumerable<double[]> sources =
+            result.HasModel ? evidence.Published.Where(pair => pair.Key.Incarnation != self).Select(pair => pair.Value) : [own];
         Assert.True(sources.Any(source => source.AsSpan(0, count).SequenceEqual(now.AsSpan(0, count))), "a late joiner has a torn model");
         evidence.Count(Occurrence.LateJoin, result.HasModel);
         _takeovers += result.HasModel ? 1 : 0;
@@ -50,7 +52,7 @@ internal sealed class DecisionJudge(Evidence evidence)
         evidence.Count(Occurrence.NewNormal, outcome == CommitOutcome.Tolerated);
         if (outcome != CommitOutcome.Rejected)
             return;
-        _rejections.Add((node.Worker.Incarnation, node.Worker.NameOf(theirs.Sender)));
+        _rejections.Add((node.Worker.Endpoint.Incarnation, node.Worker.Endpoint.NameOf(theirs.Sender)));
         evidence.Count(Occurrence.Rejection);
     }
 

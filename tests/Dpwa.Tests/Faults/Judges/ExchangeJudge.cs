@@ -12,14 +12,14 @@ internal sealed class ExchangeJudge(Evidence evidence)
     private readonly ModelValues _values = evidence.Values;
 
     /// <summary>The swaps that only one side has decided so far, by the snapshots that have crossed.</summary>
-    private readonly Dictionary<(ulong, ulong, ulong, ulong), Side> _halves = [];
+    private readonly Dictionary<(ulong Worker, ulong Own, ulong Peer, ulong Theirs), Side> _halves = [];
 
     public void Committing(VirtualNode node, in ExchangePlan plan, in MessageHeader theirs, Snapshot own, Snapshot? next)
     {
         if (plan.Action == ExchangeAction.Merge)
             return;
         Assert.Equal(plan.Action != ExchangeAction.Donate, next is not null);
-        double[] before = evidence.Of(node, node.Worker.Newest!), after = next is null ? before : _values.Of(next);
+        double[] before = evidence.Of(node, node.Worker.Model!.Replica.Newest!), after = next is null ? before : _values.Of(next);
         (int first, int end) = _values.ElementsOf(plan.Range);
         _values.Same(before, after, ..first, "a state has changed before the range of the exchange");
         _values.Same(before, after, end.., "a state has changed after the range of the exchange");
@@ -59,6 +59,12 @@ internal sealed class ExchangeJudge(Evidence evidence)
     public void Finish()
     {
         Assert.True(evidence.Plan.HasFaults || _halves.Count == 0, "without faults, an exchange has changed only one side");
+
+        // A peer that has confirmed a model and then misses the receipt says so, unless it has died.
+        ulong[] alive = [.. Enumerable.Range(0, evidence.Plan.Workers).Select(i => evidence.Cluster.Node(i).Worker.Endpoint.Incarnation)];
+        Assert.True(
+            _halves.Keys.Count(key => alive.Contains(key.Peer)) <= evidence.Plan.Logs.Of(LogIds.OneSidedSwap).Count,
+            "an exchange has changed only one side, and the other has not reported it");
         evidence.Occurrences[Occurrence.OneSidedExchange] = _halves.Count;
     }
 
@@ -120,9 +126,9 @@ internal sealed class ExchangeJudge(Evidence evidence)
     {
         evidence.Active.Add(side.Worker);
         evidence.Count(Occurrence.Exchange);
-        if (!_halves.Remove((theirs.Incarnation, theirs.Sequence, node.Worker.Incarnation, own.Sequence), out Side? other))
+        if (!_halves.Remove((theirs.Incarnation, theirs.Sequence, node.Worker.Endpoint.Incarnation, own.Sequence), out Side? other))
         {
-            _halves[(node.Worker.Incarnation, own.Sequence, theirs.Incarnation, theirs.Sequence)] = side;
+            _halves[(node.Worker.Endpoint.Incarnation, own.Sequence, theirs.Incarnation, theirs.Sequence)] = side;
             return;
         }
 
@@ -153,7 +159,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
     /// </summary>
     private void JudgeGift(VirtualNode node, in MessageHeader theirs, double[] before, double[] after)
     {
-        double factor = theirs.Weight / (node.Worker.Weight + theirs.Weight);
+        double factor = theirs.Weight / (node.Worker.Clock.Weight + theirs.Weight);
         bool isRight = false;
         for (ulong sequence = theirs.Sequence; !isRight; sequence++)
         {
@@ -166,7 +172,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
         }
 
         evidence.Active.Add(node.Host.Index);
-        evidence.Averaged.Add((node.Host.Index, evidence.IndexOf(node.Worker.NameOf(theirs.Sender))));
+        evidence.Averaged.Add((node.Host.Index, evidence.IndexOf(node.Worker.Endpoint.NameOf(theirs.Sender))));
         evidence.Count(Occurrence.Gift);
     }
 

@@ -18,7 +18,8 @@ internal sealed class MergeJudge(Evidence evidence)
         var results = new MergeResult?[_workers.Length];
         foreach (int worker in _workers)
             evidence.Cluster.FinalMerge(worker, TimeSpan.FromSeconds(20), result => results[worker] = result);
-        evidence.Cluster.Run(TimeSpan.FromSeconds(60));
+        for (int second = 0; second < 60 && results.Contains(null); second++)
+            evidence.Cluster.Run(TimeSpan.FromSeconds(1));
         Assert.All(results, Assert.NotNull);
 
         double[][] after = [.. _workers.Select(evidence.Model)];
@@ -36,7 +37,7 @@ internal sealed class MergeJudge(Evidence evidence)
                 $"the merge leaves out [{string.Join(' ', missing[worker])}] instead of [{string.Join(' ', outliers)}]");
         }
 
-        Assert.Equal(missing.Count(some => some.Length > 0), evidence.Plan.Logs.Of(LogIds.MergeWithoutOutliers).Count);
+        Assert.Equal(missing.Count(some => some.Length > 0), evidence.Plan.Logs.Of(LogIds.RunEndedShort).Count);
         evidence.Count(Occurrence.OutlierInMerge, isObvious);
     }
 
@@ -70,7 +71,7 @@ internal sealed class MergeJudge(Evidence evidence)
         bool isFar = evidence.Plan.Options.Bootstrap != BootstrapSource.None && distance > 0.55 * Math.Max(size, healthySize);
 
         // If the norms are about the same, or there is no third worker, only a jump tells which model has moved.
-        int[] jumped = [.. _workers.Where(worker => Policies(worker).Jumps.HasJumped)];
+        int[] jumped = [.. _workers.Where(worker => Policies(worker).HasJumped)];
         bool haveSameNorm = Math.Max(size, healthySize) < 2 * Math.Min(size, healthySize);
         bool isAmbiguous = (haveSameNorm && jumped.Any(w => w != outlier)) || (healthy.Length == 1 && !jumped.SequenceEqual([outlier]));
         return ((isFar && !isAmbiguous) || size > 4 * healthySize)
@@ -78,5 +79,5 @@ internal sealed class MergeJudge(Evidence evidence)
             && _workers.All(worker => Policies(worker).Outliers.CanJudge && Policies(worker).Outliers.TimesUsual(distance * distance) > 50);
     }
 
-    private WorkerPolicies Policies(int worker) => evidence.Cluster.Node(worker).Worker.Policies!;
+    private WorkerPolicies Policies(int worker) => evidence.Cluster.Node(worker).Worker.Model!.Policies;
 }

@@ -17,8 +17,6 @@ internal sealed class ModelJudge(Evidence evidence, VirtualNode node)
     /// <summary>The shared state, and the one that the live model has last got.</summary>
     private double[]? _newest, _synced;
 
-    /// <summary>The shared state before the first mean of a final merge.</summary>
-    private double[]? _unmerged;
     private bool _isCommitting, _isTakenOver, _isLoaded;
     private byte _loads;
 
@@ -31,16 +29,23 @@ internal sealed class ModelJudge(Evidence evidence, VirtualNode node)
     /// <summary>The live model after its last known change.</summary>
     public double[] Live { get; private set; } = evidence.Values.Of(node.Model);
 
+    /// <summary>Begins with the shared state that a late join has brought, if any.</summary>
+    public void Begin()
+    {
+        if (node.Worker.Model!.Replica.Newest is { } copy)
+            (_newest, _loads) = (_synced = evidence.Of(node, copy), copy.Version.Loads);
+    }
+
     /// <summary>Notes that the program has changed the model.</summary>
     public void Trained() => Live = _values.Of(node.Model);
 
-    public void Loaded() => _isLoaded = node.Worker.Method is not Algorithms.Pull;
+    public void Loaded() => _isLoaded = node.Worker.Model!.Method is not Gossip.Pull;
 
     /// <summary>Judges what has happened to the live model since its last known change.</summary>
     public void Check()
     {
         // If readers hold every snapshot, or after a takeover, the model gets its changes without publishing.
-        if (_newest != _synced && !node.Worker.Replica!.HasRemoteUpdates)
+        if (_newest != _synced && !node.Worker.Model!.Replica.HasRemoteUpdates)
             Synced(isPublishedAsLoad: false);
         else
             _values.Same(Live, _values.Of(node.Model), .., "a model has changed without an exchange");
@@ -50,15 +55,11 @@ internal sealed class ModelJudge(Evidence evidence, VirtualNode node)
     {
         _isCommitting = next is not null;
         if (plan.Action == ExchangeAction.Merge)
-        {
-            _unmerged ??= _newest;
             return;
-        }
-
         Check();
         Assert.True(own.Sequence >= _replacedAt, "a plan was committed although the model has been replaced since");
         if (plan.Action == ExchangeAction.Adopt)
-            (_isTakenOver, _replacedAt) = (true, node.Worker.Newest!.Sequence + 1);
+            (_isTakenOver, _replacedAt) = (true, node.Worker.Model!.Replica.Newest!.Sequence + 1);
         if (plan.Action == ExchangeAction.Average)
         {
             double distance = _values.Distance(evidence.Of(node, own), evidence.Of(theirs));
@@ -68,14 +69,9 @@ internal sealed class ModelJudge(Evidence evidence, VirtualNode node)
 
     public void Published(Snapshot next)
     {
-        double[] published = evidence.Published[(node.Worker.Incarnation, next.Sequence)] = _values.Of(next);
-        if (!_isCommitting && _unmerged is not null && node.Worker.Merge is { IsActive: true })
+        double[] published = evidence.Published[(node.Worker.Endpoint.Incarnation, next.Sequence)] = _values.Of(next);
+        if (!_isCommitting)
         {
-            _values.Same(_unmerged, published, .._values.ModelCount, "the merge has begun again with another model");
-        }
-        else if (!_isCommitting)
-        {
-            _unmerged = null;
             bool isLoad = _newest is not null && next.Version.Loads != _loads;
             if (_newest is not null)
                 Synced(isLoad);
@@ -89,7 +85,7 @@ internal sealed class ModelJudge(Evidence evidence, VirtualNode node)
     /// <summary>The window that is due is the live model's. Each other block is that too, or the one that was published before.</summary>
     private void JudgePublished(Snapshot next, double[] published)
     {
-        ModelRange due = node.Worker.Replica!.Window.In(_values.Layout);
+        ModelRange due = node.Worker.Model!.Replica.Window.In(_values.Layout);
         for (int block = 0; block < _values.Layout.Range(next.HasOptimizerState).EndBlock; block++)
         {
             (int first, int end) = _values.ElementsOf(_values.Layout.Range(block, block + 1));

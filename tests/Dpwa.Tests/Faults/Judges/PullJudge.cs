@@ -2,14 +2,13 @@ using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Faults.Judges;
 
-/// <summary>Judges the original's pull, in which the trainer averages with a peer's model: (1−a)·x + a·x̂, only once with each.</summary>
+/// <summary>Judges the original's pull, in which the trainer averages with a peer's model: (1−a)·x + a·x̂.</summary>
 internal sealed class PullJudge(Evidence evidence, DecisionJudge decisions)
 {
     private readonly ModelValues _values = evidence.Values;
 
     /// <summary>The model that was sent with each loss, which is different in each step.</summary>
     private readonly Dictionary<double, double[]> _byLoss = [];
-    private readonly HashSet<(ulong Incarnation, double Loss)> _pulled = [];
 
     public void Sending(double loss, double[] model) => _byLoss[loss] = model;
 
@@ -30,13 +29,12 @@ internal sealed class PullJudge(Evidence evidence, DecisionJudge decisions)
             _values.Near(i, (1 - a) * before[i] + a * theirs[i], now[i], rounding, "a pull has not moved the model by its factor");
         }
 
-        Assert.True(_pulled.Add((node.Worker.Incarnation, result.PeerLoss)), "a model was averaged twice");
         evidence.Active.Add(worker);
         evidence.Count(Occurrence.Pull);
         if (a == evidence.Plan.Options.ConstantValue)
             evidence.Averaged.Add((worker, evidence.IndexOf(result.Peer!)));
         else if (a == 1)
-            decisions.TookOver(work, node.Worker.Clock.Version.Work);
+            decisions.TookOver(work, node.Worker.Clock.LiveLedger(new()).Work);
         else
             Assert.True(a == 0 && evidence.Plan.Options.Bootstrap != BootstrapSource.None, $"a pull has the factor {a}");
     }

@@ -6,6 +6,7 @@ import { Events } from "./events.js";
 import { count, duration } from "./format.js";
 import { draw } from "./frame.js";
 import { Graph } from "./graph.js";
+import { showProgress } from "./progress.js";
 import { Run } from "./run.js";
 import * as source from "./source.js";
 import { COLOURS, onTheme } from "./theme.js";
@@ -48,6 +49,7 @@ function nodesOf() {
 
 function show() {
   const nodes = nodesOf();
+  showProgress(isPast() ? null : run.last?.progress);
   tiles.set(run, nodes, isPast() || hasEnded());
   decisions.set(isPast() ? [] : run.last?.decisions ?? []);
   charts.set(run, other, Number(find("span").value), selected);

@@ -1,0 +1,49 @@
+using System.Globalization;
+using Spectre.Console;
+
+namespace Dpwa.Cli.Watch;
+
+/// <summary>The progress of a run through its plan.</summary>
+/// <param name="Done">The part of the plan that is done, from 0 to 1.</param>
+/// <param name="SecondsLeft">The estimated time until the plan is complete; null if it is not known, or nobody trains.</param>
+internal sealed record RunProgress(double Done, double? SecondsLeft)
+{
+    /// <summary>The columns that the longest usual text needs beside the bar.</summary>
+    public const int TextWidth = 27;
+
+    private const int ShortestBar = 10;
+
+    /// <summary>The time left in words, as coarse as the estimate is; null if it is not known.</summary>
+    public string? TimeLeft => SecondsLeft switch
+    {
+        null => null,
+        < 5 => "a few seconds left",
+        < 57.5 and { } s => Invariant($"about {5 * Math.Round(s / 5):0} s left"),
+        < 90 * 60 and { } s => Invariant($"about {s / 60:0} min left"),
+        < 36 * 3600 and { } s => Invariant($"about {s / 3600:0.#} h left"),
+        { } s => Invariant($"about {s / 86400:#,0.#} days left"),
+    };
+
+    /// <summary>The part that is done, rounded down, such as <c>42 %</c>.</summary>
+    public string Percent => Invariant($"{Math.Floor(100 * (decimal)Done):0} %");
+
+    /// <summary>Returns the progress of the model that is furthest ahead, which the others soon have too; null without a plan.</summary>
+    public static RunProgress? Of(IEnumerable<NodeStatus> workers)
+    {
+        NodeStatus[] planned = [.. workers.Where(worker => worker.Progress is not null).OrderByDescending(worker => worker.Progress)];
+        if (planned is not [{ Progress: { } done }, ..]) return null;
+        NodeStatus? trainer = Array.Find(planned, worker => worker is { Phase: WorkerPhase.Training, SecondsLeft: not null });
+        return new(done, done < 1 ? trainer?.SecondsLeft : null);
+    }
+
+    /// <summary>Returns a line with a bar of this length, and the text. A bar that is too short to read is left out.</summary>
+    public Markup Line(int length)
+    {
+        // The two parts differ in thickness too, for terminals without colours.
+        int filled = (int)(Done * length);
+        string bar = length < ShortestBar ? "" : $"[aqua]{new string('━', filled)}[/][dim]{new string('─', length - filled)}[/]  ";
+        return new($"{bar}[bold]{Percent}[/]{(TimeLeft is { } left ? $", {left}" : "")}");
+    }
+
+    private static string Invariant(FormattableString text) => text.ToString(CultureInfo.InvariantCulture);
+}

@@ -1,0 +1,42 @@
+using System.Text.Json;
+using System.Text.Json.Nodes;
+
+namespace Dpwa.Native;
+
+/// <summary>Describes the result of a final merge in JSON, for <c>dpwa_merge_result</c>.</summary>
+internal static class MergeJson
+{
+    public static string Of(MergeResult result) => new JsonObject
+    {
+        ["merged"] = result.Merged,
+        ["missing"] = new JsonArray([.. result.Missing.Select(name => JsonValue.Create(name))]),
+        ["saves"] = result.Saves,
+        ["summary"] = Of(result.Summary),
+    }.ToJsonString();
+
+    private static JsonObject Of(RunSummary summary) => new()
+    {
+        ["outcome"] = NameOf(summary.Outcome),
+        ["stopped_by"] = summary.StoppedBy,
+        ["stop_reason"] = summary.StopReason,
+        ["planned_samples"] = summary.PlannedSamples,
+        ["samples_read"] = summary.SamplesRead,
+        ["samples_unread"] = summary.SamplesUnread,
+        ["samples_read_twice"] = summary.SamplesReadTwice,
+        ["workers"] = new JsonArray([.. summary.Workers.Select(Of)]),
+        ["saved_by"] = summary.SavedBy,
+        ["saved_to"] = summary.SavedTo,
+        ["text"] = summary.ToString(),
+    };
+
+    private static JsonObject Of(WorkerShare share) => new()
+    {
+        ["name"] = share.Name,
+        ["steps"] = share.Steps,
+        ["samples"] = share.Samples,
+        ["contribution"] = NameOf(share.Contribution),
+    };
+
+    private static string NameOf<T>(T value)
+        where T : struct, Enum => JsonNamingPolicy.SnakeCaseLower.ConvertName(value.ToString());
+}

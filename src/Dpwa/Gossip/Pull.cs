@@ -1,0 +1,110 @@
+using System.Runtime.CompilerServices;
+using Dpwa.Model;
+using Dpwa.Peers;
+using Dpwa.Policies;
+using Dpwa.Progress;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Reporting;
+using Dpwa.Rpc;
+using Dpwa.StateTransfer;
+
+namespace Dpwa.Gossip;
+
+/// <summary>
+/// The exchange of the original dpwa (arXiv 1611.04581): copies the newest parameters of a peer, which the trainer then averages
+/// with its own. The peer does not change. As in the original, the last snapshot of a peer that pauses is averaged with
+/// again.
+/// </summary>
+internal sealed class Pull(
+    RpcEndpoint endpoint, Replica replica, ReplicaClock clock, ModelComparison comparison, DecisionLog decisions, StepResults results)
+    : IExchange
+{
+    private readonly Lock _lock = new();
+    private readonly MemorySharing _sharing = new(endpoint);
+    private readonly MixingFactor _factor = new(endpoint, clock);
+    private readonly ModelSink _sink = new(replica.TryRent, new());
+    private readonly Ledger _own = new();
+
+    /// <summary>The peer's parameters, until the trainer takes them.</summary>
+    private Response? _fetched;
+    private TimeSpan _askedAt;
+
+    /// <inheritdoc/>
+    public bool IsFree
+    {
+        get
+        {
+            lock (_lock)
+                return _fetched is null;
+        }
+    }
+
+    /// <inheritdoc/>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    public async ValueTask<Failure> ExchangeAsync(PeerRecord peer)
+    {
+        Failure failure = await _sharing.AgreeAsync(peer).ConfigureAwait(false);
+        if (failure.Text is not null)
+            return failure;
+        _askedAt = endpoint.Now;
+
+        Response response = await endpoint.Client.AskAsync(peer, endpoint.Message(MessageType.Fetch, peer.Id), _sink).ConfigureAwait(false);
+        if (!response.IsSuccess)
+            return response.Failure;
+        if (_factor.JudgeLossOf(response.Header) is { Text: not null } fault)
+        {
+            response.Body!.Dispose();
+            return fault;
+        }
+
+        peer.Received(response.Body!.Range.Length, endpoint.Now - peer.AnsweredAt);
+        lock (_lock)
+            _fetched = response;
+        return default;
+    }
+
+    /// <summary>
+    /// Hands the fetched parameters to the trainer, which averages and disposes them. The clock becomes <c>c_i ← a·c_j + (1−a)·c_i</c>,
+    /// with the peer's clock at the time of publishing.
+    /// </summary>
+    public UpdateResult Take(double loss, out IncomingPayload? theirs)
+    {
+        (Response response, MessageHeader own, theirs) = (TakeFetched()!.Value, clock.Stamp(default(MessageHeader)), null);
+        ExchangeAction action = comparison.Decide(own.Version, clock.LiveLedger(_own), response.Header, _sink.Ledger);
+        ExchangePlan plan = new(action, response.Body!.Range);
+        results.Forget();
+        UpdateResult result = results.Of(response.Header, factor: 0, _askedAt, plan.Range.Length);
+        if (_factor.Compute(response.Header, result.Age, loss, out double a) is { } unusable)
+        {
+            response.Body.Dispose();
+            return results.Rejection(response.Header, $"the parameters of {result.Peer} are not averaged: {unusable}");
+        }
+
+        if (action == ExchangeAction.Average)
+            plan = new(ExchangeAction.Mix, plan.Range) { Factor = a };
+        clock.Pulled(plan, response.Header, _sink.Ledger);
+        theirs = response.Body;
+        decisions.Met(plan.Action, own, response.Header);
+        return result with { Factor = plan.Factor };
+    }
+
+    /// <summary>Drops the fetched parameters, if there are any.</summary>
+    public void Discard() => TakeFetched()?.Body!.Dispose();
+
+    /// <summary>Refuses: a pull is a fetch, which every worker answers.</summary>
+    public ValueTask AnswerAsync(Link link)
+    {
+        link.Refuse(RefusalReason.Unsupported);
+        return default;
+    }
+
+    private Response? TakeFetched()
+    {
+        lock (_lock)
+        {
+            (Response? fetched, _fetched) = (_fetched, null);
+            return fetched;
+        }
+    }
+}

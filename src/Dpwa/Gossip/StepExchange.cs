@@ -1,0 +1,315 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Runtime.CompilerServices;
+using Dpwa.Model;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Policies;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Reporting;
+using Dpwa.Rpc;
+
+namespace Dpwa.Gossip;
+
+/// <summary>
+/// The exchange that a step begins: asks one peer after the other until one takes part. It waits only once for an address at which
+/// nothing answers: from then on, connections are opened in the background.
+/// </summary>
+internal sealed class StepExchange(
+    RpcEndpoint endpoint, IExchange method, ReplicaClock clock, WorkerPolicies policies, StepResults results, Action ended)
+{
+    private const string NoPeers =
+        "there are no peers: this worker is the only one in its configuration; add others under 'nodes' or with AddPeer";
+    private const string NoneConnected = "no peer is connected yet: connections are being opened in the background";
+    private const string NoneAvailable = "no peer is available: all are down or waiting to be retried";
+
+    private readonly GossipRule _rule =
+        endpoint.Options.Rule ?? (endpoint.Options.Topology == Topology.Hosts ? new HostRule() : new RandomRule());
+
+    private readonly Lock _lock = new();
+    private readonly Dialer _dialer = new(endpoint);
+
+    /// <summary>The peers that the two runs are asking.</summary>
+    private readonly List<ulong> _asked = new(capacity: 2);
+    private Run? _first, _second;
+    private ulong _number;
+
+    /// <summary>Whether the last step is still owed its exchange, and when it began.</summary>
+    private bool _isDue;
+    private TimeSpan _dueSince;
+    private string _whyNoneIsAvailable = NoneAvailable;
+
+    /// <summary>Whether the exchange of this step, or of an earlier one, has not ended yet.</summary>
+    public bool IsUnderWay => _first is { IsUnderWay: true } || _second is { IsUnderWay: true };
+
+    /// <summary>Whether no exchange and no connection attempt is in progress, in either direction.</summary>
+    public bool IsIdle => !IsUnderWay && _dialer.IsIdle && !method.IsAnswering;
+
+    private bool MayAsk => endpoint is { IsClosing: false, IsEnding: false } && method.IsFree;
+
+    /// <summary>Begins an exchange, and returns when that waits for its peer. Does nothing while the last one still counts.</summary>
+    public void Begin()
+    {
+        lock (_lock)
+            (_dueSince, _isDue) = (endpoint.Now, true);
+        if (IsUnderWay && !method.MayAskAgain)
+            return;
+        Run run = _first is { IsUnderWay: true } ? _second ??= new(this, endpoint, ended) : _first ??= new(this, endpoint, ended);
+        if (!run.IsUnderWay)
+            run.Begin();
+    }
+
+    /// <summary>Opens a connection for a later exchange.</summary>
+    private void Connect(PeerRecord peer) => _dialer.Begin(peer, (failure, cost) =>
+    {
+        if (failure.Text is not null && !(peer.HasSaidGoodbye && failure.IsAway))
+            Note(peer, Explain(peer, failure), cost);
+    });
+
+    /// <summary>With gossip, workers also learn the addresses of those behind a router, at which no peer can be reached.</summary>
+    private Failure Explain(PeerRecord peer, in Failure failure) =>
+        endpoint.Options.Members?.Gossip is not null && peer is { HasAccepted: false, IsUnreachable: true }
+            ? new(FailureKind.NoRoute, $"there is no connection with {endpoint.NameOf(peer.Id)}: {failure.Text}")
+            : failure;
+
+    /// <summary>
+    /// Carries out the exchange of a step. If the link limits the fragments, each step counts: a worker that is busy, or finds its peers
+    /// busy, then tries again until the next one. Returns whether the last try has succeeded.
+    /// </summary>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    private async ValueTask<bool> RunAsync()
+    {
+        while (true)
+        {
+            ulong number;
+            lock (_lock)
+                (number, _isDue) = (++_number, false);
+            bool hasExchanged = await AskPeersAsync(number).ConfigureAwait(false);
+            (bool isDue, TimeSpan dueSince) = Due();
+            bool isOwed = (!hasExchanged || isDue) && endpoint is { IsEnding: false, IsClosing: false } && method.IsWorthRetry;
+            TimeSpan? pause = isOwed ? policies.RetryPause(endpoint.Now - dueSince) : null;
+            if (pause is null)
+                return hasExchanged;
+            await endpoint.PauseAsync(pause.Value).ConfigureAwait(false);
+        }
+    }
+
+    private (bool IsDue, TimeSpan Since) Due()
+    {
+        lock (_lock)
+            return (_isDue, _dueSince);
+    }
+
+    /// <summary>Asks one peer after the other. Returns whether one has taken part.</summary>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    private async ValueTask<bool> AskPeersAsync(ulong number)
+    {
+        TimeSpan end = endpoint.Now + endpoint.Deadline;
+        for (int tried = 0; endpoint.Now < end; tried++)
+        {
+            if (Choose(number, out string? why) is not { } peer)
+            {
+                if (tried == 0 && why is not null)
+                    Failed(null, new(FailureKind.None, why));
+                return false;
+            }
+
+            if (!TryReserve(peer))
+                continue;
+            peer.IsDue = false;
+            TimeSpan asked = endpoint.Now;
+            Failure failure;
+            try
+            {
+                failure = await method.ExchangeAsync(peer).ConfigureAwait(false);
+                if (failure.Kind == FailureKind.OtherModel)
+                    failure = await ExplainAsync(peer, failure).ConfigureAwait(false);
+            }
+            catch (Exception e)
+            {
+                failure = (e as TransportException)?.Failure ?? endpoint.Unexpected(e);
+            }
+
+            Release(peer);
+            if (endpoint.IsClosing)
+                return false;
+            if (!endpoint.ConnectsAhead)
+                endpoint.Connections.Finished(peer);
+
+            // A peer that has shut down does not listen any more. That is no failure.
+            if (peer.HasSaidGoodbye && failure.IsAway)
+                failure = new(FailureKind.Leaving, $"{endpoint.NameOf(peer.Id)} has shut down");
+            Note(peer, failure, cost: endpoint.Now - asked);
+            if (failure.Kind == FailureKind.None)
+                return true;
+            Failed(peer, failure);
+            endpoint.ConnectsAhead |= failure.Kind == FailureKind.ConnectTimedOut;
+        }
+
+        return false;
+    }
+
+    /// <summary>Asks a peer that trains another model where the two differ.</summary>
+    private async ValueTask<Failure> ExplainAsync(PeerRecord peer, Failure failure)
+    {
+        Response response =
+            await endpoint.Client.AskAsync(peer, endpoint.Message(MessageType.LayoutRequest, peer.Id)).ConfigureAwait(false);
+        if (!response.IsSuccess)
+            return failure;
+        using IncomingPayload body = response.Body!;
+        string difference = ParameterLayout.TryDecode(body.AsSpan(), out ParameterLayout? theirs)
+            ? endpoint.Layout!.FirstDifference(theirs!) ?? "the layouts agree but their fingerprints do not"
+            : "its layout cannot be read";
+        return new(FailureKind.OtherModel, $"{endpoint.Describe(peer.Id)} runs another model: {UntrustedText.Printable(difference)}");
+    }
+
+    /// <summary>Returns false if this worker is already asking a peer, so that the request would have to wait.</summary>
+    private bool TryReserve(PeerRecord peer)
+    {
+        if (_dialer.IsDialing(peer.Id))
+            return false;
+        lock (_lock)
+        {
+            if (_asked.Contains(peer.Id))
+                return false;
+            _asked.Add(peer.Id);
+            return true;
+        }
+    }
+
+    /// <summary>Ends what <see cref="TryReserve"/> has begun.</summary>
+    private void Release(PeerRecord peer)
+    {
+        lock (_lock)
+            _asked.Remove(peer.Id);
+    }
+
+    private bool IsConnected(PeerRecord peer) => !_dialer.IsDialing(peer.Id) && endpoint.Connections.Find(peer) is not null;
+
+    /// <summary>Chooses a peer that this exchange has not tried yet. Returns null and a reason if there is none.</summary>
+    private PeerRecord? Choose(ulong number, out string? why)
+    {
+        // The user's rule alone decides, so it is asked until it names a connected peer or none.
+        bool isUsersRule = endpoint.Options.Rule is not null;
+        for (int skipped = 0; isUsersRule || skipped < Connections.MaxConnecting; skipped++)
+        {
+            PeerRecord? peer = Draw(number, out why);
+            if (peer is null && skipped > 0)
+                break;
+            if (peer is null || !endpoint.ConnectsAhead || IsConnected(peer))
+                return peer;
+
+            // In a large cluster, a drawn peer is hardly ever connected. So each step takes one that an earlier step has drawn.
+            peer.IsDue = true;
+            Connect(peer);
+            if (!isUsersRule && TakeConnected(isDue: true) is { } earlier)
+                return earlier;
+        }
+
+        why = NoneConnected;
+        return isUsersRule ? null : TakeConnected(isDue: false);
+    }
+
+    private PeerRecord? TakeConnected(bool isDue)
+    {
+        IEnumerable<PeerRecord> connected = endpoint.Connections.Kept().Where(peer => peer.IsDue == isDue && IsConnected(peer));
+        return MayAsk ? connected.FirstOrDefault(endpoint.Peers.TryTake) : null;
+    }
+
+    private PeerRecord? Draw(ulong number, out string? why)
+    {
+        why = null;
+        try
+        {
+            if (!MayAsk)
+                return null;
+            PeerRecord? peer = endpoint.Peers.Draw(_rule, endpoint.Now, number, clock.Round, out bool choseNone);
+            if (peer is null && !choseNone)
+                why = endpoint.Peers.Count == 0 ? NoPeers : _whyNoneIsAvailable;
+            return peer;
+        }
+        catch (Exception e)
+        {
+            // An exception of the user's rule fails this exchange, not the worker.
+            why = $"the rule {_rule.GetType().Name} failed: {e.Message}; there are no exchanges until it is fixed";
+            endpoint.Log.Once("rule")?.FactorFailed(why);
+            return null;
+        }
+    }
+
+    private void Note(PeerRecord peer, in Failure failure, TimeSpan cost)
+    {
+        if (failure.Kind is FailureKind.Busy)
+            return;
+        Failure before = peer.LastFailure;
+        bool isFirstOfKind = false, hasRecovered = false;
+        if (failure.Kind == FailureKind.None)
+        {
+            hasRecovered = peer.Succeeded(endpoint.Now);
+        }
+        else
+        {
+            isFirstOfKind = peer.Failed(endpoint.Now, failure, cost, endpoint.Peers.NextRandom());
+            _whyNoneIsAvailable = $"{NoneAvailable}; the last failure: {failure.Sentence}";
+        }
+
+        if (failure.Kind == FailureKind.TimedOut)
+            peer.TimedOut(endpoint.Options.Timeout);
+
+        if (isFirstOfKind && peer.MayBeStarting(endpoint.Now, failure))
+            endpoint.Log.PeerHasNotStarted(endpoint.NameOf(peer.Id), failure.Text);
+        else if (isFirstOfKind && failure.IsNormal)
+            endpoint.Log.PeerNotAvailable(endpoint.NameOf(peer.Id), failure.Kind, failure.Sentence);
+        else if (isFirstOfKind)
+            endpoint.Log.PeerFailed(endpoint.NameOf(peer.Id), failure.Kind, failure.Sentence);
+        else if (hasRecovered && !before.IsNormal)
+            endpoint.Log.PeerRecovered(endpoint.NameOf(peer.Id));
+    }
+
+    private void Failed(PeerRecord? peer, in Failure failure)
+    {
+        results.Failed(peer is null ? null : endpoint.NameOf(peer.Id), failure, hasNeverMet: peer is { Incarnation: 0 });
+    }
+
+    /// <summary>One exchange at a time, from its beginning on the trainer's thread to its end on any other.</summary>
+    private sealed class Run(StepExchange exchange, RpcEndpoint endpoint, Action ended)
+    {
+        private ConfiguredValueTaskAwaitable<bool>.ConfiguredValueTaskAwaiter _running;
+        private Action? _end;
+        private volatile bool _isUnderWay;
+
+        public bool IsUnderWay => _isUnderWay;
+
+        public void Begin()
+        {
+            _isUnderWay = true;
+            endpoint.Dispatcher.Run(this, static run => run.Dispatch());
+        }
+
+        [SuppressMessage("Reliability", "CA2012", Justification = "End takes the result, once. A Task would allocate in each step.")]
+        private void Dispatch()
+        {
+            _running = exchange.RunAsync().ConfigureAwait(false).GetAwaiter();
+            if (_running.IsCompleted)
+                End();
+            else
+                _running.UnsafeOnCompleted(_end ??= End);
+        }
+
+        private void End()
+        {
+            try
+            {
+                _running.GetResult();
+            }
+            catch (Exception e)
+            {
+                // The trainer may wait for the end.
+                endpoint.Unexpected(e);
+            }
+
+            _isUnderWay = false;
+            ended();
+        }
+    }
+}

@@ -1,0 +1,264 @@
+using System.IO.Hashing;
+using Dpwa.Model;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Protocol;
+using Dpwa.Rpc;
+
+namespace Dpwa.Membership;
+
+/// <summary>
+/// Learns the addresses of the other workers by gossip: from time to time, this worker swaps its list with a connected peer. If it has no
+/// connection, it keeps trying to open one, because perhaps nobody can connect to it. It also gives free places to new workers.
+/// It only supplies addresses, and says nothing about who is alive.
+/// </summary>
+internal sealed class AddressGossip(RpcEndpoint endpoint)
+{
+    /// <summary>The pause between two swaps: after news, while places are free, and otherwise.</summary>
+    private static readonly TimeSpan MinPause = TimeSpan.FromMilliseconds(100), PauseWhileFree = 5 * MinPause, MaxPause = 20 * MinPause;
+
+    /// <summary>The time after which a worker warns that it has found no peer.</summary>
+    private static readonly TimeSpan LongSearch = TimeSpan.FromSeconds(30);
+
+    private readonly Lock _lock = new();
+    private readonly HashSet<ulong> _asking = [];
+    private readonly Dictionary<ulong, TimeSpan> _askedAt = [];
+
+    /// <summary>The places that this worker has given away, by the random number of each request.</summary>
+    private readonly Dictionary<ulong, int> _given = [];
+
+    /// <summary>The addresses that workers have announced. Those in the configuration are not passed on: one may be a tunnel's.</summary>
+    private readonly SortedDictionary<ulong, DpwaNode> _announced = [];
+    private byte[] _list = [];
+    private TimeSpan _pause = MinPause;
+    private Failure _lastFailure = new(FailureKind.Unreachable, "nobody has joined");
+    private bool _hasMet, _hasFailed;
+
+    /// <summary>Whether the first attempts to reach a peer are still under way.</summary>
+    public bool IsStarting
+    {
+        get
+        {
+            lock (_lock)
+                return !_hasMet && !_hasFailed && _asking.Count > 0;
+        }
+    }
+
+    /// <summary>The last failure to reach a peer; null once this worker has met one.</summary>
+    public Failure? FailureToMeet
+    {
+        get
+        {
+            lock (_lock)
+                return _hasMet ? null : _lastFailure;
+        }
+    }
+
+    /// <summary>Whether this worker has met a peer that has a model.</summary>
+    public bool HasMetTraining { get; private set; }
+
+    /// <summary>The names of the workers that have announced an address.</summary>
+    public string[] Announced
+    {
+        get
+        {
+            lock (_lock)
+                return [.. _announced.Values.Select(node => node.Name)];
+        }
+    }
+
+    /// <summary>Begins to gossip, until the worker shuts down.</summary>
+    /// <param name="self">This worker, with the port that peers use.</param>
+    public void Begin(DpwaNode self)
+    {
+        // Many addresses are those of machines behind a router, and no step should wait for them.
+        endpoint.ConnectsAhead = true;
+        Announce([self]);
+        endpoint.Start(RunAsync);
+    }
+
+    /// <summary>Notes the addresses of workers, and passes them on from now on.</summary>
+    public void Announce(IReadOnlyList<DpwaNode> nodes)
+    {
+        if (nodes.Count == 0)
+            return;
+        lock (_lock)
+        {
+            int before = _announced.Count;
+            foreach (DpwaNode node in nodes)
+                _announced[MessageHeader.IdOf(node.Name)] = node;
+            endpoint.Peers.Learn(nodes);
+            (_list, _pause) = (AddressList.Encode(_announced.Values), _announced.Count > before ? MinPause : _pause);
+        }
+    }
+
+    /// <summary>Answers a peer that offers its list. It is read first, so that workers that join at once learn of each other.</summary>
+    public async ValueTask AnswerAsync(Link link)
+    {
+        Met(link.Theirs);
+        if (link.Theirs.Sequence == XxHash3.HashToUInt64(_list))
+        {
+            link.Refuse(RefusalReason.NothingNewer);
+            return;
+        }
+
+        link.Answer(endpoint.Message(MessageType.Addresses, link.Peer));
+        await ReceiveListAsync(link).ConfigureAwait(false);
+        await SendListAsync(link).ConfigureAwait(false);
+    }
+
+    /// <summary>Answers a new worker with a free place.</summary>
+    public ValueTask AdmitAsync(Link link)
+    {
+        int place;
+        lock (_lock)
+        {
+            if (!_given.TryGetValue(link.Theirs.Sequence, out place) && (place = FreePlace(needed: link.Theirs.Flags)) != 0)
+                _given[link.Theirs.Sequence] = place;
+        }
+
+        link.Answer(endpoint.Message(MessageType.Place, link.Peer) with { Flags = (uint)place });
+        return default;
+    }
+
+    /// <summary>
+    /// Returns a free place from 1, or 0 if fewer are free than a machine needs. Each worker begins after its own, so that two that admit
+    /// at the same moment rarely choose alike.
+    /// </summary>
+    private int FreePlace(uint needed)
+    {
+        IReadOnlyList<DpwaNode> nodes = endpoint.Peers.Nodes;
+        int[] free =
+        [
+            .. Enumerable.Range(endpoint.Peers.Self, nodes.Count)
+                .Select(index => index % nodes.Count + 1)
+                .Where(place => !nodes[place - 1].HasAddress && !_given.ContainsValue(place)),
+        ];
+        return free.Length >= needed ? free.FirstOrDefault() : 0;
+    }
+
+    private async Task RunAsync()
+    {
+        while (!endpoint.IsClosing)
+        {
+            foreach (PeerRecord peer in ChoosePeers())
+                endpoint.Start(() => SwapAsync(peer));
+            if (FailureToMeet is { } failure && endpoint.Now > LongSearch && endpoint.Peers.Count > 0)
+                endpoint.Log.Visible.Once("no members")?.MembersNotFound("gossip", $"{failure.Text}. This worker keeps trying");
+            await endpoint.PauseAsync(NextPause()).ConfigureAwait(false);
+        }
+    }
+
+    private TimeSpan NextPause()
+    {
+        lock (_lock)
+        {
+            TimeSpan pause = _pause, longest = _announced.Count == endpoint.Peers.MemberCount ? MaxPause : PauseWhileFree;
+            _pause = 2 * pause < longest ? 2 * pause : longest;
+            return pause;
+        }
+    }
+
+    /// <summary>Returns a random connected peer. Without one, it returns several others: first those that have been reachable.</summary>
+    private PeerRecord[] ChoosePeers()
+    {
+        lock (_lock)
+        {
+            ulong[] connected = [.. endpoint.Peers.Ids.Where(endpoint.Connections.IsConnected)];
+            IEnumerable<ulong> candidates = connected.Length > 0
+                ? [connected[endpoint.Peers.NextRandom(connected.Length)]]
+                : endpoint.Peers.Ids.Where(id => endpoint.Peers.AddressesOf(id).Length > 0);
+            PeerRecord[] chosen =
+            [
+                .. candidates.Except(_asking).Select(id => endpoint.Peers.Record(id)).OfType<PeerRecord>()
+                    .OrderByDescending(peer => peer.HasAccepted)
+                    .ThenBy(peer => _askedAt.GetValueOrDefault(peer.Id, TimeSpan.MinValue))
+                    .Take(Connections.MaxConnecting - _asking.Count),
+            ];
+            foreach (PeerRecord peer in chosen)
+            {
+                _asking.Add(peer.Id);
+                _askedAt[peer.Id] = endpoint.Now;
+            }
+
+            return chosen;
+        }
+    }
+
+    private async Task SwapAsync(PeerRecord peer)
+    {
+        Failure failure;
+        try
+        {
+            MessageHeader request = endpoint.Message(MessageType.AddressRequest, peer.Id) with { Sequence = XxHash3.HashToUInt64(_list) };
+            using ResponseLease answer = await endpoint.Connections.AskAsync(peer, request).ConfigureAwait(false);
+            failure = answer.Failure;
+            if (failure.Kind is FailureKind.None or FailureKind.NothingNewer)
+                Met(answer.Link!.Theirs);
+            if (failure.Text is null)
+            {
+                await SendListAsync(answer.Link!).ConfigureAwait(false);
+                await ReceiveListAsync(answer.Link!).ConfigureAwait(false);
+            }
+        }
+        catch (Exception e)
+        {
+            failure = (e as TransportException)?.Failure ?? endpoint.Unexpected(e);
+        }
+
+        lock (_lock)
+        {
+            _asking.Remove(peer.Id);
+            if (failure.Kind is not (FailureKind.None or FailureKind.NothingNewer))
+                (_lastFailure, _hasFailed) = (failure, _hasFailed || _asking.Count == 0);
+        }
+    }
+
+    private void Met(in MessageHeader theirs)
+    {
+        lock (_lock)
+            (_hasMet, HasMetTraining) = (true, HasMetTraining || theirs.Fingerprint != 0);
+    }
+
+    private async ValueTask SendListAsync(Link link)
+    {
+        byte[] list = _list;
+        await link.Transfer.MoveAsync(new BytesPayload(BitConverter.GetBytes(list.Length)), incoming: null).ConfigureAwait(false);
+        await link.Transfer.MoveAsync(new BytesPayload(list), incoming: null).ConfigureAwait(false);
+    }
+
+    /// <exception cref="TransportException">The connection has ended, or the list is invalid.</exception>
+    private async ValueTask ReceiveListAsync(Link link)
+    {
+        int workers = endpoint.Options.Members!.Gossip!.Value;
+        int length = BitConverter.ToInt32(await ReceiveAsync(link, sizeof(int)).ConfigureAwait(false));
+        if (length <= 0 || length > AddressList.MaxBytes(workers)
+            || AddressList.TryDecode(await ReceiveAsync(link, length).ConfigureAwait(false), workers) is not { } nodes)
+            throw Abort(link, new(FailureKind.Protocol, $"{link.PeerName} sent a list of addresses that does not fit {workers} workers"));
+        lock (_lock)
+            Announce([.. nodes.Where(node => IsNews(node, from: link.Peer))]);
+    }
+
+    private static async ValueTask<byte[]> ReceiveAsync(Link link, int length)
+    {
+        using var bytes = IncomingPayload.Small(length);
+        Failure failure = await link.Transfer.MoveAsync(outgoing: null, bytes).ConfigureAwait(false);
+        return failure.Text is null ? bytes.AsSpan().ToArray() : throw Abort(link, failure);
+    }
+
+    private static TransportException Abort(Link link, in Failure failure)
+    {
+        link.Abort();
+        return new(failure);
+    }
+
+    /// <summary>A worker knows its own address best. What others say of it replaces only an address that is missing or fails.</summary>
+    private bool IsNews(DpwaNode node, ulong from)
+    {
+        ulong id = MessageHeader.IdOf(node.Name);
+        if (endpoint.Peers.Record(id) is not { } peer)
+            return false;
+        return !_announced.TryGetValue(id, out DpwaNode? known)
+            || (known.Address != node.Address && (id == from || (peer.IsUnreachable && !endpoint.Connections.IsConnected(id))));
+    }
+}

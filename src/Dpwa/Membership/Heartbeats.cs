@@ -1,0 +1,367 @@
+using Dpwa.Monitoring;
+using Dpwa.Progress;
+using Dpwa.Protocol;
+using Dpwa.Rpc;
+
+namespace Dpwa.Membership;
+
+/// <summary>
+/// Gossips the <see cref="RunRecord"/>, and admits only peers of the same run to it. In each tick, the record goes to a few connected
+/// peers, which reply with theirs. News go to all of them at once. A heartbeat is no call, so it never collides with an exchange.
+/// </summary>
+internal sealed class Heartbeats
+{
+    /// <summary>The ticks in one timeout, and the connections that get a heartbeat in each.</summary>
+    private const int TicksPerTimeout = 5, Fanout = 2;
+
+    /// <summary>
+    /// In a larger cluster without a plan, nothing depends on the record before the end, so it is not gossiped until then.
+    /// </summary>
+    private const int ManyWorkers = 32;
+
+    /// <summary>The pause after news for each entry of the record, so that a burst of news is sent together.</summary>
+    private static readonly TimeSpan PausePerEntry = TimeSpan.FromMilliseconds(1);
+
+    private readonly Lock _lock = new();
+    private readonly RpcEndpoint _endpoint;
+    private readonly HeartbeatRoutes _routes;
+    private readonly Alarm _alarm;
+    private readonly int _rank;
+    private RunRecord _record;
+    private RecordView? _view;
+    private RunId _id;
+    private RunTerms _terms;
+    private int _expected;
+    private bool _isStarted, _isClosed, _hasNews, _hasFinished;
+
+    /// <summary>The last heartbeat of the run before, for peers that still wait for its end.</summary>
+    private (MessageHeader Header, byte[] Record)? _farewell;
+
+    /// <param name="endpoint">This worker.</param>
+    /// <param name="rank">Its rank.</param>
+    /// <param name="number">The number of the run in this process; 0 for the first.</param>
+    /// <param name="isReturning">true if the worker has been restarted.</param>
+    public Heartbeats(RpcEndpoint endpoint, int rank, byte number, bool isReturning)
+    {
+        (_endpoint, _rank, _alarm, _routes) = (endpoint, rank, new(endpoint), new(endpoint, Announce));
+        (_record, _id) = (NewRecord(), NewId(number) with { Standing = isReturning ? RunStanding.Returning : RunStanding.Drawn });
+    }
+
+    /// <summary>Occurs on any thread when the record has changed.</summary>
+    public event Action? Changed;
+
+    /// <summary>The record as it is now.</summary>
+    public RecordView View
+    {
+        get
+        {
+            lock (_lock)
+                return _view ??= _record.ToView();
+        }
+    }
+
+    public RunId Id
+    {
+        get
+        {
+            lock (_lock)
+                return _id;
+        }
+    }
+
+    /// <summary>The number of live workers, including this one. Without heartbeats, all configured ones count.</summary>
+    public int LiveWorkers => Volatile.Read(ref _isStarted) ? View.Live.Length + 1 : _endpoint.Peers.MemberCount;
+
+    /// <summary>The time from one tick to the next.</summary>
+    public TimeSpan Interval => _endpoint.Options.Timeout / TicksPerTimeout;
+
+    /// <summary>Adds the run's id and terms to a message.</summary>
+    public MessageHeader Stamp(in MessageHeader message)
+    {
+        lock (_lock)
+            return message with { Run = _id, Terms = _terms };
+    }
+
+    /// <summary>Begins to gossip, unless the cluster is large.</summary>
+    public void StartIfSmall()
+    {
+        if (_endpoint.Peers.MemberCount <= ManyWorkers)
+            Start();
+    }
+
+    /// <summary>Sets the terms of the program's plan.</summary>
+    public void Declare(in RunTerms terms, long ownSamples)
+    {
+        lock (_lock)
+            _terms = terms;
+        Publish(self => self with { OwnSamples = ownSamples });
+    }
+
+    /// <summary>Continues the run of a checkpoint.</summary>
+    public void Restore(uint id, IEnumerable<WorkerEntry> counts)
+    {
+        lock (_lock)
+        {
+            if (id != 0)
+                _id = _id with { Value = id, Standing = RunStanding.Restored };
+            foreach (WorkerEntry entry in counts)
+                _record.Restore(entry);
+            _view = null;
+        }
+    }
+
+    /// <summary>Counts a step of this worker.</summary>
+    public void CountStep(long samples)
+    {
+        lock (_lock)
+            _record.CountStep(samples);
+    }
+
+    /// <summary>Returns the record with this worker's present counts, which <see cref="View"/> has only after the next tick.</summary>
+    public RecordView ViewWithCounts()
+    {
+        lock (_lock)
+            return _view = _record.ToView();
+    }
+
+    /// <summary>Changes this worker's entry, and tells the peers if it differs.</summary>
+    public void Publish(Func<WorkerEntry, WorkerEntry> change) => Update(record =>
+    {
+        WorkerEntry before = record.Self, after = change(before);
+        if (after == before || _isClosed)
+            return false;
+        _hasFinished |= before.Stage == RunStage.Training && after.Stage != RunStage.Training;
+        record.Publish(after);
+        _id = after.Seal.Exists ? _id with { Standing = RunStanding.Sealed } : _id;
+        return true;
+    });
+
+    public void Publish(StopRequest stop) => Update(record => record.Merge(stop));
+
+    public void Publish(SavedResult saved) => Update(record => record.Merge(saved));
+
+    /// <summary>Leaves the run for good, and returns the last record for the goodbye.</summary>
+    public byte[] Close()
+    {
+        lock (_lock)
+        {
+            _isClosed = true;
+            return Leave();
+        }
+    }
+
+    /// <summary>Leaves a run that has ended, and begins the next one of this process. The terms stay until others are declared.</summary>
+    public void BeginNextRun()
+    {
+        MessageHeader header = _endpoint.Message(MessageType.Heartbeat, to: 0) with { Flags = MessageHeader.Reply };
+        byte[] last;
+        lock (_lock)
+        {
+            if (_isClosed)
+                return;
+            last = Leave();
+            (_farewell, _id, _record, _view) = ((header, last), NewId(_id.NextNumber), NewRecord(), null);
+            ExpectPeers();
+        }
+
+        foreach (Link link in _routes.Open())
+            link.Notify(Attachment.Message(header, last), expectsReply: false);
+    }
+
+    /// <summary>Returns why the sender of a message is not part of this run; null if it is. The two then agree on the run's id.</summary>
+    public RefusalReason? Admit(in MessageHeader message)
+    {
+        ulong fingerprint = _endpoint.Layout?.Fingerprint ?? 0;
+        lock (_lock)
+        {
+            RunId? id = _id.Meet(message.Run, _record.Knows(message.Sender, message.Incarnation));
+            RefusalReason? refusal =
+                id is null ? RefusalReason.OtherRun
+                : fingerprint != 0 && message.Fingerprint != 0 && fingerprint != message.Fingerprint ? RefusalReason.OtherModel
+                : _terms.ConflictWith(message.Terms) ? RefusalReason.OtherTerms
+                : null;
+            _id = refusal is null ? id!.Value : _id;
+            if (refusal is null && _isStarted && _record.Restarted(message.Sender, message.Incarnation))
+                _view = null;
+
+            // A peer of another run may still come to this one, so it counts as alive for as long as any other that is silent.
+            if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms)
+            {
+                _record.Exclude(message.Sender);
+                _view = null;
+            }
+
+            return refusal;
+        }
+    }
+
+    /// <summary>
+    /// Merges the record in the heartbeat or goodbye that has just arrived on a link, and replies if the peer expects it.
+    /// </summary>
+    /// <exception cref="TransportException">The record is invalid.</exception>
+    public void Received(Link link)
+    {
+        MessageHeader message = link.Theirs;
+        RefusalReason? refusal;
+        RunRecord record;
+
+        // The trainer may begin the next run at any moment, and the end of this one must not get into its record.
+        lock (_lock)
+            (refusal, record) = (Admit(message), _record);
+        if (refusal is null && !link.TheirAttachment.IsEmpty)
+        {
+            RecordMessage theirs = RecordFormat.TryDecode(link.TheirAttachment)
+                ?? throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent an invalid heartbeat"));
+            Start();
+            lock (_lock)
+                (_hasNews, _view) = (_hasNews | record.Merge(theirs), null);
+        }
+
+        if (refusal is not null)
+            Report(link, refusal.Value);
+        if (message is { Type: MessageType.Heartbeat, Flags: not MessageHeader.Reply })
+            link.Notify(ReplyTo(message, isAdmitted: refusal is null), expectsReply: false);
+        if (Volatile.Read(ref _hasNews))
+            _alarm.Ring();
+        Changed?.Invoke();
+    }
+
+    /// <summary>Ends the gossip of a worker that shuts down.</summary>
+    public void Wake() => _alarm.Ring();
+
+    private byte[] Leave()
+    {
+        _record.Publish(_record.Self with { Stage = RunStage.Left });
+        _view = null;
+        return _isStarted ? RecordFormat.Encode(_record.ToMessage()) : [];
+    }
+
+    private void Start()
+    {
+        lock (_lock)
+        {
+            if (_isStarted)
+                return;
+            _isStarted = true;
+            ExpectPeers();
+        }
+
+        _endpoint.Start(RunAsync);
+    }
+
+    private async Task RunAsync()
+    {
+        for (TimeSpan nextTick = _endpoint.Now + Interval; !_endpoint.IsClosing;)
+        {
+            await _alarm.WaitAsync(nextTick - _endpoint.Now).ConfigureAwait(false);
+            bool isTick = _endpoint.Now >= nextTick;
+            if (isTick)
+                nextTick = _endpoint.Now + Interval;
+            if (!_endpoint.IsClosing && Beat(isTick) is var sent and > 0)
+                await _endpoint.PauseAsync(sent * PausePerEntry).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Sends the heartbeats that are due. Returns the number of entries in them if they had news; otherwise, 0.</summary>
+    private int Beat(bool isTick)
+    {
+        Link[] links = _routes.Open();
+        MessageHeader header = _endpoint.Message(MessageType.Heartbeat, to: 0);
+        RecordMessage record;
+        HashSet<ulong> heard;
+        long tick;
+        bool hasNews, hasFinished;
+        lock (_lock)
+        {
+            if (isTick)
+                _record.Tick();
+            ExpectNewPeers();
+            foreach (Link link in links.Where(link => link.IsTransferring))
+                _record.HeardDirectly(link.Peer, link.Record?.Incarnation ?? 0);
+            (hasNews, _hasNews, _view, record) = (_hasNews, false, null, _record.ToMessage());
+            (tick, heard, hasFinished, _hasFinished) = (_record.Ticks, _record.RecentlyHeard(), _hasFinished, false);
+        }
+
+        Link[] due = hasNews ? links : isTick ? _routes.Next(links, Fanout, quietSince: _endpoint.Now - Interval / 2) : [];
+        byte[] message = due.Length == 0 ? [] : Attachment.Message(header, RecordFormat.Encode(record));
+        foreach (Link link in due)
+            link.Notify(message, expectsReply: true);
+        if (isTick)
+            _routes.CloseSilent(links, FailureDetector.Timeout / 2);
+        if (hasFinished)
+            _routes.RetryAll();
+        _routes.Dial(tick, heard, needsAny: links.Length < Fanout);
+        Changed?.Invoke();
+        return hasNews ? record.Entries.Count : 0;
+    }
+
+    /// <summary>Sends the record on a connection that has just been opened.</summary>
+    private void Announce(Link link) => link.Notify(Message(flags: 0), expectsReply: true);
+
+    private byte[] ReplyTo(in MessageHeader theirs, bool isAdmitted)
+    {
+        if (isAdmitted)
+            return Message(MessageHeader.Reply);
+        lock (_lock)
+        {
+            if (_farewell is var (header, last) && header.Run.Meet(theirs.Run, isKnown: false) is not null)
+                return Attachment.Message(header, last);
+        }
+
+        // The header alone tells the peer why the two do not fit.
+        return Attachment.Message(_endpoint.Message(MessageType.Heartbeat, to: 0) with { Flags = MessageHeader.Reply }, []);
+    }
+
+    private byte[] Message(uint flags)
+    {
+        MessageHeader header = _endpoint.Message(MessageType.Heartbeat, to: 0) with { Flags = flags };
+        RecordMessage record;
+        lock (_lock)
+            record = _record.ToMessage();
+        return Attachment.Message(header, RecordFormat.Encode(record));
+    }
+
+    /// <summary>Tells the user about a peer that does not fit. One with another model is reported with the tensor that differs.</summary>
+    private void Report(Link link, RefusalReason refusal)
+    {
+        Failure failure = MessageChecks.OfRefusal(link, refusal);
+        if (refusal != RefusalReason.OtherModel && !failure.IsNormal)
+            _endpoint.Log.Visible.Once("other run", failure.Text)?.PeerIsInOtherRun(failure.Sentence);
+    }
+
+    private void Update(Func<RunRecord, bool> change)
+    {
+        lock (_lock)
+        {
+            if (!change(_record))
+                return;
+            (_hasNews, _view) = (true, null);
+            ExpectNewPeers();
+        }
+
+        Start();
+        _alarm.Ring();
+        Changed?.Invoke();
+    }
+
+    /// <summary>A peer whose address comes later counts as alive at first, too. Otherwise, a short run would end without it.</summary>
+    private void ExpectNewPeers()
+    {
+        if (_isStarted && _endpoint.Peers.MemberCount != _expected)
+            ExpectPeers();
+    }
+
+    private void ExpectPeers()
+    {
+        _expected = _endpoint.Peers.MemberCount;
+        foreach ((int rank, string name) in _endpoint.Peers.Names.Take(RecordFormat.MaxEntries).Index())
+            _record.Expect(name, rank);
+        _view = null;
+    }
+
+    private RunRecord NewRecord() => new(new(_endpoint.Name, _rank) { Incarnation = _endpoint.Incarnation });
+
+    /// <summary>The start time makes the id unique, and keeps a simulation repeatable.</summary>
+    private RunId NewId(byte number) =>
+        new((uint)((_endpoint.Incarnation + _endpoint.Id + number) * 0x9E3779B97F4A7C15 >> 32) | 1, number, RunStanding.Drawn);
+}

@@ -1,0 +1,31 @@
+namespace Dpwa.Membership;
+
+/// <summary>An immutable copy of the record, with the verdicts of the failure detector. Everything else reads only this.</summary>
+/// <param name="Self">This worker's entry.</param>
+/// <param name="Live">The peers that are alive and have not left.</param>
+/// <param name="Gone">The other peers.</param>
+/// <param name="Stop">The explicit end of the run, if there is one.</param>
+/// <param name="Saved">The greatest model that is known to be saved, if there is one.</param>
+internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEntry[] Gone, StopRequest? Stop, SavedResult? Saved)
+{
+    /// <summary>The entries of all workers.</summary>
+    public IEnumerable<WorkerEntry> All => Live.Concat(Gone).Prepend(Self);
+
+    /// <summary>Whether a live peer has been heard of. At the start, the expected ones only count as alive.</summary>
+    public bool HasCompany => Array.Exists(Live, static peer => peer.Heartbeat > 0);
+
+    /// <summary>Returns true if a peer is known to be dead, or to have left; otherwise, false.</summary>
+    public bool IsGone(ulong peer)
+    {
+        foreach (WorkerEntry entry in Gone)
+        {
+            if (entry.Id == peer)
+                return true;
+        }
+
+        return false;
+    }
+
+    /// <summary>Returns true if a live peer is in a stage; otherwise, false.</summary>
+    public bool AnyIs(RunStage stage) => Array.Exists(Live, peer => peer.Stage == stage);
+}

@@ -1,0 +1,179 @@
+namespace Dpwa.Membership;
+
+/// <summary>
+/// The gossiped record of a run: an entry for each worker, the explicit stop, and the saved result. It is a state-based CRDT, so records
+/// can be merged in any order. It has no lock and does no I/O.
+/// </summary>
+/// <remarks>
+/// A large cluster keeps only the <see cref="RecordFormat.MaxEntries"/> entries that the end depends on most. All workers rank them alike,
+/// so they keep the same ones, and still elect the same collector and the same saver.
+/// </remarks>
+internal sealed class RunRecord(WorkerEntry self)
+{
+    private readonly FailureDetector _detector = new();
+    private readonly Dictionary<ulong, WorkerEntry> _peers = [];
+
+    /// <summary>This worker's counts: of its earlier processes, and of this one.</summary>
+    private (long Steps, long Samples) _before, _own;
+    private WorkerEntry _self = self with { Heartbeat = 1 };
+
+    public WorkerEntry Self => _self with { Steps = _before.Steps + _own.Steps, Samples = _before.Samples + _own.Samples };
+
+    public long Ticks => _detector.Ticks;
+
+    public StopRequest? Stop { get; private set; }
+
+    public SavedResult? Saved { get; private set; }
+
+    /// <summary>Lets a peer count as alive for one timeout, so that a worker listens before it ends the run alone.</summary>
+    public void Expect(string name, int rank)
+    {
+        var entry = new WorkerEntry(name, rank);
+        if (entry.Id != _self.Id && _peers.Count < RecordFormat.MaxEntries - 1 && _peers.TryAdd(entry.Id, entry))
+            _detector.Heard(entry.Id);
+    }
+
+    /// <summary>Takes the counts of a worker from a checkpoint.</summary>
+    public void Restore(WorkerEntry saved)
+    {
+        if (saved.Id == _self.Id)
+            CarryOver(saved);
+        else if (_peers.GetValueOrDefault(saved.Id) is null or { Heartbeat: 0 })
+            _peers[saved.Id] = saved with { Heartbeat = 0, Stage = RunStage.Training, Seal = default };
+    }
+
+    public void Tick()
+    {
+        _detector.Tick();
+        Publish(_self);
+    }
+
+    /// <summary>Replaces this worker's entry.</summary>
+    public void Publish(WorkerEntry entry) => _self = entry with { Heartbeat = _self.Heartbeat + 1 };
+
+    /// <summary>Counts a step of this worker. The next heartbeat tells the peers.</summary>
+    public void CountStep(long samples) => _own = (_own.Steps + 1, _own.Samples + samples);
+
+    /// <summary>Notes a sign of life that is no heartbeat: a transfer, behind which heartbeats have to wait.</summary>
+    public void HeardDirectly(ulong peer, ulong incarnation)
+    {
+        if (Knows(peer, incarnation))
+            _detector.Heard(peer);
+    }
+
+    /// <summary>Lets a new process of a peer count as training before its first heartbeat. Returns whether it is new.</summary>
+    public bool Restarted(ulong peer, ulong incarnation)
+    {
+        if (_peers.GetValueOrDefault(peer) is not { } old || incarnation <= old.Incarnation)
+            return false;
+        _peers[peer] = old with { Stage = RunStage.Training, Seal = default, Saves = false, HasStoppedWaiting = false };
+        _detector.Heard(peer);
+        return true;
+    }
+
+    /// <summary>Stops waiting for a peer that trains another model or has other terms.</summary>
+    public void Exclude(ulong peer) => _detector.Forget(peer);
+
+    /// <summary>Returns true if a process of a peer has an entry; otherwise, false.</summary>
+    public bool Knows(ulong peer, ulong incarnation) => _peers.GetValueOrDefault(peer)?.Incarnation == incarnation;
+
+    /// <summary>Returns the peers that need no connection, because their heartbeats arrive through others. A collector needs one.</summary>
+    public HashSet<ulong> RecentlyHeard() =>
+    [
+        .. _peers.Values
+            .Where(peer => peer is { Heartbeat: > 0, Stage: not RunStage.Collecting })
+            .Select(peer => peer.Id)
+            .Where(peer => _detector.SilenceOf(peer) <= FailureDetector.Timeout / 3),
+    ];
+
+    /// <summary>Merges the record of a peer. Returns true if it has news that others should hear at once; otherwise, false.</summary>
+    public bool Merge(RecordMessage theirs)
+    {
+        bool isNews = Merge(theirs.Stop) | Merge(theirs.Saved);
+        foreach ((WorkerEntry entry, int silence) in theirs.Entries)
+            isNews |= entry.Id == _self.Id ? ContinueAfter(entry) : Merge(entry, silence);
+        Trim();
+        return isNews;
+    }
+
+    /// <summary>Notes a stop. Of two, all workers keep the same. Returns whether that has changed.</summary>
+    public bool Merge(StopRequest? stop)
+    {
+        bool wins = stop is not null && (Stop is null || string.CompareOrdinal(stop.Worker, Stop.Worker) < 0);
+        Stop = wins ? stop : Stop;
+        return wins;
+    }
+
+    /// <summary>Notes a saved model, unless a greater one is known. Returns whether that has changed.</summary>
+    public bool Merge(SavedResult? saved)
+    {
+        bool wins = saved is not null && (Saved is null || saved.Seal > Saved.Seal);
+        Saved = wins ? saved : Saved;
+        return wins;
+    }
+
+    /// <summary>Returns the record for a heartbeat. It includes the dead, whose counts the summary needs.</summary>
+    public RecordMessage ToMessage() => new(
+        [(Self, 0), .. _peers.Values.Where(peer => peer.Heartbeat > 0).Select(peer => (peer, _detector.SilenceOf(peer.Id)))], Stop, Saved);
+
+    public RecordView ToView() =>
+        new(Self, [.. _peers.Values.Where(IsLive)], [.. _peers.Values.Where(peer => !IsLive(peer))], Stop, Saved);
+
+    private bool IsLive(WorkerEntry peer) => peer.Stage != RunStage.Left && _detector.IsAlive(peer.Id);
+
+    private bool Merge(WorkerEntry entry, int silence)
+    {
+        WorkerEntry? known = _peers.GetValueOrDefault(entry.Id);
+        if (entry.Heartbeat <= (known?.Heartbeat ?? 0))
+            return false;
+        _peers[entry.Id] = entry;
+
+        // An entry that was dropped may come back by gossip. It keeps its age then, or a dead worker would circulate forever.
+        bool isFresh = known is not null && silence < FailureDetector.Dead;
+        _detector.Heard(entry.Id, isFresh ? 0 : silence + 1);
+        return known is null
+            ? entry.Stage != RunStage.Training && _peers.Count < RecordFormat.MaxEntries
+            : (known.Stage, known.Seal, known.Saves, known.HasStoppedWaiting)
+                != (entry.Stage, entry.Seal, entry.Saves, entry.HasStoppedWaiting);
+    }
+
+    /// <summary>A restarted worker continues above the heartbeat and the counts of its last process.</summary>
+    private bool ContinueAfter(WorkerEntry old)
+    {
+        if (old.Incarnation == _self.Incarnation)
+            return false;
+        CarryOver(old);
+        bool isHidden = old.Heartbeat >= _self.Heartbeat, isFirst = _self.Heartbeat < old.Heartbeat - FailureDetector.Timeout;
+        if (isHidden)
+            _self = _self with { Heartbeat = old.Heartbeat + 1 };
+
+        // Two live processes with one name overtake each other for ever, which must not flood the cluster.
+        return isFirst;
+    }
+
+    private void CarryOver(WorkerEntry old)
+    {
+        // Only an entry from before this process has none of its counts.
+        if (old.Incarnation < _self.Incarnation || _before == default)
+            _before = (Math.Max(_before.Steps, old.Steps), Math.Max(_before.Samples, old.Samples));
+    }
+
+    private void Trim()
+    {
+        int excess = _peers.Count - (RecordFormat.MaxEntries - 1);
+        if (excess <= 0)
+            return;
+        foreach (WorkerEntry dropped in _peers.Values.OrderBy(Importance).Take(excess).ToArray())
+        {
+            _peers.Remove(dropped.Id);
+            _detector.Forget(dropped.Id);
+        }
+    }
+
+    /// <summary>The saver matters most, then the workers that are furthest behind, then those that would be elected.</summary>
+    private (bool, bool, bool, int, int, int, ulong) Importance(WorkerEntry peer) =>
+        (IsLive(peer), peer.Heartbeat > 0, peer.Saves || peer.Stage == RunStage.Collecting || IsFirstHolder(peer),
+            -(int)peer.Stage, peer.Stage == RunStage.Ready ? peer.Reach : 0, -peer.Rank, peer.Id);
+
+    private static bool IsFirstHolder(WorkerEntry peer) => peer.Seal.Exists && peer.Seal.Collector == peer.Rank;
+}

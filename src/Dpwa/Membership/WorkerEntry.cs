@@ -1,0 +1,106 @@
+using Dpwa.Protocol;
+
+namespace Dpwa.Membership;
+
+/// <summary>The stages that a worker passes in a run. The values are part of the protocol.</summary>
+internal enum RunStage : byte
+{
+    Training,
+
+    /// <summary>The worker has taken its last step, and keeps averaging with those that still train.</summary>
+    Finished,
+
+    /// <summary>Nobody trains any more, and the worker's model no longer changes.</summary>
+    Ready,
+
+    /// <summary>The worker downloads the models of its peers, and averages them.</summary>
+    Collecting,
+
+    /// <summary>The worker downloads a sealed model.</summary>
+    Fetching,
+
+    /// <summary>The worker holds a sealed model, and waits until the others do.</summary>
+    Sealed,
+
+    /// <summary>The worker knows which one saves, and would step in for it.</summary>
+    Agreed,
+
+    /// <summary>The worker's program has its result.</summary>
+    Returned,
+
+    /// <summary>The worker has shut down, or has begun another run.</summary>
+    Left,
+}
+
+/// <summary>The identity of a final model. Of two, the greater one is kept. <c>default</c> is none, and the least.</summary>
+/// <param name="Progress">The part of the plan that the model contains; without a plan, its steps.</param>
+/// <param name="Members">The number of workers whose models are in it.</param>
+/// <param name="Collector">The rank of the worker that has computed it. The lower one wins.</param>
+/// <param name="Nonce">A number that breaks ties.</param>
+/// <param name="EndsRun">Whether the plan is complete or was stopped, so that training on would add nothing.</param>
+internal readonly record struct Seal(double Progress, int Members, int Collector, uint Nonce, bool EndsRun) : IComparable<Seal>
+{
+    public bool Exists => Members > 0;
+
+    public static bool operator >(Seal one, Seal other) => one.CompareTo(other) > 0;
+
+    public static bool operator <(Seal one, Seal other) => one.CompareTo(other) < 0;
+
+    public static bool operator >=(Seal one, Seal other) => one.CompareTo(other) >= 0;
+
+    public static bool operator <=(Seal one, Seal other) => one.CompareTo(other) <= 0;
+
+    public int CompareTo(Seal other) =>
+        (Progress, Members, -Collector, Nonce).CompareTo((other.Progress, other.Members, -other.Collector, other.Nonce));
+}
+
+/// <summary>One worker's entry in the record. Only that worker writes it, and the copy with the greater heartbeat wins.</summary>
+/// <param name="Name">The worker's name.</param>
+/// <param name="Rank">Its rank.</param>
+internal sealed record WorkerEntry(string Name, int Rank)
+{
+    public ulong Id { get; } = MessageHeader.IdOf(Name);
+
+    /// <summary>The process that has written the entry.</summary>
+    public ulong Incarnation { get; init; }
+
+    /// <summary>A counter that rises with each tick and each change; 0 for a worker that has not been heard of in this run.</summary>
+    public long Heartbeat { get; init; }
+
+    public RunStage Stage { get; init; }
+
+    /// <summary>The number of peers that the worker had met directly when it became <see cref="RunStage.Ready"/>.</summary>
+    public int Reach { get; init; }
+
+    /// <summary>The seal of the model that the worker holds.</summary>
+    public Seal Seal { get; init; }
+
+    /// <summary>Whether the worker's wait for those that still train is over. That ends the wait of all.</summary>
+    public bool HasStoppedWaiting { get; init; }
+
+    /// <summary>Whether the worker has taken on the saving of its sealed model.</summary>
+    public bool Saves { get; init; }
+
+    /// <summary>The steps that the worker has taken in this run, including those before a restart.</summary>
+    public long Steps { get; init; }
+
+    /// <summary>The samples of these steps, as far as a plan has counted them.</summary>
+    public long Samples { get; init; }
+
+    /// <summary>With own data, the number of samples in all of the worker's epochs; otherwise, 0.</summary>
+    public long OwnSamples { get; init; }
+
+    /// <summary>Returns true if this worker comes before another: by rank, and then by name; otherwise, false.</summary>
+    public bool Precedes(WorkerEntry other) => Rank != other.Rank ? Rank < other.Rank : string.CompareOrdinal(Name, other.Name) < 0;
+}
+
+/// <summary>An explicit end of the run.</summary>
+/// <param name="Worker">The worker that has asked for it.</param>
+/// <param name="Reason">The reason that its program has given.</param>
+internal sealed record StopRequest(string Worker, string Reason);
+
+/// <summary>The news that a final model has been saved.</summary>
+/// <param name="Seal">The model.</param>
+/// <param name="Worker">The worker that has saved it.</param>
+/// <param name="Path">The file or folder on that worker's machine; empty if its program has not told it.</param>
+internal sealed record SavedResult(Seal Seal, string Worker, string Path);

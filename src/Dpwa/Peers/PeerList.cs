@@ -1,0 +1,51 @@
+using System.Collections.Immutable;
+using Dpwa.Protocol;
+
+namespace Dpwa.Peers;
+
+/// <summary>The workers of a cluster, as an immutable list that all nodes of a process can share.</summary>
+internal sealed class PeerList
+{
+    private readonly Dictionary<ulong, int> _indexById;
+    private readonly Lazy<ILookup<string, int>> _byHost;
+    private readonly Lazy<ImmutableArray<string>> _names;
+
+    /// <summary>Creates a list of workers, in the order of the configuration.</summary>
+    /// <exception cref="ArgumentException">Two workers have the same name.</exception>
+    public PeerList(IEnumerable<DpwaNode> nodes)
+    {
+        Nodes = [.. nodes];
+        Ids = [.. Nodes.Select(n => MessageHeader.IdOf(n.Name))];
+        _indexById = Ids.Select((id, index) => KeyValuePair.Create(id, index)).ToDictionary();
+        _names = new(() => [.. Nodes.Select(node => node.Name)]);
+        _byHost = new(() => Enumerable.Range(0, Nodes.Length).ToLookup(index => Nodes[index].Host, StringComparer.Ordinal));
+    }
+
+    /// <summary>The workers.</summary>
+    public ImmutableArray<DpwaNode> Nodes { get; }
+
+    /// <summary>The names of the workers, at the same indices.</summary>
+    public ImmutableArray<string> Names => _names.Value;
+
+    /// <summary>The ids of the workers, at the same indices.</summary>
+    public ImmutableArray<ulong> Ids { get; }
+
+    public DpwaNode? Find(ulong id) => _indexById.TryGetValue(id, out int index) ? Nodes[index] : null;
+
+    /// <summary>Returns the index of a worker, or −1.</summary>
+    public int IndexOf(ulong id) => _indexById.TryGetValue(id, out int index) ? index : -1;
+
+    /// <summary>Returns the index of the worker with a name, or −1.</summary>
+    public int IndexOf(string name) => IndexOf(MessageHeader.IdOf(name));
+
+    /// <summary>Returns the indices of the workers on the machine of a worker, which is one of them.</summary>
+    public IEnumerable<int> OnMachineOf(int index) => _byHost.Value[Nodes[index].Host];
+
+    /// <summary>Returns the list with one more worker, or with a changed address.</summary>
+    public PeerList With(DpwaNode node) => IndexOf(node.Name) is var index and >= 0
+        ? new(Nodes.SetItem(index, node))
+        : new(Nodes.Add(node));
+
+    /// <summary>Returns the list without a worker.</summary>
+    public PeerList Without(string name) => new(Nodes.Where(n => n.Name != name));
+}

@@ -1,0 +1,109 @@
+using Dpwa.Model;
+using Dpwa.Progress;
+
+namespace Dpwa.Policies;
+
+/// <summary>The facts about a model that tell whether it is stale.</summary>
+/// <param name="Version">Its version.</param>
+/// <param name="Ledger">The work that it contains.</param>
+/// <param name="Grace">The steps by which it may lag because it has just been copied: a copy is old when it arrives.</param>
+internal readonly record struct ModelHistory(ModelVersion Version, Ledger Ledger, double Grace = 0);
+
+/// <summary>
+/// Decides whether weights are stale. A worker with stale weights takes over its peer's model instead of averaging with it, and has no
+/// weight in the final mean, so sleepers and late workers never set a trained model back. Work is discarded only for more work.
+/// </summary>
+internal static class Staleness
+{
+    /// <summary>The number of steps by which workers may differ at the start of a training.</summary>
+    public const double FewSteps = 10;
+
+    /// <summary>The number of steps of each worker by which any model may lag, and how many more for each step between exchanges.</summary>
+    private const double Slack = 32, SlackPerLocalStep = 4;
+
+    /// <summary>
+    /// The number of steps by which a peer must be ahead of a checkpoint, so that its model is worth a copy before the first
+    /// step. Without this limit, workers that resume together would all wait for copies.
+    /// </summary>
+    private const double ManySteps = 100;
+
+    /// <summary>Returns the action for this worker in a swap or a pull. A push-sum gives an old model less weight by itself.</summary>
+    /// <param name="own">This worker's model.</param>
+    /// <param name="peer">The peer's model.</param>
+    /// <param name="workers">The number of live workers.</param>
+    /// <param name="options">The options.</param>
+    public static ExchangeAction Decide(in ModelHistory own, in ModelHistory peer, int workers, DpwaOptions options)
+    {
+        // The original library keeps averaging with the last snapshot of a peer that pauses.
+        bool haveMet = own.Version.Lineage != 0 && own.Version.Lineage == peer.Version.Lineage;
+        return options.Bootstrap == BootstrapSource.None ? ExchangeAction.Average
+            : !haveMet ? DecideForStrangers(own, peer, options)
+            : options.Exchange == ExchangeKind.Pull ? ExchangeAction.Average
+            : DecideByLag(own, peer, workers, options);
+    }
+
+    /// <summary>Returns the action for the collector. Workers that have all trained alone merge what each has learned.</summary>
+    public static ExchangeAction DecideInMerge(in ModelHistory own, in ModelHistory peer, int workers, DpwaOptions options)
+    {
+        // A push-sum has no lineages, because the sender would not know of them.
+        bool areAlike = (own.Version.Lineage == 0) == (peer.Version.Lineage == 0) && !NeedSameStart(own.Version, peer.Version, options);
+        return options.Bootstrap == BootstrapSource.None ? ExchangeAction.Average
+            : areAlike || options.Exchange == ExchangeKind.PushSum ? DecideByLag(own, peer, workers, options)
+            : Decide(own, peer, workers, options);
+    }
+
+    /// <summary>Returns the number of steps of all workers by which a model may lag without being stale.</summary>
+    public static double SlackOf(int workers, DpwaOptions options)
+    {
+        double stepsPerExchange = options.ExchangeEvery / Math.Max(options.FetchProbability, 0.01);
+        return CountedOf(workers) * (Slack + SlackPerLocalStep * (stepsPerExchange - 1));
+    }
+
+    /// <summary>Returns true if a worker should copy a peer's model before its first step; otherwise, false.</summary>
+    public static bool IsWorthCopy(double ownClock, double ownWork, double peerClock, double peerWork) =>
+        peerClock - ownClock >= Math.Clamp(ownClock, FewSteps, ManySteps) && peerWork > ownWork;
+
+    /// <summary>Returns true if two models must not be averaged, because all workers should have started from the same weights.</summary>
+    public static bool NeedSameStart(in ModelVersion own, in ModelVersion peer, DpwaOptions options) =>
+        options.Bootstrap == BootstrapSource.First && own.InitialWeights.DifferFrom(peer.InitialWeights);
+
+    private static ExchangeAction DecideByLag(in ModelHistory own, in ModelHistory peer, int workers, DpwaOptions options) =>
+        IsStale(own, peer.Ledger, workers, options) ? ExchangeAction.Adopt
+        : IsStale(peer, own.Ledger, workers, options) ? ExchangeAction.Donate
+        : ExchangeAction.Average;
+
+    /// <summary>
+    /// A model is 1/N of the cluster's mean, and should have earned half of that. So it is stale if
+    /// <c>lag &gt; slack + 2N × the work that only it has</c>. Stragglers and briefly separated groups therefore average.
+    /// </summary>
+    private static bool IsStale(in ModelHistory model, Ledger other, int workers, DpwaOptions options)
+    {
+        double lag = other.Work - model.Ledger.Work - SlackOf(workers, options);
+        if (lag <= 0 || model.Ledger.IsFull)
+            return false;
+
+        // Near the end of the plan, the steps that remain could not make up for an old copy.
+        double remaining = other.Coverage > 0 ? other.Work * (1 / other.Coverage - 1) : double.PositiveInfinity;
+        return lag - Math.Min(model.Grace, remaining) > 2.0 * CountedOf(workers) * model.Ledger.WorkMissingIn(other);
+    }
+
+    /// <summary>Models that have trained apart from the start do not average well, so the one with more work wins.</summary>
+    private static ExchangeAction DecideForStrangers(in ModelHistory own, in ModelHistory peer, DpwaOptions options)
+    {
+        // Not every step publishes, so the clocks may be outdated.
+        if (Math.Abs(peer.Version.Clock - own.Version.Clock) < FewSteps + 2 * (options.ExchangeEvery - 1))
+            return DecideAtStart(own.Version, peer.Version, options);
+        int order = (own.Ledger.IsFull, own.Ledger.Work).CompareTo((peer.Ledger.IsFull, peer.Ledger.Work));
+        return order < 0 ? ExchangeAction.Adopt : order > 0 ? ExchangeAction.Donate : ExchangeAction.Average;
+    }
+
+    /// <summary>Until the weights of the first worker have arrived, any order will do on which all agree.</summary>
+    private static ExchangeAction DecideAtStart(in ModelVersion own, in ModelVersion peer, DpwaOptions options) =>
+        !NeedSameStart(own, peer, options) ? ExchangeAction.Average
+        : (own.IsFromFirst, own.InitialWeights.AtFirstStep).CompareTo((peer.IsFromFirst, peer.InitialWeights.AtFirstStep)) > 0
+            ? ExchangeAction.Donate
+            : ExchangeAction.Adopt;
+
+    /// <summary>Workers that share a step counter count as one.</summary>
+    private static int CountedOf(int workers) => Math.Clamp(workers, 2, Ledger.Counters);
+}

@@ -1,0 +1,122 @@
+namespace Dpwa.Progress;
+
+/// <summary>
+/// The work that a model contains: the samples of the plan, as a cursor in each lane, and the steps of each worker. It travels with the
+/// weights. A step advances it, an average takes the element-wise maximum, and a state transfer or a checkpoint replaces it, so work that
+/// is lost is done again.
+/// </summary>
+internal sealed class Ledger
+{
+    /// <summary>The number of step counters. In a larger cluster, workers share them, and <see cref="Work"/> is an estimate.</summary>
+    public const int Counters = 32;
+
+    /// <summary>The number of steps per worker by which one plan must be ahead of another to win for that reason.</summary>
+    private const int ClearLead = 32;
+
+    private readonly uint[] _steps = new uint[Counters];
+    private long[] _cursors = [];
+
+    public TrainingPlan Plan { get; private set; }
+
+    /// <summary>The rank that has founded the plan.</summary>
+    public int Founder { get; private set; }
+
+    /// <summary>The number of samples of each lane that the model contains. They are always the first ones.</summary>
+    public Span<long> Cursors => _cursors;
+
+    public Span<uint> Steps => _steps;
+
+    /// <summary>The steps of all workers that the model contains.</summary>
+    public long Work
+    {
+        get
+        {
+            long work = 0;
+            foreach (uint steps in _steps)
+                work += steps;
+            return work;
+        }
+    }
+
+    /// <summary>The samples of the plan that the model contains.</summary>
+    public long Samples => _cursors.Sum();
+
+    /// <summary>The part of the plan that the model contains, from 0 to 1; 0 without a plan.</summary>
+    public double Coverage => !Plan.Exists ? 0 : Plan.Total == 0 ? 1 : (double)Samples / Plan.Total;
+
+    public bool IsFull => Plan.Exists && Samples == Plan.Total;
+
+    /// <summary>The number of samples before the first one that the model lacks.</summary>
+    public long UnbrokenPrefix => Enumerable.Range(0, _cursors.Length)
+        .Where(lane => _cursors[lane] < Plan.LengthOf(lane))
+        .Select(lane => Plan.PositionOf(lane, _cursors[lane]))
+        .DefaultIfEmpty(Plan.Total)
+        .Min();
+
+    /// <summary>Begins a plan, of which the model contains nothing.</summary>
+    public void Begin(in TrainingPlan plan, int founder)
+    {
+        (Plan, Founder) = (plan, founder);
+        if (_cursors.Length != plan.Lanes)
+            _cursors = new long[plan.Lanes];
+        Array.Clear(_cursors);
+    }
+
+    /// <summary>Counts samples, unless the model lacks earlier ones of their lane, as it may after a state transfer.</summary>
+    public void Add(in LaneRange range)
+    {
+        if (range.Start <= _cursors[range.Lane])
+            _cursors[range.Lane] = Math.Max(_cursors[range.Lane], range.End);
+    }
+
+    public void CopyFrom(Ledger other)
+    {
+        other._steps.CopyTo(Steps);
+        TakePlanOf(other);
+    }
+
+    /// <summary>
+    /// Adds the work of a model that has been averaged in. Cursors of different plans cannot be combined, so one plan wins, and the
+    /// samples that were read under the other are read again.
+    /// </summary>
+    public void Join(Ledger other)
+    {
+        for (int i = 0; i < Counters; i++)
+            _steps[i] = Math.Max(_steps[i], other._steps[i]);
+        if (Plan == other.Plan)
+        {
+            Founder = Math.Min(Founder, other.Founder);
+            for (int lane = 0; lane < _cursors.Length; lane++)
+                _cursors[lane] = Math.Max(_cursors[lane], other._cursors[lane]);
+        }
+        else if (!Plan.Exists || (Plan.Terms == other.Plan.Terms && other.Precedence.CompareTo(Precedence) > 0))
+        {
+            TakePlanOf(other);
+        }
+    }
+
+    /// <summary>Returns the number of steps that this model contains and another one lacks.</summary>
+    public long WorkMissingIn(Ledger other)
+    {
+        long work = 0;
+        for (int i = 0; i < Counters; i++)
+            work += Math.Max(0, (long)_steps[i] - other._steps[i]);
+        return work;
+    }
+
+    /// <summary>A full ledger wins, then one with clearly more samples, then the lower founder. The rest only breaks ties.</summary>
+    private (bool, long, int, long, int, int, long) Precedence =>
+        (IsFull, Lead, -Founder, Plan.Seed, Plan.WorldSize, Plan.Batch, Plan.Chunk);
+
+    private long Lead => Plan.Terms.Data == DataKind.Own ? (long)(100 * Coverage) : Samples / ClearLead / Plan.WorldSize / Plan.Batch;
+
+    private void TakePlanOf(Ledger other)
+    {
+        if (Plan.Exists || other.Plan.Exists)
+            Begin(other.Plan, other.Founder);
+        other._cursors.CopyTo(Cursors);
+    }
+}
+
+/// <summary>The samples of a lane from one cursor up to another.</summary>
+internal readonly record struct LaneRange(int Lane, long Start, long End);

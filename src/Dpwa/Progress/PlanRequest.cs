@@ -1,0 +1,67 @@
+namespace Dpwa.Progress;
+
+/// <summary>The training that one worker's program asks for. The worker founds a plan from it, unless its model has one already.</summary>
+/// <param name="Data">How the workers get their data.</param>
+/// <param name="Unit">The unit of <paramref name="Length"/>.</param>
+/// <param name="Length">The number of epochs, or of steps per worker.</param>
+/// <param name="Samples">The size of the data set that this worker sees; 0 if it is not known.</param>
+/// <param name="Batch">The number of samples in one step of this worker, including gradient accumulation.</param>
+internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length, int Samples, int Batch)
+{
+    /// <summary>The minimum number of steps in a chunk. Peers must see that a chunk has been begun before it is finished.</summary>
+    private const int MinChunkSteps = 8;
+
+    /// <summary>The seed of the order of the samples. The founder's applies.</summary>
+    public long Seed { get; init; }
+
+    /// <summary>The number of steps for which batches are drawn ahead, as by a loader that prefetches.</summary>
+    public int Prefetch { get; init; }
+
+    /// <summary>The steps per worker in a checkpoint that has no ledger.</summary>
+    public double StepsDone { get; init; }
+
+    public RunTerms Terms => new(Data, Unit, Data == DataKind.Divided ? Samples : 0, Length);
+
+    /// <summary>The number of samples in all epochs of the data set.</summary>
+    public long SamplesOfAllEpochs => (long)Math.Min(Math.Ceiling(Length * Samples), TrainingPlan.WholeShare);
+
+    /// <summary>
+    /// Gives a ledger a plan with these terms. Work that the model already contains stays counted where that is possible.
+    /// </summary>
+    /// <param name="ledger">The ledger, without a plan or with one of other terms.</param>
+    /// <param name="rank">The founder's rank.</param>
+    /// <param name="worldSize">The founder's world size.</param>
+    /// <param name="exchangeEvery">The number of steps from one exchange to the next.</param>
+    /// <param name="clock">The mean number of steps so far.</param>
+    public void Found(Ledger ledger, int rank, int worldSize, int exchangeEvery, double clock)
+    {
+        TrainingPlan old = ledger.Plan;
+        bool isExtended = old.Terms.Data == Data && old.Terms.Samples == Terms.Samples;
+        long chunk = Math.Min(TrainingPlan.MaxChunk / Batch, Math.Max(MinChunkSteps, Math.Max(exchangeEvery, 4L * Prefetch))) * Batch;
+        TrainingPlan plan = isExtended ? old : new(Terms, 0, Math.Min(worldSize, TrainingPlan.MaxWorldSize), Batch, chunk, Seed);
+        plan = plan with { Terms = Terms, Total = TotalOf(plan) };
+
+        long[] before = ledger.Cursors.ToArray();
+        double steps = old.Exists ? 0 : Math.Floor(Math.Max(StepsDone, clock));
+        double done = !isExtended ? steps * plan.WorldSize * Batch : Data == DataKind.Divided ? ledger.UnbrokenPrefix : ledger.Samples;
+        ledger.Begin(plan, rank);
+        for (int lane = 0; lane < plan.Lanes; lane++)
+        {
+            ledger.Cursors[lane] =
+                Data != DataKind.Own ? plan.CursorAfter(lane, (long)Math.Min(done, plan.Total))
+                : Length == 0 ? TrainingPlan.WholeShare
+                : isExtended ? ShareOf(before[lane] * old.Terms.Length / Length)
+                : ShareOf(TrainingPlan.WholeShare * steps * Batch / SamplesOfAllEpochs);
+        }
+
+        static long ShareOf(double cursor) => (long)Math.Min(cursor, TrainingPlan.WholeShare);
+    }
+
+    private long TotalOf(in TrainingPlan plan) => (long)Math.Min(TrainingPlan.MaxSamples, (Data, Unit) switch
+    {
+        (DataKind.Own, _) => plan.WorldSize * TrainingPlan.WholeShare,
+        (_, LengthUnit.Steps) => Math.Ceiling(Length) * plan.WorldSize * plan.Batch,
+        (DataKind.Divided, _) => SamplesOfAllEpochs,
+        _ => (double)SamplesOfAllEpochs * plan.WorldSize,
+    });
+}

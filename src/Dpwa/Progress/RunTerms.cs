@@ -1,0 +1,57 @@
+using System.Globalization;
+using System.Runtime.InteropServices;
+
+namespace Dpwa.Progress;
+
+/// <summary>How the workers of a run get their data. The values are part of the protocol.</summary>
+internal enum DataKind : byte
+{
+    /// <summary>The program has no plan: it only calls <c>UpdateSend</c> and <c>UpdateWait</c>.</summary>
+    None,
+
+    /// <summary>All workers have the same data set, and divide it.</summary>
+    Divided,
+
+    /// <summary>Each worker has its own data set, of any size.</summary>
+    Own,
+
+    /// <summary>The program chooses its samples, as from a stream or at random. The plan only counts them.</summary>
+    Counted,
+}
+
+/// <summary>The unit of a run's length. The values are part of the protocol.</summary>
+internal enum LengthUnit : byte
+{
+    Steps,
+    Epochs,
+}
+
+/// <summary>The settings that all workers of a run must share, besides the model. Every message carries them.</summary>
+/// <param name="Data">How the workers get their data.</param>
+/// <param name="Unit">The unit of <paramref name="Length"/>.</param>
+/// <param name="Samples">The size of divided data; otherwise, 0.</param>
+/// <param name="Length">The number of epochs, or of steps per worker.</param>
+[StructLayout(LayoutKind.Sequential, Pack = 1)]
+internal readonly record struct RunTerms(DataKind Data, LengthUnit Unit, int Samples, double Length)
+{
+    /// <summary>Returns true if both workers have a plan, and their terms differ; otherwise, false.</summary>
+    public bool ConflictWith(in RunTerms other) => Data != DataKind.None && other.Data != DataKind.None && this != other;
+
+    /// <summary>Returns the first term in which a peer differs, to complete a sentence that starts with its name.</summary>
+    public string DifferenceOf(in RunTerms peer) =>
+        Data != peer.Data ? $"{peer.DataInWords}, but this worker {DataInWords}"
+        : Samples != peer.Samples ? Invariant($"has a data set of {peer.Samples:N0} samples, but this worker one of {Samples:N0}")
+        : $"trains for {peer.LengthInWords}, but this worker for {LengthInWords}";
+
+    private string LengthInWords =>
+        Invariant($"{Length:#,0.###} {(Unit == LengthUnit.Epochs ? "epoch" : "step")}{(Length == 1 ? "" : "s")}");
+
+    private string DataInWords => Data switch
+    {
+        DataKind.Divided => "divides a common data set",
+        DataKind.Own => "trains on its own data set",
+        _ => "chooses its samples itself",
+    };
+
+    private static string Invariant(FormattableString text) => text.ToString(CultureInfo.InvariantCulture);
+}

@@ -1,0 +1,43 @@
+using System.IO.Hashing;
+using static System.Buffers.Binary.BinaryPrimitives;
+
+namespace Dpwa.Protocol;
+
+/// <summary>
+/// The few bytes that follow a header at once, with their checksum: the ledger of a model, or the record of a heartbeat. Unlike a body,
+/// they need no consent of the receiver, so they cost no round trip.
+/// </summary>
+internal static class Attachment
+{
+    /// <summary>The maximum size with the checksum. A message must fit into an empty socket buffer.</summary>
+    public const int MaxBytes = 48 * 1024;
+
+    /// <summary>The bytes of a message besides the content of its attachment.</summary>
+    public const int Overhead = MessageHeader.Size + MessageHeader.TrailerSize;
+
+    /// <summary>Completes a message whose attachment has been written behind the place of its header. Returns its length.</summary>
+    public static int Complete(Span<byte> message, in MessageHeader header, int contentLength)
+    {
+        int length = contentLength == 0 ? 0 : contentLength + MessageHeader.TrailerSize;
+        (header with { AttachmentLength = (ushort)length }).Write(message);
+        Span<byte> attachment = message.Slice(MessageHeader.Size, length);
+        if (length > 0)
+            WriteUInt64LittleEndian(attachment[contentLength..], XxHash3.HashToUInt64(attachment[..contentLength]));
+        return MessageHeader.Size + length;
+    }
+
+    /// <summary>Returns the bytes of a message with an attachment, which may be empty.</summary>
+    public static byte[] Message(in MessageHeader header, ReadOnlySpan<byte> content)
+    {
+        byte[] message = new byte[content.IsEmpty ? MessageHeader.Size : Overhead + content.Length];
+        content.CopyTo(message.AsSpan(MessageHeader.Size));
+        Complete(message, header, content.Length);
+        return message;
+    }
+
+    /// <summary>Returns true if an attachment that has arrived ends with the checksum of its content; otherwise, false.</summary>
+    public static bool IsIntact(ReadOnlySpan<byte> attachment) =>
+        attachment.Length > MessageHeader.TrailerSize
+        && ReadUInt64LittleEndian(attachment[^MessageHeader.TrailerSize..])
+        == XxHash3.HashToUInt64(attachment[..^MessageHeader.TrailerSize]);
+}

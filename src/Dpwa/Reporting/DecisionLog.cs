@@ -1,0 +1,196 @@
+using Dpwa.Model;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Policies;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Rpc;
+
+namespace Dpwa.Reporting;
+
+/// <summary>
+/// Makes the decisions of the policies visible: a line in the log when one changes, and a field of the status. Call it without a lock,
+/// because the user's logger may be slow.
+/// </summary>
+internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, ReplicaClock clock, WorkerPolicies policies)
+{
+    private readonly Lock _lock = new();
+    private Toggle _nonIid, _waits, _optimizerState, _smallerBatches, _quantizes, _fragments;
+    private bool _averagesOptimizerState, _isIsolated;
+    private int _timesRejected;
+    private (string? Peer, long Round, double Steps) _takeover;
+
+    /// <summary>Whether this worker has loaded weights, and has not warned since that a peer has not.</summary>
+    private bool _hasLoaded;
+
+    /// <summary>Whether this process has left a training without a final merge, which this worker now rejoins.</summary>
+    public bool IsRejoining { get; init; }
+
+    private WorkerLog Log => endpoint.Log.Visible;
+
+    /// <summary>Returns the present decisions.</summary>
+    public WorkerDecisions Status()
+    {
+        (PolicyState state, string[] rejected) = (policies.StateIn(clock.Round), endpoint.Peers.Rejected());
+        lock (_lock)
+        {
+            return new()
+            {
+                RejectedPeers = [.. rejected.Order(StringComparer.Ordinal)],
+                TookOverFrom = _takeover.Peer,
+                TookOverAtRound = _takeover.Round,
+                DiscardedSteps = _takeover.Steps,
+                IsNonIid = state.IsNonIid,
+                WaitsForExchanges = state.Waits,
+                AveragesOptimizerState = _averagesOptimizerState,
+                SmallerBatch = state.SmallerBatch,
+                IsIsolated = state.IsIsolated,
+                Quantizes = state.Quantizes,
+                StepsPerAverage = state.StepsPerModel ?? 0,
+                FragmentLimit = state.Limit,
+            };
+        }
+    }
+
+    /// <summary>Logs the decisions that have changed since the last step.</summary>
+    public void Stepped()
+    {
+        long round = clock.Round;
+        PolicyState state = policies.StateIn(round);
+        bool isNonIid = state.IsNonIid;
+        if (_nonIid.Changes(isNonIid, round))
+            Log.DataDistribution(
+                isNonIid ? "the data seem to be non-IID: each worker's steps go another way" : "non-IID data are no longer evident");
+        if (_waits.Changes(state.Waits, round))
+            endpoint.Log.Switched(_waits.Verb, "waiting for short exchanges", "wait_for_exchange");
+        if (_optimizerState.Changes(_averagesOptimizerState, round))
+            Log.SwitchedForModel(_optimizerState.Verb, "averaging the optimizer's state", "average_optimizer_state");
+        if (_smallerBatches.Changes(state.SmallerBatch is not null, round))
+            Log.SwitchedForModel(_smallerBatches.Verb, "taking smaller batches than its faster peers", "smaller_batches");
+        if (_quantizes.Changes(state.Quantizes, round))
+            endpoint.Log.CodecChanged(_quantizes.IsOn ? "quantized differences" : "raw values");
+        ReportFragments(state, round);
+        (bool wasIsolated, _isIsolated) = (_isIsolated, state.IsIsolated);
+        _hasLoaded |= _isIsolated;
+        if (_isIsolated && !wasIsolated)
+            Log.Sometimes("isolated")?.Isolated(LoadIsolation.Steps);
+        if (state.IsUndone)
+            Log.Once("undone")?.AveragingIsUndone();
+    }
+
+    /// <summary>Reports an exchange that has arrived whole.</summary>
+    public void Exchanged(in ExchangePlan plan, in MessageHeader own, in MessageHeader theirs, in CommitResult result)
+    {
+        if (result.Outcome is CommitOutcome.Stale or CommitOutcome.Unwritable)
+        {
+            endpoint.OneSided(theirs.Sender, WhyNotApplied(theirs, result));
+            return;
+        }
+
+        NoteVerdict(theirs, result);
+        if (!result.IsApplied)
+            return;
+        Met(plan.Action, own, theirs);
+        if (plan.Action != ExchangeAction.Average)
+            return;
+        _averagesOptimizerState = plan.Range.End > layout.Range(withOptimizerState: false).End;
+        if (own.Version.IsLoadedAfter(theirs.Version) && _hasLoaded)
+        {
+            _hasLoaded = false;
+            Log.Sometimes("loaded alone")?.LoadedAlone(endpoint.NameOf(theirs.Sender));
+        }
+    }
+
+    /// <summary>Reports a model that has replaced this worker's, or has been averaged with it although it started elsewhere.</summary>
+    public void Met(ExchangeAction action, in MessageHeader own, in MessageHeader theirs)
+    {
+        bool hasOtherWeights = own.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
+        if (action == ExchangeAction.Adopt)
+            TookOver(own, theirs, hasOtherWeights);
+        else if (hasOtherWeights && action != ExchangeAction.Donate)
+            Log.Once("initial weights")?.DifferentInitialWeights(endpoint.NameOf(theirs.Sender));
+    }
+
+    /// <summary>Explains why a model that has arrived whole was not averaged. The peer may have averaged.</summary>
+    public string WhyNotApplied(in MessageHeader theirs, in CommitResult result) => result.Outcome switch
+    {
+        CommitOutcome.Rejected =>
+            $"the model of {endpoint.NameOf(theirs.Sender)} is an outlier, {Times(result.TimesUsual)} further away than usual",
+        CommitOutcome.Stale => "this worker's model has been replaced meanwhile, or has overtaken the peer's",
+        _ => "the average could not be written: readers hold every snapshot, or a value was not finite",
+    };
+
+    /// <summary>Returns a ratio in words.</summary>
+    public static string Times(double ratio) => ratio < 1e6 ? $"{ratio:0} times" : "millions of times";
+
+    private void ReportFragments(in PolicyState rate, long round)
+    {
+        string reason = AveragingRate.Reason(rate.Limit);
+        if (_fragments.Changes(rate is { Limit: not FragmentLimit.None, StepsPerModel: > 1 }, round))
+            endpoint.Log.FragmentsChanged(_fragments.IsOn ? $"fragments of the model, because {reason}" : "whole models");
+        if (rate is { IsTooRare: true, StepsPerModel: { } steps })
+            Log.Once("too rare")?.AveragingIsTooRare(steps, reason, AveragingRate.Advice);
+    }
+
+    private void TookOver(in MessageHeader own, in MessageHeader theirs, bool hasOtherWeights)
+    {
+        string peer = endpoint.NameOf(theirs.Sender);
+        lock (_lock)
+            _takeover = (peer, clock.Round, own.Clock);
+        if (own.Lineage != 0 && own.Lineage == theirs.Lineage)
+            Log.WeightsWereStale(endpoint.Name, peer, theirs.Work - own.Work);
+        else if (own.Clock >= Staleness.FewSteps)
+            Log.WorkDiscarded(endpoint.Name, own.Work, peer, theirs.Work);
+        else if (IsRejoining)
+            Log.Rejoined(peer, theirs.Clock);
+        else if (hasOtherWeights && endpoint.Options.Bootstrap == BootstrapSource.First && (theirs.IsFromFirst || !own.IsFromFirst))
+            Log.StartsFromPeer(peer);
+        else if (hasOtherWeights)
+            Log.InitialWeightsDiscarded(endpoint.Name, peer, theirs.Clock);
+        else if (theirs.Clock >= 1)
+            Log.TookOver(peer, theirs.Clock);
+    }
+
+    private void NoteVerdict(in MessageHeader theirs, in CommitResult result)
+    {
+        bool isRejected = result.Outcome == CommitOutcome.Rejected;
+        PeerRecord? peer = endpoint.Peers.Record(theirs.Sender);
+        bool isNews = peer is not null && peer.IsRejected != isRejected;
+        peer?.IsRejected = isRejected;
+
+        _timesRejected = theirs.Rejects ? _timesRejected + 1 : 0;
+        if (_timesRejected == 2 * OutlierFilter.MaxRejections)
+            Log.Sometimes("own outlier")?.OwnModelIsRejected(_timesRejected);
+        if (isRejected)
+            DpwaMeter.OutlierRejected(endpoint.Name);
+        if (!isNews)
+            return;
+        string name = endpoint.NameOf(theirs.Sender);
+        if (isRejected)
+            Log.Sometimes("rejected", name)?.PeerRejected(WhyNotApplied(theirs, result));
+        else if (result.Outcome == CommitOutcome.Tolerated)
+            Log.Sometimes("tolerated", name)?.OutlierTolerated(name, Times(result.TimesUsual));
+        else
+            Log.Sometimes("accepted", name)?.PeerAccepted(name);
+    }
+
+    /// <summary>The logged state of a decision. One that keeps changing is logged more and more rarely.</summary>
+    private struct Toggle
+    {
+        private long _quietUntil, _pause;
+
+        public bool IsOn { get; private set; }
+
+        public readonly string Verb => IsOn ? "starts" : "stops";
+
+        /// <summary>Returns true if the decision has changed and should be logged now; otherwise, false.</summary>
+        public bool Changes(bool isOn, long round)
+        {
+            if (isOn == IsOn || round < _quietUntil)
+                return false;
+            _pause = Math.Max(200, 2 * _pause);
+            (IsOn, _quietUntil) = (isOn, round + _pause);
+            return true;
+        }
+    }
+}

@@ -1,0 +1,66 @@
+namespace Dpwa.Rpc;
+
+/// <summary>
+/// Keeps asynchronous work off the thread that has begun it. That thread is <i>dispatching</i> until it has returned from all its calls,
+/// and no wait ends before. Otherwise, a fast response would let the trainer's thread carry out a whole transfer.
+/// </summary>
+internal sealed class Dispatcher
+{
+    private readonly Lock _lock = new();
+
+    /// <summary>Runs work until its first wait.</summary>
+    public void Run<TState>(TState state, Action<TState> work)
+    {
+        lock (_lock)
+            work(state);
+    }
+
+    /// <summary>Waits until no other thread is dispatching.</summary>
+    public void WaitUntilDispatched()
+    {
+        _lock.Enter();
+        _lock.Exit();
+    }
+
+    /// <summary>
+    /// The time for which a thread runs a continuation. If that begins another wait, the thread is dispatching until the scope ends.
+    /// Otherwise, the thread of one connection would carry out the transfer of another, and not hear its own peer.
+    /// </summary>
+    internal readonly ref struct Continuation
+    {
+        [ThreadStatic]
+        private static (Dispatcher? Owner, bool IsDispatching) s_current;
+
+        // In the simulator, scopes are nested.
+        private readonly (Dispatcher? Owner, bool IsDispatching) _outer;
+
+        /// <summary>Begins a scope, once the thread that has begun the wait has returned from all its calls.</summary>
+        public Continuation(Dispatcher owner)
+        {
+            owner.WaitUntilDispatched();
+            (_outer, s_current) = (s_current, (owner, false));
+        }
+
+        /// <summary>Keeps other threads from ending a wait until this one has left its scope. Call it before the wait begins.</summary>
+        public static void BeforeWait(Dispatcher owner)
+        {
+            if (s_current != (owner, false))
+                return;
+            owner._lock.Enter();
+            s_current.IsDispatching = true;
+        }
+
+        public void Dispose()
+        {
+            if (s_current.IsDispatching)
+                s_current.Owner!._lock.Exit();
+            s_current = _outer;
+        }
+    }
+
+    /// <summary>Begins the scope in which this thread ends a wait.</summary>
+    public Continuation Continue() => new(this);
+
+    /// <inheritdoc cref="Continuation.BeforeWait"/>
+    public void BeforeWait() => Continuation.BeforeWait(this);
+}

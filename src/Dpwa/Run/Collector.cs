@@ -1,0 +1,116 @@
+using Dpwa.Membership;
+using Dpwa.Model;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Policies;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Reporting;
+using Dpwa.Rpc;
+using Dpwa.StateTransfer;
+
+namespace Dpwa.Run;
+
+/// <summary>
+/// Downloads the last model of each peer that it can reach, makes their mean the shared state, and seals it. All models have the same
+/// weight, except for stale ones and outliers, which have none.
+/// </summary>
+internal sealed class Collector(
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ModelComparison comparison, DecisionLog decisions)
+{
+    /// <summary>The downloads from a live peer that may fail before its model is left out; fewer if its address is silent.</summary>
+    private const int MaxAttempts = 8, MaxSilentAttempts = 2;
+
+    private readonly List<string> _members = [endpoint.Name], _outliers = [], _stale = [];
+
+    /// <summary>Returns the contents of the mean; null if this worker has shut down.</summary>
+    public async ValueTask<SealedModel?> RunAsync()
+    {
+        // The record of a large cluster lacks most workers, so each peer is asked unless it is known to have no model to give.
+        RecordView record = heartbeats.View;
+        IEnumerable<ulong> absent = record.Gone.Concat(record.Live.Where(peer => peer.Stage != RunStage.Ready)).Select(peer => peer.Id);
+        IEnumerable<PeerRecord> candidates = endpoint.Peers.Ids.Except(absent).Select(endpoint.Peers.Record).OfType<PeerRecord>();
+        foreach (PeerRecord[] group in candidates.Chunk(Reachability.MaxAtOnce).TakeWhile(_ => !endpoint.IsClosing))
+        {
+            PeerRecord[] connected = [.. group.Where(peer => endpoint.Connections.IsConnected(peer.Id))];
+            PeerRecord[] dialed = await Reachability.AmongAsync(endpoint, [.. group.Except(connected)]).ConfigureAwait(false);
+            
+            // A peer that has been here before connects again when it hears that this worker collects.
+            foreach (PeerRecord peer in connected.Union(dialed).Union(group.Where(peer => peer.Incarnation != 0 && IsReady(peer))))
+                await CollectAsync(peer).ConfigureAwait(false);
+        }
+
+        using Snapshot? mean = replica.LeaseNewest();
+        if (mean is null || endpoint.IsClosing)
+            return null;
+        uint nonce = (uint)((endpoint.Incarnation + endpoint.Id + mean.Sequence) * 0x9E3779B97F4A7C15 >> 32);
+        double progress = mean.Ledger.Plan.Exists ? mean.Ledger.Coverage : mean.Ledger.Work;
+        return new(new(progress, _members.Count, record.Self.Rank, nonce, mean.Ledger.IsFull), _members, _outliers, _stale);
+
+        bool IsReady(PeerRecord peer) => Array.Exists(record.Live, entry => entry.Id == peer.Id);
+    }
+
+    private async ValueTask CollectAsync(PeerRecord peer)
+    {
+        var request = new DownloadRequest("for the final merge", MessageHeader.Final);
+        for (int attempt = 1; ; attempt++)
+        {
+            using DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);
+            if (model.Body is not null)
+            {
+                Add(model, endpoint.NameOf(peer.Id));
+                return;
+            }
+
+            int attempts = model.Failure.Kind == FailureKind.ConnectTimedOut ? MaxSilentAttempts : MaxAttempts;
+            if (!model.Failure.MayPass || attempt >= attempts || heartbeats.View.IsGone(peer.Id) || endpoint.IsClosing)
+                return;
+            await endpoint.PauseAsync(endpoint.Options.Timeout / 10).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Averages the mean so far with one more model, unless one of the two is stale or an outlier.</summary>
+    private void Add(DownloadedModel model, string peer)
+    {
+        using Snapshot? mean = replica.LeaseNewest();
+        if (mean is null)
+            return;
+        (MessageHeader own, MessageHeader theirs) = (endpoint.Message(MessageType.Snapshot, to: 0, mean), model.Header);
+        ExchangeAction action = Staleness.DecideInMerge(
+            new(mean.Version, mean.Ledger), new(theirs.Version, model.Ledger), comparison.Workers, endpoint.Options);
+        if (action == ExchangeAction.Donate)
+        {
+            _stale.Add(peer);
+            return;
+        }
+
+        // A jump speaks only against this worker's own model, not against a mean with others.
+        Encounter encounter = comparison.EncounterWith(theirs, theirs.Sender);
+        bool isOwnModel = _members is [var only] && only == endpoint.Name;
+        encounter = encounter with { HasJumped = encounter.HasJumped && isOwnModel, Majority = 1 - _members.Count };
+        double factor = action == ExchangeAction.Adopt ? 1 : 1.0 / (_members.Count + 1);
+        CommitResult result = transfer.Commit(model, new(ExchangeAction.Merge, model.Body!.Range) { Factor = factor }, encounter);
+        Report(result, action, own, theirs, peer);
+
+        if (result.IsApplied && (action == ExchangeAction.Adopt || result.Outcome == CommitOutcome.AppliedToOutlier))
+        {
+            (result.Outcome == CommitOutcome.AppliedToOutlier ? _outliers : _stale).AddRange(_members);
+            _members.Clear();
+        }
+
+        (result.IsApplied ? _members : _outliers).Add(peer);
+    }
+
+    private void Report(in CommitResult result, ExchangeAction action, in MessageHeader own, in MessageHeader theirs, string peer)
+    {
+        WorkerLog log = endpoint.Log.Visible;
+        if (result.IsApplied && own.Loads != theirs.Loads)
+            log.Once("merged load")?.MergeMixesLoaded(own.Version.IsLoadedAfter(theirs.Version) ? endpoint.Name : peer);
+        if (result.Outcome == CommitOutcome.Rejected)
+            log.MergeRejects(peer, DecisionLog.Times(result.TimesUsual));
+        else if (result.Outcome == CommitOutcome.AppliedToOutlier)
+            log.MergeReplacesOutlier(string.Join(", ", _members), peer, DecisionLog.Times(result.TimesUsual));
+        else if (result.IsApplied)
+            decisions.Met(action, own, theirs);
+    }
+}

@@ -1,0 +1,68 @@
+using Dpwa.Membership;
+
+namespace Dpwa.Run;
+
+/// <summary>The next step of a worker that has finished.</summary>
+/// <param name="Stage">The stage to enter. The worker waits there, unless it is one of collecting, fetching and returning.</param>
+/// <param name="Wanted">The sealed model to fetch.</param>
+/// <param name="Saves">Whether the worker takes on the saving.</param>
+internal readonly record struct EndStep(RunStage Stage, Seal Wanted = default, bool Saves = false);
+
+/// <summary>
+/// The end of a run, as a function of the record. Once nobody trains, one worker <i>collects</i> the models of its direct peers and
+/// <i>seals</i> their mean. The greatest seal that a live worker holds <i>spreads</i> to all, and one of them <i>saves</i> it.
+/// </summary>
+internal static class EndRules
+{
+    /// <summary>Returns the next step of this worker.</summary>
+    /// <param name="record">The record.</param>
+    /// <param name="accepts">Returns whether this worker would replace its model with a sealed one.</param>
+    public static EndStep Next(RecordView record, Func<Seal, bool> accepts)
+    {
+        // A seal that only the dead hold is void, because nobody can deliver it.
+        Seal best = record.Live.Select(peer => peer.Seal).Where(seal => seal.Exists && accepts(seal)).DefaultIfEmpty().Max();
+        return best > record.Self.Seal ? new(RunStage.Fetching, best)
+            : record.Self.Seal.Exists ? Spread(record)
+            : record.Saved is { } saved && accepts(saved.Seal) ? new(RunStage.Returned)
+            : new(Gather(record));
+    }
+
+    /// <summary>Returns the live workers that still train, unless the wait for them is over.</summary>
+    public static IEnumerable<WorkerEntry> Awaited(RecordView record) =>
+        record.Self.HasStoppedWaiting || record.Live.Any(peer => peer is { HasStoppedWaiting: true, Stage: < RunStage.Returned })
+            ? []
+            : record.Live.Where(peer => peer.Stage == RunStage.Training);
+
+    /// <summary>Returns the worker that collects. It has met the most peers, so those behind a router are not left out.</summary>
+    public static WorkerEntry CollectorIn(RecordView record) => record.Live
+        .Where(peer => peer.Stage == RunStage.Ready)
+        .Aggregate(record.Self, (best, peer) => peer.Reach > best.Reach || (peer.Reach == best.Reach && peer.Precedes(best)) ? peer : best);
+
+    /// <summary>The collector is elected only when all are ready, so all elect it from the same entries.</summary>
+    private static RunStage Gather(RecordView record)
+    {
+        bool isUnderWay = record.AnyIs(RunStage.Collecting);
+        if (Awaited(record).Any() && !isUnderWay)
+            return RunStage.Finished;
+        bool areAllReady = record.Self.Stage == RunStage.Ready && !record.AnyIs(RunStage.Finished);
+        return areAllReady && !isUnderWay && CollectorIn(record) == record.Self ? RunStage.Collecting : RunStage.Ready;
+    }
+
+    /// <summary>A worker stays until all have the model and know the saver, because they may hear both only through it.</summary>
+    private static EndStep Spread(RecordView record)
+    {
+        WorkerEntry self = record.Self;
+        bool endsTrainers = self.Seal.EndsRun || record.Stop is not null;
+        bool isSpreading = (endsTrainers && Awaited(record).Any()) || record.Live.Any(peer =>
+            peer.Stage is > RunStage.Training and < RunStage.Sealed || (peer.Stage == RunStage.Sealed && peer.Seal < self.Seal));
+        if (isSpreading)
+            return new(self.Stage == RunStage.Agreed ? RunStage.Agreed : RunStage.Sealed, Saves: self.Saves);
+
+        WorkerEntry? saver = SaverElection.SaverIn(record);
+        if (saver is { Saves: false } && saver != self && saver.Seal == self.Seal)
+            return new(RunStage.Sealed);
+        bool haveAllAgreed = self.Stage == RunStage.Agreed
+            && !record.Live.Any(peer => peer.Stage == RunStage.Sealed && peer.Seal == self.Seal);
+        return new(haveAllAgreed ? RunStage.Returned : RunStage.Agreed, Saves: saver == self);
+    }
+}

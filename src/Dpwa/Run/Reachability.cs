@@ -1,0 +1,62 @@
+using Dpwa.Membership;
+using Dpwa.Peers;
+using Dpwa.Rpc;
+
+namespace Dpwa.Run;
+
+/// <summary>
+/// Finds the peers that this worker can reach directly. A live peer may be behind a router, and heard only through others.
+/// </summary>
+internal static class Reachability
+{
+    /// <summary>The number of peers that are tried at the same time, so that silent addresses cost one timeout together.</summary>
+    public const int MaxAtOnce = 8;
+
+    /// <summary>Returns the number of peers that this worker has met, without those that are gone or no longer within its reach.</summary>
+    public static int Count(RpcEndpoint endpoint, RecordView record)
+    {
+        // The table calls back under its lock, which must not wait for that of the connections.
+        HashSet<ulong> connected = [.. endpoint.Connections.All().Where(link => !link.HasEnded).Select(link => link.Peer)];
+        return endpoint.Peers.CountMet(id => record.IsGone(id) || (endpoint.Peers.Record(id)!.IsUnreachable && !connected.Contains(id)));
+    }
+
+    /// <summary>
+    /// Opens again the connections that have broken in a small cluster. A worker behind a router still hears those peers through others,
+    /// but they could not download its model.
+    /// </summary>
+    public static async ValueTask ReconnectAsync(RpcEndpoint endpoint, RecordView record)
+    {
+        if (record.Live.Length > MaxAtOnce)
+            return;
+        IEnumerable<PeerRecord> live = record.Live.Select(peer => endpoint.Peers.Record(peer.Id)).OfType<PeerRecord>();
+        IEnumerable<PeerRecord> open = live.Where(peer => peer is { HasAccepted: true, IsUnreachable: false });
+        await AmongAsync(endpoint, [.. open.Where(peer => !endpoint.Connections.IsConnected(peer.Id))]).ConfigureAwait(false);
+    }
+
+    /// <summary>Returns those of a few peers that accept a connection, or have connected meanwhile.</summary>
+    public static async ValueTask<PeerRecord[]> AmongAsync(RpcEndpoint endpoint, PeerRecord[] peers)
+    {
+        bool[] hasAccepted = new bool[peers.Length];
+        (Alarm alarm, int left) = (new Alarm(endpoint), peers.Length);
+        foreach ((int index, PeerRecord peer) in peers.Index())
+        {
+            endpoint.Start(async () =>
+            {
+                try
+                {
+                    Response pong = await endpoint.Client.PingAsync(peer).ConfigureAwait(false);
+                    hasAccepted[index] = pong.Failure.Kind is not (FailureKind.Unreachable or FailureKind.ConnectTimedOut);
+                }
+                finally
+                {
+                    Interlocked.Decrement(ref left);
+                    alarm.Ring();
+                }
+            });
+        }
+
+        while (Volatile.Read(ref left) > 0)
+            await alarm.WaitAsync(endpoint.Options.Timeout).ConfigureAwait(false);
+        return [.. peers.Where((peer, index) => hasAccepted[index] || endpoint.Connections.IsConnected(peer.Id))];
+    }
+}

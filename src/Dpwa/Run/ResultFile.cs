@@ -1,0 +1,112 @@
+using System.Globalization;
+using Dpwa.Membership;
+
+namespace Dpwa.Run;
+
+/// <summary>
+/// The file or folder of a final model, which two savers may want after a partition. A hidden file beside it names the run and the seal.
+/// Both compare these under its lock, so the greatest model stays, and a lesser one gets another name instead of being lost.
+/// </summary>
+/// <param name="worker">The name of this worker.</param>
+/// <param name="run">The id of its run.</param>
+/// <param name="seal">Its final model.</param>
+/// <param name="pause">Waits a moment.</param>
+internal sealed class ResultFile(string worker, uint run, Seal seal, Action pause)
+{
+    private const int MaxLockAttempts = 500;
+
+    /// <summary>Whether a worker of the run lacks this model, so that it may save another. Otherwise, no hidden file is needed.</summary>
+    public bool MayHaveRival { get; init; }
+
+    /// <summary>Whether this worker has met none of its peers, so that a model that is there may be theirs.</summary>
+    public bool HasMetNobody { get; init; }
+
+    /// <summary>Returns a name beside a path to write to first. It keeps the extension, by which libraries choose a format.</summary>
+    public string TemporaryFor(string path) => Sibling(path, $".{Path.GetFileNameWithoutExtension(Whole(path))}.{seal.Nonce:x8}-{worker}");
+
+    /// <summary>Returns the path that this worker's model may replace: the given one, or a name beside it.</summary>
+    /// <param name="path">The file or folder of the final model.</param>
+    /// <param name="written">The file or folder to move there under the lock; null if the caller writes it afterwards.</param>
+    public string Claim(string path, string? written = null)
+    {
+        using FileStream? note = TryLock(path);
+        Seal? theirs = note is null ? null : ReadSeal(note);
+        bool isKept = theirs is null ? HasMetNobody && HasContent(path) : theirs > seal;
+        string chosen = !isKept ? path
+            : Directory.Exists(path) ? $"{Whole(path)}.{worker}"
+            : Sibling(path, $"{Path.GetFileNameWithoutExtension(path)}.{worker}");
+        if (written is not null)
+            Move(written, chosen);
+        if (note is not null && !isKept)
+            WriteSeal(note);
+        return chosen;
+    }
+
+    private static string Whole(string path) => Path.TrimEndingDirectorySeparator(Path.GetFullPath(path));
+
+    private static string Sibling(string path, string stem) =>
+        Path.Combine(Path.GetDirectoryName(Whole(path)) ?? "", stem + Path.GetExtension(Whole(path)));
+
+    private static bool HasContent(string path) => File.Exists(path) || (Directory.Exists(path) && Directory.EnumerateFiles(path).Any());
+
+    /// <summary>An existing folder keeps its other entries, such as checkpoints.</summary>
+    private static void Move(string from, string to)
+    {
+        if (!Directory.Exists(from))
+        {
+            File.Move(from, to, overwrite: true);
+        }
+        else if (!Directory.Exists(to))
+        {
+            Directory.Move(from, to);
+        }
+        else
+        {
+            foreach (string entry in Directory.GetFileSystemEntries(from))
+                Move(entry, Path.Combine(to, Path.GetFileName(entry)));
+            Directory.Delete(from);
+        }
+    }
+
+    /// <summary>Returns the hidden file, locked; null if there is none or it cannot be used, which must not prevent the saving.</summary>
+    private FileStream? TryLock(string path)
+    {
+        string folder = Path.GetDirectoryName(Whole(path)) ?? "", file = Path.Combine(folder, $".{Path.GetFileName(Whole(path))}.dpwa");
+        for (int attempt = 0; attempt < MaxLockAttempts && (MayHaveRival || File.Exists(file)); attempt++)
+        {
+            try
+            {
+                Directory.CreateDirectory(folder);
+                return new(file, FileMode.OpenOrCreate, FileAccess.ReadWrite, FileShare.None, bufferSize: 0);
+            }
+            catch (IOException) when (File.Exists(file))
+            {
+                pause();
+            }
+            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+            {
+                break;
+            }
+        }
+
+        return null;
+    }
+
+    /// <summary>Returns the seal of the saved model if that belongs to this run; otherwise, null.</summary>
+    private Seal? ReadSeal(FileStream note)
+    {
+        using var reader = new StreamReader(note, leaveOpen: true);
+        double[] numbers =
+            [.. reader.ReadToEnd().Split(' ').Select(word => double.TryParse(word, CultureInfo.InvariantCulture, out double x) ? x : 0)];
+        return numbers is [var id, var progress, var members, var collector, var nonce] && id == run
+            ? new(progress, (int)members, (int)collector, (uint)nonce, EndsRun: false)
+            : null;
+    }
+
+    private void WriteSeal(FileStream note)
+    {
+        note.SetLength(0);
+        using var writer = new StreamWriter(note, leaveOpen: true);
+        writer.Write(string.Create(CultureInfo.InvariantCulture, $"{run} {seal.Progress:R} {seal.Members} {seal.Collector} {seal.Nonce}"));
+    }
+}

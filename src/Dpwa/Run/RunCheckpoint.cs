@@ -1,0 +1,56 @@
+using System.Buffers.Text;
+using Dpwa.Membership;
+using Dpwa.Progress;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+
+namespace Dpwa.Run;
+
+/// <summary>The state of a run in a checkpoint: its id, the model's lineage and ledger, and the counts of the workers.</summary>
+internal static class RunCheckpoint
+{
+    /// <summary>Returns the state that belongs to the live model.</summary>
+    public static WorkerState Export(ReplicaClock clock, Heartbeats heartbeats)
+    {
+        (RunId id, Ledger ledger) = (heartbeats.Id, clock.LiveLedger(new()));
+        (WorkerEntry, int)[] counts =
+        [
+            .. heartbeats.ViewWithCounts().All.Where(entry => entry.Steps > 0).Take(RecordFormat.MaxEntries)
+                .Select(entry => (CountsOf(entry), 0)),
+        ];
+
+        // An id that no peer knows identifies nothing, and training on from a final model is another run.
+        bool continues = id.Standing is RunStanding.Shared or RunStanding.Restored;
+        byte[] record = RecordFormat.Encode(new(counts, null, null)), bytes = new byte[8 + LedgerFormat.MaxBytes(ledger)];
+        var writer = new WireWriter(bytes);
+        writer.Fixed(continues ? id.Value : 0);
+        writer.Fixed(continues ? clock.Version.Lineage : default);
+        LedgerFormat.Write(ref writer, ledger);
+        return new(clock.Version.Clock, clock.Round, clock.Weight, Convert.ToBase64String([.. bytes.AsSpan(0, writer.Length), .. record]));
+    }
+
+    /// <summary>Returns what is invalid in a state, or null.</summary>
+    public static string? ProblemOf(WorkerState state) =>
+        state.Problem() ?? (state.Run.Length > 0 && TryDecode(state.Run) is null ? "its record of the run is damaged" : null);
+
+    /// <summary>Continues from a valid state.</summary>
+    public static void Import(WorkerState state, ReplicaClock clock, Heartbeats heartbeats)
+    {
+        Contents? saved = TryDecode(state.Run);
+        clock.Restore(state, saved?.Lineage ?? 0, saved?.Ledger);
+        heartbeats.Restore(saved?.Id ?? 0, saved?.Record.Entries.Select(item => item.Entry) ?? []);
+    }
+
+    private static WorkerEntry CountsOf(WorkerEntry entry) =>
+        new(entry.Name, entry.Rank) { Steps = entry.Steps, Samples = entry.Samples, OwnSamples = entry.OwnSamples };
+
+    private static Contents? TryDecode(string text)
+    {
+        var reader = new WireReader(Base64.IsValid(text) ? Convert.FromBase64String(text) : []);
+        (uint id, ushort lineage, Ledger ledger) = (reader.Fixed<uint>(), reader.Fixed<ushort>(), new Ledger());
+        LedgerFormat.Read(ref reader, ledger);
+        return RecordFormat.TryDecode(reader.Rest) is { } record ? new(id, lineage, ledger, record) : null;
+    }
+
+    private sealed record Contents(uint Id, ushort Lineage, Ledger Ledger, RecordMessage Record);
+}

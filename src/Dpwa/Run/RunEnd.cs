@@ -1,0 +1,157 @@
+using Dpwa.Gossip;
+using Dpwa.Membership;
+using Dpwa.Model;
+using Dpwa.Monitoring;
+using Dpwa.Policies;
+using Dpwa.Replicas;
+using Dpwa.Rpc;
+
+namespace Dpwa.Run;
+
+/// <summary>How a worker ends its part of a run.</summary>
+/// <param name="Wait">How long it waits for workers that still train; null for no limit.</param>
+/// <param name="IsLeaving">true if it has been told to shut down. It then leaves after the wait, instead of ending the run for all.</param>
+internal sealed record EndRequest(TimeSpan? Wait, bool IsLeaving = false)
+{
+    /// <summary>Whether it averages with them meanwhile.</summary>
+    public bool Relays { get; init; }
+}
+
+/// <summary>
+/// Carries out the <see cref="EndRules"/> for a worker that has published its last model, until the shared state is the final one. It
+/// wakes up whenever the record changes.
+/// </summary>
+/// <param name="endpoint">This worker.</param>
+/// <param name="heartbeats">The record.</param>
+/// <param name="replica">The shared state.</param>
+/// <param name="method">The method of exchanging.</param>
+/// <param name="isExchanging">Returns whether an exchange or a takeover is under way.</param>
+/// <param name="collector">Computes the mean, if this worker is elected.</param>
+/// <param name="seals">Fetches it otherwise.</param>
+internal sealed class RunEnd(
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, IExchange method, Func<bool> isExchanging, Collector collector,
+    SealTransfer seals)
+{
+    private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10), ReportAfter = TimeSpan.FromSeconds(3);
+
+    private readonly Alarm _alarm = new(endpoint);
+    private readonly HashSet<string> _reported = [];
+
+    /// <summary>The seals that were made while this worker still trained.</summary>
+    private Seal[] _earlier = [];
+
+    public SealTransfer Seals => seals;
+
+    /// <summary>Whether a collector has asked for this worker's model, so that its seal has considered it.</summary>
+    public bool WasCollected { get; set; }
+
+    /// <summary>Returns the final model; null if this worker has left, or the others have ended the run without it.</summary>
+    public async Task<SealedModel?> RunAsync(EndRequest request)
+    {
+        heartbeats.Changed += _alarm.Ring;
+        try
+        {
+            RecordView record = heartbeats.View;
+            _earlier = [.. record.Live.Select(peer => peer.Seal), record.Saved?.Seal ?? default];
+            Enter(new(RunStage.Finished));
+
+            // Finishing dials the dead once more, and the network may be back.
+            method.Accept(request.Relays);
+            if (Array.Exists(record.Gone, peer => peer.Stage != RunStage.Left))
+                await endpoint.PauseAsync(heartbeats.Interval).ConfigureAwait(false);
+            await FollowRulesAsync(request).ConfigureAwait(false);
+            return seals.Held;
+        }
+        finally
+        {
+            heartbeats.Changed -= _alarm.Ring;
+            method.Accept(false);
+        }
+    }
+
+    /// <summary>Ends the wait of a worker that shuts down.</summary>
+    public void Wake() => _alarm.Ring();
+
+    private async ValueTask FollowRulesAsync(EndRequest request)
+    {
+        // Peers that finish at the same moment need the time to say so.
+        TimeSpan? wait = request.Wait < heartbeats.Interval ? heartbeats.Interval : request.Wait;
+        TimeSpan began = endpoint.Now, deadline = began + wait ?? TimeSpan.MaxValue;
+        while (!endpoint.IsClosing)
+        {
+            WorkerEntry[] trainers = [.. EndRules.Awaited(heartbeats.View)];
+            if (trainers.Length > 0 && endpoint.Now >= deadline)
+            {
+                if (request.IsLeaving && seals.Held is null && trainers.Any(trainer => trainer.Heartbeat > 0))
+                    return;
+                heartbeats.Publish(self => self with { HasStoppedWaiting = true });
+            }
+
+            EndStep step = EndRules.Next(heartbeats.View, Accepts);
+            method.Accept(step.Stage == RunStage.Finished && request.Relays);
+            if (step.Stage != RunStage.Finished && isExchanging())
+            {
+                await endpoint.PauseAsync(ShortPause).ConfigureAwait(false);
+                continue;
+            }
+
+            bool goesOn = await TakeAsync(step).ConfigureAwait(false);
+            if (step.Stage == RunStage.Returned)
+                return;
+            if (goesOn)
+                continue;
+            if (endpoint.Now >= began + ReportAfter)
+                ReportWait(trainers, request.Wait);
+            TimeSpan left = deadline - endpoint.Now;
+            await _alarm.WaitAsync(left > TimeSpan.Zero && left < heartbeats.Interval ? left : heartbeats.Interval).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Takes a step. Returns false if nothing more can be done until the record changes.</summary>
+    private async ValueTask<bool> TakeAsync(EndStep step)
+    {
+        if (step.Stage == RunStage.Fetching)
+            return await seals.TryFetchAsync(step.Wanted).ConfigureAwait(false);
+        bool isNew = heartbeats.View.Self.Stage != step.Stage;
+        if (isNew && step.Stage == RunStage.Ready)
+            await Reachability.ReconnectAsync(endpoint, heartbeats.View).ConfigureAwait(false);
+        Enter(step);
+        if (step.Stage == RunStage.Collecting && await collector.RunAsync().ConfigureAwait(false) is { } mean)
+            seals.Hold(mean);
+        return isNew;
+    }
+
+    private void Enter(EndStep step)
+    {
+        int reach = step.Stage == RunStage.Ready ? Reachability.Count(endpoint, heartbeats.View) : 0;
+        heartbeats.Publish(self => self with
+        {
+            Stage = step.Stage,
+            Saves = step.Saves,
+            Reach = self.Stage == RunStage.Finished ? reach : self.Reach,
+        });
+    }
+
+    /// <summary>
+    /// A sealed model must not replace a better one, as that of a group that was cut off and has stopped early would. It may lag a little
+    /// only if this worker had finished in time, and the collector could not reach it.
+    /// </summary>
+    private bool Accepts(Seal seal)
+    {
+        using Snapshot? own = replica.LeaseNewest();
+        if (own is null || seals.HasDeclined(seal))
+            return false;
+        if (seal.EndsRun || seals.Held is not null || own.Ledger.IsFull || (WasCollected && !_earlier.Contains(seal)))
+            return seal.EndsRun || !own.Ledger.IsFull;
+        bool isInTime = !_earlier.Contains(seal) || heartbeats.View.Stop is not null;
+        double slack = isInTime ? Staleness.SlackOf(heartbeats.LiveWorkers, endpoint.Options) : 0, work = own.Ledger.Work;
+        return seal.Progress >= (own.Ledger.Plan.Exists ? own.Ledger.Coverage * (1 - slack / Math.Max(1, work)) : work - slack);
+    }
+
+    private void ReportWait(WorkerEntry[] trainers, TimeSpan? wait)
+    {
+        foreach (WorkerEntry trainer in trainers.Where(trainer => trainer.Heartbeat > 0 && _reported.Add(trainer.Name)))
+            endpoint.Log.Visible.MergeWaits(
+                trainer.Name, wait is { } limit ? $"for up to {limit.TotalSeconds:0} s" : "until it has finished");
+    }
+}

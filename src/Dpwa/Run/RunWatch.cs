@@ -1,0 +1,75 @@
+using Dpwa.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Protocol;
+using Dpwa.Rpc;
+
+namespace Dpwa.Run;
+
+/// <summary>Tells a worker that trains whether its run has ended, and warns before it trains on alone.</summary>
+/// <param name="endpoint">This worker.</param>
+/// <param name="heartbeats">The record.</param>
+/// <param name="notes">The notes of runs that have ended; null if there are none.</param>
+internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, EndedRuns? notes)
+{
+    private RecordView? _checked;
+    private bool _hasBegun, _isAlone;
+
+    /// <summary>The worker that has saved the model of a run that ended while this one was away; null if there is none.</summary>
+    public string? EndedBy { get; private set; }
+
+    /// <summary>Whether the run was stopped, or has its final model. A worker that leaves or finishes early does not end it.</summary>
+    public bool IsEnding
+    {
+        get
+        {
+            RecordView record = heartbeats.View;
+            bool isSealed = record.Saved is { Seal.EndsRun: true } || Array.Exists(record.Live, static peer => peer.Seal.EndsRun);
+            return record.Self.Stage < RunStage.Returned && (record.Stop is not null || isSealed || EndedBy is not null);
+        }
+    }
+
+    /// <summary>Looks for the run that a restarted worker has belonged to, once, after it has tried to reach its peers.</summary>
+    public void Begin()
+    {
+        if (_hasBegun)
+            return;
+        _hasBegun = true;
+        RunId id = heartbeats.Id;
+        string? saver = notes?.Take(endpoint.Name, id.Standing == RunStanding.Returning ? null : id.Value);
+        bool hasPeers = endpoint.Peers.Count > 0 || endpoint.Options.Members is not null;
+        if (hasPeers && id.Standing is RunStanding.Returning or RunStanding.Restored && endpoint.Peers.CountMet(static _ => false) == 0)
+            FoundNobody(saver);
+    }
+
+    /// <summary>Reports what has changed in the record since the last step.</summary>
+    public void Check()
+    {
+        RecordView record = heartbeats.View;
+        if (ReferenceEquals(record, _checked))
+            return;
+        if (record.Stop is { } stop && _checked?.Stop is null && stop.Worker != endpoint.Name)
+            endpoint.Log.Visible.RunWasStopped(stop.Worker, stop.Reason);
+        _checked = record;
+
+        _isAlone &= !record.HasCompany;
+        if (record.Live.Length > 0 || IsEnding)
+            return;
+
+        // Peers that have said goodbye have been reported, and this worker would have heard of their seal.
+        bool hasLostPeers = Array.Exists(record.Gone, static peer => peer.Stage != RunStage.Left);
+        if (hasLostPeers || _isAlone)
+            FoundNobody(notes?.Take(endpoint.Name, heartbeats.Id.Value));
+    }
+
+    /// <summary>Forgets the end of the last run.</summary>
+    public void BeginNextRun() => (EndedBy, _isAlone) = (null, false);
+
+    private void FoundNobody(string? saver)
+    {
+        if (saver is not null)
+            endpoint.Log.Visible.RunHasEnded(saver);
+        else if (!_isAlone)
+            endpoint.Log.Visible.Sometimes("alone")?.TrainsOnAlone();
+        (EndedBy, _isAlone) = (saver, true);
+    }
+}

@@ -1,0 +1,149 @@
+using Dpwa.Membership;
+using Dpwa.Model;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Policies;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Reporting;
+using Dpwa.Rpc;
+using Dpwa.StateTransfer;
+
+namespace Dpwa.Run;
+
+/// <summary>Spreads the final model: holds this worker's, tells peers about it, and fetches a greater one from any holder.</summary>
+internal sealed class SealTransfer(
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ModelComparison comparison, SnapshotServer server)
+{
+    /// <summary>The number of downloads of one sealed model that may fail before this worker goes on without it.</summary>
+    private const int MaxFailures = 8;
+
+    /// <summary>The size in bytes up to which a model is sent to all peers at once.</summary>
+    private const int SmallModel = 64 * 1024;
+
+    private readonly Lock _lock = new();
+    private readonly HashSet<Seal> _declined = [];
+    private (Seal Seal, TimeSpan Since, int Failures) _attempts;
+    private (ulong Peer, TimeSpan At) _turn;
+    private volatile Holding? _held;
+
+    /// <summary>The sealed model that is this worker's shared state; null if it has none.</summary>
+    public SealedModel? Held => _held?.Model;
+
+    /// <summary>Returns true if a sealed model is an outlier, or has not arrived in time; otherwise, false.</summary>
+    public bool HasDeclined(Seal seal) => _declined.Contains(seal);
+
+    /// <summary>Notes that the shared state is a sealed model, and tells the peers.</summary>
+    public void Hold(SealedModel model)
+    {
+        _held = new(model, replica.Newest?.Sequence ?? 0);
+        heartbeats.Publish(self => self with { Stage = RunStage.Sealed, Seal = model.Seal, Saves = false });
+    }
+
+    /// <summary>Answers a peer that asks for the sealed model.</summary>
+    public ValueTask AnswerAsync(Link link)
+    {
+        Holding? held = _held;
+        if (held is not null && TryGiveTurn(link.Peer, held.Model.Seal))
+            return link.AnswerAsync(endpoint.Message(MessageType.Seal, link.Peer) with { Sequence = held.Sequence }, held.Model.Encode());
+        link.Refuse(held is null ? RefusalReason.NotReady : RefusalReason.Busy);
+        return default;
+    }
+
+    /// <summary>Tries once to fetch a sealed model from a holder that it can reach. Returns false if the caller should pause.</summary>
+    public async ValueTask<bool> TryFetchAsync(Seal wanted)
+    {
+        RecordView record = heartbeats.View;
+        if (_attempts.Seal != wanted || record.AnyIs(RunStage.Fetching))
+            _attempts = (wanted, endpoint.Now, _attempts.Seal == wanted ? _attempts.Failures : 0);
+        if (await ChooseHolderAsync(record, wanted).ConfigureAwait(false) is { } holder && await FetchAsync(holder).ConfigureAwait(false))
+            return true;
+
+        // While no peer downloads, none of them will pass it on either.
+        if (_attempts.Failures >= MaxFailures || endpoint.Now > _attempts.Since + endpoint.Deadline)
+        {
+            _declined.Add(wanted);
+            endpoint.Log.Visible.SealNotDelivered();
+        }
+
+        return false;
+    }
+
+    /// <summary>
+    /// One peer downloads at a time. Several would share the uplink until each is too slow to count as progress, and each peer that has the
+    /// model doubles the sources.
+    /// </summary>
+    private bool TryGiveTurn(ulong peer, Seal seal)
+    {
+        RecordView record = heartbeats.View;
+        lock (_lock)
+        {
+            (ulong last, TimeSpan at) = _turn;
+            bool isOver = last == 0 || record.IsGone(last) || record.Live.Any(entry => entry.Id == last && entry.Seal == seal)
+                || (endpoint.Now > at + heartbeats.Interval && !server.IsSendingTo(last));
+            if (!isOver && last != peer && replica.Layout.PayloadLength > SmallModel)
+                return false;
+            _turn = (peer, endpoint.Now);
+            return true;
+        }
+    }
+
+    private async ValueTask<PeerRecord?> ChooseHolderAsync(RecordView record, Seal wanted)
+    {
+        // The record of a large cluster lacks most holders, so any connected peer that it lacks may be one.
+        IEnumerable<ulong> unknown = endpoint.Connections.All().Select(link => link.Peer).Except(record.All.Select(entry => entry.Id));
+        IEnumerable<ulong> ids = record.Live.Where(peer => peer.Seal == wanted).Select(peer => peer.Id).Concat(unknown);
+        PeerRecord[] holders = [.. ids.Select(endpoint.Peers.Record).OfType<PeerRecord>()];
+        PeerRecord[] near = [.. holders.Where(peer => endpoint.Connections.IsConnected(peer.Id))];
+        if (near.Length == 0 || !near.Any(peer => record.Live.Any(entry => entry.Id == peer.Id)))
+        {
+            PeerRecord[] far = [.. holders.Except(near).OrderBy(_ => endpoint.Peers.NextRandom()).Take(2)];
+            near = [.. near, .. await Reachability.AmongAsync(endpoint, far).ConfigureAwait(false)];
+        }
+
+        return near.Length == 0 ? null : near[endpoint.Peers.NextRandom(near.Length)];
+    }
+
+    private async ValueTask<bool> FetchAsync(PeerRecord holder)
+    {
+        Response answer =
+            await endpoint.Client.AskAsync(holder, endpoint.Message(MessageType.SealRequest, holder.Id)).ConfigureAwait(false);
+        using IncomingPayload? body = answer.Body;
+        if (answer.Failure.Kind == FailureKind.Busy)
+            _attempts.Since = endpoint.Now;
+        if (body is null || SealedModel.TryDecode(body.AsSpan()) is not { } offered || offered.Seal != _attempts.Seal)
+            return false;
+
+        heartbeats.Publish(self => self with { Stage = RunStage.Fetching });
+        var request = new DownloadRequest("for the final merge", Flags: 0) { Sequence = answer.Header.Sequence };
+        using DownloadedModel model = await transfer.DownloadAsync(holder, request).ConfigureAwait(false);
+
+        // A restarted peer numbers its snapshots from 1 again.
+        bool hasArrived = model.Body is not null && model.Header.Incarnation == answer.Header.Incarnation;
+        if (hasArrived && TryCommit(model, offered))
+            Hold(offered);
+        else
+            heartbeats.Publish(self => self with { Stage = self.Seal.Exists ? RunStage.Sealed : RunStage.Ready });
+        if (!hasArrived)
+            _attempts = (_attempts.Seal, endpoint.Now, _attempts.Failures + (model.Failure.Kind == FailureKind.Busy ? 0 : 1));
+        return hasArrived;
+    }
+
+    /// <summary>All workers must end alike, so a mean that has considered this worker's model is not judged again by its history.</summary>
+    private bool TryCommit(DownloadedModel model, SealedModel offered)
+    {
+        Encounter encounter = comparison.EncounterWith(model.Header, [.. offered.Members.Select(MessageHeader.IdOf)]) with
+        {
+            IsAgreed = offered.Members.Count > 1 || offered.HasJudged(endpoint.Name),
+            Majority = Math.Max(0, offered.Members.Count - (Held?.Members.Count ?? 1)),
+        };
+        CommitResult result = transfer.Commit(model, new(ExchangeAction.Merge, model.Body!.Range) { Factor = 1 }, encounter);
+        if (result.Outcome == CommitOutcome.Rejected)
+            endpoint.Log.Visible.MergeRejects(string.Join(", ", offered.Members), DecisionLog.Times(result.TimesUsual));
+        if (!result.IsApplied)
+            _declined.Add(offered.Seal);
+        return result.IsApplied;
+    }
+
+    private sealed record Holding(SealedModel Model, ulong Sequence);
+}

@@ -1,0 +1,49 @@
+using Dpwa.Membership;
+using Dpwa.Protocol;
+
+namespace Dpwa.Run;
+
+/// <summary>The contents of a final model, which travel with it.</summary>
+/// <param name="Seal">Its identity.</param>
+/// <param name="Members">The workers whose last models are in the mean.</param>
+/// <param name="Outliers">The workers whose models were left out as outliers.</param>
+/// <param name="Stale">The workers whose models were left out as stale.</param>
+internal sealed record SealedModel(Seal Seal, IReadOnlyList<string> Members, IReadOnlyList<string> Outliers, IReadOnlyList<string> Stale)
+{
+    /// <summary>Returns true if the collector has seen the model of a worker; otherwise, false.</summary>
+    public bool HasJudged(string worker) => Members.Concat(Outliers).Concat(Stale).Contains(worker);
+
+    public byte[] Encode()
+    {
+        IReadOnlyList<string>[] lists = [Members, Outliers, Stale];
+        byte[] bytes = new byte[RecordFormat.SealBytes + lists.Sum(names => WireWriter.MaxNumber + names.Sum(WireWriter.MaxBytes))];
+        var writer = new WireWriter(bytes);
+        RecordFormat.Write(ref writer, Seal);
+        foreach (IReadOnlyList<string> names in lists)
+        {
+            writer.Number(names.Count);
+            foreach (string name in names)
+                writer.Text(name);
+        }
+
+        return bytes[..writer.Length];
+    }
+
+    /// <summary>Reads untrusted bytes. Returns null if they are invalid.</summary>
+    public static SealedModel? TryDecode(ReadOnlySpan<byte> bytes)
+    {
+        var reader = new WireReader(bytes);
+        var model = new SealedModel(
+            RecordFormat.ReadSeal(ref reader), ReadNames(ref reader, bytes.Length), ReadNames(ref reader, bytes.Length),
+            ReadNames(ref reader, bytes.Length));
+        return reader.IsComplete && model.Seal.Exists && model.Members.Count == model.Seal.Members ? model : null;
+    }
+
+    private static List<string> ReadNames(ref WireReader reader, int max)
+    {
+        List<string> names = [];
+        for (long left = reader.Number(max); left > 0 && !reader.HasFailed; left--)
+            names.Add(RecordFormat.ReadName(ref reader));
+        return names;
+    }
+}

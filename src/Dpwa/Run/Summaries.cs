@@ -1,0 +1,70 @@
+using Dpwa.Membership;
+using Dpwa.Progress;
+
+namespace Dpwa.Run;
+
+/// <summary>Writes the <see cref="RunSummary"/> from the ledger of the final model and the record.</summary>
+internal static class Summaries
+{
+    /// <summary>Returns the summary of a run.</summary>
+    /// <param name="record">The record at the end.</param>
+    /// <param name="names">The workers whose addresses are known.</param>
+    /// <param name="ledger">The ledger of this worker's model.</param>
+    /// <param name="final">The contents of that model; null if it is not sealed.</param>
+    /// <param name="endedBy">The saver, if the run has ended without this worker.</param>
+    public static RunSummary Of(RecordView record, IEnumerable<string> names, Ledger ledger, SealedModel? final, string? endedBy)
+    {
+        (long planned, long read) =
+            ledger.Plan.Terms.Data == DataKind.Own ? OwnSamples(record, ledger) : (ledger.Plan.Total, ledger.Samples);
+        WorkerShare[] workers = [.. Shares(record, names, final)];
+        return new()
+        {
+            Outcome = final is null ? endedBy is null ? RunOutcome.Left : RunOutcome.AlreadyEnded
+                : ledger.IsFull ? RunOutcome.Completed
+                : record.Stop is not null ? RunOutcome.Stopped
+                : ledger.Plan.Exists ? RunOutcome.Incomplete
+                : RunOutcome.Finished,
+            StoppedBy = record.Stop?.Worker,
+            StopReason = record.Stop?.Reason,
+            PlannedSamples = planned,
+            SamplesRead = read,
+            SamplesReadTwice = Math.Max(0, workers.Sum(worker => worker.Samples) - read),
+            Workers = workers,
+            SavedBy = endedBy,
+            CountsSteps = ledger.Plan is { Terms.Data: DataKind.Counted, Batch: 1 },
+            HasLostOwnData = ledger.Plan.Terms.Data == DataKind.Own && workers.Any(worker => worker.Contribution != Contribution.Merged),
+        };
+    }
+
+    private static IEnumerable<WorkerShare> Shares(RecordView record, IEnumerable<string> names, SealedModel? final)
+    {
+        var entries = record.All.ToDictionary(entry => entry.Name, StringComparer.Ordinal);
+        HashSet<string> members = [.. final?.Members ?? []];
+        foreach (string name in record.All.Select(entry => entry.Name).Union(names).Union(members)
+            .OrderBy(name => entries.GetValueOrDefault(name)?.Rank ?? int.MaxValue).ThenBy(name => name, StringComparer.Ordinal))
+        {
+            WorkerEntry? entry = entries.GetValueOrDefault(name);
+            Contribution contribution = members.Contains(name) ? Contribution.Merged
+                : final?.Outliers.Contains(name) is true ? Contribution.Outlier
+                : final?.Stale.Contains(name) is true ? Contribution.Stale
+                : entry is null or { Heartbeat: 0, Steps: 0 } ? Contribution.Absent
+                : record.IsGone(entry.Id) && entry.Seal != final?.Seal ? Contribution.Gone
+                : Contribution.NotCollected;
+            yield return new(name, entry?.Steps ?? 0, entry?.Samples ?? 0, contribution);
+        }
+    }
+
+    /// <summary>A rank's lane stands for its data. If it has never told their size, the mean of the others stands in.</summary>
+    private static (long Planned, long Read) OwnSamples(RecordView record, Ledger ledger)
+    {
+        WorkerEntry[] known = [.. record.All.Where(entry => entry.OwnSamples > 0)];
+        long usual = known.Length == 0 ? 0 : known.Sum(entry => entry.OwnSamples) / known.Length, planned = 0, read = 0;
+        for (int rank = 0; rank < ledger.Plan.WorldSize; rank++)
+        {
+            long size = Array.Find(known, entry => entry.Rank == rank)?.OwnSamples ?? usual;
+            (planned, read) = (planned + size, read + (long)Math.Round(size * ((double)ledger.Cursors[rank] / TrainingPlan.WholeShare)));
+        }
+
+        return (planned, read);
+    }
+}

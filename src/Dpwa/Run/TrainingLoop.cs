@@ -1,0 +1,164 @@
+using Dpwa.Data;
+using Dpwa.Membership;
+using Dpwa.Progress;
+using Dpwa.Replicas;
+using Dpwa.Rpc;
+
+namespace Dpwa.Run;
+
+/// <summary>
+/// Drives a training loop by the ledger of the live model. A batch is <i>drawn</i>, perhaps long before its step by a loader that
+/// prefetches. It is <i>consumed</i> when the program trains on it, and enters the ledger at the end of that step. Only the training thread
+/// calls the methods.
+/// </summary>
+internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, RunWatch watch, DataShard shard)
+{
+    /// <summary>The number of batches without a step that no gradient accumulation explains.</summary>
+    private const int MaxWithoutStep = 10_000;
+
+    private readonly Queue<DrawnBatch> _drawn = [];
+    private readonly List<DrawnBatch> _consumed = [];
+    private readonly Ledger _ledger = new();
+
+    /// <summary>The ledger with the pending batches, and the state that it is made for. A long pass without steps reuses it.</summary>
+    private readonly Ledger _ahead = new();
+    private (TrainingPlan Plan, long Work, long Samples)? _aheadOf;
+    private readonly RemainingTime _remaining = new();
+    private SampleSelector? _selector;
+    private SchedulePosition _position = new();
+    private double? _ownGain;
+    private int _withoutStep;
+
+    /// <summary>The training that the program has asked for; null if it has no plan.</summary>
+    public PlanRequest? Request { get; private set; }
+
+    /// <summary>The position of the schedule, from 0 to 1; null without a plan.</summary>
+    public double? Progress => Request is null ? null : _position.Value;
+
+    /// <summary>The estimated time until the plan is complete; null if it is not known.</summary>
+    public TimeSpan? TimeLeft => Request is null ? null : _remaining.Value;
+
+    /// <summary>The plan, as of the last call of <see cref="Continues"/>.</summary>
+    public TrainingPlan Plan => _ledger.Plan;
+
+    /// <summary>The number of steps that each worker would take if all were like the founder; with own data, like this one.</summary>
+    public long PlannedSteps => !Plan.Exists ? 0 : (long)Math.Ceiling(Request!.Data == DataKind.Own
+        ? (double)Request.SamplesOfAllEpochs / Request.Batch
+        : (double)Plan.Total / Plan.WorldSize / Plan.Batch);
+
+    /// <summary>Whether the model contains all samples that can still be read, as of the last step.</summary>
+    public bool IsComplete { get; private set; }
+
+    /// <summary>Whether this worker has peers, but no rank among them, because workers come and go.</summary>
+    private bool HasNoRank => shard.Workers <= 1 && !IsAlone;
+
+    private bool IsAlone => endpoint.Peers.Count == 0 && endpoint.Options.Members is null;
+
+    /// <summary>Declares the program's plan. From now on, peers with other terms are refused.</summary>
+    public void Begin(PlanRequest request)
+    {
+        // Own data are counted by rank.
+        request = request.Data == DataKind.Own && HasNoRank ? request with { Data = DataKind.Counted } : request;
+        (Request, _selector, _position) = (request, new(request, HasNoRank ? -1 : shard.Worker, endpoint.Id), new());
+        (IsComplete, _withoutStep, _aheadOf) = (false, 0, null);
+        _drawn.Clear();
+        heartbeats.Declare(request.Terms, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : 0);
+    }
+
+    /// <summary>Returns true if the loop takes another step: samples are left, and the run has not ended.</summary>
+    /// <exception cref="InvalidOperationException">The loop makes no steps, so it would never end.</exception>
+    public bool Continues()
+    {
+        watch.Check();
+        Refresh();
+        if (IsComplete || watch.IsEnding)
+            return false;
+        return ++_withoutStep < MaxWithoutStep ? true : throw new InvalidOperationException(
+            $"The loop has had {MaxWithoutStep:N0} batches without a step, so it would never end. Call UpdateSend and UpdateWait (in "
+            + "Python: step) for each step of the optimizer.");
+    }
+
+    /// <summary>Returns the samples of the next batch. It never waits.</summary>
+    public DrawnBatch Draw(int count)
+    {
+        ReadLedger();
+        if (_aheadOf != (_ledger.Plan, _ledger.Work, _ledger.Samples))
+        {
+            _aheadOf = (_ledger.Plan, _ledger.Work, _ledger.Samples);
+            _ahead.CopyFrom(_ledger);
+            foreach (DrawnBatch pending in _consumed.Concat(_drawn))
+                pending.AddTo(_ahead);
+        }
+
+        DrawnBatch batch = _selector!.Draw(_ahead, count, IsAlone);
+        batch.AddTo(_ahead);
+        _drawn.Enqueue(batch);
+        return batch;
+    }
+
+    /// <summary>Notes that the present step trains on the oldest batch that has been drawn, if there is one.</summary>
+    public void Consume()
+    {
+        if (_drawn.TryDequeue(out DrawnBatch? batch))
+            _consumed.Add(batch);
+    }
+
+    /// <summary>Forgets the batches that no step will train on, so that their samples are drawn again.</summary>
+    /// <param name="includingConsumed">true to forget those of the present step too, as after a pass that only evaluates.</param>
+    public void Discard(bool includingConsumed)
+    {
+        _drawn.Clear();
+        _aheadOf = null;
+        if (includingConsumed)
+            _consumed.Clear();
+    }
+
+    /// <summary>Enters a step into the ledger, before the model is shared.</summary>
+    public void Trained()
+    {
+        _ownGain = clock.Trained(_consumed);
+        heartbeats.CountStep(_consumed.Count == 0 ? 0 : _consumed.Sum(batch => batch.Count));
+        _consumed.Clear();
+        (_withoutStep, _aheadOf) = (0, null);
+    }
+
+    /// <summary>Updates the progress from the ledger.</summary>
+    public void Refresh()
+    {
+        if (Request is null)
+            return;
+        ReadLedger();
+        double coverage = Request.Data == DataKind.Own ? CoverageOfSlowest() : _ledger.Coverage;
+        IsComplete = Request.Data == DataKind.Own ? coverage >= 1 : _ledger.IsFull;
+        if (_ownGain is { } own && Request.Data != DataKind.Own)
+            _position.Stepped(coverage, own);
+        else
+            _position.Reach(coverage);
+        _ownGain = null;
+        _remaining.Reached(_position.Value, endpoint.Now);
+    }
+
+    /// <summary>A model that has come from a checkpoint or a peer may have no plan yet, or one of other terms.</summary>
+    private void ReadLedger()
+    {
+        clock.EnsurePlan(Request!, shard.Worker, HasNoRank ? endpoint.Peers.MemberCount : shard.Workers, endpoint.Options.ExchangeEvery);
+        clock.LiveLedger(_ledger);
+    }
+
+    /// <summary>With own data, the slowest worker that trains sets the pace. The data of a dead one stay unread.</summary>
+    private double CoverageOfSlowest()
+    {
+        RecordView record = heartbeats.ViewWithCounts();
+        double own = shard.Worker < Plan.WorldSize ? InLedger(shard.Worker) : Reported(record.Self);
+
+        // A peer's own count ends the wait for it even if its models never arrive.
+        return record.Live.Where(peer => peer.Stage == RunStage.Training)
+            .Select(peer => Math.Max(InLedger(peer.Rank), Reported(peer)))
+            .Append(own)
+            .Min();
+
+        double InLedger(int rank) => rank < Plan.WorldSize ? (double)_ledger.Cursors[rank] / TrainingPlan.WholeShare : 0;
+
+        static double Reported(WorkerEntry worker) => worker.OwnSamples == 0 ? 0 : Math.Min(1, (double)worker.Samples / worker.OwnSamples);
+    }
+}

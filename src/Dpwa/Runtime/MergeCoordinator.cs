@@ -1,0 +1,189 @@
+using Dpwa.Gossip;
+using Dpwa.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Rpc;
+using Dpwa.Run;
+
+namespace Dpwa.Runtime;
+
+/// <summary>The training thread's side of the end of a run: it publishes the last model, waits, takes the final one, and reports.</summary>
+internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, LiveModel live)
+{
+    /// <summary>The pause after which memory for another snapshot, or a file lock, may be free.</summary>
+    private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10);
+
+    private readonly RpcEndpoint _endpoint = worker.Endpoint;
+    private readonly Heartbeats _heartbeats = worker.Heartbeats;
+    private volatile bool _isActive;
+    private bool _hasBegun;
+    private double _beganAt;
+
+    /// <summary>
+    /// The result of the background flow, and the one that the live model has got. They differ if a shutdown ends the wait.
+    /// </summary>
+    private SealedModel? _reached, _final;
+    private Saving? _saving;
+
+    /// <summary>Whether this worker waits for the final model.</summary>
+    public bool IsActive => _isActive;
+
+    /// <summary>
+    /// Whether the run is over for this worker, so that its next step begins another. That is not so if it has only left.
+    /// </summary>
+    public bool HasEndedRun { get; private set; }
+
+    /// <summary>
+    /// Replaces the model with the final one of the run. Returns null after <paramref name="limit"/>, and the next call continues. From
+    /// then until its next step, this worker neither starts nor accepts exchanges.
+    /// </summary>
+    public async ValueTask<MergeResult?> MergeAsync(EndRequest request, WaitUntil wait, TimeSpan limit)
+    {
+        while (!_hasBegun)
+        {
+            Resume();
+            if (live.TryPublishLast() is not { } hasModel)
+            {
+                await wait(static () => false, ShortPause).ConfigureAwait(false);
+                if (limit != Timeout.InfiniteTimeSpan)
+                    return null;
+                continue;
+            }
+
+            (_endpoint.IsEnding, _reached, _final, _beganAt) = (true, null, null, worker.Clock.Version.Clock);
+
+            // The caller is about to save the model, so nothing that is wrong with it may throw here.
+            if (!hasModel)
+                _endpoint.Log.Visible.KeepsOwnModel($"{live.NotFiniteIn()} contains a NaN or an infinity");
+            if (!hasModel || worker.Watch.EndedBy is not null)
+                return End(endsRun: true);
+            Begin(request with { Relays = model.Method.CanRelay && !live.IsConstrained });
+        }
+
+        if (!await wait(() => !_isActive || _endpoint.IsClosing, limit).ConfigureAwait(false))
+            return null;
+        (_hasBegun, _final) = (false, _isActive ? null : _reached);
+        if (model.Replica.HasRemoteUpdates)
+            live.Sync();
+        return End(endsRun: _final is not null || !request.IsLeaving);
+    }
+
+    /// <summary>Lets a worker train again after a final merge, as a new run. Does nothing otherwise.</summary>
+    public void Resume()
+    {
+        if (!_endpoint.IsEnding)
+            return;
+        _saving?.End(hasSaved: true);
+        if (HasEndedRun)
+            _heartbeats.BeginNextRun();
+        else
+            _heartbeats.Publish(self => self with { Stage = RunStage.Training });
+        worker.Watch.BeginNextRun();
+        (_saving, model.End, HasEndedRun, _endpoint.IsEnding) = (null, null, false, false);
+        model.Method.Accept(true);
+    }
+
+    /// <summary>Ends the saving of a worker that shuts down.</summary>
+    public void Close() => _saving?.End(hasSaved: true);
+
+    private void Begin(EndRequest request)
+    {
+        model.Replica.BeginMerge();
+        RunEnd end = model.End = model.NewEnd();
+        _hasBegun = _isActive = true;
+        _endpoint.Start(async () =>
+        {
+            try
+            {
+                _reached = await end.RunAsync(request).ConfigureAwait(false);
+            }
+            finally
+            {
+                _isActive = false;
+                worker.Waiter.Changed();
+            }
+        });
+    }
+
+    private MergeResult End(bool endsRun)
+    {
+        // The final model has replaced what earlier exchanges have brought.
+        model.Method.Accept(false);
+        model.Results.Forget();
+        (model.Method as Pull)?.Discard();
+        HasEndedRun = endsRun;
+
+        RecordView record = _heartbeats.ViewWithCounts();
+        string? endedBy = worker.Watch.EndedBy ?? (record.Self.Stage == RunStage.Returned && _final is null ? record.Saved?.Worker : null);
+        if (_final is null)
+            _heartbeats.Publish(self => self with { Stage = RunStage.Left });
+        RunSummary summary = Summaries.Of(record, _endpoint.Peers.Names, worker.Clock.LiveLedger(new()), _final, endedBy);
+        string[] missing = [.. summary.Workers.Where(share => share.Contribution != Contribution.Merged).Select(share => share.Name)];
+        if (_final is null)
+            return Reported(new(0, [.. missing.Except([_endpoint.Name])]) { Summary = summary });
+
+        string[] away = [.. _endpoint.Peers.Names.Union(record.All.Select(entry => entry.Name)).Except(Holders(record, _final))];
+        _saving = NewSaving(record, mayHaveRival: away.Length > 0);
+        if (summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData)
+            worker.Start.EndedRuns?.Write(away, _heartbeats.Id.Value, _saving.Saver.Worker);
+        WarnIfEndedApart();
+        return Reported(new(_final.Members.Count(name => name != _endpoint.Name), missing) { Summary = summary, Saving = _saving });
+    }
+
+    /// <summary>The record of a large cluster lacks most workers. Those that are in the mean then count as holding it.</summary>
+    private static IEnumerable<string> Holders(RecordView record, SealedModel final) => record.All
+        .Where(entry => entry.Seal == final.Seal).Select(entry => entry.Name)
+        .Concat(final.Members.Except(record.All.Select(entry => entry.Name)));
+
+    private Saving NewSaving(RecordView record, bool mayHaveRival)
+    {
+        bool hasPeers = _endpoint.Peers.Count > 0 || worker.Start.Shard.Workers > 1;
+        var file = new ResultFile(_endpoint.Name, _heartbeats.Id.Value, _final!.Seal, () => Block(static () => false, ShortPause))
+        {
+            MayHaveRival = mayHaveRival,
+            HasMetNobody = hasPeers && !record.Live.Concat(record.Gone).Any(peer => peer.Heartbeat > 0),
+        };
+        return new(_endpoint, _heartbeats, file, Block);
+    }
+
+    private bool Block(Func<bool> holds, TimeSpan limit)
+    {
+        _heartbeats.Changed += worker.Waiter.Changed;
+        try
+        {
+            return worker.Waiter.Block(holds, limit).AsTask().Result;
+        }
+        finally
+        {
+            _heartbeats.Changed -= worker.Waiter.Changed;
+        }
+    }
+
+    /// <summary>Workers often share a terminal, so only the saver prints all of the summary.</summary>
+    private MergeResult Reported(MergeResult result)
+    {
+        RunSummary summary = result.Summary;
+        int expected = _endpoint.Options.Members?.Workers ?? 0;
+        if (summary.Workers.Count < expected && _final is not null)
+            _endpoint.Log.Visible.MergeWithoutUnknown(summary.Workers.Count, expected, _endpoint.Options.Members!.ToString());
+
+        bool isWhole = summary.Outcome is RunOutcome.Completed or RunOutcome.Finished && result.Missing.Count == 0;
+        string text = result.Saves || _final is null ? summary.ToString() : Briefly(result, summary);
+        if (!isWhole)
+            _endpoint.Log.Visible.RunEndedShort(text);
+        else if (summary.Workers.Count > 1)
+            _endpoint.Log.Visible.RunEnded(text);
+        return result;
+    }
+
+    private static string Briefly(MergeResult result, RunSummary summary) =>
+        $"{summary.Headline} {summary.SavedBy} saves the final model"
+        + (result.Missing.Count == 0 ? "." : $", which lacks the last model of {string.Join(", ", result.Missing.Take(8))}.");
+
+    private void WarnIfEndedApart()
+    {
+        const double minSteps = 50, minShare = 0.1;
+        double clock = worker.Clock.Version.Clock;
+        if (worker.Loop.Request is null && _beganAt >= minSteps && clock - _beganAt > Math.Max(minSteps, minShare * clock))
+            _endpoint.Log.Visible.Once("ended apart")?.EndedApart(_beganAt, clock);
+    }
+}

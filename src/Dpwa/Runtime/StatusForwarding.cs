@@ -1,0 +1,64 @@
+using Dpwa.Model;
+using Dpwa.Peers;
+using Dpwa.Protocol;
+using Dpwa.Rpc;
+
+namespace Dpwa.Runtime;
+
+/// <summary>Fetches the status of a peer for a tool that cannot reach it, such as <c>dpwa status</c> of a worker behind a router.</summary>
+internal sealed class StatusForwarding(RpcEndpoint endpoint)
+{
+    /// <summary>The number of requests that may wait for one peer. More would delay its exchanges.</summary>
+    private const int MaxWaiting = 4;
+
+    private readonly List<ulong> _subjects = [];
+
+    public ValueTask AnswerAsync(Link link)
+    {
+        Task forwarding = null!;
+        endpoint.Dispatcher.Run(link, asker => forwarding = ForwardAsync(asker));
+        return new(forwarding);
+    }
+
+    private async Task ForwardAsync(Link link)
+    {
+        MessageHeader request = link.Theirs;
+        if (link.CarriesOwnRequests || TryBegin(request) is not { } peer)
+        {
+            link.Refuse(RefusalReason.NotReady);
+            return;
+        }
+
+        MessageHeader forwarded = endpoint.Message(MessageType.StatusRequest, peer.Id) with
+        {
+            Sequence = request.Sequence,
+            Flags = request.Flags,
+        };
+        Response response = await endpoint.Client.AskAsync(peer, forwarded).ConfigureAwait(false);
+        lock (_subjects)
+            _subjects.Remove(peer.Id);
+
+        // The response has come on the thread of the peer's connection, which must not wait for a tool that reads slowly.
+        await endpoint.PauseAsync(TimeSpan.Zero).ConfigureAwait(false);
+        using IncomingPayload? status = response.Body;
+        if (status is null)
+            link.Refuse(RefusalReason.NotReady);
+        else
+            await link.AnswerAsync(endpoint.Message(MessageType.Status, link.Peer), status.AsSpan().ToArray()).ConfigureAwait(false);
+    }
+
+    /// <summary>Returns the peer to ask; null if this worker knows that it cannot reach it.</summary>
+    private PeerRecord? TryBegin(in MessageHeader request)
+    {
+        lock (_subjects)
+        {
+            if (endpoint.Options.Members?.Gossip is null || endpoint.Peers.Record(request.Subject) is not { } peer)
+                return null;
+            bool isReachable = endpoint.Connections.IsConnected(peer.Id) || peer is { HasAccepted: true, IsUnreachable: false };
+            if (!isReachable || _subjects.Count(subject => subject == peer.Id) == MaxWaiting)
+                return null;
+            _subjects.Add(peer.Id);
+            return peer;
+        }
+    }
+}

@@ -1,0 +1,78 @@
+using Dpwa.Membership;
+using Dpwa.Model;
+using Dpwa.Progress;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Rpc;
+using Dpwa.Run;
+
+namespace Dpwa.Runtime;
+
+/// <summary>
+/// Wires the parts of a worker, on sockets and in the simulator. Each part gets what it needs, and none gets this object.
+/// </summary>
+internal sealed class WorkerParts
+{
+    private readonly RequestHandler _handler;
+
+    /// <summary>Creates the parts. The caller then lets the endpoint accept connections, and calls <see cref="Begin"/>.</summary>
+    public WorkerParts(RpcEndpoint endpoint, WorkerStart start, IWaiter waiter)
+    {
+        (Endpoint, Start, Waiter) = (endpoint, start, waiter);
+        int counter = (int)((start.Shard.Workers > 1 ? (ulong)start.Shard.Worker : endpoint.Id) % Ledger.Counters);
+        Clock = new(endpoint.Incarnation, counter, weight: 1.0 / Math.Max(1, endpoint.Peers.MemberCount));
+        Heartbeats = new(endpoint, start.Shard.Worker, start.RunNumber, start.IsReturning);
+        Addresses = endpoint.Options.Members?.Gossip is null ? null : new(endpoint);
+        Watch = new(endpoint, Heartbeats, start.EndedRuns);
+        Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
+        endpoint.Owner = _handler = new(endpoint, Heartbeats, Clock, Addresses, start.IsLobby);
+    }
+
+    public RpcEndpoint Endpoint { get; }
+
+    public WorkerStart Start { get; }
+
+    /// <summary>Lets the training thread wait for the other parts.</summary>
+    public IWaiter Waiter { get; }
+
+    public ReplicaClock Clock { get; }
+
+    public Heartbeats Heartbeats { get; }
+
+    /// <summary>Learns the addresses of the peers from each other; null if the options provide them in another way.</summary>
+    public AddressGossip? Addresses { get; }
+
+    public RunWatch Watch { get; }
+
+    public TrainingLoop Loop { get; }
+
+    /// <summary>The parts that need the layout of the model; null until it is known.</summary>
+    public ModelParts? Model => _handler.Model;
+
+    /// <inheritdoc cref="RequestHandler.Status"/>
+    public Func<MessageHeader, byte[]>? Status { get => _handler.Status; set => _handler.Status = value; }
+
+    /// <summary>Begins to send heartbeats.</summary>
+    public void Begin()
+    {
+        if (!Start.IsLobby)
+            Heartbeats.StartIfSmall();
+    }
+
+    /// <summary>Sets the layout of the model, once, and the memory for its snapshots if other processes should read them.</summary>
+    public ModelParts Bind(ParameterLayout layout, ISnapshotMemory? memory)
+    {
+        Endpoint.Layout = layout;
+        return _handler.Model = new(Endpoint, Heartbeats, Clock, new(layout, memory), Start.IsRejoining, Waiter.Changed);
+    }
+
+    /// <summary>Shuts down, and ends what is still under way.</summary>
+    public void Close()
+    {
+        if (!Endpoint.TryClose(Heartbeats.Close()))
+            Endpoint.Connections.AbortBusy();
+        Heartbeats.Wake();
+        Model?.End?.Wake();
+        Waiter.Changed();
+    }
+}

@@ -1,0 +1,123 @@
+using Dpwa.Model;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Policies;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Reporting;
+using Dpwa.Rpc;
+
+namespace Dpwa.StateTransfer;
+
+/// <summary>
+/// Replaces stale weights with a model that is too large for one exchange. The training goes on meanwhile. At first, this worker does not
+/// exchange, because its model is about to be replaced. But the model may never arrive, so that lasts for one timeout at most.
+/// </summary>
+internal sealed class BackgroundTakeover(
+    RpcEndpoint endpoint, ModelTransfer transfer, ReplicaClock clock, DecisionLog decisions, StepResults results)
+{
+    /// <summary>After a takeover that has failed, the next one from that peer waits so many times as long as it took.</summary>
+    private const int PauseFactor = 10;
+
+    private readonly Lock _lock = new();
+    private readonly Dictionary<ulong, TimeSpan> _notBefore = [];
+    private (PeerRecord Peer, ModelVersion Own)? _planned;
+    private PeerRecord? _source;
+    private TimeSpan _plannedAt;
+
+    /// <summary>Whether a model is being fetched.</summary>
+    public bool IsActive => Volatile.Read(ref _source) is not null;
+
+    /// <summary>Whether a takeover keeps this worker from making offers.</summary>
+    public bool SuspendsRequests
+    {
+        get
+        {
+            lock (_lock)
+                return (_source is not null || _planned is not null) && IsRecent;
+        }
+    }
+
+    private bool IsRecent => endpoint.Now < _plannedAt + endpoint.Options.Timeout;
+
+    /// <summary>Returns true if a takeover keeps this worker from accepting a peer's offer; otherwise, false.</summary>
+    public bool SuspendsAnswersTo(PeerRecord peer)
+    {
+        lock (_lock)
+            return _source == peer || (_source is not null && IsRecent);
+    }
+
+    /// <summary>Returns true if a takeover needs the connection to a peer; otherwise, false.</summary>
+    public bool IsFrom(PeerRecord peer)
+    {
+        lock (_lock)
+            return _source == peer || _planned?.Peer == peer;
+    }
+
+    /// <summary>Notes that a peer's model should replace a version of this worker's, and what follows from it.</summary>
+    public void Plan(PeerRecord peer, in ModelVersion own)
+    {
+        lock (_lock)
+        {
+            if (_source is null && endpoint.Now >= _notBefore.GetValueOrDefault(peer.Id))
+                (_plannedAt, _planned) = (_planned is null ? endpoint.Now : _plannedAt, (peer, own));
+        }
+    }
+
+    /// <summary>Begins the planned takeover, unless the model has changed its lineage since.</summary>
+    public void BeginIfPlanned()
+    {
+        (PeerRecord Peer, ModelVersion Own) planned;
+        lock (_lock)
+        {
+            if (_planned?.Own.Lineage != clock.Version.Lineage)
+                _planned = null;
+            if (_planned is null)
+                return;
+            (planned, _planned) = (_planned.Value, null);
+            _source = planned.Peer;
+        }
+
+        Begin(planned.Peer, planned.Own.Loads);
+    }
+
+    // A separate method, because its lambda would make each step allocate.
+    private void Begin(PeerRecord peer, byte loads) => endpoint.Start(async () =>
+    {
+        bool isDone = false;
+        try
+        {
+            isDone = await TakeOverAsync(peer, loads).ConfigureAwait(false);
+        }
+        finally
+        {
+            lock (_lock)
+                (_source, _notBefore[peer.Id]) = (null, endpoint.Now + (isDone ? 0 : PauseFactor) * (endpoint.Now - _plannedAt));
+        }
+    });
+
+    private async Task<bool> TakeOverAsync(PeerRecord peer, byte loads)
+    {
+        // Weights that the program loads meanwhile are not the ones that the decision was about.
+        bool IsWanted() => !endpoint.IsEnding && !endpoint.IsClosing && clock.Version.Loads == loads;
+        (TimeSpan began, string name) = (endpoint.Now, endpoint.NameOf(peer.Id));
+        var request = new DownloadRequest("to take it over", MessageHeader.Copy) { IsWanted = IsWanted };
+        using DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);
+        if (model.Body is null && !model.Failure.IsNormal && IsWanted())
+            endpoint.Log.Visible.Sometimes("takeover failed", name)?.TakeoverFailed(name, model.Failure.Text);
+        if (model.Body is null || !IsWanted())
+            return false;
+
+        (MessageHeader before, ExchangePlan plan) = (clock.Stamp(default(MessageHeader)), new(ExchangeAction.Adopt, model.Body.Range));
+        CommitResult result = transfer.Adopt(model);
+        if (result.Outcome == CommitOutcome.Stale)
+            return false;
+        peer.Received(plan.Range.Length, endpoint.Now - began);
+        if (result.IsApplied)
+            results.TookOver(model.Header, began, plan.Range.Length);
+        else
+            results.Rejected(model.Header, decisions.WhyNotApplied(model.Header, result));
+        decisions.Exchanged(plan, before, model.Header, result);
+        return result.IsApplied;
+    }
+}

@@ -1,0 +1,164 @@
+using Dpwa.Membership;
+using Dpwa.Model;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Progress;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Rpc;
+
+namespace Dpwa.StateTransfer;
+
+/// <summary>The version of a peer's model that a download fetches.</summary>
+/// <param name="Purpose">The reason for the log, such as "to join the training".</param>
+/// <param name="Flags">The flags of the fetch.</param>
+internal sealed record DownloadRequest(string Purpose, uint Flags)
+{
+    /// <summary>The number of the snapshot; 0 for the newest.</summary>
+    public ulong Sequence { get; init; }
+
+    /// <summary>Whether to fetch the optimizer's state too, if the peer has published it.</summary>
+    public bool WithOptimizerState { get; init; }
+
+    /// <summary>Returns whether the caller still wants the model.</summary>
+    public Func<bool> IsWanted { get; init; } = static () => true;
+
+    /// <summary>Called after each fragment but the last.</summary>
+    public Action? Progressed { get; init; }
+}
+
+/// <summary>The result of a download.</summary>
+/// <param name="Failure">The failure; without a text on success.</param>
+/// <param name="Header">The message that has brought the first fragment.</param>
+/// <param name="Body">The model; null after a failure.</param>
+/// <param name="Ledger">The work that it contains.</param>
+/// <param name="WorkMeanwhile">The steps that the peer's model has gained during the transfer.</param>
+internal sealed record DownloadedModel(
+    Failure Failure, MessageHeader Header, IncomingPayload? Body, Ledger Ledger, double WorkMeanwhile = 0)
+    : IDisposable
+{
+    public void Dispose() => Body?.Dispose();
+}
+
+/// <summary>
+/// Fetches one version of a peer's model in full precision, as a series of fragments. It resumes after a cut, and no time limit ends it
+/// while it makes progress. The caller gets the whole model or nothing.
+/// </summary>
+internal sealed class Download(
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, uint? fixedBudget, PeerRecord peer, DownloadRequest wanted)
+{
+    /// <summary>The limits of the first fragment in bytes, and how many times larger than the last one the next may be.</summary>
+    private const int MinBytes = 64 * 1024, MaxFirstBytes = 256 * 1024, MaxGrowth = 8;
+
+    /// <summary>The time until the progress is first logged. Each further pause is longer by as much, up to a minute.</summary>
+    private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(3), MaxReportPause = TimeSpan.FromMinutes(1);
+
+    private readonly ParameterLayout _layout = replica.Layout;
+    private readonly ModelSink _sink = new(replica.TryRent, new());
+    private readonly TimeSpan _began = endpoint.Now;
+    private TimeSpan _progressedAt, _reportedAt = endpoint.Now, _reportPause = ReportAfter;
+
+    /// <summary>Returns the model or the failure. The caller disposes the result.</summary>
+    public async ValueTask<DownloadedModel> RunAsync()
+    {
+        ModelRange model = _layout.Range(withOptimizerState: false), first = Next(0, model, MaxFirstBytes);
+        MessageHeader request = Request(wanted.Sequence, first == model ? default : new(first));
+        Response result = await FetchAsync(request, first, into: null).ConfigureAwait(false);
+        if (result.Body is not { } body)
+            return new(result.Failure, default, null, _sink.Ledger);
+
+        ModelRange all = _layout.Range(result.Header.WithOptimizerState), done = body.Range;
+        for (long last = done.Length; done != all;)
+        {
+            ModelRange next = Next(done.EndBlock, all, MaxGrowth * last);
+            Response response = await FetchAsync(Request(result.Header.Sequence, new(next)), next, body).ConfigureAwait(false);
+
+            // A restarted peer numbers its snapshots from 1 again.
+            bool isRestarted = response.IsSuccess && response.Header.Incarnation != result.Header.Incarnation;
+            Failure failure = isRestarted ? new(FailureKind.NotReady, "the peer has been restarted") : response.Failure;
+            if (failure.Text is null)
+                (done, last) = (_layout.Range(0, next.EndBlock), next.Length);
+            if (done != all && !(await MayGoOnAsync(failure, done, all).ConfigureAwait(false)))
+            {
+                body.Dispose();
+                return new(Explain(failure), default, null, _sink.Ledger);
+            }
+        }
+
+        // The peer may now free its version, and its answer tells how old the copy is.
+        Response pong = default;
+        if ((request.Fragment != default || wanted.Flags == MessageHeader.Copy) && !endpoint.IsClosing)
+            pong = await endpoint.Client.PingAsync(peer, MessageHeader.Copy).ConfigureAwait(false);
+        body.Expect(all);
+        return new(default, result.Header, body, _sink.Ledger, Math.Max(0, pong.Header.Work - _sink.Ledger.Work));
+    }
+
+    /// <summary>Returns the failure of a download that is given up. If only its version is gone, another one may be worth a try.</summary>
+    private Failure Explain(in Failure last) => last.Kind switch
+    {
+        FailureKind.None => new(FailureKind.Leaving, "nobody waits for the model any more"),
+        FailureKind.NotReady => new(FailureKind.Broken, $"{endpoint.Describe(peer.Id)} no longer has the model that it was sending"),
+        _ => last,
+    };
+
+    private MessageHeader Request(ulong sequence, Fragment fragment) => endpoint.Message(MessageType.Fetch, peer.Id) with
+    {
+        Flags = wanted.Flags,
+        Sequence = sequence,
+        WithOptimizerState = wanted.WithOptimizerState,
+        Fragment = fragment,
+    };
+
+    /// <summary>Returns the next fragment: as much as crosses in half a timeout, or in some round trips.</summary>
+    private ModelRange Next(int firstBlock, ModelRange all, long maxBytes)
+    {
+        double seconds = Math.Max(endpoint.Options.Timeout.TotalSeconds / 2, 4 * peer.Estimate.RoundTrip.TotalSeconds);
+        double bytes = peer.Speed.IsKnown ? Math.Min(maxBytes, seconds * peer.Speed.RateOf(isQuantized: false)) : maxBytes;
+        long blocks = fixedBudget is { } fixedBytes
+            ? fixedBytes / _layout.Grid.Size
+            : (long)Math.Max(MinBytes, bytes) / _layout.Grid.Size;
+        return _layout.Range(firstBlock, (int)Math.Min(all.EndBlock, firstBlock + Math.Max(1, blocks)));
+    }
+
+    private async ValueTask<Response> FetchAsync(MessageHeader request, ModelRange range, IncomingPayload? into)
+    {
+        TimeSpan asked = endpoint.Now;
+        Response response = await endpoint.Client.AskAsync(peer, request, _sink, into).ConfigureAwait(false);
+        if (!response.IsSuccess)
+            return response;
+        _progressedAt = endpoint.Now;
+        if (endpoint.Connections.Find(peer, isForExchange: false) is not { Memory: not null })
+            peer.Speed = peer.Speed.After(range.Length, endpoint.Now - asked, peer.Estimate.RoundTrip, isQuantized: false);
+
+        return response;
+    }
+
+    /// <summary>Reports the progress, or pauses after a failure. Returns false if the download is given up.</summary>
+    private async ValueTask<bool> MayGoOnAsync(Failure failure, ModelRange done, ModelRange all)
+    {
+        if (failure.Text is null)
+        {
+            wanted.Progressed?.Invoke();
+            Report(done, all);
+        }
+        else
+        {
+            bool isGone = heartbeats.View.IsGone(peer.Id) || endpoint.Peers.Find(peer.Id) is null;
+            if (!failure.MayPass || isGone || endpoint.Now > _progressedAt + endpoint.Deadline)
+                return false;
+            await endpoint.PauseAsync(endpoint.Options.Timeout / 10).ConfigureAwait(false);
+        }
+
+        return !endpoint.IsClosing && wanted.IsWanted();
+    }
+
+    private void Report(ModelRange done, ModelRange all)
+    {
+        if (endpoint.Now < _reportedAt + _reportPause)
+            return;
+        (_reportedAt, _reportPause) = (endpoint.Now, _reportPause < MaxReportPause ? _reportPause + ReportAfter : _reportPause);
+        double share = (double)done.Length / all.Length, left = (endpoint.Now - _began).TotalSeconds * (1 - share) / share;
+        endpoint.Log.Visible.Downloading(
+            endpoint.NameOf(peer.Id), wanted.Purpose, Math.Floor(100 * share), all.Length / 1e6, Math.Ceiling(left));
+    }
+}

@@ -1,0 +1,106 @@
+using Dpwa.Membership;
+using Dpwa.Peers;
+using Dpwa.Policies;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Reporting;
+using Dpwa.Rpc;
+
+namespace Dpwa.StateTransfer;
+
+/// <summary>Copies the model of a random peer to a worker that joins late, before its first step.</summary>
+internal sealed class LateJoin(
+    RpcEndpoint endpoint, AddressGossip? addresses, ModelTransfer transfer, ReplicaClock clock, DecisionLog decisions)
+{
+    private const int MaxFailures = 3;
+
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
+
+    private TimeSpan _progressedAt;
+
+    /// <summary>
+    /// Makes a peer's model the shared state, with its clock, round and ledger. Ends when it has arrived, when no peer has one that has
+    /// been trained longer, or after a timeout without progress.
+    /// </summary>
+    /// <param name="timeout">The timeout.</param>
+    /// <param name="isOptional">true to ask each peer only once, and to copy only a model that has been trained much longer: when
+    /// all workers start together, none of them waits.</param>
+    public async Task<BootstrapResult> RunAsync(TimeSpan timeout, bool isOptional)
+    {
+        TimeSpan began = endpoint.Now;
+        while (addresses is { IsStarting: true } && endpoint.Now < began + timeout)
+            await endpoint.PauseAsync(RetryDelay).ConfigureAwait(false);
+        _progressedAt = endpoint.Now;
+
+        string why = "there is no peer";
+        var failures = endpoint.Peers.Ids.ToDictionary(peer => peer, _ => 0);
+        while (endpoint.Now < _progressedAt + timeout && failures.Count > 0 && !endpoint.IsClosing)
+        {
+            ulong id = Choose(failures.Keys);
+            if (endpoint.Peers.Record(id) is { } peer)
+            {
+                (Failure failure, BootstrapResult copied) = await CopyAsync(peer, isOptional || clock.Round > 0).ConfigureAwait(false);
+                if (failure.Text is null)
+                    return copied;
+                why = failure.Text;
+
+                // One peer that is not ahead is enough to know that this worker is as far as the others.
+                if (failure.Kind == FailureKind.NothingNewer)
+                    break;
+
+                // A peer that is busy has a model, and will have time for this worker.
+                bool mayRetry = failure.Kind is FailureKind.Closed or FailureKind.Broken or FailureKind.TimedOut or FailureKind.Checksum;
+                if (!isOptional && (failure.Kind == FailureKind.Busy || (mayRetry && ++failures[id] < MaxFailures)))
+                {
+                    await endpoint.PauseAsync(RetryDelay).ConfigureAwait(false);
+                    continue;
+                }
+            }
+
+            failures.Remove(id);
+        }
+
+        return new(null, 0, 0, 0, default, endpoint.IsClosing ? "this worker is shutting down" : why);
+    }
+
+    /// <summary>Prefers connected peers if an address may be silent for a whole timeout.</summary>
+    private ulong Choose(ICollection<ulong> peers)
+    {
+        ulong[] connected = [.. peers.Where(endpoint.Connections.IsConnected)];
+        ulong[] candidates = connected.Length > 0 && endpoint.ConnectsAhead ? connected : [.. peers];
+        return candidates[endpoint.Peers.NextRandom(candidates.Length)];
+    }
+
+    private async ValueTask<(Failure, BootstrapResult)> CopyAsync(PeerRecord peer, bool isOnlyIfNewer)
+    {
+        MessageHeader own = clock.Stamp(default(MessageHeader));
+        if (isOnlyIfNewer)
+        {
+            Response pong = await endpoint.Client.PingAsync(peer).ConfigureAwait(false);
+            if (!pong.IsSuccess)
+                return (pong.Failure, default);
+            if (!Staleness.IsWorthCopy(own.Clock, own.Work, pong.Header.Clock, pong.Header.Work))
+                return Failed(FailureKind.NothingNewer, "is not newer");
+        }
+
+        var request = new DownloadRequest("to join the training", MessageHeader.Copy)
+        {
+            WithOptimizerState = endpoint.Options.Policies.AverageOptimizerState,
+            Progressed = () => _progressedAt = endpoint.Now,
+        };
+        using DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);
+        MessageHeader source = model.Header;
+        if (model.Body is null)
+            return (model.Failure, default);
+        if (source.Round > WorkerState.MaxRounds)
+            return Failed(FailureKind.BadState, $"has the round {source.Round:N0}");
+        if (!transfer.Adopt(model).IsApplied)
+            return Failed(FailureKind.NothingNewer, "is not newer");
+        clock.JoinedLate((long)source.Round);
+        decisions.Met(ExchangeAction.Adopt, own, source);
+        return (default, new(endpoint.NameOf(peer.Id), source.Clock, (long)source.Round, model.Body.Range.Length, default, null));
+
+        (Failure, BootstrapResult) Failed(FailureKind kind, string what) =>
+            (new(kind, $"the model of {endpoint.Describe(peer.Id)} {what}"), default);
+    }
+}

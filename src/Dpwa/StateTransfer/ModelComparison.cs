@@ -1,0 +1,31 @@
+using Dpwa.Membership;
+using Dpwa.Model;
+using Dpwa.Policies;
+using Dpwa.Progress;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Rpc;
+
+namespace Dpwa.StateTransfer;
+
+/// <summary>Gathers the facts about a peer's model for <see cref="Staleness"/> and for the <see cref="OutlierFilter"/>.</summary>
+internal sealed class ModelComparison(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, WorkerPolicies policies)
+{
+    /// <summary>The number of live workers.</summary>
+    public int Workers => heartbeats.LiveWorkers;
+
+    /// <summary>Returns what an exchange with a peer does to one of this worker's models.</summary>
+    public ExchangeAction Decide(in ModelVersion own, Ledger ownLedger, in MessageHeader theirs, Ledger theirLedger) =>
+        Staleness.Decide(new(own, ownLedger, clock.Grace), new(theirs.Version, theirLedger, theirs.Grace), Workers, endpoint.Options);
+
+    /// <summary>Returns the facts for the outlier filter about a model that includes those of some peers.</summary>
+    public Encounter EncounterWith(in MessageHeader theirs, params ReadOnlySpan<ulong> peers)
+    {
+        // A worker meets each peer once in so many steps, and others bring their models together meanwhile.
+        (double own, long round) = (clock.Version.Clock, clock.Round);
+        double apart = Math.Abs(theirs.Clock - own);
+        foreach (ulong peer in peers)
+            apart = Math.Max(apart, (round - (endpoint.Peers.Record(peer)?.MetInRound ?? round)) / Math.Max(1.0, endpoint.Peers.Count));
+        return new(theirs.Sender, apart, theirs.Clock / Math.Max(1, own), policies.HasJumped) { PeerHasJumped = theirs.HasJumped };
+    }
+}

@@ -1,0 +1,37 @@
+using Dpwa.Membership;
+using Dpwa.Model;
+using Dpwa.Peers;
+using Dpwa.Policies;
+using Dpwa.Replicas;
+using Dpwa.Rpc;
+
+namespace Dpwa.StateTransfer;
+
+/// <summary>
+/// The one way in which a whole model of a peer gets into this worker: for a late join, for stale weights, and at the end of the run. It is
+/// downloaded, and then passes <see cref="Replica.Commit"/> like any exchange. The trainer gets it with its next sync.
+/// </summary>
+internal sealed class ModelTransfer(
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ReplicaClock clock, WorkerPolicies policies, ModelComparison comparison)
+{
+    /// <summary>Downloads a peer's model. The caller disposes the result.</summary>
+    public ValueTask<DownloadedModel> DownloadAsync(PeerRecord peer, DownloadRequest request) =>
+        new Download(endpoint, heartbeats, replica, policies.FixedBudget, peer, request).RunAsync();
+
+    /// <summary>Replaces the shared state with a model that has arrived, unless it is an outlier or has been overtaken.</summary>
+    public CommitResult Adopt(DownloadedModel model)
+    {
+        Encounter encounter = comparison.EncounterWith(model.Header, model.Header.Sender);
+        CommitResult result = Commit(model, new(ExchangeAction.Adopt, model.Body!.Range), encounter);
+        if (result.IsApplied)
+            clock.Grace = model.WorkMeanwhile;
+        return result;
+    }
+
+    /// <summary>Combines the shared state with a model that has arrived.</summary>
+    public CommitResult Commit(DownloadedModel model, in ExchangePlan plan, in Encounter encounter)
+    {
+        using Snapshot? own = replica.LeaseNewest();
+        return replica.Commit(plan, model.Body!, model.Header, model.Ledger, own, encounter);
+    }
+}

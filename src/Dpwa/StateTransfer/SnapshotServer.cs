@@ -1,0 +1,104 @@
+using Dpwa.Model;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Rpc;
+
+namespace Dpwa.StateTransfer;
+
+/// <summary>Answers fetches: sends the newest snapshot, or the one that a request names, whole or as a fragment.</summary>
+internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, ReplicaClock clock)
+{
+    /// <summary>The number of versions that are sent at a time. Slow receivers must not hold the memory that exchanges need.</summary>
+    private const int MaxVersions = 2;
+
+    private readonly Lock _lock = new();
+    private readonly FrozenSnapshots _frozen = new(endpoint);
+
+    /// <summary>The numbers of the snapshots that are being sent, one for each receiver.</summary>
+    private readonly List<ulong> _serving = [];
+
+    public async ValueTask AnswerAsync(Link link)
+    {
+        MessageHeader request = link.Theirs;
+        using Snapshot? snapshot = TryBegin(request, out RefusalReason reason);
+        if (snapshot is null)
+        {
+            link.Refuse(reason);
+            return;
+        }
+
+        try
+        {
+            // This worker trains on during a long copy. In separate lineages, the peer would then have to take over its model again.
+            if (request is { Flags: MessageHeader.Copy, Sequence: 0 } && link.Record is not null)
+                clock.FoundLineage(request);
+            ModelRange range = RangeOf(request, snapshot)!.Value;
+            MessageHeader answer = endpoint.Message(MessageType.Snapshot, link.Peer, snapshot) with
+            {
+                BodyLength = (ulong)range.Length,
+                WithOptimizerState = request.WithOptimizerState && snapshot.HasOptimizerState,
+                Fragment = request.Fragment,
+            };
+            link.Answer(answer with { Lineage = answer.Lineage == 0 ? clock.Version.Lineage : answer.Lineage }, snapshot.Ledger);
+            await link.Transfer.CopyAsync(snapshot, incoming: null, range).ConfigureAwait(false);
+        }
+        finally
+        {
+            lock (_lock)
+                _serving.Remove(snapshot.Sequence);
+        }
+    }
+
+    /// <summary>Returns true if a peer is in the middle of a download; otherwise, false.</summary>
+    public bool IsSendingTo(ulong peer)
+    {
+        lock (_lock)
+            return _frozen.HasAskedRecently(peer);
+    }
+
+    /// <summary>Frees the version that a peer has downloaded.</summary>
+    public void Release(ulong peer)
+    {
+        lock (_lock)
+            _frozen.Release(peer);
+    }
+
+    /// <inheritdoc cref="FrozenSnapshots.ReleaseExpired"/>
+    public void ReleaseExpired()
+    {
+        lock (_lock)
+            _frozen.ReleaseExpired();
+    }
+
+    public void ReleaseAll()
+    {
+        lock (_lock)
+            _frozen.ReleaseAll();
+    }
+
+    private static ModelRange? RangeOf(in MessageHeader fetch, Snapshot snapshot) =>
+        fetch.Fragment.In(snapshot.Layout, snapshot.Layout.Range(fetch.WithOptimizerState && snapshot.HasOptimizerState));
+
+    private Snapshot? TryBegin(in MessageHeader request, out RefusalReason reason)
+    {
+        using Snapshot? newest = replica.LeaseNewest();
+        lock (_lock)
+        {
+            Snapshot? wanted = request.Sequence == 0 || request.Sequence == newest?.Sequence ? newest : _frozen.Find(request.Sequence);
+            bool isSeries = request.Fragment != default;
+            reason = wanted is null ? RefusalReason.NotReady
+                : RangeOf(request, wanted) is null ? RefusalReason.Unsupported
+                : !MayServe(request.Sender, wanted.Sequence) || (isSeries && !_frozen.TryKeep(request.Sender, wanted)) ? RefusalReason.Busy
+                : RefusalReason.None;
+            if (reason != RefusalReason.None)
+                return null;
+            _serving.Add(wanted!.Sequence);
+            return wanted.Lease();
+        }
+    }
+
+    /// <summary>Strangers get only half of the places, so that those who stall never keep a member from its model.</summary>
+    private bool MayServe(ulong sender, ulong snapshot) =>
+        _serving.Count < endpoint.Options.MaxServes / (endpoint.Peers.Find(sender) is null ? 2.0 : 1)
+        && (endpoint.Options.Exchange == ExchangeKind.Pull || _serving.Contains(snapshot) || _serving.Distinct().Count() < MaxVersions);
+}

@@ -1,0 +1,50 @@
+using Dpwa.Fuzz.Targets.Frames;
+using Dpwa.Progress;
+using Dpwa.Protocol;
+
+namespace Dpwa.Fuzz.Targets.Run;
+
+/// <summary>
+/// The ledger of a peer's model. Promises: one that is accepted contains no more than its plan, names only samples of that plan, and is
+/// passed on unchanged.
+/// </summary>
+internal sealed class LedgerTarget : FuzzTarget
+{
+    public override string Name => "ledgers";
+
+    public override IReadOnlyList<byte[]> Words { get; } = [.. RecordTarget.Numbers];
+
+    public override IEnumerable<byte[]> Seeds() => [FrameBytes.Body("offer").ToArray(), FrameBytes.Body("offer-swap").ToArray()];
+
+    public override bool Check(byte[] input)
+    {
+        if (Decode(input) is not { } theirs)
+            return false;
+        Require(theirs.Coverage is >= 0 and <= 1, "a model contains more than its plan");
+        if (theirs.Plan.Terms.Data != DataKind.Own)
+            Require(theirs.UnbrokenPrefix >= 0 && theirs.UnbrokenPrefix <= theirs.Plan.Total, "a cursor is outside of the plan");
+
+        var own = new Ledger();
+        own.Join(theirs);
+        byte[] bytes = Encode(own);
+        Require(bytes.AsSpan().SequenceEqual(Encode(theirs)), "an empty ledger does not take all of another");
+        Require(Decode(bytes) is { } again && bytes.AsSpan().SequenceEqual(Encode(again)), "a ledger changes when it is passed on");
+        return true;
+    }
+
+    private static Ledger? Decode(ReadOnlySpan<byte> bytes)
+    {
+        var ledger = new Ledger();
+        var reader = new WireReader(bytes);
+        LedgerFormat.Read(ref reader, ledger);
+        return reader.IsComplete ? ledger : null;
+    }
+
+    private static byte[] Encode(Ledger ledger)
+    {
+        byte[] bytes = new byte[LedgerFormat.MaxBytes(ledger)];
+        var writer = new WireWriter(bytes);
+        LedgerFormat.Write(ref writer, ledger);
+        return bytes[..writer.Length];
+    }
+}

@@ -1,0 +1,46 @@
+using Dpwa.Fuzz.Targets.Frames;
+using Dpwa.Membership;
+using Dpwa.Protocol;
+using Dpwa.Run;
+
+namespace Dpwa.Fuzz.Targets.Run;
+
+/// <summary>
+/// The record in a heartbeat. Promises: whatever record a worker accepts, it can merge it, decide its next step and write a summary for
+/// people, and its own peers accept the record that follows.
+/// </summary>
+internal sealed class RecordTarget : FuzzTarget
+{
+    public override string Name => "records";
+
+    public override IReadOnlyList<byte[]> Words { get; } =
+        [.. Texts("\u0002w1", "\u0002w2", "\u0002w3", "\u001b[2J", "\u202E"), .. Numbers];
+
+    /// <summary>The largest numbers of several fields.</summary>
+    public static IEnumerable<byte[]> Numbers => new[] { int.MaxValue, uint.MaxValue, 1L << 40, 1L << 52, 1L << 53 }.Select(number =>
+    {
+        byte[] bytes = new byte[WireWriter.MaxNumber];
+        var writer = new WireWriter(bytes);
+        writer.Number(number);
+        return bytes[..writer.Length];
+    });
+
+    public override IEnumerable<byte[]> Seeds() => [FrameBytes.Body("heartbeat").ToArray(), FrameBytes.Body("goodbye").ToArray()];
+
+    public override bool Check(byte[] input)
+    {
+        if (RecordFormat.TryDecode(input) is not { } theirs)
+            return false;
+        var record = new RunRecord(new("w2", 1) { Incarnation = 2, Stage = RunStage.Ready });
+        record.Merge(theirs);
+        record.Tick();
+        EndRules.Next(record.ToView(), _ => true);
+        RunSummary summary = Summaries.Of(record.ToView(), ["w1", "w2"], new(), final: null, endedBy: null);
+        ForPeople.Check(summary.ToString(), lines: true, longest: 2000 + 4 * input.Length);
+
+        byte[] own = RecordFormat.Encode(record.ToMessage());
+        Require(own.Length + MessageHeader.TrailerSize <= Attachment.MaxBytes, "a record is too long to be passed on");
+        Require(RecordFormat.TryDecode(own) is not null, "peers reject this worker's record");
+        return true;
+    }
+}

@@ -1,0 +1,45 @@
+using Dpwa.Fuzz.Targets.Frames;
+using Dpwa.Replicas;
+using Dpwa.Run;
+using Dpwa.Runtime;
+using Dpwa.Simulation;
+
+namespace Dpwa.Fuzz.Targets.Run;
+
+/// <summary>
+/// The state of a run in a checkpoint, before its Base64. Promise: it is reported as damaged, or a worker continues from it, and can load
+/// the state that it saves next.
+/// </summary>
+internal sealed class RunStateTarget : FuzzTarget
+{
+    private static readonly DpwaOptions Options = new() { Nodes = [new("w1", "virtual", 1), new("w2", "virtual", 2)] };
+
+    public override string Name => "run-states";
+
+    public override IReadOnlyList<byte[]> Words { get; } = [.. Texts("\u0002w1", "\u0002w2"), .. RecordTarget.Numbers];
+
+    /// <summary>The run's id and the lineage, a ledger, and a record.</summary>
+    public override IEnumerable<byte[]> Seeds() => new LedgerTarget().Seeds()
+        .Select(ledger => (byte[])[1, 2, 3, 4, 5, 6, .. ledger, .. FrameBytes.Body("heartbeat")]);
+
+    public override bool Check(byte[] input)
+    {
+        var state = new WorkerState(Clock: 3, Round: 3, Weight: 1, Convert.ToBase64String(input));
+        if (RunCheckpoint.ProblemOf(state) is { } problem)
+        {
+            ForPeople.Check(problem);
+            return false;
+        }
+
+        var cluster = new VirtualCluster(Options, FrameBytes.Layout, seed: 1);
+        WorkerParts worker = cluster.Node(0).Worker;
+        RunCheckpoint.Import(state, worker.Clock, worker.Heartbeats);
+        cluster.UpdateSend(0, loss: 1);
+        cluster.UpdateWait(0, loss: 1);
+        Require(RunCheckpoint.ProblemOf(RunCheckpoint.Export(worker.Clock, worker.Heartbeats)) is null, "the next checkpoint is damaged");
+        return true;
+    }
+
+    /// <summary>Includes two workers.</summary>
+    public override long MaxAllocated(int length) => 2 * 1024 * 1024 + 256L * length;
+}

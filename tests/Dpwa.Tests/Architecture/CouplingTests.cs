@@ -1,0 +1,89 @@
+using System.Text.RegularExpressions;
+using Dpwa.Tests.Shared;
+using Mono.Cecil;
+
+namespace Dpwa.Tests.Architecture;
+
+/// <summary>Tests that a file can be understood without those that use it.</summary>
+public sealed partial class CouplingTests : IDisposable
+{
+    private static readonly string Sources = Path.Combine(Repository.Root, "src");
+
+    private readonly ModuleDefinition _library = ModuleDefinition.ReadModule(typeof(DpwaConnection).Assembly.Location);
+
+    /// <summary>The order of the folders already forbids cycles between them.</summary>
+    [Theory]
+    [InlineData("Progress")]
+    [InlineData("Membership")]
+    [InlineData("StateTransfer")]
+    [InlineData("Gossip")]
+    [InlineData("Run")]
+    public void The_files_of_a_folder_have_no_cycles(string folder)
+    {
+        Dictionary<string, HashSet<string>> uses = UsesIn(folder);
+        Assert.Contains(uses.Values, used => used.Count > 0);
+
+        // A file that uses none of the remaining ones, or is used by none, is in no cycle.
+        while (uses.Keys.FirstOrDefault(
+            file => !uses[file].Any(uses.ContainsKey) || !uses.Values.Any(used => used.Contains(file))) is { } free)
+            uses.Remove(free);
+        Assert.Empty(uses.Select(file => $"{file.Key} uses {string.Join(", ", file.Value.Where(uses.ContainsKey))}"));
+    }
+
+    [Fact]
+    public void A_lock_is_a_private_field_of_the_file_that_takes_it()
+    {
+        (string File, string Text, string Value)[] taken = Directory.EnumerateFiles(Sources, "*.cs", SearchOption.AllDirectories)
+            .Select(path => (File: Path.GetFileName(path), Text: File.ReadAllText(path)))
+            .SelectMany(source => LockStatement().Matches(source.Text).Select(match => (source.File, source.Text, match.Groups[1].Value)))
+            .ToArray();
+        Assert.NotEmpty(taken);
+        Assert.Empty(taken
+            .Where(use => !Regex.IsMatch(use.Text, $@"private (static )?readonly [^;\n]+ {use.Value.Split('.')[^1]}( =|;)"))
+            .Select(use => $"{use.File}: lock ({use.Value})"));
+        Assert.Empty(_library.GetTypes().SelectMany(type => type.Methods)
+            .Where(method => method.Parameters.Select(given => given.ParameterType).Append(method.ReturnType).Any(IsLock))
+            .Select(method => method.FullName));
+
+        static bool IsLock(TypeReference type) => type.FullName == typeof(Lock).FullName;
+    }
+
+    public void Dispose() => _library.Dispose();
+
+    private Dictionary<string, HashSet<string>> UsesIn(string folder)
+    {
+        var fileOf = Directory.GetFiles(Path.Combine(Sources, "Dpwa", folder), "*.cs")
+            .SelectMany(path => Declaration().Matches(File.ReadAllText(path)), (path, match) => (match.Groups["name"].Value, path))
+            .ToDictionary(type => $"Dpwa.{folder}.{type.Value}", type => Path.GetFileName(type.path));
+        var uses = fileOf.Values.Distinct().ToDictionary(file => file, _ => new HashSet<string>());
+        foreach (TypeDefinition type in _library.GetTypes())
+        {
+            if (TypeName().Match(type.FullName).Value is var name && fileOf.TryGetValue(name, out string? file))
+            {
+                IEnumerable<string> used = TypeName().Matches(string.Join(' ', SignaturesIn(type))).Select(match => match.Value);
+                uses[file].UnionWith(used.Where(fileOf.ContainsKey).Select(other => fileOf[other]).Except([file]));
+            }
+        }
+
+        return uses;
+    }
+
+    private static IEnumerable<object> SignaturesIn(TypeDefinition type) =>
+    [
+        .. type.Interfaces.Select(implemented => implemented.InterfaceType),
+        .. type.Fields,
+        .. type.Methods,
+        .. type.Methods.Where(method => method.HasBody).SelectMany(method => method.Body.Instructions)
+            .Select(instruction => instruction.Operand).OfType<MemberReference>(),
+    ];
+
+    [GeneratedRegex(
+        @"^(internal|public) [a-z ]*(class|struct|record|interface|enum|delegate \S+) (?<name>[A-Z]\w+)", RegexOptions.Multiline)]
+    private static partial Regex Declaration();
+
+    [GeneratedRegex(@"Dpwa\.\w+\.\w+")]
+    private static partial Regex TypeName();
+
+    [GeneratedRegex(@"^\s*lock \((.+)\)$", RegexOptions.Multiline)]
+    private static partial Regex LockStatement();
+}

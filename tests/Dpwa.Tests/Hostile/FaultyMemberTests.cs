@@ -1,0 +1,98 @@
+using Dpwa.Protocol;
+using Dpwa.Tests.Support;
+using static Dpwa.Tests.Hostile.AttackedCluster;
+
+namespace Dpwa.Tests.Hostile;
+
+/// <summary>One member has a bug, or has diverged. The three others go on.</summary>
+public class FaultyMemberTests
+{
+    /// <summary>The case <c>takeover</c>.</summary>
+    [Fact]
+    public void A_huge_model_with_a_clock_ahead_is_not_taken_over()
+    {
+        using var cluster = new AttackedCluster();
+        cluster.Train(20);
+        cluster.Attack(0, async peer =>
+        {
+            // A ledger with 500 steps and no plan.
+            await Ask(peer, cluster.Request(MessageType.Offer) with { Clock = 70, Work = 500 }, ledger: [1, 0xF4, 0x03, 0]);
+            await Swap(peer, 1e6f);
+        });
+        cluster.KeepsAveraging();
+        Assert.All(cluster.Models, model => Assert.InRange(model[0], 0.9, 1.1));
+        AssertWarned(cluster, "the model of w4 is an outlier");
+    }
+
+    /// <summary>The worker would ask two peers on one connection, and lose the first request.</summary>
+    [Fact]
+    public void A_connection_cannot_change_its_sender()
+    {
+        using var cluster = new AttackedCluster();
+        bool isAnswered = false;
+        cluster.Attack(0, async peer =>
+        {
+            await Ask(peer, cluster.Request(MessageType.Ping, sender: "w2"));
+            await Ask(peer, cluster.Request(MessageType.Ping, sender: "w3"));
+            isAnswered = true;
+        });
+        cluster.KeepsAveraging();
+        Assert.False(isAnswered);
+    }
+
+    /// <summary>The worker would pass the request on through the connection that waits for the answer.</summary>
+    [Fact]
+    public void A_peer_cannot_ask_for_its_own_status()
+    {
+        using var cluster = new AttackedCluster(new() { Members = new() { Gossip = 4 } });
+        cluster.Train(5);
+        MessageHeader answer = default;
+        cluster.Serve(async peer =>
+        {
+            peer.Send(Frames.Of(Frames.Reply(await peer.Header(), MessageType.Refusal, Liar) with { Reason = RefusalReason.Busy }));
+            peer.Send(Frames.Of(cluster.Request(MessageType.StatusRequest) with { Incarnation = 0, Subject = MessageHeader.IdOf(Liar) }));
+            answer = await peer.Header();
+        });
+        cluster.KeepsAveraging();
+        Assert.Equal(RefusalReason.NotReady, answer.Reason);
+    }
+
+    [Fact]
+    public void A_peer_that_only_gives_weight_cannot_make_it_overflow()
+    {
+        using var cluster = new AttackedCluster(GossipMethods.Options("gosgd"));
+        cluster.Train(20);
+        cluster.Attack(0, times: 600, script: async peer =>
+        {
+            double weight = Math.Min(double.MaxValue, 3 * cluster.Workers[0].Status.Weight);
+            peer.Send(Frames.Of(cluster.Request(MessageType.Offer) with { Weight = weight }));
+            if ((await peer.Header()).Type != MessageType.Accepted)
+                return;
+            peer.Send(Answers.Model(cluster.Models[0]));
+            await peer.Receive(MessageHeader.TrailerSize);
+        });
+        cluster.Train(100);
+        Assert.InRange(cluster.Workers[0].Status.Weight, 1, 1e9);
+        cluster.KeepsAveraging(200);
+    }
+
+    [Fact]
+    public void A_peer_that_only_takes_weight_cannot_use_it_up()
+    {
+        using var cluster = new AttackedCluster(GossipMethods.Options("gosgd"));
+        cluster.Serve(afterSteps: 1, script: async peer =>
+        {
+            while (true)
+            {
+                MessageHeader offer = await peer.Header();
+                peer.Send(Frames.Of(Frames.Reply(offer, MessageType.Accepted, Liar) with { Weight = offer.Weight }));
+                peer.Send(await peer.ReceiveModel());
+            }
+        });
+        cluster.Train(2000);
+        cluster.KeepsAveraging();
+    }
+
+    private static void AssertWarned(AttackedCluster cluster, string text) =>
+        Assert.Contains(cluster.Warnings, line => line.Contains(text, StringComparison.Ordinal));
+}

@@ -1,0 +1,79 @@
+namespace Dpwa.Tests.Run;
+
+/// <summary>Checks the promises of docs/run.md against the weights of a <see cref="SimulatedRun"/>.</summary>
+internal static class RunJudge
+{
+    private const int Takeovers = 102, WorkDiscarded = 103, StaleWeights = 131;
+
+    /// <summary>Returns the promises that a run has broken.</summary>
+    public static IEnumerable<string> Check(SimulatedRun run)
+    {
+        if (run.Running.Any())
+            return [$"it hangs: {string.Join(", ", run.Running.Select(worker => $"w{worker.Rank + 1} {worker.Dpwa.Status.Phase}"))}"];
+        if (run.Saves.Count == 0)
+            return ["nobody has saved"];
+        return [.. run.Saves.SelectMany(save => OfSamples(run, save)), .. OfEnd(run), .. OfTraining(run)];
+    }
+
+    /// <summary>Returns the samples that the summary counts as read, but that are not in the weights.</summary>
+    public static long LostIn(Save save) =>
+        Math.Max(0, save.Summary.SamplesRead - save.Worker.Weights.Skip(SimulatedWorker.FirstSample).Count(weight => weight != 0));
+
+    public static int CopiesOf(SimulatedWorker worker) =>
+        worker.Logs.Lines.Count(line => line.Id is Takeovers or WorkDiscarded or StaleWeights);
+
+    private static IEnumerable<string> OfSamples(SimulatedRun run, Save save)
+    {
+        RunSummary summary = save.Summary;
+        bool mayBeShort = (run.WasStopped && summary is { Outcome: RunOutcome.Stopped, StopReason: "early stopping" })
+            || (run.Scenario is { HasOwnData: true, HasFaults: true } && summary.Outcome == RunOutcome.Incomplete);
+        if (run.Scenario.HasPlan && !mayBeShort && summary is not { Outcome: RunOutcome.Completed, SamplesUnread: 0, SamplesRead: > 0 })
+            yield return $"the run is not complete: {summary}";
+
+        if (run.EverRead.Count < summary.SamplesRead)
+            yield return $"only {run.EverRead.Count} samples were read by anybody: {summary}";
+
+        // One fragment merges the whole ledger, so a model that is dropped takes the rest of its last round of blocks with it.
+        // Without fragments, a worker in two exchanges at once can give both halves of its last steps away.
+        bool hasFragments = run.Method == "ad-psgd" && (run.FragmentBytes is not null || run.Scenario.TransferSteps > 0);
+        int dropped = run.Deaths + run.Workers.Sum(CopiesOf) + summary.Workers.Count(share => share.Contribution != Contribution.Merged);
+        if (LostIn(save) > dropped * (hasFragments ? run.Total / 4 : 8))
+            yield return $"the weights lack {LostIn(save)} samples of the ledger: {summary}";
+    }
+
+    private static IEnumerable<string> OfEnd(SimulatedRun run)
+    {
+        foreach (IGrouping<uint, Save> saves in run.Saves.GroupBy(save => save.Run))
+        {
+            // Workers that start again after all of them have ended the run replace its model on purpose.
+            if (saves.LastOrDefault(save => save.IsAtGivenPath) is { } last && saves.Any(save =>
+                save.Seal > last.Seal && (last.Worker.StartedAt < save.At || save.Worker.Result!.Missing.Count > 0)))
+                yield return "the file is not the greatest model that was saved";
+        }
+
+        SimulatedWorker[] holders = [.. run.Workers.Where(worker => worker.Result?.Saving is not null)];
+        if (!run.WasCutOff && holders.Any(worker => !worker.Weights.SequenceEqual(holders[^1].Weights) && !worker.WasKilled))
+            yield return "connected workers have ended with different models";
+        if (run.Scenario.BreaksConnections)
+            yield break;
+        if (run.Saves is not [{ Worker.Rank: 0 } only])
+            yield return $"the savers are {string.Join(", ", run.Saves.Select(save => $"w{save.Worker.Rank + 1}"))}";
+        else if (only.Summary.Workers.Any(share => share.Contribution is not (Contribution.Merged or Contribution.Stale)))
+            yield return $"workers were left out: {only.Summary}";
+        else if (only.Summary.Workers.Sum(share => share.Samples) != run.Workers.Sum(worker => worker.Samples))
+            yield return $"the workers have read {run.Workers.Sum(worker => worker.Samples)} samples: {only.Summary}";
+    }
+
+    private static IEnumerable<string> OfTraining(SimulatedRun run)
+    {
+        RunScenario scenario = run.Scenario;
+        int copies = run.Workers.Max(CopiesOf);
+        if (copies > (scenario.BreaksConnections || scenario.MayCopy ? scenario.MaxCopies : 0))
+            yield return $"a worker has copied a model {copies} times";
+        if (run.Workers.Max(worker => worker.Setback) is var setback && setback > scenario.MaxSetback)
+            yield return $"a model was set back by {setback} steps";
+        double[] jumps = [.. run.Workers[0].Jumps.Order()];
+        if (jumps.Length > 0 && (jumps[0] < 0 || jumps[jumps.Length * 99 / 100] > scenario.MaxJump))
+            yield return $"the schedule moves by {jumps[0]} to {jumps[jumps.Length * 99 / 100]} in a step";
+    }
+}

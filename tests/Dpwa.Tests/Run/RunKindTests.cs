@@ -1,0 +1,232 @@
+using Dpwa.Tests.Decisions;
+
+namespace Dpwa.Tests.Run;
+
+/// <summary>Tests what programs see of a run, through the public API and in virtual time.</summary>
+public sealed class RunKindTests : IDisposable
+{
+    private const int Samples = 2400;
+
+    private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("dpwa-run-");
+    private readonly List<int> _read = [];
+
+    public void Dispose() => _folder.Delete(recursive: true);
+
+    [Fact]
+    public void Workers_with_different_batch_sizes_and_seeds_read_every_sample_of_every_epoch()
+    {
+        using var training = new Scenario(3);
+        foreach (Trainee worker in training.Workers)
+            training.StartLoop(worker, dpwa => dpwa.Batches(Samples, 8 << worker.Index, epochs: 3, seed: worker.Index), _read.AddRange);
+        training.RunLoops();
+
+        Assert.Equal(Samples, _read.CountBy(sample => sample).Count(sample => sample.Value >= 3));
+        RunSummary summary = training[0].Merged!.Summary;
+        Assert.Equal((RunOutcome.Completed, 3 * Samples, 0), (summary.Outcome, summary.SamplesRead, summary.SamplesUnread));
+        Assert.Equal(_read.Count - 3 * Samples, summary.SamplesReadTwice);
+        Assert.Equal(training.Workers.Select(worker => (long)worker.Step << (3 + worker.Index)), summary.Workers.Select(w => w.Samples));
+        Assert.All(training.Workers, worker => Assert.Equal(1, worker.Dpwa.Progress));
+        Assert.Empty(training.Warnings);
+    }
+
+    [Fact]
+    public void Own_data_of_different_sizes_are_all_read_and_end_in_one_model()
+    {
+        using var training = new Scenario(2);
+        List<int> small = [];
+        List<double> schedule = [];
+        training.StartLoop(training[0], dpwa => dpwa.OwnBatches(80, 8, epochs: 1), small.AddRange);
+        training.StartLoop(training[1], dpwa => dpwa.OwnBatches(800, 8, epochs: 1), batch =>
+        {
+            _read.AddRange(batch);
+            schedule.Add(training[0].Dpwa.Progress ?? 0);
+        });
+        training.RunLoops();
+
+        Assert.Equal((80, 800), (small.Distinct().Count(), _read.Distinct().Count()));
+        Assert.Equal(0.5, schedule[50], 0.03);
+        Assert.Equal(training[0].Weights, training[1].Weights);
+        Assert.Equal((RunOutcome.Completed, 880), (training[0].Merged!.Summary.Outcome, training[0].Merged!.Summary.SamplesRead));
+    }
+
+    [Fact]
+    public void The_own_data_of_a_dead_worker_are_reported_as_unread()
+    {
+        using var training = new Scenario(2);
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.OwnBatches(1600, 8, epochs: 1)));
+        training.Cluster.After(50 * Scenario.StepTime, () => training.Cluster.Kill(1));
+        training.RunLoops();
+
+        Assert.Equal(RunOutcome.Incomplete, training[0].Merged!.Summary.Outcome);
+        Assert.InRange(training[0].Merged!.Summary.SamplesUnread, 1200, 1224);
+        Assert.Contains(training.Warnings, line => line.Contains("own data of missing workers stay unread", StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public void The_share_of_a_late_worker_is_read()
+    {
+        using var training = new Scenario(2);
+        training.StartLoop(training[0], OneEpoch, _read.AddRange);
+        training.StartLoop(training[1], OneEpoch, _read.AddRange, after: 90);
+        training.RunLoops();
+
+        Assert.Equal(Samples, _read.Distinct().Count());
+        Assert.InRange(_read.Count, Samples, 1.05 * Samples);
+    }
+
+    [Fact]
+    public void A_worker_that_finishes_early_does_not_end_the_run_and_gets_its_model()
+    {
+        using var training = new Scenario(2);
+        training.StartLoop(training[0], dpwa => OneEpoch(dpwa).Take(10), _read.AddRange);
+        training.StartLoop(training[1], OneEpoch, _read.AddRange);
+        training[1].Slowdown = 3;
+        training.RunLoops();
+
+        Assert.Equal(Samples, _read.Distinct().Count());
+        Assert.Equal(training[0].Weights, training[1].Weights);
+        Assert.Equal(RunOutcome.Completed, training[0].Merged!.Summary.Outcome);
+    }
+
+    [Fact]
+    public void If_all_finish_early_the_summary_says_how_much_is_missing()
+    {
+        using var training = new Scenario(2);
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => OneEpoch(dpwa).Take(30)));
+        training.RunLoops();
+
+        Assert.Equal(
+            """
+            The run ended at 20 % of its plan, because all live workers had left their loops or were shut down.
+              Samples: 480 of 2,400 read, 1,920 unread, 0 read twice
+              w1  30 steps  240 samples  50 %  in the final model
+              w2  30 steps  240 samples  50 %  in the final model
+              w1 saves the final model.
+            """.ReplaceLineEndings("\n"),
+            Assert.Single(training[0].Logs.Warnings));
+    }
+
+    [Theory]
+    [InlineData(Samples + 1, 1, "w2 at virtual:2 has a data set of 2,401 samples, but this worker one of 2,400")]
+    [InlineData(Samples, 50, "w2 at virtual:2 trains for 50 epochs, but this worker for 1 epoch")]
+    public void A_peer_with_other_terms_is_told_which_and_is_not_waited_for(int samples, int epochs, string message)
+    {
+        using var training = new Scenario(2);
+        training.StartLoop(training[0], OneEpoch, _read.AddRange);
+        training.StartLoop(training[1], dpwa => dpwa.Batches(samples, 8, epochs).Take(600));
+        while (training[0].Merged is null)
+            training.Cluster.RunNext();
+
+        Assert.NotEmpty(training[0].Said(message));
+        Assert.NotEmpty(training[1].Said("use the same settings in every worker"));
+        Assert.Equal((Samples, 0), (_read.Distinct().Count(), training[0].Count(UpdateOutcome.Averaged)));
+        Assert.True(training[0].Merged!.Saves);
+        training.RunLoops();
+    }
+
+    [Fact]
+    public void A_peer_with_another_model_is_not_waited_for()
+    {
+        using var mesh = Support.VirtualMesh.Published([[1], [1, 2]]);
+        mesh.Step(0, [1]);
+        TimeSpan began = mesh.Cluster.Now;
+
+        Assert.True(mesh.Nodes[0].FinalMerge([1], 1, TimeSpan.FromMinutes(10)).Saves);
+
+        Assert.InRange(mesh.Cluster.Now - began, TimeSpan.Zero, TimeSpan.FromSeconds(1));
+    }
+
+    [Fact]
+    public void A_worker_that_wakes_up_shortly_before_the_end_does_not_set_the_model_back()
+    {
+        using var training = new Scenario(2);
+        float[] before = [];
+        training.StartLoop(training[0], dpwa => dpwa.Steps(300), step =>
+        {
+            if (step == 280)
+                (before, training[0].Rate, training[1].Rate) = (training[0].Weights, 0, 0);
+        });
+        training.StartLoop(training[1], dpwa => dpwa.Steps(300), _ => training[1].Slowdown = training[1].Step == 10 ? 560 : 1);
+        training.Cluster.After(11 * Scenario.StepTime, () => training.Cluster.Freeze(1, true));
+        training.Cluster.After(569 * Scenario.StepTime, () => training.Cluster.Freeze(1, false));
+        training.RunLoops();
+
+        Assert.All(training.Workers, worker => Assert.Equal(before, worker.Weights, (a, b) => Math.Abs(a - b) < 1e-3));
+        Assert.Single(training[1].Said("were stale"));
+    }
+
+    [Theory]
+    [InlineData(1)]
+    [InlineData(5)]
+    public void A_run_resumes_with_another_world_size(int workers)
+    {
+        string checkpoint = Path.Combine(_folder.FullName, "checkpoint");
+        SaveAfterSomeSteps(checkpoint, seed: 1, steps: 40);
+        int before = _read.Count;
+
+        using var resumed = new Scenario(workers);
+        foreach (Trainee worker in resumed.Workers)
+        {
+            resumed.Connect(worker);
+            DpwaCheckpoint.Load(checkpoint, worker.Dpwa);
+            resumed.StartLoop(worker, OneEpoch, _read.AddRange);
+        }
+
+        resumed.RunLoops();
+
+        Assert.Equal(Samples, _read.Distinct().Count());
+        Assert.InRange(_read.Count - before, Samples - before, 1.3 * (Samples - before));
+    }
+
+    [Fact]
+    public void Checkpoints_of_two_experiments_never_mix()
+    {
+        using var training = new Scenario(2);
+        foreach (Trainee worker in training.Workers)
+        {
+            string checkpoint = Path.Combine(_folder.FullName, $"experiment{worker.Index}");
+            SaveAfterSomeSteps(checkpoint, seed: worker.Index, steps: 20, startsAfter: 1 + worker.Index);
+            training.Connect(worker);
+            DpwaCheckpoint.Load(checkpoint, worker.Dpwa);
+        }
+
+        training.Train(30);
+
+        Assert.All(training.Workers, worker => Assert.Equal(0, worker.Count(UpdateOutcome.Averaged)));
+        Assert.All(training.Workers, worker => Assert.NotEmpty(worker.Said("has resumed another experiment")));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_worker_that_returns_after_the_end_exits_if_it_finds_the_result_and_warns_otherwise(bool hasSameHome)
+    {
+        using var training = new Scenario(2);
+        training.Cluster.EndedRuns = hasSameHome ? new(_folder.FullName, scope: "") : null;
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(100)));
+        training.Cluster.After(20 * Scenario.StepTime, () => training.Cluster.Kill(1));
+        training.RunLoops();
+        training[0].Dpwa.Dispose();
+
+        training[1].Results.Clear();
+        training.Connect(training[1], isRestarted: true);
+        training.StartLoop(training[1], dpwa => dpwa.Steps(100));
+        training.RunLoops();
+
+        Assert.Single(training[1].Said(hasSameHome ? "ended while this worker was away, and w1 has saved" : "trains on alone"));
+        Assert.Equal((hasSameHome ? 0 : 200, !hasSameHome), (training[1].Step, training[1].Merged!.Saves));
+    }
+
+    private static IEnumerable<int[]> OneEpoch(DpwaConnection dpwa) => dpwa.Batches(Samples, 8, epochs: 1);
+
+    /// <summary>Trains on three workers, and saves a checkpoint of the first.</summary>
+    private void SaveAfterSomeSteps(string checkpoint, int seed, int steps, double startsAfter = 0)
+    {
+        using var first = new Scenario(3) { Seed = seed };
+        Array.ForEach(first.Workers, worker => first.StartLoop(worker, OneEpoch, _read.AddRange, startsAfter));
+        while (first[0].Step < steps)
+            first.Cluster.RunNext();
+        DpwaCheckpoint.Save(checkpoint, first[0].Dpwa);
+        Array.ForEach(first.Workers, worker => first.Cluster.Kill(worker.Index));
+    }
+}

@@ -1,0 +1,113 @@
+namespace Dpwa.Tests.Run;
+
+internal enum RunFault
+{
+    Crash,
+    Leave,
+    Restart,
+    LateStart,
+    Sleep,
+    Partition,
+
+    /// <summary>All workers die, and another number of them starts from checkpoints of different ages.</summary>
+    Resume,
+    Stop,
+}
+
+internal enum NetworkShape
+{
+    Mesh,
+
+    /// <summary>One worker is reachable, and all others are behind routers.</summary>
+    Star,
+    Chain,
+}
+
+/// <summary>A kind of run. A seed chooses the details. In each kind, half of the seeds exchange fragments.</summary>
+internal sealed record RunScenario
+{
+    private static readonly RunFault[] AllFaults = Enum.GetValues<RunFault>();
+
+    public static IReadOnlyDictionary<string, RunScenario> All { get; } = new Dictionary<string, RunScenario>
+    {
+        ["equal"] = new(),
+        ["unequal"] = new() { IsUnequal = true },
+        ["long"] = new() { IsUnequal = true, Steps = 1000, Cost = 30 },
+        ["64 workers"] = new() { IsUnequal = true, WorldSize = 64, Steps = 60, Cost = 200 },
+        ["prefetch"] = new() { IsUnequal = true, Steps = 400, Prefetch = 8, Cost = 5 },
+        ["every 16"] = new() { Steps = 1000, ExchangeEvery = 16, Cost = 5, MaxJump = 0.012 },
+        ["every 100"] = new() { IsUnequal = true, Steps = 2000, ExchangeEvery = 100, Cost = 10, MayCopy = true },
+        ["steps plan"] = new() { IsUnequal = true, CountsSteps = true },
+        ["straggler"] = new() { HasStraggler = true, Cost = 2 },
+        ["own data"] = new() { HasOwnData = true },
+        ["own data, faults"] = new() { HasOwnData = true, Faults = [RunFault.Crash, RunFault.Restart, RunFault.Sleep], Cost = 2 },
+        ["no plan"] = new() { HasPlan = false, IsUnequal = true, Faults = [RunFault.Crash, RunFault.Leave, RunFault.Restart] },
+        ["pull and push"] = new() { Methods = ["dpwa", "gosgd"], IsUnequal = true, Faults = [RunFault.Crash, RunFault.Restart] },
+        ["NAT"] = new() { IsUnequal = true, Shapes = [NetworkShape.Star], MayCopy = true },
+        ["NAT, slow"] = new() { IsUnequal = true, Shapes = [NetworkShape.Star], TransferSteps = 60, Cost = 10, MayCopy = true },
+        ["broken connections"] = new() { IsUnequal = true, BreaksConnections = true },
+        ["crash, leave"] = new() { IsUnequal = true, Faults = [RunFault.Crash, RunFault.Leave] },
+        ["slow join"] = new() { WorldSize = 4, Steps = 400, TransferSteps = 60, Faults = [RunFault.LateStart], Cost = 20, MaxCopies = 3 },
+        ["sleep"] =
+            new() { WorldSize = 4, Steps = 300, Faults = [RunFault.Sleep, RunFault.Sleep, RunFault.Stop], MaxSetback = 48, Cost = 3 },
+        ["resume"] = new() { IsUnequal = true, Faults = [RunFault.Resume] },
+        ["partition"] = new() { IsUnequal = true, Faults = [RunFault.Partition] },
+        ["crash at end"] = new() { Shapes = [NetworkShape.Mesh, NetworkShape.Mesh, NetworkShape.Star], EndFaults = [RunFault.Crash] },
+        ["everything"] = new() { IsUnequal = true, Shapes = Enum.GetValues<NetworkShape>(), Faults = AllFaults, EndFaults = AllFaults },
+    };
+
+    /// <summary>The number of workers; null for two to six.</summary>
+    public int? WorldSize { get; init; }
+
+    /// <summary>The steps of each worker, if all are equal.</summary>
+    public int Steps { get; init; } = 100;
+
+    /// <summary>Whether speeds differ by up to three times, and batch sizes by up to four.</summary>
+    public bool IsUnequal { get; init; }
+
+    /// <summary>Whether one worker is a hundred times slower.</summary>
+    public bool HasStraggler { get; init; }
+
+    public bool HasPlan { get; init; } = true;
+
+    public bool HasOwnData { get; init; }
+
+    /// <summary>Whether the plan is given in steps, so that workers with different batch sizes found different plans.</summary>
+    public bool CountsSteps { get; init; }
+
+    public int ExchangeEvery { get; init; } = 1;
+
+    public int Prefetch { get; init; }
+
+    public string[] Methods { get; init; } = ["ad-psgd"];
+
+    public NetworkShape[] Shapes { get; init; } = [NetworkShape.Mesh];
+
+    /// <summary>The number of steps that sending the model takes; 0 for a fast network.</summary>
+    public int TransferSteps { get; init; }
+
+    public RunFault[] Faults { get; init; } = [];
+
+    /// <summary>The faults that strike after the first worker has finished.</summary>
+    public RunFault[] EndFaults { get; init; } = [];
+
+    /// <summary>Whether connections are cut, damaged or silenced at random bytes. They are in all scenarios with faults.</summary>
+    public bool BreaksConnections { get => field || HasFaults; init; }
+
+    public bool HasFaults => Faults.Length + EndFaults.Length > 0;
+
+    /// <summary>Whether a worker may copy a model although nothing fails, as after it has waited for a silent address.</summary>
+    public bool MayCopy { get; init; }
+
+    /// <summary>The most state transfers to one worker.</summary>
+    public int MaxCopies { get; init; } = int.MaxValue;
+
+    /// <summary>The most steps by which an exchange may set a model back.</summary>
+    public double MaxSetback { get; init; } = double.PositiveInfinity;
+
+    /// <summary>The largest usual move of the schedule in one step, as a part of the run.</summary>
+    public double MaxJump { get; init; } = 1;
+
+    /// <summary>The time that a seed takes, relative to the simplest. Costly scenarios get fewer seeds.</summary>
+    public int Cost { get; init; } = 1;
+}

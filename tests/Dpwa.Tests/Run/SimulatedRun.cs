@@ -1,0 +1,273 @@
+using Dpwa.Membership;
+using Dpwa.Progress;
+using Dpwa.Replicas;
+using Dpwa.Simulation;
+using Dpwa.Simulation.Network;
+using Dpwa.Tests.Simulation;
+using Dpwa.Tests.Support;
+
+namespace Dpwa.Tests.Run;
+
+/// <summary>A model that a worker has saved.</summary>
+internal sealed record Save(SimulatedWorker Worker, Seal Seal, RunSummary Summary, uint Run, bool IsAtGivenPath, TimeSpan At);
+
+/// <summary>One whole run of real workers in virtual time, with the faults that a seed draws. <see cref="RunJudge"/> checks it.</summary>
+internal sealed class SimulatedRun : IDisposable
+{
+    public static readonly TimeSpan StepTime = TimeSpan.FromMilliseconds(100);
+
+    private const int UsualBatch = 2, SlowBytesPerSecond = 64_000;
+
+    /// <summary>The time in which workers notice that they are connected again.</summary>
+    private static readonly TimeSpan Recovery = TimeSpan.FromSeconds(8);
+
+    private readonly Random _random;
+    private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("dpwa-run-");
+    private readonly List<NetworkPartition> _partitions = [];
+    private readonly Dictionary<int, (float[], WorkerState)> _checkpoints = [];
+    private readonly (int Batch, double Slowdown, int OwnSamples)[] _machines;
+    private readonly DpwaOptions _options;
+    private readonly NetworkShape _shape;
+    private readonly int _hub;
+    private int _worldSize, _pending;
+    private TimeSpan? _disturbedAt;
+
+    public SimulatedRun(RunScenario scenario, int seed)
+    {
+        (Scenario, _random) = (scenario, new(seed));
+        _worldSize = scenario.WorldSize ?? _random.Next(2, 7);
+        Total = scenario.Steps * _worldSize * UsualBatch;
+        _machines = [.. Enumerable.Range(0, _worldSize + 2).Select(_ => NewMachine())];
+        if (scenario.HasStraggler)
+            _machines[_random.Next(_worldSize)].Slowdown = 100;
+        (_shape, _hub) = (Choose(scenario.Shapes), _random.Next(_worldSize));
+
+        // A plan in steps is twice as long if the worker with the largest batches founds it.
+        int padded = (int)(scenario.TransferSteps * StepTime.TotalSeconds * SlowBytesPerSecond / sizeof(float));
+        int length = Math.Max(padded, SimulatedWorker.FirstSample + (scenario.CountsSteps ? 2 : 1) * Total);
+        Layout = new(ParameterLayout.Flat(length).Tensors) { BlockSize = padded == 0 ? Math.Max(64, length / 4) : null };
+        FragmentBytes = seed % 2 == 0 && padded == 0 ? (uint)(Layout.PayloadLength / 5) : null;
+        _options = GossipMethods.Options(Choose(scenario.Methods)) with
+        {
+            // Quantization would blur the marks of the samples, and their distances are nothing like those of a training.
+            Codec = PayloadCodec.Float32,
+            Policies = new() { OutlierFilter = false },
+            ExchangeEvery = scenario.ExchangeEvery,
+        };
+        var network = new VirtualNetworkSettings
+        {
+            Partitions = _partitions,
+            BytesPerSecond = scenario.TransferSteps > 0 ? SlowBytesPerSecond : default(Distribution?),
+        };
+        Cluster = new(_options.Nodes(_machines.Length), seed, network)
+        {
+            IsDropped = (from, to) => !CanConnect(from, to),
+            Faults = scenario.BreaksConnections ? BrokenConnection : null,
+            EndedRuns = _random.Next(2) == 0 ? new(_folder.FullName, scope: "") : null,
+        };
+    }
+
+    public RunScenario Scenario { get; }
+
+    public VirtualCluster Cluster { get; }
+
+    public ParameterLayout Layout { get; }
+
+    /// <summary>The number of samples of all workers.</summary>
+    public int Total { get; }
+
+    /// <summary>The size of fragments; null if the workers choose it.</summary>
+    public uint? FragmentBytes { get; }
+
+    public string Method => _options.Method;
+
+    /// <summary>All processes that have been started.</summary>
+    public List<SimulatedWorker> Workers { get; } = [];
+
+    public List<Save> Saves { get; } = [];
+
+    /// <summary>The faults that have struck, for the message of a failure.</summary>
+    public List<string> History { get; } = [];
+
+    /// <summary>The samples that any worker has read, as indices of their weights.</summary>
+    public HashSet<long> EverRead { get; } = [];
+
+    /// <summary>The time at which the first worker has finished.</summary>
+    public TimeSpan? EndBegan { get; private set; }
+
+    /// <summary>Whether a worker was out of reach at the end, or has come back after it.</summary>
+    public bool WasCutOff => _disturbedAt > EndBegan - Recovery;
+
+    public bool WasStopped { get; private set; }
+
+    /// <summary>The number of processes that have ended before they had the final model.</summary>
+    public int Deaths => Workers.Count(worker => worker.Result?.Saving is null);
+
+    public IEnumerable<SimulatedWorker> Running => Workers.Where(worker => worker.IsRunning);
+
+    /// <summary>Runs until all processes have exited, or for much too long.</summary>
+    public void Run()
+    {
+        RunFault[] faults =
+            [.. Enumerable.Range(0, Scenario.Faults.Length == 0 ? 0 : _random.Next(1, 4)).Select(_ => Choose(Scenario.Faults))];
+        int late = faults.Contains(RunFault.LateStart) ? _random.Next(_worldSize) : -1;
+        for (int rank = 0; rank < _worldSize; rank++)
+            StartLater(rank, rank == late ? _random.Next(Scenario.Steps) : _random.NextDouble(), isRestarted: false);
+        foreach (RunFault fault in faults)
+            After(1 + _random.Next(Scenario.Steps), () => Strike(fault));
+
+        for (TimeSpan end = TimeSpan.FromMinutes(5) + 50 * Scenario.Steps * StepTime; Cluster.Now < end && (_pending > 0 || Running.Any());)
+        {
+            Cluster.Run(StepTime);
+            if (!IsConnected())
+                _disturbedAt = Cluster.Now;
+        }
+    }
+
+    public PlanRequest? RequestOf(int rank, int batch) =>
+        !Scenario.HasPlan ? null
+        : Scenario.HasOwnData ? new(DataKind.Own, LengthUnit.Epochs, 1, _machines[rank].OwnSamples, batch)
+        : Scenario.CountsSteps ? new(DataKind.Divided, LengthUnit.Steps, Scenario.Steps, Total, batch) { Seed = rank }
+        : new(DataKind.Divided, LengthUnit.Epochs, 1, Total, batch) { Prefetch = Scenario.Prefetch };
+
+    /// <summary>Notes that a worker reads a sample, and returns the index of its weight.</summary>
+    public long Read(int rank, long position, in TrainingPlan plan)
+    {
+        long index = Scenario.HasOwnData ? rank * (Total / _worldSize) + position % _machines[rank].OwnSamples : position % plan.Total;
+        EverRead.Add(index);
+        return index;
+    }
+
+    public void Stepped(SimulatedWorker worker)
+    {
+        if (Scenario.HasFaults && _random.Next(50) == 0)
+            _checkpoints[worker.Rank] = ([.. worker.Weights], worker.Dpwa.ExportState());
+    }
+
+    public void Finished()
+    {
+        if (EndBegan is not null)
+            return;
+        EndBegan = Cluster.Now;
+
+        // Without faults, the end takes about a step.
+        for (int left = Scenario.EndFaults.Length == 0 ? 0 : _random.Next(1, 3); left > 0; left--)
+            After(_random.NextDouble() * Choose([0.3, 1, 8]), () => Strike(Choose(Scenario.EndFaults)));
+    }
+
+    public void Save(SimulatedWorker worker)
+    {
+        string path = Path.Combine(_folder.FullName, "model.dat");
+        (Seal seal, uint id) = (Inside.RecordOf(worker.Dpwa).View.Self.Seal, Inside.RecordOf(worker.Dpwa).Id.Value);
+        string? chosen = worker.Result!.Save(path, temporary => File.WriteAllText(temporary, "weights"));
+        Saves.Add(new(worker, seal, worker.Result.Summary, id, chosen == path, Cluster.Now));
+    }
+
+    public void Dispose()
+    {
+        Workers.ForEach(worker => worker.Dpwa.Dispose());
+        _folder.Delete(recursive: true);
+    }
+
+    private static ConnectionFault BrokenConnection(Random random) => random.Next(6) switch
+    {
+        0 => new() { CutAt = random.Next(50_000) },
+        1 => new() { DamagedAt = random.Next(50_000) },
+        2 when random.Next(3) == 0 => new() { SilentFrom = random.Next(50_000) },
+        _ => ConnectionFault.None,
+    };
+
+    private T Choose<T>(IReadOnlyList<T> options) => options[_random.Next(options.Count)];
+
+    private (int, double, int) NewMachine() =>
+        (Scenario.IsUnequal ? Choose([1, 2, 4]) : UsualBatch, Scenario.IsUnequal ? Choose([1, 1, 2, 3]) : 1,
+            Total / _worldSize / Choose([1, 2, 8]));
+
+    private void After(double steps, Action action)
+    {
+        _pending++;
+        Cluster.After(steps * StepTime, () =>
+        {
+            _pending--;
+            action();
+        });
+    }
+
+    private void StartLater(int rank, double steps, bool isRestarted) => After(steps, () =>
+    {
+        if (rank >= _worldSize || Running.Any(worker => worker.Rank == rank))
+            return;
+        if (Cluster.Host(rank) is not null)
+            Cluster.Kill(rank);
+        if (Cluster.Now > StepTime)
+            _disturbedAt = EndBegan is null ? _disturbedAt : Cluster.Now;
+        Workers.Add(new(this, rank, _machines[rank].Batch, _machines[rank].Slowdown));
+        Workers[^1].Start(
+            _options.Nodes(_worldSize), _checkpoints.TryGetValue(rank, out (float[], WorkerState) saved) ? saved : null, isRestarted);
+    });
+
+    private void Strike(RunFault fault)
+    {
+        // A worker that collects or saves is the most interesting victim.
+        SimulatedWorker[] running = [.. Running];
+        SimulatedWorker[] leaders = [.. running.Where(
+            worker => Inside.RecordOf(worker.Dpwa).View.Self is { Stage: RunStage.Collecting } or { Saves: true })];
+        if (running.Length == 0)
+            return;
+        (SimulatedWorker victim, int later) = (Choose(leaders.Length > 0 ? leaders : running), Choose([5, 30, 100, 400]));
+        History.Add($"{Cluster.Now.TotalSeconds:0.###} s: {fault} of w{victim.Rank + 1} ({later})");
+        switch (fault)
+        {
+            case RunFault.Crash when running.Count(worker => !worker.IsLeaving) > 1:
+                Cluster.Kill(victim.Rank, silently: _random.Next(2) == 0);
+                break;
+            case RunFault.Leave when running.Count(worker => !worker.IsLeaving) > 1:
+                victim.Leave();
+                break;
+            case RunFault.Restart:
+                Cluster.Kill(victim.Rank, silently: _random.Next(2) == 0);
+                StartLater(victim.Rank, later, isRestarted: true);
+                break;
+            case RunFault.Sleep when victim.IsAwake:
+                VirtualHost host = Cluster.Host(victim.Rank)!;
+                host.Freeze(true);
+                After(later, () => host.Freeze(false));
+                break;
+            case RunFault.Partition:
+                _partitions.Add(new(0, _random.Next(_worldSize), Cluster.Now, Cluster.Now + later * StepTime));
+                break;
+            case RunFault.Resume:
+                Array.ForEach(running, worker => Cluster.Kill(worker.Rank));
+                _worldSize = _random.Next(1, _machines.Length + 1);
+                for (int rank = 0; rank < _worldSize; rank++)
+                    StartLater(rank, 1 + 9 * _random.NextDouble(), isRestarted: false);
+                break;
+            case RunFault.Stop when victim is { IsAwake: true, IsTraining: true }:
+                victim.Dpwa.EndTraining("early stopping");
+                WasStopped = true;
+                break;
+        }
+    }
+
+    private bool CanConnect(int from, int to) => _shape switch
+    {
+        NetworkShape.Star => to == _hub,
+        NetworkShape.Chain => Math.Abs(from - to) == 1,
+        _ => true,
+    };
+
+    /// <summary>Returns true if all processes that have no final model yet can reach each other, directly or not.</summary>
+    private bool IsConnected()
+    {
+        SimulatedWorker[] running = [.. Running];
+        List<SimulatedWorker> found = [.. running.Take(1)];
+        for (int i = 0; i < found.Count && (Scenario.HasFaults || _shape != NetworkShape.Mesh); i++)
+            found.AddRange([.. running.Except(found).Where(other => AreLinked(found[i], other))]);
+        return !Scenario.HasFaults || found.Count == running.Length
+            || running.All(worker => worker.Result is not null && worker.IsAwake && Saves.Count > 0);
+
+        bool AreLinked(SimulatedWorker one, SimulatedWorker other) =>
+            one.IsAwake && other.IsAwake && !Cluster.Network.IsSeparated(one.Rank, other.Rank, Cluster.Now)
+            && (CanConnect(one.Rank, other.Rank) || CanConnect(other.Rank, one.Rank));
+    }
+}

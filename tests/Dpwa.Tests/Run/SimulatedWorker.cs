@@ -1,0 +1,152 @@
+using System.Runtime.InteropServices;
+using Dpwa.Progress;
+using Dpwa.Replicas;
+using Dpwa.Simulation;
+using Dpwa.Tests.Support;
+
+namespace Dpwa.Tests.Run;
+
+/// <summary>
+/// One process of a <see cref="SimulatedRun"/>: it trains, merges and saves. Its weights are the truth that the ledger is checked against:
+/// training on a sample adds 1 to a weight that belongs to that sample alone. It polls the calls that block, as Python does.
+/// </summary>
+internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, double slowdown) : IParameterSet
+{
+    /// <summary>The index of the weight that counts steps, and that of the first sample. Those between give the model its norm.</summary>
+    public const int Depth = 0, FirstSample = 64;
+
+    private VirtualHost _host = null!;
+    
+
+    public ParameterLayout Layout => run.Layout;
+
+    public float[] Weights { get; private set; } =
+        [0, .. Enumerable.Repeat(100f, FirstSample - 1), .. new float[run.Layout.Elements - FirstSample]];
+
+    public int Rank => rank;
+
+    public TimeSpan StartedAt { get; } = run.Cluster.Now;
+
+    public DpwaConnection Dpwa { get; private set; } = null!;
+
+    public RecordingLogs Logs { get; } = new();
+
+    public bool IsRunning => !_host.IsDown;
+
+    public bool IsAwake => IsRunning && !_host.IsFrozen;
+
+    public bool IsTraining { get; private set; } = true;
+
+    public bool IsLeaving { get; private set; }
+
+    /// <summary>Whether the process has ended before its program did.</summary>
+    public bool WasKilled { get; private set; } = true;
+
+    /// <summary>The samples of all steps.</summary>
+    public long Samples { get; private set; }
+
+    /// <summary>The result, once the worker has got it.</summary>
+    public MergeResult? Result { get; private set; }
+
+    /// <summary>The most steps by which one step has set the model back.</summary>
+    public double Setback { get; private set; }
+
+    /// <summary>The moves of the schedule in each step.</summary>
+    public List<double> Jumps { get; } = [];
+
+    public Span<byte> Segment(int index) => MemoryMarshal.AsBytes(Weights.AsSpan());
+
+    public void Start(DpwaOptions options, (float[] Weights, WorkerState State)? checkpoint, bool isRestarted)
+    {
+        Dpwa = run.Cluster.Connect(rank, this, options with { LoggerFactory = Logs }, isRestarted);
+        _host = run.Cluster.Host(rank)!;
+        if (run.FragmentBytes is { } bytes)
+            Inside.PoliciesOf(Dpwa).Fragments.FixedBudget = bytes;
+        if (checkpoint is var (weights, state))
+        {
+            Weights = [.. weights];
+            Dpwa.ImportState(state);
+        }
+
+        run.Cluster.Events.Watch(RunAsync());
+    }
+
+    /// <summary>Lets the program close its connection and exit, wherever it is.</summary>
+    public void Leave() => IsLeaving = true;
+
+    private async ValueTask RunAsync()
+    {
+        await TrainAsync();
+        IsTraining = false;
+        if (IsRunning && !IsLeaving)
+            run.Finished();
+        while (await GoesOnAsync(TimeSpan.Zero) && (Result = Dpwa.FinalMerge(0, wait: null, TimeSpan.Zero)) is null)
+            await GoesOnAsync(SimulatedRun.StepTime / 4);
+        if (Result?.Saving is { } saving)
+        {
+            while (await GoesOnAsync(TimeSpan.Zero) && !saving.TryAwaitTurn(TimeSpan.Zero))
+                await GoesOnAsync(SimulatedRun.StepTime / 4);
+            if (saving.Saves && await GoesOnAsync(4 * SimulatedRun.StepTime))
+                run.Save(this);
+            else if (IsRunning)
+                saving.End(hasSaved: false);
+        }
+
+        WasKilled = !IsRunning || IsLeaving;
+        if (IsRunning)
+            await Dpwa.DisposeAsync();
+    }
+
+    private async ValueTask TrainAsync()
+    {
+        PlanRequest? request = run.RequestOf(rank, batch);
+        if (request is not null)
+            Dpwa.BeginPlan(request);
+        while (await GoesOnAsync(TimeSpan.Zero)
+            && (request is null ? !Dpwa.UpdateSend(1, TimeSpan.Zero) : Dpwa.Continues(TimeSpan.Zero) is null))
+            await GoesOnAsync(SimulatedRun.StepTime / 4);
+
+        Queue<DrawnBatch> prefetched = [];
+        while (IsRunning && !IsLeaving && (request is null ? Dpwa.Clock < run.Scenario.Steps : Dpwa.Continues(TimeSpan.Zero)!.Value))
+        {
+            while (request is not null && prefetched.Count <= request.Prefetch)
+                prefetched.Enqueue(Dpwa.TrainingLoop.Draw(batch));
+            (double position, float depth) = (Dpwa.Progress ?? 0, Weights[Depth]);
+            Dpwa.UpdateSend(1);
+            if (!await GoesOnAsync(SimulatedRun.StepTime * slowdown))
+                return;
+            Train(prefetched.TryDequeue(out DrawnBatch? next) ? next : null);
+            while (Dpwa.UpdateWait(1, TimeSpan.Zero) is null)
+            {
+                if (!await GoesOnAsync(SimulatedRun.StepTime / 20))
+                    return;
+            }
+
+            Dpwa.TrainingLoop.Refresh();
+            Jumps.Add((Dpwa.Progress ?? 0) - position);
+            Setback = Math.Max(Setback, depth - Weights[Depth]);
+            run.Stepped(this);
+        }
+    }
+
+    private void Train(DrawnBatch? drawn)
+    {
+        Weights[Depth]++;
+        Dpwa.TrainingLoop.Consume();
+        foreach ((long first, int count) in drawn?.Samples ?? [])
+        {
+            Samples += count;
+            for (long position = first; position < first + count; position++)
+                Weights[FirstSample + run.Read(rank, position, drawn!.Plan)]++;
+        }
+    }
+
+    /// <summary>Waits for a time, and for as long as the process is suspended. Returns false if it must end.</summary>
+    private async ValueTask<bool> GoesOnAsync(TimeSpan time)
+    {
+        await run.Cluster.Events.Until(run.Cluster.Now + time);
+        while (IsRunning && _host.IsFrozen)
+            await run.Cluster.Events.Until(run.Cluster.Now + SimulatedRun.StepTime);
+        return IsRunning && !IsLeaving;
+    }
+}
