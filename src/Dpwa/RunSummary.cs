@@ -112,8 +112,13 @@ public sealed record RunSummary
     /// <summary>Whether own data are unread because of a worker that is not there.</summary>
     internal bool HasLostOwnData { get; init; }
 
+    /// <summary>Whether a complete model has ended this worker's loop, but none of the workers that held it could deliver it.</summary>
+    internal bool HasLostFinalModel { get; init; }
+
     private string WhyIncomplete =>
-        HasLostOwnData ? "the own data of missing workers stay unread" : "all live workers had left their loops or were shut down";
+        HasLostOwnData ? "the own data of missing workers stay unread"
+        : HasLostFinalModel ? "the workers with the complete model were gone before they had passed it on"
+        : "all live workers had left their loops or were shut down";
 
     private string AtProgress => PlannedSamples == 0 ? "" : Text($" at {Math.Floor(100.0 * SamplesRead / PlannedSamples)} % of its plan");
 

@@ -27,6 +27,9 @@ internal static class Specialist
 
         LineLogs.Say($"knows {string.Join(' ', x.Select(value => value.ToString(CultureInfo.InvariantCulture)))}");
         MergeResult merge = node.FinalMerge(x, 1, TimeSpan.FromMinutes(1));
-        LineLogs.Say($"merged without [{string.Join(' ', merge.Missing)}]");
+
+        // A pull waits at a firewall, so the hidden worker finishes long before its peers. Its model is then collected, but stale.
+        IEnumerable<string> stale = merge.Summary.Workers.Where(w => w.Contribution == Contribution.Stale).Select(w => w.Name);
+        LineLogs.Say($"merged without [{string.Join(' ', merge.Missing.Except(stale))}]");
     }
 }

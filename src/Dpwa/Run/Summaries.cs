@@ -32,6 +32,7 @@ internal static class Summaries
             Workers = workers,
             SavedBy = endedBy,
             CountsSteps = ledger.Plan is { Terms.Data: DataKind.Counted, Batch: 1 },
+            HasLostFinalModel = record.Saved is { Seal.EndsRun: true } || record.Gone.Any(peer => peer.Seal.EndsRun),
             HasLostOwnData = ledger.Plan.Terms.Data == DataKind.Own && workers.Any(worker => worker.Contribution != Contribution.Merged),
         };
     }

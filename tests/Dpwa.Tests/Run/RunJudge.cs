@@ -3,7 +3,7 @@ namespace Dpwa.Tests.Run;
 /// <summary>Checks the promises of docs/run.md against the weights of a <see cref="SimulatedRun"/>.</summary>
 internal static class RunJudge
 {
-    private const int Takeovers = 102, WorkDiscarded = 103, StaleWeights = 131;
+    private const int Takeovers = 102, WorkDiscarded = 103, StaleWeights = 131, SealNotDelivered = 141;
 
     /// <summary>Returns the promises that a run has broken.</summary>
     public static IEnumerable<string> Check(SimulatedRun run)
@@ -26,6 +26,7 @@ internal static class RunJudge
     {
         RunSummary summary = save.Summary;
         bool mayBeShort = (run.WasStopped && summary is { Outcome: RunOutcome.Stopped, StopReason: "early stopping" })
+            || (summary.HasLostFinalModel && (run.WasCutOff || run.Deaths > 0))
             || (run.Scenario is { HasOwnData: true, HasFaults: true } && summary.Outcome == RunOutcome.Incomplete);
         if (run.Scenario.HasPlan && !mayBeShort && summary is not { Outcome: RunOutcome.Completed, SamplesUnread: 0, SamplesRead: > 0 })
             yield return $"the run is not complete: {summary}";
@@ -54,6 +55,8 @@ internal static class RunJudge
         SimulatedWorker[] holders = [.. run.Workers.Where(worker => worker.Result?.Saving is not null)];
         if (!run.WasCutOff && holders.Any(worker => !worker.Weights.SequenceEqual(holders[^1].Weights) && !worker.WasKilled))
             yield return "connected workers have ended with different models";
+        if (!run.WasCutOff && run.Workers.Any(worker => worker.Logs.Lines.Any(line => line.Id == SealNotDelivered)))
+            yield return "a connected worker has waited in vain for a sealed model";
         if (run.Scenario.BreaksConnections)
             yield break;
         if (run.Saves is not [{ Worker.Rank: 0 } only])

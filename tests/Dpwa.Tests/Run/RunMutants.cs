@@ -24,7 +24,7 @@ internal static class RunMutants
             Returns(Method(module, typeof(ModelHistory), "get_" + nameof(ModelHistory.Grace)), 0)),
         ["the schedule waits for exchanges"] = ("every 16", module => Returns(Method(module, typeof(SchedulePosition), "Remember"), null)),
         ["the lowest rank collects"] = ("NAT", module => Returns(Method(module, typeof(PeerTable), nameof(PeerTable.CountMet)), 0)),
-        ["the seals of the dead count"] = ("crash at end", module =>
+        ["the seals of the dead count"] = ("crash at slow end", module =>
             Redirect(Method(module, typeof(EndRules), nameof(EndRules.Next)), nameof(RecordView.Live), nameof(RecordView.All))),
         ["the last saver wins"] = ("everything", module =>
             EachResult(Method(module, typeof(ResultFile), "TryLock"), "get_MayHaveRival", 0)),

@@ -47,12 +47,13 @@ internal sealed record RunScenario
         ["NAT, slow"] = new() { IsUnequal = true, Shapes = [NetworkShape.Star], TransferSteps = 60, Cost = 10, MayCopy = true },
         ["broken connections"] = new() { IsUnequal = true, BreaksConnections = true },
         ["crash, leave"] = new() { IsUnequal = true, Faults = [RunFault.Crash, RunFault.Leave] },
-        ["slow join"] = new() { WorldSize = 4, Steps = 400, TransferSteps = 60, Faults = [RunFault.LateStart], Cost = 20, MaxCopies = 3 },
+        ["slow join"] = new() { WorldSize = 4, Steps = 400, TransferSteps = 100, Faults = [RunFault.LateStart], Cost = 30, MaxCopies = 2 },
         ["sleep"] =
             new() { WorldSize = 4, Steps = 300, Faults = [RunFault.Sleep, RunFault.Sleep, RunFault.Stop], MaxSetback = 48, Cost = 3 },
         ["resume"] = new() { IsUnequal = true, Faults = [RunFault.Resume] },
         ["partition"] = new() { IsUnequal = true, Faults = [RunFault.Partition] },
         ["crash at end"] = new() { Shapes = [NetworkShape.Mesh, NetworkShape.Mesh, NetworkShape.Star], EndFaults = [RunFault.Crash] },
+        ["crash at slow end"] = new() { WorldSize = 3, Steps = 40, TransferSteps = 4, EndFaults = [RunFault.Crash], Cost = 3 },
         ["everything"] = new() { IsUnequal = true, Shapes = Enum.GetValues<NetworkShape>(), Faults = AllFaults, EndFaults = AllFaults },
     };
 

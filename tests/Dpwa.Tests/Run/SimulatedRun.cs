@@ -150,9 +150,9 @@ internal sealed class SimulatedRun : IDisposable
             return;
         EndBegan = Cluster.Now;
 
-        // Without faults, the end takes about a step.
+        // Without faults, the end takes about a step, and a few transfers.
         for (int left = Scenario.EndFaults.Length == 0 ? 0 : _random.Next(1, 3); left > 0; left--)
-            After(_random.NextDouble() * Choose([0.3, 1, 8]), () => Strike(Choose(Scenario.EndFaults)));
+            After(_random.NextDouble() * Choose([0.3, 1, 8]) * (1 + Scenario.TransferSteps), () => Strike(Choose(Scenario.EndFaults)));
     }
 
     public void Save(SimulatedWorker worker)
@@ -208,10 +208,11 @@ internal sealed class SimulatedRun : IDisposable
 
     private void Strike(RunFault fault)
     {
-        // A worker that collects or saves is the most interesting victim.
+        // A worker that collects, spreads its own seal or saves is the most interesting victim.
         SimulatedWorker[] running = [.. Running];
         SimulatedWorker[] leaders = [.. running.Where(
-            worker => Inside.RecordOf(worker.Dpwa).View.Self is { Stage: RunStage.Collecting } or { Saves: true })];
+            worker => Inside.RecordOf(worker.Dpwa).View.Self is var self
+                && (self.Stage == RunStage.Collecting || self.Saves || (self.Seal.Exists && self.Seal.Collector == self.Rank)))];
         if (running.Length == 0)
             return;
         (SimulatedWorker victim, int later) = (Choose(leaders.Length > 0 ? leaders : running), Choose([5, 30, 100, 400]));

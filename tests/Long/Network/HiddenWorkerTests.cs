@@ -28,7 +28,8 @@ public class HiddenWorkerTests
             Assert.Equal(0, await cluster.ExitAsync(name));
 
         Assert.All(cluster.Names, name => Assert.All(Knowledge(cluster, name), part => Assert.InRange(part, 0.9, 1.001)));
-        Assert.All(cluster.Names, name => Assert.Contains("merged without []", cluster.Said(name)));
+        Assert.All(cluster.Names, name =>
+            Assert.True(cluster.Said(name).Contains("merged without []"), string.Join('\n', cluster.Said(name))));
     }
 
     /// <summary>Returns how well a worker knows each worker's parameter before the final merge: 0 is nothing, 1 is all.</summary>

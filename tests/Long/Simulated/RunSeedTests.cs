@@ -25,8 +25,9 @@ public class RunSeedTests(ITestOutputHelper output)
     [MemberData(nameof(Mutants))]
     public void A_bug_is_found(string mutant)
     {
-        string? failure = RunMutants.FirstFailure(mutant, seeds: 300);
-        Assert.True(failure is not null, $"300 seeds find nothing wrong when {mutant}");
+        int seeds = 300 / RunScenario.All[RunMutants.All[mutant].Scenario].Cost;
+        string? failure = RunMutants.FirstFailure(mutant, seeds);
+        Assert.True(failure is not null, $"{seeds} seeds find nothing wrong when {mutant}");
         output.WriteLine($"{mutant}: {failure.Split('\n')[0]}");
     }
 }
