@@ -219,7 +219,7 @@ internal sealed class AdPsgd(
         link.Record?.MetInRound = clock.Round;
         if (result.IsApplied)
         {
-            policies.Averaged(plan, theirs, link.Record?.Estimate.Step,  clock.Round);
+            policies.Averaged(plan, theirs, link.Record?.Estimate.Step, clock.Round);
             if (plan.Action == ExchangeAction.Adopt)
                 clock.Grace = WorkSince(began, link);
             results.Averaged(link, plan.Factor, began, codec?.EncodedLength ?? plan.Range.Length, isOwn);

@@ -35,7 +35,8 @@ internal static class Staleness
     public static ExchangeAction Decide(in ModelHistory own, in ModelHistory peer, int workers, DpwaOptions options)
     {
         // The original library keeps averaging with the last snapshot of a peer that pauses.
-        bool haveMet = own.Version.Lineage != 0 && own.Version.Lineage == peer.Version.Lineage;
+        bool haveMet = (own.Version.Lineage != 0 && own.Version.Lineage == peer.Version.Lineage)
+            || IsCopyOfAncestor(own, peer.Ledger) || IsCopyOfAncestor(peer, own.Ledger);
         return options.Bootstrap == BootstrapSource.None ? ExchangeAction.Average
             : !haveMet ? DecideForStrangers(own, peer, options)
             : options.Exchange == ExchangeKind.Pull ? ExchangeAction.Average
@@ -66,6 +67,12 @@ internal static class Staleness
     /// <summary>Returns true if two models must not be averaged, because all workers should have started from the same weights.</summary>
     public static bool NeedSameStart(in ModelVersion own, in ModelVersion peer, DpwaOptions options) =>
         options.Bootstrap == BootstrapSource.First && own.InitialWeights.DifferFrom(peer.InitialWeights);
+
+    /// <summary>
+    /// Lineages merge while a copy is under way, so a new copy is recognized by its work, most of which the other model has.
+    /// </summary>
+    private static bool IsCopyOfAncestor(in ModelHistory model, Ledger other) =>
+        model.Grace > 0 && 2 * model.Ledger.WorkMissingIn(other) < model.Ledger.Work;
 
     private static ExchangeAction DecideByLag(in ModelHistory own, in ModelHistory peer, int workers, DpwaOptions options) =>
         IsStale(own, peer.Ledger, workers, options) ? ExchangeAction.Adopt

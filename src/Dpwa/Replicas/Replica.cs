@@ -14,7 +14,7 @@ namespace Dpwa.Replicas;
 /// <param name="clock">The worker's clock.</param>
 /// <param name="policies">The worker's policies.</param>
 /// <param name="now">Returns the worker's time.</param>
-internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPolicies policies,  Func<TimeSpan> now) : IDisposable
+internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPolicies policies, Func<TimeSpan> now) : IDisposable
 {
     /// <summary>The first is held while the next state is written. The second, taken after it, only while it is published.</summary>
     private readonly Lock _writer = new(), _publishing = new();
@@ -201,7 +201,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         {
             if (!Newest!.HasOptimizerState && ModelUpdate.ResetOptimizerIfNotFinite(model))
                 plan.MarkChanged(Layout.Range(withOptimizerState: true));
-            
+
             // The lost step stays counted. Its batch may be the cause, and would otherwise be read again for ever.
             clock.Synced(isReplaced: false);
             ReplaceModel(model, plan, withOptimizerState: true);

@@ -34,7 +34,7 @@ internal sealed class Collector(
         {
             PeerRecord[] connected = [.. group.Where(peer => endpoint.Connections.IsConnected(peer.Id))];
             PeerRecord[] dialed = await Reachability.AmongAsync(endpoint, [.. group.Except(connected)]).ConfigureAwait(false);
-            
+
             // A peer that has been here before connects again when it hears that this worker collects.
             foreach (PeerRecord peer in connected.Union(dialed).Union(group.Where(peer => peer.Incarnation != 0 && IsReady(peer))))
                 await CollectAsync(peer).ConfigureAwait(false);

@@ -231,7 +231,7 @@ internal sealed class StepCoordinator : IDisposable
     {
         if (_ahead == 0)
             _aheadSince = _endpoint.Now;
-        TimeSpan? wait = _parts.Policies.NextWait( _ahead, _endpoint.Now - _aheadSince);
+        TimeSpan? wait = _parts.Policies.NextWait(_ahead, _endpoint.Now - _aheadSince);
         if (wait is null || _parts.Exchange.IsUnderWay || !ExchangesNext || _endpoint.IsClosing)
             return null;
         _ahead++;

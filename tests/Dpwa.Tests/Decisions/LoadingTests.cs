@@ -44,7 +44,7 @@ public sealed class LoadingTests
             worker.Dpwa.WeightsLoaded();
         });
         training.Merge();
-        
+
         // The collector weights the third model by 1/3, which rounds.
         Assert.InRange(Distance(training[0].Weights, checkpoint) / spoiled, isolates ? 0 : 0.1, isolates ? 1e-6 : 1);
         Assert.Empty(training.Warnings);

@@ -22,6 +22,11 @@ internal static class RunJudge
     public static int CopiesOf(SimulatedWorker worker) =>
         worker.Logs.Lines.Count(line => line.Id is Takeovers or WorkDiscarded or StaleWeights);
 
+    /// <summary>A worker may copy twice if its first source had hardly met the others, so that the two count as trained apart.</summary>
+    private static bool CopiesAgain(SimulatedWorker worker) =>
+        worker.Logs.Lines.All(line => line.Id != WorkDiscarded)
+        && worker.Logs.Lines.SkipWhile(line => line.Id != Takeovers).Any(line => line.Text.Contains("to take it over"));
+
     private static IEnumerable<string> OfSamples(SimulatedRun run, Save save)
     {
         RunSummary summary = save.Summary;
@@ -71,8 +76,10 @@ internal static class RunJudge
     {
         RunScenario scenario = run.Scenario;
         int copies = run.Workers.Max(CopiesOf);
-        if (copies > (scenario.BreaksConnections || scenario.MayCopy ? scenario.MaxCopies : 0))
+        if (copies > 0 && !scenario.BreaksConnections && !scenario.MayCopy)
             yield return $"a worker has copied a model {copies} times";
+        if (scenario.CopiesOnce && run.Workers.Any(CopiesAgain))
+            yield return "a worker has begun another copy after its first";
         if (run.Workers.Max(worker => worker.Setback) is var setback && setback > scenario.MaxSetback)
             yield return $"a model was set back by {setback} steps";
         double[] jumps = [.. run.Workers[0].Jumps.Order()];

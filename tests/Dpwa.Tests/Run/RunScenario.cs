@@ -47,13 +47,14 @@ internal sealed record RunScenario
         ["NAT, slow"] = new() { IsUnequal = true, Shapes = [NetworkShape.Star], TransferSteps = 60, Cost = 10, MayCopy = true },
         ["broken connections"] = new() { IsUnequal = true, BreaksConnections = true },
         ["crash, leave"] = new() { IsUnequal = true, Faults = [RunFault.Crash, RunFault.Leave] },
-        ["slow join"] = new() { WorldSize = 4, Steps = 400, TransferSteps = 100, Faults = [RunFault.LateStart], Cost = 30, MaxCopies = 2 },
+        ["slow join"] =
+            new() { WorldSize = 4, Steps = 400, TransferSteps = 60, Faults = [RunFault.LateStart], Cost = 20, CopiesOnce = true },
         ["sleep"] =
             new() { WorldSize = 4, Steps = 300, Faults = [RunFault.Sleep, RunFault.Sleep, RunFault.Stop], MaxSetback = 48, Cost = 3 },
         ["resume"] = new() { IsUnequal = true, Faults = [RunFault.Resume] },
         ["partition"] = new() { IsUnequal = true, Faults = [RunFault.Partition] },
         ["crash at end"] = new() { Shapes = [NetworkShape.Mesh, NetworkShape.Mesh, NetworkShape.Star], EndFaults = [RunFault.Crash] },
-        ["crash at slow end"] = new() { WorldSize = 3, Steps = 40, TransferSteps = 4, EndFaults = [RunFault.Crash], Cost = 3 },
+        ["crash at slow end"] = new() { WorldSize = 3, Steps = 40, TransferSteps = 4, EndFaults = [RunFault.Crash] },
         ["everything"] = new() { IsUnequal = true, Shapes = Enum.GetValues<NetworkShape>(), Faults = AllFaults, EndFaults = AllFaults },
     };
 
@@ -100,8 +101,8 @@ internal sealed record RunScenario
     /// <summary>Whether a worker may copy a model although nothing fails, as after it has waited for a silent address.</summary>
     public bool MayCopy { get; init; }
 
-    /// <summary>The most state transfers to one worker.</summary>
-    public int MaxCopies { get; init; } = int.MaxValue;
+    /// <summary>Whether a worker that has copied a model must not begin another copy.</summary>
+    public bool CopiesOnce { get; init; }
 
     /// <summary>The most steps by which an exchange may set a model back.</summary>
     public double MaxSetback { get; init; } = double.PositiveInfinity;

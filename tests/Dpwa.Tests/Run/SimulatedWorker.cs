@@ -16,7 +16,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     public const int Depth = 0, FirstSample = 64;
 
     private VirtualHost _host = null!;
-    
+
 
     public ParameterLayout Layout => run.Layout;
 
