@@ -69,17 +69,12 @@ class Loader:
     def __iter__(self) -> Iterator[Any]:
         training = self.training
         training._begin()
-        begin = training._state["epochs"] * self._steps_per_epoch
-        if not training.done:
-            is_epoch = yield from self._train_until(begin + self._steps_per_epoch)
-        elif is_epoch := begin < training.steps:
-            # Loops divide by their number of batches, so even an epoch after an early end has one.
-            with training.without_updates():
-                yield next(self._batches)
-        else:
-            restore(self._loader)
-            yield from self._loader
-        training._state["epochs"] += is_epoch
+        if training.done:
+            yield from self._after_merge()
+            return
+        epochs = training._state["epochs"]
+        if (yield from self._train_until((epochs + 1) * self._steps_per_epoch)):
+            training._state["epochs"] = epochs + 1
 
     def finish(self) -> MergeResult:
         """Returns the result of the final merge. After a ``break``, it waits until the other workers have completed the training."""
@@ -99,6 +94,17 @@ class Loader:
                     return False
             elif training.done or (training.clock + 1 > end + 1e-6 and end < training.steps):
                 return True
+
+    def _after_merge(self) -> Iterator[Any]:
+        """Yields all data to an evaluation. An epoch has one step without effect, because loops divide by their number of batches."""
+        training, steps = self.training, self.training._steps_after_end
+        restore(self._loader)
+        with training.without_updates():
+            for batch in self._loader:
+                yield batch
+                if training._steps_after_end > steps:
+                    training._state["epochs"] += 1
+                    return
 
     def _next(self, reader: object) -> Any:
         # Batches that another loop has taken without a step were only looked at or evaluated.

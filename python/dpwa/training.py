@@ -60,7 +60,7 @@ class Training:
         self._feed = _feed or Feed()
         self._clock: float | None = None
         self._termination: TerminationWatch | None = None
-        self._drops_step = False
+        self._drops_step, self._steps_after_end = False, 0
         self._result: MergeResult | None = None
         self._state: dict[str, Any] = {"epochs": 0}
         self._is_open, self._seed, self._workers = True, torch.initial_seed(), self.worker.shard.workers
@@ -207,6 +207,7 @@ class Training:
 
     def _step(self, *_: Any) -> None:
         if not self._is_open:
+            self._steps_after_end += 1
             return
         self._feed.end_step()
         self.worker.update_wait(self.loss)

@@ -176,6 +176,9 @@ class Loop(FrameworkCases, InFolder):
         self.assertEqual(["completed"] * 2, self.team(2).run(look_and_train, None, None))
         self.assert_read()
 
+    def test_after_the_merge_evaluations_read_all_data_and_epochs_change_nothing(self):
+        self.assertEqual([([(1, 120)] * 4, True)] * 2, self.team(2).run(stop_and_go_on, None, None))
+
     def test_a_distributed_sampler_is_not_divided_again(self):
         self.assertEqual(["completed"] * 2, self.team(2).run(train_with_sampler, None, None))
         self.assert_read()
@@ -229,6 +232,15 @@ def look_and_train(me, _):
                 list(loader._loader)
         list(loader)
     return loader.finish().summary.outcome
+
+
+def stop_and_go_on(me, _):
+    loader, step, net = joined(me, epochs=4)
+    step(next(iter(loader)))
+    loader.stop()
+    merged = net.layer.weight.tolist()
+    lengths = [(len([step(batch) for batch in loader]), len(list(loader))) for _ in range(4)]
+    return lengths, merged == net.layer.weight.tolist()
 
 
 def train_with_sampler(me, _):
