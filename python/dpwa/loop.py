@@ -72,9 +72,15 @@ class Loader:
         if training.done:
             yield from self._after_merge()
             return
-        epochs = training._state["epochs"]
-        if (yield from self._train_until((epochs + 1) * self._steps_per_epoch)):
-            training._state["epochs"] = epochs + 1
+        epochs, steps = training._state["epochs"], training.steps_taken
+        try:
+            if (yield from self._train_until((epochs + 1) * self._steps_per_epoch)):
+                training._state["epochs"] = epochs + 1
+        except GeneratorExit:
+            # After a break, the next epoch begins here. Otherwise it would only be the rest of this one.
+            if training.steps_taken > steps:
+                training._state["epochs"] = math.ceil(training.clock) / self._steps_per_epoch
+            raise
 
     def finish(self) -> MergeResult:
         """Returns the result of the final merge. After a ``break``, it waits until the other workers have completed the training."""

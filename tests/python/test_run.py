@@ -179,6 +179,9 @@ class Loop(FrameworkCases, InFolder):
     def test_after_the_merge_evaluations_read_all_data_and_epochs_change_nothing(self):
         self.assertEqual([([(1, 120)] * 4, True)] * 2, self.team(2).run(stop_and_go_on, None, None))
 
+    def test_the_epoch_after_a_break_is_a_whole_one(self):
+        self.assertEqual([[100, 100, 120, 120]], self.team(1).run(train_with_limits, [100, 100, 1000, 1000]))
+
     def test_a_distributed_sampler_is_not_divided_again(self):
         self.assertEqual(["completed"] * 2, self.team(2).run(train_with_sampler, None, None))
         self.assert_read()
@@ -241,6 +244,13 @@ def stop_and_go_on(me, _):
     merged = net.layer.weight.tolist()
     lengths = [(len([step(batch) for batch in loader]), len(list(loader))) for _ in range(4)]
     return lengths, merged == net.layer.weight.tolist()
+
+
+def train_with_limits(me, limits):
+    loader, step, _ = joined(me, epochs=len(limits))
+    lengths = [len([step(batch) for _, batch in zip(range(limit), loader)]) for limit in limits]
+    loader.finish()
+    return lengths
 
 
 def train_with_sampler(me, _):
