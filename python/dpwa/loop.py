@@ -7,6 +7,7 @@ from typing import Any, Generator, Iterator
 
 import torch
 
+from ._engine import LOGGER
 from ._feed import Feed
 from ._place import place
 from ._sharing import divide, length_of, restore
@@ -56,6 +57,7 @@ class Loader:
         self._batches = _passes(loader, self._feed)
         self._reader: object = None  #: the loop that has taken the last batch
         self._batches_per_epoch = max(accumulation, length_of(loader) or steps_per_epoch * accumulation)
+        self._accumulation, self._has_warned = accumulation, False
 
     def __getattr__(self, name: str) -> Any:
         if name == "_loader":  # while it is unpickled
@@ -93,13 +95,27 @@ class Loader:
     def _train_until(self, end: int) -> Generator[Any, None, bool]:
         """Yields at least one batch. Returns False after a pass without steps, such as an evaluation."""
         training, steps, reader = self.training, self.training.steps_taken, object()
+        stepped_at = 0
         for count in itertools.count(1):
+            before, draws = training.steps_taken, self._feed.draws
             yield self._next(reader)
+            if training.steps_taken > before:
+                if draws and count - stepped_at > self._accumulation:
+                    self._warn_of_skipping(count - stepped_at)
+                stepped_at = count
             if training.steps_taken == steps:
                 if count >= self._batches_per_epoch:
                     return False
             elif training.done or (training.clock + 1 > end + 1e-6 and end < training.steps):
                 return True
+
+    def _warn_of_skipping(self, batches: int) -> None:
+        # Handing them out again would never end in a program that always skips the same batch.
+        if not self._has_warned:
+            self._has_warned = True
+            LOGGER.warning("took %d batches for one optimizer step, but accumulation is %d. Batches that your loop or a GradScaler skips "
+                           "count as read, although the model has not trained on them. If you accumulate gradients, pass accumulation "
+                           "to join.", batches, self._accumulation)
 
     def _after_merge(self) -> Iterator[Any]:
         """Yields all data to an evaluation. An epoch has one step without effect, because loops divide by their number of batches."""

@@ -182,6 +182,9 @@ class Loop(FrameworkCases, InFolder):
     def test_the_epoch_after_a_break_is_a_whole_one(self):
         self.assertEqual([[100, 100, 120, 120]], self.team(1).run(train_with_limits, [100, 100, 1000, 1000]))
 
+    def test_skipped_batches_cause_one_warning_and_evaluations_none(self):
+        self.assertEqual([(0, 1)] * 2, self.team(2).run(evaluate_and_skip, None, None))
+
     def test_a_distributed_sampler_is_not_divided_again(self):
         self.assertEqual(["completed"] * 2, self.team(2).run(train_with_sampler, None, None))
         self.assert_read()
@@ -251,6 +254,22 @@ def train_with_limits(me, limits):
     lengths = [len([step(batch) for _, batch in zip(range(limit), loader)]) for limit in limits]
     loader.finish()
     return lengths
+
+
+def evaluate_and_skip(me, _):
+    loader, step, _ = joined(me, epochs=100)
+    with unittest.TestCase().assertLogs("dpwa", "WARNING") as logs:
+        def warnings_after(every):
+            list(loader)
+            for count, batch in zip(range(9), loader):
+                if count % every == 0:
+                    step(batch)
+            return sum("count as read" in line for line in logs.output)
+
+        counts = warnings_after(1), warnings_after(2)
+    me.barrier.wait(TIMEOUT)
+    loader.stop()
+    return counts
 
 
 def train_with_sampler(me, _):
