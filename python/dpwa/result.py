@@ -3,6 +3,7 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import glob
 import json
 import os
 import threading
@@ -88,7 +89,7 @@ class MergeResult(_Counts):
         one steps in if the saver dies or raises an exception.
 
         :param path: the file or folder of the final model. Missing parent folders are created.
-        :param write: writes the file or folder with the given path
+        :param write: writes the file or folder with the given path. If it appends a suffix, as ``numpy.save`` does, ``path`` gets it too.
         :return: the path of the model if this worker has saved it; otherwise, None
         """
         self._merge.await_saver()
@@ -97,7 +98,8 @@ class MergeResult(_Counts):
         with self._merge.saving():
             os.makedirs(os.path.dirname(temporary), exist_ok=True)
             write(temporary)
-            return self._merge.path_for(path, temporary)
+            suffix = _appended_suffix(temporary)
+            return self._merge.path_for(os.fspath(path) + suffix, temporary + suffix)
 
     def save_path(self, path: str | os.PathLike[str]) -> str | None:
         """Returns the file or folder to which this worker saves the model, or None if another worker has saved it.
@@ -185,6 +187,17 @@ class Merge:
     def _path(self, function: Any, *arguments: Any) -> str | None:
         path = ctypes.c_char_p()
         return check(function(self.number, *arguments, path), lambda: path.value and os.fsdecode(path.value))
+
+
+def _appended_suffix(temporary: str) -> str:
+    """Returns what a function has appended to the path that it should write, as ``numpy.save`` does."""
+    if os.path.lexists(temporary):
+        return ""
+    written = sorted(glob.glob(glob.escape(temporary) + ".*"))
+    if len(written) != 1:
+        raise FileNotFoundError(f"The function passed to save() must write one file or folder at the path that it gets, {temporary}, but "
+                                f"has written {', '.join(written) or 'nothing there'}. To choose the names yourself, use save_path().")
+    return written[0][len(temporary):]
 
 
 def _stamps(path: str) -> set[tuple[str, int, int]]:

@@ -372,6 +372,16 @@ class Adapter(InFolder):
         self.assertEqual([path], list(path.parent.iterdir()))
         self.assertEqual(("w2", str(path)), (second.summary.saved_by, second.summary.saved_to))
 
+    def test_a_function_that_saves_may_append_a_suffix_but_must_write_something(self):
+        workers = self.workers(4, 4)
+        _, (first, second) = self.run_loops(workers, *(worker.steps(20) for worker in workers))
+        path = self.folder / "weights"
+
+        with self.assertRaisesRegex(FileNotFoundError, "has written nothing there"):
+            first.save(path, lambda _: None)
+        self.assertEqual(f"{path}.npy", second.save(path, lambda temporary: numpy.save(temporary, [1])))
+        self.assertEqual([path.with_suffix(".npy")], list(self.folder.iterdir()))
+
     def test_a_block_that_ends_with_an_exception_has_not_saved(self):
         workers = self.workers(4, 4)
         _, (_, second) = self.run_loops(workers, *(worker.steps(20) for worker in workers))
