@@ -51,7 +51,8 @@ internal sealed class StatusCommand : DpwaCommand
             console.Write(new Rows(Text.Empty, DecisionLines.Full(decisions), Text.Empty));
         if (view.Progress is { } progress)
             console.Write(new Rows(progress.Line(Math.Min(BarLength, console.Profile.Width - RunProgress.TextWidth))));
-        console.WriteLine(isStarting ? "The workers are starting: 'dpwa run' is active, but they are not listening yet." : Summary(view));
+        console.WriteLine(
+            isStarting ? "The workers are starting or exiting: 'dpwa run' is active, but they do not listen." : Summary(view));
     }
 
     /// <summary>Returns true if <c>dpwa run</c> is active here with this configuration, and none of its workers is listening.</summary>

@@ -8,6 +8,10 @@ namespace Dpwa.Cli.Run.Workers;
 /// </summary>
 internal sealed class LogFile(string path) : TextWriter
 {
+    /// <summary>The pause before a deleted log appears again. Without it, <c>rm -r</c> would find the folder not empty.</summary>
+    private static readonly TimeSpan DeletionTime = TimeSpan.FromMilliseconds(250);
+
+    private bool _exists;
     private FileMode _mode = FileMode.Create;
 
     public override Encoding Encoding => Encoding.UTF8;
@@ -21,9 +25,11 @@ internal sealed class LogFile(string path) : TextWriter
 
     public override void Write(char[] buffer, int index, int count)
     {
+        if (_exists && !File.Exists(path)) Thread.Sleep(DeletionTime);
+        _exists = false;
         Directory.CreateDirectory(Path.GetDirectoryName(Path.GetFullPath(path))!);
         using var file = new FileStream(path, _mode, FileAccess.Write, FileShare.ReadWrite | FileShare.Delete, bufferSize: 0);
-        _mode = FileMode.Append;
+        (_mode, _exists) = (FileMode.Append, true);
         file.Write(Encoding.GetBytes(buffer, index, count));
     }
 }
