@@ -235,7 +235,9 @@ internal sealed class AdPsgd(
 
     /// <summary>Estimates the steps that the workers have taken during an exchange.</summary>
     private double WorkSince(TimeSpan began, Link link) =>
-        (link.Record?.Estimate.Step ?? policies.Step) is { Ticks: > 0 } step ? comparison.Workers * ((endpoint.Now - began) / step) : 0;
+        (link.Record?.Estimate.Step ?? policies.Step) is { Ticks: > 0 } step
+            ? comparison.Pace.Workers * ((endpoint.Now - began) / step)
+            : 0;
 
     /// <summary>Returns the plan that the peer's answer states.</summary>
     /// <exception cref="TransportException">The peer has decided against this worker's offer.</exception>

@@ -9,6 +9,11 @@ namespace Dpwa.Policies;
 /// <param name="Grace">The steps by which it may lag because it has just been copied: a copy is old when it arrives.</param>
 internal readonly record struct ModelHistory(ModelVersion Version, Ledger Ledger, double Grace = 0);
 
+/// <summary>The facts about a cluster that tell which lag is usual.</summary>
+/// <param name="Workers">The number of live workers.</param>
+/// <param name="Step">The duration of this worker's steps; zero if it is not known.</param>
+internal readonly record struct ClusterPace(int Workers, TimeSpan Step);
+
 /// <summary>
 /// Decides whether weights are stale. A worker with stale weights takes over its peer's model instead of averaging with it, and has no
 /// weight in the final mean, so sleepers and late workers never set a trained model back. Work is discarded only for more work.
@@ -27,12 +32,15 @@ internal static class Staleness
     /// </summary>
     private const double ManySteps = 100;
 
+    /// <summary>A pause that any process has on a busy machine. With very short steps, it is much more than the slack.</summary>
+    private static readonly TimeSpan Jitter = TimeSpan.FromMilliseconds(500);
+
     /// <summary>Returns the action for this worker in a swap or a pull. A push-sum gives an old model less weight by itself.</summary>
     /// <param name="own">This worker's model.</param>
     /// <param name="peer">The peer's model.</param>
-    /// <param name="workers">The number of live workers.</param>
+    /// <param name="pace">The pace of the cluster.</param>
     /// <param name="options">The options.</param>
-    public static ExchangeAction Decide(in ModelHistory own, in ModelHistory peer, int workers, DpwaOptions options)
+    public static ExchangeAction Decide(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options)
     {
         // The original library keeps averaging with the last snapshot of a peer that pauses.
         bool haveMet = (own.Version.Lineage != 0 && own.Version.Lineage == peer.Version.Lineage)
@@ -40,24 +48,25 @@ internal static class Staleness
         return options.Bootstrap == BootstrapSource.None ? ExchangeAction.Average
             : !haveMet ? DecideForStrangers(own, peer, options)
             : options.Exchange == ExchangeKind.Pull ? ExchangeAction.Average
-            : DecideByLag(own, peer, workers, options);
+            : DecideByLag(own, peer, pace, options);
     }
 
     /// <summary>Returns the action for the collector. Workers that have all trained alone merge what each has learned.</summary>
-    public static ExchangeAction DecideInMerge(in ModelHistory own, in ModelHistory peer, int workers, DpwaOptions options)
+    public static ExchangeAction DecideInMerge(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options)
     {
         // A push-sum has no lineages, because the sender would not know of them.
         bool areAlike = (own.Version.Lineage == 0) == (peer.Version.Lineage == 0) && !NeedSameStart(own.Version, peer.Version, options);
         return options.Bootstrap == BootstrapSource.None ? ExchangeAction.Average
-            : areAlike || options.Exchange == ExchangeKind.PushSum ? DecideByLag(own, peer, workers, options)
-            : Decide(own, peer, workers, options);
+            : areAlike || options.Exchange == ExchangeKind.PushSum ? DecideByLag(own, peer, pace, options)
+            : Decide(own, peer, pace, options);
     }
 
     /// <summary>Returns the number of steps of all workers by which a model may lag without being stale.</summary>
-    public static double SlackOf(int workers, DpwaOptions options)
+    public static double SlackOf(ClusterPace pace, DpwaOptions options)
     {
         double stepsPerExchange = options.ExchangeEvery / Math.Max(options.FetchProbability, 0.01);
-        return CountedOf(workers) * (Slack + SlackPerLocalStep * (stepsPerExchange - 1));
+        double steps = Math.Max(Slack, pace.Step > TimeSpan.Zero ? Jitter / pace.Step : 0);
+        return CountedOf(pace.Workers) * (steps + SlackPerLocalStep * (stepsPerExchange - 1));
     }
 
     /// <summary>Returns true if a worker should copy a peer's model before its first step; otherwise, false.</summary>
@@ -74,24 +83,24 @@ internal static class Staleness
     private static bool IsCopyOfAncestor(in ModelHistory model, Ledger other) =>
         model.Grace > 0 && 2 * model.Ledger.WorkMissingIn(other) < model.Ledger.Work;
 
-    private static ExchangeAction DecideByLag(in ModelHistory own, in ModelHistory peer, int workers, DpwaOptions options) =>
-        IsStale(own, peer.Ledger, workers, options) ? ExchangeAction.Adopt
-        : IsStale(peer, own.Ledger, workers, options) ? ExchangeAction.Donate
+    private static ExchangeAction DecideByLag(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options) =>
+        IsStale(own, peer.Ledger, pace, options) ? ExchangeAction.Adopt
+        : IsStale(peer, own.Ledger, pace, options) ? ExchangeAction.Donate
         : ExchangeAction.Average;
 
     /// <summary>
     /// A model is 1/N of the cluster's mean, and should have earned half of that. So it is stale if
     /// <c>lag &gt; slack + 2N × the work that only it has</c>. Stragglers and briefly separated groups therefore average.
     /// </summary>
-    private static bool IsStale(in ModelHistory model, Ledger other, int workers, DpwaOptions options)
+    private static bool IsStale(in ModelHistory model, Ledger other, ClusterPace pace, DpwaOptions options)
     {
-        double lag = other.Work - model.Ledger.Work - SlackOf(workers, options);
+        double lag = other.Work - model.Ledger.Work - SlackOf(pace, options);
         if (lag <= 0 || model.Ledger.IsFull)
             return false;
 
         // Near the end of the plan, the steps that remain could not make up for an old copy.
         double remaining = other.Coverage > 0 ? other.Work * (1 / other.Coverage - 1) : double.PositiveInfinity;
-        return lag - Math.Min(model.Grace, remaining) > 2.0 * CountedOf(workers) * model.Ledger.WorkMissingIn(other);
+        return lag - Math.Min(model.Grace, remaining) > 2.0 * CountedOf(pace.Workers) * model.Ledger.WorkMissingIn(other);
     }
 
     /// <summary>Models that have trained apart from the start do not average well, so the one with more work wins.</summary>

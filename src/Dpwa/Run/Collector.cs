@@ -77,7 +77,7 @@ internal sealed class Collector(
             return;
         (MessageHeader own, MessageHeader theirs) = (endpoint.Message(MessageType.Snapshot, to: 0, mean), model.Header);
         ExchangeAction action = Staleness.DecideInMerge(
-            new(mean.Version, mean.Ledger), new(theirs.Version, model.Ledger), comparison.Workers, endpoint.Options);
+            new(mean.Version, mean.Ledger), new(theirs.Version, model.Ledger), comparison.Pace, endpoint.Options);
         if (action == ExchangeAction.Donate)
         {
             _stale.Add(peer);

@@ -77,6 +77,7 @@ internal sealed class RunEnd(
         // Peers that finish at the same moment need the time to say so.
         TimeSpan? wait = request.Wait < heartbeats.Interval ? heartbeats.Interval : request.Wait;
         TimeSpan began = endpoint.Now, deadline = began + wait ?? TimeSpan.MaxValue;
+        TimeSpan expectedUntil = began + (FailureDetector.Dead + 1) * heartbeats.Interval;
         while (!endpoint.IsClosing)
         {
             WorkerEntry[] trainers = [.. EndRules.Awaited(heartbeats.View)];
@@ -101,7 +102,7 @@ internal sealed class RunEnd(
             if (goesOn)
                 continue;
             if (endpoint.Now >= began + ReportAfter)
-                ReportWait(trainers, request.Wait);
+                ReportWait(trainers.Where(trainer => trainer.Heartbeat > 0 || endpoint.Now > expectedUntil), request.Wait);
             TimeSpan left = deadline - endpoint.Now;
             await _alarm.WaitAsync(left > TimeSpan.Zero && left < heartbeats.Interval ? left : heartbeats.Interval).ConfigureAwait(false);
         }
@@ -144,13 +145,14 @@ internal sealed class RunEnd(
         if (seal.EndsRun || seals.Held is not null || own.Ledger.IsFull || (WasCollected && !_earlier.Contains(seal)))
             return seal.EndsRun || !own.Ledger.IsFull;
         bool isInTime = !_earlier.Contains(seal) || heartbeats.View.Stop is not null;
-        double slack = isInTime ? Staleness.SlackOf(heartbeats.LiveWorkers, endpoint.Options) : 0, work = own.Ledger.Work;
+        double slack = isInTime ? Staleness.SlackOf(new(heartbeats.LiveWorkers, Step: default), endpoint.Options) : 0;
+        double work = own.Ledger.Work;
         return seal.Progress >= (own.Ledger.Plan.Exists ? own.Ledger.Coverage * (1 - slack / Math.Max(1, work)) : work - slack);
     }
 
-    private void ReportWait(WorkerEntry[] trainers, TimeSpan? wait)
+    private void ReportWait(IEnumerable<WorkerEntry> trainers, TimeSpan? wait)
     {
-        foreach (WorkerEntry trainer in trainers.Where(trainer => trainer.Heartbeat > 0 && _reported.Add(trainer.Name)))
+        foreach (WorkerEntry trainer in trainers.Where(trainer => _reported.Add(trainer.Name)))
             endpoint.Log.Visible.MergeWaits(
                 trainer.Name, wait is { } limit ? $"for up to {limit.TotalSeconds:0} s" : "until it has finished");
     }

@@ -11,12 +11,11 @@ namespace Dpwa.StateTransfer;
 /// <summary>Gathers the facts about a peer's model for <see cref="Staleness"/> and for the <see cref="OutlierFilter"/>.</summary>
 internal sealed class ModelComparison(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, WorkerPolicies policies)
 {
-    /// <summary>The number of live workers.</summary>
-    public int Workers => heartbeats.LiveWorkers;
+    public ClusterPace Pace => new(heartbeats.LiveWorkers, policies.Step);
 
     /// <summary>Returns what an exchange with a peer does to one of this worker's models.</summary>
     public ExchangeAction Decide(in ModelVersion own, Ledger ownLedger, in MessageHeader theirs, Ledger theirLedger) =>
-        Staleness.Decide(new(own, ownLedger, clock.Grace), new(theirs.Version, theirLedger, theirs.Grace), Workers, endpoint.Options);
+        Staleness.Decide(new(own, ownLedger, clock.Grace), new(theirs.Version, theirLedger, theirs.Grace), Pace, endpoint.Options);
 
     /// <summary>Returns the facts for the outlier filter about a model that includes those of some peers.</summary>
     public Encounter EncounterWith(in MessageHeader theirs, params ReadOnlySpan<ulong> peers)
