@@ -102,7 +102,7 @@ internal static class Settings
             "Which peers a worker exchanges with.")
         { More = "methods.md#which-peers" },
         new NumberSetting<DpwaOptions>("max_serves", 1, int.MaxValue, o => o.MaxServes, (o, v) => o with { MaxServes = (int)v },
-            "How many peers may fetch parameters from a worker at a time.")
+            "How many peers may fetch parameters from a worker at a time. Clients that are not its peers get half of these.")
         { IsWhole = true },
         new NumberSetting<DpwaOptions>(
             "max_connections", 1, int.MaxValue, o => o.MaxConnections, (o, v) => o with { MaxConnections = (int)v },

@@ -184,7 +184,9 @@ internal sealed class Heartbeats
             if (refusal is null && _isStarted && _record.Restarted(message.Sender, message.Incarnation))
                 _view = null;
 
-            // A peer of another run may still come to this one, so it counts as alive for as long as any other that is silent.
+            // A peer that is slow between two trials of a sweep is waited for. Otherwise, the two would never meet again.
+            if (message.Run.Number != 0 && message.Run.NextNumber == _id.Number && message.Type != MessageType.Goodbye)
+                _record.IsComing(message.Sender);
             if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms)
             {
                 _record.Exclude(message.Sender);

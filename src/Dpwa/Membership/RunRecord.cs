@@ -71,6 +71,13 @@ internal sealed class RunRecord(WorkerEntry self)
         return true;
     }
 
+    /// <summary>Notes a sign of life of an expected peer that has not reached this run yet.</summary>
+    public void IsComing(ulong peer)
+    {
+        if (_peers.GetValueOrDefault(peer) is { Heartbeat: 0 })
+            _detector.Heard(peer);
+    }
+
     /// <summary>Stops waiting for a peer that trains another model or has other terms.</summary>
     public void Exclude(ulong peer) => _detector.Forget(peer);
 

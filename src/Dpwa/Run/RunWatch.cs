@@ -56,7 +56,7 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
             return;
 
         // Peers that have said goodbye have been reported, and this worker would have heard of their seal.
-        bool hasLostPeers = Array.Exists(record.Gone, static peer => peer.Stage != RunStage.Left);
+        bool hasLostPeers = Array.Exists(record.Gone, static peer => peer is { Heartbeat: > 0, Stage: not RunStage.Left });
         if (hasLostPeers || _isAlone)
             FoundNobody(notes?.Take(endpoint.Name, heartbeats.Id.Value));
     }

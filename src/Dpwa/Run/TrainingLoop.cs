@@ -60,8 +60,8 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
         // Own data are counted by rank.
         request = request.Data == DataKind.Own && HasNoRank ? request with { Data = DataKind.Counted } : request;
         (Request, _selector, _position) = (request, new(request, HasNoRank ? -1 : shard.Worker, endpoint.Id), new());
-        (IsComplete, _withoutStep, _aheadOf) = (false, 0, null);
-        _drawn.Clear();
+        (IsComplete, _withoutStep) = (false, 0);
+        Discard(includingConsumed: true);
         heartbeats.Declare(request.Terms, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : 0);
     }
 

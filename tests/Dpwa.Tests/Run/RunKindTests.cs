@@ -30,6 +30,40 @@ public sealed class RunKindTests : IDisposable
     }
 
     [Fact]
+    public void A_batch_that_is_only_looked_at_before_the_loop_is_still_trained_on()
+    {
+        using var training = new Scenario(1);
+        training.StartLoop(training[0], PeekAndTrain, _read.AddRange);
+        training.RunLoops();
+
+        Assert.Equal(Enumerable.Range(0, 80), _read.Order());
+
+        static IEnumerable<int[]> PeekAndTrain(DpwaConnection dpwa) => dpwa.Batches(80, dpwa.Batches(80, 8, 1).First().Length, epochs: 1);
+    }
+
+    [Fact]
+    public void A_trial_of_a_sweep_waits_for_a_worker_that_still_evaluates_the_one_before()
+    {
+        using var training = new Scenario(2);
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(20)));
+        training.RunLoops();
+
+        training[1].Dpwa.Dispose();
+        training.Connect(training[1]);
+        training.StartLoop(training[1], dpwa => dpwa.Steps(20));
+        training.Cluster.After(200 * Scenario.StepTime, () =>
+        {
+            training[0].Dpwa.Dispose();
+            training.Connect(training[0]);
+            training.StartLoop(training[0], dpwa => dpwa.Steps(20));
+        });
+        training.RunLoops();
+
+        Assert.Equal(training[0].Weights, training[1].Weights);
+        Assert.Single(training.Workers, worker => worker.Merged!.Saves);
+    }
+
+    [Fact]
     public void Own_data_of_different_sizes_are_all_read_and_end_in_one_model()
     {
         using var training = new Scenario(2);
