@@ -44,9 +44,9 @@ public sealed class DisturbedRunTests(ITestOutputHelper output)
         Assert.Equal((RunOutcome.Completed, Samples, 0), (summary.Outcome, summary.SamplesRead, summary.SamplesUnread));
         Assert.Equal(Enumerable.Range(0, Samples), new[] { w1, killed, w2, w3 }.SelectMany(SamplesOf).Distinct().Order());
         Assert.Equal((SamplesOf(w1).Count(), SamplesOf(w3).Count()), (summary.Workers[0].Samples, summary.Workers[2].Samples));
-        Assert.Equal(summary.Workers.Sum(share => share.Samples) - Samples, summary.SamplesReadTwice);
 
-        // The steps since its last heartbeat have died with the first process.
+        // The count of the steps since its last heartbeat has died with the first process, although their samples are in the ledger.
+        Assert.Equal(Math.Max(0, summary.Workers.Sum(share => share.Samples) - Samples), summary.SamplesReadTwice);
         Assert.InRange(summary.Workers[1].Samples, SamplesOf(w2).Count(), SamplesOf(w2).Count() + SamplesOf(killed).Count());
         output.WriteLine($"w2 has counted {SamplesOf(killed).Count():N0} + {SamplesOf(w2).Count():N0} samples");
 
