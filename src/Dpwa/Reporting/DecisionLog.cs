@@ -147,7 +147,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
             Log.StartsFromPeer(peer);
         else if (hasOtherWeights)
             Log.InitialWeightsDiscarded(endpoint.Name, peer, theirs.Clock);
-        else if (theirs.Clock >= 1)
+        else
             Log.TookOver(peer, theirs.Clock);
     }
 
