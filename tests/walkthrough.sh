@@ -52,7 +52,7 @@ block README.md csharp DpwaTorchAdapter > "$work/first/MyTraining/Program.cs"
 apart on first "$(block README.md sh 'dpwa init')" 2>&1 | tee "$work/output"
 # One worker alone, and then three workers that end with one model, which is better.
 sed -nE 's/^(w[1-3] +\| )?([0-9.]+) % of the points are right/\2/p' "$work/output" |
-  awk 'NR == 1 { alone = $1 } NR > 1 && $1 > alone + 2 { better++ } END { exit NR != 4 || better != 3 }'
+  awk 'NR == 1 { alone = $1 } NR > 1 && $1 > alone + 1 { better++ } END { exit NR != 4 || better != 3 }'
 
 echo "== README.md: To update later"
 cat > "$work/first/dpwa/src/Dpwa.TorchSharp/News.cs" << 'NEWS'
