@@ -363,7 +363,5 @@ internal sealed class Heartbeats
 
     private RunRecord NewRecord() => new(new(_endpoint.Name, _rank) { Incarnation = _endpoint.Incarnation });
 
-    /// <summary>The start time makes the id unique, and keeps a simulation repeatable.</summary>
-    private RunId NewId(byte number) =>
-        new((uint)((_endpoint.Incarnation + _endpoint.Id + number) * 0x9E3779B97F4A7C15 >> 32) | 1, number, RunStanding.Drawn);
+    private RunId NewId(byte number) => new(_endpoint.Nonce(number) | 1, number, RunStanding.Drawn);
 }

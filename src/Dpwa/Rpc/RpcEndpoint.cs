@@ -81,6 +81,9 @@ internal sealed class RpcEndpoint
     /// <summary>The bytes of models that this worker has sent.</summary>
     public long BytesSent => Interlocked.Read(ref _bytesSent);
 
+    /// <summary>Returns a number that differs between workers, their starts and the counts, and is repeatable in a simulation.</summary>
+    public uint Nonce(ulong count) => (uint)((Incarnation + Id + count) * 0x9E3779B97F4A7C15 >> 32);
+
     /// <summary>Creates a message of this worker.</summary>
     /// <param name="type">The type.</param>
     /// <param name="to">The id of the receiver.</param>

@@ -29,9 +29,6 @@ internal sealed class Watchdog : IDisposable
         ? $"{_endpoint.Deadline.TotalSeconds:0.###} s, the deadline of an exchange ('exchange_deadline_ms')"
         : $"{_timeout.TotalSeconds:0.###} s";
 
-    /// <summary>Returns the time that some bytes take at the lowest rate that counts as progress.</summary>
-    public static TimeSpan SlowestTransfer(long bytes, DpwaOptions options) => options.Timeout * (bytes / MinBytes);
-
     /// <summary>Sets a deadline: a peer that sends 64 KiB now and then must not hold this worker for hours.</summary>
     public void BeginCall(bool isAsking)
     {

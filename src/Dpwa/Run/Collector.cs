@@ -43,7 +43,7 @@ internal sealed class Collector(
         using Snapshot? mean = replica.LeaseNewest();
         if (mean is null || endpoint.IsClosing)
             return null;
-        uint nonce = (uint)((endpoint.Incarnation + endpoint.Id + mean.Sequence) * 0x9E3779B97F4A7C15 >> 32);
+        uint nonce = endpoint.Nonce(mean.Sequence);
         double progress = mean.Ledger.Plan.Exists ? mean.Ledger.Coverage : mean.Ledger.Work;
         return new(new(progress, _members.Count, record.Self.Rank, nonce, mean.Ledger.IsFull), _members, _outliers, _stale);
 

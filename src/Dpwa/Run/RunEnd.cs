@@ -124,13 +124,12 @@ internal sealed class RunEnd(
 
     private void Enter(EndStep step)
     {
-        int reach = step.Stage == RunStage.Ready ? Reachability.Count(endpoint, heartbeats.View) : 0;
-        heartbeats.Publish(self => self with
-        {
-            Stage = step.Stage,
-            Saves = step.Saves,
-            Reach = self.Stage == RunStage.Finished ? reach : self.Reach,
-        });
+        // The reach is fixed when a worker becomes ready, so that all elect the collector from the same numbers.
+        RecordView record = heartbeats.View;
+        int reach = record.Self.Stage != RunStage.Finished ? record.Self.Reach
+            : step.Stage == RunStage.Ready ? Reachability.Count(endpoint, record)
+            : 0;
+        heartbeats.Publish(self => self with { Stage = step.Stage, Saves = step.Saves, Reach = reach });
     }
 
     /// <summary>

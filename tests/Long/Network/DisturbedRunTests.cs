@@ -37,6 +37,7 @@ public sealed class DisturbedRunTests(ITestOutputHelper output)
         run.Allow(0.85);
         await ReachAsync(w3, 0.85);
         await w1.SignalAsync("CONT");
+        await ReachAsync(w1, 0.85);
         run.Allow(2);
 
         (RunSummary summary, double loss) = await ResultAsync(w1, w2, w3);
