@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The scenarios of tests/launchers.sh. Run this script inside isolated.sh.
 set -euo pipefail
+trap 'echo "Line $LINENO has failed: $BASH_COMMAND"; tail -n 30 ./*.log' ERR
 launchers=$(cd "$(dirname "$0")" && pwd)
 project=$(cd "$launchers/../.." && pwd)
 slurm=$launchers/slurm.sh
@@ -48,7 +49,7 @@ eventually() {
 has_results() { [ "$(accuracies "$2" | wc -l)" = "$1" ]; }
 has_running() { [ "$("$slurm" run squeue --noheader --states running | wc -l)" = "$1" ]; }
 # Without arguments, the commands find the newest job in this folder.
-watch_finds() { "$slurm" run dpwa status | grep -q "$1 of $1 workers running"; }
+watch_finds() { "$slurm" run dpwa status --timeout 60 | grep -q "$1 of $1 workers running"; }
 is_idle() { [ -z "$("$slurm" run squeue --noheader)" ]; }
 
 # image OPTION...: builds the image of the Dockerfile, with Digits and these options as its program.
@@ -147,9 +148,17 @@ VOLUME
   page() { "$project/tests/block.sh" docs/kubernetes.md sh "$1"; }
   image --steps 15000 --save '/models/{name}'
   eval "$(page 'kubectl apply -f job.yaml')" > job.log
-  all_run() { eval "$(page 'kubectl exec' | grep exec)" | grep "4 of 4 workers running"; }
+  all_run() { eval "$(page 'kubectl exec' | grep exec) --timeout 60" | grep "4 of 4 workers running"; }
   eventually all_run
-  kubectl delete "$(kubectl get pods --selector batch.kubernetes.io/job-completion-index=0 --output name)" > /dev/null
+  # The others would read the share of the deleted pod, and on a busy machine be done before the new one has started.
+  pid_of() { for pid in $(pgrep -f '^[^ ]*dotnet Digits.dll'); do ! grep -qsxz "DPWA_NAME=$1" "/proc/$pid/environ" || echo "$pid"; done; }
+  is_replaced() { pid_of training-0 | grep -vx "$deleted"; }
+  deleted=$(pid_of training-0)
+  mapfile -t others < <(pid_of 'training-[1-3]')
+  kill -STOP "${others[@]}"
+  kubectl delete --wait=false "$(kubectl get pods --selector batch.kubernetes.io/job-completion-index=0 --output name)" > /dev/null
+  eventually is_replaced
+  kill -CONT "${others[@]}"
   kubectl wait --for condition=complete --timeout 5m job/training > /dev/null
   kubectl logs --selector job-name=training --tail -1 --prefix > job.log
   grep -q 'pod/training-0.*"step"' job.log

@@ -10,6 +10,9 @@ public class JoinTests
     /// <summary>The address of the reachable machine in the documentation.</summary>
     private const string Public = "203.0.113.5";
 
+    /// <summary>The default of two seconds would test the speed of this machine.</summary>
+    private const string Patient = " --timeout 60";
+
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task Two_machines_behind_routers_join_with_one_line_also_after_a_crash()
     {
@@ -24,10 +27,10 @@ public class JoinTests
         DpwaProcess[] runs = await JoinAsync(users, first, line);
 
         foreach (string machine in (string[])["w1", "w2", "w3"])
-            Assert.Contains("3 of 3 workers running", await users.RunAsync(machine, users.Command("dpwa status")));
-        await users.RunAsync("w2", "dpwa check --running");
+            Assert.Contains("3 of 3 workers running", await users.RunAsync(machine, users.Command("dpwa status") + Patient));
+        await users.RunAsync("w2", "dpwa check --running" + Patient);
         await users.RunAsync("w2", $"dpwa init --config stranger.yaml --workers 1 --host {Machines.AddressOf("w1")} --port 23700");
-        Assert.Contains("encrypt", await users.RunAsync("w2", "dpwa status --config stranger.yaml", exitCode: 1));
+        Assert.Contains("encrypt", await users.RunAsync("w2", "dpwa status --config stranger.yaml" + Patient, exitCode: 1));
         string shown = await users.RunAsync(
             "w2", "sh -c 'for p in $(ip netns pids $(ip netns identify)); do cat /proc/$p/cmdline; done; :'");
         Assert.Contains("--join", shown);
