@@ -65,7 +65,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     public void Post(ReadOnlySpan<byte> message)
     {
         if (!_isClosed)
-            _other.Put(message, int.MaxValue);
+            _other.Put(message, int.MaxValue, usesBandwidth: Cluster.Network.CountsHeaders);
     }
 
     /// <summary>Returns at once: here, no call holds a thread.</summary>
@@ -135,7 +135,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     }
 
     /// <summary>Accepts bytes from the other end. Returns how many fit into the window.</summary>
-    private int Put(ReadOnlySpan<byte> bytes, int window)
+    private int Put(ReadOnlySpan<byte> bytes, int window, bool usesBandwidth = true)
     {
         if (_isClosed)
             return bytes.Length;
@@ -152,7 +152,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
         int delivered = _isForgotten ? 0 : (int)Math.Clamp(_fault.SilentFrom - _total, 0, count);
         (_filled, _total) = (_filled + count, _total + count);
         for (int packet = Cluster.Network.MaxPacket; delivered > 0; delivered -= packet)
-            Arrive(Math.Min(delivered, packet));
+            Arrive(Math.Min(delivered, packet), usesBandwidth);
         if (_total == _fault.CutAt)
             Cut();
         return count;
@@ -183,9 +183,10 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     }
 
     /// <summary>Lets bytes from the other end, or its end, arrive after their time on the network.</summary>
-    private void Arrive(int count)
+    private void Arrive(int count, bool usesBandwidth = true)
     {
-        if (!Cluster.Network.Carries(_other._owner.Index, _owner.Index, Math.Max(0, count), ref _incoming, Cluster.Now))
+        int bytes = usesBandwidth ? Math.Max(0, count) : 1;
+        if (!Cluster.Network.Carries(_other._owner.Index, _owner.Index, bytes, ref _incoming, Cluster.Now))
             return;
 
         // Bytes that are sent at the same moment arrive in one event. Connections with faults need all of them, to test more orders.

@@ -147,6 +147,12 @@ public sealed record DpwaOptions
     public PolicyOptions Policies { get; init; } = new();
 
     /// <summary>
+    /// The factor, from 1 to 5, by which the outer optimizer multiplies averaged progress (<c>outer_gain</c>), as DiLoCo does (arXiv
+    /// 2311.08105). The default is null: 1.5·√N for N live workers, and at most 4. See <see cref="PolicyOptions.OuterOptimizer"/>.
+    /// </summary>
+    public double? OuterGain { get; init; }
+
+    /// <summary>
     /// The maximum number of incoming connections (<c>max_connections</c>, default 256), and of connections that have
     /// not sent a request yet. At the limit, the connection that has been idle longest is closed; a peer's connection
     /// is closed only for another peer's.

@@ -15,8 +15,8 @@ namespace Dpwa;
 public abstract class GossipRule
 {
     /// <summary>
-    /// Returns the name of the peer to exchange with in this step, or null for none. If that exchange fails, the method is
-    /// called again in the same step. The default is a random available peer.
+    /// Returns the name of the peer to exchange with in this step, or null for none. If that exchange fails, or was only a fragment
+    /// on a slow link, the method is called again in the same step. The default is a random available peer.
     /// </summary>
     /// <param name="peers">The workers to choose from.</param>
     public virtual string? ChoosePeer(PeerChoice peers)

@@ -38,4 +38,10 @@ public sealed record PolicyOptions
     /// one (<c>fragments</c>).
     /// </summary>
     public bool Fragments { get; init; } = true;
+
+    /// <summary>
+    /// Whether averaged progress is amplified while fragments average each value only every few steps (<c>outer_optimizer</c>); see
+    /// <see cref="DpwaOptions.OuterGain"/>. It takes 8 bytes of host memory for each parameter then.
+    /// </summary>
+    public bool OuterOptimizer { get; init; } = true;
 }

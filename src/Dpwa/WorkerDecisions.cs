@@ -38,6 +38,9 @@ public sealed record WorkerDecisions
 
     /// <summary>Why the last exchange has covered only a fragment of the model.</summary>
     public FragmentLimit FragmentLimit { get; init; }
+
+    /// <summary>The factor by which the outer optimizer multiplies averaged progress; 0 while it is off.</summary>
+    public double OuterGain { get; init; }
 }
 
 /// <summary>The limit on the part of the model that an exchange covers.</summary>

@@ -14,6 +14,7 @@ internal enum DecisionKind
     OptimizerState,
     SmallerBatches,
     Fragments,
+    OuterOptimizer,
 }
 
 /// <summary>A decision that a worker has made by itself. All commands and the dashboard use these words for it.</summary>
@@ -40,13 +41,16 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
 
     public FragmentLimit Limit { get; init; }
 
+    /// <summary>The gain of the outer optimizer.</summary>
+    public double Gain { get; init; }
+
     /// <summary>The heading under which the decision is shown.</summary>
     public string Topic => Kind switch
     {
         DecisionKind.Rejection => "outlier",
         DecisionKind.Takeover => "takeover",
         DecisionKind.Isolation => "loading",
-        DecisionKind.Fragments => "fragments",
+        DecisionKind.Fragments or DecisionKind.OuterOptimizer => "fragments",
         _ => "non-IID",
     };
 
@@ -76,6 +80,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         if (made.SmallerBatch is { } size) yield return new(DecisionKind.SmallerBatches) { BatchSize = size };
         if (made is { FragmentLimit: not FragmentLimit.None, StepsPerAverage: >= MinStepsShown and var steps } && view.Running.Count() > 1)
             yield return new(DecisionKind.Fragments) { StepsPerAverage = (long)Math.Round(steps), Limit = made.FragmentLimit };
+        if (made.OuterGain > 0) yield return new(DecisionKind.OuterOptimizer) { Gain = Math.Round(made.OuterGain, 1) };
     }
 
     /// <summary>Returns a sentence without its period, such as <c>w1 and w2 reject the model of w3 as an outlier</c>.</summary>
@@ -93,6 +98,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
             DecisionKind.OptimizerState => $"{workers} average{s} the optimizer state too",
             DecisionKind.Fragments => $"{workers} average{s} the whole model once in {Numbers.Count(StepsPerAverage)} steps, because "
                 + AveragingRate.Reason(Limit),
+            DecisionKind.OuterOptimizer => FormattableString.Invariant($"{workers} run{s} the outer optimizer with a gain of {Gain:0.#}"),
             _ => $"{workers} take{s} smaller batches of {Numbers.Count(BatchSize)} to keep up with faster peers",
         };
     }
@@ -109,6 +115,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
             DecisionKind.Waiting => $"{workers} no longer wait{s} for exchanges",
             DecisionKind.OptimizerState => $"{workers} no longer average{s} the optimizer state",
             DecisionKind.Fragments => $"{workers} average{s} the whole model in each exchange again",
+            DecisionKind.OuterOptimizer => $"{workers} no longer run{s} the outer optimizer",
             _ => $"{workers} take{s} batches of the usual size again",
         };
     }

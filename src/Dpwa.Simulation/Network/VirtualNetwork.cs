@@ -19,6 +19,9 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int nodes,
         ? (int)Math.Clamp(0.1 * Rates(rates, nodes, seed).Min(), 256, 64 * 1024)
         : int.MaxValue;
 
+    /// <inheritdoc cref="VirtualNetworkSettings.CountsHeaders"/>
+    public bool CountsHeaders => settings.CountsHeaders;
+
     /// <summary>The number of bytes that have been sent from one machine to another.</summary>
     public long BytesBetweenHosts { get; private set; }
 
@@ -100,14 +103,13 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int nodes,
         }
 
         BytesBetweenHosts += bytes;
-        TimeSpan up = Takes(source, bytes);
-        TimeSpan takes = Later(up, Takes(target, bytes));
+        (TimeSpan up, TimeSpan down) = (Takes(source, bytes), Takes(target, bytes));
         TimeSpan left = Later(now, _uplinkFree[source]);
         _uplinkFree[source] = left + up;
-        TimeSpan first = Later(left + stream.Latency, _downlinkFree[target]);
-        stream.LastArrival = Later(first + takes, stream.LastArrival);
-        if (takes > TimeSpan.Zero)
-            _downlinkFree[target] = stream.LastArrival;
+
+        // Bytes that still wait for their sender's link must not keep the receiver's idle until then.
+        _downlinkFree[target] = Later(now, _downlinkFree[target]) + down;
+        stream.LastArrival = Later(Later(left + Later(up, down), _downlinkFree[target]) + stream.Latency, stream.LastArrival);
     }
 
     private TimeSpan Takes(int node, long bytes) => _rates is null ? TimeSpan.Zero : TimeSpan.FromSeconds(bytes / _rates[node]);

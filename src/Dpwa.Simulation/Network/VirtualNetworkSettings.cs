@@ -16,6 +16,12 @@ public sealed record VirtualNetworkSettings
     public Distribution? BytesPerSecond { get; init; }
 
     /// <summary>
+    /// Whether headers and heartbeats use bandwidth. The default is true. Set it to false if a small model on a very slow link stands for a
+    /// large one on an ordinary link, where they are negligible.
+    /// </summary>
+    public bool CountsHeaders { get; init; } = true;
+
+    /// <summary>
     /// The number of workers on each machine, at least 1. They share the link of their machine, and messages between them do not use it.
     /// The default is 1.
     /// </summary>

@@ -75,6 +75,9 @@ public sealed class TrainingSimulation
     /// <summary>The virtual time.</summary>
     public TimeSpan Time => _cluster?.Now ?? _time;
 
+    /// <summary>The number of bytes that all workers have sent to other machines; 0 in synchronous training.</summary>
+    public long BytesSent => _cluster?.Network.BytesBetweenHosts ?? 0;
+
     /// <summary>Returns the number of steps of a worker.</summary>
     /// <param name="worker">The index of its trainer.</param>
     public int StepsOf(int worker) => _steps[worker];

@@ -32,6 +32,20 @@ internal sealed class QuantizedLayout
 
     public static QuantizedLayout Of(ParameterLayout layout) => Known.GetValue(layout, static layout => new(layout));
 
+    /// <summary>Returns the groups of a range in order, each as a part of its piece.</summary>
+    public static IEnumerable<Piece> GroupsIn(ParameterLayout layout, ModelRange range)
+    {
+        for (int index = layout.FirstPieceOf(range.FirstBlock); index < layout.FirstPieceOf(range.EndBlock); index++)
+        {
+            Piece piece = layout.Pieces[index];
+            for (int done = 0, size = Quantizer.Group * piece.Tensor.Type.Size(); done < piece.Length; done += size)
+            {
+                int length = Math.Min(size, piece.Length - done);
+                yield return piece with { Start = piece.Start + done, Offset = piece.Offset + done, Length = length };
+            }
+        }
+    }
+
     /// <summary>Returns the indices of the groups in a range.</summary>
     public Range GroupsOf(ModelRange range) => _before[range.FirstBlock].Groups.._before[range.EndBlock].Groups;
 

@@ -52,6 +52,9 @@ internal static unsafe class Quantizer
     /// </summary>
     public static byte Agreed(byte one, byte other) => (byte)Math.Min(Math.Max(one, other), Math.Min(one, other) + Growth);
 
+    /// <summary>Returns the step of a scale.</summary>
+    public static float StepOf(byte scale) => MathF.ScaleB(Roots[scale & 3], (scale - ScaleOfOne) >> 2);
+
     /// <summary>Returns the size of an encoded group in bytes: two values in each, and a checksum of the whole numbers.</summary>
     public static int EncodedLength(int values) => (values + 1) / 2 + sizeof(uint);
 
@@ -219,6 +222,4 @@ internal static unsafe class Quantizer
         Vector<uint> hash = ((Vector.AsVectorUInt32(whole) * 0x9E3779B1) ^ random) * 0x85EBCA77;
         return hash ^ (hash >>> 16);
     }
-
-    private static float StepOf(byte scale) => MathF.ScaleB(Roots[scale & 3], (scale - ScaleOfOne) >> 2);
 }

@@ -17,7 +17,7 @@ internal static partial class RemovedWords
         ["apply"] = "remove this line; gossip averaging always keeps the whole training step",
         ["graph"] = OwnRule,
         ["max_delta_norm"] = "remove this line; a peer whose model is suddenly far away is now always rejected",
-        ["outer"] = "remove this line; gossip averaging learns faster without an outer optimizer",
+        ["outer"] = "remove this line; the outer optimizer starts by itself on slow links, and 'outer_gain' sets its gain",
         ["quarantine"] = "remove this line; invalid parameters are always rejected",
         ["selector"] = OwnRule,
         ["subset"] = SavesTraffic,

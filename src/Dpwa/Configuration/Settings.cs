@@ -65,10 +65,14 @@ internal static class Settings
                 Switch("smaller_batches", o => o.SmallerBatches, (o, v) => o with { SmallerBatches = v }),
                 Switch("load_isolation", o => o.LoadIsolation, (o, v) => o with { LoadIsolation = v }),
                 Switch("nan_recovery", o => o.NanRecovery, (o, v) => o with { NanRecovery = v }),
-                Switch("fragments", o => o.Fragments, (o, v) => o with { Fragments = v })),
+                Switch("fragments", o => o.Fragments, (o, v) => o with { Fragments = v }),
+                Switch("outer_optimizer", o => o.OuterOptimizer, (o, v) => o with { OuterOptimizer = v })),
             new(), o => o.Policies, (o, v) => o with { Policies = v },
             "Switches for the decisions that a worker makes by itself.")
         { Default = "all on", More = "decisions.md" },
+        new NumberSetting<DpwaOptions>("outer_gain", 1, 5, o => o.OuterGain, (o, v) => o with { OuterGain = v },
+            "The factor by which the outer optimizer multiplies averaged progress.")
+        { Default = "1.5 × √workers, at most 4", More = "decisions.md#outer-optimizer" },
         new MapSetting<DpwaOptions, ClusterKeySource>(
             "cluster_key", "{file: PATH} or {environment: VARIABLE}, which has the key",
             new(

@@ -4,14 +4,15 @@ using Dpwa.Rpc;
 namespace Dpwa.Gossip;
 
 /// <summary>
-/// The swaps that a worker is in, and the rule for another one: one at a time, so that each has the link to itself. But the oldest does not
-/// count once it is overdue, so a slow link costs only those who use it.
+/// The swaps that a worker is in, and the rule for another one. Usually it is in one at a time. If the link is the limit, it is in several,
+/// with different peers, so that some send while others wait for a round trip. The oldest does not count once it is overdue, so a slow link
+/// costs only those who use it.
 /// </summary>
 /// <remarks>Several exchanges at a time do no harm, because each adds only the difference of the states that have crossed.</remarks>
 internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies policies)
 {
     private readonly Lock _lock = new();
-    private readonly List<(ulong Peer, Stage Stage, TimeSpan Since)> _all = new(capacity: 2);
+    private readonly List<(ulong Peer, Stage Stage, TimeSpan Since)> _all = new(capacity: 4);
     private bool _accepts = true;
 
     private enum Stage
@@ -36,17 +37,7 @@ internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies polic
         get
         {
             lock (_lock)
-                return _all.Count == Overdue;
-        }
-    }
-
-    /// <summary>Whether the only exchange is an overdue one that this worker has asked for.</summary>
-    public bool HasOverdueRequest
-    {
-        get
-        {
-            lock (_lock)
-                return Overdue == 1 && _all is [{ Stage: not Stage.Answering }];
+                return _all.Count - Overdue < (policies.Overlaps ? FragmentSizer.Overlapping : 1);
         }
     }
 
@@ -90,12 +81,14 @@ internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies polic
     {
         lock (_lock)
         {
+            // One more than it asks for, so that a worker that is free finds a peer.
+            int room = policies.Overlaps ? FragmentSizer.Overlapping + 1 : 1;
             for (int i = 0, overdue = Overdue; i < _all.Count; i++)
             {
                 (ulong peer, Stage stage, _) = _all[i];
                 bool mustYield = stage == Stage.Asking
                     ? peer == link.Peer && peer > endpoint.Id && !link.IsAskedInstead
-                    : peer == link.Peer || i >= overdue;
+                    : peer == link.Peer || (i >= overdue && --room == 0);
                 if (mustYield)
                     return false;
             }

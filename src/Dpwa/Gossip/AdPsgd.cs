@@ -17,11 +17,10 @@ namespace Dpwa.Gossip;
 /// </summary>
 internal sealed class AdPsgd(
     RpcEndpoint endpoint, Replica replica, ReplicaClock clock, WorkerPolicies policies, ModelComparison comparison,
-    BackgroundTakeover takeover, DecisionLog decisions, StepResults results) : IExchange
+    BackgroundTakeover takeover, ScaleAgreement scales, DecisionLog decisions, StepResults results) : IExchange
 {
     private readonly MemorySharing _sharing = new(endpoint);
     private readonly ActiveExchanges _active = new(endpoint, policies);
-    private readonly ScaleAgreement _scales = new(replica.Layout);
 
     // The trainer may publish its progress meanwhile, which is added afterwards. 16-bit values would then be rounded twice.
     private readonly bool _averagesOnArrival = replica.Layout.Tensors.All(tensor => tensor.Type.Size() > 2);
@@ -39,10 +38,10 @@ internal sealed class AdPsgd(
     public bool IsFree => _active.IsFree && MayAsk;
 
     /// <inheritdoc/>
-    public bool MayAskAgain => _active.HasOverdueRequest;
+    public bool MayAskAgain => _active.IsFree;
 
     /// <inheritdoc/>
-    public bool IsWorthRetry => policies.IsLimitedByLink && MayAsk;
+    public bool FillsLink => policies.FillsLink && MayAsk;
 
     /// <inheritdoc/>
     public bool CanRelay => true;
@@ -70,7 +69,8 @@ internal sealed class AdPsgd(
             using Snapshot own = replica.LeaseNewest()
                 ?? throw new TransportException(new(FailureKind.Leaving, "this worker has shut down"));
             MessageHeader offer = Offer(peer, own);
-            using ResponseLease answer = await endpoint.Connections.AskAsync(peer, offer, own.Ledger).ConfigureAwait(false);
+            var attached = new Attached(own.Ledger, policies.AgesForOffer());
+            using ResponseLease answer = await endpoint.Connections.AskAsync(peer, offer, attached).ConfigureAwait(false);
             if (answer.Failure.Text is not null)
                 return answer.Failure;
             _active.Accepted(peer.Id);
@@ -109,7 +109,8 @@ internal sealed class AdPsgd(
 
             // Only one side decides whether a model is stale, because the two may count different numbers of live workers.
             ExchangeAction action = comparison.Decide(own.Version, own.Ledger, link.Theirs, link.TheirLedger);
-            (MessageHeader answer, ExchangePlan plan) = policies.Accept(link.Theirs, wishes, action, isInMemory: link.Memory is not null);
+            (MessageHeader answer, ExchangePlan plan) =
+                policies.Accept(link.Theirs, link.TheirBlockAges, wishes, action, isInMemory: link.Memory is not null);
             TimeSpan began = endpoint.Now;
             link.Answer(answer, own.Ledger);
             await SwapAsync(link, plan, own, began, isOwn: false).ConfigureAwait(false);
@@ -142,7 +143,7 @@ internal sealed class AdPsgd(
         try
         {
             // If the connection breaks or falls silent, these throw, and the state stays as it was.
-            codec = plan.IsQuantized ? await _scales.AgreeAsync(link, own, theirs).ConfigureAwait(false) : null;
+            codec = plan.IsQuantized ? await scales.AgreeAsync(link, own, theirs).ConfigureAwait(false) : null;
             failure = await link.Transfer.SwapAsync(own, theirs, codec).ConfigureAwait(false);
             link.Watchdog.Extend(2 * ExpectedTime(link, bytes, plan.IsQuantized));
             isConfirmed = await link.Transfer.ConfirmAsync(isGood: failure.Text is null).ConfigureAwait(false);
@@ -219,7 +220,7 @@ internal sealed class AdPsgd(
         link.Record?.MetInRound = clock.Round;
         if (result.IsApplied)
         {
-            policies.Averaged(plan, theirs, link.Record?.Estimate.Step, clock.Round);
+            policies.Averaged(plan, theirs, link.Record?.Estimate.Step, (clock.Round, clock.Version.Clock), comparison.Pace.Workers);
             if (plan.Action == ExchangeAction.Adopt)
                 clock.Grace = WorkSince(began, link);
             results.Averaged(link, plan.Factor, began, codec?.EncodedLength ?? plan.Range.Length, isOwn);
@@ -230,7 +231,7 @@ internal sealed class AdPsgd(
         }
 
         if (codec is not null && !isRejected)
-            _scales.Learn(link.Peer, codec);
+            scales.Learn(link.Peer, codec);
     }
 
     /// <summary>Estimates the steps that the workers have taken during an exchange.</summary>

@@ -15,8 +15,8 @@ internal interface IExchange
     /// <summary>Whether this worker may ask although its last request has not ended.</summary>
     bool MayAskAgain => false;
 
-    /// <summary>Whether a step that has found no free peer should try again.</summary>
-    bool IsWorthRetry => false;
+    /// <summary>Whether a step should go on asking, because the link is the limit.</summary>
+    bool FillsLink => false;
 
     /// <summary>
     /// Whether a worker that has finished can go on averaging with those that train, so that they do not forget its data.

@@ -68,7 +68,7 @@ internal sealed class PushSum(RpcEndpoint endpoint, Replica replica, ReplicaCloc
         double part = peer.Weight > 0 ? Math.Min(clock.Weight / 2, MaxShare * peer.Weight) : clock.Weight / 2;
         if (OfferTo(peer.Id, part) is not { } offer)
             return new(FailureKind.Leaving, "this worker has shut down");
-        using ResponseLease answer = await endpoint.Connections.AskAsync(peer, offer, _offered).ConfigureAwait(false);
+        using ResponseLease answer = await endpoint.Connections.AskAsync(peer, offer, new(_offered)).ConfigureAwait(false);
         if (answer.Link is { } link)
             peer.Weight = link.Theirs.Weight;
         return answer.Failure.Text is null ? await GiveAsync(answer.Link!, part).ConfigureAwait(false) : answer.Failure;

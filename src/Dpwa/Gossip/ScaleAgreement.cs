@@ -1,3 +1,4 @@
+using System.Collections;
 using Dpwa.Codecs;
 using Dpwa.Model;
 using Dpwa.Rpc;
@@ -14,16 +15,35 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
 
     /// <summary>The scales of the last exchange, with which a new peer begins.</summary>
     private readonly byte[] _lastScales = QuantizedCodec.FirstScales(layout);
-    private QuantizedCodec? _free;
+
+    /// <summary>Whether a group has been exchanged. Until then it takes the median scale of the last exchange.</summary>
+    private readonly BitArray _isKnown = new(QuantizedLayout.Of(layout).Count);
+    private byte _typical = Quantizer.FirstScale;
+
+    /// <summary>The codecs that are not in use. A worker can be in several exchanges.</summary>
+    private readonly Stack<QuantizedCodec> _free = [];
+
+    /// <summary>Estimates the largest difference between this worker and a mean of its peers in a group: about three steps.</summary>
+    public float UsualDistance(int group)
+    {
+        lock (_scales)
+            return 3 * Quantizer.StepOf(_isKnown[group] ? _lastScales[group] : _typical);
+    }
 
     /// <summary>Exchanges the proposed scales, and returns the codec for the transfer that follows.</summary>
     /// <exception cref="TransportException">The connection has ended.</exception>
     public async ValueTask<QuantizedCodec> AgreeAsync(Link link, Snapshot own, IncomingPayload theirs)
     {
-        // The last codec may still be in use, because a worker can be in two exchanges.
-        QuantizedCodec codec = Interlocked.Exchange(ref _free, null) ?? new(layout);
+        QuantizedCodec codec;
         lock (_scales)
+        {
+            codec = _free.Count > 0 ? _free.Pop() : new(layout);
+            Range groups = QuantizedLayout.Of(layout).GroupsOf(theirs.Range);
+            for (int i = groups.Start.Value; i < groups.End.Value; i++)
+                _lastScales[i] = _isKnown[i] ? _lastScales[i] : _typical;
             codec.Propose(theirs.Range, _scales.GetValueOrDefault(link.Peer, _lastScales), _lastScales);
+        }
+
         Failure failure = await link.Transfer.MoveAsync(codec.OwnScales, codec.PeerScales).ConfigureAwait(false);
         if (failure.Text is not null)
         {
@@ -49,8 +69,21 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
 
             codec.Learned.CopyTo(known.AsSpan(codec.Groups));
             codec.Learned.CopyTo(_lastScales.AsSpan(codec.Groups));
+            _typical = Median(codec.Learned);
+            for (int i = codec.Groups.Start.Value; i < codec.Groups.End.Value; i++)
+                _isKnown[i] = true;
+            _free.Push(codec);
         }
+    }
 
-        Volatile.Write(ref _free, codec);
+    private static byte Median(ReadOnlySpan<byte> scales)
+    {
+        Span<int> counts = stackalloc int[byte.MaxValue + 1];
+        foreach (byte scale in scales)
+            counts[scale]++;
+        int median = 0;
+        for (int below = counts[0]; 2 * below < scales.Length; below += counts[median])
+            median++;
+        return (byte)median;
     }
 }

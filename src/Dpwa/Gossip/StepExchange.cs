@@ -34,8 +34,7 @@ internal sealed class StepExchange(
     private Run? _first, _second;
     private ulong _number;
 
-    /// <summary>Whether the last step is still owed its exchange, and when it began.</summary>
-    private bool _isDue;
+    /// <summary>The time at which the last step has begun its exchange.</summary>
     private TimeSpan _dueSince;
     private string _whyNoneIsAvailable = NoneAvailable;
 
@@ -51,7 +50,7 @@ internal sealed class StepExchange(
     public void Begin()
     {
         lock (_lock)
-            (_dueSince, _isDue) = (endpoint.Now, true);
+            _dueSince = endpoint.Now;
         if (IsUnderWay && !method.MayAskAgain)
             return;
         Run run = _first is { IsUnderWay: true } ? _second ??= new(this, endpoint, ended) : _first ??= new(this, endpoint, ended);
@@ -73,31 +72,27 @@ internal sealed class StepExchange(
             : failure;
 
     /// <summary>
-    /// Carries out the exchange of a step. If the link limits the fragments, each step counts: a worker that is busy, or finds its peers
-    /// busy, then tries again until the next one. Returns whether the last try has succeeded.
+    /// Carries out the exchange of a step. If the link limits the fragments, one follows the other for as long as the trainer takes steps.
+    /// Returns whether the last try has succeeded.
     /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     private async ValueTask<bool> RunAsync()
     {
         while (true)
         {
-            ulong number;
-            lock (_lock)
-                (number, _isDue) = (++_number, false);
-            bool hasExchanged = await AskPeersAsync(number).ConfigureAwait(false);
-            (bool isDue, TimeSpan dueSince) = Due();
-            bool isOwed = (!hasExchanged || isDue) && endpoint is { IsEnding: false, IsClosing: false } && method.IsWorthRetry;
-            TimeSpan? pause = isOwed ? policies.RetryPause(endpoint.Now - dueSince) : null;
-            if (pause is null)
+            bool hasExchanged = await AskPeersAsync(Interlocked.Increment(ref _number)).ConfigureAwait(false);
+            bool goesOn = endpoint is { IsEnding: false, IsClosing: false } && method.FillsLink;
+            if ((goesOn ? policies.RetryPause(SinceStep()) : null) is not { } pause)
                 return hasExchanged;
-            await endpoint.PauseAsync(pause.Value).ConfigureAwait(false);
+            if (!hasExchanged)
+                await endpoint.PauseAsync(pause).ConfigureAwait(false);
         }
     }
 
-    private (bool IsDue, TimeSpan Since) Due()
+    private TimeSpan SinceStep()
     {
         lock (_lock)
-            return (_isDue, _dueSince);
+            return endpoint.Now - _dueSince;
     }
 
     /// <summary>Asks one peer after the other. Returns whether one has taken part.</summary>
@@ -105,7 +100,9 @@ internal sealed class StepExchange(
     private async ValueTask<bool> AskPeersAsync(ulong number)
     {
         TimeSpan end = endpoint.Now + endpoint.Deadline;
-        for (int tried = 0; endpoint.Now < end; tried++)
+
+        // Two runs at a time make each other forget whom they have tried.
+        for (int tried = 0; tried <= endpoint.Peers.Count && endpoint.Now < end; tried++)
         {
             if (Choose(number, out string? why) is not { } peer)
             {

@@ -283,6 +283,13 @@ internal static partial class LogMessages
     public static partial void Downloading(
         this ILogger logger, string peer, string purpose, double percent, double megabytes, double seconds);
 
+    [LoggerMessage(
+        143,
+        LogLevel.Information,
+        "the link is slow, so the final merge sends differences, and rounds the mean far below the distance between the workers "
+            + "('codec: float32' prevents it)")]
+    public static partial void MeanIsRounded(this ILogger logger);
+
     [LoggerMessage(119, LogLevel.Warning, "the whole model is averaged only once in {Steps:0} steps, because {Reason}. {Advice}")]
     public static partial void AveragingIsTooRare(this ILogger logger, double steps, string reason, string advice);
 

@@ -14,7 +14,7 @@ internal static class StatusLimits
         s.Peers.Count <= NodeStatus.MaxPeers
         && s.DuplicateNames.Count <= NodeStatus.MaxPeers
         && s.Decisions.RejectedPeers.Count <= NodeStatus.MaxPeers
-        && AreFinite(s.Decisions.DiscardedSteps, s.Decisions.StepsPerAverage)
+        && AreFinite(s.Decisions.DiscardedSteps, s.Decisions.StepsPerAverage, s.Decisions.OuterGain)
         && AreCounts(s.Decisions.TookOverAtRound, s.Decisions.SmallerBatch)
         && s.Exchanges.Count <= StepHistory.Kept
         && s.Sketch.Count <= ParameterSketch.Length

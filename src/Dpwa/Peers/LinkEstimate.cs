@@ -52,7 +52,9 @@ internal struct LinkEstimate
         float seconds = (float)latency.TotalSeconds;
         _deviation = _hasAnswered ? 0.75f * _deviation + 0.25f * Math.Abs(_latency - seconds) : seconds / 2;
         _latency = _hasAnswered ? 0.875f * _latency + 0.125f * seconds : seconds;
-        _roundTrip = _hasAnswered ? Math.Min(seconds, 1.05f * _roundTrip + 1e-5f) : seconds;
+
+        // On a full link, few responses find an empty queue. So the estimate rises only slowly, as after a change of the route.
+        _roundTrip = _hasAnswered ? Math.Min(seconds, 1.002f * _roundTrip + 1e-6f) : seconds;
         _hasAnswered = true;
     }
 

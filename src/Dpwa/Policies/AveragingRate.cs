@@ -3,8 +3,8 @@ namespace Dpwa.Policies;
 /// <summary>Measures in how many steps the whole model is averaged once, and what limits that.</summary>
 internal sealed class AveragingRate
 {
-    /// <summary>A transformer gains nothing from four workers at about 30 steps: the slowest link of docs/results.md, quantized.</summary>
-    public const double TooManySteps = 25;
+    /// <summary>A transformer gains little from four workers at 70 steps: the slowest link of docs/results.md, quantized.</summary>
+    public const double TooManySteps = 70;
 
     /// <summary>The advice if averaging is too rare.</summary>
     public const string Advice = "That is too rare for more workers to help. Take longer steps (larger batches, gradient accumulation), or "
@@ -23,6 +23,12 @@ internal sealed class AveragingRate
     /// <summary>The limit on the size of the last exchange.</summary>
     public FragmentLimit Limit { get; private set; }
 
+    /// <summary>Whether enough exchanges have been measured, and most of them have been fragments.</summary>
+    public bool IsFragmented => _count > Window && _share < 0.75;
+
+    /// <summary>Whether the link limits fragments so much that several fit beside each other in the model.</summary>
+    public bool HasSmallFragments => Limit == FragmentLimit.Link && _share <= 0.25;
+
     /// <summary>Whether averaging is so rare that more workers cannot help.</summary>
     public bool IsTooRare => _count > Window && Limit != FragmentLimit.None && StepsPerModel >= TooManySteps;
 
@@ -34,7 +40,7 @@ internal sealed class AveragingRate
     public void Averaged(double share, FragmentLimit limit, long round)
     {
         // An outage counts only a little.
-        double steps = Math.Min(round - _lastRound, 4 * (_steps + 1)), weight = 1.0 / Math.Clamp(_count, 1, Window);
+        double steps = Math.Clamp(round - _lastRound, -1, 4 * (_steps + 1)), weight = 1.0 / Math.Clamp(_count, 1, Window);
         (_share, _steps) = (_share + weight * (share - _share), _steps + weight * (steps - _steps));
         (_lastRound, Limit, _count) = (round, limit, Math.Min(_count, 2 * Window) + 1);
     }

@@ -19,8 +19,14 @@ internal sealed class CodecSelector(PayloadCodec configured, long rawBytes, long
     /// <summary>A raw model that crosses in less time is not worth encoding, however short the steps are.</summary>
     private static readonly TimeSpan MinTime = TimeSpan.FromMilliseconds(2);
 
+    /// <summary>The time for a raw model from which it is worth rounding the final mean.</summary>
+    private static readonly TimeSpan MinMergeTime = TimeSpan.FromSeconds(5);
+
     /// <summary>The size of the optimizer's state if it crosses with the model at present, and could be quantized; otherwise, 0.</summary>
     public long OptimizerBytes { get; set; }
+
+    /// <summary>Whether the link has limited the last quantized exchange to a fragment.</summary>
+    public bool AreDifferencesDivided { get; set; }
 
     /// <summary>Returns true if an exchange is quantized: one side wants it, and nothing forbids it.</summary>
     /// <param name="one">The wish of one side.</param>
@@ -36,10 +42,17 @@ internal sealed class CodecSelector(PayloadCodec configured, long rawBytes, long
 
     /// <summary>Returns true if this worker asks for quantized differences on a link, apart from probes; otherwise, false.</summary>
     public bool PrefersQuantized(in LinkSpeed link) => configured == PayloadCodec.Auto
-        ? IsSlow(link) && (link.Quantized > 0 && link.Raw > 0
-            ? 2 * quantizedBytes / link.Quantized < rawBytes / link.Raw
-            : link.Raw < MinCodingSpeed)
+        ? IsSlow(link) && (IsRawHopeless(link) || AreDifferencesFaster(link))
         : configured == PayloadCodec.Difference;
+
+    /// <summary>Returns true if the final merge should send differences on a link: exact values would keep the user waiting.</summary>
+    /// <param name="link">The speed of the link.</param>
+    /// <param name="stepsPerModel">The steps in which all exchanges together cover the model. If they overlap, only that tells.</param>
+    public bool PrefersDifferencesInMerge(in LinkSpeed link, double stepsPerModel)
+    {
+        double rate = AreDifferencesDivided ? quantizedBytes / (stepsPerModel * steps.Step.TotalSeconds) : link.RateOf(isQuantized: false);
+        return link.IsKnown && PrefersQuantized(link) && rawBytes / rate > MinMergeTime.TotalSeconds;
+    }
 
     /// <summary>Returns this worker's wish for the next exchange on a link. <see cref="PayloadCodec.Auto"/> accepts either.</summary>
     public PayloadCodec WishFor(in LinkSpeed link)
@@ -52,10 +65,20 @@ internal sealed class CodecSelector(PayloadCodec configured, long rawBytes, long
 
         // The first probe comes early, because the first exchange also waits for fresh memory and for the compiler.
         bool isProbeDue = link.Transfers % ProbeEvery == 2;
-        return PrefersQuantized(link) ? isProbeDue ? PayloadCodec.Float32 : PayloadCodec.Difference
+        return PrefersQuantized(link) ? isProbeDue && !IsRawHopeless(link) ? PayloadCodec.Float32 : PayloadCodec.Difference
             : isProbeDue && link.Raw < MaxCodingSpeed / 2 ? PayloadCodec.Difference
             : PayloadCodec.Auto;
     }
+
+    /// <summary>
+    /// Returns true if even differences cross in fragments, far more slowly than a core encodes them. The rates of exchanges that share a
+    /// link vary too much to be compared, and a raw probe would only take eight times as long.
+    /// </summary>
+    private bool IsRawHopeless(in LinkSpeed link) =>
+        AreDifferencesDivided && link.Quantized > 0 && quantizedBytes / link.Quantized > 4 * rawBytes / MinCodingSpeed;
+
+    private bool AreDifferencesFaster(in LinkSpeed link) =>
+        link is { Quantized: > 0, Raw: > 0 } ? 2 * quantizedBytes / link.Quantized < rawBytes / link.Raw : link.Raw < MinCodingSpeed;
 
     private bool IsSlow(in LinkSpeed link) =>
         link.IsKnown && steps.Step > TimeSpan.Zero

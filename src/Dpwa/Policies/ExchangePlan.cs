@@ -37,4 +37,7 @@ internal readonly record struct ExchangePlan(ExchangeAction Action, ModelRange R
 
     /// <summary>Why the range is only a fragment of the model.</summary>
     public FragmentLimit Limit { get; init; }
+
+    /// <summary>The gain of this worker's outer optimizer, which the peer need not know; 0 for a plain average.</summary>
+    public double OuterGain { get; init; }
 }

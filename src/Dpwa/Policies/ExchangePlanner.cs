@@ -8,7 +8,7 @@ namespace Dpwa.Policies;
 /// Combines the wishes of two workers into the plan of their exchange. The worker that accepts an offer decides, and its answer tells the
 /// other one.
 /// </summary>
-internal sealed class ExchangePlanner(ParameterLayout layout, FragmentSizer fragments)
+internal sealed class ExchangePlanner(ParameterLayout layout, BlockAges ages)
 {
     /// <summary>
     /// Adam divides one moment by the root of the other. If each were rounded on its own, a step could become thousands of times too large.
@@ -20,15 +20,17 @@ internal sealed class ExchangePlanner(ParameterLayout layout, FragmentSizer frag
 
     /// <summary>Returns the answer to an offer: this worker's own wishes, replaced with the decisions.</summary>
     /// <param name="offer">The peer's offer.</param>
+    /// <param name="theirAges">The ages of the peer's blocks that have come with it.</param>
     /// <param name="wishes">The offer that this worker would make.</param>
     /// <param name="action">The decision of <see cref="Staleness"/>.</param>
     /// <param name="isInMemory">Whether the two read each other's memory.</param>
-    public MessageHeader Accept(in MessageHeader offer, in MessageHeader wishes, ExchangeAction action, bool isInMemory)
+    public MessageHeader Accept(
+        in MessageHeader offer, ReadOnlySpan<byte> theirAges, in MessageHeader wishes, ExchangeAction action, bool isInMemory)
     {
         bool isQuantized = CodecSelector.AgreeToQuantize(offer.Codec, wishes.Codec, action, isInMemory);
         var common = CopyWindow.Common(offer.Window, wishes.Window);
         ModelRange window = action == ExchangeAction.Average ? common.In(layout) : _model;
-        ModelRange range = fragments.Oldest(window, MaxBlocks(offer, isQuantized, isInMemory));
+        ModelRange range = ages.Oldest(window, MaxBlocks(offer, isQuantized, isInMemory), offer.Sender, theirAges);
 
         // With IID data, averaged optimizer state gains nothing, for up to three times the traffic.
         bool helps = action == ExchangeAction.Average && (offer.IsNonIid || wishes.IsNonIid) && range == _model;
@@ -55,10 +57,10 @@ internal sealed class ExchangePlanner(ParameterLayout layout, FragmentSizer frag
     }
 
     /// <summary>Returns the plan that an answer states, and notes that its range is being averaged.</summary>
-    public ExchangePlan Begin(in MessageHeader answer, ExchangeAction action)
+    public ExchangePlan Begin(in MessageHeader answer, ExchangeAction action, ulong peer)
     {
         ModelRange range = answer.WithOptimizerState ? _all : answer.Fragment.In(layout, _model)!.Value;
-        fragments.Covered(range);
+        ages.Covered(range, peer);
         return new(action, range, answer.Codec == PayloadCodec.Difference)
         {
             Limit = range.Blocks >= _model.Blocks ? FragmentLimit.None

@@ -12,6 +12,11 @@ internal sealed class FragmentFilter(OutlierFilter filter, int blocks)
     /// <summary>The usual squared distance and norm of each block; a norm of 0 while there is no history.</summary>
     private readonly (double Distance, double Size)[] _usual = new (double, double)[blocks];
 
+    /// <summary>
+    /// Whether a block has been in a fragment before. Its first distance says little: during a warm-up, the next may be 30 times as large.
+    /// </summary>
+    private readonly bool[] _hasCrossed = new bool[blocks];
+
     /// <summary>The fragment for which a peer is rejected, and its squared distance. Only that fragment can clear the peer.</summary>
     private readonly Dictionary<ulong, (ModelRange Range, double Squared)> _rejected = [];
 
@@ -52,7 +57,7 @@ internal sealed class FragmentFilter(OutlierFilter filter, int blocks)
         else
             _rejected.Remove(encounter.Peer);
         if (verdict is Verdict.Accept or Verdict.Tolerate && !encounter.MayHideJump)
-            Remember(average.Distances, range);
+            Remember(average.Distances, range, encounter.MayBeFurther);
         return verdict;
     }
 
@@ -84,12 +89,14 @@ internal sealed class FragmentFilter(OutlierFilter filter, int blocks)
         return new(fragment.Squared * distances, fragment.OwnSize * sizes, fragment.PeerSize * sizes);
     }
 
-    private void Remember(ReadOnlySpan<ModelDistance> measured, ModelRange range)
+    private void Remember(ReadOnlySpan<ModelDistance> measured, ModelRange range, bool isLowerBound)
     {
         for (int block = range.FirstBlock; block < Math.Min(range.EndBlock, blocks); block++)
         {
             ((double distance, double size), ModelDistance now) = (_usual[block], measured[block]);
-            if (double.IsFinite(now.Squared + now.OwnSize))
+            bool isTelling = (_hasCrossed[block] || range.Blocks >= blocks) && (!isLowerBound || (size > 0 && now.Squared > distance));
+            _hasCrossed[block] = true;
+            if (isTelling && double.IsFinite(now.Squared + now.OwnSize))
                 _usual[block] = (size == 0 ? now.Squared : (distance + now.Squared) / 2, now.OwnSize > 0 ? now.OwnSize : size);
         }
     }

@@ -1,26 +1,36 @@
+using Dpwa.Codecs;
 using Dpwa.Model;
 
 namespace Dpwa.Policies;
 
 /// <summary>
-/// Decides how much of the model an exchange covers, and which part: as much as crosses in half a step. A correction that arrives several
-/// steps late does harm, because training has already removed most of the noise that it corrects (as in Streaming DiLoCo, arXiv
-/// 2501.18512).
+/// Decides how much of the model an exchange covers: as much as crosses in half a step. A correction that arrives several steps late does
+/// harm, because training has already removed most of the noise that it corrects (as in Streaming DiLoCo, arXiv 2501.18512).
 /// </summary>
 internal sealed class FragmentSizer(DpwaOptions options, ParameterLayout layout, StepTimer steps)
 {
-    /// <summary>The bytes with which an unknown link is tried.</summary>
-    public const int FirstBytes = 64 * 1024;
+    /// <summary>The number of exchanges, with different peers, that a worker keeps under way to fill its link.</summary>
+    public const int Overlapping = 3;
+
+    /// <summary>The size in bytes up to which a model is tried whole on an unknown link. A larger one begins with one block.</summary>
+    private const int SmallModel = 64 * 1024;
 
     /// <summary>The number of links after which the next one is taken to be like the last: in a large cluster, most are new.</summary>
     private const int ManyLinks = 8;
 
+    /// <summary>An exchange leaves its link idle for two round trips, so a fragment that lasts 18 uses 90 % of it.</summary>
+    private const int RoundTrips = 18;
+
+    /// <summary>
+    /// The limits of a fragment that is made longer for its round trips. Beyond them, the delay costs more than the full link brings.
+    /// </summary>
+    private const double MaxSteps = 2, MaxShare = 1.0 / 8;
+
     /// <summary>A shorter transfer takes as long as the scheduler likes, whatever its size.</summary>
     private static readonly TimeSpan MinTime = TimeSpan.FromMilliseconds(10);
 
-    /// <summary>For each block, the number of the exchange that has covered it last.</summary>
-    private readonly long[] _averagedIn = new long[layout.Grid.ModelCount];
-    private long _exchanges;
+    private readonly int _firstBytes = layout.Range(withOptimizerState: false).Length <= SmallModel ? SmallModel : layout.Grid.Size;
+    private readonly ModelRange _model = layout.Range(withOptimizerState: false);
     private LinkSpeed _last;
     private int _links;
 
@@ -39,17 +49,22 @@ internal sealed class FragmentSizer(DpwaOptions options, ParameterLayout layout,
     /// <summary>Returns the bytes that may cross a link in each direction; 0 for no limit.</summary>
     /// <param name="link">The measured speed of the link.</param>
     /// <param name="isQuantized">The codec.</param>
-    /// <param name="roundTrip">Its round-trip time. A fragment lasts at least as long, or the link would be idle most of the time.</param>
+    /// <param name="roundTrip">Its round-trip time. A fragment lasts at least as long, and longer if steps allow it.</param>
     /// <param name="peerStep">The duration of the peer's steps, if it is known.</param>
-    public uint Budget(in LinkSpeed link, bool isQuantized, TimeSpan roundTrip, TimeSpan? peerStep)
+    /// <param name="sharers">The number of exchanges that share the link. They fill each other's pauses, so each may be shorter.</param>
+    public uint Budget(in LinkSpeed link, bool isQuantized, TimeSpan roundTrip, TimeSpan? peerStep, int sharers)
     {
         if (!options.Policies.Fragments || FixedBudget is not null)
             return FixedBudget ?? 0;
         TimeSpan step = steps.Step > TimeSpan.Zero ? steps.Step : options.Timeout / 10;
-        TimeSpan time = Max(Max(Min(step, peerStep ?? step) / 2, MinTime), roundTrip);
-        double bytes = Expected(link).RateOf(isQuantized) * Min(time, options.DeadlineFor(0) / 8).TotalSeconds;
+        step = Min(step, peerStep ?? step);
+        TimeSpan usual = Max(Max(step / 2 / sharers, MinTime), roundTrip);
+        TimeSpan longer = Min(RoundTrips * roundTrip, MaxSteps * step) / sharers;
+        double rate = Expected(link).RateOf(isQuantized), model = isQuantized ? QuantizedLayout.Of(layout).BytesOf(_model) : _model.Length;
+        double bytes = Math.Max(rate * usual.TotalSeconds, Math.Min(rate * longer.TotalSeconds, MaxShare * model));
+        bytes = Math.Min(bytes, rate * options.DeadlineFor(0).TotalSeconds / 8);
         if (!link.IsKnown && _links < ManyLinks)
-            bytes = _last.IsKnown ? Math.Min(bytes, FirstBytes) : FirstBytes;
+            bytes = _last.IsKnown ? Math.Min(bytes, _firstBytes) : _firstBytes;
         return (uint)Math.Clamp(bytes, 1, uint.MaxValue);
     }
 
@@ -62,31 +77,7 @@ internal sealed class FragmentSizer(DpwaOptions options, ParameterLayout layout,
         _last = link = link.After(bytes, duration, roundTrip, isQuantized);
     }
 
-    /// <summary>Returns the run of so many blocks in a window that this worker has not averaged for longest.</summary>
-    public ModelRange Oldest(ModelRange window, int blocks)
-    {
-        if (blocks >= window.Blocks)
-            return window;
-        (int best, long least, long sum) = (window.FirstBlock, 0, 0);
-        for (int first = window.FirstBlock + 1; first + blocks <= window.EndBlock; first++)
-        {
-            sum += _averagedIn[first + blocks - 1] - _averagedIn[first - 1];
-            if (sum < least)
-                (best, least) = (first, sum);
-        }
-
-        return layout.Range(best, best + blocks);
-    }
-
-    /// <summary>Notes that an exchange covers a range.</summary>
-    public void Covered(ModelRange range) => Blocks(range).Fill(++_exchanges);
-
-    /// <summary>Lets the next exchanges cover a range again.</summary>
-    public void Repeat(ModelRange range) => Blocks(range).Fill(_exchanges - 2L * _averagedIn.Length);
-
     private static TimeSpan Max(TimeSpan a, TimeSpan b) => a > b ? a : b;
 
     private static TimeSpan Min(TimeSpan a, TimeSpan b) => a < b ? a : b;
-
-    private Span<long> Blocks(ModelRange range) => _averagedIn.AsSpan(range.FirstBlock..Math.Min(range.EndBlock, _averagedIn.Length));
 }

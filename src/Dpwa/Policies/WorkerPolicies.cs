@@ -17,6 +17,10 @@ internal sealed class WorkerPolicies
     private readonly bool _mayShareOptimizerState;
     private readonly long _optimizerBytes;
 
+    /// <summary>The share of the trainer's window, or of its whole model, that exchanges have covered since the step began.</summary>
+    private double _coveredInStep;
+    private int _workers = 2;
+
     public WorkerPolicies(DpwaOptions options, ParameterLayout layout)
     {
         // The original's pull and push-sum stay as they are published.
@@ -30,8 +34,9 @@ internal sealed class WorkerPolicies
         ModelRange model = layout.Range(withOptimizerState: false);
         FragmentFilter = new(Outliers, model.Blocks);
         Codec = new(options.Codec, model.Length, QuantizedLayout.Of(layout).BytesOf(model), Steps);
-        Fragments = new(options, layout, Steps);
-        (_planner, _modelBytes) = (new(layout, Fragments), model.Length);
+        (Fragments, Ages) = (new(options, layout, Steps), new(layout));
+        (_planner, _modelBytes) = (new(layout, Ages), model.Length);
+        Outer = new(options);
         Copies = new(isSwap && options.Policies.Fragments, layout, Steps);
         _optimizerBytes = ExchangePlanner.CanQuantizeAll(layout) ? layout.Range(withOptimizerState: true).Length - model.Length : 0;
         _mayShareOptimizerState = isSwap && layout.HasOptimizerState && options.Policies.AverageOptimizerState;
@@ -61,12 +66,19 @@ internal sealed class WorkerPolicies
 
     public FragmentSizer Fragments { get; }
 
+    private BlockAges Ages { get; }
+
     public CopySizer Copies { get; }
+
+    public OuterGainPolicy Outer { get; }
 
     private AveragingRate Rate { get; } = new();
 
     /// <summary>Whether this worker asks for quantized differences on the link that it has used last.</summary>
     private bool Quantizes => Codec.PrefersQuantized(Fragments.Expected(default));
+
+    /// <summary>The number of exchanges that overlap on this worker's link.</summary>
+    private int Sharers => Rate.HasSmallFragments ? Math.Min(FragmentSizer.Overlapping, _workers - 1) : 1;
 
     /// <summary>Whether the trainer publishes the optimizer's state. It helps only with non-IID data, and is never divided.</summary>
     private bool SharesOptimizerState =>
@@ -98,13 +110,28 @@ internal sealed class WorkerPolicies
         }
     }
 
-    /// <summary>Whether the link limits the size of fragments.</summary>
-    public bool IsLimitedByLink
+    /// <summary>
+    /// Whether further exchanges should keep the link busy: they are fragments, and this step's have not yet covered all that the trainer
+    /// has published.
+    /// </summary>
+    public bool FillsLink
     {
         get
         {
             lock (_lock)
-                return Rate.Limit == FragmentLimit.Link;
+                return Rate.Limit != FragmentLimit.None && _coveredInStep < 1;
+        }
+    }
+
+    /// <summary>
+    /// Whether exchanges may overlap to fill the link. Large fragments would cover the same blocks, and their corrections would overshoot.
+    /// </summary>
+    public bool Overlaps
+    {
+        get
+        {
+            lock (_lock)
+                return Rate.HasSmallFragments && FillsLink;
         }
     }
 
@@ -145,7 +172,19 @@ internal sealed class WorkerPolicies
         {
             return new(
                 NonIid.IsNonIid, Wait.NextWait(NonIid.IsNonIid) is not null, Batches.Smaller, Isolation.IsActive(round), Quantizes,
-                Rate.StepsPerModel, Rate.Limit, Rate.IsTooRare, Undo.IsUndone);
+                Rate.StepsPerModel, Rate.Limit, Rate.IsTooRare, Undo.IsUndone, Outer.Gain);
+        }
+    }
+
+    /// <summary>
+    /// Returns true if the final merge should send differences on a link. A fixed budget stands for a slow link in tests.
+    /// </summary>
+    public bool PrefersDifferencesInMerge(in LinkSpeed link)
+    {
+        lock (_lock)
+        {
+            return Codec.PrefersDifferencesInMerge(Fragments.Expected(link), Rate.StepsPerModel ?? 1)
+                || (FixedBudget is not null && Quantizes);
         }
     }
 
@@ -153,7 +192,11 @@ internal sealed class WorkerPolicies
     public void StepBegan(TimeSpan now)
     {
         lock (_lock)
+        {
             Batches.Stepped(Steps.Stepped(now));
+            Outer.Stepped();
+            _coveredInStep = 0;
+        }
     }
 
     /// <summary>Notes samples of a step that has changed the model, and of the correction that gossip had applied before it.</summary>
@@ -164,7 +207,7 @@ internal sealed class WorkerPolicies
             NonIid.Stepped(step, correction);
             Undo.Stepped(step, correction);
             if (Jumps.Stepped(TensorPrimitives.SumOfSquares(step)))
-                NonIid.Disturbed();
+                NoteDisturbance();
             Codec.OptimizerBytes = SharesOptimizerState ? _optimizerBytes : 0;
         }
     }
@@ -213,7 +256,7 @@ internal sealed class WorkerPolicies
             return offer with
             {
                 Codec = codec,
-                Budget = Fragments.Budget(speed, codec == PayloadCodec.Difference, roundTrip, peerStep),
+                Budget = Fragments.Budget(speed, codec == PayloadCodec.Difference, roundTrip, peerStep, Sharers),
                 IsNonIid = NonIid.SeesBias,
                 IsIsolated = Isolation.IsActive(round),
                 HasJumped = Jumps.HasJumped,
@@ -221,14 +264,21 @@ internal sealed class WorkerPolicies
         }
     }
 
+    /// <summary>Returns the ages of the blocks for an offer; none unless the link limits the fragments.</summary>
+    public byte[] AgesForOffer()
+    {
+        lock (_lock)
+            return Rate.Limit == FragmentLimit.Link ? Ages.Summary() : [];
+    }
+
     /// <summary>Returns the answer to a peer's offer, and the plan that it states.</summary>
     public (MessageHeader Answer, ExchangePlan Plan) Accept(
-        in MessageHeader offer, in MessageHeader wishes, ExchangeAction action, bool isInMemory)
+        in MessageHeader offer, ReadOnlySpan<byte> theirAges, in MessageHeader wishes, ExchangeAction action, bool isInMemory)
     {
         lock (_lock)
         {
-            MessageHeader answer = _planner.Accept(offer, wishes, action, isInMemory);
-            return (answer, _planner.Begin(answer, action));
+            MessageHeader answer = _planner.Accept(offer, theirAges, wishes, action, isInMemory);
+            return (answer, Begin(answer, action, peer: offer));
         }
     }
 
@@ -236,7 +286,7 @@ internal sealed class WorkerPolicies
     public ExchangePlan? PlanOf(in MessageHeader offer, in MessageHeader answer, ExchangeAction action, bool isInMemory)
     {
         lock (_lock)
-            return _planner.Respects(offer, answer, action, isInMemory) ? _planner.Begin(answer, action) : null;
+            return _planner.Respects(offer, answer, action, isInMemory) ? Begin(answer, action, peer: answer) : null;
     }
 
     /// <inheritdoc cref="ExchangePlanner.BytesOf"/>
@@ -263,29 +313,55 @@ internal sealed class WorkerPolicies
     public void Repeat(ModelRange range)
     {
         lock (_lock)
-            Fragments.Repeat(range);
+            Ages.Repeat(range);
     }
 
     /// <summary>Notes an outlier on either side of an exchange.</summary>
     public void Disturbed()
     {
         lock (_lock)
-            NonIid.Disturbed();
+            NoteDisturbance();
     }
 
     /// <summary>Notes an exchange that has been applied.</summary>
-    public void Averaged(in ExchangePlan plan, in MessageHeader theirs, TimeSpan? peerStep, long round)
+    /// <param name="plan">Its plan.</param>
+    /// <param name="theirs">The peer's message.</param>
+    /// <param name="peerStep">The duration of the peer's steps, if it is known.</param>
+    /// <param name="own">This worker's round and clock after the exchange.</param>
+    /// <param name="workers">The number of live workers.</param>
+    public void Averaged(in ExchangePlan plan, in MessageHeader theirs, TimeSpan? peerStep, (long Round, double Clock) own, int workers)
     {
         lock (_lock)
         {
             NonIid.Exchanged(theirs is { IsNonIid: true, Rejects: false }, plan.IsQuantized, peerStep / Steps.Step);
             Isolation.Averaged();
-            Rate.Averaged(Math.Min(1, (double)plan.Range.Length / _modelBytes), plan.Limit, round);
+            _workers = Math.Max(2, workers);
+            if (plan.IsQuantized)
+                Codec.AreDifferencesDivided = plan.Limit == FragmentLimit.Link;
+            Rate.Averaged(ShareOf(plan), plan.Limit, own.Round);
+            Outer.Averaged(ShareOf(plan), plan.Limit, own.Clock, _workers);
         }
+    }
+
+    private ExchangePlan Begin(in MessageHeader answer, ExchangeAction action, in MessageHeader peer)
+    {
+        if (peer.HasJumped || peer.Rejects)
+            Outer.Disturbed();
+        ExchangePlan plan = _planner.Begin(answer, action, peer.Sender) with { OuterGain = Outer.Gain };
+        _coveredInStep += plan.Limit == FragmentLimit.Link ? ShareOf(plan) * (1 << Copies.Level) : 1;
+        return plan;
+    }
+
+    private double ShareOf(in ExchangePlan plan) => Math.Min(1, (double)plan.Range.Length / _modelBytes);
+
+    private void NoteDisturbance()
+    {
+        NonIid.Disturbed();
+        Outer.Disturbed();
     }
 }
 
 /// <summary>The decisions of the policies at one moment; see <see cref="WorkerDecisions"/>.</summary>
 internal readonly record struct PolicyState(
     bool IsNonIid, bool Waits, int? SmallerBatch, bool IsIsolated, bool Quantizes, double? StepsPerModel, FragmentLimit Limit,
-    bool IsTooRare, bool IsUndone);
+    bool IsTooRare, bool IsUndone, double OuterGain);

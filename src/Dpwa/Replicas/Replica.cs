@@ -53,6 +53,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>The size of the memory of all snapshots.</summary>
     public long Bytes => store.Bytes;
 
+    /// <summary>The outer optimizer. Only tests may use it from outside.</summary>
+    public OuterOptimizer Outer { get; } = new(store.Layout);
+
     /// <summary>Called before a commit takes effect, for tests, with the peer's message, the own state and the next one, if any.</summary>
     public Action<ExchangePlan, MessageHeader, Snapshot?, Snapshot?>? Committing { get; set; }
 
@@ -221,11 +224,12 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             {
                 clock.Load();
                 policies.Loaded(clock.Round);
+                Outer.Reset();
                 _replacedAt = _lastSequence + 1;
             }
 
             clock.Shared();
-            Publish(next, loss);
+            Publish(Stamp(next, loss));
 
             _sampler.Restart(model);
             MarkSynced(plan: null);
@@ -273,6 +277,20 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         {
             (_isMerging, _replacesModel, _mayBeLoaded, _hasRemoteUpdates) = (true, true, false, true);
             _synced.Clear();
+            Outer.Reset();
+        }
+    }
+
+    /// <summary>Replaces the mean of the final merge with what a function writes for it. It stays if readers hold every snapshot.</summary>
+    public void RewriteMean(Action<Snapshot, Snapshot> write)
+    {
+        lock (_writer)
+        {
+            if (_isDisposed || store.TryWrite(Model) is not { } next)
+                return;
+            write(Newest!, next);
+            Committing?.Invoke(new(ExchangeAction.Merge, Model), default, Newest, next);
+            Publish(Stamp(next, Newest!.Loss));
         }
     }
 
@@ -284,6 +302,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             lock (_publishing)
                 (Newest, _hasRemoteUpdates, _isDisposed) = (null, false, true);
             store.Dispose();
+            Outer.Reset();
         }
     }
 
@@ -354,7 +373,12 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         clock.Apply(plan, own?.Version ?? default, theirs, ledger, plan.Action == ExchangeAction.Adopt && NeedsSameStartAs(theirs));
         if (next is null)
             return result;
-        Publish(next, Newest?.Loss ?? theirs.Loss);
+        Stamp(next, Newest?.Loss ?? theirs.Loss);
+        if (plan is { Action: ExchangeAction.Average, OuterGain: > 0 } && result.Outcome == CommitOutcome.Applied && !_isMerging)
+            Outer.Step(next, Newest!, own!, plan.Range, plan.OuterGain);
+        else
+            Outer.Reset();
+        Publish(next);
         _hasRemoteUpdates = true;
 
         _hasOptimizerUpdates |= plan.Range.End > Model.End;
@@ -379,7 +403,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         if (isFinite && next is not null)
         {
             clock.Shared();
-            Publish(next, loss);
+            Publish(Stamp(next, loss));
         }
 
         if (_hasRemoteUpdates)
@@ -427,11 +451,15 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         (_hasRemoteUpdates, _replacesModel, _mayBeLoaded, _hasOptimizerUpdates, _isMerging) = (hasMore, false, false, false, false);
     }
 
-    private void Publish(Snapshot next, double loss)
+    private Snapshot Stamp(Snapshot next, double loss)
     {
         (next.Sequence, next.Loss, next.PublishedAt) = (++_lastSequence, loss, now());
         clock.Stamp(next);
+        return next;
+    }
 
+    private void Publish(Snapshot next)
+    {
         // A peer may read the shared memory as soon as the snapshot can be leased.
         lock (_publishing)
         {

@@ -191,6 +191,9 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
     {
         (ModelVersion now, ModelVersion peer, double a) = (_version, theirs.Version, plan.Factor);
         bool isReplaced = a == 1 && plan.Action != ExchangeAction.Mix;
+
+        // On a slow link, up to four exchanges overlap. Each moves the same clock, which would overshoot by half-way moves, and diverge.
+        double clockFactor = plan.Limit == FragmentLimit.Link ? a / 2 : a;
         _version = plan.Action switch
         {
             _ when isReplaced => peer with { Lineage = Joined(peer.Lineage, theirs) },
@@ -198,7 +201,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
             ExchangeAction.Average => now with
             {
                 // Other exchanges may have lowered the clock since this one began.
-                Clock = Math.Clamp(now.Clock + a * (peer.Clock - own.Clock), 0, double.MaxValue),
+                Clock = Math.Clamp(now.Clock + clockFactor * (peer.Clock - own.Clock), 0, double.MaxValue),
                 Lineage = Joined(Math.Max(own.Lineage, peer.Lineage), theirs),
                 Loads = peer.IsLoadedAfter(now) ? peer.Loads : now.Loads,
             },

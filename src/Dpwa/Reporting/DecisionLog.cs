@@ -15,7 +15,7 @@ namespace Dpwa.Reporting;
 internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, ReplicaClock clock, WorkerPolicies policies)
 {
     private readonly Lock _lock = new();
-    private Toggle _nonIid, _waits, _optimizerState, _smallerBatches, _quantizes, _fragments;
+    private Toggle _nonIid, _waits, _optimizerState, _smallerBatches, _quantizes, _fragments, _outer;
     private bool _averagesOptimizerState, _isIsolated;
     private int _timesRejected;
     private (string? Peer, long Round, double Steps) _takeover;
@@ -48,6 +48,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
                 Quantizes = state.Quantizes,
                 StepsPerAverage = state.StepsPerModel ?? 0,
                 FragmentLimit = state.Limit,
+                OuterGain = state.OuterGain,
             };
         }
     }
@@ -70,6 +71,8 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
         if (_quantizes.Changes(state.Quantizes, round))
             endpoint.Log.CodecChanged(_quantizes.IsOn ? "quantized differences" : "raw values");
         ReportFragments(state, round);
+        if (_outer.Changes(state.OuterGain > 0, round))
+            Log.SwitchedForModel(_outer.Verb, _outer.IsOn ? Amplifying(state.OuterGain) : "its outer optimizer", "outer_optimizer");
         (bool wasIsolated, _isIsolated) = (_isIsolated, state.IsIsolated);
         _hasLoaded |= _isIsolated;
         if (_isIsolated && !wasIsolated)
@@ -122,6 +125,9 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
 
     /// <summary>Returns a ratio in words.</summary>
     public static string Times(double ratio) => ratio < 1e6 ? $"{ratio:0} times" : "millions of times";
+
+    private static string Amplifying(double gain) =>
+        FormattableString.Invariant($"its outer optimizer with a gain of {gain:0.#}, because each value is averaged only every few steps");
 
     private void ReportFragments(in PolicyState rate, long round)
     {

@@ -1,7 +1,6 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
-using Dpwa.Progress;
 using Dpwa.Protocol;
 
 namespace Dpwa.Rpc;
@@ -34,12 +33,12 @@ internal sealed class Connections(RpcEndpoint endpoint)
     /// Sends a request, after this worker's earlier ones to that peer have ended. The caller disposes the response to end the call.
     /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<ResponseLease> AskAsync(PeerRecord peer, MessageHeader request, Ledger? ledger = null)
+    public async ValueTask<ResponseLease> AskAsync(PeerRecord peer, MessageHeader request, Attached attached = default)
     {
         await _requests.WaitForTurnAsync(peer.Id).ConfigureAwait(false);
         try
         {
-            return await AskOnAnyAsync(peer, request, ledger).ConfigureAwait(false) with { Turn = (_requests, peer.Id) };
+            return await AskOnAnyAsync(peer, request, attached).ConfigureAwait(false) with { Turn = (_requests, peer.Id) };
         }
         catch
         {
@@ -50,17 +49,17 @@ internal sealed class Connections(RpcEndpoint endpoint)
 
     /// <summary>Asks on an open connection, or else on a new one. If that fails in any way, it asks on the peer's.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<ResponseLease> AskOnAnyAsync(PeerRecord peer, MessageHeader request, Ledger? ledger)
+    private async ValueTask<ResponseLease> AskOnAnyAsync(PeerRecord peer, MessageHeader request, Attached attached)
     {
         Link? open = Find(peer, isForExchange: request.Type is MessageType.Offer or MessageType.MapRequest);
         TimeSpan began = endpoint.Now, idle = began - (open?.LastUsed ?? default);
-        ResponseLease response = open is null ? default : await AskOnAsync(open, peer, request, ledger).ConfigureAwait(false);
+        ResponseLease response = open is null ? default : await AskOnAsync(open, peer, request, attached).ConfigureAwait(false);
         if (open is null || (response.Link is null && WasStale(open, idle) && !endpoint.IsClosing))
         {
             try
             {
                 Link opened = await ConnectAsync(peer).ConfigureAwait(false);
-                response = await AskOnAsync(opened, peer, request, ledger).ConfigureAwait(false);
+                response = await AskOnAsync(opened, peer, request, attached).ConfigureAwait(false);
             }
             catch (TransportException e)
             {
@@ -76,16 +75,16 @@ internal sealed class Connections(RpcEndpoint endpoint)
         if (response.Failure.Kind == FailureKind.TimedOut && theirs.LastUsed <= began + (endpoint.Now - began) / 2)
             return response;
         peer.IsUnreachable = true;
-        return await AskOnAsync(theirs, peer, request, ledger).ConfigureAwait(false);
+        return await AskOnAsync(theirs, peer, request, attached).ConfigureAwait(false);
     }
 
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<ResponseLease> AskOnAsync(Link link, PeerRecord peer, MessageHeader request, Ledger? ledger)
+    private async ValueTask<ResponseLease> AskOnAsync(Link link, PeerRecord peer, MessageHeader request, Attached attached)
     {
         if (endpoint.IsClosing && !link.IsUsed)
             return new(null, new(FailureKind.Leaving, "nobody waits for the answer any more"));
         TimeSpan asked = endpoint.Now;
-        await link.AskAsync(request, ledger, peer.Estimate.ResponseTimeout(endpoint.Options.Timeout)).ConfigureAwait(false);
+        await link.AskAsync(request, attached, peer.Estimate.ResponseTimeout(endpoint.Options.Timeout)).ConfigureAwait(false);
         return ResponseOn(link, peer, request, asked);
     }
 

@@ -32,6 +32,7 @@ internal sealed class Link : IDisposable
     private bool _isRetired, _lingers;
     private volatile bool _isServed;
     private byte[] _attachment = [];
+    private int _agesLength;
 
     // Heartbeats: the one that waits for the end of a call, and the ticks since one has had no reply, or −1.
     private (byte[] Message, bool ExpectsReply)? _notice;
@@ -39,6 +40,10 @@ internal sealed class Link : IDisposable
 
     /// <summary>Whether a body that has no receipt may still fill the socket's buffer, so that nothing else would fit.</summary>
     private bool _isDraining;
+
+    // A request of the peer that has lost a collision comes again. Offers wait for it, or those that fill a link would starve it.
+    private bool _owesTurn;
+    private TimeSpan _yieldsUntil;
 
     // Only for a connection on which this worker asks.
     private InlineSignal? _response, _release;
@@ -104,6 +109,9 @@ internal sealed class Link : IDisposable
     /// <summary>The ledger of the model that the peer's last offer, acceptance or snapshot is about.</summary>
     public Ledger TheirLedger => field ??= new();
 
+    /// <summary>The ages of the blocks that follow the ledger of the peer's last offer; none if it has sent none.</summary>
+    public ReadOnlySpan<byte> TheirBlockAges => TheirAttachment[^_agesLength..];
+
     /// <summary>Whether the other side is a worker that expects heartbeats: this one has connected to it, or it has sent one.</summary>
     public bool TakesHeartbeats { get => Record is not null && (IsMine || field); private set; }
 
@@ -152,13 +160,13 @@ internal sealed class Link : IDisposable
     /// Otherwise, the peer is asking this worker, or the connection has ended. Only one request may be pending.
     /// </summary>
     /// <param name="request">The request.</param>
-    /// <param name="ledger">The ledger of the model that it offers, or null.</param>
+    /// <param name="attached">The facts about the model that it offers, if any.</param>
     /// <param name="timeout">The timeout for the response.</param>
-    public ValueTask AskAsync(in MessageHeader request, Ledger? ledger, TimeSpan timeout)
+    public ValueTask AskAsync(in MessageHeader request, Attached attached, TimeSpan timeout)
     {
-        if (_request.Length < MaxLength(ledger))
-            _request = new byte[MaxLength(ledger)];
-        _requestLength = Write(_request, request, ledger);
+        if (_request.Length < attached.MaxMessageLength)
+            _request = new byte[attached.MaxMessageLength];
+        _requestLength = attached.Write(_request, request);
 
         // If two offers collide, one exchange is enough. Any other request is queued behind the peer's.
         (_responseTimeout, _queuesIfBusy) = (timeout, request.Type != MessageType.Offer);
@@ -170,7 +178,7 @@ internal sealed class Link : IDisposable
         lock (_stateLock)
         {
             _isQueued = _queuesIfBusy && !HasEnded;
-            _hasCaller = TrySendRequest() || _isQueued;
+            _hasCaller = ((_queuesIfBusy || Endpoint.Now >= _yieldsUntil) && TrySendRequest()) || _isQueued;
             if (!_hasCaller)
                 return default;
         }
@@ -245,8 +253,9 @@ internal sealed class Link : IDisposable
     public void Answer(in MessageHeader answer, Ledger? ledger = null)
     {
         Watchdog.Restart();
-        byte[] bytes = ArrayPool<byte>.Shared.Rent(MaxLength(ledger));
-        Duplex.Post(bytes.AsSpan(0, Write(bytes, answer with { Request = _theirs.Request }, ledger)));
+        var attached = new Attached(ledger);
+        byte[] bytes = ArrayPool<byte>.Shared.Rent(attached.MaxMessageLength);
+        Duplex.Post(bytes.AsSpan(0, attached.Write(bytes, answer with { Request = _theirs.Request })));
         ArrayPool<byte>.Shared.Return(bytes);
         _isDraining = answer.BodyLength > 0;
         if (!IsAskedInstead)
@@ -350,7 +359,7 @@ internal sealed class Link : IDisposable
             have += count > 0 ? count : throw Broken(isSilent: false);
         }
 
-        MessageChecks.ReadAttachment(this, _attachment.AsSpan(0, length));
+        _agesLength = MessageChecks.ReadAttachment(this, _attachment.AsSpan(0, length));
         return true;
     }
 
@@ -396,6 +405,7 @@ internal sealed class Link : IDisposable
         lock (_stateLock)
         {
             bool haveBothAsked = _state == LinkState.Asking;
+            (_owesTurn, _yieldsUntil) = (haveBothAsked && IsMine && _theirs.Type != MessageType.Offer, default);
             if (HasEnded || (haveBothAsked && IsMine))
                 return false;
             if (haveBothAsked)
@@ -415,6 +425,8 @@ internal sealed class Link : IDisposable
         lock (_stateLock)
         {
             _state = LinkState.Free;
+            if (_owesTurn)
+                (_owesTurn, _yieldsUntil) = (false, LastUsed + Endpoint.Options.Timeout);
             TrySendNotice();
             if (_isQueued)
                 TrySendRequest();
@@ -459,18 +471,6 @@ internal sealed class Link : IDisposable
             _state = state;
             return true;
         }
-    }
-
-    private static int MaxLength(Ledger? ledger) =>
-        ledger is null ? MessageHeader.Size : Attachment.Overhead + LedgerFormat.MaxBytes(ledger);
-
-    /// <summary>Writes a message, and returns its length.</summary>
-    private static int Write(Span<byte> bytes, in MessageHeader header, Ledger? ledger)
-    {
-        var attachment = new WireWriter(bytes[MessageHeader.Size..]);
-        if (ledger is not null)
-            LedgerFormat.Write(ref attachment, ledger);
-        return Attachment.Complete(bytes, header, attachment.Length);
     }
 
     private TransportException Broken(bool isSilent) => new((Watchdog.HasExpired, isSilent) switch

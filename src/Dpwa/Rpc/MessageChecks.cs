@@ -46,19 +46,22 @@ internal static class MessageChecks
     }
 
     /// <summary>Checks the attachment of the last message on a link, and reads it if it is a ledger.</summary>
+    /// <returns>The number of block ages that follow the ledger.</returns>
     /// <exception cref="TransportException">It is damaged or invalid.</exception>
-    public static void ReadAttachment(Link link, ReadOnlySpan<byte> attachment)
+    public static int ReadAttachment(Link link, ReadOnlySpan<byte> attachment)
     {
         if (!attachment.IsEmpty && !Attachment.IsIntact(attachment))
             throw new TransportException(new(FailureKind.Checksum, $"{link.Duplex.Remote} sent a message that was damaged in transit"));
         if (!HasLedger(link.Theirs.Type))
-            return;
+            return 0;
 
         // Without an attachment, this empties the ledger.
         var reader = new WireReader(link.TheirAttachment);
         LedgerFormat.Read(ref reader, link.TheirLedger);
-        if (!attachment.IsEmpty && !reader.IsComplete)
+        int maxAges = link.Theirs.Type == MessageType.Offer ? Attached.MaxBlockAges : 0;
+        if (!attachment.IsEmpty && (reader.HasFailed || reader.Rest.Length > maxAges))
             throw new TransportException(new(FailureKind.Protocol, $"{link.Duplex.Remote} sent an invalid ledger"));
+        return reader.Rest.Length;
     }
 
     /// <summary>Returns a failure if the last message on a link is not the response to a request.</summary>

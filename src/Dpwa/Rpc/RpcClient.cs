@@ -16,12 +16,16 @@ internal readonly record struct Response(Failure Failure, MessageHeader Header =
 
     /// <summary>The underlying exception, if any.</summary>
     public Exception? Cause { get; init; }
+
+    /// <summary>The number of bytes of the body that have crossed.</summary>
+    public long Bytes { get; init; }
 }
 
 /// <summary>The memory for a model that is fetched.</summary>
 /// <param name="Rent">Returns memory for a range; null if there is none.</param>
 /// <param name="Ledger">Receives the model's ledger.</param>
-internal sealed record ModelSink(Func<ModelRange, IncomingPayload?> Rent, Ledger Ledger);
+/// <param name="Similar">A model of this worker from which the fetched one differs little, if the request asks for differences.</param>
+internal sealed record ModelSink(Func<ModelRange, IncomingPayload?> Rent, Ledger Ledger, Snapshot? Similar = null);
 
 /// <summary>Sends the requests whose response has a body, such as a model, a layout or a seal.</summary>
 internal sealed class RpcClient(RpcEndpoint endpoint)
@@ -69,12 +73,15 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
             return new(link.NoMemory);
         }
 
-        Failure failure;
+        (Failure failure, long bytes) = (default, (long)header.BodyLength);
         try
         {
-            failure = isModel
-                ? await link.Transfer.CopyAsync(outgoing: null, body, body.Range).ConfigureAwait(false)
-                : await link.Transfer.MoveAsync(outgoing: null, body).ConfigureAwait(false);
+            if (isModel && header.Codec == PayloadCodec.Difference)
+                bytes = await DifferenceTransfer.ReceiveAsync(link, sink!.Similar!, body).ConfigureAwait(false);
+            else if (isModel)
+                failure = await link.Transfer.CopyAsync(outgoing: null, body, body.Range).ConfigureAwait(false);
+            else
+                failure = await link.Transfer.MoveAsync(outgoing: null, body).ConfigureAwait(false);
         }
         catch (TransportException e)
         {
@@ -82,7 +89,7 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
         }
 
         if (failure.Text is null)
-            return new(default, header, body);
+            return new(default, header, body) { Bytes = bytes };
         if (into is null)
             body.Dispose();
         return new(failure);
@@ -90,7 +97,8 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
 
     /// <summary>Returns the part of the model that the response to a fetch brings; null if it cannot be the requested one.</summary>
     private ModelRange? RangeOf(in MessageHeader request, in MessageHeader response) =>
-        response.WithOptimizerState && !request.WithOptimizerState
+        (response.WithOptimizerState && !request.WithOptimizerState)
+        || (response.Codec == PayloadCodec.Difference && request.Codec != PayloadCodec.Difference)
             ? null
             : request.Fragment.In(endpoint.Layout!, endpoint.Layout!.Range(response.WithOptimizerState));
 
@@ -104,6 +112,8 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
             return new(FailureKind.Protocol, $"{link.PeerName} sent other parameters than requested");
         long maxLength = response.Type switch
         {
+            MessageType.Snapshot when response.Codec == PayloadCodec.Difference =>
+                DifferenceTransfer.EncodedLength(endpoint.Layout!, RangeOf(request, response)!.Value),
             MessageType.Snapshot => RangeOf(request, response)!.Value.Length,
             MessageType.Layout => 4L * endpoint.Layout!.EncodedLength + 64 * 1024,
             MessageType.Status => NodeStatus.MaxBytes(endpoint.Options.Members?.Gossip ?? endpoint.Options.Nodes.Count),

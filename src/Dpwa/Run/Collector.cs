@@ -13,15 +13,19 @@ namespace Dpwa.Run;
 
 /// <summary>
 /// Downloads the last model of each peer that it can reach, makes their mean the shared state, and seals it. All models have the same
-/// weight, except for stale ones and outliers, which have none.
+/// weight, except for stale ones and outliers, which have none. If a link is slow, models cross as differences, and the mean is rounded.
 /// </summary>
 internal sealed class Collector(
-    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ModelComparison comparison, DecisionLog decisions)
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ModelComparison comparison, DecisionLog decisions,
+    bool mayRound)
 {
     /// <summary>The downloads from a live peer that may fail before its model is left out; fewer if its address is silent.</summary>
     private const int MaxAttempts = 8, MaxSilentAttempts = 2;
 
     private readonly List<string> _members = [endpoint.Name], _outliers = [], _stale = [];
+
+    /// <summary>null unless a model has crossed as differences.</summary>
+    private MeanRounding? _rounding;
 
     /// <summary>Returns the contents of the mean; null if this worker has shut down.</summary>
     public async ValueTask<SealedModel?> RunAsync()
@@ -40,6 +44,12 @@ internal sealed class Collector(
                 await CollectAsync(peer).ConfigureAwait(false);
         }
 
+        if (_rounding is not null)
+        {
+            endpoint.Log.Visible.MeanIsRounded();
+            replica.RewriteMean(_rounding.Round);
+        }
+
         using Snapshot? mean = replica.LeaseNewest();
         if (mean is null || endpoint.IsClosing)
             return null;
@@ -52,7 +62,9 @@ internal sealed class Collector(
 
     private async ValueTask CollectAsync(PeerRecord peer)
     {
-        var request = new DownloadRequest("for the final merge", MessageHeader.Final);
+        using Snapshot? similar = mayRound && transfer.PrefersDifferencesFrom(peer) ? replica.LeaseNewest() : null;
+        _rounding ??= similar is null ? null : new(replica.Layout);
+        var request = new DownloadRequest("for the final merge", MessageHeader.Final) { Similar = similar };
         for (int attempt = 1; ; attempt++)
         {
             using DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);
@@ -96,6 +108,12 @@ internal sealed class Collector(
         {
             (result.Outcome == CommitOutcome.AppliedToOutlier ? _outliers : _stale).AddRange(_members);
             _members.Clear();
+            _rounding?.Restart();
+        }
+        else if (result.IsApplied && _rounding is not null)
+        {
+            using Snapshot? next = replica.LeaseNewest();
+            _rounding.Added(mean, next ?? mean, _members.Count + 1);
         }
 
         (result.IsApplied ? _members : _outliers).Add(peer);

@@ -88,7 +88,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
     private void Begin(EndRequest request)
     {
         model.Replica.BeginMerge();
-        RunEnd end = model.End = model.NewEnd();
+
+        // Rounding could break a constraint, as averaging could. The published methods stay exact.
+        RunEnd end = model.End = model.NewEnd(mayRound: request.Relays);
         _hasBegun = _isActive = true;
         _endpoint.Start(async () =>
         {

@@ -28,10 +28,11 @@ internal sealed class ModelParts
         (Results, Decisions) = (new(endpoint), new(endpoint, store.Layout, clock, Policies) { IsRejoining = isRejoining });
         _comparison = new(endpoint, heartbeats, clock, Policies);
         _transfer = new(endpoint, heartbeats, Replica, clock, Policies, _comparison);
-        (Server, Takeover) = (new(endpoint, Replica, clock), new(endpoint, _transfer, clock, Decisions, Results));
+        var scales = new ScaleAgreement(store.Layout);
+        (Server, Takeover) = (new(endpoint, Replica, clock, scales.UsualDistance), new(endpoint, _transfer, clock, Decisions, Results));
         Method = endpoint.Options.Exchange switch
         {
-            ExchangeKind.Swap => new AdPsgd(endpoint, Replica, clock, Policies, _comparison, Takeover, Decisions, Results),
+            ExchangeKind.Swap => new AdPsgd(endpoint, Replica, clock, Policies, _comparison, Takeover, scales, Decisions, Results),
             ExchangeKind.PushSum => new PushSum(endpoint, Replica, clock, Decisions, Results),
             _ => new Pull(endpoint, Replica, clock, _comparison, Decisions, Results),
         };
@@ -59,12 +60,14 @@ internal sealed class ModelParts
 
     public LateJoin NewLateJoin(AddressGossip? addresses) => new(_endpoint, addresses, _transfer, _clock, Decisions);
 
-    public RunEnd NewEnd() => new(
+    /// <summary>Creates the end of a run.</summary>
+    /// <param name="mayRound">Whether models may cross slow links as differences, which rounds the mean.</param>
+    public RunEnd NewEnd(bool mayRound) => new(
         _endpoint,
         _heartbeats,
         Replica,
         Method,
         () => Exchange.IsUnderWay || Method.IsAnswering || Takeover.IsActive,
-        new(_endpoint, _heartbeats, Replica, _transfer, _comparison, Decisions),
-        new(_endpoint, _heartbeats, Replica, _transfer, _comparison, Server));
+        new(_endpoint, _heartbeats, Replica, _transfer, _comparison, Decisions, mayRound),
+        new(_endpoint, _heartbeats, Replica, _transfer, _comparison, Server, mayRound));
 }

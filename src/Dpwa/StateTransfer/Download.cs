@@ -20,6 +20,9 @@ internal sealed record DownloadRequest(string Purpose, uint Flags)
     /// <summary>Whether to fetch the optimizer's state too, if the peer has published it.</summary>
     public bool WithOptimizerState { get; init; }
 
+    /// <summary>A leased model from which the peer's differs little, so that only differences cross; null for raw values.</summary>
+    public Snapshot? Similar { get; init; }
+
     /// <summary>Returns whether the caller still wants the model.</summary>
     public Func<bool> IsWanted { get; init; } = static () => true;
 
@@ -41,8 +44,8 @@ internal sealed record DownloadedModel(
 }
 
 /// <summary>
-/// Fetches one version of a peer's model in full precision, as a series of fragments. It resumes after a cut, and no time limit ends it
-/// while it makes progress. The caller gets the whole model or nothing.
+/// Fetches one version of a peer's model as a series of fragments. It resumes after a cut, and no time limit ends it while it makes
+/// progress. The caller gets the whole model or nothing.
 /// </summary>
 internal sealed class Download(
     RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, uint? fixedBudget, PeerRecord peer, DownloadRequest wanted)
@@ -54,7 +57,7 @@ internal sealed class Download(
     private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(3), MaxReportPause = TimeSpan.FromMinutes(1);
 
     private readonly ParameterLayout _layout = replica.Layout;
-    private readonly ModelSink _sink = new(replica.TryRent, new());
+    private readonly ModelSink _sink = new(replica.TryRent, new(), wanted.Similar);
     private readonly TimeSpan _began = endpoint.Now;
     private TimeSpan _progressedAt, _reportedAt = endpoint.Now, _reportPause = ReportAfter;
 
@@ -63,7 +66,7 @@ internal sealed class Download(
     {
         ModelRange model = _layout.Range(withOptimizerState: false), first = Next(0, model, MaxFirstBytes);
         MessageHeader request = Request(wanted.Sequence, first == model ? default : new(first));
-        Response result = await FetchAsync(request, first, into: null).ConfigureAwait(false);
+        Response result = await FetchAsync(request, into: null).ConfigureAwait(false);
         if (result.Body is not { } body)
             return new(result.Failure, default, null, _sink.Ledger);
 
@@ -71,7 +74,7 @@ internal sealed class Download(
         for (long last = done.Length; done != all;)
         {
             ModelRange next = Next(done.EndBlock, all, MaxGrowth * last);
-            Response response = await FetchAsync(Request(result.Header.Sequence, new(next)), next, body).ConfigureAwait(false);
+            Response response = await FetchAsync(Request(result.Header.Sequence, new(next)), body).ConfigureAwait(false);
 
             // A restarted peer numbers its snapshots from 1 again.
             bool isRestarted = response.IsSuccess && response.Header.Incarnation != result.Header.Incarnation;
@@ -104,15 +107,20 @@ internal sealed class Download(
     private MessageHeader Request(ulong sequence, Fragment fragment) => endpoint.Message(MessageType.Fetch, peer.Id) with
     {
         Flags = wanted.Flags,
+        Codec = wanted.Similar is null ? default : PayloadCodec.Difference,
         Sequence = sequence,
         WithOptimizerState = wanted.WithOptimizerState,
         Fragment = fragment,
     };
 
-    /// <summary>Returns the next fragment: as much as crosses in half a timeout, or in some round trips.</summary>
+    /// <summary>
+    /// Returns the next fragment: as much as crosses in half a timeout, or in some round trips. Differences need at most half of the bytes.
+    /// </summary>
     private ModelRange Next(int firstBlock, ModelRange all, long maxBytes)
     {
         double seconds = Math.Max(endpoint.Options.Timeout.TotalSeconds / 2, 4 * peer.Estimate.RoundTrip.TotalSeconds);
+        if (wanted.Similar is not null)
+            (seconds, maxBytes) = (2 * seconds, Math.Min(maxBytes, DifferenceTransfer.MaxBytes));
         double bytes = peer.Speed.IsKnown ? Math.Min(maxBytes, seconds * peer.Speed.RateOf(isQuantized: false)) : maxBytes;
         long blocks = fixedBudget is { } fixedBytes
             ? fixedBytes / _layout.Grid.Size
@@ -120,7 +128,7 @@ internal sealed class Download(
         return _layout.Range(firstBlock, (int)Math.Min(all.EndBlock, firstBlock + Math.Max(1, blocks)));
     }
 
-    private async ValueTask<Response> FetchAsync(MessageHeader request, ModelRange range, IncomingPayload? into)
+    private async ValueTask<Response> FetchAsync(MessageHeader request,  IncomingPayload? into)
     {
         TimeSpan asked = endpoint.Now;
         Response response = await endpoint.Client.AskAsync(peer, request, _sink, into).ConfigureAwait(false);
@@ -128,7 +136,7 @@ internal sealed class Download(
             return response;
         _progressedAt = endpoint.Now;
         if (endpoint.Connections.Find(peer, isForExchange: false) is not { Memory: not null })
-            peer.Speed = peer.Speed.After(range.Length, endpoint.Now - asked, peer.Estimate.RoundTrip, isQuantized: false);
+            peer.Speed = peer.Speed.After(response.Bytes, endpoint.Now - asked, peer.Estimate.RoundTrip, isQuantized: false);
 
         return response;
     }

@@ -18,6 +18,11 @@ internal sealed class ModelTransfer(
     public ValueTask<DownloadedModel> DownloadAsync(PeerRecord peer, DownloadRequest request) =>
         new Download(endpoint, heartbeats, replica, policies.FixedBudget, peer, request).RunAsync();
 
+    /// <summary>Returns true if the link to a peer is so slow that a similar model should cross as differences; otherwise, false.</summary>
+    public bool PrefersDifferencesFrom(PeerRecord peer) =>
+        policies.PrefersDifferencesInMerge(peer.Speed) && DifferenceTransfer.Supports(replica.Layout)
+        && endpoint.Connections.Find(peer, isForExchange: false) is not { Memory: not null };
+
     /// <summary>Replaces the shared state with a model that has arrived, unless it is an outlier or has been overtaken.</summary>
     public CommitResult Adopt(DownloadedModel model)
     {

@@ -6,7 +6,11 @@ using Dpwa.Rpc;
 namespace Dpwa.StateTransfer;
 
 /// <summary>Answers fetches: sends the newest snapshot, or the one that a request names, whole or as a fragment.</summary>
-internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, ReplicaClock clock)
+/// <param name="endpoint">This worker.</param>
+/// <param name="replica">The shared state.</param>
+/// <param name="clock">Its history.</param>
+/// <param name="usualDistance">Returns how far the workers are apart in a group of values.</param>
+internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, ReplicaClock clock, Func<int, float> usualDistance)
 {
     /// <summary>The number of versions that are sent at a time. Slow receivers must not hold the memory that exchanges need.</summary>
     private const int MaxVersions = 2;
@@ -33,14 +37,23 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
             if (request is { Flags: MessageHeader.Copy, Sequence: 0 } && link.Record is not null)
                 clock.FoundLineage(request);
             ModelRange range = RangeOf(request, snapshot)!.Value;
+            bool asDifference = request is { Codec: PayloadCodec.Difference, WithOptimizerState: false }
+                && link.Memory is null && range.Length <= DifferenceTransfer.MaxBytes && DifferenceTransfer.Supports(snapshot.Layout);
             MessageHeader answer = endpoint.Message(MessageType.Snapshot, link.Peer, snapshot) with
             {
-                BodyLength = (ulong)range.Length,
+                Codec = asDifference ? PayloadCodec.Difference : default,
+                BodyLength = (ulong)(asDifference ? DifferenceTransfer.EncodedLength(snapshot.Layout, range) : range.Length),
                 WithOptimizerState = request.WithOptimizerState && snapshot.HasOptimizerState,
                 Fragment = request.Fragment,
             };
             link.Answer(answer with { Lineage = answer.Lineage == 0 ? clock.Version.Lineage : answer.Lineage }, snapshot.Ledger);
-            await link.Transfer.CopyAsync(snapshot, incoming: null, range).ConfigureAwait(false);
+
+            // A model for the mean may be rounded. The sealed one must arrive exactly.
+            Func<int, float>? rounding = request.Flags == MessageHeader.Final ? usualDistance : null;
+            if (asDifference)
+                await DifferenceTransfer.SendAsync(link, snapshot, range, rounding).ConfigureAwait(false);
+            else
+                await link.Transfer.CopyAsync(snapshot, incoming: null, range).ConfigureAwait(false);
         }
         finally
         {

@@ -57,6 +57,14 @@ public sealed class DecisionTests : IDisposable
     }
 
     [Fact]
+    public async Task The_outer_optimizer_is_shown_with_its_gain()
+    {
+        Decide(new() { OuterGain = 2.121 }, 0);
+        Decide(new() { OuterGain = 2.121 }, 1);
+        Assert.Equal([("w1", false, "w1 and w2 run the outer optimizer with a gain of 2.1")], await ShownAsync());
+    }
+
+    [Fact]
     public async Task Status_names_each_topic_once_and_gives_advice_for_warnings()
     {
         Decide(new() { RejectedPeers = ["w3"], IsNonIid = true, WaitsForExchanges = true }, 0);

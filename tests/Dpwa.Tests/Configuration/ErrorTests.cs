@@ -117,8 +117,9 @@ public sealed class ErrorTests : IDisposable
                 (4, 31, "port must be a whole number from 1 to 65535, but is '99999'"),
                 (5, 16, "interpolation is 'los', which is unknown; did you mean 'loss'?"),
                 (6, 1, "unknown key 'colour'; expected: nodes, members, method, fetch_probability, "
-                    + "exchange_every, timeout_ms, exchange_deadline_ms, transport, codec, bootstrap, policies, cluster_key, tls, cluster, "
-                    + "seed, topology, max_serves, max_connections, exchange, interpolation, constant, clock, loss, divergence_threshold"),
+                    + "exchange_every, timeout_ms, exchange_deadline_ms, transport, codec, bootstrap, policies, outer_gain, cluster_key, "
+                    + "tls, cluster, seed, topology, max_serves, max_connections, exchange, interpolation, constant, clock, loss, "
+                    + "divergence_threshold"),
             ],
             Configs.ErrorsOf(yaml).Select(e => (e.Line, e.Column, e.Message)));
     }

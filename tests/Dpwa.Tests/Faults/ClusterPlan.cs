@@ -35,6 +35,8 @@ internal sealed class ClusterPlan
                 : Pick(PayloadCodec.Float32, PayloadCodec.Auto),
             ExchangeEvery = OneIn(4) ? Random.Next(2, 4) : 1,
             ConstantValue = 0.1 + 0.8 * Random.NextDouble(),
+            Policies = new() { OuterOptimizer = !OneIn(4) },
+            OuterGain = Pick<double?>(null, null, 1.5, 4),
         };
         (IsNonIid, StartsAlike) = (Layout.HasOptimizerState ? !OneIn(3) : OneIn(5), OneIn(2));
 
@@ -105,6 +107,9 @@ internal sealed class ClusterPlan
             return;
         policies.Fragments.FixedBudget = OneIn(4) ? null : (uint)Pick(1, 20, 70, 150);
         policies.Copies.FixedLevel = Options.Exchange == ExchangeKind.Swap ? (ushort)Pick(0, 0, 1, 2) : null;
+
+        // These models have so few blocks that they are averaged almost in each step.
+        policies.Outer.MinSteps = Pick(0, 0, policies.Outer.MinSteps);
     }
 
     public bool OneIn(int count) => Random.Next(count) == 0;

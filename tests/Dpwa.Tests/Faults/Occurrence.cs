@@ -31,4 +31,7 @@ internal enum Occurrence
     LoadDropsUpdates,
     SmallLoad,
     OutlierInMerge,
+    OuterStep,
+    OuterStepOfNarrowType,
+    RoundedMean,
 }

@@ -42,19 +42,25 @@ internal sealed class Trainers
         _plan.Configure(node.Worker.Model!.Policies);
         ModelJudge model = _judges[worker] = new(_evidence, node);
         model.Begin();
+        var outer = new OuterJudge(_evidence, node);
         node.Worker.Model!.Replica.Committing = (plan, theirs, before, next) => _evidence.Judge(() =>
         {
             Snapshot own = before!;
             model.Committing(plan, theirs, own, next);
             _decisions.Committing(node, plan, theirs, own);
             _exchanges.Committing(node, plan, theirs, own, next);
+            outer.Committing(plan, own, next);
         });
         (node.Worker.Model!.Method as AdPsgd)?.Decided = (theirs, own, outcome) => _evidence.Judge(() =>
         {
             _decisions.Decided(node, theirs, outcome);
             _exchanges.Decided(node, theirs, own, outcome);
         });
-        node.Worker.Model!.Replica.Published = next => _evidence.Judge(() => model.Published(next));
+        node.Worker.Model!.Replica.Published = next => _evidence.Judge(() =>
+        {
+            outer.Published(next);
+            model.Published(next);
+        });
         Cluster.After(_plan.Seconds(0.001, 0.1), () => Train(worker, node));
     }
 

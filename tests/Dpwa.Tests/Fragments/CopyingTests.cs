@@ -110,7 +110,9 @@ public class CopyingTests
 
     private static DeviceCluster Start(int workers, ushort level)
     {
-        var cluster = new DeviceCluster(workers, Layout, options: new() { Codec = PayloadCodec.Float32 });
+        // Without the outer optimizer, the merged model is the mean of all steps.
+        var options = new DpwaOptions { Codec = PayloadCodec.Float32, Policies = new() { OuterOptimizer = false } };
+        var cluster = new DeviceCluster(workers, Layout, options: options);
         foreach (DeviceWorker worker in cluster.Workers)
             Inside.PoliciesOf(cluster.Connect(worker)).Copies.FixedLevel = level;
         return cluster;

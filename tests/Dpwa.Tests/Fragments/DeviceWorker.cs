@@ -1,3 +1,4 @@
+using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
 using Dpwa.Tests.Support;
 
@@ -32,10 +33,13 @@ internal sealed class DeviceWorker : IParameterSet
 
     public bool IsTraining { get; set; }
 
+    /// <summary>What each step adds to all values.</summary>
+    public float Drift { get; set; }
+
     /// <summary>The float32 tensors.</summary>
     public float[][] Device { get; }
 
-    /// <summary>The sum of this worker's own steps.</summary>
+    /// <summary>The sum of this worker's own steps, without the drift.</summary>
     public double[][] Learned { get; }
 
     /// <summary>The bytes that have crossed the bus, in both directions.</summary>
@@ -48,11 +52,13 @@ internal sealed class DeviceWorker : IParameterSet
     public string[] Said(string text) =>
         [.. Logs.Lines.Select(line => line.Text).Where(line => line.Contains(text, StringComparison.Ordinal))];
 
-    /// <summary>Adds noise to one of 16 values.</summary>
+    /// <summary>Adds noise to one of 16 values, and the drift to all.</summary>
     public void Step()
     {
         for (int tensor = 0; tensor < Device.Length; tensor++)
         {
+            if (Drift != 0)
+                TensorPrimitives.Add(Device[tensor], Drift, Device[tensor]);
             for (int i = _random.Next(16); i < Device[tensor].Length; i += 16)
             {
                 float before = Device[tensor][i];

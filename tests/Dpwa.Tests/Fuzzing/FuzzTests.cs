@@ -36,6 +36,7 @@ public class FuzzTests
                 Nodes = [new("w1", "a", 1)],
                 ExchangeDeadline = TimeSpan.FromMinutes(1),
                 Seed = 1,
+                OuterGain = 2,
                 Members = new() { Folder = "f" },
                 Tls = new("a", "c", "k"),
                 ClusterKey = new("f"),

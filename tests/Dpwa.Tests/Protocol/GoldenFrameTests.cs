@@ -106,7 +106,7 @@ public class GoldenFrameTests
         var cluster = new VirtualCluster(new DpwaOptions { Nodes = [new("w2", "virtual", 1)] }, GoldenFrames.Layout, seed: 1);
         using var link = new Link(duplex, cluster.Node(0).Worker.Endpoint);
         Task asked = header.Type.IsRequest()
-            ? link.AskAsync(header, GoldenFrames.LedgerOf(name), TimeSpan.FromSeconds(1)).AsTask()
+            ? link.AskAsync(header, new(GoldenFrames.LedgerOf(name)), TimeSpan.FromSeconds(1)).AsTask()
             : Task.CompletedTask;
         await link.ServeAsync(AnswerAsync, notified: _ => Assert.Fail("nobody has sent a heartbeat"));
         await asked;

@@ -22,7 +22,10 @@ internal sealed class ExchangeJudge(Evidence evidence)
         double[] before = evidence.Of(node, node.Worker.Model!.Replica.Newest!), after = next is null ? before : _values.Of(next);
         (int first, int end) = _values.ElementsOf(plan.Range);
         _values.Same(before, after, ..first, "a state has changed before the range of the exchange");
-        _values.Same(before, after, end.., "a state has changed after the range of the exchange");
+
+        // A state that is taken over has the peer's optimizer state or none.
+        if (plan.Action != ExchangeAction.Adopt)
+            _values.Same(before, after, end.., "a state has changed after the range of the exchange");
         if (plan.Action == ExchangeAction.Mix)
         {
             JudgeGift(node, theirs, before, after);

@@ -26,9 +26,11 @@ internal sealed class MergeJudge(Evidence evidence)
         int[][] missing = [.. results.Select(result => result!.Missing.Select(evidence.IndexOf).Order().ToArray())];
         bool isObvious = outliers is [int outlier] && IsObvious(before, outlier);
         bool mustBeAlike = isObvious || outliers.Length == 0 || !MayDisagree(after, missing);
+        bool isRounded = evidence.Plan.Logs.Of(LogIds.MeanIsRounded).Count > 0;
+        double[] errors = isRounded ? ErrorsOfDifferences(before) : new double[_values.ModelCount];
         foreach (int worker in _workers)
         {
-            IsMean([.. _workers.Except(missing[worker]).Select(included => before[included])], after[worker]);
+            IsMean([.. _workers.Except(missing[worker]).Select(included => before[included])], after[worker], errors);
             _values.Same(before[worker], after[worker], _values.ModelCount.., "the merge has changed the optimizer's state");
             if (mustBeAlike)
                 _values.Same(after[0], after[worker], .._values.ModelCount, $"w{worker} ends the merge with another model than w0");
@@ -39,14 +41,32 @@ internal sealed class MergeJudge(Evidence evidence)
 
         Assert.Equal(missing.Count(some => some.Length > 0), evidence.Plan.Logs.Of(LogIds.RunEndedShort).Count);
         evidence.Count(Occurrence.OutlierInMerge, isObvious);
+        evidence.Count(Occurrence.RoundedMean, isRounded);
     }
 
-    private void IsMean(double[][] models, double[] merged)
+    /// <summary>
+    /// Returns the error that differences may cause in each element. Each download and the seal are wrong by at most 1/14 and 1/32 of the
+    /// largest distance in the group. Running statistics stay exact.
+    /// </summary>
+    private double[] ErrorsOfDifferences(double[][] models)
+    {
+        double[] errors = new double[_values.ModelCount];
+        for (int first = 0, end; first < errors.Length; first = end)
+        {
+            end = _values.EndOfGroup(first);
+            double distance = Enumerable.Range(first, end - first).Max(i => models.Max(model => model[i]) - models.Min(model => model[i]));
+            errors.AsSpan(first..end).Fill(_values.Tensors[first].Role == TensorRole.Parameter ? distance / 8 : 0);
+        }
+
+        return errors;
+    }
+
+    private void IsMean(double[][] models, double[] merged, double[] errors)
     {
         for (int i = 0; i < _values.ModelCount; i++)
         {
             double rounding = _values.Rounding(i, models.Max(model => Math.Abs(model[i])));
-            _values.Near(i, models.Average(model => model[i]), merged[i], rounding, "the merged model is not the mean");
+            _values.Near(i, models.Average(model => model[i]), merged[i], rounding + errors[i], "the merged model is not the mean");
         }
     }
 

@@ -1,0 +1,45 @@
+namespace Dpwa.Policies;
+
+/// <summary>
+/// Decides whether the outer optimizer runs, and with which gain. If a value is averaged only every few steps, each worker's own noise
+/// limits the learning rate, and more workers help only if the averaged progress is amplified. If averaging is frequent, that gains little
+/// and can harm fine-tuning.
+/// </summary>
+internal sealed class OuterGainPolicy(DpwaOptions options)
+{
+    /// <summary>The largest gain that has been measured, with eight workers.</summary>
+    private const double MaxGain = 4;
+
+    /// <summary>The number of steps without a gain after a jump or an outlier, whose damage must not be amplified.</summary>
+    private const int CalmSteps = 50;
+
+    private readonly bool _isAllowed = options is { Exchange: ExchangeKind.Swap, Policies.OuterOptimizer: true, OuterGain: not 1 };
+
+    /// <summary>It counts the steps of the common clock, so that a straggler decides as its peers do.</summary>
+    private readonly AveragingRate _rate = new();
+    private int _workers = 2, _disturbed;
+    private bool _isRare;
+
+    /// <summary>The steps per averaging of the model from which it starts. It stops below two thirds of them. Tests set 0.</summary>
+    public double MinSteps { get; set; } = 3;
+
+    /// <summary>The gain; 0 while the outer optimizer is off.</summary>
+    public double Gain => _isAllowed && _isRare && _disturbed == 0 ? options.OuterGain ?? Math.Min(MaxGain, 1.5 * Math.Sqrt(_workers)) : 0;
+
+    public void Stepped() => _disturbed = Math.Max(0, _disturbed - 1);
+
+    /// <summary>Notes a jump or an outlier, in this worker or in a peer.</summary>
+    public void Disturbed() => _disturbed = CalmSteps;
+
+    /// <summary>Notes an exchange that has averaged a share of the model, from 0 to 1.</summary>
+    /// <param name="share">The share.</param>
+    /// <param name="limit">The limit on its size.</param>
+    /// <param name="clock">The common clock.</param>
+    /// <param name="workers">The number of live workers, at least 2.</param>
+    public void Averaged(double share, FragmentLimit limit, double clock, int workers)
+    {
+        _rate.Averaged(share, limit, (long)clock);
+        _workers = workers;
+        _isRare = _rate.IsFragmented && _rate.StepsPerModel >= (_isRare ? MinSteps * 2 / 3 : MinSteps);
+    }
+}
