@@ -3,7 +3,6 @@
     python3 benchmarks/learning.py [DIRECTORY OF THE RESULTS]
 """
 import csv
-import math
 import pathlib
 import statistics
 import sys
@@ -13,7 +12,11 @@ from chart import Axes, Chart
 HERE = pathlib.Path(__file__).parent
 TICKS = [10, 20, 60, 120, 300, 600, 1200, 3600, 7200, 18000, 36000, 86400]
 FAINT = "2 6"
-CROSSINGS = [0, 1, 8, 32, 128]
+METHODS = [("local SGD", "soft", ""), ("SparseLoCo", "red", ""), ("Streaming DiLoCo", "orange", ""), ("ad-psgd", "blue", "")]
+PANELS = [      # title, width, and the label, workers, link and slowdown of each cell
+    ("4 workers, by the steps that the model needs", 400, [(str(link), 4, link, 1) for link in (8, 32, 128, 512)]),
+    ("128 steps, by workers", 270, [(str(workers), workers, 128, 1) for workers in (2, 4, 8)]),
+    ("one 5 × slower", 150, [("4 workers, 128 steps", 4, 128, 5)])]
 
 
 def clock(seconds):
@@ -57,45 +60,49 @@ def draw(name, title, subtitle, labels, lines):
     chart.save(HERE.parent / "docs" / "images" / name)
 
 
-def losses(runs, method, workers, link):
-    """The transformer's losses, one for each seed. The cell's learning rate is the one with most seeds, and then the best."""
-    cell = {"text": "whole", "method": method, "workers": workers, "link": link, "batch": 8, "steps": 500}
+def losses(runs, method, workers, link, slowdown):
+    """The transformer's losses, one for each seed. The cell's settings are those with most seeds, and then the best."""
+    cell = {"text": "whole", "method": method, "workers": workers, "link": link, "slowdown": slowdown, "batch": 8, "steps": 1000}
     if method == "all-reduce":      # stored as one worker with all batches; see Recipe.AllReduce
-        cell |= {"workers": 1, "link": 0, "batch": 8 * workers, "steps": math.ceil(500 / (1 + 2 * (workers - 1) / workers * link))}
-    by_rate = {}
+        cell |= {"workers": 1, "link": 0, "slowdown": 1, "batch": 8 * workers, "steps": 1000 // slowdown}
+    by_settings = {}
     for run in sorted(runs, key=lambda run: int(run["seed"])):
         if all(run[column] == str(value) for column, value in cell.items()):
-            by_rate.setdefault(run["learning rate"], []).append(float(run["loss"]))
-    return min(by_rate.values(), key=lambda values: (-len(values), values[0]), default=[])
+            settings = tuple(run[column] for column in ("learning rate", "gain", "momentum", "interval"))
+            by_settings.setdefault(settings, []).append(float(run["loss"]))
+    return min(by_settings.values(), key=lambda values: (-len(values), values[0]), default=[])
 
 
 def draw_transformer(runs):
-    """Draws a panel for each number of workers. A loss above the scale is written at its top."""
-    title, subtitle = "Validation loss of a transformer after the same time", "Lower is better; each at its best learning rate"
-    chart, low, high = Chart(960, 460, f"{title}. {subtitle}."), 1.9, 2.6
+    """Draws the cells of the main table. The methods of a cell are side by side, so that equal losses do not hide each other."""
+    title, subtitle = "Validation loss of a transformer after the same time and bytes", "Lower is better; medians and ranges of the seeds"
+    chart, low, high = Chart(960, 500, f"{title}. {subtitle}."), 1.8, 2.5
     chart.text(24, 36, title, size=19, weight=600)
     chart.text(24, 59, subtitle, "soft", 15)
-    chart.text(500, 444, "steps that the model needs to cross the link as float32", "soft", 14, "middle")
-    legend = (520, "one worker alone", "soft", FAINT), (710, "all-reduce", "orange", ""), (850, "Dpwa", "blue", "")
-    for left, words, colour, dashes in legend:
-        chart.line([(left, 54), (left + 34, 54)], colour, 2.5, dashes=dashes)
-        chart.text(left + 44, 59, words)
-    alone = statistics.median(losses(runs, "all-reduce", 1, 0))
-    for panel, workers in enumerate((2, 4, 8)):
-        axes = Axes(chart, 64 + 298 * panel, 135, 340 + 298 * panel, 395, len(CROSSINGS), (low, high))
-        chart.text(axes.x(len(CROSSINGS) / 2), 100, f"{workers} workers", size=15, anchor="middle", weight=600)
+    left = 64
+    for words, colour, dashes in [("one worker", "soft", FAINT), ("unlimited all-reduce", "text", FAINT), *METHODS]:
+        words = "Dpwa" if words == "ad-psgd" else words
+        chart.line([(left, 90), (left + 28, 90)], colour, 2.5, dashes=dashes)
+        chart.text(left + 36, 95, words)
+        left += 66 + 7 * len(words)
+    left, alone = 64, statistics.median(losses(runs, "all-reduce", 1, 0, 1))
+    for panel, (heading, width, cells) in enumerate(PANELS):
+        axes = Axes(chart, left, 150, left + width, 460, len(cells), (low, high))
+        left += width + 26
+        chart.text(axes.x(len(cells) / 2), 134, heading, size=15, anchor="middle", weight=600)
         axes.y_ticks([tenths / 10 for tenths in range(round(10 * low), round(10 * high) + 1)], lambda loss: "" if panel else f"{loss:.1f}")
-        axes.x_ticks([i + 0.5 for i in range(len(CROSSINGS))], lambda x: str(CROSSINGS[int(x)]))
-        axes.line([(0, alone), (len(CROSSINGS), alone)], "soft", 2.5, dashes=FAINT)
-        for method, colour in (("all-reduce", "orange"), ("ad-psgd", "blue")):
-            points = [(i + 0.5, values) for i, link in enumerate(CROSSINGS) if (values := losses(runs, method, workers, link))]
-            axes.line([(x, statistics.median(values)) for x, values in points], colour, 2.5)
+        axes.x_ticks([i + 0.5 for i in range(len(cells))], lambda x: cells[int(x)][0])
+        axes.line([(0, alone), (len(cells), alone)], "soft", 2.5, dashes=FAINT)
+        for i, (_, *cell) in enumerate(cells):
+            limit = statistics.median(losses(runs, "all-reduce", *cell))
+            axes.line([(i + 0.05, limit), (i + 0.95, limit)], "text", 2.5, dashes=FAINT)
+        for place, (method, colour, _) in enumerate(METHODS):
+            offset = 0.5 + (place - 1.5) * 11 * len(cells) / width
+            points = [(i + offset, values) for i, (_, *cell) in enumerate(cells) if (values := losses(runs, method, *cell))]
+            axes.line([(x, statistics.median(values)) for x, values in points] or [(0, 0)], colour, 2.5)
             for x, values in points:
-                if (median := statistics.median(values)) > high:
-                    chart.text(axes.x(x), axes.top - 8, f"↑ {median:.1f}", colour, 13, "middle")
-                else:
-                    axes.line([(x, min(values)), (x, max(values))], colour, 7, 0.3)
-                    chart.dot(axes.x(x), axes.y(median), colour)
+                axes.line([(x, min(values)), (x, max(values))], colour, 7, 0.3)
+                chart.dot(axes.x(x), axes.y(min(high, statistics.median(values))), colour)
     chart.save(HERE.parent / "docs" / "images" / "transformer.svg")
 
 

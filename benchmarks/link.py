@@ -1,17 +1,19 @@
-"""Two PyTorch workers with a large model, each on a machine of its own (a network namespace), and a slow link between them.
+"""PyTorch workers with a large model, each on a machine of its own (a network namespace) with a slow link.
 
-    python3 benchmarks/link.py [--megabytes 250] [--mbit 100] [--round-trip 40] [--steps 160]
+    python3 benchmarks/link.py [--megabytes 250] [--mbit 100] [--round-trip 40] [--steps 160] [--workers 2] [--cut 5]
 
-The model has bfloat16 weights and AdamW, and a step sleeps for half a second, as it would wait for a GPU. The second worker joins late,
-and the link is cut for five seconds during the final merge. Exits with 1 unless both have averaged, and end with the same model.
+The model has bfloat16 weights and AdamW, and a step sleeps for half a second, as it would wait for a GPU. The other workers join late,
+and the links are cut for some seconds during the final merge. Prints how busy the links are in the second half of the training, and how
+long other traffic waits on them. Exits with 1 unless all have averaged, and end with the same model.
 
 Needs Linux, root, iproute2, PyTorch and the package dpwa. Changes nothing outside of these networks.
 """
 import argparse
-import collections
 import contextlib
 import fcntl
 import hashlib
+import heapq
+import itertools
 import json
 import logging
 import os
@@ -25,11 +27,10 @@ import threading
 import time
 from pathlib import Path
 
-STEP, LATE_BY, CUT_AFTER, CUT_FOR = 0.5, 15, 8, 5
-CONFIGURATION = "nodes: [{name: w1, host: 10.0.0.1, port: 23700}, {name: w2, host: 10.0.0.2, port: 23700}]\n"
+STEP, LATE_BY, CUT_AFTER, QUEUE, BURST = 0.5, 15, 3, 0.05, 65536
 
 
-def train(name, megabytes, steps):
+def train(name, workers, megabytes, steps):
     """Runs a worker until the common clock has reached so many steps. Tells the parent its events, as lines of JSON."""
     import torch
     from dpwa.adapters.pytorch import DpwaPyTorchAdapter
@@ -49,8 +50,9 @@ def train(name, megabytes, steps):
 
     learn(net)
     torch.manual_seed(int(name[1:]))
-    before, lost, averaged, clock = memory(), [], 0, 0
-    with DpwaPyTorchAdapter(net, name, CONFIGURATION, optimizer=optimizer) as dpwa:
+    before, lost, averaged, clock, has_told = memory(), [], 0, 0, False
+    nodes = ", ".join(f"{{name: w{i}, host: 10.0.0.{i}, port: 23700}}" for i in range(1, workers + 1))
+    with DpwaPyTorchAdapter(net, name, f"nodes: [{nodes}]\n", optimizer=optimizer) as dpwa:
         dpwa.update_send()
         tell(event="training")
         while clock < steps:
@@ -62,6 +64,9 @@ def train(name, megabytes, steps):
             result = dpwa.step(1.0)
             lost.append(time.monotonic() - began)
             averaged, clock = averaged + (result.outcome == "averaged"), result.clock
+            if not has_told and clock >= steps / 2:
+                has_told = True
+                tell(event="half")
         training, decisions, began = memory() - before, dpwa.status()["decisions"], time.monotonic()
         tell(event="merging")
         missing = dpwa.final_merge(wait=60).missing
@@ -70,8 +75,8 @@ def train(name, megabytes, steps):
     for weight in net.parameters():
         digest.update(weight.detach().view(torch.int16).numpy())
     tell(event="done", name=name, steps=len(lost), averaged=averaged, every=decisions.get("stepsPerAverage", 0), merge=merge,
-         median=statistics.median(lost), mean=statistics.mean(lost), missing=missing, model=digest.hexdigest()[:12],
-         memory=[copies / megabytes for copies in (training, merging, memory() - before)])
+         gain=decisions.get("outerGain", 0), median=statistics.median(lost), mean=statistics.mean(lost), missing=missing,
+         model=digest.hexdigest()[:12], memory=[copies / megabytes for copies in (training, merging, memory() - before)])
 
 
 def memory():
@@ -83,11 +88,13 @@ def tell(**event):
     print(json.dumps(event), flush=True)
 
 
-class Link:
-    """Joins two network namespaces. The kernel limits the rate. A thread delays the packets, because not every kernel has netem."""
+class Links:
+    """Joins network namespaces. The kernel limits the rate of each uplink. A thread delays the packets, because not every kernel has netem,
+    and limits the downlinks. Each direction has a queue of 50 ms."""
 
-    def __init__(self, stack, mbit, round_trip):
-        self.is_cut, self.names = False, [f"dpwa-link-{os.getpid()}-{i}" for i in (1, 2)]
+    def __init__(self, stack, machines, mbit, round_trip):
+        self.is_cut, self.names = False, [f"dpwa-link-{os.getpid()}-{i + 1}" for i in range(machines)]
+        self.rate, self.delivered = mbit * 1e6 / 8, 0
         ends = [self._machine(stack, name, i + 1, mbit) for i, name in enumerate(self.names)]
         self._is_open, carrier = True, threading.Thread(target=self._carry, args=(ends, round_trip / 2000))
         carrier.start()
@@ -105,18 +112,31 @@ class Link:
         run(f"ip link set {device} netns {name}")
         run(f"ip -n {name} address add 10.0.0.{number}/24 dev {device}")
         run(f"ip -n {name} link set {device} mtu 9000 up")
-        run(f"tc -n {name} qdisc add dev {device} root tbf rate {mbit}mbit burst 64kb latency 50ms")
+        run(f"tc -n {name} qdisc add dev {device} root tbf rate {mbit}mbit burst {BURST} latency {1000 * QUEUE:.0f}ms")
         return end
 
     def _carry(self, ends, delay):
-        packets = collections.deque()
+        packets, free, order = [], [0.0] * len(ends), itertools.count()
         while self._is_open:
             for end in select.select(ends, [], [], max(0, packets[0][0] - time.monotonic()) if packets else 0.1)[0]:
-                packets.append((time.monotonic() + delay, ends[end == ends[0]], os.read(end, 65536)))
+                packet, now = os.read(end, 65536), time.monotonic()
+                is_ipv4, receiver = packet[0] >> 4 == 4, packet[19] - 1
+                if is_ipv4 and 0 <= receiver < len(ends) and free[receiver] < now + QUEUE + 2 * BURST / self.rate:
+                    free[receiver] = max(now, free[receiver]) + len(packet) / self.rate
+                    heapq.heappush(packets, (free[receiver] + delay, next(order), ends[receiver], packet))
             while packets and packets[0][0] <= time.monotonic():
-                _, end, packet = packets.popleft()
+                *_, end, packet = heapq.heappop(packets)
                 if not self.is_cut:
-                    os.write(end, packet)
+                    self.delivered += os.write(end, packet)
+
+
+def knock(stack, namespace):
+    """Starts a process that connects to a closed port of the second machine five times a second, and prints the round trips."""
+    program = ("import socket, time\nwhile True:\n began = time.monotonic(); socket.socket().connect_ex(('10.0.0.2', 9)); "
+               "print(time.monotonic() - began, flush=True); time.sleep(0.2)")
+    process = subprocess.Popen(["ip", "netns", "exec", namespace, sys.executable, "-c", program], stdout=subprocess.PIPE)
+    stack.callback(process.kill)
+    return process
 
 
 def run(command):
@@ -125,34 +145,45 @@ def run(command):
 
 def main(options):
     with contextlib.ExitStack() as stack:
-        link, workers = Link(stack, options.mbit, options.round_trip), []
+        link, workers = Links(stack, options.workers, options.mbit, options.round_trip), []
         for i, namespace in enumerate(link.names):
-            time.sleep(i * LATE_BY)
-            command = ["ip", "netns", "exec", namespace, sys.executable, *sys.argv, "--worker", f"w{i + 1}"]
+            time.sleep(LATE_BY if i == 1 else 0)
+            command = ["ip", "netns", "exec", namespace, sys.executable, *sys.argv, "--name", f"w{i + 1}"]
             workers.append(subprocess.Popen(command, stdout=subprocess.PIPE))
             stack.callback(workers[-1].kill)
             workers[-1].stdout.readline()
         for worker in workers:
             worker.stdout.readline()
-        for pause, link.is_cut in ((CUT_AFTER, False), (CUT_FOR, True), (0, False)):
-            print(f"-- the link is {'cut' if link.is_cut else 'up'}", flush=True)
+        began, before, other_traffic = time.monotonic(), link.delivered, knock(stack, link.names[0])
+        workers[0].stdout.readline()
+        utilization = (link.delivered - before) / (time.monotonic() - began) / link.rate / len(workers)
+        other_traffic.kill()
+        waits = sorted(float(line) for line in other_traffic.stdout)
+        before = link.delivered
+        for worker in workers[1:]:
+            worker.stdout.readline()
+        for pause, link.is_cut in ((CUT_AFTER, False), (options.cut, True), (0, False)) if options.cut else ():
+            print(f"-- the links are {'cut' if link.is_cut else 'up'}", flush=True)
             time.sleep(pause)
         results = [json.loads(worker.stdout.readline() or sys.exit("A worker has failed.")) for worker in workers]
     for r in results:
-        print(f"{r['name']}: averaged in {r['averaged']} of {r['steps']} steps, the whole model once in {r['every']:.0f}. "
+        print(f"{r['name']}: averaged in {r['averaged']} of {r['steps']} steps, the whole model once in {r['every']:.0f}, "
+              f"gain {r['gain']:.1f}. "
               f"A step loses {1000 * r['median']:.0f} ms (mean {1000 * r['mean']:.0f}). The merge took {r['merge']:.0f} s.\n"
               "    Copies of the model in training, after the merge and after close: {:.1f}, {:.1f}, {:.1f}.".format(*r["memory"]),
               f"Model {r['model']}")
-    return results[0]["model"] == results[1]["model"] and all(r["averaged"] and not r["missing"] for r in results)
+    print(f"The links are {utilization:.0%} busy. Other traffic has a round trip of {1000 * statistics.median(waits):.0f} ms",
+          f"(at most {1000 * waits[-1]:.0f}). The merge has sent {(link.delivered - before) / options.megabytes / 1e6:.1f} models.")
+    return len({r["model"] for r in results}) == 1 and all(r["averaged"] and not r["missing"] for r in results)
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    for option, default in (("--megabytes", 250), ("--mbit", 100), ("--round-trip", 40), ("--steps", 160)):
+    for option, default in (("--megabytes", 250), ("--mbit", 100), ("--round-trip", 40), ("--steps", 160), ("--workers", 2), ("--cut", 5)):
         parser.add_argument(option, type=int, default=default)
-    parser.add_argument("--worker", help=argparse.SUPPRESS)
+    parser.add_argument("--name", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
-    if arguments.worker:
-        train(arguments.worker, arguments.megabytes, arguments.steps)
+    if arguments.name:
+        train(arguments.name, arguments.workers, arguments.megabytes, arguments.steps)
     else:
         sys.exit(0 if main(arguments) else 1)

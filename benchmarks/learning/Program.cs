@@ -1,12 +1,11 @@
-// Measures how well a model learns with several workers: with gossip averaging, and with an all-reduce after each step.
+// Measures how well a model learns with several workers: with gossip averaging, with an all-reduce, and with rivals for slow links.
 //
 //   dotnet run -c Release --project benchmarks/learning -- [TABLES] [OPTIONS]
 //
 //   workers labels                                runs what these tables lack in the results, then prints them
 //   (no table)                                    the same for all tables
 //   transformer --workers 4 --links 8 32          only these cells of the main table
-//   transformer --workers 4 --links 8 --rate 0.004 --seeds 1 --again
-//                                                 one training at this learning rate, even if its result is known
+//   transformer --methods ad-psgd --again         trains Dpwa again, even if its results are known
 //   --seeds 1                                     runs each training once
 //   --check                                       runs a short training as in CI; exits with 1 if it learns too slowly
 //
@@ -17,7 +16,8 @@ using Dpwa.Benchmarks.Learning;
 using Dpwa.Benchmarks.Learning.Transformer;
 using static TorchSharp.torch;
 
-string[] names = [LinkTable.Name, AdamTable.Name, .. Table.All.Select(table => table.Name).Distinct(), PolicyTable.Name];
+string[] names =
+    [LinkTable.Name, OuterTable.Name, AdamTable.Name, .. Table.All.Select(table => table.Name).Distinct(), PolicyTable.Name];
 Argument<string[]> chosen = new("tables") { Description = $"The tables: {string.Join(", ", names)}", DefaultValueFactory = _ => names };
 chosen.AcceptOnlyFromAmong(names);
 Option<string> directory = new("--directory")
@@ -28,7 +28,7 @@ Option<string> directory = new("--directory")
 Option<int> seeds = new("--seeds") { Description = "How often each training runs", DefaultValueFactory = _ => 3 };
 Option<int> parallel = new("--parallel")
 {
-    Description = "How many trainings run at a time, each on one core; not for the tables transformer and adam",
+    Description = "How many trainings run at a time, each on one core; not for the tables transformer, outer and adam",
     DefaultValueFactory = _ => 1,
 };
 Option<string> folder = new("--results")
@@ -45,24 +45,23 @@ Option<int[]> workers = new("--workers")
 Option<int[]> links = new("--links")
 {
     Description = "Table transformer: only the links that the model crosses in so many steps",
-    DefaultValueFactory = _ => [0, 1, 8, 32, 128],
+    DefaultValueFactory = _ => [8, 32, 128, 512],
     AllowMultipleArgumentsPerToken = true,
 };
 Option<string[]> methods = new("--methods")
 {
     Description = "Table transformer: only these methods",
-    DefaultValueFactory = _ => [Trial.Gossip, Trial.AllReduce],
+    DefaultValueFactory = _ => LinkTable.Methods,
     AllowMultipleArgumentsPerToken = true,
 };
-methods.AcceptOnlyFromAmong(Trial.Gossip, Trial.AllReduce);
-Option<double?> rate = new("--rate") { Description = "Table transformer: this learning rate instead of the best one" };
-Option<bool> again = new("--again") { Description = "Tables transformer and adam: repeat gossip averaging, and replace its results" };
+methods.AcceptOnlyFromAmong([.. LinkTable.Methods, Recipe.PlainGossip]);
+Option<bool> again = new("--again") { Description = "Tables transformer, outer and adam: train Dpwa again, and replace its results" };
 Option<bool> check = new("--check") { Description = "Run a short training, and fail if gossip averaging needs more steps than it should" };
 
 set_num_threads(1);
 var root = new RootCommand("Measures how well a model learns with several workers.")
 {
-    chosen, directory, seeds, parallel, folder, workers, links, methods, rate, again, check,
+    chosen, directory, seeds, parallel, folder, workers, links, methods, again, check,
 };
 root.SetAction(parsed =>
 {
@@ -75,11 +74,9 @@ root.SetAction(parsed =>
         RepeatsGossip = parsed.GetValue(again),
     };
     if (parsed.GetValue(chosen)!.Contains(LinkTable.Name, StringComparer.Ordinal))
-    {
-        Console.WriteLine(
-            LinkTable.Run(study, parsed.GetValue(workers)!, parsed.GetValue(links)!, parsed.GetValue(methods)!, parsed.GetValue(rate)));
-    }
-
+        Console.WriteLine(LinkTable.Run(study, parsed.GetValue(workers)!, parsed.GetValue(links)!, parsed.GetValue(methods)!));
+    if (parsed.GetValue(chosen)!.Contains(OuterTable.Name, StringComparer.Ordinal))
+        Console.WriteLine(OuterTable.Run(study));
     if (parsed.GetValue(chosen)!.Contains(AdamTable.Name, StringComparer.Ordinal))
         Console.WriteLine(AdamTable.Run(study, parsed.GetValue(workers)!));
 

@@ -67,7 +67,7 @@ internal sealed record Table(string Name, string Title, Figure Figure, IReadOnly
     }
 
     /// <summary>A model of 400 MB with steps of a second at 100 Mbit/s needs 32 steps to cross.</summary>
-    private static Trial OnSlowLink(Trial trial) => trial with { StepTime = 1000, Bandwidth = 100, ModelSize = 400 };
+    public static Trial OnSlowLink(Trial trial) => trial with { StepTime = 1000, Bandwidth = 100, ModelSize = 400 };
 
     private static Trial AllReduce(Trial trial) => trial with { Method = Trial.AllReduce };
 

@@ -205,6 +205,7 @@ internal sealed record Trial(string Problem, int Workers)
             Network = new()
             {
                 BytesPerSecond = Bandwidth * 1e6 / 8 * scale,
+                CountsHeaders = ModelSize == 0,
                 Latency = 0.0001,
             },
             Seed = Seed,

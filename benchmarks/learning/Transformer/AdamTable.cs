@@ -11,7 +11,7 @@ internal static class AdamTable
 {
     public const string Name = "adam";
 
-    private static readonly Recipe Usual = new() { Method = Trial.AllReduce, Batch = 32 };
+    private static readonly Recipe Usual = new() { Method = Trial.AllReduce, Batch = 32, Steps = 500, Rate = 0.004 };
     private static readonly Recipe FineTuning = Usual with { Text = Texts.Capitals, Steps = 100 };
 
     /// <summary>Trains what the table lacks, and returns it in Markdown.</summary>
@@ -26,9 +26,9 @@ internal static class AdamTable
 
             """);
         Row("a modest rate", Usual with { Rate = 0.001 });
-        Row("the all-reduce's best rate", study.Tuned(Usual));
+        Row("the all-reduce's best rate", study.Tuned(Usual, Knob.Rate));
         Row("fine-tuning, a modest rate", FineTuning with { Rate = 0.0005 });
-        Row("fine-tuning, the all-reduce's best rate", study.Tuned(FineTuning));
+        Row("fine-tuning, the all-reduce's best rate", study.Tuned(FineTuning, Knob.Rate));
 
         // Each of these trainings costs as much as three of the others.
         Row("batches of 256, a modest rate", Usual with { Batch = 256, Steps = 200, Rate = 0.001 }, maxSeeds: 1);

@@ -9,16 +9,16 @@ namespace Dpwa.Benchmarks.Learning.Transformer;
 /// Clips the gradient to a norm of 1 and takes a step of AdamW, with nanoGPT's settings. TorchSharp needs a dozen operators for each
 /// tensor to do this, which is much of a step with so small a model. The state is TorchSharp's, so that workers can average it.
 /// </summary>
-internal sealed class FusedAdamW : IDisposable
+internal sealed class FusedAdamW : IInnerOptimizer
 {
     private const float Beta1 = 0.9f, Beta2 = 0.99f, Epsilon = 1e-8f, WeightDecay = 0.1f;
 
     private readonly Parameter[] _parameters;
     private readonly AdamW.State[] _states;
 
-    public FusedAdamW(nn.Module net)
+    public FusedAdamW(Parameter[] parameters)
     {
-        _parameters = [.. net.parameters()];
+        _parameters = parameters;
         Optimizer = optim.AdamW(_parameters, beta1: Beta1, beta2: Beta2);
         _states = [.. Optimizer.state_dict().State.Cast<AdamW.State>()];
     }
@@ -28,7 +28,6 @@ internal sealed class FusedAdamW : IDisposable
 
     public void Dispose() => Optimizer.Dispose();
 
-    /// <summary>Takes a step, and clears the gradients.</summary>
     public void Step(double rate)
     {
         Tensor[] gradients = [.. _parameters.Select(parameter => parameter.grad!)];

@@ -3,38 +3,84 @@ using System.Text;
 
 namespace Dpwa.Benchmarks.Learning.Transformer;
 
-/// <summary>The main table: the transformer's loss by workers and link, against an all-reduce in the same time.</summary>
+/// <summary>The main table: the transformer's loss on slow links, with Dpwa and with its rivals, in the same time and bytes.</summary>
 internal static class LinkTable
 {
-    public const string Name = "transformer";
+    public const string Name = "transformer", Alone = "alone";
 
-    /// <summary>Trains what the chosen cells lack, and returns them in Markdown. Without a rate, each takes its best.</summary>
-    public static string Run(Study study, int[] workers, int[] links, string[] methods, double? rate)
+    public static readonly string[] Methods = [Alone, Trial.AllReduce, Recipe.LocalSgd, Recipe.DiLoCo, Recipe.SparseLoCo, Trial.Gossip];
+
+    private static readonly Recipe Reference = new() { Workers = 4, Link = 128 };
+
+    private static readonly Recipe[] Columns =
+    [
+        Reference with { Link = 8 }, Reference with { Link = 32 }, Reference, Reference with { Link = 512 },
+        Reference with { Workers = 2 }, Reference with { Workers = 8 }, Reference with { Slowdown = 5 },
+    ];
+
+    /// <summary>Trains what the chosen cells lack, and returns them in Markdown.</summary>
+    public static string Run(Study study, int[] workers, int[] links, string[] methods)
     {
-        var text = new StringBuilder($"""
-            **Validation loss after the time of 500 steps, and the learning rate, by the steps that the model needs to cross the link**
-
-            | | {string.Join(" | ", links)} |
-            |---|{string.Concat(links.Select(_ => "---|"))}
-
-            """);
-        foreach (int count in workers)
-        {
-            foreach (string method in count == 1 ? [Trial.AllReduce] : methods)
-            {
-                string title = count == 1 ? "1 worker" : $"{count} workers, {(method == Trial.Gossip ? "Dpwa" : method)}";
-                IEnumerable<string> cells = links.Select(link => Cell(new() { Workers = count, Link = link }, method));
-                text.Append($"| {title} | {string.Join(" | ", cells)} |\n");
-            }
-        }
-
+        Recipe[] columns = [.. Columns.Where(column => workers.Contains(column.Workers) && links.Contains(column.Link))];
+        Recipe[][] rows = [.. methods.Select(method => columns.Select(column => Tuned(study, column, method)).ToArray())];
+        var text = new StringBuilder();
+        Add("Validation loss of the merged model after the time of 1,000 steps", recipe => study.Cell(recipe));
+        Add("Validation loss of a worker's own model at that time", recipe => Median(recipe, figures => figures.OwnLoss, "0.000"));
+        Add("Duration of the merge in steps", recipe => Median(recipe, figures => figures.MergeTime, "0"));
+        Add("Utilization of the links", recipe => Median(recipe, figures => figures.Utilization, "0 %"));
+        Add("Learning rate, gain, momentum and interval", recipe => string.Join(", ", recipe.ToString().Split(',')[^5..^1]));
         return text.ToString();
 
-        string Cell(Recipe gossip, string method)
+        void Add(string title, Func<Recipe, string> cell)
         {
-            Recipe recipe = method == Trial.Gossip ? gossip : gossip.AllReduce;
-            recipe = recipe with { Rate = rate ?? study.Tuned(recipe).Rate };
-            return string.Create(CultureInfo.InvariantCulture, $"{study.Cell(recipe)} at {recipe.Rate}");
+            text.Append($"**{title}**\n\n| | {string.Join(" | ", columns.Select(Heading))} |\n");
+            text.Append($"|---|{string.Concat(columns.Select(_ => "---|"))}\n");
+            foreach ((string method, Recipe[] row) in methods.Zip(rows))
+                text.Append($"| {(method == Trial.Gossip ? "Dpwa" : method)} | {string.Join(" | ", row.Select(cell))} |\n");
+            text.Append('\n');
         }
+
+        string Median(Recipe recipe, Func<Figures, double> figure, string format)
+        {
+            double[] values = [.. study.Results(recipe).Select(figure).Order()];
+            return values[values.Length / 2].ToString(format, CultureInfo.InvariantCulture);
+        }
+    }
+
+    private static string Heading(Recipe column) =>
+        $"{column.Workers} workers, link {column.Link}{(column.Slowdown > 1 ? $", one {column.Slowdown} × slower" : "")}";
+
+    /// <summary>
+    /// Each method takes the learning rate that is best for it in the reference column. Dpwa has its defaults in all cells, while the
+    /// outer optimizers of the rivals are tuned in each.
+    /// </summary>
+    private static Recipe Tuned(Study study, Recipe column, string method)
+    {
+        (Recipe recipe, Recipe reference) = (column with { Method = method }, Reference with { Method = method });
+        switch (method)
+        {
+            case Alone or Trial.AllReduce:
+                return study.Tuned(method == Alone ? recipe.Alone : recipe.AllReduce, Knob.Rate);
+            case Recipe.DiLoCo or Recipe.SparseLoCo:
+                recipe = FirstGuess(recipe) with { Rate = study.Tuned(FirstGuess(reference), Knob.Gain, Knob.Rate).Rate };
+                return study.Tuned(recipe, Knob.Gain, method == Recipe.DiLoCo ? Knob.Momentum : Knob.Interval);
+            default:
+                return recipe with { Rate = study.Tuned(reference, Knob.Rate).Rate };
+        }
+    }
+
+    /// <summary>Returns where the search begins. Frequent outer steps tolerate only a small gain and momentum.</summary>
+    private static Recipe FirstGuess(Recipe recipe)
+    {
+        (double gain, double momentum, int interval) = (recipe.Link / recipe.Slowdown, recipe.Workers) switch
+        {
+            ( <= 8, _) => (1.4, 0.5, 8),
+            ( <= 32, _) => (1.4, 0.65, 8),
+            ( <= 128, > 2) => (4, 0.8, 15),
+            _ => (2.8, 0.65, 15),
+        };
+        return recipe.Method == Recipe.DiLoCo
+            ? recipe with { Gain = gain, Momentum = momentum }
+            : recipe with { Gain = Math.Min(gain, 2), Interval = interval };
     }
 }

@@ -2,54 +2,75 @@ using System.Globalization;
 
 namespace Dpwa.Benchmarks.Learning.Transformer;
 
-/// <summary>A training of the transformer for a fixed number of steps: one line of transformer.csv.</summary>
+/// <summary>A training of the transformer for a fixed time: one line of transformer.csv.</summary>
 internal sealed record Recipe
 {
-    public const string Columns = "text,method,workers,link,batch,steps,learning rate,seed";
+    public const string Columns =
+        "text,weights,optimizer,schedule,method,workers,link,slowdown,batch,steps,learning rate,gain,momentum,interval,seed";
+
+    public const string PlainGossip = "ad-psgd without outer_optimizer";
+    public const string LocalSgd = "local SGD", DiLoCo = "Streaming DiLoCo", SparseLoCo = "SparseLoCo";
 
     /// <summary>The text to learn; see <see cref="Texts"/>.</summary>
     public string Text { get; init; } = Texts.Whole;
+
+    public WeightsKind Weights { get; init; }
+
+    public OptimizerKind Optimizer { get; init; }
+
+    /// <summary>Whether the learning rate stays at its peak after the warm-up.</summary>
+    public bool HasConstantRate { get; init; }
 
     public string Method { get; init; } = Trial.Gossip;
 
     public int Workers { get; init; } = 1;
 
-    /// <summary>The number of steps in which the model crosses a worker's link as float32. 0 means an unlimited link.</summary>
+    /// <summary>The number of steps in which the trained weights cross a worker's link, unquantized. 0 means an unlimited link.</summary>
     public int Link { get; init; }
+
+    /// <summary>How many times as long the steps of the first worker take.</summary>
+    public int Slowdown { get; init; } = 1;
 
     /// <summary>The number of samples in each worker's batch.</summary>
     public int Batch { get; init; } = 8;
 
-    public int Steps { get; init; } = 500;
+    /// <summary>The duration of the training, in steps of a fast worker.</summary>
+    public int Steps { get; init; } = 1000;
 
     /// <summary>The learning rate at the end of the warm-up.</summary>
-    public double Rate { get; init; } = 0.004;
+    public double Rate { get; init; } = 0.008;
+
+    /// <summary>The factor by which the outer optimizer multiplies steady progress; 0 for the default of the method.</summary>
+    public double Gain { get; init; }
+
+    /// <summary>The momentum of DiLoCo's outer optimizer.</summary>
+    public double Momentum { get; init; }
+
+    /// <summary>The number of steps between two updates of a value in SparseLoCo.</summary>
+    public int Interval { get; init; }
 
     /// <summary>The seed of the initial model, the batches and the simulation.</summary>
     public int Seed { get; init; } = 1;
 
-    /// <summary>
-    /// The all-reduce that takes as long. After each step, every worker sends 2·(N−1)/N of the gradient, the least that is possible.
-    /// It learns exactly what one worker learns with all batches, so it is trained and stored as that.
-    /// </summary>
-    public Recipe AllReduce => this with
-    {
-        Method = Trial.AllReduce,
-        Workers = 1,
-        Link = 0,
-        Batch = Workers * Batch,
-        Steps = (int)Math.Ceiling(Steps / (1 + 2.0 * (Workers - 1) / Workers * Link)),
-    };
+    public bool IsGossip => Method is Trial.Gossip or PlainGossip;
 
-    /// <summary>Returns the learning rate of a step, counted from 0: a warm-up in a tenth of the steps, then a cosine to a tenth.</summary>
+    /// <summary>The all-reduce on an unlimited link. It learns exactly what one worker learns with all batches.</summary>
+    public Recipe AllReduce => Alone with { Batch = Workers * Batch, Steps = Steps / Slowdown };
+
+    /// <summary>The training of one of the fast workers, without the others.</summary>
+    public Recipe Alone => this with { Method = Trial.AllReduce, Workers = 1, Link = 0, Slowdown = 1 };
+
+    /// <summary>Returns the learning rate at a time in steps: a warm-up in a tenth of the training, then a cosine to a tenth.</summary>
     public double RateAt(int step)
     {
         int warmUp = Math.Max(1, Steps / 10);
-        double progress = Math.Clamp((double)(step - warmUp) / Math.Max(1, Steps - warmUp), 0, 1);
+        double progress = HasConstantRate ? 0 : Math.Clamp((double)(step - warmUp) / Math.Max(1, Steps - warmUp), 0, 1);
         return Rate * Math.Min((step + 1.0) / warmUp, 0.55 + 0.45 * Math.Cos(Math.PI * progress));
     }
 
     /// <summary>Returns the cells of this recipe in the results.</summary>
-    public override string ToString() =>
-        string.Create(CultureInfo.InvariantCulture, $"{Text},{Method},{Workers},{Link},{Batch},{Steps},{Rate:0.########},{Seed}");
+    public override string ToString() => string.Create(
+        CultureInfo.InvariantCulture,
+        $"{Text},{Weights},{Optimizer},{(HasConstantRate ? "constant" : "cosine")},{Method},{Workers},{Link},{Slowdown},{Batch},{Steps},"
+            + $"{Rate:0.########},{Gain},{Momentum},{Interval},{Seed}");
 }

@@ -1,20 +1,36 @@
 using System.Globalization;
+using Dpwa.Benchmarks.Learning.Transformer.Rivals;
 using Dpwa.Examples.CharGpt.Model;
-using Dpwa.Simulation.Network;
-using Dpwa.Simulation.Training;
 
 namespace Dpwa.Benchmarks.Learning.Transformer;
 
+/// <summary>The result of a training.</summary>
+/// <param name="Loss">The validation loss of the final model.</param>
+/// <param name="OwnLoss">That of a fast worker's own model when the time is up, before the models are merged.</param>
+/// <param name="MergeTime">The duration of the merge in steps.</param>
+/// <param name="Utilization">The share of the links' capacity that the training has used.</param>
+internal sealed record Figures(double Loss, double OwnLoss, double MergeTime = 0, double Utilization = 0)
+{
+    public const string Columns = "loss,own loss,merge time,utilization";
+
+    /// <summary>Reads figures from their cells. Those that were not measured are empty.</summary>
+    public static Figures Parse(string text)
+    {
+        double[] cells = [.. text.Split(',').Select(cell => cell == "" ? double.NaN : double.Parse(cell, CultureInfo.InvariantCulture))];
+        return new(cells[0], cells[1], cells[2], cells[3]);
+    }
+
+    public override string ToString() =>
+        string.Create(CultureInfo.InvariantCulture, $"{Loss:0.0000},{OwnLoss:0.0000},{MergeTime:0},{Utilization:0.00}");
+}
+
 /// <summary>Trains the transformer by recipes, and keeps the results in a CSV file, so that no training runs twice.</summary>
-/// <param name="path">The file. Its times are in steps: that of the training, and that of the final merge.</param>
+/// <param name="path">The file.</param>
 /// <param name="directory">The directory with the data sets.</param>
 /// <param name="seeds">The number of seeds in a comparison.</param>
 internal sealed class Study(string path, string directory, int seeds)
 {
-    private const string Header = $"{Recipe.Columns},loss,time,merge time";
-
-    private static readonly TimeSpan StepTime = TimeSpan.FromSeconds(1);
-    private static readonly Recipe Pretraining = new Recipe { Text = Texts.FirstHalf, Workers = 2, Steps = 2000 }.AllReduce;
+    private static readonly Recipe Pretraining = new Recipe { Text = Texts.FirstHalf, Workers = 2, Steps = 2000, Rate = 0.004 }.AllReduce;
 
     private readonly Lazy<Texts> _texts = new(() => new(directory));
     private readonly HashSet<string> _trained = [];
@@ -23,43 +39,37 @@ internal sealed class Study(string path, string directory, int seeds)
     /// <summary>Whether gossip averaging is trained again although its result is known, as after a change to the engine.</summary>
     public bool RepeatsGossip { get; init; }
 
-    /// <summary>Returns the recipe with the learning rate that is better than half and twice as much, with the first seed.</summary>
-    public Recipe Tuned(Recipe recipe)
+    /// <summary>Tunes one hyperparameter after the other with the first seed, each until its neighbors on the grid are worse.</summary>
+    public Recipe Tuned(Recipe recipe, params Knob[] knobs)
     {
-        foreach (double factor in new[] { 2, 0.5 })
+        foreach (Knob knob in knobs)
         {
-            while (Loss(recipe with { Rate = factor * recipe.Rate }) < Loss(recipe))
-                recipe = recipe with { Rate = factor * recipe.Rate };
+            foreach (int direction in (int[])[1, -1])
+            {
+                while (knob.Next(recipe, direction) is { } next && Loss(next) < Loss(recipe))
+                    recipe = next;
+            }
         }
 
         return recipe;
+
+        // A training that diverges has the loss NaN.
+        double Loss(Recipe one) => double.MinNumber(FiguresOf(one).Loss, double.MaxValue);
     }
+
+    /// <summary>Returns the results of a recipe with each seed.</summary>
+    public Figures[] Results(Recipe recipe, int maxSeeds = int.MaxValue) =>
+        [.. Enumerable.Range(1, Math.Min(seeds, maxSeeds)).Select(seed => FiguresOf(recipe with { Seed = seed }))];
 
     /// <summary>Returns the validation loss for a table: the median of the seeds, with the lowest and the highest.</summary>
     public string Cell(Recipe recipe, int maxSeeds = int.MaxValue) =>
-        Table.Spread(Enumerable.Range(1, Math.Min(seeds, maxSeeds)).Select(seed => (double?)Loss(recipe with { Seed = seed })), digits: 3);
+        Table.Spread(Results(recipe, maxSeeds).Select(figures => (double?)figures.Loss), digits: 3);
 
-    private static TrainingSettings Settings(Recipe recipe, long modelBytes)
-    {
-        var network = new VirtualNetworkSettings();
-        DpwaOptions options = GossipMethods.Options(recipe.Method);
-        if (recipe.Link > 0)
-        {
-            // A small model on a very slow link stands for a large one on an ordinary link. Only the small one would fail the rule
-            // that 64 KiB arrive within the timeout, so the timeout grows by their time on a link that all workers use at once.
-            double bytesPerSecond = modelBytes / (recipe.Link * StepTime.TotalSeconds);
-            network = network with { BytesPerSecond = bytesPerSecond };
-            options = options with { Timeout = options.Timeout + TimeSpan.FromSeconds(recipe.Workers * 65536 / bytesPerSecond) };
-        }
-
-        return new() { Options = options, Network = network, StepTime = StepTime, Seed = recipe.Seed };
-    }
-
-    private double Loss(Recipe recipe)
+    private Figures FiguresOf(Recipe recipe)
     {
         string key = $"{recipe},";
         string? line = Lines().FirstOrDefault(IsOfRecipe);
-        if (line is null || (RepeatsGossip && recipe.Method == Trial.Gossip && !_trained.Contains(key)))
+        if (line is null || (RepeatsGossip && recipe.IsGossip && !_trained.Contains(key)))
         {
             line = key + Train(recipe);
             _trained.Add(key);
@@ -67,27 +77,23 @@ internal sealed class Study(string path, string directory, int seeds)
             Console.Error.WriteLine(line);
         }
 
-        return double.Parse(line[key.Length..].Split(',')[0], CultureInfo.InvariantCulture);
+        return Figures.Parse(line[key.Length..]);
 
         bool IsOfRecipe(string line) => line.StartsWith(key, StringComparison.Ordinal);
 
-        string[] Lines() => File.Exists(path) ? File.ReadAllLines(path) : [Header];
+        string[] Lines() => File.Exists(path) ? File.ReadAllLines(path) : [$"{Recipe.Columns},{Figures.Columns}"];
     }
 
-    /// <summary>Trains, and returns the figures for the file.</summary>
-    private string Train(Recipe recipe)
+    private Figures Train(Recipe recipe)
     {
         Gpt? start = recipe.Text == Texts.Capitals ? Pretrained() : null;
         TextLearner[] learners = [.. Enumerable.Range(0, recipe.Workers).Select(i => new TextLearner(recipe, _texts.Value, i, start))];
-        string times = ",";
-        if (recipe.Method == Trial.AllReduce)
-            TrainAlone(learners[0], recipe);
-        else
-            times = TrainTogether(learners, recipe);
-        double loss = learners[^1].Loss(_texts.Value.Validation(recipe.Text));
+        Figures figures = recipe.Method == Trial.AllReduce ? TrainAlone(learners[0], recipe)
+            : recipe.IsGossip ? GossipTraining.Run(learners, recipe)
+            : Lockstep.Run(learners, recipe);
         foreach (TextLearner learner in learners)
             learner.Dispose();
-        return string.Create(CultureInfo.InvariantCulture, $"{loss:0.0000},{times}");
+        return figures;
     }
 
     private Gpt Pretrained()
@@ -97,24 +103,11 @@ internal sealed class Study(string path, string directory, int seeds)
         return _pretrained.Net;
     }
 
-    private static void TrainAlone(TextLearner learner, Recipe recipe)
+    private static Figures TrainAlone(TextLearner learner, Recipe recipe)
     {
         for (int step = 0; step < recipe.Steps; step++)
-            learner.Step();
-    }
-
-    private static string TrainTogether(TextLearner[] learners, Recipe recipe)
-    {
-        long modelBytes = sizeof(float) * learners[0].Net.parameters().Sum(parameter => parameter.numel());
-        var simulation = new TrainingSimulation(
-            Settings(recipe, modelBytes), [.. learners.Select(learner => new VirtualTrainer(learner.Parameters, learner.Step))]);
-        simulation.Advance(recipe.Steps);
-        TimeSpan trained = simulation.Time;
-        MergeResult merge = simulation.FinalMerge()[^1];
-
-        // The loss is still what a user would get, so it counts.
-        if (merge.Missing.Count > 0)
-            Console.Error.WriteLine($"Warning: {recipe}: {merge}");
-        return string.Create(CultureInfo.InvariantCulture, $"{trained / StepTime:0},{(simulation.Time - trained) / StepTime:0}");
+            learner.Step(step);
+        double loss = learner.ValidationLoss();
+        return new(loss, loss);
     }
 }
