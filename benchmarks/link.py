@@ -160,6 +160,8 @@ def main(options):
         other_traffic.kill()
         waits = sorted(float(line) for line in other_traffic.stdout)
         before = link.delivered
+        if len(waits) < 20:
+            sys.exit("The training ended too soon after the last worker had joined. Use more --steps.")
         for worker in workers[1:]:
             worker.stdout.readline()
         for pause, link.is_cut in ((CUT_AFTER, False), (options.cut, True), (0, False)) if options.cut else ():

@@ -128,7 +128,7 @@ internal sealed class Download(
         return _layout.Range(firstBlock, (int)Math.Min(all.EndBlock, firstBlock + Math.Max(1, blocks)));
     }
 
-    private async ValueTask<Response> FetchAsync(MessageHeader request,  IncomingPayload? into)
+    private async ValueTask<Response> FetchAsync(MessageHeader request, IncomingPayload? into)
     {
         TimeSpan asked = endpoint.Now;
         Response response = await endpoint.Client.AskAsync(peer, request, _sink, into).ConfigureAwait(false);
