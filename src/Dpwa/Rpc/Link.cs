@@ -404,9 +404,9 @@ internal sealed class Link : IDisposable
     {
         lock (_stateLock)
         {
-            bool haveBothAsked = _state == LinkState.Asking;
-            (_owesTurn, _yieldsUntil) = (haveBothAsked && IsMine && _theirs.Type != MessageType.Offer, default);
-            if (HasEnded || (haveBothAsked && IsMine))
+            bool haveBothAsked = _state == LinkState.Asking, hasPeerLost = haveBothAsked && IsMine;
+            (_owesTurn, _yieldsUntil) = (hasPeerLost && _theirs.Type != MessageType.Offer, default);
+            if (HasEnded || hasPeerLost)
                 return false;
             if (haveBothAsked)
                 (_isQueued, IsAskedInstead) = (_queuesIfBusy, !_queuesIfBusy);

@@ -53,7 +53,7 @@ internal sealed class Trainers
         });
         (node.Worker.Model!.Method as AdPsgd)?.Decided = (theirs, own, outcome) => _evidence.Judge(() =>
         {
-            _decisions.Decided(node, theirs, outcome);
+            _decisions.Decided(node, theirs, own, outcome);
             _exchanges.Decided(node, theirs, own, outcome);
         });
         node.Worker.Model!.Replica.Published = next => _evidence.Judge(() =>

@@ -215,7 +215,11 @@ internal sealed class Machines : IAsyncDisposable
 
     private static async Task KillAllInAsync(string name)
     {
-        foreach (string process in (await IpAsync($"netns pids {name}")).Split('\n', StringSplitOptions.RemoveEmptyEntries))
+        // All stand still first. Otherwise, a worker could notice the death of its launcher, and say goodbye.
+        string[] processes = (await IpAsync($"netns pids {name}")).Split('\n', StringSplitOptions.RemoveEmptyEntries);
+        using (var stop = Process.Start("sh", ["-c", $"kill -STOP {string.Join(' ', processes)} 2> /dev/null"]))
+            await stop.WaitForExitAsync();
+        foreach (string process in processes)
         {
             try
             {

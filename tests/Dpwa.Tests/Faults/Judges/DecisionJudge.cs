@@ -11,6 +11,9 @@ internal sealed class DecisionJudge(Evidence evidence)
 {
     /// <summary>The peers that each process has rejected.</summary>
     private readonly HashSet<(ulong Incarnation, string Peer)> _rejections = [];
+
+    /// <summary>How often in a row each process has rejected a peer's whole model, although its norm was not huge.</summary>
+    private readonly Dictionary<(ulong Incarnation, ulong Peer), int> _inARow = [];
     private int _takeovers;
 
     public void Committing(VirtualNode node, in ExchangePlan plan, in MessageHeader theirs, Snapshot own)
@@ -44,12 +47,17 @@ internal sealed class DecisionJudge(Evidence evidence)
         _takeovers += result.HasModel ? 1 : 0;
     }
 
-    public void Decided(VirtualNode node, in MessageHeader theirs, CommitOutcome outcome)
+    public void Decided(VirtualNode node, in MessageHeader theirs, Snapshot own, CommitOutcome outcome)
     {
         Assert.True(evidence.Plan.HasFaults || outcome == CommitOutcome.Applied, $"without faults, a commit is {outcome}");
         evidence.Count(Occurrence.StalePlan, outcome == CommitOutcome.Stale);
         evidence.Count(Occurrence.OwnOutlier, outcome == CommitOutcome.AppliedToOutlier);
         evidence.Count(Occurrence.NewNormal, outcome == CommitOutcome.Tolerated);
+        bool counts = outcome == CommitOutcome.Rejected && evidence.Plan.Layout.Grid.ModelCount == 1
+            && evidence.Values.Norm(evidence.Of(theirs)) < 2.9 * evidence.Values.Norm(evidence.Of(node, own));
+        (ulong, ulong) pair = (node.Worker.Endpoint.Incarnation, theirs.Sender);
+        _inARow[pair] = counts ? _inARow.GetValueOrDefault(pair) + 1 : 0;
+        Assert.True(_inARow[pair] <= OutlierFilter.MaxRejections, "a rejection has not ended");
         if (outcome != CommitOutcome.Rejected)
             return;
         _rejections.Add((node.Worker.Endpoint.Incarnation, node.Worker.Endpoint.NameOf(theirs.Sender)));
