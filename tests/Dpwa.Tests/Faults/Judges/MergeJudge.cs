@@ -65,7 +65,8 @@ internal sealed class MergeJudge(Evidence evidence)
     {
         for (int i = 0; i < _values.ModelCount; i++)
         {
-            double rounding = _values.Rounding(i, models.Max(model => Math.Abs(model[i])));
+            // The mean is rounded to its type after each model, which adds up to (N + 1)/4 of its last bit.
+            double rounding = _values.Rounding(i, models.Max(model => Math.Abs(model[i]))) * Math.Max(1, (models.Length + 1) / 6.0);
             _values.Near(i, models.Average(model => model[i]), merged[i], rounding + errors[i], "the merged model is not the mean");
         }
     }
