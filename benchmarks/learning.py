@@ -75,7 +75,7 @@ def losses(runs, method, workers, link, slowdown):
 
 def draw_transformer(runs):
     """Draws the cells of the main table. The methods of a cell are side by side, so that equal losses do not hide each other."""
-    title, subtitle = "Validation loss of a transformer after the same time and bytes", "Lower is better; medians and ranges of the seeds"
+    title, subtitle = "Validation loss of a transformer after the same time and bytes", "Lower is better"
     chart, low, high = Chart(960, 500, f"{title}. {subtitle}."), 1.8, 2.5
     chart.text(24, 36, title, size=19, weight=600)
     chart.text(24, 59, subtitle, "soft", 15)
@@ -94,12 +94,11 @@ def draw_transformer(runs):
         axes.x_ticks([i + 0.5 for i in range(len(cells))], lambda x: cells[int(x)][0])
         axes.line([(0, alone), (len(cells), alone)], "soft", 2.5, dashes=FAINT)
         for i, (_, *cell) in enumerate(cells):
-            limit = statistics.median(losses(runs, "all-reduce", *cell))
-            axes.line([(i + 0.05, limit), (i + 0.95, limit)], "text", 2.5, dashes=FAINT)
+            if limits := losses(runs, "all-reduce", *cell):
+                axes.line([(x, statistics.median(limits)) for x in (i + 0.05, i + 0.95)], "text", 2.5, dashes=FAINT)
         for place, (method, colour, _) in enumerate(METHODS):
             offset = 0.5 + (place - 1.5) * 11 * len(cells) / width
             points = [(i + offset, values) for i, (_, *cell) in enumerate(cells) if (values := losses(runs, method, *cell))]
-            axes.line([(x, statistics.median(values)) for x, values in points] or [(0, 0)], colour, 2.5)
             for x, values in points:
                 axes.line([(x, min(values)), (x, max(values))], colour, 7, 0.3)
                 chart.dot(axes.x(x), axes.y(min(high, statistics.median(values))), colour)
