@@ -33,7 +33,7 @@ internal sealed class DeviceWorker : IParameterSet
 
     public bool IsTraining { get; set; }
 
-    /// <summary>What each step adds to all values.</summary>
+    /// <summary>The amount that each step adds to all values.</summary>
     public float Drift { get; set; }
 
     /// <summary>The float32 tensors.</summary>
