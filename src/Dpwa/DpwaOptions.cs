@@ -148,7 +148,8 @@ public sealed record DpwaOptions
 
     /// <summary>
     /// The factor, from 1 to 5, by which the outer optimizer multiplies averaged progress (<c>outer_gain</c>), as DiLoCo does (arXiv
-    /// 2311.08105). The default is null: 1.5·√N for N live workers, and at most 4. See <see cref="PolicyOptions.OuterOptimizer"/>.
+    /// 2311.08105). The default is null: the smallest of 1.5·√N, 1.2·H^0.4 and 4, if N live workers average each value once in H steps.
+    /// See <see cref="PolicyOptions.OuterOptimizer"/>.
     /// </summary>
     public double? OuterGain { get; init; }
 

@@ -22,10 +22,13 @@ internal static class OuterTable
         ("constant learning rate", Usual with { HasConstantRate = true }),
         ("SGD", Usual with { Optimizer = OptimizerKind.Sgd, Rate = 0.256 }),
         ("Muon", Usual with { Optimizer = OptimizerKind.Muon }),
+        ("Muon, link 32", Usual with { Optimizer = OptimizerKind.Muon, Link = 32 }),
+        ("Muon, link 8", Usual with { Optimizer = OptimizerKind.Muon, Link = 8 }),
         ("bfloat16", Usual with { Weights = WeightsKind.BFloat16, Link = 64 }),
         ("non-IID", Usual with { Text = Texts.Mixed }),
         ("fine-tuning, 300 steps", FineTuning),
         ("fine-tuning, link 32", FineTuning with { Link = 32 }),
+        ("fine-tuning, link 8", FineTuning with { Link = 8 }),
         ("LoRA, link 32", FineTuning with { Weights = WeightsKind.LoRA, Link = 32, Rate = 0.016 }),
     ];
 

@@ -72,7 +72,7 @@ internal static class Settings
         { Default = "all on", More = "decisions.md" },
         new NumberSetting<DpwaOptions>("outer_gain", 1, 5, o => o.OuterGain, (o, v) => o with { OuterGain = v },
             "The factor by which the outer optimizer multiplies averaged progress.")
-        { Default = "1.5 × √workers, at most 4", More = "decisions.md#outer-optimizer" },
+        { Default = "automatic, 1.3 to 4", More = "decisions.md#outer-optimizer" },
         new MapSetting<DpwaOptions, ClusterKeySource>(
             "cluster_key", "{file: PATH} or {environment: VARIABLE}, which has the key",
             new(

@@ -81,8 +81,7 @@ internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies polic
     {
         lock (_lock)
         {
-            // One more than it asks for, so that a worker that is free finds a peer.
-            int room = policies.Overlaps ? FragmentSizer.Overlapping + 1 : 1;
+            int room = policies.Overlaps ? FragmentSizer.MaxOverlapping : 1;
             for (int i = 0, overdue = Overdue; i < _all.Count; i++)
             {
                 (ulong peer, Stage stage, _) = _all[i];

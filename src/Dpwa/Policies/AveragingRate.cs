@@ -13,12 +13,15 @@ internal sealed class AveragingRate
     /// <summary>The number of exchanges that the running means cover.</summary>
     private const int Window = 30;
 
+    /// <summary>The first exchanges are sized before a step has been timed, so their limit is not the real one.</summary>
+    private const int FirstExchanges = 3;
+
     private double _share, _steps;
     private long _lastRound;
     private int _count;
 
-    /// <summary>The number of steps in which exchanges cover as many values as the model has; null before the second exchange.</summary>
-    public double? StepsPerModel => _count > 1 ? Math.Max(1, _steps / _share) : null;
+    /// <summary>The number of steps in which exchanges cover as many values as the model has; null at first.</summary>
+    public double? StepsPerModel => _count > FirstExchanges ? Math.Max(1, _steps / _share) : null;
 
     /// <summary>The limit on the size of the last exchange.</summary>
     public FragmentLimit Limit { get; private set; }

@@ -1,5 +1,4 @@
 using Dpwa.Codecs;
-using Dpwa.Model;
 
 namespace Dpwa.Policies;
 
@@ -11,6 +10,9 @@ internal sealed class FragmentSizer(DpwaOptions options, ParameterLayout layout,
 {
     /// <summary>The number of exchanges, with different peers, that a worker keeps under way to fill its link.</summary>
     public const int Overlapping = 3;
+
+    /// <summary>The number that it is in at most. It accepts one more than it asks for, so that a free worker finds a peer.</summary>
+    public const int MaxOverlapping = Overlapping + 1;
 
     /// <summary>The size in bytes up to which a model is tried whole on an unknown link. A larger one begins with one block.</summary>
     private const int SmallModel = 64 * 1024;
@@ -30,7 +32,8 @@ internal sealed class FragmentSizer(DpwaOptions options, ParameterLayout layout,
     private static readonly TimeSpan MinTime = TimeSpan.FromMilliseconds(10);
 
     private readonly int _firstBytes = layout.Range(withOptimizerState: false).Length <= SmallModel ? SmallModel : layout.Grid.Size;
-    private readonly ModelRange _model = layout.Range(withOptimizerState: false);
+    private readonly long _rawBytes = layout.Range(withOptimizerState: false).Length;
+    private readonly long _quantizedBytes = QuantizedLayout.Of(layout).BytesOf(layout.Range(withOptimizerState: false));
     private LinkSpeed _last;
     private int _links;
 
@@ -60,7 +63,7 @@ internal sealed class FragmentSizer(DpwaOptions options, ParameterLayout layout,
         step = Min(step, peerStep ?? step);
         TimeSpan usual = Max(Max(step / 2 / sharers, MinTime), roundTrip);
         TimeSpan longer = Min(RoundTrips * roundTrip, MaxSteps * step) / sharers;
-        double rate = Expected(link).RateOf(isQuantized), model = isQuantized ? QuantizedLayout.Of(layout).BytesOf(_model) : _model.Length;
+        double rate = Expected(link).RateOf(isQuantized), model = isQuantized ? _quantizedBytes : _rawBytes;
         double bytes = Math.Max(rate * usual.TotalSeconds, Math.Min(rate * longer.TotalSeconds, MaxShare * model));
         bytes = Math.Min(bytes, rate * options.DeadlineFor(0).TotalSeconds / 8);
         if (!link.IsKnown && _links < ManyLinks)

@@ -2,8 +2,8 @@ namespace Dpwa.Policies;
 
 /// <summary>
 /// Decides whether the outer optimizer runs, and with which gain. If a value is averaged only every few steps, each worker's own noise
-/// limits the learning rate, and more workers help only if the averaged progress is amplified. If averaging is frequent, that gains little
-/// and can harm fine-tuning.
+/// limits the learning rate, and more workers help only if the averaged progress is amplified. The more often it is averaged, the smaller
+/// the gain must be: at every second step, a gain of 3 harms Muon and fine-tuning, and one of 1.5 does not.
 /// </summary>
 internal sealed class OuterGainPolicy(DpwaOptions options)
 {
@@ -17,14 +17,15 @@ internal sealed class OuterGainPolicy(DpwaOptions options)
 
     /// <summary>It counts the steps of the common clock, so that a straggler decides as its peers do.</summary>
     private readonly AveragingRate _rate = new();
-    private int _workers = 2, _disturbed;
+    private double _automatic;
+    private int _disturbed;
     private bool _isRare;
 
-    /// <summary>The steps per averaging of the model from which it starts. It stops below two thirds of them. Tests set 0.</summary>
-    public double MinSteps { get; set; } = 3;
+    /// <summary>The steps per averaging of the model from which it starts. It stops below 90 % of them. Tests set 0.</summary>
+    public double MinSteps { get; set; } = 1.25;
 
     /// <summary>The gain; 0 while the outer optimizer is off.</summary>
-    public double Gain => _isAllowed && _isRare && _disturbed == 0 ? options.OuterGain ?? Math.Min(MaxGain, 1.5 * Math.Sqrt(_workers)) : 0;
+    public double Gain => _isAllowed && _isRare && _disturbed == 0 ? options.OuterGain ?? _automatic : 0;
 
     public void Stepped() => _disturbed = Math.Max(0, _disturbed - 1);
 
@@ -39,7 +40,10 @@ internal sealed class OuterGainPolicy(DpwaOptions options)
     public void Averaged(double share, FragmentLimit limit, double clock, int workers)
     {
         _rate.Averaged(share, limit, (long)clock);
-        _workers = workers;
-        _isRare = _rate.IsFragmented && _rate.StepsPerModel >= (_isRare ? MinSteps * 2 / 3 : MinSteps);
+        double steps = _rate.StepsPerModel ?? 1;
+        _isRare = _rate.IsFragmented && steps >= (_isRare ? 0.9 * MinSteps : MinSteps);
+
+        // Fitted to the best gains for 2 to 8 workers and 1.5 to 70 steps; see docs/results.md.
+        _automatic = Math.Min(MaxGain, Math.Min(1.5 * Math.Sqrt(workers), 1.2 * Math.Pow(steps, 0.4)));
     }
 }

@@ -55,7 +55,7 @@ internal sealed class OutlierFilter
     public const int MaxRejections = 50;
 
     /// <summary>The ratios of distances and of norms that count as many times.</summary>
-    private const double ManyTimesUsual = 15, ManyTimesNorm = 3;
+    public const double ManyTimesUsual = 15, ManyTimesNorm = 3;
 
     /// <summary>Workers start from the same model, so their first distances say little.</summary>
     private const int MinHistory = 4;

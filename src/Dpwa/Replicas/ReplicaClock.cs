@@ -192,8 +192,8 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
         (ModelVersion now, ModelVersion peer, double a) = (_version, theirs.Version, plan.Factor);
         bool isReplaced = a == 1 && plan.Action != ExchangeAction.Mix;
 
-        // On a slow link, up to four exchanges overlap. Each moves the same clock, which would overshoot by half-way moves, and diverge.
-        double clockFactor = plan.Limit == FragmentLimit.Link ? a / 2 : a;
+        // On a slow link, exchanges overlap. Each moves the same clock, which would overshoot by half-way moves, and diverge.
+        double clockFactor = plan.Limit == FragmentLimit.Link ? 1.0 / FragmentSizer.MaxOverlapping : a;
         _version = plan.Action switch
         {
             _ when isReplaced => peer with { Lineage = Joined(peer.Lineage, theirs) },

@@ -36,10 +36,10 @@ internal static class DifferenceTransfer
 
         // The buffers on the way may still hold much of it.
         link.Watchdog.Extend(link.Endpoint.Options.Timeout);
-        var missed = new BitArray(await ReadAsync(link, (groups.Length + 7) / 8).ConfigureAwait(false));
-        byte[] raw = new byte[groups.Where((_, index) => missed[index]).Sum(group => group.Length)];
+        Piece[] missed = Select(groups, new(await ReadAsync(link, (groups.Length + 7) / 8).ConfigureAwait(false)));
+        byte[] raw = new byte[missed.Sum(group => group.Length)];
         int at = 0;
-        foreach (Piece group in groups.Where((_, index) => missed[index]))
+        foreach (Piece group in missed)
         {
             group.In(model).CopyTo(raw.AsSpan(at));
             at += group.Length;
@@ -59,13 +59,14 @@ internal static class DifferenceTransfer
     {
         Piece[] groups = [.. QuantizedLayout.GroupsIn(own.Layout, body.Range)];
         byte[] encoded = await ReadAsync(link, groups.Sum(EncodedLength)).ConfigureAwait(false), bits = new byte[(groups.Length + 7) / 8];
-        BitArray missed = Decode(encoded, groups, own, body);
-        missed.CopyTo(bits, 0);
+        BitArray isMissed = Decode(encoded, groups, own, body);
+        isMissed.CopyTo(bits, 0);
         await link.Transfer.MoveAsync(new BytesPayload(bits), incoming: null).ConfigureAwait(false);
 
-        int length = groups.Where((_, index) => missed[index]).Sum(group => group.Length), at = 0;
+        Piece[] missed = Select(groups, isMissed);
+        int length = missed.Sum(group => group.Length), at = 0;
         byte[] raw = length > 0 ? await ReadAsync(link, length).ConfigureAwait(false) : [];
-        foreach (Piece group in groups.Where((_, index) => missed[index]))
+        foreach (Piece group in missed)
         {
             raw.AsSpan(at, group.Length).CopyTo(group.In(body));
             at += group.Length;
@@ -78,6 +79,8 @@ internal static class DifferenceTransfer
     }
 
     private static int EncodedLength(Piece group) => Lattice.EncodedLength(group.Length / group.Tensor.Type.Size());
+
+    private static Piece[] Select(Piece[] groups, BitArray bits) => [.. groups.Where((_, index) => bits[index])];
 
     private static byte[] Encode(Snapshot model, Piece[] groups, int firstGroup, Func<int, float>? usualDistance)
     {

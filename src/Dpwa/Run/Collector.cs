@@ -55,7 +55,8 @@ internal sealed class Collector(
             return null;
         uint nonce = endpoint.Nonce(mean.Sequence);
         double progress = mean.Ledger.Plan.Exists ? mean.Ledger.Coverage : mean.Ledger.Work;
-        return new(new(progress, _members.Count, record.Self.Rank, nonce, mean.Ledger.IsFull), _members, _outliers, _stale);
+        var seal = new Seal(progress, _members.Count, record.Self.Rank, nonce, mean.Ledger.IsFull);
+        return new(seal, _members, _outliers, _stale) { IsRounded = _rounding is not null };
 
         bool IsReady(PeerRecord peer) => Array.Exists(record.Live, entry => entry.Id == peer.Id);
     }

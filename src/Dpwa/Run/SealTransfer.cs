@@ -13,8 +13,7 @@ namespace Dpwa.Run;
 
 /// <summary>Spreads the final model: holds this worker's, tells peers about it, and fetches a greater one from any holder.</summary>
 internal sealed class SealTransfer(
-    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ModelComparison comparison, SnapshotServer server,
-    bool mayUseDifferences)
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ModelComparison comparison, SnapshotServer server)
 {
     /// <summary>The number of downloads of one sealed model that may fail before this worker goes on without it.</summary>
     private const int MaxFailures = 8;
@@ -116,7 +115,7 @@ internal sealed class SealTransfer(
             return false;
 
         heartbeats.Publish(self => self with { Stage = RunStage.Fetching });
-        using Snapshot? similar = mayUseDifferences && transfer.PrefersDifferencesFrom(holder) ? replica.LeaseNewest() : null;
+        using Snapshot? similar = offered.IsRounded && !transfer.SharesMemoryWith(holder) ? replica.LeaseNewest() : null;
         var request = new DownloadRequest("for the final merge", Flags: 0) { Sequence = answer.Header.Sequence, Similar = similar };
         using DownloadedModel model = await transfer.DownloadAsync(holder, request).ConfigureAwait(false);
 

@@ -10,13 +10,17 @@ namespace Dpwa.Run;
 /// <param name="Stale">The workers whose models were left out as stale.</param>
 internal sealed record SealedModel(Seal Seal, IReadOnlyList<string> Members, IReadOnlyList<string> Outliers, IReadOnlyList<string> Stale)
 {
+    /// <summary>Whether the mean is rounded; see <see cref="MeanRounding"/>. Only then is it smaller as differences.</summary>
+    public bool IsRounded { get; init; }
+
     /// <summary>Returns true if the collector has seen the model of a worker; otherwise, false.</summary>
     public bool HasJudged(string worker) => Members.Concat(Outliers).Concat(Stale).Contains(worker);
 
     public byte[] Encode()
     {
         IReadOnlyList<string>[] lists = [Members, Outliers, Stale];
-        byte[] bytes = new byte[RecordFormat.SealBytes + lists.Sum(names => WireWriter.MaxNumber + names.Sum(WireWriter.MaxBytes))];
+        int ofNames = lists.Sum(names => WireWriter.MaxNumber + names.Sum(WireWriter.MaxBytes));
+        byte[] bytes = new byte[RecordFormat.SealBytes + ofNames + WireWriter.MaxNumber];
         var writer = new WireWriter(bytes);
         RecordFormat.Write(ref writer, Seal);
         foreach (IReadOnlyList<string> names in lists)
@@ -26,6 +30,7 @@ internal sealed record SealedModel(Seal Seal, IReadOnlyList<string> Members, IRe
                 writer.Text(name);
         }
 
+        writer.Number(IsRounded ? 1 : 0);
         return bytes[..writer.Length];
     }
 
@@ -35,7 +40,10 @@ internal sealed record SealedModel(Seal Seal, IReadOnlyList<string> Members, IRe
         var reader = new WireReader(bytes);
         var model = new SealedModel(
             RecordFormat.ReadSeal(ref reader), ReadNames(ref reader, bytes.Length), ReadNames(ref reader, bytes.Length),
-            ReadNames(ref reader, bytes.Length));
+            ReadNames(ref reader, bytes.Length))
+        {
+            IsRounded = reader.Number(max: 1) == 1,
+        };
         return reader.IsComplete && model.Seal.Exists && model.Members.Count == model.Seal.Members ? model : null;
     }
 

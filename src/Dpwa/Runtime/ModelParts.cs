@@ -69,5 +69,5 @@ internal sealed class ModelParts
         Method,
         () => Exchange.IsUnderWay || Method.IsAnswering || Takeover.IsActive,
         new(_endpoint, _heartbeats, Replica, _transfer, _comparison, Decisions, mayRound),
-        new(_endpoint, _heartbeats, Replica, _transfer, _comparison, Server, mayRound));
+        new(_endpoint, _heartbeats, Replica, _transfer, _comparison, Server));
 }

@@ -20,8 +20,10 @@ internal sealed class ModelTransfer(
 
     /// <summary>Returns true if the link to a peer is so slow that a similar model should cross as differences; otherwise, false.</summary>
     public bool PrefersDifferencesFrom(PeerRecord peer) =>
-        policies.PrefersDifferencesInMerge(peer.Speed) && DifferenceTransfer.Supports(replica.Layout)
-        && endpoint.Connections.Find(peer, isForExchange: false) is not { Memory: not null };
+        policies.PrefersDifferencesInMerge(peer.Speed) && DifferenceTransfer.Supports(replica.Layout) && !SharesMemoryWith(peer);
+
+    /// <summary>Returns true if a peer's model is read from its memory, so that nothing crosses a link; otherwise, false.</summary>
+    public bool SharesMemoryWith(PeerRecord peer) => endpoint.Connections.Find(peer, isForExchange: false) is { Memory: not null };
 
     /// <summary>Replaces the shared state with a model that has arrived, unless it is an outlier or has been overtaken.</summary>
     public CommitResult Adopt(DownloadedModel model)

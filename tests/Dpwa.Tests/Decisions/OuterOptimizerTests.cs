@@ -32,8 +32,8 @@ public class OuterOptimizerTests
     public void Steady_progress_is_multiplied_by_the_gain_and_running_statistics_are_not(int workers, string yaml, double gain)
     {
         DpwaOptions options = DpwaOptions.Parse($"members: {{folder: .}}\ncodec: float32\n{yaml}") with { Members = null };
-        using DeviceCluster cluster = Start(workers, Link(Layout.PayloadLength, steps: 8), options);
-        cluster.Train(400);
+        using DeviceCluster cluster = Start(workers, Link(Layout.PayloadLength, steps: 24), options);
+        cluster.Train(800);
         (double weights, double statistics) = (Mean(cluster, tensor: 0), Mean(cluster, tensor: 1));
 
         cluster.Train(200);
@@ -43,6 +43,16 @@ public class OuterOptimizerTests
         Assert.All(cluster.Workers, worker => Assert.Equal(gain, worker.Decisions.OuterGain, 0.01));
         Assert.Equal(Math.Sign(gain), cluster[0].Said("starts its outer optimizer with a gain of").Length);
         Assert.Equal(gain > 0 ? 8L * Length : null, Inside.StateOf(cluster[0].Dpwa)!.Outer.Vectors?.Bytes);
+    }
+
+    [Theory]
+    [InlineData(2, 1.65)]
+    [InlineData(5, 2.4)]
+    public void The_more_often_a_value_is_averaged_the_smaller_the_gain_is(int link, double gain)
+    {
+        using DeviceCluster cluster = Start(4, Link(Layout.PayloadLength, link), new() { Codec = PayloadCodec.Float32 });
+        cluster.Train(200);
+        Assert.Equal(gain, cluster.Workers.Average(worker => worker.Decisions.OuterGain), 0.2);
     }
 
     /// <summary>Nothing pulls these models back, so any amplified disagreement adds up. Each value is averaged once in 70 steps.</summary>
@@ -63,7 +73,7 @@ public class OuterOptimizerTests
     [Theory]
     [InlineData(0.2, 1)]
     [InlineData(0.2, 16)]
-    [InlineData(8, 1)]
+    [InlineData(4, 1)]
     public void If_the_link_is_not_the_limit_or_averaging_is_frequent_it_takes_no_memory(double link, int every)
     {
         VirtualNetworkSettings network = Link(Layout.PayloadLength, link) with { CountsHeaders = false };

@@ -1,3 +1,4 @@
+using Dpwa.Policies;
 using Dpwa.Rpc;
 using Dpwa.Simulation;
 using Dpwa.Tests.Faults.Judges;
@@ -91,6 +92,17 @@ internal sealed class RandomCluster
         (int, int)[] blocks = [.. from one in Workers from block in Enumerable.Range(0, _plan.Layout.Grid.ModelCount) select (one, block)];
         _evidence.AveragedBlocks.Clear();
         TrainUntil(seconds: 60, () => First(blocks.Except(_evidence.AveragedBlocks), b => $"w{b.Item1} does not average block {b.Item2}"));
+
+        // One exchange of a block does not undo a jump, least of all if its difference was too large to be quantized.
+        if (_trainers.Models.All(model => model.OutlierScale is null))
+            TrainUntil(seconds: 60, () => First(pairs.Where(AreUnusuallyFar), p => $"w{p.Item1} stays far away from w{p.Item2}"));
+    }
+
+    private bool AreUnusuallyFar((int One, int Other) pair)
+    {
+        OutlierFilter filter = _cluster.Node(pair.One).Worker.Model!.Policies.Outliers;
+        double distance = _evidence.Values.Distance(_evidence.Model(pair.One), _evidence.Model(pair.Other));
+        return filter.CanJudge && filter.TimesUsual(distance * distance) > OutlierFilter.ManyTimesUsual;
     }
 
     private long Round(int worker) => _cluster.Node(worker).Worker.Clock.Round;

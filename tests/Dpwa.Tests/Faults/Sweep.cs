@@ -31,7 +31,8 @@ internal static class Sweep
             }
             catch (Exception e)
             {
-                return $"Seed {seed} ({plan}): {e}";
+                IEnumerable<string> log = plan.Logs.Lines.TakeLast(20).Select(line => line.Text);
+                return $"Seed {seed} ({plan}): {e}\nThe log ends with:\n{string.Join('\n', log)}";
             }
 
             foreach (Occurrence what in cluster.Occurrences.Where(pair => pair.Value > 0).Select(pair => pair.Key))
