@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares the integrations of Trainer, Lightning, accelerate and a plain loop with DistributedDataParallel at the same settings.
 
-Two real workers train the tiny Llama of tests/python/programs.py on a text. The table has the test loss after as many steps, as the
+Two real workers train the tiny Llama of python/tests/programs.py on a text. The table has the test loss after as many steps, as the
 median of the seeds, and the seconds of training when each step also sleeps, and one worker sleeps five times as long.
 Needs the package dpwa, transformers, accelerate and lightning.
 

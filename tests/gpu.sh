@@ -17,8 +17,7 @@ fi
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-wheel=${1:-$(compgen -G 'artifacts/wheels/dpwa-*.whl' || "$python" python/make_wheel.py | tail -1)}
-"$python" -m zipfile -e "$wheel" "$work/site"
+"$python" -m pip install --quiet --no-deps --target "$work/site" "${1:-./python}"
 export PYTHONPATH=$work/site
-timeout 300 "$python" -m unittest discover -s tests/python
-timeout 300 "$python" tests/python/gpu.py
+timeout 300 "$python" -m unittest discover -s python/tests
+timeout 300 "$python" python/tests/gpu.py

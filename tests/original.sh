@@ -6,6 +6,7 @@
 #   bash tests/original.sh dpwa DATA [EPOCHS]
 #
 # DATA has data_batch_1.bin and test_batch.bin of CIFAR-10. Needs what tests/python.sh needs. Ten minutes on two CPUs.
+# DPWA_WHEEL may name a wheel, so that none is built.
 set -euo pipefail
 [ $# -ge 2 ] || { sed -n '2,/^set/p' "$0" | sed '$d' >&2; exit 2; }
 original=$(realpath "$1") data=$(realpath "$2") epochs=${3:-1}
@@ -17,7 +18,7 @@ python=/usr/bin/python3
 
 # Only the example, so that it cannot find the original library.
 git -C "$original" archive HEAD examples/pytorch-cifar | tar x -C "$work"
-"$python" -m zipfile -e "$("$python" python/make_wheel.py "$work" | tail -1)" "$work/site"
+"$python" -m pip install --quiet --target "$work/site" "${DPWA_WHEEL:-./python}"
 cd "$work/examples/pytorch-cifar"
 cp main.py original.py
 sed -i 's/loss\.data\[0\]/loss.item()/; s/, volatile=True//' main.py

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Builds the wheel of the Python package and tests it with Debian's PyTorch and with the present one: averaging in place
-# against PyTorch's own arithmetic, invalid use, the C interface, a cluster with a TorchSharp worker, and the example.
-# Also tries the wheel's command without .NET. Takes several minutes, most of them to compile the engine and the command.
+# Checks the Python package with ruff and mypy, builds its wheel from its source distribution, and tests that with the present PyTorch
+# and the frameworks, and with Debian's older PyTorch. Also tests the C interface, a cluster with a TorchSharp worker, the example, and
+# the wheel's command without .NET. Takes several minutes, four of them to compile the engine and the command.
 #
 #   bash tests/python.sh
 #   bash tests/python.sh --arm64       compiles for arm64 instead, and runs the C program in an emulator
 #
-# Needs a C compiler and PyTorch, and installs them if apt-get is available.
+# Installs the frameworks with micromamba, or else with pip, and fails if it cannot. Installs a C compiler and Debian's PyTorch with apt-get.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 work=$(mktemp -d)
@@ -17,33 +17,41 @@ command -v cc > /dev/null || bash tests/install.sh gcc libc6-dev zlib1g-dev
 
 ports() { "$python" -c 'import socket; s = [socket.create_server(("127.0.0.1", 0)) for _ in range(2)]; print(*(x.getsockname()[1] for x in s))'; }
 
+present=$work/present/bin/python
+if command -v micromamba > /dev/null; then
+  micromamba create -y -q -r "$work/conda" -p "$work/present" -c conda-forge 'pytorch=2.*=cpu_generic*' numpy 'transformers>=5.9,<6' \
+    'accelerate>=1.13,<2' 'lightning>=2.6,<3' peft ipykernel jupyter_client pytest ruff mypy hatchling python-build pip
+else
+  "$python" -m venv "$work/present" || { bash tests/install.sh python3-venv && "$python" -m venv "$work/present"; }
+  "$present" -m pip install --quiet torch numpy 'transformers>=5.9,<6' 'accelerate>=1.13,<2' 'lightning>=2.6,<3' peft ipykernel \
+    jupyter_client pytest ruff mypy hatchling build
+fi
+
 if [ "${1-}" = --arm64 ]; then
   bash tests/install.sh clang lld llvm gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
-  "$python" -m zipfile -e "$("$python" python/make_wheel.py --cpu arm64 "$work" | tail -1)" "$work/site"
-  aarch64-linux-gnu-gcc -Isrc/Dpwa.Native -o "$work/client" tests/python/client.c "$work/site/dpwa/libdpwa.so" -Wl,-rpath,"$work/site/dpwa"
+  DPWA_CPU=arm64 "$present" -m build --no-isolation --wheel --outdir "$work" python
+  "$python" -m zipfile -e "$work"/*.whl "$work/site"
+  aarch64-linux-gnu-gcc -Isrc/Dpwa.Native -o "$work/client" python/tests/client.c "$work/site/dpwa/libdpwa.so" -Wl,-rpath,"$work/site/dpwa"
   qemu-aarch64 -L /usr/aarch64-linux-gnu "$work/client" $(ports)
   exit
 fi
 
-"$python" -m pip --version > /dev/null 2>&1 || bash tests/install.sh python3-pip
-"$python" -m pip install --no-index --no-cache-dir --target "$work/site" ./python
-timeout 300 "$python" tests/python/wheel_only.py "$work/site"
+(cd python && "$present" -m ruff check --no-cache && "$present" -m mypy --cache-dir /dev/null)
+
+"$present" -m build --no-isolation --outdir "$work" python
+"$present" -m pip install --no-index --no-cache-dir --no-compile --target "$work/site" "$work"/*.whl
+timeout 300 "$python" python/tests/wheel_only.py "$work/site"
 export PYTHONPATH=$work/site OMP_NUM_THREADS=1
 
-cc -Wall -Wextra -Werror -Isrc/Dpwa.Native -o "$work/client" tests/python/client.c "$work/site/dpwa/libdpwa.so" -Wl,-rpath,"$work/site/dpwa"
+cc -Wall -Wextra -Werror -Isrc/Dpwa.Native -o "$work/client" python/tests/client.c "$work/site/dpwa/libdpwa.so" -Wl,-rpath,"$work/site/dpwa"
 "$work/client" $(ports)
 
-timeout 300 "$python" -m unittest discover -s tests/python
+# Debian's PyTorch is some years old. It has the adapters, but not dpwa.Training.
+timeout 300 "$python" -m unittest discover -s python/tests
 
-# Debian's PyTorch is some years old, so the package is also tested with the present one, and there with the frameworks.
-if micromamba create -y -q -r "$work/conda" -p "$work/present" -c conda-forge 'pytorch=2.*=cpu_generic*' numpy \
-    transformers accelerate peft lightning; then
-  timeout 1500 "$work/present/bin/python" -m unittest discover -s tests/python
-else
-  echo "skipped: the present PyTorch, which must be installed with micromamba from conda-forge"
-fi
+DPWA_TEST_FRAMEWORKS=required timeout 1500 "$present" -m pytest -q -p no:cacheprovider --durations 10 python/tests
 
-DPWA_TEST_HALF=$PWD/tests/python/half.py dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release -- --filter-class '*.MixedClusterTests' --fail-skips on
+DPWA_TEST_HALF=$PWD/python/tests/half.py dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release -- --filter-class '*.MixedClusterTests' --fail-skips on
 
 # Runs the example as its readers do, but with a local copy of the data set.
 if [ -d ../shared/data/mnist ]; then

@@ -12,6 +12,8 @@ internal sealed class CallerLog : ILoggerFactory, ILogger
 
     public static CallerLog Instance { get; } = new();
 
+    public bool IsEmpty => _messages.IsEmpty;
+
     public bool TryNext(out (int Level, int Event, string Text) message) => _messages.TryDequeue(out message);
 
     public ILogger CreateLogger(string categoryName) => this;

@@ -10,7 +10,7 @@ namespace Dpwa.Native;
 /// <summary>Implements the functions of <c>dpwa.h</c>. Exceptions never reach the caller.</summary>
 internal static unsafe partial class Exports
 {
-    private const int Version = 5;
+    private const int Version = 6;
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_abi")]
     public static int Abi() => Version;

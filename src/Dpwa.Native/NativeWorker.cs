@@ -30,6 +30,12 @@ internal sealed unsafe class NativeWorker : IDisposable
     /// <summary>Whether a plan has begun, and its loop has not asked for a step yet.</summary>
     public bool IsLoopNew { get; set; }
 
+    /// <summary>Whether <c>dpwa_step</c> has begun a step, and not ended it.</summary>
+    public bool IsInStep { get; set; }
+
+    /// <summary>The state between the last two steps; null unless <c>dpwa_step</c> was the last call that may use the model.</summary>
+    public WorkerState? StateAfterStep { get; set; }
+
     /// <exception cref="ObjectDisposedException">There is no such worker.</exception>
     public static NativeWorker Of(long number) => All.TryGetValue(number, out NativeWorker? worker) ? worker : throw Closed();
 
@@ -83,7 +89,9 @@ internal sealed unsafe class NativeWorker : IDisposable
         try
         {
             if (mayUseModel && Memory.HasStaging)
-                _stateBeforeCall = Connection.ExportState();
+                _stateBeforeCall = StateAfterStep ?? Connection.ExportState();
+            if (mayUseModel)
+                StateAfterStep = null;
         }
         catch (InvalidOperationException)
         {
@@ -107,7 +115,7 @@ internal sealed unsafe class NativeWorker : IDisposable
         Enter(mayUseModel: false);
         try
         {
-            return Connection.ExportState();
+            return StateAfterStep ?? Connection.ExportState();
         }
         finally
         {

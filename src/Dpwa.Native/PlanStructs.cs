@@ -58,6 +58,27 @@ internal struct NativeProgress
     }
 }
 
+/// <summary><c>struct dpwa_step_state</c></summary>
+internal struct NativeStep
+{
+    public uint Size;
+    public int Consumed;
+    public int Counted;
+    public int Continues;
+    public int IsMain;
+    public int HasMessages;
+    public double Loss;
+    public double Clock;
+    public double Progress;
+    public long Steps;
+
+    public void Set(DpwaConnection connection, bool continues)
+    {
+        (Continues, IsMain) = (continues ? 1 : 0, connection.IsMain ? 1 : 0);
+        (Clock, Progress, Steps) = (connection.Clock, connection.Progress ?? -1, connection.TrainingLoop.PlannedSteps);
+    }
+}
+
 /// <summary><c>struct dpwa_batch</c></summary>
 internal unsafe struct NativeBatch
 {

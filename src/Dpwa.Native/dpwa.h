@@ -1,5 +1,5 @@
 /* Dpwa: training with several workers that average their models with random peers in the background.
- * The C interface, version 5.
+ * The C interface, version 6.
  *
  * Call dpwa_open and dpwa_weights_loaded. Then call dpwa_update_send before each batch and dpwa_update_wait after it.
  *
@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 5
+#define DPWA_ABI 6
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -163,6 +163,19 @@ typedef struct dpwa_position {
   int64_t steps;     /* the planned steps of each worker; 0 without a plan */
 } dpwa_position;
 
+typedef struct dpwa_step_state {
+  uint32_t size;
+  int32_t consumed;     /* set by you: the drawn batches that the step has trained on; the library resets it to 0 */
+  int32_t counted;      /* set by you: with a counted plan, the samples of the step; the library resets it to 0 */
+  int32_t continues;    /* as from dpwa_continues */
+  int32_t is_main;      /* 1: this worker has the lowest rank of those that train, so it should write the checkpoints */
+  int32_t has_messages; /* 1: call dpwa_log */
+  double loss;          /* set by you */
+  double clock;         /* this and the next two as in dpwa_position, before the next step is counted */
+  double progress;
+  int64_t steps;
+} dpwa_step_state;
+
 typedef struct dpwa_batch {
   uint32_t size;
   int32_t count;         /* set by the library: the number of positions */
@@ -238,6 +251,14 @@ int32_t dpwa_begin_plan(int64_t worker, const dpwa_plan *plan);
 /* Returns 1 in continues until the model contains all samples of the plan, or a worker has stopped the run. Call it before each
  * step. The first call may copy a peer's model; tensors may be NULL, as above. */
 int32_t dpwa_continues(int64_t worker, const dpwa_memory *tensors, int32_t count, int32_t max_wait_ms, int32_t *continues);
+
+/* Does all that a loop needs between two steps: dpwa_consume, dpwa_update_wait, dpwa_continues, and dpwa_update_send if the
+ * loop continues. Call it once before the first step, and after each one. It needs the tensors or a staging callback. */
+int32_t dpwa_step(int64_t worker, const dpwa_memory *tensors, int32_t count, int32_t max_wait_ms, dpwa_step_state *step);
+
+/* Lets the workers compare hashes of their data, and warn if the inputs of their first steps are equal, or if the order of
+ * the samples that they divide is not. Pass 0 for what is unknown. */
+int32_t dpwa_describe_data(int64_t worker, uint32_t first_batches, uint32_t order);
 
 /* Returns the progress of all workers, as of the last dpwa_continues. */
 int32_t dpwa_progress(int64_t worker, dpwa_position *position);

@@ -116,7 +116,8 @@ internal sealed class RunCommand : DpwaCommand
         }
 
         group.Raise(new RunPlanned(plan));
-        IReadOnlyList<WorkerResult> results = await (training is null ? group.RunAsync() : RunWithOthersAsync(group, training));
+        bool showsProgress = !inBackground && !AsJson(arguments) && Footer.OnTerminal() is not null;
+        IReadOnlyList<WorkerResult> results = await RunWorkersAsync(group, training, showsProgress ? plan : null);
 
         // A run that was stopped has not done its work: a shell loop must end, and Kubernetes must replace the pod.
         return results.All(result => result.IsSuccess) ? ExitCode.Ok : signals.ExitCode ?? ExitCode.Failed;
@@ -130,15 +131,18 @@ internal sealed class RunCommand : DpwaCommand
         return JoinedTraining.EnterAsync(joining, request.Command, request.Config, directory);
     }
 
-    private static async Task<IReadOnlyList<WorkerResult>> RunWithOthersAsync(WorkerGroup group, JoinedTraining training)
+    /// <param name="watched">The workers to ask for the progress of the run; null if it is not shown.</param>
+    private static async Task<IReadOnlyList<WorkerResult>> RunWorkersAsync(WorkerGroup group, JoinedTraining? training, RunPlan? watched)
     {
-        await training.MeetAsync(text => group.Raise(new RunWaits(text)), group.Stopping);
+        if (training is not null) await training.MeetAsync(text => group.Raise(new RunWaits(text)), group.Stopping);
         using var ended = new CancellationTokenSource();
-        Task remembering = training.RememberAsync(ended.Token);
+        var helpers = Task.WhenAll(
+            training?.RememberAsync(ended.Token) ?? Task.CompletedTask,
+            watched is null ? Task.CompletedTask : ProgressWatch.RunAsync(watched, what => group.Raise(what), ended.Token));
         IReadOnlyList<WorkerResult> results = await group.RunAsync();
         await ended.CancelAsync();
-        await remembering;
-        if (results.All(result => result.IsSuccess)) training.Finish();
+        await helpers;
+        if (results.All(result => result.IsSuccess)) training?.Finish();
         return results;
     }
 

@@ -13,6 +13,8 @@ internal static class RunJson
 
     public static void Show(LaunchEvent what)
     {
+        // The last state of a bar follows as a line.
+        if (what is WorkerBars) return;
         (string level, string name, JsonObject details) = Describe(what);
         Json.PrintEvent(what.Time, level, name, details);
     }

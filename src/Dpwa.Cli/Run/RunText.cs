@@ -1,25 +1,57 @@
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Workers;
+using Dpwa.Cli.Watch;
 using Spectre.Console;
 
 namespace Dpwa.Cli.Run;
 
 /// <summary>
 /// Prints the events of a run as text. Each line starts with the name of its source, and a table of results follows at
-/// the end.
+/// the end. On a terminal, progress bars stay in place below the lines.
 /// </summary>
 internal sealed class RunText
 {
     private const string Us = "dpwa";
-    private const int Utf8 = 65001;
+    private const int Utf8 = 65001, BarLength = 30;
+
+    /// <summary>How often the state of a bar becomes a line, where it cannot be drawn in place.</summary>
+    private static readonly TimeSpan BarInterval = TimeSpan.FromMinutes(1);
 
     private readonly Ansi _out = Ansi.OnOutput;
     private readonly Ansi _error = Ansi.OnError;
     private readonly Dictionary<string, int> _places = new(StringComparer.Ordinal);
     private readonly char _bar = !Console.IsOutputRedirected && Console.OutputEncoding.CodePage == Utf8 ? '│' : '|';
+    private readonly SortedDictionary<(int Place, bool IsError), string[]> _bars = [];
+    private readonly Dictionary<string, DateTimeOffset> _barShownAt = new(StringComparer.Ordinal);
+    private readonly Footer? _footer = Footer.OnTerminal();
+    private RunProgress? _progress;
+    private bool _isFinished;
     private int _width = Us.Length;
 
     public void Show(LaunchEvent what)
+    {
+        switch (what)
+        {
+            case WorkerBars bars when _footer is null:
+                ShowSometimes(bars);
+                break;
+            case WorkerBars bars:
+                _bars[(_places.GetValueOrDefault(bars.Worker), bars.IsError)] = [.. bars.Bars.Select(bar => Line(bars.Worker, bar))];
+                break;
+            case RunProgressed progressed:
+                _progress = progressed.Progress;
+                break;
+            default:
+                _footer?.Erase();
+                Print(what);
+                break;
+        }
+
+        _isFinished |= what is GroupFinished or RunDetached;
+        if (!_isFinished) _footer?.Draw([.. _bars.Values.SelectMany(lines => lines), .. ProgressLines()]);
+    }
+
+    private void Print(LaunchEvent what)
     {
         switch (what)
         {
@@ -100,6 +132,26 @@ internal sealed class RunText
 
         Screen.Create().Write(table);
     }
+
+    private void ShowSometimes(WorkerBars bars)
+    {
+        if (_barShownAt.TryAdd(bars.Worker, bars.Time) || bars.Time < _barShownAt[bars.Worker] + BarInterval) return;
+        _barShownAt[bars.Worker] = bars.Time;
+        foreach (string bar in bars.Bars) Write(new(bars.Worker, bar, bars.IsError));
+    }
+
+    private string[] ProgressLines()
+    {
+        if (_progress is not { } progress) return [];
+        int filled = (int)(progress.Done * BarLength);
+        (char done, char left) = _bar == '│' ? ('━', '─') : ('#', '-');
+        string bar = _out.Colour(new(done, filled), Ansi.Bold) + _out.Colour(new(left, BarLength - filled), Ansi.Dim);
+        string text = $"{_out.Colour(progress.Percent, Ansi.Bold)} of the run{(progress.TimeLeft is { } time ? $", {time}" : "")}";
+        return [$"{_out.Colour(Us.PadRight(_width), Ansi.Dim)} {_bar} {bar}  {text}"];
+    }
+
+    private string Line(string worker, string text) =>
+        $"{_out.Colour(worker.PadRight(_width), Ansi.ForIndex(_places.GetValueOrDefault(worker)))} {_bar} {_out.Foreign(text)}";
 
     private void Write(WorkerOutput output)
     {

@@ -40,7 +40,10 @@ internal sealed class OuterOptimizer(ParameterLayout layout)
     /// <summary>The anchors and reserves; null while there are none. A group without an anchor begins with NaN.</summary>
     public OuterVectors? Vectors { get; private set; }
 
-    /// <summary>For each block, the clock at its last step, and the number of the snapshot that the step has led to.</summary>
+    /// <summary>
+    /// For each block, the clock at its last step, and the number of the snapshot that the step has led to. It outlasts a reset, as an
+    /// exchange may.
+    /// </summary>
     private (double Clock, ulong Sequence)[] _last = [];
 
     /// <summary>Amplifies the parameters in a range of an average. Running statistics stay as they are.</summary>
@@ -141,7 +144,8 @@ internal sealed class OuterOptimizer(ParameterLayout layout)
     {
         try
         {
-            (Vectors, _last) = (new(layout), new (double, ulong)[layout.Grid.ModelCount]);
+            Array.Resize(ref _last, layout.Grid.ModelCount);
+            Vectors = new(layout);
             return true;
         }
         catch (OutOfMemoryException)

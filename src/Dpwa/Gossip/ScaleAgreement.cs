@@ -18,6 +18,9 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
 
     /// <summary>Whether a group has been exchanged. Until then it takes the median scale of the last exchange.</summary>
     private readonly BitArray _isKnown = new(QuantizedLayout.Of(layout).Count);
+    
+    /// <summary>Only the groups of the model do so. Their scale may be far above the values of the optimizer's state.</summary>
+    private readonly int _modelGroups = QuantizedLayout.Of(layout).GroupsOf(layout.Range(withOptimizerState: false)).End.Value;
     private byte _typical = Quantizer.FirstScale;
 
     /// <summary>The codecs that are not in use. A worker can be in several exchanges.</summary>
@@ -39,7 +42,7 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
         {
             codec = _free.Count > 0 ? _free.Pop() : new(layout);
             Range groups = QuantizedLayout.Of(layout).GroupsOf(theirs.Range);
-            for (int i = groups.Start.Value; i < groups.End.Value; i++)
+            for (int i = groups.Start.Value; i < Math.Min(groups.End.Value, _modelGroups); i++)
                 _lastScales[i] = _isKnown[i] ? _lastScales[i] : _typical;
             codec.Propose(theirs.Range, _scales.GetValueOrDefault(link.Peer, _lastScales), _lastScales);
         }

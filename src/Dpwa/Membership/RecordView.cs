@@ -14,6 +14,21 @@ internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEn
     /// <summary>Whether a live peer has been heard of. At the start, the expected ones only count as alive.</summary>
     public bool HasCompany => Array.Exists(Live, static peer => peer.Heartbeat > 0);
 
+    /// <summary>Whether no peer that comes before this worker still trains.</summary>
+    public bool IsFirstTrainer
+    {
+        get
+        {
+            foreach (WorkerEntry peer in Live)
+            {
+                if (peer.Stage == RunStage.Training && peer.Precedes(Self))
+                    return false;
+            }
+
+            return true;
+        }
+    }
+
     /// <summary>Returns true if a peer is known to be dead, or to have left; otherwise, false.</summary>
     public bool IsGone(ulong peer)
     {

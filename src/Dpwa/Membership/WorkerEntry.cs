@@ -54,6 +54,11 @@ internal readonly record struct Seal(double Progress, int Members, int Collector
         (Progress, Members, -Collector, Nonce).CompareTo((other.Progress, other.Members, -other.Collector, other.Nonce));
 }
 
+/// <summary>Hashes by which workers compare their data. 0 is unknown.</summary>
+/// <param name="FirstBatches">The inputs of the first steps, which should differ.</param>
+/// <param name="Order">The order of the samples that the workers divide, which should be equal.</param>
+internal readonly record struct DataHashes(uint FirstBatches, uint Order);
+
 /// <summary>One worker's entry in the record. Only that worker writes it, and the copy with the greater heartbeat wins.</summary>
 /// <param name="Name">The worker's name.</param>
 /// <param name="Rank">Its rank.</param>
@@ -89,6 +94,8 @@ internal sealed record WorkerEntry(string Name, int Rank)
 
     /// <summary>With own data, the number of samples in all of the worker's epochs; otherwise, 0.</summary>
     public long OwnSamples { get; init; }
+
+    public DataHashes Data { get; init; }
 
     /// <summary>Returns true if this worker comes before another: by rank, and then by name; otherwise, false.</summary>
     public bool Precedes(WorkerEntry other) => Rank != other.Rank ? Rank < other.Rank : string.CompareOrdinal(Name, other.Name) < 0;

@@ -380,4 +380,18 @@ internal static partial class LogMessages
         "This loop has no steps, because the model already contains its whole plan. Steps and epochs count from the start of the "
         + "training: pass the total number, and use one loop for all epochs")]
     public static partial void LoopIsEmpty(this ILogger logger);
+
+    [LoggerMessage(
+        144,
+        LogLevel.Warning,
+        "This worker trains on the same batches as {Peer}, so the two learn no more than one. Divide the data by the rank and the world "
+        + "size of dpwa.init(), or pass the loader to Dpwa with divide_data=True")]
+    public static partial void TrainsOnSameBatches(this ILogger logger, string peer);
+
+    [LoggerMessage(
+        145,
+        LogLevel.Warning,
+        "The loader of {Peer} has other samples than this worker's, or another order, so dividing them leaves some unread. If the "
+        + "program divides its data itself, pass divide_data=False. Otherwise, create the same data set in all workers")]
+    public static partial void DividesOtherData(this ILogger logger, string peer);
 }

@@ -11,6 +11,7 @@ namespace Dpwa.Run;
 /// <param name="notes">The notes of runs that have ended; null if there are none.</param>
 internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, EndedRuns? notes)
 {
+    private readonly DataCheck _data = new(endpoint.Log.Visible);
     private RecordView? _checked;
     private bool _hasBegun, _isAlone;
 
@@ -50,6 +51,7 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
         if (record.Stop is { } stop && _checked?.Stop is null && stop.Worker != endpoint.Name)
             endpoint.Log.Visible.RunWasStopped(stop.Worker, stop.Reason);
         _checked = record;
+        _data.Compare(record);
 
         _isAlone &= !record.HasCompany;
         if (record.Live.Length > 0 || IsEnding)

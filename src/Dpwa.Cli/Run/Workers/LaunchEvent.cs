@@ -1,5 +1,6 @@
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Run.Machine;
+using Dpwa.Cli.Watch;
 
 namespace Dpwa.Cli.Run.Workers;
 
@@ -25,6 +26,12 @@ internal sealed record RunDetached(RunDirectory Directory) : LaunchEvent;
 internal sealed record WorkerStarted(string Worker, int ProcessId, CpuSet? Cpus, int Restarts) : LaunchEvent;
 
 internal sealed record WorkerOutput(string Worker, string Text, bool IsError) : LaunchEvent;
+
+/// <summary>The present state of a worker's progress bars on one of its two streams; none once they have ended.</summary>
+internal sealed record WorkerBars(string Worker, IReadOnlyList<string> Bars, bool IsError) : LaunchEvent;
+
+/// <summary>The progress of all workers together; null while none of them reports one.</summary>
+internal sealed record RunProgressed(RunProgress? Progress) : LaunchEvent;
 
 /// <summary>Lines of output are missing on the console, because it was too slow or failed.</summary>
 internal sealed record OutputMissing(int Lines, string Why) : LaunchEvent;

@@ -1,41 +1,28 @@
-using System.Text;
+using System.Diagnostics;
 
 namespace Dpwa.Cli.Run.Workers;
 
 internal static class OutputReader
 {
-    /// <summary>Longer lines are split, so that output without line ends does not fill the memory.</summary>
-    private const int MaxLine = 16 * 1024;
-
-    /// <summary>
-    /// Reads the output of a worker until it ends or <paramref name="ct"/> is cancelled. Lines end with a line feed, or with
-    /// the carriage return of a progress bar.
-    /// </summary>
-    /// <param name="take">Receives the lines that were read together. It must return at once, because the worker waits for
-    /// it.</param>
-    public static async Task ReadLinesAsync(StreamReader output, Action<IReadOnlyList<string>> take, CancellationToken ct)
+    /// <summary>Reads the output of a worker until it ends or <paramref name="ct"/> is cancelled.</summary>
+    /// <remarks>The two functions must return at once, because the worker waits for them.</remarks>
+    /// <param name="takeLines">Receives the lines that were read together. Of a progress bar, that is only the last state.</param>
+    /// <param name="takeBars">Receives the progress bars whenever they have changed.</param>
+    public static async Task ReadAsync(
+        TextReader output, Action<IReadOnlyList<string>> takeLines, Action<IReadOnlyList<string>> takeBars, CancellationToken ct)
     {
-        char[] buffer = new char[4096];
-        var lines = new List<string>();
-        var line = new StringBuilder();
-        bool afterReturn = false;
+        (char[] buffer, var screen, long began) = (new char[4096], new OutputScreen(), Stopwatch.GetTimestamp());
+        string[] bars = [];
         try
         {
-            while (await output.ReadAsync(buffer, ct) is > 0 and var count)
+            while (true)
             {
-                foreach (char c in buffer.AsSpan(0, count))
-                {
-                    // "\r\n" is one end, and a return at the start of a line is none.
-                    bool isEnd = c is '\n' ? !afterReturn : c is '\r' && line.Length > 0;
-                    afterReturn = isEnd && c is '\r';
-                    if (c is not ('\n' or '\r')) line.Append(c);
-                    if (!isEnd && line.Length < MaxLine) continue;
-                    lines.Add(line.ToString());
-                    line.Clear();
-                }
-
-                if (lines.Count > 0) take([.. lines]);
-                lines.Clear();
+                Task<int> reading = output.ReadAsync(buffer, ct).AsTask();
+                while (screen.IsWaiting && await Task.WhenAny(reading, Task.Delay(OutputScreen.Patience, CancellationToken.None)) != reading)
+                    Pass(screen.Write([], Stopwatch.GetElapsedTime(began)));
+                int count = await reading;
+                if (count == 0) break;
+                Pass(screen.Write(buffer.AsSpan(0, count), Stopwatch.GetElapsedTime(began)));
             }
         }
         catch (Exception e) when (e is OperationCanceledException or IOException)
@@ -43,6 +30,13 @@ internal static class OutputReader
             // The process has ended, and another one keeps its output open.
         }
 
-        if (line.Length > 0) take([line.ToString()]);
+        Pass(screen.End());
+
+        void Pass(string[] lines)
+        {
+            string[] now = screen.Bars;
+            if (!now.SequenceEqual(bars)) takeBars(bars = now);
+            if (lines.Length > 0) takeLines(lines);
+        }
     }
 }

@@ -17,6 +17,8 @@ internal sealed class WorkerGroup : IDisposable
     /// <summary>The default grace period under a scheduler, which has its own deadline.</summary>
     public static readonly TimeSpan SchedulerGrace = TimeSpan.FromMinutes(10);
 
+    private const int MaxBehind = 100;
+
     private static readonly TimeSpan MaxCleanupGrace = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan ReminderInterval = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan ConsoleTimeout = TimeSpan.FromSeconds(3);
@@ -125,7 +127,12 @@ internal sealed class WorkerGroup : IDisposable
     /// <summary>Kills all workers and everything that they have started.</summary>
     public void Kill() => _killing.Cancel();
 
-    public void Raise(params IReadOnlyList<LaunchEvent> events) => _events.Add(events, mayBeLeftOut: events[0] is WorkerOutput);
+    public void Raise(params IReadOnlyList<LaunchEvent> events)
+    {
+        // A console that is behind would only show states of a bar that are long over.
+        if (events[0] is not (WorkerBars { Bars.Count: > 0 } or RunProgressed) || _events.Unwritten < MaxBehind)
+            _events.Add(events, mayBeLeftOut: events[0] is WorkerOutput);
+    }
 
     public void Dispose()
     {

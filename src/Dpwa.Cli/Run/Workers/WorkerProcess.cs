@@ -113,9 +113,7 @@ internal sealed class WorkerProcess
         using Process _ = process;
         using var reading = new CancellationTokenSource();
         _group.Raise(new WorkerStarted(Name, process.Id, _spec.Cpus, restarts));
-        var output = Task.WhenAll(
-            OutputReader.ReadLinesAsync(process.StandardOutput, lines => Take(lines, isError: false), reading.Token),
-            OutputReader.ReadLinesAsync(process.StandardError, lines => Take(lines, isError: true), reading.Token));
+        var output = Task.WhenAll(ReadAsync(process.StandardOutput, isError: false), ReadAsync(process.StandardError, isError: true));
         await process.WaitForExitAsync(CancellationToken.None);
 
         int left = await tree.IsGoneWithinAsync(Settle, _group.Killing) ? 0 : tree.CountAlive();
@@ -134,6 +132,9 @@ internal sealed class WorkerProcess
         lock (_gate) _running = null;
         _group.Guard?.Ended(process.Id);
         return (outcome, process.ExitCode);
+
+        Task ReadAsync(StreamReader stream, bool isError) => OutputReader.ReadAsync(
+            stream, lines => Take(lines, isError), bars => _group.Raise(new WorkerBars(Name, bars, isError)), reading.Token);
 
         Task FinishReadingAsync()
         {

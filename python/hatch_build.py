@@ -1,0 +1,183 @@
+"""The build hook of the package: compiles the engine and the command dpwa ahead of time. Needs the .NET SDK and a C compiler.
+
+For x64 Linux, the engine is compiled twice: for all processors, and for those since about 2015.
+To compile for arm64 on x64 Linux, set DPWA_CPU=arm64, and install Debian's packages clang, lld, llvm and gcc-aarch64-linux-gnu.
+"""
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import platform
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+
+PYTHON = Path(__file__).resolve().parent
+
+# A source distribution has its own copy of what the build needs from the repository.
+REPOSITORY = PYTHON / "engine" if (PYTHON / "engine").is_dir() else PYTHON.parent
+SOURCES = ["src", "global.json", "Directory.*", "BannedSymbols.txt", ".editorconfig", "LICENSE.txt", "README.md"]
+BUILD = REPOSITORY / "artifacts" / "native"
+
+SYSTEM = {"linux": "linux", "darwin": "osx", "win32": "win"}.get(sys.platform, "")
+CPU = {"amd64": "x64", "x86_64": "x64", "aarch64": "arm64", "arm64": "arm64"}.get(platform.machine().lower(), "")
+COMMAND = "dpwa/bin/dpwa.exe" if SYSTEM == "win" else "dpwa/bin/dpwa"
+
+
+class CompileHook(BuildHookInterface):
+    def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        if self.target_name == "sdist":
+            build_data["force_include"].update({str(path): f"engine/{path.relative_to(REPOSITORY).as_posix()}" for path in sources()})
+            return
+
+        cpu = os.environ.get("DPWA_CPU", CPU)
+        check_tools(cpu)
+        files = compile_all(cpu)
+        build_data.update(pure_python=False, tag=f"py3-none-{platform_tag(cpu, files)}")
+        build_data["extra_metadata"][str(REPOSITORY / "LICENSE.txt")] = "LICENSE.txt"
+        files["dpwa/dpwa.h"] = REPOSITORY / "src" / "Dpwa.Native" / "dpwa.h"
+        if version != "editable":
+            build_data["force_include"].update({str(path): name for name, path in files.items()})
+            return
+        (PYTHON / "src" / "dpwa" / "bin").mkdir(exist_ok=True)
+        for name, path in files.items():
+            shutil.copy2(path, PYTHON / "src" / name)
+
+
+def find_version() -> str:
+    """Returns the version of the .NET packages at its tag, and otherwise one that sorts below it, by the time of the last commit."""
+    if (PYTHON / "PKG-INFO").exists():
+        return re.findall(r"^Version: (.+)", (PYTHON / "PKG-INFO").read_text("utf-8"), re.MULTILINE)[0]
+    release = re.findall("<Version>(.+)</Version>", (REPOSITORY / "Directory.Build.props").read_text("utf-8"))[0]
+    if not shutil.which("git"):
+        return f"{release}.dev0"
+    if f"v{release}" in run_quietly("git", "tag", "--points-at", "HEAD").stdout.split():
+        return release
+    return f"{release}.dev{run_quietly('git', 'log', '-1', '--format=%ct').stdout.strip() or 0}"
+
+
+def sources() -> list[Path]:
+    found = {path for pattern in SOURCES for entry in REPOSITORY.glob(pattern) for path in [entry, *entry.rglob("*")]}
+    return sorted(path for path in found if path.is_file() and not {"bin", "obj", "node_modules"} & {*path.relative_to(REPOSITORY).parts})
+
+
+def show(text: str) -> None:
+    """Prints a line where the user sees it. pip hides the output of a build unless it fails."""
+    print(text, flush=True)
+    if not sys.stdout.isatty():
+        with contextlib.suppress(OSError), open("CONOUT$" if SYSTEM == "win" else "/dev/tty", "w") as terminal:
+            print(f"\n  {text}", end=" ", file=terminal)
+
+
+# What the build needs.
+
+def check_tools(cpu: str) -> None:
+    """Exits with a list of everything that is missing."""
+    if not (REPOSITORY / "src" / "Dpwa.Native").is_dir():
+        sys.exit("Cannot build Dpwa: the folder src is not beside the folder python. "
+                 "Install from a whole clone, or from the source distribution.")
+    if not (SYSTEM and CPU) or (SYSTEM == "linux" and platform.libc_ver()[0] != "glibc"):
+        sys.exit(f"Cannot build Dpwa on {platform.platform()}. It needs Linux with glibc, macOS or Windows, on x64 or arm64.")
+    if problems := [problem for problem in (sdk_problem(), compiler_problem(cpu)) if problem]:
+        sys.exit("\n".join(["Cannot build Dpwa:", *(f"- {problem}" for problem in problems),
+                            "Only the machine that builds needs this. Others can install its wheel, from 'pip wheel ./python'."]))
+
+
+def sdk_problem() -> str | None:
+    major = json.loads((REPOSITORY / "global.json").read_text("utf-8"))["sdk"]["version"].partition(".")[0]
+    advice = (f"Install it from https://dotnet.microsoft.com/download, or with 'sudo apt install dotnet-sdk-{major}.0' on Ubuntu, "
+              "and put dotnet on the PATH.")
+    if not shutil.which("dotnet"):
+        return f"The .NET {major} SDK is missing. {advice}"
+    # In the repository, this fails unless an SDK matches global.json.
+    if run_quietly("dotnet", "--version").returncode == 0:
+        return None
+    found = re.findall(r"^\d\S+", run_quietly("dotnet", "--list-sdks").stdout, re.MULTILINE)
+    return f"The .NET {major} SDK is missing: {shutil.which('dotnet')} has {'only ' + ', '.join(found) if found else 'no SDK'}. {advice}"
+
+
+def compiler_problem(cpu: str) -> str | None:
+    if SYSTEM == "win":
+        vswhere = Path(os.environ.get("ProgramFiles(x86)", ""), "Microsoft Visual Studio", "Installer", "vswhere.exe")
+        tools = "Microsoft.VisualStudio.Component.VC.Tools." + ("ARM64" if cpu == "arm64" else "x86.x64")
+        query = ["-prerelease", "-products", "*", "-requires", tools, "-property", "installationPath"]
+        if vswhere.exists() and run_quietly(vswhere, *query).stdout:
+            return None
+        return "The C compiler is missing. Install Visual Studio's Build Tools with the workload 'Desktop development with C++'."
+    if SYSTEM == "osx":
+        return None if can_link("clang") else "The C compiler is missing. Install it with 'xcode-select --install'."
+    if cpu != CPU:
+        target = {"x64": "x86_64", "arm64": "aarch64"}[cpu] + "-linux-gnu"
+        if can_link("clang", f"--target={target}") and shutil.which("llvm-objcopy"):
+            return None
+        return (f"The C compiler for {cpu} is missing. On Debian and Ubuntu: "
+                f"sudo apt install clang lld llvm gcc-{target.replace('_', '-')}")
+    # .NET makes the same choice.
+    if can_link("clang" if shutil.which("clang") else "gcc"):
+        return None
+    return ("The C compiler (gcc or clang) is missing, or cannot link a program. "
+            "On Debian and Ubuntu: sudo apt install gcc libc6-dev. On Fedora: sudo dnf install gcc.")
+
+
+def can_link(compiler: str, *options: str) -> bool:
+    """Links an empty program, because a compiler can be installed without a linker or the C library's files."""
+    with tempfile.TemporaryDirectory() as folder:
+        source = Path(folder, "empty.c")
+        source.write_text("int main(void) { return 0; }\n")
+        return bool(shutil.which(compiler)) and run_quietly(compiler, *options, source, "-o", Path(folder, "empty")).returncode == 0
+
+
+def run_quietly(*command: str | Path) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True, errors="replace")
+
+
+# The compiled files.
+
+def publish(project: str, title: str, cpu: str, instructions: str = "") -> Path:
+    """Compiles a project ahead of time, unless it is up to date. Returns the folder with the result."""
+    show(f"Compiling {title} for {cpu}{instructions and f' ({instructions})'}, which takes a minute or two ...")
+    # Each variant has its own folders, so that it does not overwrite another one's files.
+    folder = BUILD / "compiled" / f"{project}-{SYSTEM}-{cpu}{instructions and f'-{instructions}'}"
+    properties = {
+        "DpwaAheadOfTime": "true", "DpwaRuntime": f"{SYSTEM}-{cpu}", "IlcInstructionSet": instructions,
+        "NativeIntermediateOutputPath": f"{folder}/obj/", "NativeOutputPath": f"{folder}/bin/", "PublishDir": f"{folder}/publish/",
+        # These take time and change nothing in the wheel. The ordinary build has them.
+        "RunAnalyzers": "false", "NuGetAudit": "false", "DebugType": "none",
+    }
+    if SYSTEM == "linux" and cpu != CPU:
+        properties["CppCompilerAndLinker"] = "clang"        # gcc links for one processor only
+    # Build servers would outlive the installation.
+    command = ["dotnet", "publish", f"src/{project}", "-c", "Release", "-v", "quiet", "--nologo", "--disable-build-servers",
+               "--artifacts-path", str(BUILD), *(f"-p:{name}={value}" for name, value in properties.items())]
+    if subprocess.run(command, cwd=REPOSITORY).returncode != 0:
+        sys.exit(f"Cannot compile {title}; the errors are above. The first build needs a network, to download NuGet packages.")
+    return folder / "publish"
+
+
+def compile_all(cpu: str) -> dict[str, Path]:
+    """Returns the compiled files by their names in the wheel."""
+    prefix, suffix = {"linux": ("lib", ".so"), "osx": ("lib", ".dylib"), "win": ("", ".dll")}[SYSTEM]
+    paths = {f"dpwa/{prefix}dpwa{suffix}": publish("Dpwa.Native", "the engine", cpu) / f"Dpwa.Native{suffix}"}
+    if (SYSTEM, cpu) == ("linux", "x64"):
+        paths["dpwa/libdpwa-v3.so"] = publish("Dpwa.Native", "the engine", cpu, "x86-64-v3") / "Dpwa.Native.so"
+    command, sqlite = publish("Dpwa.Cli", "the command", cpu), f"{prefix}e_sqlite3{suffix}"
+    paths[COMMAND] = command / f"Dpwa.Cli{Path(COMMAND).suffix}"
+    paths[f"dpwa/bin/{sqlite}"] = command / sqlite
+    return paths
+
+
+def platform_tag(cpu: str, compiled: dict[str, Path]) -> str:
+    if SYSTEM == "osx":
+        return "macosx_12_0_" + {"x64": "x86_64", "arm64": "arm64"}[cpu]
+    if SYSTEM == "win":
+        return "win_" + {"x64": "amd64", "arm64": "arm64"}[cpu]
+    # The oldest glibc that has all the functions that the files use.
+    glibc = max(int(minor) for path in compiled.values() for minor in re.findall(rb"GLIBC_2\.(\d+)", path.read_bytes()))
+    return f"manylinux_2_{glibc}_" + {"x64": "x86_64", "arm64": "aarch64"}[cpu]

@@ -1,0 +1,23 @@
+"""Train with several workers that average their models with random peers in the background."""
+from importlib import import_module, metadata
+from typing import TYPE_CHECKING, Any
+
+from ._native.engine import ConfigurationError
+from .launch import Place, init, is_main_process, main_process_first, place
+from .result import MergeResult, RunSummary, WorkerShare
+from .worker import Shard, UpdateResult, Worker
+
+if TYPE_CHECKING:
+    from .training import Training, join
+
+__all__ = ["ConfigurationError", "MergeResult", "Place", "RunSummary", "Shard", "Training", "UpdateResult", "Worker", "WorkerShare", "init",
+           "is_main_process", "join", "main_process_first", "place"]
+
+
+def __getattr__(name: str) -> Any:
+    # These need PyTorch, which the package does not.
+    if name in ("Training", "join"):
+        return getattr(import_module(".training", __name__), name)
+    if name == "__version__":
+        return metadata.version(__name__)
+    raise AttributeError(f"module 'dpwa' has no attribute '{name}'")

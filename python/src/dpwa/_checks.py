@@ -1,0 +1,88 @@
+"""Looks for mistakes in the first steps of a training that would otherwise be silent."""
+from __future__ import annotations
+
+import zlib
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Callable
+
+import torch
+
+from ._native.engine import LOGGER
+from .adapters._changes import Hook
+
+# The number of elements of each input that are hashed.
+HASHED = 4096
+
+# The number of steps in a row with different rates that show a schedule.
+CHANGING_RATES = 4
+
+# torch.compile must not trace the hook. Before PyTorch 2.3, the function has another name.
+_is_compiling = getattr(torch.compiler, "is_compiling", None) or torch._utils.is_compiling
+
+
+class FirstBatches:
+    """Hashes the first two batches, by which the workers find out that they read the same data.
+
+    :param report: gets the hash, unless both batches are equal, as in a training on the full batch
+    """
+
+    def __init__(self, models: Sequence[torch.nn.Module], report: Callable[[int], None]) -> None:
+        self._report: Callable[[int], None] | None = report
+        self._hashes: list[int] = []
+        self._has_loader = False
+        self._hooks = [torch.nn.Module.register_forward_pre_hook(model, Hook(self._forward), with_kwargs=True) for model in models]
+
+    def observe(self, batch: Any) -> None:
+        """Notes a batch of a loader. That is better than the model's inputs, to which the program may have added noise."""
+        self._has_loader = True
+        self._add(batch)
+
+    def stepped(self) -> None:
+        """Removes the hooks once they are not needed any more. That is not possible while they run."""
+        if self._report is None or self._has_loader:
+            self.remove()
+
+    def remove(self) -> None:
+        while self._hooks:
+            self._hooks.pop().remove()
+
+    def _forward(self, model: torch.nn.Module, arguments: Any, options: Any) -> None:
+        if not (_is_compiling() or self._has_loader) and model.training and torch.is_grad_enabled():
+            self._add((arguments, options))
+
+    def _add(self, batch: Any) -> None:
+        if self._report is None:
+            return
+        self._hashes.append(zlib.crc32(repr(list(_values_in(batch))).encode()))
+        if len(self._hashes) == 2:
+            if self._hashes[0] != self._hashes[1]:
+                self._report(zlib.crc32(repr(self._hashes).encode()))
+            self._report = None
+
+
+class OwnSchedule:
+    """Warns if the program changes the learning rate in each step without looking at the common progress."""
+
+    def __init__(self) -> None:
+        self.is_possible = True
+        self._rates: list[float] = []
+
+    def before_step(self, optimizer: torch.optim.Optimizer) -> None:
+        if not self.is_possible:
+            return
+        self._rates.append(float(optimizer.param_groups[0].get("lr") or 0))
+        self.is_possible = len(self._rates) < CHANGING_RATES
+        if len(set(self._rates)) == CHANGING_RATES:
+            LOGGER.warning("The learning rate follows this worker's own steps, so its schedule will not end with the run. Pass the "
+                           "scheduler to Dpwa, or compute the rate from training.progress.")
+
+
+def _values_in(batch: Any) -> Iterator[Any]:
+    if isinstance(batch, torch.Tensor):
+        if type(batch) is torch.Tensor and batch.layout == torch.strided and not (batch.is_meta or batch.is_nested):
+            yield batch.detach().flatten()[::1 + batch.numel() // HASHED].tolist()
+    elif isinstance(batch, (Mapping, list, tuple)):
+        for part in batch.values() if isinstance(batch, Mapping) else batch:
+            yield from _values_in(part)
+    elif isinstance(batch, (str, int, float)):
+        yield batch

@@ -1,0 +1,144 @@
+"""The engine of this process: its library, its environment, its messages and its errors."""
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import logging
+import os
+import re
+import signal
+import sys
+import threading
+from collections.abc import Iterable
+from typing import Any, Callable
+
+from . import library, signals
+
+
+class _BesideBars(logging.LoggerAdapter):
+    """Lets tqdm erase its bars for a message, which would otherwise continue a bar's line."""
+
+    def log(self, level: int, msg: object, *arguments: Any, **options: Any) -> None:
+        if self.isEnabledFor(level):
+            with _without_bars():
+                super().log(level, msg, *arguments, **options)
+
+
+LOGGER = _BesideBars(logging.getLogger("dpwa"), {})
+
+# Log events with this id or a higher one are decisions about the model.
+FIRST_DECISION = 100
+
+# Python handles Ctrl-C only between calls, so long waits are cut into pieces.
+PIECE_MS = 200
+
+_loaded: ctypes.CDLL | None = None
+_loaded_by = 0
+_hidden: dict[str, str] = {}
+
+
+class ConfigurationError(ValueError):
+    """The configuration or a filter is invalid. The message has a line for each error."""
+
+
+def load() -> ctypes.CDLL:
+    """Returns the library."""
+    global _loaded, _loaded_by
+    if _loaded is None:
+        signals.before_load()
+        _loaded, _loaded_by = library.load(), os.getpid()
+        signals.after_load()
+        if os.name == "nt":
+            _listen_for_stop()
+        else:
+            _close_sockets_after_fork(_loaded)
+    elif _loaded_by != os.getpid():
+        raise RuntimeError("This process was forked from one that had already created a worker or asked for its place. Start processes "
+                           "with multiprocessing's 'spawn' method, or use dpwa only after the fork.")
+    return _loaded
+
+
+def hide(names: Iterable[str]) -> None:
+    """Removes variables from ``os.environ``. The engine still sees them."""
+    _hidden.update({name: os.environ.pop(name) for name in names if name in os.environ})
+
+
+def environment() -> dict[str, str]:
+    """Returns the variables that the engine sees."""
+    return {**os.environ, **_hidden}
+
+
+def check(status: int, read: Callable[[], Any] = lambda: None) -> Any:
+    """Returns the results of a call, or raises an error if it has failed, after its log messages."""
+    # Before the messages, because a logging handler may call the engine, which then frees the texts of this call.
+    result, error = (read(), "") if status == library.OK else (None, load().dpwa_error().decode())
+    pass_messages()
+    raise_if_failed(status, error)
+    return result
+
+
+def raise_if_failed(status: int, error: str) -> None:
+    kinds = {library.CONFIGURATION: ConfigurationError, library.ADDRESS: OSError, library.ARGUMENT: ValueError}
+    if status != library.OK:
+        raise kinds.get(status, RuntimeError)(error)
+
+
+def pass_messages() -> None:
+    """Passes the engine's log messages to Python's logging."""
+    level, event = ctypes.c_int32(), ctypes.c_int32()
+    while message := load().dpwa_log(level, event):
+        (tell if event.value >= FIRST_DECISION else LOGGER.log)(level.value, "%s", message.decode())
+
+
+def tell(level: int, message: str, *arguments: Any) -> None:
+    """Logs a decision about the model. It is printed even if the program has not configured logging."""
+    logger = LOGGER.logger
+    has_default_level = logger.level == logging.NOTSET and logging.root.level == logging.WARNING and not logging.root.manager.disable
+    if logger.hasHandlers() or logger.disabled or not has_default_level or not logging.lastResort:
+        LOGGER.log(level, message, *arguments)
+    else:
+        # Python prints only warnings by default, with this handler.
+        with _without_bars():
+            logging.lastResort.handle(logger.makeRecord(logger.name, level, __file__, 0, message, arguments, None))
+
+
+def _without_bars() -> Any:
+    tqdm = sys.modules.get("tqdm")
+    return tqdm.tqdm.external_write_mode() if tqdm else contextlib.nullcontext()
+
+
+def _close_sockets_after_fork(loaded: ctypes.CDLL) -> None:
+    """Keeps a forked child, such as a worker of a DataLoader, from holding the port and the connections of a worker that is killed."""
+    address, count = ctypes.c_void_p(), ctypes.c_int32()
+    loaded.dpwa_sockets(address, count)
+    table = (ctypes.c_uint8 * count.value).from_address(address.value or 0)
+
+    # The child must not call the engine, so it only reads the engine's memory.
+    def close() -> None:
+        for mark in re.finditer(b"\1", table):
+            # A child of the child must not close a file that has got the same descriptor.
+            table[mark.start()] = 0
+            with contextlib.suppress(OSError):
+                os.close(mark.start())
+
+    os.register_at_fork(after_in_child=close)
+
+
+def _listen_for_stop() -> None:
+    """Turns the request of ``dpwa run`` to end into SIGTERM. No process can send that signal to another on Windows, so it sets an event."""
+    name = os.environ.get("DPWA_STOP_EVENT")
+    if not name or sys.platform != "win32":
+        return
+    kernel = ctypes.WinDLL("kernel32")
+    kernel.CreateEventW.argtypes = (ctypes.c_void_p, ctypes.c_int, ctypes.c_int, ctypes.c_wchar_p)
+    kernel.CreateEventW.restype = ctypes.c_void_p
+    kernel.WaitForSingleObject.argtypes = (ctypes.c_void_p, ctypes.c_uint32)
+    event = kernel.CreateEventW(None, True, False, f"Global\\{name}")
+
+    def wait() -> None:
+        kernel.WaitForSingleObject(event, 0xFFFFFFFF)
+        if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+            os._exit(-1)
+        signal.raise_signal(signal.SIGTERM)
+
+    threading.Thread(target=wait, daemon=True).start()

@@ -1,0 +1,139 @@
+"""The C interface of the engine (dpwa.h in the repository) by ctypes."""
+from __future__ import annotations
+
+import ctypes
+import os
+import sys
+from ctypes import POINTER, c_char_p, c_double, c_int32, c_int64, c_uint8, c_uint32, c_void_p
+
+ABI = 6
+OK, PENDING, CONFIGURATION, ADDRESS, ARGUMENT = 0, 1, 3, 4, 5
+PARAMETER, STATISTIC, FOREIGN, BUFFER = range(1, 5)
+OWN, EXCHANGED, FROZEN = range(3)
+DIVIDED, OWN_DATA, COUNTED = 1, 2, 3
+STEPS, EPOCHS = 0, 1
+
+
+class Tensor(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("kind", c_int32), ("name", c_char_p), ("type", c_char_p), ("shape", POINTER(c_int64)),
+                ("strides", POINTER(c_int64)), ("rank", c_int32), ("is_frozen", c_int32), ("data", c_void_p),
+                ("problem", c_char_p), ("optimizer", c_char_p), ("optimizer_options", c_char_p)]
+
+
+class Options(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("include_frozen", c_int32), ("name", c_char_p), ("config", c_char_p),
+                ("include", c_char_p), ("exclude", c_char_p), ("environment", POINTER(c_char_p)), ("starts_from_first", c_int32),
+                ("reserved", c_int32)]
+
+
+class Memory(ctypes.Structure):
+    _fields_ = [("data", c_void_p), ("bytes", c_int64)]
+
+
+Copy = ctypes.CFUNCTYPE(None, c_void_p)
+
+
+class Staging(ctypes.Structure):
+    # A range is three numbers.
+    _fields_ = [("size", c_uint32), ("count", c_int32), ("tensors", POINTER(Memory)), ("copy", Copy), ("context", c_void_p),
+                ("ranges", POINTER(c_int64)), ("range_count", c_int32), ("is_store", c_int32), ("is_done", c_int32),
+                ("reserved", c_int32)]
+
+
+class Result(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("outcome", c_int32), ("model_was_replaced", c_int32), ("reserved", c_int32),
+                ("factor", c_double), ("clock", c_double), ("peer_clock", c_double), ("peer_loss", c_double),
+                ("waited", c_double), ("bytes", c_int64), ("peer", c_char_p), ("reason", c_char_p)]
+
+
+class Plan(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("data", c_int32), ("unit", c_int32), ("samples", c_int32), ("batch", c_int32), ("prefetch", c_int32),
+                ("length", c_double), ("steps_done", c_double), ("seed", c_int64)]
+
+    def __init__(self, data: int, unit: int, length: float, samples: int, batch: int, seed: int = 0) -> None:
+        super().__init__(ctypes.sizeof(Plan), data, unit, samples, batch, length=length, seed=seed)
+
+
+class Position(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("is_ending", c_int32), ("clock", c_double), ("progress", c_double), ("step", c_double),
+                ("steps", c_int64)]
+
+
+class Step(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("consumed", c_int32), ("counted", c_int32), ("continues", c_int32), ("is_main", c_int32),
+                ("has_messages", c_int32), ("loss", c_double), ("clock", c_double), ("progress", c_double), ("steps", c_int64)]
+
+
+class Batch(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("count", c_int32), ("positions", POINTER(c_int64)), ("seed", c_int64), ("founder_batch", c_int32),
+                ("reserved", c_int32)]
+
+
+def options(name: str | None, config: str | os.PathLike[str] | None, environment: dict[str, str]) -> Options:
+    """Returns the options that find a worker."""
+    entries = [os.fsencode(f"{variable}={value}") for variable, value in environment.items()]
+    return Options(ctypes.sizeof(Options), 0, *(None if text is None else os.fsencode(text) for text in (name, config)),
+                   environment=(c_char_p * (len(entries) + 1))(*entries))
+
+
+def load() -> ctypes.CDLL:
+    """Loads the engine."""
+    library = ctypes.CDLL(os.environ.get("DPWA_LIBRARY") or _path())
+    if library.dpwa_abi() != ABI:
+        raise ImportError(f"{library._name} has version {library.dpwa_abi()} of the interface, but this package needs {ABI}")
+    worker, merge, tensors = c_int64, c_int64, (POINTER(Memory), c_int32)
+    for name, arguments in {
+        "dpwa_sockets": (POINTER(c_void_p), POINTER(c_int32)),
+        "dpwa_place": (POINTER(Options), POINTER(c_int32), POINTER(c_int32), POINTER(c_int32)),
+        "dpwa_open": (POINTER(Options), POINTER(Tensor), c_int32, POINTER(c_uint8), POINTER(c_int64)),
+        "dpwa_optimizer_state": (worker, c_int32, POINTER(c_int32), POINTER(c_char_p), POINTER(c_int32)),
+        "dpwa_accepts": (worker, c_char_p, POINTER(c_int32)),
+        "dpwa_set_staging": (worker, POINTER(Staging)),
+        "dpwa_weights_loaded": (worker, *tensors),
+        "dpwa_close": (worker,),
+        "dpwa_update_send": (worker, *tensors, c_double, c_int32),
+        "dpwa_update_wait": (worker, *tensors, c_double, c_int32, POINTER(Result)),
+        "dpwa_add_samples": (worker, c_int64),
+        "dpwa_batch_size": (worker, c_int32, POINTER(c_int32)),
+        "dpwa_begin_plan": (worker, POINTER(Plan)),
+        "dpwa_continues": (worker, *tensors, c_int32, POINTER(c_int32)),
+        "dpwa_step": (worker, *tensors, c_int32, POINTER(Step)),
+        "dpwa_describe_data": (worker, c_uint32, c_uint32),
+        "dpwa_progress": (worker, POINTER(Position)),
+        "dpwa_draw": (worker, c_int32, POINTER(Batch)),
+        "dpwa_consume": (worker,),
+        "dpwa_discard": (worker, c_int32),
+        "dpwa_next_batch": (worker, POINTER(c_int32), POINTER(c_int32)),
+        "dpwa_end_training": (worker, c_char_p),
+        "dpwa_final_merge": (worker, *tensors, c_double, c_double, c_int32, c_int32, POINTER(c_int64)),
+        "dpwa_merge_result": (merge, POINTER(c_char_p)),
+        "dpwa_await_saver": (merge, c_int32),
+        "dpwa_temporary_path": (merge, c_char_p, POINTER(c_char_p)),
+        "dpwa_save_path": (merge, c_char_p, c_char_p, POINTER(c_char_p)),
+        "dpwa_end_saving": (merge, c_int32),
+        "dpwa_free_merge": (merge,),
+        "dpwa_bootstrap": (worker, *tensors, c_int32, POINTER(Result)),
+        "dpwa_save": (worker, c_void_p, POINTER(c_int64)),
+        "dpwa_load": (worker, c_char_p, c_int64),
+        "dpwa_shard": (worker, POINTER(c_int32), POINTER(c_int32)),
+        "dpwa_samples": (worker, c_int32, c_int64, c_int32, POINTER(c_int32), POINTER(c_int32)),
+        "dpwa_status": (worker, POINTER(c_char_p)),
+        "dpwa_log": (POINTER(c_int32), POINTER(c_int32)),
+        "dpwa_error": (),
+    }.items():
+        getattr(library, name).argtypes = arguments
+    library.dpwa_error.restype = library.dpwa_log.restype = c_char_p
+    library.dpwa_free_merge.restype = None
+    return library
+
+
+def _path() -> str:
+    folder = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+    # The second library uses newer instructions and would end the process on an older processor.
+    newer = os.path.join(folder, "libdpwa-v3.so")
+    if os.path.exists(newer):
+        with open("/proc/cpuinfo", encoding="ascii", errors="replace") as file:
+            flags = next((line for line in file if line.startswith("flags")), "").split()
+        if {"avx2", "bmi1", "bmi2", "fma", "f16c", "abm", "movbe"} <= set(flags):
+            return newer
+    return os.path.join(folder, {"win32": "dpwa.dll", "darwin": "libdpwa.dylib"}.get(sys.platform, "libdpwa.so"))

@@ -1,0 +1,57 @@
+"""The global random number generators: those of PyTorch, Python and NumPy."""
+from __future__ import annotations
+
+import contextlib
+import random
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+import torch
+
+
+def seed_all(seed: int) -> None:
+    """Seeds the generators, also those of the GPUs."""
+    torch.manual_seed(seed % 2 ** 32)
+    _seed_host(seed)
+
+
+class Generators:
+    """A second state of the host's generators, for code that must draw the same numbers in all workers."""
+
+    def __init__(self, seed: int) -> None:
+        own = _get_state()
+        _seed_host(seed)
+        self._state = _get_state()
+        _set_state(own)
+
+    @contextlib.contextmanager
+    def active(self) -> Iterator[None]:
+        """Lets a block draw from this state. The program's own numbers stay as they were."""
+        own = _get_state()
+        _set_state(self._state)
+        try:
+            yield
+        finally:
+            self._state = _get_state()
+            _set_state(own)
+
+
+def _seed_host(seed: int) -> None:
+    seed %= 2 ** 32
+    torch.default_generator.manual_seed(seed)
+    random.seed(seed)
+    if numpy := sys.modules.get("numpy"):
+        numpy.random.seed(seed)
+
+
+def _get_state() -> tuple[Any, ...]:
+    numpy = sys.modules.get("numpy")
+    return torch.get_rng_state(), random.getstate(), numpy and numpy.random.get_state()
+
+
+def _set_state(state: tuple[Any, ...]) -> None:
+    torch.set_rng_state(state[0])
+    random.setstate(state[1])
+    if state[2]:
+        sys.modules["numpy"].random.set_state(state[2])

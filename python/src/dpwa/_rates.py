@@ -1,0 +1,86 @@
+"""Changes the learning rate during each step only, so that schedulers, logs and checkpoints see the program's."""
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import Any
+
+import torch
+
+from ._native.engine import LOGGER
+
+# The rule for Adam has been measured up to this number of workers, and has done no harm up to this resulting rate: see docs/results.md.
+MOST_SCALED_WORKERS = 8
+HIGHEST_SCALED_RATE = 3e-3
+
+
+class StepRates:
+    """Multiplies Adam's learning rate by √N, and sets every rate to 0 while the model is frozen.
+
+    Adam divides by the noise of its gradients. That is √N times smaller after an all-reduce, so N workers alone move √N times less.
+    Decoupled weight decay (arXiv 1711.05101) is proportional to the rate but has no noise, so it is divided by the same factor.
+
+    :param world_size: N; 1 to leave the rate as it is
+    """
+
+    def __init__(self, optimizers: Sequence[torch.optim.Optimizer], world_size: int) -> None:
+        self.is_frozen = False
+        self.frozen_steps = 0  #: the steps of the last optimizer while the model was frozen
+        self._last = optimizers[-1]
+        self._factors = {id(one): _factor_of(one, world_size) for one in optimizers}
+        self._changed: list[tuple[dict[str, Any], str, Any]] = []
+        self._statistics: list[tuple[torch.Tensor, torch.Tensor]] = []
+        self._hooks = [hook for one in optimizers
+                       for hook in (one.register_step_pre_hook(self._change), one.register_step_post_hook(self._stepped))]
+        if (factor := max(self._factors.values())) > 1:
+            # A warning, because many programs show nothing less.
+            LOGGER.warning("Dpwa multiplies Adam's learning rate by %.2f, so that %d workers learn about as much as with an all-reduce. "
+                           "Pass scale_lr=False to prevent it.", factor, world_size)
+
+    def freeze(self, model: torch.nn.Module) -> None:
+        """Lets steps change nothing. They also restore the running statistics, which the forward pass has changed."""
+        self.is_frozen = True
+        self._statistics = [(buffer, buffer.clone()) for name, buffer in model.named_buffers()
+                            if name.endswith(("running_mean", "running_var"))]
+
+    def thaw(self) -> None:
+        self.is_frozen, self._statistics = False, []
+
+    def remove(self) -> None:
+        self._restore()
+        for hook in self._hooks:
+            hook.remove()
+
+    def _change(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
+        self._restore()  # after a step that has raised an exception
+        factor = 0 if self.is_frozen else self._factors[id(optimizer)]
+        for group in optimizer.param_groups if factor != 1 else ():
+            if group.get("lr") is None:
+                optimizer.zero_grad(set_to_none=True)  # it chooses its rate itself
+                continue
+            self._multiply(group, "lr", factor)
+            if factor and group.get("decoupled_weight_decay", isinstance(optimizer, torch.optim.AdamW)):
+                self._multiply(group, "weight_decay", 1 / factor)
+
+    def _multiply(self, group: dict[str, Any], key: str, factor: float) -> None:
+        self._changed.append((group, key, group[key]))
+        group[key] = group[key] * factor
+
+    def _stepped(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
+        self._restore()
+        self.frozen_steps += self.is_frozen and optimizer is self._last
+        for buffer, values in self._statistics:
+            buffer.data.copy_(values)
+
+    def _restore(self) -> None:
+        while self._changed:
+            group, key, value = self._changed.pop()
+            group[key] = value
+
+
+def _factor_of(optimizer: torch.optim.Optimizer, world_size: int) -> float:
+    if not isinstance(optimizer, (torch.optim.Adam, torch.optim.AdamW)):
+        return 1
+    groups = [optimizer.defaults, *optimizer.param_groups]
+    peak = max(float(group.get(key) or 0) for group in groups for key in ("lr", "initial_lr", "max_lr"))
+    return max(1, min(math.sqrt(min(world_size, MOST_SCALED_WORKERS)), HIGHEST_SCALED_RATE / peak if peak else 1))

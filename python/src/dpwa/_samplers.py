@@ -1,0 +1,207 @@
+"""A worker's share of a sampler or of a stream."""
+from __future__ import annotations
+
+import contextlib
+import functools
+import itertools
+import math
+import zlib
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Any, Callable
+
+import torch
+from torch.utils.data import BatchSampler, IterableDataset, get_worker_info
+
+from ._randomness import Generators
+from .launch import Place
+
+if TYPE_CHECKING:
+    from .worker import Drawn
+
+# A worker reads its own chunks and those of a straggler, which may lie in different epochs.
+KEPT_ORDERS = 3
+
+# The number of items from which the structure and the hash of an order are taken.
+INSPECTED = 4096
+
+# Any part of the order of these samplers is a valid batch. Others may group their samples, as for contrastive losses or GRPO.
+UNGROUPED = {"SequentialSampler", "RandomSampler", "SubsetRandomSampler", "WeightedRandomSampler", "DistributedSampler",
+             "SeedableRandomSampler", "LengthGroupedSampler", "ShardedSampler"}
+
+
+class Part:
+    """A part of a sampler or a stream. Its other attributes are those of the whole."""
+
+    whole: Any
+
+    def __getattr__(self, name: str) -> Any:
+        if name == "whole":  # while it is unpickled
+            raise AttributeError(name)
+        return getattr(self.whole, name)
+
+
+class Share(Part):
+    """A worker's share of the batches of a sampler. Its length is that of DistributedSampler's.
+
+    In a pass that trains, the engine chooses each batch, and this class only looks it up in the sampler's order. Any other pass yields a
+    fixed share. The standard samplers are divided by samples, so that workers may differ in their batch sizes. With any other sampler,
+    batches stay whole, a batch that is repeated stays with its repeats, and each counts as one sample.
+    """
+
+    def __init__(self, whole: Any, place: Place, seed: int, is_own: bool) -> None:
+        self.whole, self.seed, self.is_own = whole, seed, is_own
+        self.epoch = 0  #: the epoch of the next fixed share
+        #: draws the batches of the next pass, and returns None once the training has ended
+        self.next_pass: Callable[[int], Drawn | None] | None = None
+        self._rank, self._parts = place.rank, 1 if is_own else place.world_size
+        self._by_samples = type(whole) is BatchSampler and type(whole.sampler).__name__ in UNGROUPED
+        self._source = whole.sampler if self._by_samples else whole
+        self._orders: dict[tuple[int, int, int], list[Any]] = {}
+        generators = (getattr(layer, "generator", None) for layer in layers_of(whole))
+        self._own_seed = next((one.initial_seed() for one in generators if isinstance(one, torch.Generator)), None)
+
+    @property
+    def samples(self) -> int:
+        """The number of samples in an epoch."""
+        return len(self._source) // self.repeats
+
+    @property
+    def samples_per_batch(self) -> int:
+        return self.whole.batch_size if self._by_samples else 1
+
+    @functools.cached_property
+    def repeats(self) -> int:
+        """How often in a row the sampler yields each batch."""
+        if self._by_samples:
+            return 1
+        runs = [len(list(run)) for _, run in itertools.groupby(map(_plain, self._beginning))]
+        return math.gcd(len(self._source), *runs[:-1]) if len(runs) > 1 else 1
+
+    def order_hash(self) -> int:
+        """Returns a hash that is equal in workers whose samplers are."""
+        return zlib.crc32(repr(_plain(self._beginning)).encode())
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**vars(self), "next_pass": None, "_orders": {}}
+
+    def __len__(self) -> int:
+        return len(self.whole) if self._parts == 1 else math.ceil(len(self.whole) / self.repeats / self._parts) * self.repeats
+
+    def __iter__(self) -> Iterator[Any]:
+        draw, self.next_pass = self.next_pass, None
+        if draw is None and self._parts == 1:
+            yield from self.whole
+            return
+        fixed = self._fixed_share()
+        for _ in range(len(self) // self.repeats):
+            drawn = draw(self.samples_per_batch) if draw else None
+            # Positions mean nothing in a data set that has been reloaded with another size.
+            batch = self._look_up(drawn) if drawn and drawn.samples == self.samples else next(fixed)
+            yield from itertools.repeat(batch, self.repeats)
+
+    @functools.cached_property
+    def _beginning(self) -> list[Any]:
+        return self._read(seed=0, epoch=0, batch=1, count=INSPECTED)
+
+    def _look_up(self, drawn: Drawn) -> Any:
+        items: list[Any] = []
+        for epoch, positions in itertools.groupby(drawn.positions, lambda position: position // drawn.samples):
+            order = self._order(drawn.seed, epoch, drawn.founder_batch)
+            items += [order[position % drawn.samples % len(order)] for position in positions]
+        if not self._by_samples:
+            return items[0]
+        # A worker without peers gets a smaller batch at the end of an epoch.
+        return items + order[:self.samples_per_batch - len(items)] if self.whole.drop_last else items
+
+    def _fixed_share(self) -> Iterator[Any]:
+        self.epoch += 1
+        own = itertools.islice(itertools.cycle(self._order(self.seed, self.epoch - 1)), self._rank % self._parts, None, self._parts)
+        while True:
+            yield list(itertools.islice(own, self.samples_per_batch)) if self._by_samples else next(own)
+
+    def _order(self, seed: int, epoch: int, batch: int = 0) -> list[Any]:
+        key = seed, epoch, batch
+        if key not in self._orders:
+            if len(self._orders) == KEPT_ORDERS:
+                del self._orders[next(iter(self._orders))]
+            self._orders[key] = self._read(seed, epoch, batch, len(self._source))[::self.repeats]
+        return self._orders[key]
+
+    def _read(self, seed: int, epoch: int, batch: int, count: int) -> list[Any]:
+        if self.is_own:
+            # Workers whose "own" data are the same must not read them in the same order.
+            seed = seed + 1_000_003 * self._rank if self._own_seed is None else self._own_seed
+        _set_epoch(self.whole, seed, epoch)
+        with Generators(seed + epoch).active(), _settings(() if self.is_own else layers_of(self.whole), seed, batch):
+            return list(itertools.islice(self._source, min(count, len(self._source))))
+
+
+class StreamShare(Part, IterableDataset):
+    """Every Nth item of a stream, or of a sampler without a length.
+
+    Each worker reads the whole stream. While it does, all workers draw the same random numbers, so a stream may shuffle.
+    """
+
+    def __init__(self, whole: Iterable[Any], place: Place, seed: int) -> None:
+        vars(self).update(whole=whole, _place=place, _seed=seed)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        setattr(self.whole, name, value)  # as a worker_init_fn does, to divide the stream among a loader's processes
+
+    def begin_pass(self) -> None:
+        """Chooses other random numbers. A loader's processes only change their own copy, so the main process calls it too."""
+        vars(self)["_seed"] += 1_000_003
+
+    def __iter__(self) -> Iterator[Any]:
+        self.begin_pass()
+        process, end = get_worker_info(), object()
+        common = Generators(self._seed + (process.id if process else 0))
+        with common.active():
+            own = itertools.islice(self.whole, self._place.rank, None, self._place.world_size)
+        while True:
+            with common.active():
+                item = next(own, end)
+            if item is end:
+                return
+            yield item
+
+
+class SizedStreamShare(StreamShare):
+    def __len__(self) -> int:
+        return len(range(self._place.rank, len(self.whole), self._place.world_size))
+
+
+def layers_of(sampler: Any) -> Iterator[Any]:
+    """Yields a sampler, and those that it wraps."""
+    while sampler is not None:
+        yield sampler
+        inner = getattr(sampler, "batch_sampler", None)
+        sampler = getattr(sampler, "sampler", None) if inner is None else inner
+
+
+def _plain(item: Any) -> Any:
+    """Returns indices as Python's numbers, which can be compared."""
+    return item.tolist() if hasattr(item, "tolist") else [_plain(part) for part in item] if isinstance(item, (list, tuple)) else item
+
+
+def _set_epoch(sampler: Any, seed: int, epoch: int) -> None:
+    for layer in layers_of(sampler):
+        if hasattr(layer, "set_epoch"):
+            layer.set_epoch(epoch)
+        if isinstance(getattr(layer, "generator", None), torch.Generator):
+            layer.generator.manual_seed((seed + epoch) % 2 ** 32)
+
+
+@contextlib.contextmanager
+def _settings(samplers: Iterable[Any], seed: int, batch: int) -> Iterator[None]:
+    """Gives samplers the settings of the plan's founder for a moment, where their order depends on them."""
+    with contextlib.ExitStack() as stack:
+        for sampler in samplers:
+            settings = {"seed": seed % 2 ** 32, "initial_seed": seed % 2 ** 32}
+            if batch and type(sampler).__name__ == "LengthGroupedSampler":
+                settings["batch_size"] = batch
+            for name, value in settings.items():
+                if isinstance(own := getattr(sampler, "__dict__", {}).get(name), int):
+                    stack.callback(setattr, sampler, name, own)
+                    setattr(sampler, name, value)
+        yield

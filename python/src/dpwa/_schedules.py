@@ -1,0 +1,182 @@
+"""Lets learning-rate schedules follow the progress of all workers, instead of the steps of one."""
+from __future__ import annotations
+
+import inspect
+import warnings
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Callable
+
+import torch
+
+from ._native.engine import LOGGER
+
+
+@dataclass
+class Position:
+    """Where a training is."""
+
+    steps: int  #: its length
+    clock: float = 0.0
+    own_steps: int = 0
+    epochs: float = 0.0  #: the epochs that the program has completed
+    is_between_epochs: bool = False
+    is_done: bool = False
+
+
+class FunctionSchedule:
+    """Sets the learning rates to their initial values times a function of the progress."""
+
+    is_guessing = is_restored = False
+
+    def __init__(self, function: Callable[[float], float], optimizers: Sequence[torch.optim.Optimizer]) -> None:
+        self._function, self._optimizers = function, optimizers
+
+    def advance(self, position: Position) -> None:
+        factor = self._function(position.clock / position.steps)
+        for group in (group for optimizer in self._optimizers for group in optimizer.param_groups):
+            group["lr"] = group.setdefault("initial_lr", group["lr"]) * factor
+
+
+class Schedule:
+    """A scheduler that is stepped by the common clock, at the pace at which the program would step it.
+
+    Until that pace is known, the program's calls of ``step()`` pass. From then on, they do nothing. A call with arguments always passes,
+    because it states the position itself.
+
+    :param pace: its steps in one step of the clock; None to observe the program
+    :param stretch: the steps that the scheduler was created for, divided by those of the clock
+    :param position: returns where the training is
+    """
+
+    def __init__(self, scheduler: Any, pace: float | None, stretch: float, position: Callable[[], Position]) -> None:
+        self.scheduler, self.pace = scheduler, pace
+        self._stretch, self._position, self._step = stretch, position, scheduler.step
+        parameters = inspect.signature(self._step).parameters
+        self._needs_arguments = any(one.default is one.empty and one.kind == one.POSITIONAL_OR_KEYWORD for one in parameters.values())
+        self._taken: int | None = None
+        self._calls: list[int] = [0]  #: the program's calls before each of its first steps
+        self._is_per_epoch = False
+        self._wrapped: list[str] = []
+        self._wrap("step", self._called)
+        self._wrap("state_dict", self._without_wrappers)
+        self._wrap("step_update", self._update_by_clock)
+        self.needs_metric = "metrics" in parameters
+
+    @property
+    def is_guessing(self) -> bool:
+        """Whether the rate may still be that of the beginning, because the pace is not known."""
+        return self.pace is None and not self._needs_arguments and len(self._calls) == 1 and not self.is_restored
+
+    @property
+    def is_restored(self) -> bool:
+        """Whether the scheduler has been stepped or loaded."""
+        return getattr(self.scheduler, "last_epoch", 0) > 0
+
+    def state(self, steps: int) -> list[Any]:
+        return [self.pace and self.pace * steps, self._taken]
+
+    def resume(self, state: list[Any], steps: int) -> None:
+        """Continues from a checkpoint, which may be of another world size, and has restored the length that the schedule had then."""
+        length, taken = state
+        if length and self.is_restored and not self._is_function:
+            self.pace = length / steps
+        if not hasattr(self.scheduler, "last_epoch") and hasattr(self.scheduler, "load_state_dict"):
+            self._taken = taken
+
+    def before_step(self, position: Position) -> None:
+        """Finds the pace from the calls between two steps of the optimizer."""
+        if self.pace is not None or self._is_per_epoch or self._needs_arguments:
+            return
+        # Several calls must repeat, because a GradScaler skips some of the first steps.
+        calls = self._calls[1:]
+        if calls and (calls[-1] == 1 or (calls[-1] > 1 and calls[-2:] == [calls[-1]] * 2)):
+            self.pace = calls[-1] * self._stretch
+            self.advance(position)
+        elif calls and not any(calls):
+            self._step_to(int(position.epochs + 1e-6))
+        self._calls = [*self._calls[:1], *calls[-2:], 0]
+
+    def advance(self, position: Position) -> None:
+        """The program's own call after the last step completes the schedule."""
+        if self.pace is not None and not self._needs_arguments:
+            self._step_to(min(position.clock, position.steps - 1) * self.pace)
+
+    def release(self) -> None:
+        for name in self._wrapped:
+            wrapper = vars(self.scheduler).pop(name, None)
+            if isinstance(wrapper, _Wrapper) and wrapper.was_attribute:
+                setattr(self.scheduler, name, wrapper.__wrapped__)
+
+    @property
+    def _is_function(self) -> bool:
+        """Whether the schedule is a function of the step that the program creates anew, and not a part of the checkpoint."""
+        return isinstance(self.scheduler, torch.optim.lr_scheduler.LambdaLR)
+
+    def _called(self, step: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+        position = self._position()
+        if any(value is not None for value in (*arguments, *options.values())):
+            self._needs_arguments = True
+            return step(*arguments, **options)
+        if self.pace is None and position.is_between_epochs and position.own_steps > 0 and not any(self._calls[1:-1]):
+            self._is_per_epoch = True
+        elif self.pace is None and not self._is_per_epoch and position.own_steps > 1 and not any(self._calls):
+            self.pace = self._stretch / position.own_steps
+
+        if self._is_per_epoch:
+            self._step_to(position.epochs + 0.5 + self._calls[0])
+        elif self.pace is None:
+            self._calls[-1] += 1
+            self._step_to(self._count() + 1)
+        elif position.is_done:
+            self._step_to(position.clock * self.pace)
+        return None
+
+    def _update_by_clock(self, update: Callable[..., Any], num_updates: int, *arguments: Any, **options: Any) -> Any:
+        """The schedulers of timm get the number of steps from the program."""
+        return update(int(self._position().clock * self._stretch), *arguments, **options)
+
+    def _without_wrappers(self, state_dict: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+        return {key: value for key, value in state_dict().items() if not isinstance(value, _Wrapper)}
+
+    def _count(self) -> int:
+        if self._taken is None:
+            self._taken = max(0, getattr(self.scheduler, "last_epoch", 0))
+        return self._taken
+
+    def _step_to(self, target: float) -> None:
+        # With more workers than in the checkpoint, the same progress is an earlier step.
+        if self._is_function and self.pace and self._count() > target + 3 > 3:
+            self._taken = self.scheduler.last_epoch = int(target) - 1
+        while self._count() + 1 <= target + 1e-6:
+            if self._position().own_steps == 0:
+                with warnings.catch_warnings():
+                    warnings.filterwarnings("ignore", "Detected call of `lr_scheduler.step")
+                    self._step()
+            else:
+                self._step()
+            self._taken = self._count() + 1
+
+    def _wrap(self, name: str, function: Callable[..., Any]) -> None:
+        if hasattr(self.scheduler, name):
+            setattr(self.scheduler, name, _Wrapper(self.scheduler, name, function))
+            self._wrapped.append(name)
+
+
+class _Wrapper:
+    """An attribute that stands in for a method of one object. A copy or a pickle of the object has the method again."""
+
+    def __init__(self, owner: Any, name: str, function: Callable[..., Any]) -> None:
+        self.__wrapped__, self.was_attribute = getattr(owner, name), name in vars(owner)
+        self._owner, self._name, self._function = owner, name, function
+
+    def __call__(self, *arguments: Any, **options: Any) -> Any:
+        return self._function(self.__wrapped__, *arguments, **options)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return getattr, (self._owner, self._name)
+
+
+def warn_of_metric(scheduler: Any) -> None:
+    LOGGER.warning("The scheduler %s decides by a metric, which each worker measures for itself, so their learning rates may differ.",
+                   type(scheduler).__name__)

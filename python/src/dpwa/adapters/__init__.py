@@ -1,0 +1,1 @@
+"""Workers for the tensors of one library, with the two calls of the original dpwa."""

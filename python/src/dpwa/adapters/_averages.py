@@ -1,0 +1,112 @@
+"""Moving averages of a model's weights (EMA). They are averaged like running statistics, so no outer optimizer amplifies them."""
+from __future__ import annotations
+
+import functools
+import gc
+import logging
+import sys
+from collections.abc import Iterator, Sequence
+from typing import Any, Callable
+
+import torch
+
+from .._native.engine import tell
+
+# The classes that are found without being named, if their module has been imported.
+KNOWN = {"torch.optim.swa_utils": ["AveragedModel"], "timm.utils.model_ema": ["ModelEma", "ModelEmaV2", "ModelEmaV3"],
+         "diffusers.training_utils": ["EMAModel"], "ema_pytorch": ["EMA"], "torch_ema": ["ExponentialMovingAverage"]}
+
+# Where they keep their copy of the model.
+INNER = ("module", "ema_model", "ema")
+
+Getter = Callable[[], torch.Tensor]
+
+
+class MovingAverages:
+    """The tensors of moving averages. One outside of the model is named after its parameter, so the same patterns select it.
+
+    :raises TypeError: an average does not have the shapes of the model, or of a part of it
+    """
+
+    def __init__(self, averages: Sequence[Any], net: torch.nn.Module) -> None:
+        #: returns each tensor outside of the model as it is now, because ``to()`` and ``load_state_dict`` may replace it
+        self.outside: dict[str, Getter] = {}
+        #: the names of all, also of those in the model
+        self.names: set[str] = set()
+        own = {id(parameter): name for name, parameter in net.named_parameters()}
+        for number, average in enumerate(averages):
+            getters, suffix = _parameters_of(average), f".ema{number or ''}"
+            if getters and all(id(get()) in own for get in getters):
+                self.names.update(own[id(get())] for get in getters)
+                continue
+            if (match := _match(getters, net)) is None:
+                raise TypeError(f"ema has a {type(average).__name__}, which is no copy of the model or of a part of it. Pass a module with "
+                                "the same parameters, or an object with a list of them in shadow_params.")
+            prefix, parameters = match
+            self.outside.update((own[id(one)] + suffix, get) for one, get in zip(parameters, getters) if one.requires_grad)
+            self.outside.update((f"{prefix}.{name}{suffix}".lstrip("."), get) for name, get in _statistics_of(average))
+        self.names.update(self.outside)
+
+
+def find_averages(models: Sequence[torch.nn.Module]) -> list[Any]:
+    """Returns the objects of the known classes that fit the models, in the same order in all workers."""
+    named = [getattr(sys.modules[module], name, None) for module, names in KNOWN.items() if module in sys.modules for name in names]
+    kinds = [derived for kind in named if kind for derived in _with_subclasses(kind)]
+    if not _instances(kinds):
+        return []
+    gc.collect()  # those of an earlier trial
+    net = torch.nn.ModuleList(models)
+    found = [one for one in _instances(kinds) if _match(_parameters_of(one), net)]
+    for one in found:
+        tell(logging.INFO, "Dpwa also averages and merges the moving average %s. Pass ema=() to prevent it.", type(one).__name__)
+    if len(found) > 1 and len({_identity_of(one) for one in found}) < len(found):
+        raise TypeError("There are several moving averages of the model, which all workers must list in the same order. Pass them as ema.")
+    return sorted(found, key=_identity_of)
+
+
+def _instances(kinds: list[type]) -> list[Any]:
+    return [one for one in gc.get_referrers(*kinds) if type(one) in kinds] if kinds else []
+
+
+def _with_subclasses(kind: type) -> list[type]:
+    return [kind, *(derived for subclass in kind.__subclasses__() for derived in _with_subclasses(subclass))]
+
+
+def _identity_of(average: Any) -> str:
+    """Returns what tells two averages apart in the same way in all workers."""
+    shapes = [tuple(get().shape) for get in _parameters_of(average)]
+    return repr((type(average).__name__, shapes, getattr(average, "decay", getattr(average, "beta", None))))
+
+
+def _module_of(average: Any) -> torch.nn.Module | None:
+    candidates = [*(getattr(average, name, None) for name in INNER), average]
+    return next((one for one in candidates if isinstance(one, torch.nn.Module)), None)
+
+
+def _parameters_of(average: Any) -> list[Getter]:
+    if hasattr(average, "shadow_params"):
+        return [functools.partial(_shadow, average, index) for index in range(len(average.shadow_params))]
+    module = _module_of(average)
+    return [] if module is None else [functools.partial(module.get_parameter, name) for name, _ in module.named_parameters()]
+
+
+def _shadow(average: Any, index: int) -> torch.Tensor:
+    return average.shadow_params[index]
+
+
+def _statistics_of(average: Any) -> Iterator[tuple[str, Getter]]:
+    if (module := _module_of(average)) is not None:
+        for name, _ in module.named_buffers():
+            if name.endswith(("running_mean", "running_var")):
+                yield name, functools.partial(module.get_buffer, name)
+
+
+def _match(getters: list[Getter], net: torch.nn.Module) -> tuple[str, list[torch.nn.Parameter]] | None:
+    """Returns the name and the parameters of the outermost module that has the same shapes, in all or in its trained parameters."""
+    shapes = [get().shape for get in getters]
+    for prefix, module in net.named_modules() if shapes else ():
+        every = list(module.parameters())
+        for parameters in (every, [one for one in every if one.requires_grad]):
+            if [one.shape for one in parameters] == shapes:
+                return prefix, parameters
+    return None

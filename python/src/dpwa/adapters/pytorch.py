@@ -1,0 +1,282 @@
+"""Workers that train PyTorch models."""
+from __future__ import annotations
+
+import ctypes
+import os
+import weakref
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+import torch
+
+from .._native.callback import Range
+from .._native.engine import LOGGER
+from .._native.library import BUFFER, FOREIGN, PARAMETER, STATISTIC, Memory, Step
+from ..result import MergeResult
+from ..worker import ModelTensor, Worker
+from ._averages import MovingAverages
+from ._changes import FrozenWatch, LoadHooks
+from ._optimizers import Optimizers
+from ._staging import Staging
+
+WRAPPERS = (torch.nn.DataParallel, torch.nn.parallel.DistributedDataParallel)
+
+# The whole model is searched for changes at the steps 1, 2, 4 and so on, and then at this interval. It takes 20 ms with a large model.
+SEARCH_EVERY = 128
+
+
+class DpwaPyTorchAdapter(Worker):
+    """Averages a PyTorch model with other workers. See :class:`dpwa.worker.Worker` for the methods.
+
+    Parameters, running means and running variances are averaged in place; other buffers belong to their worker. No tensor of the model
+    is replaced. Of those on a GPU, the parts that a step needs are copied to the host and back.
+
+    :param net: the model, in its final shapes; or several, such as the two of a GAN
+    :param name: the worker's name in the configuration; by default, found in the environment (``dpwa run`` sets it)
+    :param config_file: the configuration; by default ``dpwa.yaml``. Without one and without a launcher such as
+        ``torchrun``, the worker trains alone.
+    :param include: patterns for the names of the tensors to average, such as ``"encoder.*"``; by default, all. A pattern that
+        does not end with ``*`` also selects buffers: ``["*", "*.codebook"]``.
+    :param exclude: patterns for tensors to leave out
+    :param include_frozen: also averages parameters that are frozen now
+    :param optimizer: the model's optimizer, or several. Its state is made valid after a NaN, and averaged if the workers' data are
+        non-IID. Pass it in all workers or in none.
+    :param same_start: lets workers that start from different weights take over those of worker 0, as with DistributedDataParallel
+        (``bootstrap: first``). By default, they are averaged, with a warning.
+    :param ema: moving averages of the weights, to be averaged and merged with them: modules, or objects with ``shadow_params``
+    """
+
+    def __init__(self, net: torch.nn.Module | Sequence[torch.nn.Module], name: str | None = None,
+                 config_file: str | os.PathLike[str] | None = None, *, include: Iterable[str] = (), exclude: Iterable[str] = (),
+                 include_frozen: bool = False, same_start: bool = False, ema: Sequence[Any] = (),
+                 optimizer: torch.optim.Optimizer | Sequence[torch.optim.Optimizer] | None = None) -> None:
+        self._net = torch.nn.ModuleList(map(_unwrap, net)) if isinstance(net, (list, tuple)) else _unwrap(net)
+        self._steps = 0
+        self._seen: list[tuple[str, int, bool, torch.Size]] = []
+        #: the exchanged tensors that the model had at the last search
+        self._present: dict[str, torch.Tensor] = {}
+        #: what the last search has found under the name of each exchanged tensor, and its shape
+        self._found: list[tuple[object, torch.Size | None]] = []
+        self._reported: set[str] = set()
+        self._averages = MovingAverages(ema, self._net)
+        tensors = self._tensors()
+        self._optimizers = Optimizers(optimizer, {n: t for n, t in tensors.items() if isinstance(t, torch.nn.Parameter)})
+        listed = [_describe(n, t, n in self._averages.names)._replace(**self._optimizers.describe(n)) for n, t in tensors.items()]
+        foreign = [ModelTensor("", FOREIGN, "float32", [t.numel()], [1], 0) for t in self._optimizers.foreign]
+        super().__init__(listed + foreign, name, config_file, include, exclude, include_frozen, same_start)
+        _warn_of_all_reduce(net, self.shard.workers)
+        self._known = set(tensors)
+        self._indices = {name: index for index, name in enumerate(self._names)}
+        self._paths = [name.split(".") for name in self._names]
+        # The elements at the last exchange. Peers may still train a tensor that this model has lost.
+        self._exchanged = {n: tensors[n].detach() for n in self._names}
+        self._staging = Staging([t.dtype for t in self._exchanged.values()]
+                                + [torch.float32 if k.is_number else tensors[k.parameter].dtype for k in self._state_keys])
+        self._optimizers.exchange(self._state_keys)
+        self._frozen = FrozenWatch(self._net, self._frozen_names)
+        self._hooks = LoadHooks(self._net, [tensors[n] for n in self._names], weakref.WeakMethod(self._report_load))
+        self._remove_hooks = weakref.finalize(self, self._hooks.remove)
+        self.weights_loaded()
+
+    def update_send(self, loss: Any = 0.0) -> None:
+        self._count_step()
+        super().update_send(loss)
+        self._warn_of_frozen(self._frozen.step())
+
+    def final_merge(self, loss: Any = 0.0, wait: float | None = None, *, leaving: bool = False) -> MergeResult:
+        self._report_load()
+        self._search()
+        self._warn_of_frozen(self._frozen.changed())
+        return super().final_merge(loss, wait, leaving=leaving)
+
+    def weights_loaded(self) -> None:
+        self._hooks.take()
+        self._frozen.forget()
+        self._search()
+        super().weights_loaded()
+
+    def sampler(self, data: Any, seed: int = 0) -> ShardedSampler:
+        """Returns a sampler for ``DataLoader(data, sampler=...)``: in each epoch, every worker gets another share of the data."""
+        return ShardedSampler(self, len(data), seed)
+
+    def state_dict(self) -> dict[str, torch.Tensor]:
+        """Returns the worker's state, to be saved with the model and the optimizer. It neither reads nor changes the model."""
+        return {"worker": torch.frombuffer(self._save_state(), dtype=torch.uint8)}
+
+    def load_state_dict(self, state: dict[str, torch.Tensor]) -> None:
+        """Restores a state before the first step. Later, as in a roll-back, the worker keeps its clock."""
+        saved = state["worker"].cpu().contiguous()
+        self._load_state(ctypes.string_at(saved.data_ptr(), saved.numel()))
+
+    def _step(self, loss: Any, consumed: int, counted: int) -> Step:
+        self._count_step()
+        step = super()._step(loss, consumed, counted)
+        self._warn_of_frozen(self._frozen.step())
+        return step
+
+    def _count_step(self) -> None:
+        self._steps += 1
+        if self._steps & (self._steps - 1) == 0 or self._steps % SEARCH_EVERY == 0:
+            self._search()
+
+    def _locate(self, index: int) -> torch.Tensor | None:
+        """Returns what is now under the name of an exchanged tensor."""
+        get = self._averages.outside.get(self._names[index])
+        return get() if get else _find(self._net, self._paths[index])
+
+    def _tensors(self) -> dict[str, torch.Tensor]:
+        """All tensors of the model, also if they have been replaced since the last call."""
+        tensors: dict[str, torch.Tensor] = dict(self._net.named_parameters())
+        for prefix, module in self._net.named_modules():
+            for name, buffer in module._buffers.items():
+                if buffer is not None and name not in module._non_persistent_buffers_set:
+                    tensors[f"{prefix}.{name}" if prefix else name] = buffer
+        return {**tensors, **{name: get() for name, get in self._averages.outside.items()}}
+
+    def _report_load(self) -> None:
+        if self._hooks.take():
+            self.weights_loaded()
+
+    def _call(self, function: Any, *arguments: Any, **options: Any) -> Any:
+        self._report_load()  # one that an exception has ended
+        return super()._call(function, *arguments, **options)
+
+    def _load(self, ranges: Sequence[Range]) -> None:
+        indices, count = dict.fromkeys(r.tensor for r in ranges), len(self._names)
+        own, state = [i for i in indices if i < count], {i: self._state_keys[i - count] for i in indices if i >= count}
+        if not all(map(self._is_as_found, {*own, *(self._indices[key.parameter] for key in state.values())})):
+            self._search()
+        tensors: dict[int, torch.Tensor | None] = {}
+        for index in own:
+            name = self._names[index]
+            if name in self._present:
+                # An assignment to .data, as in net.to(), gives the same object other memory.
+                self._exchanged[name] = self._present[name].detach()
+            tensors[index] = self._exchanged[name]
+        tensors.update(zip(state, self._optimizers.load(list(state.values()), self._present)))
+        for index, host in self._staging.load(tensors, ranges).items():
+            self._memory[index] = Memory() if host is None else Memory(host.data_ptr(), host.numel() * host.element_size())
+
+    def _store(self, ranges: Sequence[Range]) -> None:
+        self._staging.store(ranges)
+        self._optimizers.store(self._state_keys[r.tensor - len(self._names)] for r in ranges if r.tensor >= len(self._names))
+
+    def _free(self) -> None:
+        self._remove_hooks()
+        self._staging.free()
+        self._exchanged, self._present, self._found = {}, {}, []
+
+    def _is_as_found(self, index: int) -> bool:
+        """Whether the model has the same object with the same shape under the name of a tensor as at the last search."""
+        tensor, (found, shape) = self._locate(index), self._found[index]
+        return tensor is found and (tensor is None or tensor.shape == shape)
+
+    def _search(self) -> None:
+        """Walks the whole model. Finds the exchanged tensors in it, and warns of what is not averaged."""
+        if not self._finalizer.alive:
+            return
+        tensors = self._tensors()
+        seen = [(n, id(t), t.requires_grad, t.shape) for n, t in tensors.items()]
+        if seen != self._seen:
+            self._follow(tensors)
+            self._seen = seen
+        self._exchanged.update((n, t.detach()) for n, t in self._present.items())
+        found = map(self._locate, range(len(self._names)))
+        # A model that gives its tensors other names than those of its attributes is searched for each load.
+        self._found = [(t if self._present.get(n, t) is t else object(), getattr(t, "shape", None)) for n, t in zip(self._names, found)]
+        self._report(self._optimizers.unusable(self._present),
+                     "cannot use the state of the optimizer %s, which differs from that of its base class. It is "
+                     "neither averaged nor made valid after a NaN: create a new optimizer when the result's model_was_replaced is true")
+
+    def _follow(self, tensors: dict[str, torch.Tensor]) -> None:
+        """Finds the tensors that the model has lost, and warns once of each that is not averaged because the model has changed."""
+        gone = [n for n in self._names if n not in tensors]
+        sharded = [n for n in self._names if n in tensors and _is_sharded(tensors[n])]
+        reshaped = [n for n in self._names if n in tensors and tensors[n].shape != self._exchanged[n].shape]
+        lost = {*gone, *sharded, *reshaped}
+        self._present = {n: tensors[n] for n in self._names if n not in lost}
+        self._report(sharded, "sharded parameters cannot be averaged: %s. Each worker needs the whole model")
+        self._report((n for n in self._frozen_names if n in tensors and tensors[n].requires_grad),
+                     "trained but not averaged, because they were frozen when the adapter was created: %s. Pass include_frozen=True")
+        # A parameter that has been tied to another one is not removed.
+        self._report([f"{n} (removed)" for n in gone if not self._has_parameter(n)] + [f"{n} (another shape)" for n in reshaped]
+                     + [f"{n} (new)" for n, t in tensors.items() if t.requires_grad and n not in self._known and self._accepts(n)],
+                     "not averaged, because the model has changed since the adapter was created: %s. "
+                     "Create the adapter when the model is complete")
+
+    def _warn_of_frozen(self, changed: list[str]) -> None:
+        self._report(changed, "these parameters are frozen and therefore not averaged, but they change: %s. If all workers should have "
+                     "the same, as with a moving average of the weights, pass include_frozen=True; otherwise, exclude them")
+
+    def _report(self, names: Iterable[str], message: str) -> None:
+        """Warns of each name once."""
+        news = [name for name in names if name not in self._reported]
+        self._reported.update(news)
+        if news:
+            LOGGER.warning(message, ", ".join(news[:5]) + (f" and {len(news) - 5} more" if len(news) > 5 else ""))
+
+    def _has_parameter(self, name: str) -> bool:
+        try:
+            return self._net.get_parameter(name) is not None
+        except AttributeError:
+            return False
+
+
+class ShardedSampler(torch.utils.data.Sampler):
+    """This worker's share of the samples. The shares of all workers together are the whole data, in another order in each epoch."""
+
+    def __init__(self, worker: Worker, count: int, seed: int = 0) -> None:
+        self._worker, self._count, self._seed, self._epoch = worker, count, seed, 0
+
+    def set_epoch(self, epoch: int) -> None:
+        """Sets the next epoch. Needed only to resume, because each use of the sampler is an epoch."""
+        self._epoch = epoch
+
+    def __iter__(self) -> Iterator[int]:
+        epoch, self._epoch = self._epoch, self._epoch + 1
+        return iter(self._worker.samples(self._count, epoch, self._seed))
+
+    def __len__(self) -> int:
+        return len(self._worker.samples(self._count, 0, self._seed))
+
+
+def _unwrap(net: Any) -> torch.nn.Module:
+    """Returns the model in DataParallel or behind torch.compile: its tensors have the same names in all workers."""
+    if not isinstance(net, torch.nn.Module):
+        raise TypeError(f"net is a {type(net).__name__}, not a torch.nn.Module")
+    inner = net.module if isinstance(net, WRAPPERS) else getattr(net, "_orig_mod", None)
+    return net if inner is None else _unwrap(inner)
+
+
+def _warn_of_all_reduce(nets: Any, workers: int) -> None:
+    """DistributedDataParallel within one machine of several is fine."""
+    modules = (module for net in (nets if isinstance(nets, (list, tuple)) else [nets]) for module in (net, getattr(net, "_orig_mod", None)))
+    wrappers = [module for module in modules if isinstance(module, torch.nn.parallel.DistributedDataParallel)]
+    if workers > 1 and any(torch.distributed.get_world_size(wrapper.process_group) >= workers for wrapper in wrappers):
+        LOGGER.warning("the model is wrapped in DistributedDataParallel over all %d workers, so each step waits for the slowest one, and "
+                       "averaging changes nothing. Remove the wrapper. If a framework has added it, call dpwa.init() first", workers)
+
+
+def _find(module: Any, path: Sequence[str]) -> torch.Tensor | None:
+    """Returns the parameter or buffer at a path of names, if there is one. It is much faster than ``get_parameter``."""
+    try:
+        for name in path[:-1]:
+            module = module._modules[name]
+        return (module._parameters if path[-1] in module._parameters else module._buffers)[path[-1]]
+    except (KeyError, AttributeError):
+        return None
+
+
+def _is_sharded(tensor: torch.Tensor) -> bool:
+    """Whether this process has only a part of the tensor: a DTensor, a parameter of FSDP 1, or one of DeepSpeed's ZeRO-3."""
+    return any(hasattr(tensor, mark) for mark in ("to_local", "_is_flat_param", "_fsdp_flattened", "ds_id"))
+
+
+def _describe(name: str, tensor: torch.Tensor, is_average: bool) -> ModelTensor:
+    kind = STATISTIC if is_average else PARAMETER if isinstance(tensor, torch.nn.Parameter) else BUFFER
+    problem = ("is sharded (FSDP, ZeRO-3), but each worker needs the whole model" if _is_sharded(tensor)
+               else "has no values (it is on the meta device)" if tensor.device.type == "meta"
+               else "is sparse" if tensor.layout != torch.strided else None)
+    strides, address = (tensor.shape, 0) if problem else (tensor.stride(), tensor.data_ptr())
+    dtype = str(tensor.dtype).replace("torch.", "")
+    return ModelTensor(name, kind, dtype, tensor.shape, strides, address, not tensor.requires_grad, problem)

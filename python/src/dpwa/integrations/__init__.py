@@ -1,0 +1,1 @@
+"""Thin layers that connect frameworks to :class:`dpwa.Training`."""

@@ -1,0 +1,291 @@
+"""Makes the Trainer of PyTorch Lightning a worker."""
+from __future__ import annotations
+
+import functools
+import importlib
+import importlib.util
+import math
+import os
+import sys
+from collections.abc import Iterable
+from typing import Any, Callable
+
+import torch
+from torch.utils.data import IterableDataset
+
+from .. import _machine, launch
+from .._native.engine import LOGGER
+from ..data import Feed, divide, length_of, share_of
+from ..training import Training
+
+# Callbacks whose workers would each train something else, with what to do instead.
+REFUSED = {
+    "LearningRateFinder": "Tune with a single worker, and pass the result to all.",
+    "BatchSizeFinder": "Tune with a single worker, and pass the result to all.",
+    "StochasticWeightAveraging": "Use the callback WeightAveraging, whose average is merged.",
+}
+
+
+class DpwaStrategy:
+    """Makes a Trainer a worker: ``Trainer(strategy=DpwaStrategy())``. Each worker uses one device.
+
+    The limits mean what they mean with DistributedDataParallel: epochs are divided among the workers, and ``max_steps`` is for each of
+    them, on average. As there, a stream is left to the program, and so is every loader with ``use_distributed_sampler=False``, unless
+    ``divide_data`` is True. One worker logs and writes checkpoints. After ``fit()``, all have the merged model, which is also the last
+    checkpoint. The arguments are those of :class:`dpwa.Training`.
+
+    It is a ``SingleDeviceStrategy`` of ``lightning``, or of ``pytorch_lightning`` if the program has imported only that.
+    """
+
+    strategy_name = "dpwa"
+    parallel_devices: list[torch.device] | None = None  # the Trainer sets them
+
+    # Members of Lightning's class.
+    lightning_module: Any
+    optimizers: list[torch.optim.Optimizer]
+    lr_scheduler_configs: list[Any]
+    checkpoint_io: Any
+    _root_device: torch.device
+
+    def __new__(cls, *_: Any, **__: Any) -> Any:
+        kind: type = cls
+        return object.__new__(_derived(kind, _package()))
+
+    def __init__(self, *, divide_data: bool | None = None, seed: int = 0, scale_lr: bool | None = None, ema: Any = None,
+                 include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, name: str | None = None,
+                 config_file: str | os.PathLike[str] | None = None) -> None:
+        super().__init__()
+        launch.require_no_process_group()
+        self.training: Any = None  #: the :class:`dpwa.Training`, once it has begun
+        self._base: Any = super()
+        self._place, self._divide_data, self._seed = launch.place(name, config_file), divide_data, seed
+        self._options: dict[str, Any] = dict(divide_data=divide_data, scale_lr=scale_lr, ema=ema, include=include, exclude=exclude,
+                                             include_frozen=include_frozen, name=name, config_file=config_file)
+        self.global_rank, self.world_size = self._place.rank, self._place.world_size
+        importlib.import_module(f"{_package()}.utilities").rank_zero_only.rank = self.global_rank
+        self._launcher = _Launcher(self.world_size, self._begin_pass)
+        self._state: dict[str, str] | None = None
+        self._steps, self._limits = math.inf, (-1, -1)
+        self._is_batch_new = self._is_own = self._has_ended = self._has_gathered = False
+
+    def __repr__(self) -> str:
+        return f"DpwaStrategy (for a Trainer of {_package()}; a program must import only one of Lightning's two packages)"
+
+    @property
+    def root_device(self) -> torch.device:
+        return self.parallel_devices[0] if self.parallel_devices else self._root_device
+
+    @property
+    def is_global_zero(self) -> bool:
+        """Whether this worker writes checkpoints; see :attr:`dpwa.Training.is_main`."""
+        return self.global_rank == 0 if self.training is None else self.training.is_main
+
+    def all_gather(self, tensor: torch.Tensor, group: Any = None, sync_grads: bool = False) -> torch.Tensor:
+        """Returns only this worker's tensor, with a first dimension of 1. Each worker evaluates all data, so none is missing there."""
+        if self.world_size == 1:
+            return tensor
+        if self.lightning_module.trainer.training and torch.is_grad_enabled():
+            raise RuntimeError("all_gather would make the workers wait for each other in every step, so Dpwa has none. Compute the loss "
+                               "from this worker's batch alone.")
+        if not self._has_gathered:
+            self._has_gathered = True
+            LOGGER.warning("all_gather returns only the tensor of this worker, with a first dimension of 1 instead of the world size.")
+        return tensor.unsqueeze(0)
+
+    def process_dataloader(self, dataloader: Any) -> Any:
+        trainer = self.lightning_module.trainer
+        if not trainer.training:
+            return dataloader
+        is_stream = isinstance(getattr(dataloader, "dataset", dataloader), IterableDataset) or not hasattr(dataloader, "dataset")
+        is_left_alone = is_stream or not trainer._accelerator_connector.use_distributed_sampler
+        divide_data = False if self._divide_data is None and is_left_alone else self._divide_data
+        loader, self._is_own = divide(dataloader, self._place, divide_data=divide_data, seed=self._seed), divide_data is False
+        if (share := share_of(loader)) is not None:
+            share.epoch = trainer.current_epoch
+        return loader
+
+    def setup(self, trainer: Any) -> None:
+        if trainer.state.fn != "fit":
+            self._base.setup(trainer)
+            return
+        # Another fit() continues the clock, as it continues the Trainer's own counters.
+        continues = self.training and trainer.global_step > 0 and not trainer.ckpt_path
+        self._state, self.training, self._has_ended = self.training.state_dict() if continues else None, None, False
+        self._base.setup(trainer)
+        self._steps, self._limits = self._common_steps(trainer), (trainer.max_epochs or -1, trainer.max_steps)
+        if math.isfinite(self._steps) and (trainer.ckpt_path or self._state):
+            # A fast worker may continue from beyond its own limits.
+            trainer.fit_loop.max_epochs = trainer.fit_loop.epoch_loop.max_steps = -1
+
+    def on_train_start(self) -> None:
+        trainer = self.lightning_module.trainer
+        steps_per_epoch = -(-trainer.num_training_batches // trainer.accumulate_grad_batches)
+        self.training = Training(self.lightning_module, self.optimizers, self._steps, loader=self._create_feed(trainer, steps_per_epoch),
+                                 steps_done=trainer.global_step, **self._options)
+        if self._state:
+            self.training.load_state_dict(self._state)
+        # Another fit() begins new schedules, which a worker that trains alone leaves to the Trainer.
+        follows = math.isfinite(self._steps) and (self.world_size > 1 or not self._state)
+        for config in self.lr_scheduler_configs if follows else []:
+            steps = config.frequency * (1 if config.interval == "step" else steps_per_epoch)
+            if math.isfinite(steps):
+                self.training.follow(config.scheduler, 1 / steps)
+        self.training.begin()
+        self._follow_training()
+
+    def on_train_batch_start(self, batch: Any, *_: Any, **__: Any) -> None:
+        self._is_batch_new = True
+        self.training.observe(batch)
+
+    def training_step(self, *args: Any, **kwargs: Any) -> Any:
+        # An optimizer such as LBFGS runs this several times for one batch.
+        if self._is_batch_new:
+            self._is_batch_new = False
+            self.training.feed.consume()
+        output = self._base.training_step(*args, **kwargs)
+        loss = output.get("loss") if isinstance(output, dict) else output
+        self.training.loss = loss.detach() if isinstance(loss, torch.Tensor) and loss.numel() == 1 else None
+        return output
+
+    def optimizer_step(self, *args: Any, **kwargs: Any) -> Any:
+        output = self._base.optimizer_step(*args, **kwargs)
+        self._follow_training()
+        return output
+
+    def on_train_end(self) -> None:
+        # A worker that has only reached its own limits waits for the others.
+        trainer, was_done = self.lightning_module.trainer, self.training.done
+        result = self.training.stop("its Trainer stopped early") if trainer.should_stop else self.training.merge()
+        if self.world_size > 1 and trainer.checkpoint_callbacks and not result.save_with(lambda: _save_last(trainer, was_done)):
+            _adopt_checkpoints(trainer, result.summary.saved_to)
+        self._has_ended = True
+
+    def save_checkpoint(self, checkpoint: dict[str, Any], filepath: Any, storage_options: Any = None) -> None:
+        write = functools.partial(self.checkpoint_io.save_checkpoint, checkpoint, storage_options=storage_options)
+        if self._has_ended:
+            # The optimizer has no hook any more.
+            for state in checkpoint.get("optimizer_states", [])[-1:]:
+                state["param_groups"][0]["dpwa"] = self.training.state_dict()["run"]
+            self.training.merge().save_in_place(filepath, write)
+        elif self.is_global_zero:
+            write(filepath)
+
+    def teardown(self) -> None:
+        # A worker that is done stays until it has saved the model.
+        if self.training:
+            (self.training.finish if self.training.done else self.training.close)()
+        self._base.teardown()
+
+    def _create_feed(self, trainer: Any, steps_per_epoch: float) -> Feed:
+        """The engine chooses the samples of a single loader that is read in full. Otherwise, each worker reads a fixed share."""
+        loader = _only_loader(trainer)
+        return Feed(loader, epochs=self._limits[0] if self._limits[0] * steps_per_epoch == self._steps else None,
+                    accumulation=trainer.accumulate_grad_batches, is_own=self._is_own,
+                    is_read_fully=loader is not None and trainer.num_training_batches == length_of(loader))
+
+    def _begin_pass(self, start: Callable[[Any], None], fetcher: Any) -> None:
+        """Starts an epoch of the Trainer with batches that the engine chooses."""
+        loader = _only_loader(self.lightning_module.trainer)
+        self.training.feed.begin_pass(loader)
+        start(fetcher)
+        if (share := share_of(loader)) is not None and share.next_pass is not None:
+            # The Trainer may keep an iterator that it has created, and that has prefetched, before the training began.
+            fetched = fetcher.fetched
+            iter(fetcher)
+            fetcher.fetched = fetched
+
+    def _follow_training(self) -> None:
+        self._extend_limits()
+        if self.training.done:
+            # It then validates the merged model, and saves its last checkpoint.
+            trainer = self.lightning_module.trainer
+            trainer.should_stop, trainer.fit_loop.min_epochs, trainer.fit_loop.epoch_loop.min_steps = True, 0, None
+            trainer.check_val_every_n_epoch = trainer.check_val_every_n_epoch and 1
+
+    def _common_steps(self, trainer: Any) -> float:
+        """Returns the steps of each worker on average. If that is unknown, each worker trains until it reaches the Trainer's limits."""
+        has_regular_steps = self.lightning_module.automatic_optimization and "GradientAccumulationScheduler" not in _callbacks_of(trainer)
+        steps = trainer.estimated_stepping_batches if has_regular_steps else 0
+        return steps if steps > 0 else math.inf
+
+    def _extend_limits(self) -> None:
+        """A fast worker goes beyond the Trainer's limits. They stay the user's until it would stop there, because callbacks read them."""
+        trainer, (epochs, steps) = self.lightning_module.trainer, self._limits
+        if math.isfinite(self._steps):
+            trainer.fit_loop.max_epochs = epochs if epochs < 0 else max(epochs, trainer.current_epoch + 1 + trainer.is_last_batch)
+            trainer.fit_loop.epoch_loop.max_steps = steps if steps < 0 else max(steps, trainer.global_step + 2)
+
+
+class _Launcher:
+    """Changes the Trainer for the time of a run. A launcher is the only part of a strategy that runs before ``prepare_data``."""
+
+    is_interactive_compatible = True
+
+    def __init__(self, world_size: int, begin_pass: Callable[[Callable[[Any], None], Any], None]) -> None:
+        self._world_size, self._begin_pass = world_size, begin_pass
+
+    def launch(self, function: Callable[..., Any], *args: Any, trainer: Any, **kwargs: Any) -> Any:
+        loop, data = trainer.fit_loop, trainer._data_connector
+        if self._world_size > 1:
+            for name in REFUSED.keys() & _callbacks_of(trainer):
+                raise RuntimeError(f"{name} would work in each worker by itself. {REFUSED[name]}")
+            data.prepare_data = functools.partial(_machine.run_once, data.prepare_data)
+        limits = loop.max_epochs, loop.min_epochs, loop.epoch_loop.max_steps, loop.epoch_loop.min_steps
+        validation = trainer.check_val_every_n_epoch
+        # No hook of a strategy runs between the callbacks, which may read the loader too, and the start of an epoch.
+        loop.epoch_loop.on_run_start = functools.partial(self._begin_pass, loop.epoch_loop.on_run_start)
+        try:
+            return function(*args, **kwargs)
+        finally:
+            vars(data).pop("prepare_data", None)
+            vars(loop.epoch_loop).pop("on_run_start", None)
+            loop.max_epochs, loop.min_epochs, loop.epoch_loop.max_steps, loop.epoch_loop.min_steps = limits
+            trainer.check_val_every_n_epoch = validation
+
+    def kill(self, signum: Any) -> None:
+        """There are no other processes."""
+
+
+def _package() -> str:
+    is_older = "lightning" not in sys.modules and ("pytorch_lightning" in sys.modules or not importlib.util.find_spec("lightning"))
+    return "pytorch_lightning" if is_older else "lightning.pytorch"
+
+
+@functools.cache
+def _derived(kind: type, package: str) -> type:
+    base = importlib.import_module(f"{package}.strategies").SingleDeviceStrategy
+    return kind if issubclass(kind, base) else type(base)(kind.__name__, (kind, base), {"__module__": kind.__module__})
+
+
+def _callbacks_of(trainer: Any) -> set[str]:
+    """Returns the names of the callbacks' classes and of their base classes."""
+    return {kind.__name__ for callback in trainer.callbacks for kind in type(callback).__mro__}
+
+
+def _only_loader(trainer: Any) -> Any:
+    """Returns the Trainer's loader; None if it combines several."""
+    loader, *others = trainer.fit_loop._combined_loader.flattened
+    return None if others else loader
+
+
+def _save_last(trainer: Any, was_done: bool) -> str | None:
+    """Writes the merged model wherever a ``ModelCheckpoint`` keeps the newest one. Returns a checkpoint with the callbacks' state."""
+    path = None
+    for callback in trainer.checkpoint_callbacks:
+        if not hasattr(callback, "_save_last_checkpoint"):
+            continue
+        if not was_done or callback._last_global_step_saved != trainer.global_step:
+            candidates = callback._monitor_candidates(trainer)
+            if callback.monitor is None:
+                callback._save_topk_checkpoint(trainer, candidates)
+            callback._save_last_checkpoint(trainer, candidates)
+        path = callback.last_model_path or callback.best_model_path or path
+    return path
+
+
+def _adopt_checkpoints(trainer: Any, path: str | None) -> None:
+    """Lets ``ckpt_path="best"`` find the saver's files, instead of those that this worker would have written."""
+    states = torch.load(path, "meta", weights_only=False).get("callbacks", {}) if path and os.path.isfile(path) else {}
+    for callback in trainer.checkpoint_callbacks:
+        state = states.get(callback.state_key, {})
+        callback.best_model_path, callback.last_model_path = state.get("best_model_path", ""), state.get("last_model_path", "")

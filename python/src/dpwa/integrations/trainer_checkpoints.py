@@ -1,0 +1,68 @@
+"""The checkpoints in a Trainer's ``output_dir``, which one worker after another may write."""
+from __future__ import annotations
+
+import itertools
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+from .._native.engine import LOGGER
+
+# The Trainer writes this file last.
+STATE = "trainer_state.json"
+BEST = ("best_metric", "best_global_step", "best_model_checkpoint")
+
+
+def list_checkpoints(folder: str | Path) -> list[Path]:
+    """Returns the checkpoints in a folder, from the oldest to the newest, also those that are incomplete."""
+    found = [path for path in Path(folder).glob("checkpoint-*") if re.fullmatch(r"checkpoint-\d+", path.name) and path.is_dir()]
+    return sorted(found, key=lambda path: int(path.name.partition("-")[2]))
+
+
+def read_state(checkpoint: Path) -> dict[str, Any] | None:
+    """Returns the Trainer's state; None if the checkpoint is incomplete."""
+    try:
+        return json.loads((checkpoint / STATE).read_text("utf-8"))
+    except (OSError, ValueError):
+        return None
+
+
+def choose_checkpoint(wanted: Any, output_dir: str) -> str | None:
+    """Returns the checkpoint to resume from, for a value of ``resume_from_checkpoint``. An incomplete one gives way to the one before."""
+    if not wanted:
+        return None
+    found = list_checkpoints(output_dir if wanted is True else Path(wanted).parent)
+    if wanted is not True:
+        if Path(wanted) not in found:
+            return wanted
+        found = found[:found.index(Path(wanted)) + 1]
+    for checkpoint in reversed(found):
+        if read_state(checkpoint) is not None:
+            return str(checkpoint)
+        LOGGER.warning("The checkpoint %s is incomplete, so it is skipped.", checkpoint)
+    if wanted is not True:
+        return wanted
+    LOGGER.warning("There is no checkpoint in %s, so this worker continues from the model of a peer, or the run begins anew.", output_dir)
+    return None
+
+
+def adopt_best(state: Any, output_dir: str, unrelated: list[Path]) -> None:
+    """Takes the best checkpoint so far from the worker that has written the last one."""
+    states = (read_state(path) for path in reversed(list_checkpoints(output_dir)) if path not in unrelated)
+    last: dict[str, Any] = next(filter(None, states), {})
+    for name in BEST:
+        setattr(state, name, last.get(name))
+
+
+def move_aside(checkpoints: list[Path]) -> None:
+    """Keeps the checkpoints of an earlier run from being overwritten, deleted for ``save_total_limit``, or resumed by mistake."""
+    checkpoints = [path for path in checkpoints if path.exists()]
+    if not checkpoints:
+        return
+    # The Trainer does not upload names that begin with an underscore.
+    folder = next(path for number in itertools.count(1) if not (path := checkpoints[0].with_name(f"_earlier-run-{number}")).exists())
+    folder.mkdir()
+    for path in checkpoints:
+        path.rename(folder / path.name)
+    LOGGER.warning("This run has not resumed from %s, so the earlier checkpoints have been moved to %s.", checkpoints[-1], folder)

@@ -1,0 +1,230 @@
+"""Makes the Trainer of Hugging Face's transformers a worker."""
+from __future__ import annotations
+
+import contextlib
+import copy
+import functools
+import math
+import os
+import sys
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any, TypeVar
+
+from transformers import Trainer, TrainerCallback
+from transformers.trainer_callback import ProgressCallback
+
+from .. import launch
+from ..data import Feed, divide
+from ..training import Training
+from . import main_process
+from .trainer_checkpoints import adopt_best, choose_checkpoint, list_checkpoints, move_aside
+
+T = TypeVar("T", bound=Trainer)
+
+
+def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bool | None = None, ema: Any = None,
+                    include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, name: str | None = None,
+                    config_file: str | os.PathLike[str] | None = None) -> T:
+    """Makes a Trainer a worker, and returns it. Call ``dpwa.init()`` first, before you create the model and the arguments.
+
+    The Trainer's arguments mean what they mean with DistributedDataParallel: epochs are divided among the workers, and ``max_steps`` is for
+    each of them, on average. One worker writes to ``output_dir`` and uploads. After ``train()``, all have the merged model, which is also
+    the last checkpoint. ``trainer.dpwa`` is the :class:`dpwa.Training` once it has begun; the other arguments are those of that class.
+
+    :raises RuntimeError: there is a process group, because ``dpwa.init()`` was not called in time
+    :raises ValueError: the Trainer has an argument that workers cannot follow
+    """
+    launch.require_no_process_group()
+    place = launch.place(name, config_file)
+    if place.world_size > 1:
+        main_process.patch_frameworks()
+        if trainer.args.save_on_each_node:
+            raise ValueError("Dpwa cannot follow save_on_each_node. Remove it: a worker without a checkpoint copies the model of a peer.")
+
+    # A callback alone can neither divide the data nor add epochs.
+    if not isinstance(trainer, _Worker):
+        trainer.__class__ = type(type(trainer).__name__, (_Worker, type(trainer)), {})
+        trainer.add_callback(_Callback(trainer))
+    options = dict(divide_data=divide_data, scale_lr=scale_lr, ema=ema, include=include, exclude=exclude, include_frozen=include_frozen,
+                   name=name, config_file=config_file)
+    trainer._become_worker(place, options)
+    return trainer
+
+
+class _Worker(Trainer):
+    """The methods of the Trainer that a worker changes."""
+
+    dpwa: Any = None
+    _loader: Any = None
+    _is_setting_up = _is_after_epoch = _has_final_checkpoint = _has_written_last = False
+
+    def _become_worker(self, place: launch.Place, options: dict[str, Any]) -> None:
+        self._place, self._options = place, options
+        self._unrelated: list[Path] = []
+        self.state.is_world_process_zero = place.rank == 0
+        callbacks = self.callback_handler.callbacks
+        callbacks[:] = [_ProgressInEveryWorker(one.max_str_len) if type(one) is ProgressCallback else one for one in callbacks]
+
+    def is_world_process_zero(self) -> bool:
+        return self._place.rank == 0 if self.dpwa is None else self.dpwa.is_main
+
+    def train(self, resume_from_checkpoint: Any = None, *args: Any, **kwargs: Any) -> Any:
+        folder = str(self.args.output_dir)
+        checkpoint = choose_checkpoint(resume_from_checkpoint, folder)
+        is_resumed = checkpoint is not None and Path(checkpoint).resolve().parent == Path(folder).resolve()
+        self._unrelated = [] if is_resumed or not self.is_world_process_zero() or self._place.world_size == 1 else list_checkpoints(folder)
+        self._has_written_last = self._place.world_size == 1
+        try:
+            return super().train(checkpoint, *args, **kwargs)
+        finally:
+            # A worker that is done stays until it has saved the model.
+            if self.dpwa:
+                (self.dpwa.finish if self.dpwa.done else self.dpwa.close)()
+
+    def hyperparameter_search(self, *args: Any, **kwargs: Any) -> Any:
+        if self._place.world_size > 1:
+            raise RuntimeError("Each worker would choose other hyperparameters, and average its trial with those of the others. Start one "
+                               "run for each trial instead, or search with a single worker.")
+        return super().hyperparameter_search(*args, **kwargs)
+
+    def get_train_dataloader(self) -> Any:
+        # A callback may ask for another loader while the Trainer reads the first.
+        is_for_training, self._is_setting_up = self._is_setting_up, False
+        loader = super().get_train_dataloader()
+        if not is_for_training:
+            return loader
+        seed = self.args.seed if self.args.data_seed is None else self.args.data_seed
+        self._loader = divide(loader, self._place, divide_data=self._options["divide_data"], seed=seed)
+        return self._loader
+
+    def set_initial_training_values(self, *args: Any, **kwargs: Any) -> Any:
+        # The ledger ends the training, and a fast worker may need any number of passes until then.
+        self._epochs, *others = super().set_initial_training_values(*args, **kwargs)
+        return (sys.maxsize, *others)
+
+    def training_step(self, model: Any, inputs: Any, *args: Any, **kwargs: Any) -> Any:
+        self.dpwa.feed.consume()
+        self.dpwa.observe(inputs)
+        loss = super().training_step(model, inputs, *args, **kwargs)
+        self.dpwa.loss = self.dpwa.loss + loss
+        return loss
+
+    def save_model(self, output_dir: str | None = None, _internal_call: bool = False) -> None:
+        save = functools.partial(super().save_model, _internal_call=_internal_call)
+        if self.dpwa and self.dpwa.done and not _internal_call:
+            self.dpwa.merge().save_in_place(output_dir or self.args.output_dir, save)
+        elif self.is_world_process_zero():
+            save(output_dir)
+
+    def _inner_training_loop(self, *args: Any, **kwargs: Any) -> Any:
+        if self.dpwa:
+            self.dpwa.close()  # that of an earlier train(), or auto_find_batch_size begins again
+        self.dpwa, self._is_setting_up, self._has_final_checkpoint = None, True, False
+        return super()._inner_training_loop(*args, **kwargs)
+
+    def _load_rng_state(self, checkpoint: str | None) -> None:
+        # It would give all workers the random numbers of the one that has written it.
+        if self._place.world_size == 1:
+            super()._load_rng_state(checkpoint)
+
+    def _maybe_log_save_evaluate(self, *args: Any, **kwargs: Any) -> None:
+        super()._maybe_log_save_evaluate(*args, **kwargs)
+        is_after_epoch, self._is_after_epoch = self._is_after_epoch, False
+        if is_after_epoch and self.control.should_training_stop:
+            self._end_run()
+
+    def _determine_best_metric(self, *args: Any, **kwargs: Any) -> bool:
+        self._take_over_folder()
+        with self._common_step():
+            return super()._determine_best_metric(*args, **kwargs)
+
+    def _save_checkpoint(self, model: Any, trial: Any, *args: Any, **kwargs: Any) -> None:
+        self._take_over_folder()
+        if self.is_world_process_zero():
+            move_aside(self._unrelated)
+            self._unrelated, self._has_final_checkpoint = [], self.dpwa.done
+            with self._common_step():
+                super()._save_checkpoint(model, trial, *args, **kwargs)
+
+    def _take_over_folder(self) -> None:
+        is_main = self.is_world_process_zero()
+        if is_main and not self._has_written_last:
+            adopt_best(self.state, str(self.args.output_dir), self._unrelated)
+        self._has_written_last = is_main
+
+    @contextlib.contextmanager
+    def _common_step(self) -> Iterator[None]:
+        """Names checkpoints by the common step, so that the newest has the highest number, whichever worker has written it."""
+        own = self.state.global_step, self.state.max_steps
+        if self._place.world_size > 1:
+            self.state.global_step, self.state.max_steps = round(self.dpwa.clock), self.dpwa.steps
+        try:
+            yield
+        finally:
+            self.state.global_step, self.state.max_steps = own
+
+    def _end_run(self) -> None:
+        """Merges the models if the Trainer has stopped early, and makes the result the last checkpoint."""
+        result = self.dpwa.stop("its Trainer stopped early")
+
+        def save() -> None:
+            if self.args.save_strategy in ("steps", "epoch") and not self._has_final_checkpoint and self._place.world_size > 1:
+                self._save_checkpoint(self.model, None)
+
+        if not self.args.load_best_model_at_end or self._place.world_size == 1:
+            save()
+        elif not result.save_with(save):
+            adopt_best(self.state, str(self.args.output_dir), self._unrelated)
+
+
+class _Callback(TrainerCallback):
+    def __init__(self, trainer: Any) -> None:
+        self._trainer = trainer
+
+    def on_train_begin(self, args: Any, state: Any, control: Any, **_: Any) -> None:
+        trainer = self._trainer
+        feed = Feed(trainer._loader, epochs=None if args.max_steps > 0 else args.num_train_epochs,
+                    accumulation=args.gradient_accumulation_steps, is_own=trainer._options["divide_data"] is False)
+        training = Training(trainer.model, trainer.optimizer, state.max_steps, loader=feed, steps_done=state.global_step,
+                            **trainer._options)
+        trainer.dpwa = training
+        training.follow(trainer.lr_scheduler, steps_per_step=1)
+        training.begin()
+        if feed.draws:
+            args.ignore_data_skip = True  # the ledger says which samples are left
+        state.num_train_epochs = trainer._epochs
+        self._move_end(state, state.global_step)
+
+    def on_epoch_begin(self, *_: Any, **__: Any) -> None:
+        self._trainer.dpwa.feed.begin_pass()
+
+    def on_step_begin(self, *_: Any, **__: Any) -> None:
+        self._trainer.dpwa.loss = 0.0
+
+    def on_optimizer_step(self, args: Any, state: Any, control: Any, **_: Any) -> None:
+        # So the Trainer's last evaluation and last checkpoint are those of the merged model.
+        self._move_end(state, state.global_step + 1)
+
+    def on_epoch_end(self, *_: Any, **__: Any) -> None:
+        self._trainer._is_after_epoch = True
+
+    def _move_end(self, state: Any, step: int) -> None:
+        """``global_step`` counts this worker's own steps, and ``max_steps`` becomes the one at which it expects the end."""
+        training = self._trainer.dpwa
+        state.max_steps = step + (0 if training.done else max(1, math.floor(training.steps - training.clock)))
+
+
+class _ProgressInEveryWorker(ProgressCallback):
+    """The Trainer's bar, which otherwise only rank 0 shows. Workers differ in speed, so each bar tells something else."""
+
+    def __getattribute__(self, name: str) -> Any:
+        member = super().__getattribute__(name)
+        return functools.partial(self._as_rank_zero, member) if name in vars(ProgressCallback) and name.startswith("on_") else member
+
+    def _as_rank_zero(self, event: Any, args: Any, state: Any, control: Any, **options: Any) -> Any:
+        state = copy.copy(state)
+        state.is_world_process_zero = True
+        if self.training_bar is not None:
+            self.training_bar.total = state.max_steps
+        return event(args, state, control, **options)

@@ -1,0 +1,118 @@
+"""The place of a worker among all workers, which is known before there is a model."""
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import sys
+from collections.abc import Iterator
+from typing import Callable, NamedTuple
+
+from . import _machine, _notebook
+from ._native import engine, library
+
+# By these variables, frameworks decide to create a process group and to wrap the model in DistributedDataParallel.
+LAUNCHER = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "TORCHELASTIC_RUN_ID", "OMPI_COMM_WORLD_SIZE", "PMI_SIZE",
+            "MV2_COMM_WORLD_SIZE")
+
+# Without a seed of the user's, PyTorch draws one of 64 bits.
+LARGEST_CHOSEN_SEED = 2 ** 32
+
+_is_main: Callable[[], bool] | None = None
+
+
+class Place(NamedTuple):
+    """The position of a worker."""
+
+    rank: int  #: among all workers, from 0
+    world_size: int  #: the number of workers
+    local_rank: int  #: among the workers of this machine, from 0; always 0 with ``dpwa run``, which gives each worker one GPU
+
+    def folder(self, path: str | os.PathLike[str]) -> str:
+        """Returns a folder for files that each worker has for itself: ``path/worker0``, or ``path`` if it is the only worker."""
+        return os.path.join(path, f"worker{self.rank}") if self.world_size > 1 else os.fspath(path)
+
+
+def place(name: str | None = None, config_file: str | os.PathLike[str] | None = None) -> Place:
+    """Returns the place that a training or an adapter with the same arguments will have. It does not join the cluster.
+
+    :raises ConfigurationError: the configuration is invalid, or the launcher's variables contradict each other
+    """
+    numbers = [ctypes.c_int32() for _ in Place._fields]
+    engine.check(engine.load().dpwa_place(library.options(name, config_file, engine.environment()), *numbers))
+    return Place(*(number.value for number in numbers))
+
+
+def init(token: str | None = None, *, invite: int | None = None, address: str | None = None, wait: float = 300) -> Place:
+    """Prepares this process to be a worker, and returns its place. Use it instead of ``init_process_group``.
+
+    Call it after your imports, and before you create a model, ``TrainingArguments`` or an ``Accelerator``. It hides the variables of
+    ``torchrun`` and ``mpirun``, so that no framework creates a process group, and leaves this worker one GPU, as ``cuda:0``. If you have
+    not seeded PyTorch, it does, so that all workers create the same weights. Further calls change nothing.
+
+    The arguments are for a notebook, or any other process that no launcher has started. With them, it waits until all workers are there.
+
+    :param token: joins the run of an invitation, as ``dpwa run --join`` does
+    :param invite: begins a run of this number of workers, and prints its token, as ``dpwa run --invite`` does
+    :param address: where the others reach this machine, as ``host`` or ``host:port``; by default, at its network card
+    :param wait: how many seconds to wait for the others. They can still join later.
+    :raises ConfigurationError: the token is invalid, the run cannot be reached, or it has no free place
+    """
+    import torch
+
+    from .integrations import main_process
+
+    if token is not None or invite is not None:
+        _notebook.enter(token, invite, address, wait)
+    found = place()
+    if found.world_size > 1 and "LOCAL_RANK" in os.environ:
+        _choose_gpu(found.local_rank)
+    engine.hide(LAUNCHER)
+    if found.world_size > 1:
+        main_process.patch_frameworks()
+        if torch.initial_seed() >= LARGEST_CHOSEN_SEED:
+            torch.manual_seed(0)
+    return found
+
+
+def is_main_process() -> bool:
+    """Returns whether this worker is the one that should write checkpoints, save the model, and upload it.
+
+    That is rank 0 until the training begins, and then :attr:`dpwa.Training.is_main`, so the next rank takes over from a dead one.
+    """
+    return _is_main() if _is_main else place().rank == 0
+
+
+@contextlib.contextmanager
+def main_process_first() -> Iterator[None]:
+    """Lets the workers of a machine run a block one after the other, so that the first fills a cache and the others find it."""
+    with _machine.turn():
+        yield
+
+
+def set_main_process(is_main: Callable[[], bool]) -> None:
+    """Lets a training answer :func:`is_main_process`."""
+    global _is_main
+    _is_main = is_main
+
+
+def require_no_process_group() -> None:
+    """Hides the launcher, or explains that it is too late for that."""
+    import torch
+
+    if torch.distributed.is_available() and torch.distributed.is_initialized() and torch.distributed.get_world_size() > 1:
+        raise RuntimeError("There is a process group, so the workers would wait for each other in every step. Call dpwa.init() before "
+                           "TrainingArguments() or Accelerator(), and do not call init_process_group().")
+    init()
+
+
+def _choose_gpu(local_rank: int) -> None:
+    """A framework that trains alone would use the first GPU, or all of them."""
+    cuda = sys.modules["torch"].cuda
+    if cuda.is_initialized():
+        cuda.set_device(local_rank % cuda.device_count())
+    elif (visible := os.environ.get("CUDA_VISIBLE_DEVICES")) is None:
+        os.environ["CUDA_VISIBLE_DEVICES"] = str(local_rank % max(1, cuda.device_count()))
+    else:
+        gpus = visible.split(",")
+        os.environ["CUDA_VISIBLE_DEVICES"] = gpus[local_rank % len(gpus)]

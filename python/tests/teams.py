@@ -1,0 +1,303 @@
+"""Workers in processes of their own, and one small training in four frameworks, which notes each sample that it trains on."""
+import collections
+import contextlib
+import importlib.util
+import multiprocessing
+import os
+import signal
+import sys
+import tempfile
+import time
+import traceback
+import unittest
+from dataclasses import dataclass
+from pathlib import Path
+
+import torch
+from test_adapters import cluster
+from torch import nn
+from torch.utils.data import DataLoader
+
+import dpwa
+
+RATE, TIMEOUT = 0.01, int(os.environ.get("DPWA_TEST_TIMEOUT", 300))
+
+# The test's own process has the engine's threads, so it cannot fork. The server imports the frameworks only once.
+PROCESSES = multiprocessing.get_context("forkserver")
+PROCESSES.set_forkserver_preload([__name__, "torch._dynamo", "dpwa.transformers", "dpwa.lightning", "lightning"])
+
+
+HAS_HOOKS = hasattr(torch.optim.Optimizer, "register_state_dict_post_hook")
+
+
+def needs(*packages):
+    """Skips tests without some packages, except in the environment that CI has made for them."""
+    is_there = HAS_HOOKS and all(map(importlib.util.find_spec, packages))
+    return unittest.skipUnless(is_there or os.environ.get("DPWA_TEST_FRAMEWORKS") == "required", f"needs PyTorch 2.1 {' '.join(packages)}")
+
+
+class InFolder(unittest.TestCase):
+    framework = "loop"
+
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = Path(folder.name)
+
+    def team(self, workers):
+        config = self.folder / "dpwa.yaml"
+        config.write_text(cluster(workers, "policies: {outlier_filter: false}\n"))
+        return Team(self, self.folder, config, workers)
+
+    def samples(self, rank="*"):
+        """Returns how often the programs have trained on each sample."""
+        return collections.Counter(int(word) for file in self.folder.glob(f"samples{rank}") for word in file.read_text().split())
+
+    def assert_read(self, count=960, epochs=2):
+        samples = self.samples()
+        self.assertEqual([], [number for number in range(count) if samples[number] < epochs])
+
+    def assert_complete(self, results, count=960):
+        """The data were read, the schedule has ended, and all workers have the model that is saved."""
+        self.assert_read(count)
+        self.assert_saved(results[0][1])
+        for summary, weights, rate in results:
+            self.assertEqual(("completed", 2 * count, 0), (summary.outcome, summary.samples_read, summary.samples_unread), summary)
+            self.assertEqual(results[0][1], weights)
+            self.assertLess(rate, 0.05)
+
+    def assert_saved(self, weights):
+        """There is one output folder. Its final model and the framework's last checkpoint have these weights."""
+        out = self.folder / "out"
+        self.assertEqual([out], [path for path in self.folder.iterdir() if path.is_dir()])
+        final, = (path for path in out.iterdir() if path.name in ("model.safetensors", "final.pt"))
+        last = sorted(out.glob("checkpoint-*/model.safetensors"), key=lambda path: int(path.parent.name.partition("-")[2]))[-1:]
+        last += out.glob("last*.ckpt")
+        self.assertEqual(self.framework in ("trainer", "lightning"), len(last) == 1, last)
+        self.assertEqual([weights] * (1 + len(last)), [weights_in(path) for path in (final, *last)])
+        self.assertEqual(final.name == "model.safetensors", (out / "tokenizer.json").exists())
+
+
+def weights_in(path):
+    if path.suffix == ".safetensors":
+        from safetensors.torch import load_file
+        return load_file(path)["layer.weight"].tolist()
+    state = torch.load(path, weights_only=False)
+    return (state["state_dict"]["net.layer.weight"] if "state_dict" in state else state["layer.weight"]).tolist()
+
+
+@dataclass
+class Settings:
+    """The program of one worker."""
+
+    framework: str = "loop"
+    samples: range = range(960)
+    epochs: int = 2
+    batch: int = 8
+    accumulation: int = 1
+    loader_workers: int = 0
+    seed: int = 0
+    divide_data: object = None
+    starts_alone: bool = False  #: False if all workers take their first batch together
+    save_at: int = 0  #: the step after which it writes a checkpoint
+    resumes: bool = False
+    follows: int = 0  #: it takes one batch for so many of w2's, however busy this machine is
+    stop_at: int = 0  #: the step after which it stops early
+    #: an event, and the batch before which it happens: "kill", "terminate", "suspend", or "meet" for a barrier of all workers
+    events: tuple = ()
+
+
+class Team:
+    """Workers w1, w2, … in one folder."""
+
+    def __init__(self, test, folder, config, workers):
+        self._test, self._folder, self._config, self.processes, self._pipes = test, folder, config, {}, {}
+        self.barrier, self.event = PROCESSES.Barrier(workers), PROCESSES.Event()
+
+    def start(self, rank, function, *arguments):
+        self._pipes[rank], pipe = PROCESSES.Pipe(duplex=False)
+        shared = rank, self._folder, self._config, self.barrier, self.event
+        self.processes[rank] = PROCESSES.Process(target=_work, args=(pipe, *shared, function, arguments))
+        self.processes[rank].start()
+        pipe.close()
+        self._test.addCleanup(self.processes[rank].kill)
+
+    def result(self, rank):
+        """Returns the result of a worker's function; None if the worker was killed."""
+        self._test.assertTrue(self._pipes[rank].poll(TIMEOUT), f"w{rank + 1} has not ended")
+        try:
+            result, error = self._pipes[rank].recv()
+        except EOFError:
+            return None
+        self._test.assertIsNone(error, error)
+        return result
+
+    def run(self, function, *arguments_by_rank):
+        for rank, argument in enumerate(arguments_by_rank):
+            self.start(rank, function, argument)
+        results = [self.result(rank) for rank in range(len(arguments_by_rank))]
+        for process in self.processes.values():
+            process.join(TIMEOUT)
+        return results
+
+
+@dataclass
+class Me:
+    rank: int
+    barrier: object
+    event: object
+
+
+def _work(pipe, rank, folder, config, barrier, event, function, arguments):
+    os.chdir(folder)
+    os.environ.update(DPWA_NAME=f"w{rank + 1}", DPWA_CONFIG=str(config))
+    torch.set_num_threads(1)
+    with open(f"output{rank}", "w") as output:
+        for stream in (sys.stdout, sys.stderr):
+            os.dup2(output.fileno(), stream.fileno())
+    try:
+        pipe.send((function(Me(rank, barrier, event), *arguments), None))
+    except Exception:
+        pipe.send((None, traceback.format_exc() + Path(f"output{rank}").read_text()))
+
+
+class Net(nn.Module):
+    """Appends the numbers of its training samples to a file, so that those of a killed worker are known too."""
+
+    def __init__(self, me, settings):
+        super().__init__()
+        torch.manual_seed(1)
+        self.layer, self.me, self.settings, self.batches = nn.Linear(4, 1), me, settings, 0
+
+    def forward(self, number, labels=None):
+        if self.training and torch.is_grad_enabled():
+            self._before_batch(number.tolist())
+        inputs = (number[:, None] * torch.arange(1.0, 5)).sin()
+        return {"loss": (self.layer(inputs) - inputs.sum(1, keepdim=True)).square().mean()}
+
+    def _before_batch(self, numbers):
+        self.batches += 1
+        if self.batches == 1 and not self.settings.starts_alone:
+            self.me.barrier.wait(TIMEOUT)
+        for event in (event for event, batch in self.settings.events if batch == self.batches):
+            if event == "meet":
+                self.me.barrier.wait(TIMEOUT)
+            else:
+                os.kill(os.getpid(), {"kill": signal.SIGKILL, "terminate": signal.SIGTERM, "suspend": signal.SIGSTOP}[event])
+        while self.settings.follows and not self._is_due():
+            time.sleep(0.002)
+        with open(f"samples{self.me.rank}", "a") as file:
+            print(*numbers, file=file)
+
+    def _is_due(self):
+        """The other worker takes at least 200 of the 240 batches, so it cannot wait for this one before."""
+        taken = len(Path("samples1").read_text().splitlines()) if os.path.exists("samples1") else 0
+        return taken >= min(self.settings.follows * (self.batches - 1), 195)
+
+
+def train(me, settings):
+    """Returns the summary, the final weights, and the last learning rate as a part of the first."""
+    dpwa.init()
+    net, data = Net(me, settings), [{"number": number} for number in settings.samples]
+    training, optimizer = globals()[f"_with_{settings.framework}"](net, data, settings)
+    return training.finish().summary, net.layer.weight.tolist(), optimizer.param_groups[0]["lr"] / RATE
+
+
+def _loader(data, settings):
+    return DataLoader(data, settings.batch, shuffle=True, num_workers=settings.loader_workers,
+                      multiprocessing_context="fork" if settings.loader_workers else None)
+
+
+def _with_trainer(net, data, settings):
+    from transformers import Trainer, TrainerCallback, TrainingArguments
+
+    from dpwa.transformers import prepare_trainer
+
+    class Events(TrainerCallback):
+        def on_step_end(self, args, state, control, **_):
+            control.should_save |= state.global_step == settings.save_at
+            control.should_training_stop |= state.global_step == settings.stop_at or bool(signals)
+
+    signals = []
+    signal.signal(signal.SIGTERM, lambda *_: signals.append(1))
+    multiprocessing.set_start_method("fork", force=True)
+    args = TrainingArguments("out", use_cpu=True, disable_tqdm=True, save_steps=10 ** 6, optim="sgd", learning_rate=RATE, seed=settings.seed,
+                             num_train_epochs=settings.epochs, per_device_train_batch_size=settings.batch,
+                             gradient_accumulation_steps=settings.accumulation, dataloader_num_workers=settings.loader_workers)
+    trainer = prepare_trainer(Trainer(net, args, train_dataset=data, callbacks=[Events()]), divide_data=settings.divide_data)
+    trainer.train(resume_from_checkpoint=settings.resumes)
+    trainer.save_model(args.output_dir)
+    if trainer.is_world_process_zero():
+        Path(args.output_dir, "tokenizer.json").write_text("{}")
+    return trainer.dpwa, trainer.optimizer
+
+
+def _with_lightning(net, data, settings):
+    import lightning as L
+    from lightning.pytorch.callbacks import ModelCheckpoint
+    from lightning.pytorch.utilities.exceptions import SIGTERMException
+
+    from dpwa.lightning import DpwaStrategy
+
+    class Module(L.LightningModule):
+        def __init__(self):
+            super().__init__()
+            self.net = net
+
+        def training_step(self, batch):
+            return self.net(**batch)["loss"]
+
+        def on_train_batch_end(self, *_):
+            if 0 < settings.save_at == self.global_step:
+                self.trainer.save_checkpoint("saved.ckpt")
+            self.trainer.should_stop |= 0 < settings.stop_at == self.global_step
+
+        def configure_optimizers(self):
+            optimizer = torch.optim.SGD(self.parameters(), RATE)
+            scheduler = torch.optim.lr_scheduler.LinearLR(optimizer, 1, 0, self.trainer.estimated_stepping_batches)
+            return {"optimizer": optimizer, "lr_scheduler": {"scheduler": scheduler, "interval": "step"}}
+
+    strategy = DpwaStrategy(divide_data=settings.divide_data, seed=settings.seed)
+    trainer = L.Trainer(strategy=strategy, accelerator="cpu", max_epochs=settings.epochs, accumulate_grad_batches=settings.accumulation,
+                        logger=False, enable_progress_bar=False, enable_model_summary=False,
+                        callbacks=ModelCheckpoint("out", every_n_train_steps=10 ** 6, save_last=True, enable_version_counter=False))
+    try:
+        trainer.fit(Module(), _loader(data, settings), ckpt_path="saved.ckpt" if settings.resumes else None)
+    except SIGTERMException:
+        sys.exit()
+    trainer.save_checkpoint("out/final.pt")
+    return strategy.training, trainer.optimizers[0]
+
+
+def _with_accelerate(net, data, settings):
+    from accelerate import Accelerator
+
+    return _with_loop(net, data, settings, Accelerator(cpu=True, gradient_accumulation_steps=settings.accumulation))
+
+
+def _with_loop(net, data, settings, accelerator=None):
+    loader, optimizer, signals = _loader(data, settings), torch.optim.SGD(net.parameters(), RATE), []
+    scheduler = torch.optim.lr_scheduler.LinearLR(optimizer, 1, 0, settings.epochs * -(-len(loader) // settings.accumulation))
+    signal.signal(signal.SIGTERM, lambda *_: signals.append(1))
+    if accelerator:
+        net, optimizer, loader, scheduler = accelerator.prepare(net, optimizer, loader, scheduler)
+    loader = dpwa.join(net, optimizer, loader, settings.epochs, scheduler=scheduler, accumulation=settings.accumulation,
+                       divide_data=settings.divide_data, seed=settings.seed)
+    parts = net, optimizer, scheduler
+    for part, state in zip(parts, torch.load("saved.pt") if settings.resumes else ()):
+        part.load_state_dict(state)
+    for count, batch in enumerate((batch for _ in range(loader.training.epoch, settings.epochs) for batch in loader), 1):
+        with accelerator.accumulate(net) if accelerator else contextlib.nullcontext():
+            net(**batch)["loss"].backward()
+            if accelerator or count % settings.accumulation == 0:
+                optimizer.step()
+                scheduler.step()
+                optimizer.zero_grad()
+        if 0 < settings.save_at == loader.training.steps_taken:
+            torch.save([part.state_dict() for part in parts], "saved.pt")
+        if 0 < settings.stop_at == loader.training.steps_taken:
+            loader.stop("its loop stopped early")
+        if signals or loader.training.done:
+            break
+    loader.finish().save("out/final.pt", lambda path: torch.save(net.state_dict(), path))
+    return loader.training, optimizer

@@ -1,0 +1,187 @@
+"""One progress and one end, the place of a worker, and the plain loop. tests/python.sh runs it."""
+import copy
+import operator
+import os
+import pickle
+import subprocess
+import sys
+import tempfile
+import textwrap
+import unittest
+from pathlib import Path
+from unittest import mock
+
+import numpy
+import torch
+from test_adapters import DEFAULT, Warnings, cluster, together
+from torch import nn
+from torch.utils.data import DataLoader
+
+import dpwa
+from dpwa.adapters.numpy import DpwaNumpyAdapter
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+
+
+def numpy_worker(name, config):
+    return DpwaNumpyAdapter(numpy.ones(4, numpy.float32), name, config)
+
+
+def run(program, **variables):
+    """Returns the output of a program in a new process."""
+    return subprocess.run([sys.executable, "-c", textwrap.dedent(program)], env={**os.environ, **variables}, check=True,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
+
+
+class CommonLoop(unittest.TestCase):
+    def test_one_worker_reads_each_sample_once_in_an_epoch_and_needs_no_loss(self):
+        with numpy_worker("w1", cluster(1, DEFAULT)) as worker:
+            batches = [(batch, worker.step())[0] for batch in worker.batches(10, 4, epochs=2)]
+            self.assertEqual([4, 4, 2] * 2, list(map(len, batches)))
+            self.assertEqual(list(range(10)), sorted(sum(batches[3:], [])))
+            self.assertEqual(1, worker.progress)
+            self.assertEqual([0, 1], [(step, worker.step())[0] for step in worker.steps(2)])
+            self.assertEqual((8, None), (worker.clock, worker.status().get("loss")))
+            with self.assertRaisesRegex(ValueError, "epochs or the number of steps"):
+                next(worker.batches(10, 4))
+
+    def test_one_worker_ends_the_training_for_all_and_the_first_saves(self):
+        config = cluster(2, DEFAULT)
+
+        def train(worker):
+            for _ in worker.steps(10 ** 9):
+                if worker.step().outcome == "averaged" and worker is second:
+                    worker.end_training("it is good enough")
+            return worker.is_ending, worker.final_merge()
+
+        with numpy_worker("w1", config) as first, numpy_worker("w2", config) as second:
+            endings, results = zip(*together(lambda: train(first), lambda: train(second)))
+        self.assertEqual(((True, True), ((1, []), (1, []))), (endings, results))
+        self.assertEqual([(True, "model.pt"), (False, None)], [(result.saves, result.save_path(Path("model.pt"))) for result in results])
+        self.assertEqual(("stopped", "w2", "it is good enough"), operator.attrgetter("outcome", "stopped_by", "stop_reason")(results[0].summary))
+        self.assertTrue(pickle.loads(pickle.dumps(results[0])).saves)
+
+
+class Process(unittest.TestCase):
+    @unittest.skipUnless(sys.platform == "linux", "the engine uses this signal only on Linux")
+    def test_it_survives_a_program_that_restores_all_signal_handlers_and_changes_its_environment(self):
+        program = """
+            import os, signal, numpy
+            from dpwa.adapters.numpy import DpwaNumpyAdapter
+            with DpwaNumpyAdapter(numpy.ones(4)) as worker:
+                signal.signal(signal.SIGRTMIN, signal.getsignal(signal.SIGRTMIN))
+                signal.raise_signal(signal.SIGRTMIN)
+                for step in worker.steps(500):
+                    os.environ[f"VARIABLE_{step}"] = "1"
+                    worker.step()
+                print(worker.clock)"""
+        self.assertEqual("500.0", run(program).splitlines()[-1])
+
+
+class Place(unittest.TestCase):
+    def test_it_is_known_without_a_model(self):
+        self.assertEqual((1, 3, 0), dpwa.place("w2", cluster(3)))
+        self.assertEqual(os.path.join("out", "worker1"), dpwa.place("w2", cluster(3)).folder("out"))
+        with mock.patch.dict(os.environ, RANK="5", WORLD_SIZE="2"), self.assertRaisesRegex(dpwa.ConfigurationError, "RANK is 5"):
+            dpwa.place()
+        self.assertEqual(((0, 1, 0), "out"), (dpwa.place(), dpwa.place().folder("out")))
+
+    def test_init_hides_the_launcher_from_frameworks_but_not_from_the_engine_and_keeps_a_chosen_seed(self):
+        program = """
+            import os, torch, dpwa
+            torch.manual_seed(7)
+            print(tuple(dpwa.init()), tuple(dpwa.init()), "RANK" in os.environ, os.environ["CUDA_VISIBLE_DEVICES"], torch.initial_seed())"""
+        output = run(program, TORCHELASTIC_RUN_ID="a", RANK="3", WORLD_SIZE="4", LOCAL_RANK="1", CUDA_VISIBLE_DEVICES="4,6")
+        self.assertEqual("(3, 4, 1) (3, 4, 1) False 6 7", output.strip())
+
+    @unittest.skipUnless(torch.distributed.is_available(), "needs torch.distributed")
+    def test_a_model_that_is_wrapped_over_all_workers_gets_a_warning(self):
+        with tempfile.TemporaryDirectory() as folder:
+            program = f"""
+                import sys, torch
+                from dpwa.adapters.pytorch import DpwaPyTorchAdapter
+                torch.distributed.init_process_group("gloo", "file://{folder}/store", world_size=2, rank=RANK)
+                net = torch.nn.parallel.DistributedDataParallel(torch.nn.Linear(2, 2))
+                DpwaPyTorchAdapter(net, "w1", CONFIG).close()"""
+            programs = [program.replace("RANK", str(rank)).replace("CONFIG", repr(cluster(2 + 2 * rank))) for rank in range(2)]
+            outputs = together(*(lambda text=text: run(text) for text in programs))
+        self.assertEqual([True, False], ["over all 2 workers" in output or "over all 4 workers" in output for output in outputs])
+
+
+@unittest.skipUnless(hasattr(torch.optim.Optimizer, "register_state_dict_post_hook"), "needs PyTorch 2.1")
+class Join(unittest.TestCase):
+    def train(self, joins, epochs=3, first=0, saved=None, stop_after=None):
+        torch.manual_seed(1)
+        net = nn.Linear(3, 1)
+        optimizer = torch.optim.AdamW(net.parameters(), 1e-3)
+        loader = DataLoader(torch.arange(30.0).view(10, 3), 4)
+        scheduler = torch.optim.lr_scheduler.OneCycleLR(optimizer, 1e-3, epochs * len(loader))
+        if joins:
+            loader = dpwa.join(net, optimizer, loader, epochs, scheduler=scheduler)
+        for part, state in zip((net, optimizer, scheduler), saved or ()):
+            part.load_state_dict(state)
+        for _ in range(first, stop_after or epochs):
+            for batch in loader:
+                optimizer.zero_grad()
+                net(batch).square().sum().backward()
+                optimizer.step()
+                scheduler.step()
+        return loader, copy.deepcopy([part.state_dict() for part in (net, optimizer, scheduler)])
+
+    def test_alone_it_changes_nothing_also_after_a_resume(self):
+        _, (expected, *_) = self.train(joins=False)
+        with Warnings():
+            loader, (whole, *_) = self.train(joins=True)
+            interrupted, saved = self.train(joins=True, stop_after=1)
+            interrupted.training.close()
+            resumed, (continued, *_) = self.train(joins=True, first=1, saved=saved)
+        self.assertEqual((True, True, True), (loader.training.done, resumed.training.done, loader.finish().saves))
+        self.assertTrue(torch.equal(expected["weight"], whole["weight"]))
+        self.assertTrue(torch.equal(expected["weight"], continued["weight"]))
+
+    def test_an_evaluation_is_no_epoch_and_epochs_after_an_early_end_change_nothing(self):
+        net = nn.Linear(3, 1)
+        optimizer = torch.optim.AdamW(net.parameters())
+        scheduler = torch.optim.lr_scheduler.StepLR(optimizer, 1)
+        with Warnings():
+            loader = dpwa.join(net, optimizer, DataLoader(torch.ones(10, 3), 4), 3, scheduler=scheduler)
+
+        def epoch():
+            return len([(net(batch).sum().backward(), optimizer.step()) for batch in loader])
+
+        self.assertEqual((3, 3), (len(list(loader)), epoch()))
+        self.assertIs(torch.optim.lr_scheduler.StepLR, type(pickle.loads(pickle.dumps(scheduler))))
+        loader.finish()
+        merged = net.weight.clone()
+        self.assertEqual((1, 1, 3), (epoch(), epoch(), len(list(loader))))
+        self.assertTrue(torch.equal(merged, net.weight))
+
+    def test_only_a_modest_rate_of_adam_is_raised_and_only_during_a_step(self):
+        for kind, rate, options, factor in [(torch.optim.Adam, 1e-3, {}, 2), (torch.optim.AdamW, 2e-3, {}, 1.5), (torch.optim.Adam, 1e-2, {}, 1),
+                                            (torch.optim.Adam, 1e-3, {"scale_lr": False}, 1), (torch.optim.SGD, 1e-3, {}, 1)]:
+            with self.subTest(kind=kind, rate=rate, **options), Warnings():
+                net = nn.Linear(1, 1, bias=False)
+                before, optimizer = net.weight.item(), kind(net.parameters(), rate, weight_decay=0)
+                training = dpwa.Training(net, optimizer, 10, name="w1", config_file=cluster(4, DEFAULT), **options)
+                net.weight.sum().backward()
+                optimizer.step()
+                training.close()
+                self.assertAlmostEqual(factor, (before - net.weight.item()) / rate, places=3)
+                self.assertEqual(rate, optimizer.param_groups[0]["lr"])
+
+
+class Documents(unittest.TestCase):
+    def test_their_lines_stand_in_programs_that_are_run(self):
+        programs = [REPOSITORY / "python/tests/programs.py", *(REPOSITORY / "examples/pytorch").glob("*.py")]
+        known = {code(line) for program in programs for line in program.read_text().splitlines()}
+        for page, blocks in (("README.md", 1), ("docs/python.md", 1), ("docs/frameworks.md", 4)):
+            texts = (REPOSITORY / page).read_text().split("```python\n")[1:blocks + 1]
+            lines = {code(line) for text in texts for line in text.split("```")[0].splitlines()}
+            self.assertEqual((blocks, set()), (len(texts), lines - known), page)
+
+
+def code(line):
+    """Returns a line without its comment, and without the arguments that only the tests pass."""
+    for own, usual in ((", **options.dpwa", ""), ("**options.dpwa", ""), ("**limit()", "epochs"), ("options.", ""), (", **settings", "")):
+        line = line.replace(own, usual)
+    return line.split("  #")[0].strip()

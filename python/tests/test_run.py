@@ -1,0 +1,258 @@
+"""One run of several workers: the samples that they read, its end, and the saving of its model. tests/python.sh runs it."""
+import os
+import signal
+import threading
+import unittest
+from pathlib import Path
+
+import numpy
+import torch
+from teams import TIMEOUT, InFolder, Net, Settings, needs, train
+from test_adapters import DEFAULT, Warnings, cluster, together
+from torch.utils.data import DataLoader, DistributedSampler
+
+import dpwa
+from dpwa.adapters.numpy import DpwaNumpyAdapter
+
+
+@needs()
+class Loop(InFolder):
+    def test_the_share_of_a_late_worker_is_read(self):
+        team = self.team(2)
+        team.start(0, train, Settings(starts_alone=True, events=[("meet", 150), ("meet", 151)]))
+        team.barrier.wait(TIMEOUT)
+        team.start(1, train, Settings())
+
+        self.assert_complete([team.result(0), team.result(1)])
+
+    def test_a_worker_that_wakes_up_does_not_set_the_model_back(self):
+        team = self.team(2)
+        team.start(0, train, Settings(events=[("meet", 3), ("meet", 230)]))
+        team.start(1, train, Settings(events=[("meet", 3), ("suspend", 3)]))
+        # The test takes the sleeper's place at the last barrier, once the sleeper has passed the others.
+        wait_until(lambda: self.samples(0).total() > 8 * 100)
+        wait_until(lambda: Path(f"/proc/{team.processes[1].pid}/stat").read_text().split()[2] == "T")
+        team.barrier.wait(TIMEOUT)
+        os.kill(team.processes[1].pid, signal.SIGCONT)
+        _, weights, _ = team.result(0)
+
+        # Alone, a worker gets about 70 % of the way to weights of 1. Averaging with the sleeper would leave half of that.
+        self.assertGreater(numpy.mean(weights), 0.6)
+
+    def test_batches_that_are_only_looked_at_or_evaluated_are_trained_on_later(self):
+        self.assertEqual(["completed"] * 2, self.team(2).run(look_and_train, None, None))
+        self.assert_read()
+
+    def test_after_the_merge_evaluations_read_all_data_and_epochs_change_nothing(self):
+        self.assertEqual([([(1, 120)] * 4, True)] * 2, self.team(2).run(stop_and_go_on, None, None))
+
+    def test_the_epoch_after_a_break_is_a_whole_one(self):
+        self.assertEqual([[100, 100, 120, 120]], self.team(1).run(train_with_limits, [100, 100, 1000, 1000]))
+
+    def test_skipped_batches_cause_one_warning_and_evaluations_none(self):
+        self.assertEqual([(0, 1)] * 2, self.team(2).run(evaluate_and_skip, None, None))
+
+    def test_a_distributed_sampler_is_not_divided_again(self):
+        self.assertEqual(["completed"] * 2, self.team(2).run(train_with_sampler, None, None))
+        self.assert_read()
+        self.assertNotEqual(set(self.samples(0)), set(self.samples(1)))
+
+    def test_a_worker_that_finishes_early_waits_and_a_second_training_is_another_run(self):
+        first, second = self.team(2).run(train_twice, 3, 10 ** 6)
+
+        self.assertEqual(first, second)
+        self.assertEqual([("completed", 1)] * 2, [result[:2] for result in first])
+
+    def test_nobody_waits_for_a_saver_that_stays_alive_after_it_has_written_the_file(self):
+        self.assertEqual(["final", None], self.team(2).run(save_and_stay, None, None))
+
+    def test_the_next_worker_saves_if_the_first_is_killed_before_it_has(self):
+        self.assertEqual([None, "final"], self.team(2).run(die_or_save, None, None))
+
+
+def wait_until(holds):
+    pause = threading.Event()
+    for _ in range(100 * TIMEOUT):
+        if holds():
+            return
+        pause.wait(0.01)
+    raise TimeoutError
+
+
+def joined(me, epochs=2, **options):
+    """Returns the loader of a worker, and a function that trains on a batch."""
+    net, data = Net(me, Settings()), [{"number": number} for number in range(960)]
+    optimizer = torch.optim.SGD(net.parameters(), 0.01)
+    loader = DataLoader(data, 8, **{name: make(data) for name, make in options.items()} or {"shuffle": True})
+
+    def step(batch):
+        optimizer.zero_grad()
+        net(**batch)["loss"].backward()
+        optimizer.step()
+
+    return dpwa.join(net, optimizer, loader, epochs), step, net
+
+
+def look_and_train(me, _):
+    loader, step, _ = joined(me)
+    next(iter(loader))
+    for _ in range(2):
+        for count, batch in enumerate(loader):
+            step(batch)
+            if count == 3:
+                list(zip(range(5), loader))
+            if count == 7:
+                list(loader.whole)
+        list(loader)
+    return loader.finish().summary.outcome
+
+
+def stop_and_go_on(me, _):
+    loader, step, net = joined(me, epochs=4)
+    step(next(iter(loader)))
+    loader.stop()
+    merged = net.layer.weight.tolist()
+    lengths = [(len([step(batch) for batch in loader]), len(list(loader))) for _ in range(4)]
+    return lengths, merged == net.layer.weight.tolist()
+
+
+def train_with_limits(me, limits):
+    loader, step, _ = joined(me, epochs=len(limits))
+    lengths = [len([step(batch) for _, batch in zip(range(limit), loader)]) for limit in limits]
+    loader.finish()
+    return lengths
+
+
+def evaluate_and_skip(me, _):
+    loader, step, _ = joined(me, epochs=100)
+    with unittest.TestCase().assertLogs("dpwa", "WARNING") as logs:
+        def warnings_after(every):
+            list(loader)
+            for count, batch in zip(range(9), loader):
+                if count % every == 0:
+                    step(batch)
+            return sum("count as read" in line for line in logs.output)
+
+        counts = warnings_after(1), warnings_after(2)
+    me.barrier.wait(TIMEOUT)
+    loader.stop()
+    return counts
+
+
+def train_with_sampler(me, _):
+    loader, step, _ = joined(me, sampler=lambda data: DistributedSampler(data, 2, me.rank))
+    for _ in range(2):
+        for batch in loader:
+            step(batch)
+    return loader.finish().summary.outcome
+
+
+def train_twice(me, limit):
+    results = []
+    for _ in range(2):
+        loader, step, net = joined(me, epochs=1)
+        for _, batch in zip(range(limit), loader):
+            step(batch)
+        results.append((loader.finish().summary.outcome, loader.finish().merged, net.layer.weight.tolist()))
+    return results
+
+
+def finished(me):
+    loader, step, _ = joined(me, epochs=1)
+    for batch in loader:
+        step(batch)
+    return loader.finish()
+
+
+def save_and_stay(me, _):
+    result = finished(me)
+    if path := result.save_path("final"):
+        Path(path).write_text("model")
+    me.barrier.wait(TIMEOUT)
+    return path
+
+
+def die_or_save(me, _):
+    return finished(me).save("final", lambda path: os.kill(os.getpid(), signal.SIGKILL) if me.rank == 0 else Path(path).write_text("model"))
+
+
+class Adapter(InFolder):
+    """The same without a framework, in threads."""
+
+    def workers(self, *sizes):
+        config = cluster(len(sizes), DEFAULT)
+        workers = [DpwaNumpyAdapter(numpy.ones(size, numpy.float32), f"w{rank + 1}", config) for rank, size in enumerate(sizes)]
+        for worker in workers:
+            self.addCleanup(worker.close)
+        self.messages = Warnings()
+        self.messages.__enter__()
+        self.addCleanup(self.messages.__exit__)
+        return workers
+
+    def run_loops(self, workers, *loops):
+        """Returns the samples that each worker has read, and the results of their merges."""
+        barrier = threading.Barrier(len(workers))
+
+        def run(worker, loop):
+            read = []
+            for batch in loop:
+                if not read:
+                    barrier.wait(TIMEOUT)
+                read.append(batch)
+                worker.step()
+            return read, worker.final_merge()
+
+        return zip(*together(*(lambda pair=pair: run(*pair) for pair in zip(workers, loops))))
+
+    def test_workers_with_other_batch_sizes_read_all_samples(self):
+        first, second = workers = self.workers(4, 4)
+        read, results = self.run_loops(workers, first.batches(1000, 32, epochs=1), second.batches(1000, 8, epochs=1, seed=1))
+
+        self.assertEqual(set(range(1000)), {sample for batches in read for batch in batches for sample in batch})
+        summary = results[0].summary
+        self.assertEqual([sum(map(len, batches)) for batches in read], [share.samples for share in summary.workers])
+        self.assertEqual(("completed", 1000, "w1", 1.0), (summary.outcome, summary.samples_read, summary.saved_by, first.progress))
+        self.assertIn("1,000 of 1,000 read", str(summary))
+
+    def test_own_data_may_differ_in_size(self):
+        first, second = workers = self.workers(4, 4)
+        read, results = self.run_loops(workers, first.own_batches(50, 8, epochs=1), second.own_batches(700, 8, epochs=1))
+
+        self.assertEqual([set(range(50)), set(range(700))], [{sample for batch in batches for sample in batch} for batches in read])
+        self.assertEqual([(1, [])] * 2, list(results))
+
+    def test_nobody_waits_for_a_worker_with_another_model(self):
+        workers = self.workers(4, 5)
+        _, results = self.run_loops(workers, *(worker.steps(50) for worker in workers))
+
+        self.assertEqual([(0, ["w2"]), (0, ["w1"])], list(results))
+        self.assertTrue(all(result.saves for result in results))
+
+    def test_the_next_worker_saves_if_the_first_fails_to(self):
+        workers = self.workers(4, 4)
+        _, (first, second) = self.run_loops(workers, *(worker.steps(20) for worker in workers))
+        path = self.folder / "models" / "final.npy"
+
+        with self.assertRaises(ZeroDivisionError):
+            first.save(path, lambda _: 1 / 0)
+        self.assertEqual(str(path), second.save(path, lambda temporary: numpy.save(temporary, [1])))
+        self.assertEqual([path], list(path.parent.iterdir()))
+        self.assertEqual(("w2", str(path)), (second.summary.saved_by, second.summary.saved_to))
+
+    def test_a_function_that_saves_may_append_a_suffix_but_must_write_something(self):
+        workers = self.workers(4, 4)
+        _, (first, second) = self.run_loops(workers, *(worker.steps(20) for worker in workers))
+        path = self.folder / "weights"
+
+        with self.assertRaisesRegex(FileNotFoundError, "has written nothing there"):
+            first.save(path, lambda _: None)
+        self.assertEqual(f"{path}.npy", second.save(path, lambda temporary: numpy.save(temporary, [1])))
+        self.assertEqual([path.with_suffix(".npy")], list(self.folder.iterdir()))
+
+    def test_a_block_that_ends_with_an_exception_has_not_saved(self):
+        workers = self.workers(4, 4)
+        _, (_, second) = self.run_loops(workers, *(worker.steps(20) for worker in workers))
+
+        with self.assertRaises(ZeroDivisionError), workers[0]:
+            1 / 0
+        self.assertEqual(str(self.folder / "final"), second.save_path(self.folder / "final"))

@@ -1,0 +1,106 @@
+using System.Text;
+
+namespace Dpwa.Cli.Run.Workers;
+
+/// <summary>
+/// Divides what a worker writes into finished lines and progress bars. A bar is a row that is drawn again after a carriage return. With
+/// several bars, tqdm moves down with a line feed and back with <c>ESC [ A</c>, so a row is finished only if the cursor stays below it.
+/// </summary>
+internal sealed class OutputScreen
+{
+    /// <summary>The time for which the cursor must stay below a bar.</summary>
+    public static readonly TimeSpan Patience = TimeSpan.FromMilliseconds(250);
+
+    /// <summary>Longer lines are split, so that output without line ends does not fill the memory.</summary>
+    private const int MaxLine = 16 * 1024;
+
+    private const int MaxRows = 8;
+    private const string Up = "\e[A";
+
+    private readonly List<Row> _rows = [new()];
+    private readonly List<string> _lines = [];
+    private int _cursor;
+    private bool _hasReturned;
+
+    /// <summary>The present state of the bars.</summary>
+    public string[] Bars => [.. _rows.Where(row => row.IsBar && !row.IsBlank).Select(row => row.Text.ToString().TrimEnd())];
+
+    /// <summary>Whether rows wait for <see cref="Patience"/> to pass.</summary>
+    public bool IsWaiting => _cursor > 0;
+
+    /// <summary>Takes more output, or none, and returns the lines that are finished by now.</summary>
+    public string[] Write(ReadOnlySpan<char> output, TimeSpan now)
+    {
+        foreach (char c in output)
+        {
+            if (c is '\n') MoveDown(now);
+            else if (c is '\r') _hasReturned = true;
+            else Append(c, now);
+        }
+
+        while (_cursor > 0 && now >= _rows[0].LeftAt + Patience) FinishFirst();
+        return TakeLines();
+    }
+
+    /// <summary>Returns the remaining rows, with the last state of each bar.</summary>
+    public string[] End()
+    {
+        _lines.AddRange(_rows.Where(row => !row.IsBlank).Select(row => row.ToString()));
+        _rows.Clear();
+        return TakeLines();
+    }
+
+    private void Append(char c, TimeSpan now)
+    {
+        if (_hasReturned) (_rows[_cursor], _hasReturned) = (new() { IsBar = true }, false);
+        StringBuilder text = _rows[_cursor].Text.Append(c);
+        if (c == Up[^1] && text.Length >= Up.Length && text.ToString(text.Length - Up.Length, Up.Length) == Up)
+            MoveUp();
+        else if (text.Length >= MaxLine)
+            MoveDown(now);
+    }
+
+    private void MoveUp()
+    {
+        _rows[_cursor].Text.Length -= Up.Length;
+        _cursor = Math.Max(0, _cursor - 1);
+    }
+
+    private void MoveDown(TimeSpan now)
+    {
+        Row row = _rows[_cursor];
+        (row.LeftAt, _hasReturned) = (now, false);
+        if (++_cursor == _rows.Count) _rows.Add(new());
+
+        // An empty row between two bars is only passed. Any other plain line ends the bars above it.
+        bool isPlain = !row.IsBar && (row.Text.Length > 0 || _cursor == 1);
+        while (_cursor > (isPlain ? 0 : MaxRows)) FinishFirst();
+    }
+
+    private void FinishFirst()
+    {
+        if (!(_rows[0].IsBar && _rows[0].IsBlank)) _lines.Add(_rows[0].ToString());
+        _rows.RemoveAt(0);
+        _cursor--;
+    }
+
+    private string[] TakeLines()
+    {
+        string[] lines = [.. _lines];
+        _lines.Clear();
+        return lines;
+    }
+
+    private sealed class Row
+    {
+        public StringBuilder Text { get; } = new();
+
+        public bool IsBar { get; init; }
+
+        public TimeSpan LeftAt { get; set; }
+
+        public bool IsBlank => string.IsNullOrWhiteSpace(Text.ToString());
+
+        public override string ToString() => IsBar ? Text.ToString().TrimEnd() : Text.ToString();
+    }
+}

@@ -1,0 +1,62 @@
+using System.Runtime.InteropServices;
+using Dpwa.Run;
+
+namespace Dpwa.Native;
+
+// A whole step of a loop with a plan in one call, for callers to whom each call is expensive.
+internal static unsafe partial class Exports
+{
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_step")]
+    public static Status Step(long worker, TensorMemory* tensors, int count, int maxWait, NativeStep* step) =>
+        Call(worker, tensors, count, own =>
+    {
+        if (step is null || step->Size < sizeof(NativeStep))
+            throw new ArgumentException("The step is missing, or its size is not set.");
+        if (!own.Memory.IsAvailable)
+            return Status.Tensors;
+        DpwaConnection connection = own.Connection;
+        CountBatches(connection.TrainingLoop, step);
+        if (own.IsInStep)
+        {
+            if (connection.UpdateWait(step->Loss, Limit(maxWait)) is null)
+                return Status.Pending;
+            own.IsInStep = false;
+        }
+
+        if (connection.Continues(Limit(maxWait)) is not { } continues)
+            return Status.Pending;
+        step->Set(connection, continues);
+
+        // The program saves its checkpoints after this call, when the clock has already counted the next step.
+        own.StateAfterStep = connection.ExportState();
+        if (continues)
+        {
+            connection.UpdateSend(step->Loss);
+            own.IsInStep = true;
+        }
+
+        step->HasMessages = CallerLog.Instance.IsEmpty ? 0 : 1;
+        return Status.Ok;
+    });
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_describe_data")]
+    public static Status DescribeData(long worker, uint firstBatches, uint order) => Call(() =>
+    {
+        NativeWorker.Of(worker).Connection.DescribeData(new(firstBatches, order));
+        return Status.Ok;
+    });
+
+    /// <summary>Clears the counts, so that a call that is repeated does not count them again.</summary>
+    private static void CountBatches(TrainingLoop loop, NativeStep* step)
+    {
+        if (step->Counted > 0 && loop.Request is not null)
+        {
+            loop.Draw(step->Counted);
+            loop.Consume();
+        }
+
+        for (int batch = 0; batch < step->Consumed; batch++)
+            loop.Consume();
+        (step->Counted, step->Consumed) = (0, 0);
+    }
+}
