@@ -82,7 +82,10 @@ def draw_transformer(runs):
     left = 64
     for words, colour, dashes in [("one worker", "soft", FAINT), ("unlimited all-reduce", "text", FAINT), *METHODS]:
         words = "Dpwa" if words == "ad-psgd" else words
-        chart.line([(left, 90), (left + 28, 90)], colour, 2.5, dashes=dashes)
+        if dashes is FAINT:
+            chart.line([(left, 90), (left + 28, 90)], colour, 2.5, dashes=dashes)
+        else:
+            chart.dot(left + 22, 90, colour)
         chart.text(left + 36, 95, words)
         left += 66 + 7 * len(words)
     left, alone = 64, statistics.median(losses(runs, "all-reduce", 1, 0, 1))

@@ -117,6 +117,11 @@ internal sealed unsafe class NativeWorker : IDisposable
         {
             return StateAfterStep ?? Connection.ExportState();
         }
+        catch (InvalidOperationException) when (_stateBeforeCall is not null)
+        {
+            // A call is pending, such as a merge that waits. It has not changed the model yet.
+            return _stateBeforeCall;
+        }
         finally
         {
             Exit();

@@ -53,7 +53,7 @@ class FirstBatches:
     def _add(self, batch: Any) -> None:
         if self._report is None:
             return
-        self._hashes.append(zlib.crc32(repr(list(_values_in(batch))).encode()))
+        self._hashes.append(hash_of(batch))
         if len(self._hashes) == 2:
             if self._hashes[0] != self._hashes[1]:
                 self._report(zlib.crc32(repr(self._hashes).encode()))
@@ -77,6 +77,11 @@ class OwnSchedule:
                            "scheduler to Dpwa, or compute the rate from training.progress.")
 
 
+def hash_of(batch: Any) -> int:
+    """Returns a hash of the tensors, numbers and texts in a sample or a batch."""
+    return zlib.crc32(repr(list(_values_in(batch))).encode())
+
+
 def _values_in(batch: Any) -> Iterator[Any]:
     if isinstance(batch, torch.Tensor):
         if type(batch) is torch.Tensor and batch.layout == torch.strided and not (batch.is_meta or batch.is_nested):
@@ -84,5 +89,7 @@ def _values_in(batch: Any) -> Iterator[Any]:
     elif isinstance(batch, (Mapping, list, tuple)):
         for part in batch.values() if isinstance(batch, Mapping) else batch:
             yield from _values_in(part)
-    elif isinstance(batch, (str, int, float)):
+    elif hasattr(batch, "__array_interface__") and hasattr(batch, "tobytes"):
+        yield batch.tobytes()[:HASHED] if str(getattr(batch, "dtype", "")) != "object" else None
+    elif isinstance(batch, (str, bytes, int, float)):
         yield batch

@@ -5,6 +5,7 @@ is only a stand-in, which hands its variables to this process and lives as long 
 """
 from __future__ import annotations
 
+import atexit
 import contextlib
 import json
 import os
@@ -44,6 +45,13 @@ def report(is_complete: bool) -> None:
         _launcher.tell(b"1" if is_complete else b"0")
 
 
+@atexit.register
+def _leave_lobby() -> None:
+    """Until there is a stand-in, nothing else tells ``dpwa run`` that the kernel has ended."""
+    if _launcher and not _launcher.has_place:
+        _launcher.stop()
+
+
 class _Launcher:
     def __init__(self, token: str | None, options: list[str], wait: float) -> None:
         self.request = token, options
@@ -65,11 +73,15 @@ class _Launcher:
     def has_ended(self) -> bool:
         return not self._reader.is_alive()
 
+    @property
+    def has_place(self) -> bool:
+        return bool(self._variables)
+
     def await_place(self) -> dict[str, str]:
         """Prints the news until the stand-in has started, and returns its variables."""
         print(self._invitation, end="", flush=True)
         errors: list[str] = []
-        while not self._variables:
+        while not self.has_place:
             has_ended = self.has_ended
             if select.select([self._server], [], [], PIECE_MS / 1000)[0]:
                 self._accept()
@@ -87,7 +99,9 @@ class _Launcher:
     def stop(self) -> None:
         self._server.close()
         if self._stand_in:
-            self._stand_in.close()
+            # The processes of a DataLoader have inherited the socket, so closing it is not enough.
+            with self._stand_in, contextlib.suppress(OSError):
+                self._stand_in.shutdown(socket.SHUT_RDWR)
         else:
             self._process.terminate()
         self._process.wait()

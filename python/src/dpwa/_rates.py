@@ -2,8 +2,9 @@
 from __future__ import annotations
 
 import math
+import sys
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Callable
 
 import torch
 
@@ -31,20 +32,18 @@ class StepRates:
         self._changed: list[tuple[dict[str, Any], str, Any]] = []
         self._statistics: list[tuple[torch.Tensor, torch.Tensor]] = []
         self._hooks = [hook for one in optimizers
-                       for hook in (one.register_step_pre_hook(self._change), one.register_step_post_hook(self._stepped))]
+                       for hook in (one.register_step_pre_hook(outermost(self._change)),
+                                    one.register_step_post_hook(outermost(self._stepped)))]
         if (factor := max(self._factors.values())) > 1:
             # A warning, because many programs show nothing less.
-            LOGGER.warning("Dpwa multiplies Adam's learning rate by %.2f, so that %d workers learn about as much as with an all-reduce. "
-                           "Pass scale_lr=False to prevent it.", factor, world_size)
+            LOGGER.warning("Dpwa multiplies Adam's learning rate by %.2f, to match an all-reduce of %d workers (see scale_lr).",
+                           factor, world_size)
 
     def freeze(self, model: torch.nn.Module) -> None:
         """Lets steps change nothing. They also restore the running statistics, which the forward pass has changed."""
-        self.is_frozen = True
+        self.is_frozen, self.frozen_steps = True, 0
         self._statistics = [(buffer, buffer.clone()) for name, buffer in model.named_buffers()
                             if name.endswith(("running_mean", "running_var"))]
-
-    def thaw(self) -> None:
-        self.is_frozen, self._statistics = False, []
 
     def remove(self) -> None:
         self._restore()
@@ -76,6 +75,19 @@ class StepRates:
         while self._changed:
             group, key, value = self._changed.pop()
             group[key] = value
+
+
+def outermost(hook: Callable[..., None]) -> Callable[..., None]:
+    """Returns a step hook that runs once for each step. PyTorch runs hooks again when a subclass calls ``super().step()``."""
+    def call(optimizer: torch.optim.Optimizer, *arguments: Any) -> None:
+        wrapper = sys._getframe(1)
+        outer = wrapper.f_back
+        while outer and not (outer.f_code is wrapper.f_code and outer.f_locals.get("self") is optimizer):
+            outer = outer.f_back
+        if outer is None:
+            hook(optimizer, *arguments)
+
+    return call
 
 
 def _factor_of(optimizer: torch.optim.Optimizer, world_size: int) -> float:

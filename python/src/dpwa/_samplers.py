@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Callable
 import torch
 from torch.utils.data import BatchSampler, IterableDataset, get_worker_info
 
+from ._checks import hash_of
 from ._randomness import Generators
 from .launch import Place
 
@@ -95,8 +96,7 @@ class Share(Part):
         fixed = self._fixed_share()
         for _ in range(len(self) // self.repeats):
             drawn = draw(self.samples_per_batch) if draw else None
-            # Positions mean nothing in a data set that has been reloaded with another size.
-            batch = self._look_up(drawn) if drawn and drawn.samples == self.samples else next(fixed)
+            batch = self._look_up(drawn) if drawn else next(fixed)
             yield from itertools.repeat(batch, self.repeats)
 
     @functools.cached_property
@@ -143,10 +143,15 @@ class StreamShare(Part, IterableDataset):
     """
 
     def __init__(self, whole: Iterable[Any], place: Place, seed: int) -> None:
-        vars(self).update(whole=whole, _place=place, _seed=seed)
+        # A process of the loader may read the first item, so its hash is in shared memory.
+        vars(self).update(whole=whole, _place=place, _seed=seed, _first=torch.zeros((), dtype=torch.int64, device="cpu").share_memory_())
 
     def __setattr__(self, name: str, value: Any) -> None:
         setattr(self.whole, name, value)  # as a worker_init_fn does, to divide the stream among a loader's processes
+
+    def order_hash(self) -> int:
+        """Returns a hash of the first item of the whole stream; 0 until that has been read."""
+        return int(self._first)
 
     def begin_pass(self) -> None:
         """Chooses other random numbers. A loader's processes only change their own copy, so the main process calls it too."""
@@ -157,7 +162,11 @@ class StreamShare(Part, IterableDataset):
         process, end = get_worker_info(), object()
         common = Generators(self._seed + (process.id if process else 0))
         with common.active():
-            own = itertools.islice(self.whole, self._place.rank, None, self._place.world_size)
+            items = iter(self.whole)
+            first = list(itertools.islice(items, 1))
+        if not self._first and not (process and process.id):
+            self._first.fill_(hash_of(first))
+        own = itertools.islice(itertools.chain(first, items), self._place.rank, None, self._place.world_size)
         while True:
             with common.active():
                 item = next(own, end)

@@ -3,6 +3,7 @@ from __future__ import annotations
 
 import inspect
 import warnings
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Callable
@@ -10,6 +11,9 @@ from typing import Any, Callable
 import torch
 
 from ._native.engine import LOGGER
+
+# The number of steps in a row that must have as many calls of a scheduler, if that is more than one. A GradScaler skips some steps.
+STEADY_STEPS = 8
 
 
 @dataclass
@@ -19,7 +23,7 @@ class Position:
     steps: int  #: its length
     clock: float = 0.0
     own_steps: int = 0
-    epochs: float = 0.0  #: the epochs that the program has completed
+    skipped_epochs: int = 0  #: those that the run had completed without this worker
     is_between_epochs: bool = False
     is_done: bool = False
 
@@ -27,7 +31,6 @@ class Position:
 class FunctionSchedule:
     """Sets the learning rates to their initial values times a function of the progress."""
 
-    is_guessing = is_restored = False
 
     def __init__(self, function: Callable[[float], float], optimizers: Sequence[torch.optim.Optimizer]) -> None:
         self._function, self._optimizers = function, optimizers
@@ -41,8 +44,8 @@ class FunctionSchedule:
 class Schedule:
     """A scheduler that is stepped by the common clock, at the pace at which the program would step it.
 
-    Until that pace is known, the program's calls of ``step()`` pass. From then on, they do nothing. A call with arguments always passes,
-    because it states the position itself.
+    Until that pace is known, the program's calls of ``step()`` pass. From then on, they do nothing. Calls between epochs always pass,
+    because the workers' epochs end together. So do calls with arguments, which state the position themselves.
 
     :param pace: its steps in one step of the clock; None to observe the program
     :param stretch: the steps that the scheduler was created for, divided by those of the clock
@@ -55,8 +58,9 @@ class Schedule:
         parameters = inspect.signature(self._step).parameters
         self._needs_arguments = any(one.default is one.empty and one.kind == one.POSITIONAL_OR_KEYWORD for one in parameters.values())
         self._taken: int | None = None
-        self._calls: list[int] = [0]  #: the program's calls before each of its first steps
-        self._is_per_epoch = False
+        self._calls: Counter[int] = Counter()  #: the program's calls within epochs, by the number of steps before them
+        self._lag = 0.0  #: the steps that it would have taken before the program began to step it
+        self._skipped_epochs = 0
         self._wrapped: list[str] = []
         self._wrap("step", self._called)
         self._wrap("state_dict", self._without_wrappers)
@@ -65,8 +69,9 @@ class Schedule:
 
     @property
     def is_guessing(self) -> bool:
-        """Whether the rate may still be that of the beginning, because the pace is not known."""
-        return self.pace is None and not self._needs_arguments and len(self._calls) == 1 and not self.is_restored
+        """Whether the program steps it within epochs, or may yet, at a pace that is not known."""
+        steps = self._position().own_steps
+        return self.pace is None and not self._needs_arguments and (steps < 1 or steps in self._calls)
 
     @property
     def is_restored(self) -> bool:
@@ -85,22 +90,23 @@ class Schedule:
             self._taken = taken
 
     def before_step(self, position: Position) -> None:
-        """Finds the pace from the calls between two steps of the optimizer."""
-        if self.pace is not None or self._is_per_epoch or self._needs_arguments:
+        """Finds the pace from the calls between the steps of the optimizer."""
+        if self.pace is not None or self._needs_arguments:
             return
-        # Several calls must repeat, because a GradScaler skips some of the first steps.
-        calls = self._calls[1:]
-        if calls and (calls[-1] == 1 or (calls[-1] > 1 and calls[-2:] == [calls[-1]] * 2)):
-            self.pace = calls[-1] * self._stretch
+        times = [time for time in self._calls if time > 0]
+        counts = [self._calls[time] for time in times[-STEADY_STEPS:]]
+        if len(times) > 1 and (counts[-1] == 1 or counts == counts[-1:] * STEADY_STEPS):
+            gap = times[-1] - times[-2]
+            self.pace, self._lag = counts[-1] * self._stretch / gap, counts[-1] * max(0, times[0] - gap) / gap
             self.advance(position)
-        elif calls and not any(calls):
-            self._step_to(int(position.epochs + 1e-6))
-        self._calls = [*self._calls[:1], *calls[-2:], 0]
+        elif not times and position.own_steps > 0 and position.skipped_epochs > self._skipped_epochs:
+            self._step_to(self._count() + position.skipped_epochs - self._skipped_epochs)
+            self._skipped_epochs = position.skipped_epochs
 
     def advance(self, position: Position) -> None:
         """The program's own call after the last step completes the schedule."""
         if self.pace is not None and not self._needs_arguments:
-            self._step_to(min(position.clock, position.steps - 1) * self.pace)
+            self._step_to(min(position.clock, position.steps - 1) * self.pace - self._lag)
 
     def release(self) -> None:
         for name in self._wrapped:
@@ -118,18 +124,12 @@ class Schedule:
         if any(value is not None for value in (*arguments, *options.values())):
             self._needs_arguments = True
             return step(*arguments, **options)
-        if self.pace is None and position.is_between_epochs and position.own_steps > 0 and not any(self._calls[1:-1]):
-            self._is_per_epoch = True
-        elif self.pace is None and not self._is_per_epoch and position.own_steps > 1 and not any(self._calls):
-            self.pace = self._stretch / position.own_steps
-
-        if self._is_per_epoch:
-            self._step_to(position.epochs + 0.5 + self._calls[0])
-        elif self.pace is None:
-            self._calls[-1] += 1
+        if self.pace is None:
+            if not position.is_between_epochs:
+                self._calls[position.own_steps] += 1
             self._step_to(self._count() + 1)
         elif position.is_done:
-            self._step_to(position.clock * self.pace)
+            self._step_to(position.clock * self.pace - self._lag)
         return None
 
     def _update_by_clock(self, update: Callable[..., Any], num_updates: int, *arguments: Any, **options: Any) -> Any:

@@ -91,14 +91,9 @@ class Feed:
         self._plan = Plan(COUNTED, STEPS, 0, 0, 0)
         self._consumed = self._batches = 0
 
-    def begin_pass(self, loader: Any = None) -> None:
-        """Lets the engine choose the batches of the next pass. What earlier passes have prefetched is drawn again.
-
-        :param loader: another result of :func:`divide`, if the framework has reloaded its data
-        """
+    def begin_pass(self) -> None:
+        """Lets the engine choose the batches of the next pass. What earlier passes have prefetched is drawn again."""
         self.has_begun_pass, self._batches = True, 0
-        if loader is not None:
-            self.loader, self._share = loader, None if self._share is None else share_of(loader)
         if isinstance(part := _part_of(self.loader), StreamShare):
             part.begin_pass()
         if self.draws and self._worker and self._share is not None:
@@ -140,6 +135,8 @@ class Feed:
 
     def _order_hash(self) -> int:
         """Returns a hash of the samples that the workers divide; 0 if they do not."""
+        if isinstance(part := _part_of(self.loader), StreamShare):
+            return part.order_hash()
         if self._plan.data != DIVIDED or self._share is None:
             return 0
         subset = getattr(_innermost(self.loader).dataset, "indices", ())

@@ -85,7 +85,10 @@ def is_main_process() -> bool:
 
 @contextlib.contextmanager
 def main_process_first() -> Iterator[None]:
-    """Lets the workers of a machine run a block one after the other, so that the first fills a cache and the others find it."""
+    """Lets the workers of a machine run a block one after the other, so that the first fills a cache and the others find it.
+
+    The first is whichever comes first, because rank 0 may be on another machine, or dead.
+    """
     with _machine.turn():
         yield
 

@@ -7,6 +7,7 @@ from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING, Any
 
 from ._native.engine import LOGGER
+from ._schedules import STEADY_STEPS
 from .data import length_of
 from .result import MergeResult
 
@@ -24,6 +25,7 @@ class Loader:
         self._feed, self._steps_per_epoch = training.feed, steps_per_epoch
         self._batches: Generator[Any, None, None] | None = None
         self._reader: object = None  #: the loop that has taken the last batch
+        self._excess: list[int] = []  #: the batches of the last steps, if each had too many
         self._has_warned = False
 
     def __getattr__(self, name: str) -> Any:
@@ -82,12 +84,11 @@ class Loader:
         accumulation, stepped_at = self._feed.accumulation, 0
         batches_per_epoch = max(accumulation, length_of(self._feed.loader) or self._steps_per_epoch * accumulation)
         for count in itertools.count(1):
-            before, draws = training.steps_taken, self._feed.draws
+            before = training.steps_taken
             yield self._next(reader)
             if training.steps_taken > before:
-                # A wrapper that prefetches takes more for the first step, and a GAN for the steps of its other optimizer.
-                if draws and stepped_at and count - stepped_at > accumulation and len(training._optimizers) == 1:
-                    self._warn_of_skipping(count - stepped_at)
+                if stepped_at:  # a wrapper that prefetches takes more for the first step
+                    self._check_batches(count - stepped_at)
                 stepped_at = count
             if training.done or (training.steps_taken > steps and training._clock + 1 > end + 1e-6 and end < training.steps):
                 break
@@ -95,9 +96,13 @@ class Loader:
                 return False
         return True
 
-    def _warn_of_skipping(self, batches: int) -> None:
-        # Handing them out again would never end in a program that always skips the same batch.
-        if self._has_warned:
+    def _check_batches(self, batches: int) -> None:
+        """Skipped batches are not handed out again. That would never end in a program that always skips the same one."""
+        self._excess = [*self._excess[1 - STEADY_STEPS:], batches] if batches > self._feed.accumulation else []
+        if self._excess == [batches] * STEADY_STEPS and self._feed.epochs is not None:
+            raise ValueError(f"Each step of the last optimizer takes {batches} batches, but accumulation is {self._feed.accumulation}, so "
+                             f"epochs and schedules would have the wrong length. Pass accumulation={batches}.")
+        if not self._excess or self._has_warned:
             return
         self._has_warned = True
         LOGGER.warning("This worker took %d batches for one optimizer step, but accumulation is %d. Batches that your loop or a GradScaler "

@@ -20,7 +20,7 @@ from ._checks import FirstBatches, OwnSchedule
 from ._native.engine import LOGGER, tell
 from ._native.signals import TerminationWatch
 from ._randomness import seed_all
-from ._rates import StepRates
+from ._rates import StepRates, outermost
 from ._schedules import FunctionSchedule, Position, Schedule, warn_of_metric
 from .adapters._averages import find_averages
 from .adapters.pytorch import DpwaPyTorchAdapter
@@ -38,6 +38,9 @@ EARLY = 0.01
 
 # The number of steps after the merge that a prefetching loader or the rest of a round explains.
 USUAL_LATE_STEPS = 10
+
+# The number of steps of other optimizers in a row that no GAN explains.
+MANY_OTHER_STEPS = 100
 
 # The open trainings of this process, by the name and the configuration of their worker.
 _open: weakref.WeakValueDictionary[tuple[Any, ...], Training] = weakref.WeakValueDictionary()
@@ -128,7 +131,8 @@ class Training:
         _open[name, config_file] = self
 
         self._clock, self._epochs, self._steps_done = 0.0, 0.0, float(steps_done)
-        self._has_begun = self._is_merging = self._is_released = False
+        self._skipped_epochs = self._other_steps = 0
+        self._awaits_pace = self._is_declared = self._has_begun = self._is_merging = self._is_released = False
         self._is_main, self._seed, self._process = self.rank == 0, torch.initial_seed(), os.getpid()
         self._saved: dict[str, Any] | None = None
         self._terms: dict[str, Any] = {}
@@ -143,9 +147,9 @@ class Training:
 
         # The order matters: the rates are changed last before a step, and restored first after it.
         scales = divide_data is not False if scale_lr is None else scale_lr
-        self._hooks = [one.register_step_pre_hook(self._before_step) for one in self._optimizers]
+        self._hooks = [one.register_step_pre_hook(outermost(self._before_step)) for one in self._optimizers]
         self._rates = StepRates(self._optimizers, self.world_size if scales else 1)
-        self._hooks += [self._optimizer.register_step_post_hook(self._after_step),
+        self._hooks += [self._optimizer.register_step_post_hook(outermost(self._after_step)),
                         self._optimizer.register_state_dict_post_hook(self._add_state)]
         if self.world_size > 1:
             self._first_batches = FirstBatches(self._models, self._report_batches)
@@ -157,10 +161,8 @@ class Training:
         """Calls :meth:`finish`, or :meth:`close` after an exception."""
         if exception is None:
             self.finish()
-            return
-        if is_failure(exception):
-            self.worker._give_up_saving()
-        self.close()
+        else:
+            self.close(has_failed=is_failure(exception))
 
     @property
     def loader(self) -> Loader:
@@ -191,8 +193,8 @@ class Training:
         epoch = int(self._clock / self.steps * (self.feed.epochs or 0) + 1e-6)
         if self._loader is None:
             return epoch
-        if not self._loader.is_active:
-            self._epochs = max(self._epochs, epoch)
+        if not self._loader.is_active and epoch > self._epochs:
+            self._skipped_epochs, self._epochs = self._skipped_epochs + int(epoch - self._epochs), epoch
         return int(self._epochs + 1e-6)
 
     @property
@@ -266,7 +268,8 @@ class Training:
 
         :param reason: the reason, for the summary of every worker
         """
-        self._begin(will_train=False)
+        if not self._has_begun:
+            self._begin(will_train=False)
         if not self.done and not self.is_terminated:
             self.worker.end_training(reason)
         return self.merge()
@@ -299,8 +302,13 @@ class Training:
         self._release()
         return result
 
-    def close(self) -> None:
-        """Leaves the cluster. Before the end, the other workers train on; after it, they learn that the model is saved."""
+    def close(self, *, has_failed: bool = False) -> None:
+        """Leaves the cluster. Before the end, the other workers train on; after it, they learn that the model is saved.
+
+        :param has_failed: True if this worker has not saved the model, so that the next one must
+        """
+        if has_failed:
+            self.worker._give_up_saving()
         if self._has_begun and not self.done and not self._is_released:
             with contextlib.suppress(RuntimeError):  # in a signal handler, or after the adapter was closed
                 self._keep_worker_state()
@@ -319,16 +327,18 @@ class Training:
 
     def _position(self) -> Position:
         is_between_epochs = self._loader is not None and self.feed.epochs is not None and not self._loader.is_active
-        return Position(self.steps, self._clock, self.steps_taken, self._epochs, is_between_epochs, self.done)
+        return Position(self.steps, self._clock, self.steps_taken, self._skipped_epochs, is_between_epochs, self.done)
 
     def _begin(self, will_train: bool) -> None:
         """Begins the first step as late as possible, because programs load their checkpoints in any order."""
-        if self._is_merging and not self.done:
+        if self._is_merging and not self.done and not self._is_released:
             self._is_merging = False
             self.merge()  # it was interrupted
         if self._has_begun or self._is_released:
             return
-        self._declare_plan(self._state_to_resume(will_train))
+        if not self._is_declared:  # the copy of a peer's model may be interrupted
+            self._declare_plan(self._state_to_resume(will_train))
+            self._is_declared = True
         self._termination = self._termination or TerminationWatch()
         launch.set_main_process(lambda: self.is_main)
         _notebook.report(is_complete=False)
@@ -341,23 +351,24 @@ class Training:
         # A checkpoint has restored the generators of one worker in all, and a restarted worker must not repeat its numbers.
         if self.world_size > 1:
             seed_all(self._seed + self.rank + 1_000_003 * int(self._clock))
+        self._awaits_pace = self._clock > EARLY * self.steps and not all(schedule.is_restored for schedule in self._schedules)
         if not continues:
             self.merge()
-        elif self._clock > EARLY * self.steps and any(schedule.is_guessing for schedule in self._schedules):
-            self._rates.is_frozen = True
 
     def _state_to_resume(self, will_train: bool) -> dict[str, Any]:
         text = self._optimizer.param_groups[0].pop("dpwa", None)
         saved = self._saved or (json.loads(text) if isinstance(text, str) else None)
         if saved is None:
-            if not self._steps_done and (steps := _steps_of(self._optimizer)):
-                LOGGER.warning("The optimizer has already taken %d steps, but has no state of a Dpwa run, so the run begins at step 0. To "
-                               "resume from a checkpoint, load training.state_dict() with it, or pass steps_done.", steps)
+            steps = max([_steps_of(self._optimizer), *(one.scheduler.last_epoch for one in self._schedules if one.is_restored)])
+            if steps and not self._steps_done:
+                LOGGER.warning("The optimizer or its scheduler has already taken %d steps, but there is no state of a Dpwa run, so the run "
+                               "begins at step 0. To resume from a checkpoint, load training.state_dict() too, or pass steps_done.", steps)
             return {}
         is_resume = self._saved or self._steps_done or not will_train or any(schedule.is_restored for schedule in self._schedules)
         if saved["is_finished"] and not is_resume:
             tell(logging.INFO, "The optimizer's checkpoint is that of a finished run, so a new run begins.")
             return {}
+        tell(logging.INFO, "This worker resumes the run of its checkpoint at %.0f %%.", 100 * saved["progress"])
         return saved
 
     def _declare_plan(self, saved: dict[str, Any]) -> None:
@@ -382,7 +393,14 @@ class Training:
 
     def _before_step(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
         self.begin()
-        if self.done or optimizer is not self._optimizer:
+        if self.done:
+            return
+        self._other_steps = 0 if optimizer is self._optimizer else self._other_steps + 1
+        if self._other_steps == MANY_OTHER_STEPS:
+            LOGGER.warning("Only the last optimizer ends a step and averages, but it has not stepped during %d steps of the others. List "
+                           "the optimizer that steps from the beginning last.", MANY_OTHER_STEPS)
+        self._rates.is_frozen = self._awaits_pace
+        if optimizer is not self._optimizer:
             return
         if self.feed.draws and not self.feed.has_begun_pass:
             raise RuntimeError("The optimizer steps, but no batch has come from Dpwa's loader, so each worker would read all data. Loop "
@@ -391,13 +409,15 @@ class Training:
         for schedule in self._schedules:
             schedule.before_step(self._position())
 
+        # A worker that joins late must not step at the initial rate.
+        self._awaits_pace = self._rates.is_frozen = self._awaits_pace and any(schedule.is_guessing for schedule in self._schedules)
+
     def _after_step(self, *_: Any) -> None:
         if self.done:
             if self._rates.frozen_steps == USUAL_LATE_STEPS:
                 LOGGER.warning("The optimizer still steps after the merge. These steps change nothing: leave your loops when training.done "
                                "is true. To train on alone, call training.finish() first.")
             return
-        self._rates.thaw()
         self.steps_taken += 1
         if self._first_batches:
             self._first_batches.stepped()

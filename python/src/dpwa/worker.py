@@ -109,6 +109,7 @@ class Worker:
         self._open(number, options, described, len(tensors), uses, number)
         self._number = number.value
         self._last_merge, self._state_buffer = ctypes.c_int64(), bytearray()
+        self._merge_before: int | None = None  #: the number of the merge before the one that has begun
         self._finalizer = weakref.finalize(self, _close, self._engine, self._number, self._last_merge, self._process)
         _close_at_exit_of_child(self._finalizer)
         self._names = [t.name for t, use in zip(tensors, uses) if use == library.EXCHANGED]
@@ -128,6 +129,7 @@ class Worker:
 
     def update_send(self, loss: Any = 0.0) -> None:
         """Starts an exchange with a random peer in the background. Call it before each batch, with the last loss."""
+        self._merge_before = None
         self._call(self._engine.dpwa_update_send, _number(loss), PIECE_MS)
 
     def update_wait(self, loss: Any = None) -> UpdateResult:
@@ -247,7 +249,14 @@ class Worker:
         if wait is not None and not 0 <= wait < float("inf"):
             raise ValueError(f"wait must be a number of seconds from 0, but is {wait}")
         seconds = -1.0 if wait is None else float(wait)
-        self._call(self._engine.dpwa_final_merge, _number(loss), seconds, leaving, PIECE_MS, self._last_merge)
+        before = self._merge_before = self._last_merge.value if self._merge_before is None else self._merge_before
+
+        # An interrupt may have hidden the end of this merge, or a signal handler may have completed it. Another call would begin a new run.
+        def merge(*arguments: Any) -> int:
+            return self._engine.dpwa_final_merge(*arguments) if self._last_merge.value == before else library.OK
+
+        self._call(merge, _number(loss), seconds, leaving, PIECE_MS, self._last_merge)
+        self._merge_before = None
         return Merge(self._last_merge.value, self).result()
 
     def bootstrap(self) -> UpdateResult:

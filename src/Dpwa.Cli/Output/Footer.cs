@@ -1,4 +1,5 @@
 using System.Text;
+using Dpwa.Cli.Run.Processes;
 using Spectre.Console;
 
 namespace Dpwa.Cli.Output;
@@ -16,18 +17,24 @@ internal sealed class Footer(TextWriter terminal, Func<int> height)
 
     private string[] _shown = [];
 
+    /// <summary>Returns whether another program uses the terminal, such as the shell of a background job.</summary>
+    public Func<bool> IsInBackground { get; init; } = static () => false;
+
     /// <summary>Returns the footer of standard output; null unless that is a terminal that can move its cursor.</summary>
     public static Footer? OnTerminal() =>
-        Console.IsOutputRedirected || !AnsiConsole.Profile.Capabilities.Ansi ? null : new(Console.Out, () => Console.WindowHeight);
+        Console.IsOutputRedirected || !AnsiConsole.Profile.Capabilities.Ansi
+            ? null
+            : new(Console.Out, () => Console.WindowHeight) { IsInBackground = IsBackgroundJob };
 
     /// <summary>Replaces the lines. Those beyond half of the screen are left out from the top, and long ones are cut off.</summary>
     public void Draw(string[] lines)
     {
         lines = [.. lines.TakeLast(lines.Length <= 1 ? 1 : Math.Max(1, (height() is > 0 and var rows ? rows : UsualHeight) / 2))];
+        if (IsInBackground()) lines = _shown = [];
         if (lines.SequenceEqual(_shown)) return;
 
         // One write, and no line is cleared before it is drawn, so nothing flickers.
-        var text = new StringBuilder(_shown.Length > 0 ? $"\r\e[{_shown.Length}A" : "").Append(NoWrap);
+        StringBuilder text = new StringBuilder(_shown.Length > 0 ? $"\r\e[{_shown.Length}A" : "").Append(NoWrap);
         foreach (string line in lines) text.Append(line).Append(ClearRestOfLine).Append("\r\n");
         terminal.Write(text.Append(Wrap).Append(ClearBelow).ToString());
         _shown = lines;
@@ -35,4 +42,7 @@ internal sealed class Footer(TextWriter terminal, Func<int> height)
 
     /// <summary>Removes the lines, and leaves the cursor where the first one was.</summary>
     public void Erase() => Draw([]);
+
+    private static bool IsBackgroundJob() =>
+        !OperatingSystem.IsWindows() && Libc.ForegroundGroupOf(descriptor: 1) is > 0 and var group && group != Libc.OwnGroup();
 }

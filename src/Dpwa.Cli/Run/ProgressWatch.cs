@@ -16,7 +16,10 @@ internal static class ProgressWatch
             DpwaOptions options = await RunningCluster.LoadAsync(plan.Config, ct, mayBeEmpty: true);
             DpwaNode[] own = [.. options.Nodes.Where(node => plan.Workers.Any(worker => worker.Name == node.Name))];
             var me = Operator.Of(options, Interval);
-            using var watch = new ClusterWatch(own, node => me.Query(node, options), Interval, TimeProvider.System) { WithSketches = false };
+            using var watch = new ClusterWatch(own, node => me.Query(node, options), Interval, TimeProvider.System)
+            {
+                WithSketches = false,
+            };
             await foreach (ClusterView view in watch.WatchAsync(Interval, ct))
                 report(new(view.Progress));
         }

@@ -5,6 +5,7 @@ import functools
 import gc
 import logging
 import sys
+import weakref
 from collections.abc import Iterator, Sequence
 from typing import Any, Callable
 
@@ -20,6 +21,9 @@ KNOWN = {"torch.optim.swa_utils": ["AveragedModel"], "timm.utils.model_ema": ["M
 INNER = ("module", "ema_model", "ema")
 
 Getter = Callable[[], torch.Tensor]
+
+# The averages of earlier trainings, which a search over hyperparameters may keep.
+_used: weakref.WeakSet[Any] = weakref.WeakSet()
 
 
 class MovingAverages:
@@ -57,6 +61,9 @@ def find_averages(models: Sequence[torch.nn.Module]) -> list[Any]:
     gc.collect()  # those of an earlier trial
     net = torch.nn.ModuleList(models)
     found = [one for one in _instances(kinds) if _match(_parameters_of(one), net)]
+    if len({_identity_of(one) for one in found}) < len(found):
+        found = [one for one in found if one not in _used]
+    _used.update(found)
     for one in found:
         tell(logging.INFO, "Dpwa also averages and merges the moving average %s. Pass ema=() to prevent it.", type(one).__name__)
     if len(found) > 1 and len({_identity_of(one) for one in found}) < len(found):

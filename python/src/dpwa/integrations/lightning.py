@@ -65,8 +65,9 @@ class DpwaStrategy:
         importlib.import_module(f"{_package()}.utilities").rank_zero_only.rank = self.global_rank
         self._launcher = _Launcher(self.world_size, self._begin_pass)
         self._state: dict[str, str] | None = None
-        self._steps, self._limits = math.inf, (-1, -1)
-        self._is_batch_new = self._is_own = self._has_ended = self._has_gathered = False
+        self._steps, self._steps_per_epoch, self._limits = math.inf, math.inf, (-1, -1)
+        self._is_batch_new = self._is_own = self._has_ended = self._has_gathered = self._is_in_step = False
+        self._epochs_before = self._steps_before = 0  #: those of earlier calls of fit()
 
     def __repr__(self) -> str:
         return f"DpwaStrategy (for a Trainer of {_package()}; a program must import only one of Lightning's two packages)"
@@ -84,13 +85,19 @@ class DpwaStrategy:
         """Returns only this worker's tensor, with a first dimension of 1. Each worker evaluates all data, so none is missing there."""
         if self.world_size == 1:
             return tensor
-        if self.lightning_module.trainer.training and torch.is_grad_enabled():
+        if self._is_in_step:
             raise RuntimeError("all_gather would make the workers wait for each other in every step, so Dpwa has none. Compute the loss "
                                "from this worker's batch alone.")
         if not self._has_gathered:
             self._has_gathered = True
             LOGGER.warning("all_gather returns only the tensor of this worker, with a first dimension of 1 instead of the world size.")
         return tensor.unsqueeze(0)
+
+    def broadcast(self, obj: Any, src: int = 0) -> Any:
+        """Returns this worker's own value. Lightning only broadcasts what all workers know."""
+        if obj is None and self.global_rank != src:
+            LOGGER.warning("broadcast cannot wait for rank %d, so it returns None here. Compute the value in every worker.", src)
+        return obj
 
     def process_dataloader(self, dataloader: Any) -> Any:
         trainer = self.lightning_module.trainer
@@ -108,25 +115,33 @@ class DpwaStrategy:
         if trainer.state.fn != "fit":
             self._base.setup(trainer)
             return
-        # Another fit() continues the clock, as it continues the Trainer's own counters.
-        continues = self.training and trainer.global_step > 0 and not trainer.ckpt_path
-        self._state, self.training, self._has_ended = self.training.state_dict() if continues else None, None, False
+        # Another fit() continues a run that was interrupted. After one that has ended, it trains for what the limits have grown by.
+        last, self.training, self._has_ended = self.training if trainer.global_step > 0 and not trainer.ckpt_path else None, None, False
+        self._state = last.state_dict() if last and not last.done else None
+        if last is None:
+            self._epochs_before = self._steps_before = 0
+        elif last.done and self.world_size == 1:
+            self._epochs_before, self._steps_before = trainer.current_epoch, trainer.global_step
+        elif last.done:
+            self._epochs_before += math.ceil(last.clock / self._steps_per_epoch - 1e-6)
+            self._steps_before += round(last.clock)
         self._base.setup(trainer)
         self._steps, self._limits = self._common_steps(trainer), (trainer.max_epochs or -1, trainer.max_steps)
-        if math.isfinite(self._steps) and (trainer.ckpt_path or self._state):
+        if math.isfinite(self._steps) and (trainer.ckpt_path or last):
             # A fast worker may continue from beyond its own limits.
-            trainer.fit_loop.max_epochs = trainer.fit_loop.epoch_loop.max_steps = -1
+            trainer.fit_loop.max_epochs = trainer.fit_loop.epoch_loop.max_steps = -1 if self._steps > 0 else 0
 
     def on_train_start(self) -> None:
         trainer = self.lightning_module.trainer
-        steps_per_epoch = -(-trainer.num_training_batches // trainer.accumulate_grad_batches)
-        self.training = Training(self.lightning_module, self.optimizers, self._steps, loader=self._create_feed(trainer, steps_per_epoch),
-                                 steps_done=trainer.global_step, **self._options)
+        steps_per_epoch = self._steps_per_epoch = _steps_per_epoch(trainer)
+        feed = self._create_feed(trainer, steps_per_epoch)
+        # A checkpoint from before Dpwa may be of another world size, whose epochs had another number of steps.
+        done = trainer.global_step if feed.epochs is None else max(min(1, trainer.global_step), trainer.current_epoch * steps_per_epoch)
+        self.training = Training(self.lightning_module, self.optimizers, self._steps, loader=feed,
+                                 steps_done=done if trainer.ckpt_path else 0, **self._options)
         if self._state:
             self.training.load_state_dict(self._state)
-        # Another fit() begins new schedules, which a worker that trains alone leaves to the Trainer.
-        follows = math.isfinite(self._steps) and (self.world_size > 1 or not self._state)
-        for config in self.lr_scheduler_configs if follows else []:
+        for config in self.lr_scheduler_configs if math.isfinite(self._steps) else []:
             steps = config.frequency * (1 if config.interval == "step" else steps_per_epoch)
             if math.isfinite(steps):
                 self.training.follow(config.scheduler, 1 / steps)
@@ -142,7 +157,11 @@ class DpwaStrategy:
         if self._is_batch_new:
             self._is_batch_new = False
             self.training.feed.consume()
-        output = self._base.training_step(*args, **kwargs)
+        self._is_in_step = True
+        try:
+            output = self._base.training_step(*args, **kwargs)
+        finally:
+            self._is_in_step = False
         loss = output.get("loss") if isinstance(output, dict) else output
         self.training.loss = loss.detach() if isinstance(loss, torch.Tensor) and loss.numel() == 1 else None
         return output
@@ -154,9 +173,10 @@ class DpwaStrategy:
 
     def on_train_end(self) -> None:
         # A worker that has only reached its own limits waits for the others.
-        trainer, was_done = self.lightning_module.trainer, self.training.done
+        trainer = self.lightning_module.trainer
+        was_saver = self.training.done and self.training.is_main
         result = self.training.stop("its Trainer stopped early") if trainer.should_stop else self.training.merge()
-        if self.world_size > 1 and trainer.checkpoint_callbacks and not result.save_with(lambda: _save_last(trainer, was_done)):
+        if self.world_size > 1 and trainer.checkpoint_callbacks and not result.save_with(lambda: _save_last(trainer, was_saver)):
             _adopt_checkpoints(trainer, result.summary.saved_to)
         self._has_ended = True
 
@@ -170,6 +190,10 @@ class DpwaStrategy:
         elif self.is_global_zero:
             write(filepath)
 
+    def on_exception(self, exception: BaseException) -> None:
+        if self.training and not self._has_ended:
+            self.training.close(has_failed=True)
+
     def teardown(self) -> None:
         # A worker that is done stays until it has saved the model.
         if self.training:
@@ -178,15 +202,15 @@ class DpwaStrategy:
 
     def _create_feed(self, trainer: Any, steps_per_epoch: float) -> Feed:
         """The engine chooses the samples of a single loader that is read in full. Otherwise, each worker reads a fixed share."""
-        loader = _only_loader(trainer)
-        return Feed(loader, epochs=self._limits[0] if self._limits[0] * steps_per_epoch == self._steps else None,
+        loader, epochs = _only_loader(trainer), self._limits[0] - self._epochs_before
+        return Feed(loader, epochs=epochs if epochs * steps_per_epoch == self._steps < math.inf else None,
                     accumulation=trainer.accumulate_grad_batches, is_own=self._is_own,
                     is_read_fully=loader is not None and trainer.num_training_batches == length_of(loader))
 
     def _begin_pass(self, start: Callable[[Any], None], fetcher: Any) -> None:
         """Starts an epoch of the Trainer with batches that the engine chooses."""
         loader = _only_loader(self.lightning_module.trainer)
-        self.training.feed.begin_pass(loader)
+        self.training.feed.begin_pass()
         start(fetcher)
         if (share := share_of(loader)) is not None and share.next_pass is not None:
             # The Trainer may keep an iterator that it has created, and that has prefetched, before the training began.
@@ -204,9 +228,12 @@ class DpwaStrategy:
 
     def _common_steps(self, trainer: Any) -> float:
         """Returns the steps of each worker on average. If that is unknown, each worker trains until it reaches the Trainer's limits."""
-        has_regular_steps = self.lightning_module.automatic_optimization and "GradientAccumulationScheduler" not in _callbacks_of(trainer)
-        steps = trainer.estimated_stepping_batches if has_regular_steps else 0
-        return steps if steps > 0 else math.inf
+        is_regular = self.lightning_module.automatic_optimization and "GradientAccumulationScheduler" not in _callbacks_of(trainer)
+        if not is_regular or trainer.reload_dataloaders_every_n_epochs or not 0 < trainer.estimated_stepping_batches < math.inf:
+            return math.inf
+        epochs = trainer.max_epochs - self._epochs_before if (trainer.max_epochs or -1) > 0 else math.inf
+        steps = trainer.max_steps - self._steps_before if trainer.max_steps > 0 else math.inf
+        return min(steps, epochs * _steps_per_epoch(trainer)) if epochs > 0 else 0
 
     def _extend_limits(self) -> None:
         """A fast worker goes beyond the Trainer's limits. They stay the user's until it would stop there, because callbacks read them."""
@@ -229,7 +256,7 @@ class _Launcher:
         if self._world_size > 1:
             for name in REFUSED.keys() & _callbacks_of(trainer):
                 raise RuntimeError(f"{name} would work in each worker by itself. {REFUSED[name]}")
-            data.prepare_data = functools.partial(_machine.run_once, data.prepare_data)
+            data.prepare_data = functools.partial(_machine.run_once, functools.partial(_as_rank_zero, data.prepare_data))
         limits = loop.max_epochs, loop.min_epochs, loop.epoch_loop.max_steps, loop.epoch_loop.min_steps
         validation = trainer.check_val_every_n_epoch
         # No hook of a strategy runs between the callbacks, which may read the loader too, and the start of an epoch.
@@ -257,9 +284,24 @@ def _derived(kind: type, package: str) -> type:
     return kind if issubclass(kind, base) else type(base)(kind.__name__, (kind, base), {"__module__": kind.__module__})
 
 
+def _as_rank_zero(function: Callable[[], object]) -> None:
+    """Any worker may be the first of its machine, and ``rank_zero_only`` must not skip its preparation."""
+    switch = importlib.import_module(f"{_package()}.utilities").rank_zero_only
+    rank, switch.rank = switch.rank, 0
+    try:
+        function()
+    finally:
+        switch.rank = rank
+
+
 def _callbacks_of(trainer: Any) -> set[str]:
     """Returns the names of the callbacks' classes and of their base classes."""
     return {kind.__name__ for callback in trainer.callbacks for kind in type(callback).__mro__}
+
+
+def _steps_per_epoch(trainer: Any) -> Any:
+    batches = trainer.num_training_batches
+    return math.ceil(batches / trainer.accumulate_grad_batches) if math.isfinite(batches) else math.inf
 
 
 def _only_loader(trainer: Any) -> Any:
@@ -268,19 +310,19 @@ def _only_loader(trainer: Any) -> Any:
     return None if others else loader
 
 
-def _save_last(trainer: Any, was_done: bool) -> str | None:
-    """Writes the merged model wherever a ``ModelCheckpoint`` keeps the newest one. Returns a checkpoint with the callbacks' state."""
-    path = None
+def _save_last(trainer: Any, was_saver: bool) -> str | None:
+    """Writes the merged model wherever a ``ModelCheckpoint`` keeps the newest one. Returns the newest file, for its callbacks' state."""
+    paths = []
     for callback in trainer.checkpoint_callbacks:
         if not hasattr(callback, "_save_last_checkpoint"):
             continue
-        if not was_done or callback._last_global_step_saved != trainer.global_step:
+        if not was_saver or callback._last_global_step_saved != trainer.global_step:
             candidates = callback._monitor_candidates(trainer)
             if callback.monitor is None:
                 callback._save_topk_checkpoint(trainer, candidates)
             callback._save_last_checkpoint(trainer, candidates)
-        path = callback.last_model_path or callback.best_model_path or path
-    return path
+        paths += [callback.last_model_path, callback.best_model_path]
+    return max(filter(os.path.isfile, paths), key=os.path.getmtime, default=None)
 
 
 def _adopt_checkpoints(trainer: Any, path: str | None) -> None:

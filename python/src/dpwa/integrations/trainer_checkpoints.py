@@ -4,6 +4,7 @@ from __future__ import annotations
 import itertools
 import json
 import re
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,26 @@ BEST = ("best_metric", "best_global_step", "best_model_checkpoint")
 def list_checkpoints(folder: str | Path) -> list[Path]:
     """Returns the checkpoints in a folder, from the oldest to the newest, also those that are incomplete."""
     found = [path for path in Path(folder).glob("checkpoint-*") if re.fullmatch(r"checkpoint-\d+", path.name) and path.is_dir()]
-    return sorted(found, key=lambda path: int(path.name.partition("-")[2]))
+    return sorted(found, key=step_of)
+
+
+def step_of(checkpoint: Path) -> int:
+    return int(checkpoint.name.partition("-")[2])
+
+
+class EarlierRun:
+    """The checkpoints that a folder had before this run. One that is written again under the same name no longer counts."""
+
+    def __init__(self, checkpoints: Iterable[Path] = ()) -> None:
+        self._stamps = {path: _stamp(path) for path in checkpoints}
+
+    @property
+    def checkpoints(self) -> list[Path]:
+        return [path for path, stamp in self._stamps.items() if stamp and _stamp(path) == stamp]
+
+    def joined_at(self, step: float) -> None:
+        """A worker that joins a run finds the checkpoints that the others have written so far."""
+        self._stamps = {path: stamp for path, stamp in self._stamps.items() if step_of(path) > step + 1}
 
 
 def read_state(checkpoint: Path) -> dict[str, Any] | None:
@@ -49,15 +69,19 @@ def choose_checkpoint(wanted: Any, output_dir: str) -> str | None:
 
 def adopt_best(state: Any, output_dir: str, unrelated: list[Path]) -> None:
     """Takes the best checkpoint so far from the worker that has written the last one."""
-    states = (read_state(path) for path in reversed(list_checkpoints(output_dir)) if path not in unrelated)
+    states = map(read_state, reversed(_of_this_run(output_dir, unrelated)))
     last: dict[str, Any] = next(filter(None, states), {})
     for name in BEST:
         setattr(state, name, last.get(name))
 
 
+def next_step(output_dir: str, unrelated: list[Path], clock: int) -> int:
+    """Returns the number of the next checkpoint. After a resume with more workers, the common step is below those that are there."""
+    return max([clock, *(step_of(path) + 1 for path in _of_this_run(output_dir, unrelated) if (path / STATE).exists())])
+
+
 def move_aside(checkpoints: list[Path]) -> None:
     """Keeps the checkpoints of an earlier run from being overwritten, deleted for ``save_total_limit``, or resumed by mistake."""
-    checkpoints = [path for path in checkpoints if path.exists()]
     if not checkpoints:
         return
     # The Trainer does not upload names that begin with an underscore.
@@ -66,3 +90,14 @@ def move_aside(checkpoints: list[Path]) -> None:
     for path in checkpoints:
         path.rename(folder / path.name)
     LOGGER.warning("This run has not resumed from %s, so the earlier checkpoints have been moved to %s.", checkpoints[-1], folder)
+
+
+def _of_this_run(output_dir: str, unrelated: list[Path]) -> list[Path]:
+    return [path for path in list_checkpoints(output_dir) if path.resolve() not in unrelated]
+
+
+def _stamp(path: Path) -> int | None:
+    try:
+        return path.stat().st_mtime_ns
+    except OSError:
+        return None

@@ -18,7 +18,7 @@ from .. import launch
 from ..data import Feed, divide
 from ..training import Training
 from . import main_process
-from .trainer_checkpoints import adopt_best, choose_checkpoint, list_checkpoints, move_aside
+from .trainer_checkpoints import EarlierRun, adopt_best, choose_checkpoint, list_checkpoints, move_aside, next_step
 
 T = TypeVar("T", bound=Trainer)
 
@@ -61,7 +61,7 @@ class _Worker(Trainer):
 
     def _become_worker(self, place: launch.Place, options: dict[str, Any]) -> None:
         self._place, self._options = place, options
-        self._unrelated: list[Path] = []
+        self._earlier = EarlierRun()
         self.state.is_world_process_zero = place.rank == 0
         callbacks = self.callback_handler.callbacks
         callbacks[:] = [_ProgressInEveryWorker(one.max_str_len) if type(one) is ProgressCallback else one for one in callbacks]
@@ -72,15 +72,18 @@ class _Worker(Trainer):
     def train(self, resume_from_checkpoint: Any = None, *args: Any, **kwargs: Any) -> Any:
         folder = str(self.args.output_dir)
         checkpoint = choose_checkpoint(resume_from_checkpoint, folder)
-        is_resumed = checkpoint is not None and Path(checkpoint).resolve().parent == Path(folder).resolve()
-        self._unrelated = [] if is_resumed or not self.is_world_process_zero() or self._place.world_size == 1 else list_checkpoints(folder)
+        found = [path.resolve() for path in list_checkpoints(folder)] if self._place.world_size > 1 else []
+        resumed = Path(checkpoint).resolve() if checkpoint else None
+        self._earlier = EarlierRun(found[found.index(resumed) + 1:] if resumed in found else found)
         self._has_written_last = self._place.world_size == 1
         try:
-            return super().train(checkpoint, *args, **kwargs)
-        finally:
-            # A worker that is done stays until it has saved the model.
+            output = super().train(checkpoint, *args, **kwargs)
+        except BaseException:
             if self.dpwa:
-                (self.dpwa.finish if self.dpwa.done else self.dpwa.close)()
+                self.dpwa.close(has_failed=True)
+            raise
+        self.dpwa.finish()
+        return output
 
     def hyperparameter_search(self, *args: Any, **kwargs: Any) -> Any:
         if self._place.world_size > 1:
@@ -100,8 +103,8 @@ class _Worker(Trainer):
 
     def set_initial_training_values(self, *args: Any, **kwargs: Any) -> Any:
         # The ledger ends the training, and a fast worker may need any number of passes until then.
-        self._epochs, *others = super().set_initial_training_values(*args, **kwargs)
-        return (sys.maxsize, *others)
+        self._epochs, self._steps_per_epoch, *others = super().set_initial_training_values(*args, **kwargs)
+        return (sys.maxsize, self._steps_per_epoch, *others)
 
     def training_step(self, model: Any, inputs: Any, *args: Any, **kwargs: Any) -> Any:
         self.dpwa.feed.consume()
@@ -141,16 +144,16 @@ class _Worker(Trainer):
 
     def _save_checkpoint(self, model: Any, trial: Any, *args: Any, **kwargs: Any) -> None:
         self._take_over_folder()
-        if self.is_world_process_zero():
-            move_aside(self._unrelated)
-            self._unrelated, self._has_final_checkpoint = [], self.dpwa.done
+        if self.is_world_process_zero() and not self._has_final_checkpoint:
+            move_aside(self._earlier.checkpoints)
+            self._has_final_checkpoint = self.dpwa.done and self._place.world_size > 1
             with self._common_step():
                 super()._save_checkpoint(model, trial, *args, **kwargs)
 
     def _take_over_folder(self) -> None:
         is_main = self.is_world_process_zero()
         if is_main and not self._has_written_last:
-            adopt_best(self.state, str(self.args.output_dir), self._unrelated)
+            adopt_best(self.state, str(self.args.output_dir), self._earlier.checkpoints)
         self._has_written_last = is_main
 
     @contextlib.contextmanager
@@ -158,7 +161,8 @@ class _Worker(Trainer):
         """Names checkpoints by the common step, so that the newest has the highest number, whichever worker has written it."""
         own = self.state.global_step, self.state.max_steps
         if self._place.world_size > 1:
-            self.state.global_step, self.state.max_steps = round(self.dpwa.clock), self.dpwa.steps
+            step = next_step(str(self.args.output_dir), self._earlier.checkpoints, round(self.dpwa.clock))
+            self.state.global_step, self.state.max_steps = step, self.dpwa.steps
         try:
             yield
         finally:
@@ -169,13 +173,13 @@ class _Worker(Trainer):
         result = self.dpwa.stop("its Trainer stopped early")
 
         def save() -> None:
-            if self.args.save_strategy in ("steps", "epoch") and not self._has_final_checkpoint and self._place.world_size > 1:
+            if self.args.save_strategy in ("steps", "epoch") and self._place.world_size > 1:
                 self._save_checkpoint(self.model, None)
 
         if not self.args.load_best_model_at_end or self._place.world_size == 1:
             save()
         elif not result.save_with(save):
-            adopt_best(self.state, str(self.args.output_dir), self._unrelated)
+            adopt_best(self.state, str(self.args.output_dir), self._earlier.checkpoints)
 
 
 class _Callback(TrainerCallback):
@@ -186,11 +190,13 @@ class _Callback(TrainerCallback):
         trainer = self._trainer
         feed = Feed(trainer._loader, epochs=None if args.max_steps > 0 else args.num_train_epochs,
                     accumulation=args.gradient_accumulation_steps, is_own=trainer._options["divide_data"] is False)
-        training = Training(trainer.model, trainer.optimizer, state.max_steps, loader=feed, steps_done=state.global_step,
-                            **trainer._options)
+        # A checkpoint from before Dpwa may be of another world size, whose epochs had another number of steps.
+        done = state.global_step if feed.epochs is None else round((state.epoch or 0) * trainer._steps_per_epoch)
+        training = Training(trainer.model, trainer.optimizer, state.max_steps, loader=feed, steps_done=done, **trainer._options)
         trainer.dpwa = training
         training.follow(trainer.lr_scheduler, steps_per_step=1)
         training.begin()
+        trainer._earlier.joined_at(training.clock)
         if feed.draws:
             args.ignore_data_skip = True  # the ledger says which samples are left
         state.num_train_epochs = trainer._epochs
@@ -205,6 +211,11 @@ class _Callback(TrainerCallback):
     def on_optimizer_step(self, args: Any, state: Any, control: Any, **_: Any) -> None:
         # So the Trainer's last evaluation and last checkpoint are those of the merged model.
         self._move_end(state, state.global_step + 1)
+
+    def on_step_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
+        # The logs should show the epoch of the run, not this worker's passes.
+        if self._trainer.dpwa.world_size > 1:
+            state.epoch = self._trainer.dpwa.clock / self._trainer._steps_per_epoch
 
     def on_epoch_end(self, *_: Any, **__: Any) -> None:
         self._trainer._is_after_epoch = True

@@ -11,14 +11,14 @@ internal static class OutputReader
     public static async Task ReadAsync(
         TextReader output, Action<IReadOnlyList<string>> takeLines, Action<IReadOnlyList<string>> takeBars, CancellationToken ct)
     {
-        (char[] buffer, var screen, long began) = (new char[4096], new OutputScreen(), Stopwatch.GetTimestamp());
+        (char[] buffer, OutputScreen screen, long began) = (new char[4096], new OutputScreen(), Stopwatch.GetTimestamp());
         string[] bars = [];
         try
         {
             while (true)
             {
                 Task<int> reading = output.ReadAsync(buffer, ct).AsTask();
-                while (screen.IsWaiting && await Task.WhenAny(reading, Task.Delay(OutputScreen.Patience, CancellationToken.None)) != reading)
+                while (screen.IsWaiting && await Task.WhenAny(reading, Pause()) != reading)
                     Pass(screen.Write([], Stopwatch.GetElapsedTime(began)));
                 int count = await reading;
                 if (count == 0) break;
@@ -31,6 +31,8 @@ internal static class OutputReader
         }
 
         Pass(screen.End());
+
+        static Task Pause() => Task.Delay(OutputScreen.Patience, CancellationToken.None);
 
         void Pass(string[] lines)
         {
