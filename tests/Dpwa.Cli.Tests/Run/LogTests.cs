@@ -13,7 +13,7 @@ namespace Dpwa.Cli.Tests.Run;
 public sealed partial class LogTests : CommandTest
 {
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Progress_bars_long_lines_and_a_last_line_without_an_end_are_lines()
+    public async Task The_last_state_of_a_bar_long_lines_and_a_last_line_without_an_end_are_lines()
     {
         TestLimits.NeedsLinux();
 
@@ -23,8 +23,8 @@ public sealed partial class LogTests : CommandTest
             .Output.All.Where(line => line.StartsWith("w1 ", StringComparison.Ordinal))
             .Select(line => line["w1   | ".Length..])
             .ToArray();
-        Assert.Equal(["10%", "20%", "done", "", ""], lines[..5]);
-        Assert.Equal([16_384, 16_384, 40_000 - (2 * 16_384)], lines[5..].Select(line => line.Length));
+        Assert.Equal(["done", "", ""], lines[..3]);
+        Assert.Equal([16_384, 16_384, 40_000 - (2 * 16_384)], lines[3..].Select(line => line.Length));
     }
 
     /// <summary>Programs in C, such as <c>cut</c>, keep the lines that they write to a pipe.</summary>

@@ -20,6 +20,8 @@ from ..training import Training
 from . import main_process
 from .trainer_checkpoints import EarlierRun, adopt_best, choose_checkpoint, list_checkpoints, move_aside, next_step
 
+CALM_STEPS = 10
+
 T = TypeVar("T", bound=Trainer)
 
 
@@ -184,7 +186,7 @@ class _Worker(Trainer):
 
 class _Callback(TrainerCallback):
     def __init__(self, trainer: Any) -> None:
-        self._trainer = trainer
+        self._trainer, self._first_clock = trainer, 0.0
 
     def on_train_begin(self, args: Any, state: Any, control: Any, **_: Any) -> None:
         trainer = self._trainer
@@ -195,7 +197,7 @@ class _Callback(TrainerCallback):
         training = Training(trainer.model, trainer.optimizer, state.max_steps, loader=feed, steps_done=done, **trainer._options)
         trainer.dpwa = training
         training.follow(trainer.lr_scheduler, steps_per_step=1)
-        training.begin()
+        self._first_clock = training.clock
         trainer._earlier.joined_at(training.clock)
         if feed.draws:
             args.ignore_data_skip = True  # the ledger says which samples are left
@@ -223,7 +225,9 @@ class _Callback(TrainerCallback):
     def _move_end(self, state: Any, step: int) -> None:
         """``global_step`` counts this worker's own steps, and ``max_steps`` becomes the one at which it expects the end."""
         training = self._trainer.dpwa
-        state.max_steps = step + (0 if training.done else max(1, math.floor(training.steps - training.clock)))
+        # The first steps count as those of an average worker, so that the estimate is calm.
+        speed = (training.steps_taken + CALM_STEPS) / (training.clock - self._first_clock + CALM_STEPS)
+        state.max_steps = step + (0 if training.done else max(1, math.floor(speed * (training.steps - training.clock))))
 
 
 class _ProgressInEveryWorker(ProgressCallback):
