@@ -112,7 +112,7 @@ internal sealed class Link : IDisposable
     /// <summary>The ages of the blocks that follow the ledger of the peer's last offer; none if it has sent none.</summary>
     public ReadOnlySpan<byte> TheirBlockAges => TheirAttachment[^_agesLength..];
 
-    /// <summary>Whether the other side is a worker that expects heartbeats: this one has connected to it, or it has sent one.</summary>
+    /// <summary>Whether the other side is a worker that expects heartbeats: it has been dialed, sent one, or answered.</summary>
     public bool TakesHeartbeats { get => Record is not null && (IsMine || field); private set; }
 
     /// <summary>The time at which the last heartbeat was sent.</summary>
@@ -394,7 +394,9 @@ internal sealed class Link : IDisposable
         if (_state != LinkState.Asking)
             throw new TransportException(new(FailureKind.Protocol, $"{Duplex.Remote} sent an unexpected message"));
         Watchdog.BeginCall(isAsking: true);
-        HasAnswer = true;
+
+        // After an answer with a body, the peer sends no heartbeat until it has heard from this side.
+        (HasAnswer, TakesHeartbeats) = (true, true);
         ResumeCaller();
         return _release!.WaitAsync();
     }
