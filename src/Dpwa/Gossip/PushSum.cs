@@ -65,13 +65,22 @@ internal sealed class PushSum(RpcEndpoint endpoint, Replica replica, ReplicaCloc
         // model. After a while it asks again, because the peer may have given its weight to others.
         if (clock.Weight * MaxShare < peer.Weight && endpoint.Now < peer.AnsweredAt + endpoint.Options.Timeout)
             return new(FailureKind.Busy, "the peer has much more weight than this worker, so it gives first; this is normal");
-        double part = peer.Weight > 0 ? Math.Min(clock.Weight / 2, MaxShare * peer.Weight) : clock.Weight / 2;
-        if (OfferTo(peer.Id, part) is not { } offer)
-            return new(FailureKind.Leaving, "this worker has shut down");
-        using ResponseLease answer = await endpoint.Connections.AskAsync(peer, offer, new(_offered)).ConfigureAwait(false);
-        if (answer.Link is { } link)
-            peer.Weight = link.Theirs.Weight;
-        return answer.Failure.Text is null ? await GiveAsync(answer.Link!, part).ConfigureAwait(false) : answer.Failure;
+
+        // A fast peer has less weight at each meeting than at the last one, so it would refuse every first offer.
+        for (bool isFirst = true; ; isFirst = false)
+        {
+            double part = peer.Weight > 0 ? Math.Min(clock.Weight / 2, MaxShare * peer.Weight) : clock.Weight / 2;
+            if (OfferTo(peer.Id, part) is not { } offer)
+                return new(FailureKind.Leaving, "this worker has shut down");
+            using ResponseLease answer = await endpoint.Connections.AskAsync(peer, offer, new(_offered)).ConfigureAwait(false);
+            if (answer.Link is { } link)
+                peer.Weight = link.Theirs.Weight;
+            if (answer.Failure.Text is null)
+                return await GiveAsync(answer.Link!, part).ConfigureAwait(false);
+            bool wasTooMuch = answer.Link is not null && peer.Weight > 0 && part > MaxShare * peer.Weight;
+            if (!isFirst || !wasTooMuch)
+                return answer.Failure;
+        }
     }
 
     /// <inheritdoc/>

@@ -12,6 +12,11 @@ public class SeedTests
     [Fact]
     public void Whatever_goes_wrong_models_are_whole_and_every_exchange_follows_the_equation() => Sweep.AssertAllPass(First, Seeds);
 
+    [Theory]
+    [InlineData(3248)] // The side that has dialed answers with a body before the other has received a heartbeat.
+    [InlineData(3604)] // In a push-sum, the weight of a fast worker shrinks between any two offers.
+    public void Seeds_that_have_found_a_fault_pass(int seed) => Sweep.AssertAllPass(seed, seeds: 1);
+
     private static int Number(string name, int otherwise) =>
         int.TryParse(Environment.GetEnvironmentVariable(name), out int number) ? number : otherwise;
 }
