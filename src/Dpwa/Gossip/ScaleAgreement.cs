@@ -18,7 +18,7 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
 
     /// <summary>Whether a group has been exchanged. Until then it takes the median scale of the last exchange.</summary>
     private readonly BitArray _isKnown = new(QuantizedLayout.Of(layout).Count);
-    
+
     /// <summary>Only the groups of the model do so. Their scale may be far above the values of the optimizer's state.</summary>
     private readonly int _modelGroups = QuantizedLayout.Of(layout).GroupsOf(layout.Range(withOptimizerState: false)).End.Value;
     private byte _typical = Quantizer.FirstScale;
