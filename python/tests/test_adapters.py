@@ -565,19 +565,6 @@ def host(worker, tensor):
     return torch.frombuffer((ctypes.c_char * memory.bytes).from_address(memory.data), dtype=torch.float32)
 
 
-@contextlib.contextmanager
-def copies():
-    """Collects the number of elements of each copy between tensors."""
-    counts, original = [], torch.Tensor.copy_
-
-    def counted(target, source, **options):
-        counts.append(target.numel())
-        return original(target, source, **options)
-
-    with mock.patch.object(torch.Tensor, "copy_", counted):
-        yield counts
-
-
 class Ranges(unittest.TestCase):
     """The tests ask for ranges as the engine does. Tensors of another type or order are staged like those on a device."""
 
@@ -590,25 +577,33 @@ class Ranges(unittest.TestCase):
             for (name, form), (start, end) in itertools.product(forms.items(), itertools.combinations(range(25), 2)):
                 with self.subTest(name, start=start, end=end):
                     net[0].data, written = form(), (start + end) // 2
-                    with copies() as counts:
-                        worker._load([elements(0, start, end)])
-                    self.assertEqual(end - start, sum(counts))
-                    self.assertEqual(list(range(start, end)), host(worker, 0)[start:end].tolist())
+                    worker._load([elements(0, 0, 24)])
+                    host(worker, 0).fill_(-2)
+                    worker._load([elements(0, start, end)])
+                    self.assertEqual([i if start <= i < end else -2 for i in range(24)], host(worker, 0).tolist())
                     host(worker, 0).fill_(-1)
-                    with copies() as counts:
-                        worker._store([elements(0, written, end)])
-                    self.assertEqual(end - written, sum(counts))
+                    worker._store([elements(0, written, end)])
                     self.assertEqual([-1 if written <= i < end else i for i in range(24)], net[0].flatten().tolist())
+
+    def test_ranges_larger_than_a_pack_arrive_whole(self):
+        net = nn.ParameterList([nn.Parameter(torch.arange(15.0).view(3, 5).t()), nn.Parameter(torch.arange(6.0).view(2, 3).t())])
+        with alone(net) as worker, mock.patch("dpwa.adapters._staging.PACK_BYTES", 16):
+            ranges, expected = [elements(0, 0, 15), elements(1, 0, 6)], [(2 * tensor).tolist() for tensor in net]
+            worker._load(ranges)
+            for index in range(2):
+                host(worker, index).mul_(2)
+            worker._store(ranges)
+            self.assertEqual(expected, [tensor.tolist() for tensor in net])
 
     def test_optimizer_state_has_staging_memory_only_from_its_first_range_until_close(self):
         net = nn.Linear(3, 2, bias=False)
         optimizer = torch.optim.Adam(net.parameters())
         worker = alone(net, optimizer=optimizer)
         train(net.double(), optimizer)
-        with copies() as counts, mock.patch.object(optimizer, "state", None):
+        with mock.patch.object(optimizer, "state", None):
             worker._load([elements(0, 0, 1), elements(0, 3, 5)])
             worker._store([elements(0, 3, 5)])
-        self.assertEqual(([1, 2, 2], {0}), (counts, set(worker._staging._hosts)))
+        self.assertEqual({0}, set(worker._staging._hosts))
 
         moment = optimizer.state[net.weight]["exp_avg"].flatten()
         expected = [moment[0].item(), 7, 7, *moment[3:].tolist()]

@@ -1,91 +1,147 @@
-"""Host memory for tensors that the engine cannot average in place."""
+"""Synchronous staging: host memory for tensors that the engine cannot average in place."""
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 import torch
+import torch.distributed as dist
 
 from .._native.callback import Range
+from ._shards import is_distributed, problem_of, shard_of
+
+__all__ = ["Staging", "problem_of"]
+
+# Ranges cross the bus in packs of up to so many bytes, because each crossing is a wait, and in an island a collective.
+PACK_BYTES = 16 << 20
+
+# Each range in a pack begins at a multiple of the largest element size.
+ALIGNMENT = 8
+
+
+class _Part(NamedTuple):
+    """A range in a pack. All numbers are in bytes."""
+
+    tensor: int
+    start: int
+    length: int
+    offset: int
 
 
 class Staging:
-    """Copies ranges of tensors that are on a device, not in row-major order, or not of the type that is exchanged.
+    """Copies ranges of tensors that are on a device, sharded, not in row-major order, or not of the type that is exchanged.
 
     :param types: the type in which each tensor is exchanged
+    :param is_island: whether the tensors belong to all ranks of the default process group. All must then make the same calls, and only
+        rank 0 gets host memory.
     """
 
-    def __init__(self, types: Sequence[torch.dtype]) -> None:
-        self._types = types
+    def __init__(self, types: Sequence[torch.dtype], is_island: bool = False) -> None:
+        self._types, self._is_island = types, is_island
+        self._is_leader = not is_island or dist.get_rank() == 0
         self._hosts: dict[int, torch.Tensor] = {}
         self._loaded: Mapping[int, torch.Tensor | None] = {}
         self._staged: dict[int, torch.Tensor] = {}
+        self._bounce: torch.Tensor | None = None
 
     def load(self, tensors: Mapping[int, torch.Tensor | None], ranges: Sequence[Range]) -> dict[int, torch.Tensor | None]:
         """Returns each tensor in host memory: itself, or a copy in which only the ranges are valid. None stays None."""
         # The references keep the memory while the engine uses it.
         self._loaded = tensors
-        self._staged = {i: t for i, t in tensors.items()
-                        if t is not None and not (t.is_cpu and t.is_contiguous() and t.dtype == self._types[i])}
+        self._staged = {i: t for i, t in tensors.items() if t is not None and not self._is_in_place(i, t)}
         for index in self._hosts.keys() & tensors.keys() - self._staged.keys():
             del self._hosts[index]
-        for index in self._staged.keys() - self._hosts.keys():
-            self._hosts[index] = _host(self._staged[index], self._types[index])
-        for live, host in self._parts(ranges):
-            host.copy_(live, non_blocking=live.is_cuda)
-        self._synchronize()
-        return {i: self._hosts.get(i, t) for i, t in tensors.items()}
+        for index in self._staged.keys() - self._hosts.keys() if self._is_leader else ():
+            self._hosts[index] = empty_bytes(self._staged[index].numel() * _size_of(self._types[index]), "cpu")
+        for pack, parts in self._packs(ranges):
+            self._gather(pack, parts)
+            if self._is_leader:
+                bounce = self._bounce_for(pack).copy_(pack)
+                for part in parts:
+                    self._hosts[part.tensor].narrow(0, part.start, part.length).copy_(bounce.narrow(0, part.offset, part.length))
+        return {i: self._hosts.get(i, t) for i, t in tensors.items()} if self._is_leader else {}
 
     def store(self, ranges: Sequence[Range]) -> None:
         """Copies back ranges that the last ``load`` has covered."""
-        for live, host in self._parts(ranges):
-            is_rounded = torch.promote_types(live.dtype, host.dtype) != host.dtype
-            live.copy_(_with_lost_digits(host, live) if is_rounded else host, non_blocking=live.is_cuda)
-        self._synchronize()
+        for pack, parts in self._packs(ranges):
+            if self._is_leader:
+                bounce = self._bounce_for(pack)
+                for part in parts:
+                    bounce.narrow(0, part.offset, part.length).copy_(self._hosts[part.tensor].narrow(0, part.start, part.length))
+                pack.copy_(bounce)
+            if self._is_island:
+                dist.broadcast(pack, 0)
+            for live, new in self._pairs(pack, parts, only_source=False):
+                is_rounded = torch.promote_types(live.dtype, new.dtype) != new.dtype
+                live.copy_(_with_lost_digits(new, live) if is_rounded else new)
 
     def free(self) -> None:
-        self._hosts, self._loaded, self._staged = {}, {}, {}
+        self._hosts, self._loaded, self._staged, self._bounce = {}, {}, {}, None
 
-    def _parts(self, ranges: Sequence[Range]) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
-        for index, start, length in ranges:
-            if index in self._staged:
-                size = self._hosts[index].element_size()
-                yield from _blocks(self._staged[index], self._hosts[index], start // size, (start + length) // size)
+    def _is_in_place(self, index: int, tensor: torch.Tensor) -> bool:
+        return not self._is_island and tensor.is_cpu and tensor.is_contiguous() and tensor.dtype == self._types[index]
 
-    def _synchronize(self) -> None:
-        for device in {tensor.device for tensor in self._staged.values() if tensor.is_cuda}:
-            torch.cuda.synchronize(device)
+    def _gather(self, pack: torch.Tensor, parts: list[_Part]) -> None:
+        is_sharded = any(is_distributed(self._staged[part.tensor]) for part in parts)
+        if is_sharded:
+            pack.zero_()
+        for live, packed in self._pairs(pack, parts, only_source=True):
+            packed.copy_(live)
+        if is_sharded:
+            dist.reduce(pack, 0)  # each byte is 0 in all ranks but one
+
+    def _pairs(self, pack: torch.Tensor, parts: list[_Part], only_source: bool) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
+        for part in parts:
+            shard, packed = shard_of(self._staged[part.tensor], self._is_leader), pack.narrow(0, part.offset, part.length)
+            if shard.is_source or not only_source:
+                yield from shard.pair(packed.view(self._types[part.tensor]), part.start // _size_of(self._types[part.tensor]))
+
+    def _packs(self, ranges: Sequence[Range]) -> Iterator[tuple[torch.Tensor, list[_Part]]]:
+        """Divides the staged ranges into packs, and yields the memory of each on its device."""
+        by_device: dict[torch.device, list[Range]] = {}
+        for one in ranges:
+            if one.tensor in self._staged:
+                by_device.setdefault(self._device_for(self._staged[one.tensor]), []).append(one)
+        for device, own in by_device.items():
+            parts: list[_Part] = []
+            used = 0
+            for one in own:
+                for start in range(one.start, one.start + one.length, PACK_BYTES):
+                    length = min(PACK_BYTES, one.start + one.length - start)
+                    if used + length > PACK_BYTES:
+                        yield empty_bytes(used, device), parts
+                        parts, used = [], 0
+                    parts.append(_Part(one.tensor, start, length, used))
+                    used += length + -length % ALIGNMENT
+            yield empty_bytes(used, device), parts
+
+    def _device_for(self, tensor: torch.Tensor) -> torch.device:
+        """NCCL cannot send a tensor of the host, such as the step count of an optimizer."""
+        needs_gpu = self._is_island and tensor.is_cpu and "nccl" in dist.get_backend() and "gloo" not in dist.get_backend()
+        return torch.device("cuda", torch.cuda.current_device()) if needs_gpu else tensor.device
+
+    def _bounce_for(self, pack: torch.Tensor) -> torch.Tensor:
+        """Returns host memory for a pack; for one on a GPU, page-locked memory, which is much faster to copy."""
+        if pack.is_cpu:
+            return pack
+        if self._bounce is None or len(self._bounce) < len(pack):
+            self._bounce = empty_bytes(1 << (len(pack) - 1).bit_length(), "cpu", pin_memory=pack.is_cuda)
+        return self._bounce[:len(pack)]
 
 
-def _host(tensor: torch.Tensor, dtype: torch.dtype) -> torch.Tensor:
-    """Allocates host memory; for a tensor on a GPU, page-locked memory, which is much faster to copy."""
+def empty_bytes(count: int, device: torch.device | str, pin_memory: bool = False) -> torch.Tensor:
     # A tensor that is created in inference mode cannot be written after it.
     with torch.inference_mode(False):
-        return torch.empty(tensor.shape, dtype=dtype, device="cpu", pin_memory=tensor.is_cuda)
+        return torch.empty(count, dtype=torch.uint8, device=device, pin_memory=pin_memory)
 
 
-def _blocks(live: torch.Tensor, host: torch.Tensor, start: int, end: int) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
-    """Yields views of both tensors that cover exactly the elements from `start` to `end` in row-major order."""
-    if end - start == live.numel():
-        yield live, host
-    elif live.is_contiguous():
-        yield live.view(-1)[start:end], host.view(-1)[start:end]
-    else:
-        # There is no flat view, so the range is the end of a row, whole rows, and the beginning of a row.
-        width = live.numel() // len(live)
-        while start < end:
-            row, offset = divmod(start, width)
-            if offset == 0 and (rows := (end - start) // width):
-                yield live[row:row + rows], host[row:row + rows]
-                start += rows * width
-            else:
-                count = min(width - offset, end - start)
-                yield from _blocks(live[row], host[row], offset, offset + count)
-                start += count
+def _size_of(dtype: torch.dtype) -> int:
+    return torch.finfo(dtype).bits // 8
 
 
-def _with_lost_digits(host: torch.Tensor, tensor: torch.Tensor) -> torch.Tensor:
+def _with_lost_digits(rounded: torch.Tensor, tensor: torch.Tensor) -> torch.Tensor:
     """Adds what rounding to the exchanged type has removed. Otherwise, a model that was converted to a wider type loses small steps."""
-    new, old = host.to(tensor), tensor.to(host.dtype).to(tensor.dtype)
+    new, old = rounded.to(tensor), tensor.to(rounded.dtype).to(tensor.dtype)
     lost = tensor - old
     # The digits of a much larger value, or of a NaN, mean nothing for the new one.
-    return torch.where(new == old, tensor, torch.where(lost.abs() <= new.abs() * torch.finfo(host.dtype).eps, new + lost, new))
+    return torch.where(new == old, tensor, torch.where(lost.abs() <= new.abs() * torch.finfo(rounded.dtype).eps, new + lost, new))
