@@ -23,10 +23,11 @@ static void copy(dpwa_staging *staging) {
   for (const dpwa_range *r = staging->ranges; r < staging->ranges + staging->range_count; r++) {
     if (r->tensor == 2) continue; /* the momentum */
     char *there = (char *)own->values[r->tensor] + r->start, *here = (char *)own->host[r->tensor] + r->start;
-    memcpy(staging->is_store ? there : here, staging->is_store ? here : there, r->bytes);
+    if (staging->request == DPWA_STORE) memcpy(there, here, r->bytes);
+    else memcpy(here, there, r->bytes);
     staging->tensors[r->tensor] = (dpwa_memory){own->host[r->tensor], own->bytes};
   }
-  staging->is_done = !own->fails;
+  if (!own->fails) staging->answer = DPWA_DONE;
 }
 
 int main(int argc, char **argv) {

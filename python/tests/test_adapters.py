@@ -1,5 +1,4 @@
 """The Python package against PyTorch's own arithmetic, and against wrong use. tests/python.sh runs it."""
-import contextlib
 import copy
 import ctypes
 import functools

@@ -6,12 +6,13 @@ namespace Dpwa.Native;
 /// Tensors in the caller's memory. Their addresses hold for one call only, because PyTorch moves a parameter when it is assigned or
 /// changes its device. The caller passes all of them with the call, or its staging callback provides those that are needed.
 /// </summary>
-internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : IParameterSet
+internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : IParameterSet, IDeviceQueue
 {
     private readonly SplitLayout _segments = new(tensors);
 
     /// <summary>The checked memory of the tensors that the present call may use.</summary>
     private readonly TensorMemory?[] _memory = new TensorMemory?[tensors.Count];
+    private readonly nint[] _buffers = new nint[IDeviceQueue.Buffers];
     private NativeStaging* _staging;
     private NativeRange[] _ranges = [];
     private TensorRange[]? _whole;
@@ -25,6 +26,14 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     /// <summary>true if the present call can read the model; otherwise, false.</summary>
     public bool IsAvailable => _arePassed || HasStaging;
 
+    public bool CanQueue { get; private set; }
+
+    public int BufferBytes { get; private set; }
+
+    public Action<long>? Arrived { get; set; }
+
+    private bool IsStaged => HasStaging && !_arePassed;
+
     private TensorRange[] Whole => _whole ??= [.. Layout.Tensors.Select((tensor, i) => new TensorRange(i, 0, (int)tensor.ByteLength))];
 
     public Span<byte> Segment(int index)
@@ -34,22 +43,52 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
         return memory.Data is null ? [] : new(memory.Data + offset, length);
     }
 
+    public Span<byte> Buffer(int index) => new((byte*)_buffers[index], BufferBytes);
+
+    public void Synchronize()
+    {
+        if (!IsStaged)
+            return;
+        _staging->WantsBuffers = Arrived is null ? 0 : 1;
+        Ask(StagingRequest.Synchronize, count: 0);
+        CanQueue = Arrived is not null && _staging->BufferBytes > 0 && _staging->Buffers is not null;
+        if (!CanQueue || BufferBytes > 0)
+            return;
+        new ReadOnlySpan<nint>(_staging->Buffers, _buffers.Length).CopyTo(_buffers);
+        BufferBytes = (int)Math.Min(_staging->BufferBytes, int.MaxValue);
+    }
+
+    public bool TryQueue(ReadOnlySpan<DeviceTransfer> transfers, long ticket)
+    {
+        Reserve(transfers.Length);
+        for (int i = 0; i < transfers.Length; i++)
+        {
+            (TransferAction action, TensorRange range, int buffer, int offset) = transfers[i];
+            _ranges[i] = Translated(range) with { Action = (long)action, Buffer = buffer, Offset = offset };
+        }
+
+        _staging->Ticket = ticket;
+        return Ask(StagingRequest.Queue, transfers.Length);
+    }
+
     public void Load() => Load(Whole);
 
     public void Store() => Store(Whole);
 
     public void Load(ReadOnlySpan<TensorRange> ranges)
     {
-        foreach (NativeRange range in Stage(ranges, isStore: false))
+        foreach (NativeRange range in Stage(ranges, StagingRequest.Load))
             Accept((int)range.Tensor, _staging->Tensors[range.Tensor]);
     }
 
-    public void Store(ReadOnlySpan<TensorRange> ranges) => Stage(ranges, isStore: true);
+    public void Store(ReadOnlySpan<TensorRange> ranges) => Stage(ranges, StagingRequest.Store);
 
     /// <summary>Sets the staging callback; null removes it.</summary>
     /// <exception cref="ArgumentException">The structure is incomplete, or does not match the model.</exception>
+    /// <exception cref="InvalidOperationException">The present callback has buffers, which other threads may be using.</exception>
     public void SetStaging(NativeStaging* staging)
     {
+        ThrowIfQueueing();
         if (staging is not null)
         {
             if (staging->Size < sizeof(NativeStaging) || staging->Copy is null)
@@ -65,6 +104,7 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     /// memory.</exception>
     public void Use(TensorMemory* memory, int count)
     {
+        ThrowIfQueueing();
         CheckCount(memory, count);
         for (int i = 0; i < count; i++)
             Accept(i, memory[i]);
@@ -79,28 +119,48 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     }
 
     /// <summary>Lets the callback copy ranges. Returns them in terms of the caller's tensors; none if there was nothing to do.</summary>
-    private ReadOnlySpan<NativeRange> Stage(ReadOnlySpan<TensorRange> ranges, bool isStore)
+    private ReadOnlySpan<NativeRange> Stage(ReadOnlySpan<TensorRange> ranges, StagingRequest request)
     {
-        if (_arePassed || !HasStaging || ranges.IsEmpty)
+        if (!IsStaged || ranges.IsEmpty)
             return [];
-        if (_ranges.Length < ranges.Length)
-            _ranges = new NativeRange[2 * ranges.Length];
+        Reserve(ranges.Length);
         for (int i = 0; i < ranges.Length; i++)
-        {
-            (int tensor, long offset, _) = _segments[ranges[i].Tensor];
-            _ranges[i] = new(tensor, offset + ranges[i].Start, ranges[i].Length);
-        }
+            _ranges[i] = Translated(ranges[i]);
+        Ask(request, ranges.Length);
+        return _ranges.AsSpan(0, ranges.Length);
+    }
 
+    /// <summary>Calls the callback with the first ranges. Returns false if it refuses to queue them.</summary>
+    private bool Ask(StagingRequest request, int count)
+    {
         fixed (NativeRange* first = _ranges)
         {
             _staging->Ranges = first;
-            (_staging->RangeCount, _staging->IsStore, _staging->IsDone) = (ranges.Length, isStore ? 1 : 0, 0);
+            (_staging->RangeCount, _staging->Request, _staging->Answer) = (count, request, StagingAnswer.None);
             _staging->Copy(_staging);
         }
 
-        return _staging->IsDone != 0
-            ? _ranges.AsSpan(0, ranges.Length)
-            : throw new InvalidOperationException($"The staging callback has failed to {(isStore ? "store" : "load")} the tensors.");
+        if (_staging->Answer == StagingAnswer.Done || (_staging->Answer, request) is (StagingAnswer.Refused, StagingRequest.Queue))
+            return _staging->Answer == StagingAnswer.Done;
+        throw new InvalidOperationException($"The staging callback has failed to {request.ToString().ToLowerInvariant()} the tensors.");
+    }
+
+    private void Reserve(int ranges)
+    {
+        if (_ranges.Length < ranges)
+            _ranges = new NativeRange[2 * ranges];
+    }
+
+    private NativeRange Translated(TensorRange range)
+    {
+        (int tensor, long offset, _) = _segments[range.Tensor];
+        return new(tensor, offset + range.Start, range.Length);
+    }
+
+    private void ThrowIfQueueing()
+    {
+        if (BufferBytes > 0)
+            throw new InvalidOperationException("The staging callback has provided buffers, so it must stay the only source of tensors.");
     }
 
     private void CheckCount(TensorMemory* memory, int count)

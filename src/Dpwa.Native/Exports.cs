@@ -10,7 +10,7 @@ namespace Dpwa.Native;
 /// <summary>Implements the functions of <c>dpwa.h</c>. Exceptions never reach the caller.</summary>
 internal static unsafe partial class Exports
 {
-    private const int Version = 6;
+    private const int Version = 7;
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_abi")]
     public static int Abi() => Version;
@@ -71,6 +71,13 @@ internal static unsafe partial class Exports
     public static Status SetStaging(long worker, NativeStaging* staging) => Call(worker, null, 0, own =>
     {
         own.Memory.SetStaging(staging);
+        return Status.Ok;
+    });
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_arrived")]
+    public static Status Arrived(long worker, long ticket) => Call(() =>
+    {
+        NativeWorker.Of(worker).Memory.Arrived?.Invoke(ticket);
         return Status.Ok;
     });
 

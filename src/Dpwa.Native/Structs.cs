@@ -109,7 +109,24 @@ internal unsafe struct TensorMemory
 }
 
 /// <summary><c>struct dpwa_range</c></summary>
-internal readonly record struct NativeRange(long Tensor, long Start, long Bytes);
+internal readonly record struct NativeRange(long Tensor, long Start, long Bytes, long Action = 0, long Buffer = 0, long Offset = 0);
+
+/// <summary><c>enum dpwa_request</c></summary>
+internal enum StagingRequest
+{
+    Load,
+    Store,
+    Synchronize,
+    Queue,
+}
+
+/// <summary><c>enum dpwa_answer</c></summary>
+internal enum StagingAnswer
+{
+    None,
+    Done,
+    Refused,
+}
 
 /// <summary><c>struct dpwa_staging</c></summary>
 internal unsafe struct NativeStaging
@@ -121,9 +138,12 @@ internal unsafe struct NativeStaging
     public void* Context;
     public NativeRange* Ranges;
     public int RangeCount;
-    public int IsStore;
-    public int IsDone;
-    public int Reserved;
+    public StagingRequest Request;
+    public StagingAnswer Answer;
+    public int WantsBuffers;
+    public long BufferBytes;
+    public byte** Buffers;
+    public long Ticket;
 }
 
 /// <summary><c>struct dpwa_result</c></summary>

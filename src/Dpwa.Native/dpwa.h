@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 6
+#define DPWA_ABI 7
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -104,11 +104,26 @@ typedef struct dpwa_memory {
   int64_t bytes;
 } dpwa_memory;
 
+enum dpwa_request { DPWA_LOAD, DPWA_STORE, DPWA_SYNCHRONIZE, DPWA_QUEUE };
+enum dpwa_answer { DPWA_DONE = 1, DPWA_REFUSED };
+
+/* For a range x of the device and its values b in a host buffer. */
+enum dpwa_action {
+  DPWA_READ,           /* b = x */
+  DPWA_ADD,            /* x += b */
+  DPWA_ADD_TO_VARIANCE /* x += max(b, -x / 2) */
+};
+
+#define DPWA_BUFFERS 5
+
 /* Consecutive whole elements of a tensor, in row-major order. */
 typedef struct dpwa_range {
   int64_t tensor; /* an index into the tensors of dpwa_staging */
   int64_t start;  /* in bytes */
   int64_t bytes;
+  int64_t action; /* this and the next two only with DPWA_QUEUE: a dpwa_action */
+  int64_t buffer; /* an index into the buffers of dpwa_staging */
+  int64_t offset; /* in that buffer, in bytes; a multiple of the element size */
 } dpwa_range;
 
 /* Provides the parts of the tensors that a call needs; see dpwa_set_staging. */
@@ -118,11 +133,14 @@ typedef struct dpwa_staging {
   dpwa_memory *tensors;     /* an entry for each tensor, in the order that dpwa_open describes */
   void (*copy)(struct dpwa_staging *staging);
   void *context;            /* yours */
-  const dpwa_range *ranges; /* set by the library for each callback: ascending, without overlaps */
+  const dpwa_range *ranges; /* set by the library for each callback; to load and to store, ascending and without overlaps */
   int32_t range_count;      /* set by the library */
-  int32_t is_store;         /* set by the library: 0 to load the ranges, 1 to store them */
-  int32_t is_done;          /* set it to 1 in the callback; otherwise, the call fails with DPWA_STATE */
-  int32_t reserved;
+  int32_t request;          /* set by the library: a dpwa_request */
+  int32_t answer;           /* set it to a dpwa_answer in the callback; otherwise, the call fails with DPWA_STATE */
+  int32_t wants_buffers;    /* set by the library: 0 if the configuration rules out asynchronous staging */
+  int64_t buffer_bytes;     /* the size of each buffer; 0 for synchronous staging */
+  void **buffers;           /* DPWA_BUFFERS buffers in page-locked memory, or NULL */
+  int64_t ticket;           /* set by the library with DPWA_QUEUE */
 } dpwa_staging;
 
 typedef struct dpwa_result {
@@ -214,13 +232,22 @@ int32_t dpwa_accepts(int64_t worker, const char *name, int32_t *is_accepted);
 
 /* Sets a callback for tensors on a device, so that you copy only the ranges that a call needs. Then pass NULL as the
  * tensors of the functions below. They call staging->copy on your thread, any number of times:
- * - To load: set the entries of staging->tensors that the ranges name, each to memory for the whole tensor, and copy the
+ * - DPWA_LOAD: set the entries of staging->tensors that the ranges name, each to memory for the whole tensor, and copy the
  *   ranges there. The memory must stay valid until the function returns. The library touches nothing outside of the ranges.
- * - To store: copy the ranges back. The last load has covered them.
+ * - DPWA_STORE: copy the ranges back. The last load has covered them.
+ * - DPWA_SYNCHRONIZE: wait until the device has finished all its work. For asynchronous staging, set the buffers here. They
+ *   must stay the same until dpwa_close has returned, also if you set buffer_bytes to 0 for a while.
+ * - DPWA_QUEUE, only if there are buffers: queue the actions in their order behind the step, without waiting, and let another
+ *   thread call dpwa_arrived when they have ended. All reads have one buffer. Or answer DPWA_REFUSED, and queue none.
+ *   Do not queue more than one step ahead of the device: wait for the last ticket before you call the library.
  * In the callback, functions that take tensors, dpwa_load, dpwa_set_staging and dpwa_close fail for this worker, and
  * dpwa_save writes the state from before the call.
  * The structure and its tensors must live until you close the worker or set another one. NULL removes the callback. */
 int32_t dpwa_set_staging(int64_t worker, dpwa_staging *staging);
+
+/* Says that the actions of a ticket and of all earlier ones have ended. It checks and publishes what they have read, so do not
+ * call it on the training thread. */
+int32_t dpwa_arrived(int64_t worker, int64_t ticket);
 
 /* Leaves the cluster. Takes a few seconds at most. */
 int32_t dpwa_close(int64_t worker);

@@ -110,6 +110,9 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         return address == 0 ? [] : new((byte*)address + offset, length);
     }
 
+    /// <summary>Waits until the GPUs that hold tensors of the module have finished their work.</summary>
+    public void Synchronize() => Staging.AwaitKernels();
+
     /// <summary>Loads all tensors; see <see cref="Load(ReadOnlySpan{TensorRange})"/>.</summary>
     public void Load() => Load(_whole);
 

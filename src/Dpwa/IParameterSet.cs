@@ -16,6 +16,14 @@ public interface IParameterSet
     /// </summary>
     Span<byte> Segment(int index);
 
+    /// <summary>
+    /// Called before a step's copies are timed. If the tensors are on a device, wait here until it has finished the step. Otherwise, that
+    /// wait counts as copying, and the model is averaged more rarely than it could be.
+    /// </summary>
+    void Synchronize()
+    {
+    }
+
     /// <summary>Called before segments are read. If the tensors are on a device, copy them to the host here.</summary>
     void Load()
     {

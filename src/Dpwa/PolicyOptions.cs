@@ -44,4 +44,9 @@ public sealed record PolicyOptions
     /// <see cref="DpwaOptions.OuterGain"/>. It takes 8 bytes of host memory for each parameter then.
     /// </summary>
     public bool OuterOptimizer { get; init; } = true;
+
+    /// <summary>
+    /// Whether a PyTorch model on a CUDA device is copied in the background, so that no step waits for it (<c>async_staging</c>).
+    /// </summary>
+    public bool AsyncStaging { get; init; } = true;
 }

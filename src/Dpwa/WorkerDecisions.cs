@@ -41,6 +41,9 @@ public sealed record WorkerDecisions
 
     /// <summary>The factor by which the outer optimizer multiplies averaged progress; 0 while it is off.</summary>
     public double OuterGain { get; init; }
+
+    /// <summary>Whether the model is on a device that copies it in the background.</summary>
+    public bool StagesAsynchronously { get; init; }
 }
 
 /// <summary>The limit on the part of the model that an exchange covers.</summary>
@@ -52,6 +55,6 @@ public enum FragmentLimit
     /// <summary>The link, which carries no more in half a step.</summary>
     Link,
 
-    /// <summary>A trainer, which copies no more in a tenth of a step.</summary>
+    /// <summary>A worker, which has no time or no buffer to copy more of its model in a step.</summary>
     Copying,
 }

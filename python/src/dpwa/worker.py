@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Callable, NamedTuple, TypeVar
 
 from ._native import engine, library, signals
-from ._native.callback import Range, StagingCallback
+from ._native.callback import Range, Request, StagingCallback
 from ._native.engine import PIECE_MS, check, pass_messages, raise_if_failed
 from ._native.library import COUNTED, DIVIDED, EPOCHS, OWN_DATA, STEPS, Memory, Plan
 from .result import Merge, MergeResult
@@ -130,18 +130,18 @@ class Worker:
     def update_send(self, loss: Any = 0.0) -> None:
         """Starts an exchange with a random peer in the background. Call it before each batch, with the last loss."""
         self._merge_before = None
-        self._call(self._engine.dpwa_update_send, _number(loss), PIECE_MS)
+        self._call(self._engine.dpwa_update_send, self._read_loss(loss, ends_step=False), PIECE_MS)
 
     def update_wait(self, loss: Any = None) -> UpdateResult:
         """Averages the model with the peer's, in place. Call it after the optimizer's step, with the loss of the batch."""
-        return self._call(self._engine.dpwa_update_wait, _number(loss), PIECE_MS, self._result, read=self._read_result)
+        number = self._read_loss(loss, ends_step=True)
+        return self._call(self._engine.dpwa_update_wait, number, PIECE_MS, self._result, read=self._read_result)
 
     def step(self, loss: Any = None) -> UpdateResult:
         """Does both, after each batch and its optimizer step: ``update_wait``, and ``update_send`` for the next batch.
 
         :param loss: the loss of the batch, for ``dpwa status`` and the dashboard. Only ``interpolation: loss`` needs it.
         """
-        loss = _number(loss)
         result = self.update_wait(loss)
         self.update_send(loss)
         return result
@@ -386,7 +386,7 @@ class Worker:
     def _step(self, loss: Any, consumed: int, counted: int) -> library.Step:
         """Ends a step of a plan and begins the next, in one call of the engine unless it has to wait or has something to say."""
         step = self._step_state
-        step.loss, step.consumed, step.counted = _number(loss), step.consumed + consumed, step.counted + counted
+        step.loss, step.consumed, step.counted = self._read_loss(loss, ends_step=True), step.consumed + consumed, step.counted + counted
         self._call(self._engine.dpwa_step, PIECE_MS, step, is_quiet=lambda: not step.has_messages)
         return step
 
@@ -399,8 +399,24 @@ class Worker:
         check(self._engine.dpwa_accepts(self._number, name.encode(), is_accepted))
         return bool(is_accepted.value)
 
-    def _copy(self, ranges: Sequence[Range], is_store: bool) -> None:
-        (self._store if is_store else self._load)(ranges)
+    def _read_loss(self, loss: Any, ends_step: bool) -> float:
+        return _number(loss)
+
+    def _copy(self, request: Request) -> bool:
+        if request.kind == library.QUEUE:
+            return self._queue(request)
+        if request.kind == library.SYNCHRONIZE:
+            self._synchronize(request)
+        else:
+            (self._store if request.kind == library.STORE else self._load)(request.ranges)
+        return True
+
+    def _synchronize(self, request: Request) -> None:
+        """Waits for the devices of the tensors, and offers buffers if they can be staged asynchronously."""
+
+    def _queue(self, request: Request) -> bool:
+        """Queues asynchronous transfers, or returns False."""
+        return False
 
     def _load(self, ranges: Sequence[Range]) -> None:
         """Sets ``self._memory`` to the host memory of the tensors in the ranges: ``self._names``, and then ``self._state_keys``."""

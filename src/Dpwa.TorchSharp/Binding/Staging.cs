@@ -7,7 +7,7 @@ namespace Dpwa.TorchSharp.Binding;
 /// <param name="stagesAll">Also copies tensors that could be averaged in place, as if they were on a device. For tests.</param>
 internal sealed class Staging(bool stagesAll)
 {
-    private readonly HashSet<int> _busyGpus = [];
+    private readonly HashSet<int> _busyGpus = [], _usedGpus = [];
 
     /// <summary>The number of bytes that have been copied, in both directions.</summary>
     public long CopiedBytes { get; private set; }
@@ -75,6 +75,13 @@ internal sealed class Staging(bool stagesAll)
         _busyGpus.Clear();
     }
 
+    /// <summary>Waits for the kernels of all GPUs that copies have used.</summary>
+    public void AwaitKernels()
+    {
+        foreach (int gpu in _usedGpus)
+            cuda.synchronize(new Device(DeviceType.CUDA, gpu));
+    }
+
     private static long BytesOf(Tensor tensor) => tensor.NumberOfElements * tensor.ElementSize;
 
     /// <summary>
@@ -93,8 +100,8 @@ internal sealed class Staging(bool stagesAll)
     private void CopyBlock(Tensor live, Tensor host, bool toHost)
     {
         bool isOnGpu = live.device_type == DeviceType.CUDA;
-        if (isOnGpu)
-            _busyGpus.Add(live.device_index);
+        if (isOnGpu && _busyGpus.Add(live.device_index))
+            _usedGpus.Add(live.device_index);
         CopiedBytes += BytesOf(host);
         if (toHost)
             host.copy_(live, isOnGpu);

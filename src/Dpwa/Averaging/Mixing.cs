@@ -43,6 +43,24 @@ internal static class Mixing
         return to.IsEmpty ? FiniteCopy.IsFinite(x, type) : FiniteCopy.Copy(x, to, type);
     }
 
+    /// <summary><c>to ← newest − before</c>. That is exact for values within a factor of 2, also with 16 bits.</summary>
+    public static void Subtract(Span<byte> to, ReadOnlySpan<byte> newest, ReadOnlySpan<byte> before, ElementType type)
+    {
+        if (type == ElementType.Float32)
+        {
+            TensorPrimitives.Subtract(As<float>(newest), As<float>(before), As<float>(to));
+        }
+        else if (type == ElementType.Float64)
+        {
+            TensorPrimitives.Subtract(As<double>(newest), As<double>(before), As<double>(to));
+        }
+        else
+        {
+            to.Clear();
+            AverageWidened(to, to, newest, before, 1, type);
+        }
+    }
+
     /// <summary>
     /// <c>to ← newest + a·(theirs − own)</c>; for a running mean or variance, <c>to ← (1−a)·own + a·theirs + (newest − own)</c>.
     /// Newest is this worker's newest state, and own is the one that has crossed the peer's; an empty own stands for newest. The

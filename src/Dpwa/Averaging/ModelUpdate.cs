@@ -77,6 +77,39 @@ internal static class ModelUpdate
     }
 
     /// <summary>
+    /// Adds the progress in blocks that a device has read to the shared state, <c>next ← x + (newest − synced)</c>, and keeps x as their
+    /// version. Returns whether both are finite; null if there is no memory.
+    /// </summary>
+    /// <param name="read">The blocks. Their values are overwritten.</param>
+    /// <param name="newest">The shared state.</param>
+    /// <param name="synced">What the live model had in common with it at the time of the read.</param>
+    /// <param name="next">The snapshot for the result, without blocks.</param>
+    public static bool? AddProgress(StagedBlocks read, Snapshot newest, Snapshot synced, Snapshot next)
+    {
+        bool nonTemporal = UsesNonTemporalStores(read.Bytes), isFinite = true;
+        for (int block = 0; block < newest.Layout.Grid.ModelCount; block++)
+            next.Share(newest, block);
+        foreach (int block in read.Blocks)
+        {
+            bool hasNews = !newest.Shares(synced, block);
+            next.Share(read.Version, block); // which has none yet
+            if (!read.Version.TryAllocate(block) || (hasNews && !next.TryAllocate(block)))
+                return null;
+            if (!hasNews)
+                next.Share(read.Version, block);
+            foreach (ref readonly Piece piece in newest.Layout.PiecesOf(block, block + 1))
+            {
+                Span<byte> x = read.SpanOf(piece);
+                isFinite &= FiniteCopy.Copy(x, piece.In(read.Version), piece.Tensor.Type, nonTemporal)
+                    && (!hasNews || Mixing.Add(x, piece.In(newest), piece.In(synced), piece.In(next), piece.Tensor, nonTemporal));
+            }
+        }
+
+        FiniteCopy.Fence();
+        return isFinite;
+    }
+
+    /// <summary>
     /// Averages a range of the model with a payload that has been checked: <c>x ← (1−a)·x + a·peer</c>. With a = 1 it becomes the peer's,
     /// bit for bit.
     /// </summary>

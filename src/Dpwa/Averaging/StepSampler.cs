@@ -15,7 +15,7 @@ internal sealed class StepSampler
     private const int MaxTensors = 32;
 
     private readonly (int Index, Piece Part)[] _samples;
-    private readonly byte[] _last;
+    private readonly byte[] _last, _now;
     private readonly float[] _step;
     private float[] _correction, _pending;
 
@@ -33,8 +33,12 @@ internal sealed class StepSampler
         ];
         int count = _samples.Sum(sample => sample.Part.Length / sample.Part.Tensor.Type.Size());
         (_step, _correction, _pending) = (new float[count], new float[count], new float[count]);
-        _last = new byte[_samples.Sum(sample => sample.Part.Length)];
+        Bytes = _samples.Sum(sample => Padded(sample.Part));
+        (_last, _now) = (new byte[Bytes], new byte[Bytes]);
     }
+
+    /// <summary>The size of the samples, one after the other.</summary>
+    public int Bytes { get; }
 
     /// <summary>The last step.</summary>
     public ReadOnlySpan<float> Step => _step;
@@ -49,25 +53,37 @@ internal sealed class StepSampler
             plan.AlwaysRead(index, part.Length);
     }
 
-    /// <summary>Returns true if the samples have changed since they were last noted; otherwise, false.</summary>
-    public bool HasChanged(IParameterSet model)
+    /// <summary>Appends the transfers that read the samples into a buffer of a device.</summary>
+    public void ListTransfers(List<DeviceTransfer> transfers, int buffer, int offset)
     {
-        ReadOnlySpan<byte> last = _last;
         foreach ((_, Piece part) in _samples)
         {
-            if (!last.StartsWith(part.In(model)))
-                return true;
-            last = last[part.Length..];
+            transfers.Add(new(TransferAction.Read, new(part.Index, part.Start, part.Length), buffer, offset));
+            offset += Padded(part);
         }
-
-        return false;
     }
 
+    /// <summary>Returns the samples of a model. They are valid until the next call.</summary>
+    public ReadOnlySpan<byte> Of(IParameterSet model)
+    {
+        Span<byte> rest = _now;
+        foreach ((_, Piece part) in _samples)
+        {
+            part.In(model).CopyTo(rest);
+            rest = rest[Padded(part)..];
+        }
+
+        return _now;
+    }
+
+    /// <summary>Returns true if the samples have changed since they were last noted; otherwise, false.</summary>
+    public bool HasChanged(IParameterSet model) => !Of(model).SequenceEqual(_last);
+
     /// <summary>Notes what the trainer has changed since the last call. Returns true if it has stepped.</summary>
-    public bool Trained(IParameterSet model)
+    public bool Trained(ReadOnlySpan<byte> samples)
     {
         Array.Clear(_step);
-        AddChange(model, _step);
+        AddChange(samples, _step);
         if (!_step.AsSpan().ContainsAnyExcept(0))
             return false;
         (_correction, _pending) = (_pending, _correction);
@@ -76,24 +92,27 @@ internal sealed class StepSampler
     }
 
     /// <summary>Notes what gossip has changed since the last call.</summary>
-    public void Corrected(IParameterSet model) => AddChange(model, _pending);
+    public void Corrected(ReadOnlySpan<byte> samples) => AddChange(samples, _pending);
 
     /// <summary>Continues from a model that neither a step nor a correction has led to.</summary>
     public void Restart(IParameterSet model)
     {
-        AddChange(model, _pending);
+        AddChange(Of(model), _pending);
         Array.Clear(_pending);
     }
 
-    private void AddChange(IParameterSet model, Span<float> sum)
+    private static int Padded(in Piece part) => part.Length + 7 & -8;
+
+    private void AddChange(ReadOnlySpan<byte> samples, Span<float> sum)
     {
         Span<byte> last = _last;
         foreach ((_, Piece part) in _samples)
         {
-            ReadOnlySpan<byte> now = part.In(model);
+            ReadOnlySpan<byte> now = samples[..part.Length];
             sum = sum[AddDifference(now, last[..now.Length], part.Tensor.Type, sum)..];
             now.CopyTo(last);
-            last = last[now.Length..];
+            samples = samples[Padded(part)..];
+            last = last[Padded(part)..];
         }
     }
 

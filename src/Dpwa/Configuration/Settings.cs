@@ -66,7 +66,8 @@ internal static class Settings
                 Switch("load_isolation", o => o.LoadIsolation, (o, v) => o with { LoadIsolation = v }),
                 Switch("nan_recovery", o => o.NanRecovery, (o, v) => o with { NanRecovery = v }),
                 Switch("fragments", o => o.Fragments, (o, v) => o with { Fragments = v }),
-                Switch("outer_optimizer", o => o.OuterOptimizer, (o, v) => o with { OuterOptimizer = v })),
+                Switch("outer_optimizer", o => o.OuterOptimizer, (o, v) => o with { OuterOptimizer = v }),
+                Switch("async_staging", o => o.AsyncStaging, (o, v) => o with { AsyncStaging = v })),
             new(), o => o.Policies, (o, v) => o with { Policies = v },
             "Switches for the decisions that a worker makes by itself.")
         { Default = "all on", More = "decisions.md" },

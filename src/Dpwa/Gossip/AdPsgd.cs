@@ -31,6 +31,9 @@ internal sealed class AdPsgd(
     /// <summary>Called for tests after each commit, applied or not, with the peer's message and the own state.</summary>
     public Action<MessageHeader, Snapshot, CommitOutcome>? Decided { get; set; }
 
+    /// <summary>Is called after an exchange has changed the shared state.</summary>
+    public Action? Applied { get; set; }
+
     /// <inheritdoc/>
     public bool IsAnswering => _active.IsAnswering;
 
@@ -167,6 +170,8 @@ internal sealed class AdPsgd(
         Decided?.Invoke(link.Theirs, own, result.Outcome);
         Note(link, plan, result, codec, began, isOwn);
         decisions.Exchanged(plan, before, link.Theirs, result);
+        if (result.IsApplied)
+            Applied?.Invoke();
         return default;
     }
 

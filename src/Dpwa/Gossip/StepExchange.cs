@@ -49,13 +49,19 @@ internal sealed class StepExchange(
     /// <summary>Begins an exchange, and returns when that waits for its peer. Does nothing while the last one still counts.</summary>
     public void Begin()
     {
+        Run run;
         lock (_lock)
+        {
             _dueSince = endpoint.Now;
-        if (IsUnderWay && !method.MayAskAgain)
-            return;
-        Run run = _first is { IsUnderWay: true } ? _second ??= new(this, endpoint, ended) : _first ??= new(this, endpoint, ended);
-        if (!run.IsUnderWay)
-            run.Begin();
+            if (IsUnderWay && !method.MayAskAgain)
+                return;
+            run = _first is { IsUnderWay: true } ? _second ??= new(this, endpoint, ended) : _first ??= new(this, endpoint, ended);
+            if (run.IsUnderWay)
+                return;
+            run.IsUnderWay = true;
+        }
+
+        run.Begin();
     }
 
     /// <summary>Opens a connection for a later exchange.</summary>
@@ -268,20 +274,16 @@ internal sealed class StepExchange(
         results.Failed(peer is null ? null : endpoint.NameOf(peer.Id), failure, hasNeverMet: peer is { Incarnation: 0 });
     }
 
-    /// <summary>One exchange at a time, from its beginning on the trainer's thread to its end on any other.</summary>
+    /// <summary>One exchange at a time, from its beginning on one thread to its end on any other.</summary>
     private sealed class Run(StepExchange exchange, RpcEndpoint endpoint, Action ended)
     {
         private ConfiguredValueTaskAwaitable<bool>.ConfiguredValueTaskAwaiter _running;
         private Action? _end;
         private volatile bool _isUnderWay;
 
-        public bool IsUnderWay => _isUnderWay;
+        public bool IsUnderWay { get => _isUnderWay; set => _isUnderWay = value; }
 
-        public void Begin()
-        {
-            _isUnderWay = true;
-            endpoint.Dispatcher.Run(this, static run => run.Dispatch());
-        }
+        public void Begin() => endpoint.Dispatcher.Run(this, static run => run.Dispatch());
 
         [SuppressMessage("Reliability", "CA2012", Justification = "End takes the result, once. A Task would allocate in each step.")]
         private void Dispatch()

@@ -18,6 +18,12 @@ internal readonly record struct CopyWindow(ushort Tick, ushort Level)
 
     public CopyWindow Previous => this with { Tick = (ushort)(Tick - 1) };
 
+    /// <summary>
+    /// Returns true if the clock has skipped the tick before this one; otherwise, false. That happens when peers pull it ahead, and they
+    /// may still be at that tick.
+    /// </summary>
+    public bool HasSkippedSince(CopyWindow last) => Tick != last.Tick && Previous.Tick != last.Tick;
+
     /// <summary>Returns the window that is the freshest in both of two workers.</summary>
     public static CopyWindow Common(CopyWindow asking, CopyWindow answering)
     {

@@ -21,6 +21,9 @@ internal sealed class WorkerPolicies
     private double _coveredInStep;
     private int _workers = 2;
 
+    /// <summary>The level of the windows while a device stages them asynchronously; otherwise, null.</summary>
+    private ushort? _backgroundLevel;
+
     public WorkerPolicies(DpwaOptions options, ParameterLayout layout)
     {
         // The original's pull and push-sum stay as they are published.
@@ -172,7 +175,20 @@ internal sealed class WorkerPolicies
         {
             return new(
                 NonIid.IsNonIid, Wait.NextWait(NonIid.IsNonIid) is not null, Batches.Smaller, Isolation.IsActive(round), Quantizes,
-                Rate.StepsPerModel, Rate.Limit, Rate.IsTooRare, Undo.IsUndone, Outer.Gain);
+                Rate.StepsPerModel, Rate.Limit, Rate.IsTooRare, Undo.IsUndone, Outer.Gain, _backgroundLevel is not null);
+        }
+    }
+
+    /// <summary>
+    /// Returns the level of the window that a device with buffers of a size reads in this step. Returns null if the trainer copies
+    /// instead, as it does for the optimizer's state, and when it waits for exchanges.
+    /// </summary>
+    public ushort? NextBackgroundLevel(long capacity)
+    {
+        lock (_lock)
+        {
+            bool needsTrainer = SharesOptimizerState || Wait.NextWait(NonIid.IsNonIid) is not null;
+            return _backgroundLevel = capacity > 0 && !needsTrainer ? Copies.BackgroundLevel(capacity) : null;
         }
     }
 
@@ -224,6 +240,13 @@ internal sealed class WorkerPolicies
     {
         lock (_lock)
             Copies.Measured(bytes, duration);
+    }
+
+    /// <summary>Notes how long another thread has needed for a window that a device has read.</summary>
+    public void PublishedInBackground(long bytes, TimeSpan duration)
+    {
+        lock (_lock)
+            Copies.MeasuredInBackground(bytes, duration);
     }
 
     /// <summary>Returns how long the trainer waits for one more exchange; null if it does not.</summary>
@@ -348,7 +371,7 @@ internal sealed class WorkerPolicies
         if (peer.HasJumped || peer.Rejects)
             Outer.Disturbed();
         ExchangePlan plan = _planner.Begin(answer, action, peer.Sender) with { OuterGain = Outer.Gain };
-        _coveredInStep += plan.Limit == FragmentLimit.Link ? ShareOf(plan) * (1 << Copies.Level) : 1;
+        _coveredInStep += plan.Limit == FragmentLimit.Link ? ShareOf(plan) * (1 << (_backgroundLevel ?? Copies.Level)) : 1;
         return plan;
     }
 
@@ -364,4 +387,4 @@ internal sealed class WorkerPolicies
 /// <summary>The decisions of the policies at one moment; see <see cref="WorkerDecisions"/>.</summary>
 internal readonly record struct PolicyState(
     bool IsNonIid, bool Waits, int? SmallerBatch, bool IsIsolated, bool Quantizes, double? StepsPerModel, FragmentLimit Limit,
-    bool IsTooRare, bool IsUndone, double OuterGain);
+    bool IsTooRare, bool IsUndone, double OuterGain, bool StagesAsynchronously);

@@ -1,3 +1,4 @@
+using System.Numerics.Tensors;
 using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Policies;
@@ -8,7 +9,7 @@ namespace Dpwa.Replicas;
 
 /// <summary>
 /// The shared state: the parameters that peers average with, separate from the live model. Only two things change it: an exchange, by
-/// <see cref="Commit"/>, and the training thread, by <see cref="Sync"/>. Each state is an immutable snapshot.
+/// <see cref="Commit"/>, and the training, by <see cref="Sync"/> or <see cref="PublishRead"/>. Each state is an immutable snapshot.
 /// </summary>
 /// <param name="store">The memory of the snapshots.</param>
 /// <param name="clock">The worker's clock.</param>
@@ -33,6 +34,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     private volatile bool _hasRemoteUpdates;
     private bool _isDisposed;
     private CopyWindow _window;
+
+    /// <summary>Whether the last steps were read by a device, which may have skipped blocks.</summary>
+    private bool _isStaged;
 
     /// <summary>The state that peers get. The first one is a copy of the live model; until then and after the end, null.</summary>
     public Snapshot? Newest { get; private set; }
@@ -63,6 +67,12 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     public Action<Snapshot>? Published { get; set; }
 
     public ParameterLayout Layout => store.Layout;
+
+    /// <summary>Whether more has happened than steps and averages of the weights. Without the lock, it may be a step late.</summary>
+    public bool NeedsSync => NeedsWholeModel || _hasOptimizerUpdates;
+
+    /// <summary>The bytes that the samples take in each read of a device.</summary>
+    public int SampleBytes => (int)ParameterLayout.Aligned(2 * _sampler.Bytes);
 
     private ModelRange Model => Layout.Range(withOptimizerState: false);
 
@@ -156,9 +166,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             plan.Begin(NeedsWholeModel ? Model : due.In(Layout), due);
             if (withOptimizerState || _hasOptimizerUpdates)
                 plan.Add(Layout.Range(withOptimizerState: true));
-
-            // A clock that peers have pulled ahead skips ticks, and those peers may still be at the one before.
-            if (due.Tick != Window.Tick && due.Previous.Tick != Window.Tick)
+            if (due.HasSkippedSince(Window))
                 plan.Add(due.Previous.In(Layout));
             for (int block = 0; block < Model.EndBlock && _hasRemoteUpdates; block++)
             {
@@ -192,6 +200,82 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             ReplaceModel(model, plan, withOptimizerState: _hasOptimizerUpdates && plan.HasOptimizerState);
             return new(IsPublished: false, IsFinite: true);
         }
+    }
+
+    /// <summary>Returns the blocks of a buffer of a device, for <see cref="PublishRead"/> or for <see cref="WriteCorrection"/>.</summary>
+    public StagedBlocks CreateStaged(IDeviceQueue device, int index, bool isRead) =>
+        new(Layout, device, index, isRead ? SampleBytes : 0, store.CreatePrivate());
+
+    /// <summary>Appends the transfers that read the samples of a step, before or after its corrections.</summary>
+    public void ListSamples(List<DeviceTransfer> transfers, StagedBlocks read, bool isCorrected) =>
+        _sampler.ListTransfers(transfers, read.Index, isCorrected ? _sampler.Bytes : 0);
+
+    /// <summary>
+    /// Publishes the progress in blocks that a device has read. Returns false if they are not finite. If the next sync replaces the model,
+    /// or readers hold every snapshot, the progress stays in the model.
+    /// </summary>
+    public bool PublishRead(StagedBlocks blocks, in StagedRead read)
+    {
+        lock (_writer)
+        {
+            if (_isDisposed || NeedsWholeModel)
+                return true;
+            _isStaged = true;
+            Snapshot? next = blocks.Bytes > 0 ? store.TryWrite() : null;
+            bool? isFinite = next is null ? null : ModelUpdate.AddProgress(blocks, Newest!, _synced, next);
+            if (_sampler.Trained(blocks.Reserved) && isFinite != false && float.IsFinite(TensorPrimitives.Sum(_sampler.Step)))
+                policies.Learned(_sampler.Step, _sampler.Correction);
+            if (read.IsCorrected)
+                _sampler.Corrected(blocks.Reserved[_sampler.Bytes..]);
+            if (isFinite == true)
+            {
+                clock.Shared(blocks.Ledger);
+                lock (_publishing)
+                    _window = read.Window;
+                Publish(Stamp(next!, read.Loss));
+            }
+
+            EndTransfer(blocks, isSynced: isFinite == true);
+            return isFinite != false;
+        }
+    }
+
+    /// <summary>
+    /// Appends what exchanges have changed to a correction, <c>newest − synced</c>. Returns true if it had no room for all; otherwise,
+    /// false.
+    /// </summary>
+    /// <param name="correction">The correction.</param>
+    /// <param name="tryClaim">Returns false for a block that is in another transfer.</param>
+    public bool WriteCorrection(StagedBlocks correction, Func<int, bool> tryClaim)
+    {
+        lock (_writer)
+        {
+            if (_isDisposed || NeedsWholeModel)
+                return false;
+            correction.Ledger.CopyFrom(Newest!.Ledger);
+            for (int block = 0; block < Model.EndBlock; block++)
+            {
+                if (Newest.Shares(_synced, block))
+                    continue;
+                if (!correction.HasRoomFor(block))
+                    return true;
+                if (!tryClaim(block))
+                    continue;
+                correction.Add(block);
+                correction.Version.Share(Newest, block);
+                foreach (ref readonly Piece piece in Layout.PiecesOf(block, block + 1))
+                    Mixing.Subtract(correction.SpanOf(piece), piece.In(Newest), piece.In(_synced), piece.Tensor.Type);
+            }
+
+            return false;
+        }
+    }
+
+    /// <summary>Notes that a device has added a correction to the live model, or never will.</summary>
+    public void EndCorrection(StagedBlocks correction, bool isAdded)
+    {
+        lock (_writer)
+            EndTransfer(correction, isSynced: isAdded && !_isDisposed && !_replacesModel);
     }
 
     /// <summary>
@@ -256,7 +340,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         lock (_writer)
         {
             // If the trainer copies windows, the other blocks differ by its last steps, and only the samples tell.
-            if (NeedsWholeModel || (Window.Level > 0 && !_sampler.HasChanged(model)))
+            if (NeedsWholeModel || ((Window.Level > 0 || _isStaged) && !_sampler.HasChanged(model)))
                 return false;
 
             // A larger change may be a jump, which a sync notes.
@@ -389,7 +473,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
     private SyncResult AddRemoteUpdates(IParameterSet model, CopyPlan plan, double loss)
     {
-        bool hasStepped = _sampler.Trained(model);
+        bool hasStepped = _sampler.Trained(_sampler.Of(model));
+        _isStaged = false;
 
         // The optimizer's state is always a mean of valid states. A difference added to it could leave a second moment of almost 0.
         double optimizerFactor = !_hasOptimizerUpdates ? 0 : hasStepped ? 0.5 : 1;
@@ -407,7 +492,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         }
 
         if (_hasRemoteUpdates)
-            _sampler.Corrected(model);
+            _sampler.Corrected(_sampler.Of(model));
         MarkSynced(plan);
         return new(isFinite && next is not null, isFinite);
     }
@@ -449,6 +534,18 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         }
 
         (_hasRemoteUpdates, _replacesModel, _mayBeLoaded, _hasOptimizerUpdates, _isMerging) = (hasMore, false, false, false, false);
+    }
+
+    private void EndTransfer(StagedBlocks blocks, bool isSynced)
+    {
+        if (isSynced)
+        {
+            foreach (int block in blocks.Blocks)
+                _synced.Share(blocks.Version, block);
+            _hasRemoteUpdates = _hasOptimizerUpdates || !_synced.Slots[..Model.EndBlock].SequenceEqual(Newest!.Slots[..Model.EndBlock]);
+        }
+
+        blocks.Version.Clear();
     }
 
     private Snapshot Stamp(Snapshot next, double loss)

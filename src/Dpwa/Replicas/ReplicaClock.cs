@@ -134,6 +134,23 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
             _shared.CopyFrom(_live);
     }
 
+    /// <summary>Notes that the live model gets a correction from an earlier shared state.</summary>
+    public void Corrected(Ledger shared)
+    {
+        lock (_lock)
+            _live.Join(shared);
+    }
+
+    /// <summary>Notes that the shared state has got the progress of an earlier live model, whose ledger this changes.</summary>
+    public void Shared(Ledger live)
+    {
+        lock (_lock)
+        {
+            live.Join(_shared);
+            _shared.CopyFrom(live);
+        }
+    }
+
     /// <summary>Moves the history as an exchange has moved the shared state.</summary>
     /// <param name="plan">The plan of the exchange.</param>
     /// <param name="own">The version that the peer has got.</param>

@@ -15,7 +15,7 @@ namespace Dpwa.Reporting;
 internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, ReplicaClock clock, WorkerPolicies policies)
 {
     private readonly Lock _lock = new();
-    private Toggle _nonIid, _waits, _optimizerState, _smallerBatches, _quantizes, _fragments, _outer;
+    private Toggle _nonIid, _waits, _optimizerState, _smallerBatches, _quantizes, _fragments, _outer, _staging;
     private bool _averagesOptimizerState, _isIsolated;
     private int _timesRejected;
     private (string? Peer, long Round, double Steps) _takeover;
@@ -49,6 +49,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
                 StepsPerAverage = state.StepsPerModel ?? 0,
                 FragmentLimit = state.Limit,
                 OuterGain = state.OuterGain,
+                StagesAsynchronously = state.StagesAsynchronously,
             };
         }
     }
@@ -70,6 +71,8 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
             Log.SwitchedForModel(_smallerBatches.Verb, "taking smaller batches than its faster peers", "smaller_batches");
         if (_quantizes.Changes(state.Quantizes, round))
             endpoint.Log.CodecChanged(_quantizes.IsOn ? "quantized differences" : "raw values");
+        if (_staging.Changes(state.StagesAsynchronously, round))
+            endpoint.Log.Switched(_staging.Verb, "copying its model from the device in the background", "async_staging");
         ReportFragments(state, round);
         if (_outer.Changes(state.OuterGain > 0, round))
             Log.SwitchedForModel(_outer.Verb, _outer.IsOn ? Amplifying(state.OuterGain) : "its outer optimizer", "outer_optimizer");

@@ -11,7 +11,14 @@ namespace Dpwa.Runtime;
 /// The model that the training thread changes. Publishes it, applies what peers contribute, and warns if it is unwell. Each method stages
 /// the parts that it needs.
 /// </summary>
-internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, ReplicaClock clock, WorkerPolicies policies, IParameterSet model)
+/// <param name="endpoint">The worker's endpoint.</param>
+/// <param name="replica">Its shared state.</param>
+/// <param name="clock">Its clock.</param>
+/// <param name="policies">Its policies.</param>
+/// <param name="model">The model.</param>
+/// <param name="staging">The asynchronous path of the model; null if it has none.</param>
+internal sealed class LiveModel(
+    RpcEndpoint endpoint, Replica replica, ReplicaClock clock, WorkerPolicies policies, IParameterSet model, AsyncStaging? staging)
 {
     /// <summary>The number of consecutive lost steps that triggers a warning.</summary>
     private const int ManyLostSteps = 20;
@@ -39,9 +46,31 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, ReplicaCl
 
     private ModelRange Whole => Layout.Range(withOptimizerState: false);
 
+    private ushort Tick => (ushort)(clock.Version.Clock / endpoint.Options.ExchangeEvery % (ushort.MaxValue + 1));
+
+    /// <summary>
+    /// Does the same as <see cref="Sync"/> after a step, in the background if the model's device can. Returns false if the model is not
+    /// finite, which then shows one or two steps later.
+    /// </summary>
+    public bool Share()
+    {
+        if (staging is null)
+            return Sync().IsFinite;
+
+        // Only the trainer can hide infinities.
+        ushort? level = policies.NextBackgroundLevel(_infinities!.Tensor is null ? staging.Capacity : 0);
+        bool isSuspect = staging.HasFoundNotFinite || (_lostSteps > 0 && level is not null);
+        if (level is null || isSuspect || replica.NeedsSync || !staging.TryQueue(new(Tick, level.Value), Loss))
+            return Sync(isWhole: isSuspect).IsFinite;
+        WarnOfBatchNorm();
+        WarnIfNotTrained();
+        return true;
+    }
+
     /// <summary>Exchanges progress between the model and the shared state: in all blocks, or in those that are due or have news.</summary>
     public SyncResult Sync(bool isWhole = false)
     {
+        AwaitDevice();
         SyncResult? synced = null;
         while (synced is null)
             synced = TrySync(isWhole);
@@ -131,9 +160,8 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, ReplicaCl
 
     private SyncResult? TrySync(bool isWhole)
     {
-        ushort tick = (ushort)(clock.Version.Clock / endpoint.Options.ExchangeEvery % (ushort.MaxValue + 1));
         (ushort level, bool withOptimizerState) = policies.NextCopy;
-        replica.Plan(Plan, new(tick, isWhole ? default : level), withOptimizerState);
+        replica.Plan(Plan, new(Tick, isWhole ? default : level), withOptimizerState);
         TimeSpan began = endpoint.Now;
         Open(Plan);
         SyncResult? result = replica.Sync(model, Plan, Loss);
@@ -142,8 +170,15 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, ReplicaCl
         return result;
     }
 
+    private void AwaitDevice()
+    {
+        model.Synchronize();
+        staging?.Stop();
+    }
+
     private bool TryPublishConstrained()
     {
+        AwaitDevice();
         Open(Plan.Begin(Whole));
         bool isPublished = replica.TryPublishConstrained(model, Loss);
         Close();
@@ -182,7 +217,7 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, ReplicaCl
             : Layout.HasOptimizerState ? "the shared state of the workers has replaced them, and the optimizer's state is valid again"
             : "the shared state of the workers has replaced them; reset the optimizer's momentum, which may not be finite either "
                 + "(UpdateResult.ModelWasReplaced tells when)");
-        if (isReplaced && ++_lostSteps == ManyLostSteps)
+        if (++_lostSteps == ManyLostSteps && isReplaced)
             Log.StepsAreLost(ManyLostSteps);
     }
 

@@ -25,6 +25,7 @@ internal sealed class StepCoordinator : IDisposable
 
     /// <summary>The method if it is a pull, in which peers get copies of the model. The others have a shared state.</summary>
     private readonly Pull? _pull;
+    private readonly AsyncStaging? _staging;
     private Task<BootstrapResult>? _join;
     private int _ahead;
     private TimeSpan _aheadSince;
@@ -39,7 +40,13 @@ internal sealed class StepCoordinator : IDisposable
     public StepCoordinator(WorkerParts worker, IParameterSet parameters)
     {
         (_worker, _parts, _endpoint, _clock) = (worker, worker.Model!, worker.Endpoint, worker.Clock);
-        (_model, _factor) = (new(_endpoint, _parts.Replica, _clock, _parts.Policies, parameters), new(_endpoint, _clock));
+        if (parameters is IDeviceQueue device && _parts.Method is AdPsgd method && _endpoint.Options.Policies.AsyncStaging)
+        {
+            _staging = new(device, _parts.Replica, _clock, _parts.Policies, () => _endpoint.Now, _parts.Exchange.Begin);
+            method.Applied = _staging.PrepareCorrections;
+        }
+
+        (_model, _factor) = (new(_endpoint, _parts.Replica, _clock, _parts.Policies, parameters, _staging), new(_endpoint, _clock));
         (_pull, Merge) = (_parts.Method as Pull, new(worker, _parts, _model));
         (_hasExchanged, _isGone) = (() => !_parts.Exchange.IsUnderWay, peer => worker.Heartbeats.View.IsGone(peer));
     }
@@ -88,7 +95,7 @@ internal sealed class StepCoordinator : IDisposable
         if (publishes)
             _model.PublishCopy(isUsable ? loss : _parts.Replica.Newest?.Loss ?? double.MaxValue);
         _parts.Takeover.BeginIfPlanned();
-        if (exchanges)
+        if (exchanges && _staging?.TryDeferExchange() != true)
             _parts.Exchange.Begin();
     }
 
@@ -220,7 +227,7 @@ internal sealed class StepCoordinator : IDisposable
         // UpdateSend creates the shared state, because it may copy the model of a peer first.
         if (_parts.Replica.Newest is null || !WaitReadsModel)
             return false;
-        return !_model.Sync().IsFinite && _endpoint.Options.Policies.NanRecovery;
+        return !_model.Share() && _endpoint.Options.Policies.NanRecovery;
     }
 
     /// <summary>

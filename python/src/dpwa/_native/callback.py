@@ -18,6 +18,18 @@ class Range(NamedTuple):
     tensor: int  #: the index among the exchanged tensors, which the optimizer's state follows
     start: int  #: in bytes
     length: int  #: in bytes
+    action: int = library.READ  #: this and the next two are only for asynchronous staging
+    buffer: int = 0
+    offset: int = 0  #: in the buffer, in bytes
+
+
+class Request(NamedTuple):
+    """What the engine asks of the tensors; see ``dpwa_set_staging`` in dpwa.h."""
+
+    kind: int
+    ranges: Sequence[Range]
+    ticket: int = 0
+    wants_buffers: bool = False
 
 
 class StagingCallback:
@@ -26,10 +38,10 @@ class StagingCallback:
     A signal that arrives while the engine works raises its KeyboardInterrupt at the very entry of the callback, before any ``try`` of a
     function. So the callback is the ``send`` of a generator that is suspended inside a ``try``.
 
-    :param copy: gets the ranges, and whether to store them. It may be interrupted and repeated. Its object is not kept alive.
+    :param copy: gets a request, and returns False to refuse it. It may be interrupted and repeated. Its object is not kept alive.
     """
 
-    def __init__(self, memory: ctypes.Array[library.Memory], copy: Callable[[Sequence[Range], bool], None]) -> None:
+    def __init__(self, memory: ctypes.Array[library.Memory], copy: Callable[[Request], bool]) -> None:
         self.request = library.Staging(ctypes.sizeof(library.Staging), len(memory), memory)
         self._copy = weakref.WeakMethod(copy)
         self._errors: list[BaseException] = []
@@ -39,6 +51,10 @@ class StagingCallback:
     def is_running(self) -> bool:
         """Whether the engine is waiting for the callback."""
         return self._generator.gi_running
+
+    def set_buffers(self, addresses: Sequence[int], size: int) -> None:
+        """Offers host buffers for asynchronous staging; a size of 0 withdraws them."""
+        self.request.buffers, self.request.buffer_bytes = (ctypes.c_void_p * library.BUFFERS)(*addresses), size
 
     def call(self, function: Any, *arguments: Any) -> int:
         """Calls a function of the engine. After it has returned, raises what was raised in the callback."""
@@ -53,7 +69,7 @@ class StagingCallback:
                 raise self._take_error()
 
     def _start(self) -> None:
-        self.request.is_done = 1
+        self.request.answer = library.DONE
         # The request keeps the generator alive, so the generator gets a view that does not own it.
         self._generator: Any = _serve(library.Staging.from_address(ctypes.addressof(self.request)), self._copy, self._errors)
         next(self._generator)
@@ -71,9 +87,8 @@ def _serve(request: library.Staging, copy: Callable[[], Any], errors: list[BaseE
     while True:
         try:
             while True:
-                if not request.is_done and len(errors) < ATTEMPTS:
-                    copy()(_ranges(request), bool(request.is_store))
-                    request.is_done = 1
+                if not request.answer and len(errors) < ATTEMPTS:
+                    request.answer = library.DONE if copy()(_read(request)) else library.REFUSED
                 yield
         except GeneratorExit:
             return
@@ -81,6 +96,8 @@ def _serve(request: library.Staging, copy: Callable[[], Any], errors: list[BaseE
             errors.append(error)
 
 
-def _ranges(request: library.Staging) -> list[Range]:
-    numbers = request.ranges[:3 * request.range_count]
-    return list(map(Range, numbers[::3], numbers[1::3], numbers[2::3]))
+def _read(request: library.Staging) -> Request:
+    width = len(Range._fields)
+    numbers = request.ranges[:width * request.range_count] if request.range_count else []
+    ranges = list(map(Range, *(numbers[field::width] for field in range(width))))
+    return Request(request.request, ranges, request.ticket, bool(request.wants_buffers))

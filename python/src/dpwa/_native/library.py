@@ -6,12 +6,16 @@ import os
 import sys
 from ctypes import POINTER, c_char_p, c_double, c_int32, c_int64, c_uint8, c_uint32, c_void_p
 
-ABI = 6
-OK, PENDING, CONFIGURATION, ADDRESS, ARGUMENT = 0, 1, 3, 4, 5
+ABI = 7
+OK, PENDING, CONFIGURATION, ADDRESS, ARGUMENT, STATE = 0, 1, 3, 4, 5, 6
 PARAMETER, STATISTIC, FOREIGN, BUFFER = range(1, 5)
 OWN, EXCHANGED, FROZEN = range(3)
 DIVIDED, OWN_DATA, COUNTED = 1, 2, 3
 STEPS, EPOCHS = 0, 1
+LOAD, STORE, SYNCHRONIZE, QUEUE = range(4)
+READ, ADD, ADD_TO_VARIANCE = range(3)
+DONE, REFUSED = 1, 2
+BUFFERS = 5
 
 
 class Tensor(ctypes.Structure):
@@ -34,10 +38,10 @@ Copy = ctypes.CFUNCTYPE(None, c_void_p)
 
 
 class Staging(ctypes.Structure):
-    # A range is three numbers.
+    # A range is six numbers.
     _fields_ = [("size", c_uint32), ("count", c_int32), ("tensors", POINTER(Memory)), ("copy", Copy), ("context", c_void_p),
-                ("ranges", POINTER(c_int64)), ("range_count", c_int32), ("is_store", c_int32), ("is_done", c_int32),
-                ("reserved", c_int32)]
+                ("ranges", POINTER(c_int64)), ("range_count", c_int32), ("request", c_int32), ("answer", c_int32),
+                ("wants_buffers", c_int32), ("buffer_bytes", c_int64), ("buffers", POINTER(c_void_p)), ("ticket", c_int64)]
 
 
 class Result(ctypes.Structure):
@@ -89,6 +93,7 @@ def load() -> ctypes.CDLL:
         "dpwa_optimizer_state": (worker, c_int32, POINTER(c_int32), POINTER(c_char_p), POINTER(c_int32)),
         "dpwa_accepts": (worker, c_char_p, POINTER(c_int32)),
         "dpwa_set_staging": (worker, POINTER(Staging)),
+        "dpwa_arrived": (worker, c_int64),
         "dpwa_weights_loaded": (worker, *tensors),
         "dpwa_close": (worker,),
         "dpwa_update_send": (worker, *tensors, c_double, c_int32),

@@ -1,8 +1,9 @@
 """Synchronous staging: host memory for tensors that the engine cannot average in place."""
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import torch
 import torch.distributed as dist
@@ -39,6 +40,7 @@ class Staging:
     def __init__(self, types: Sequence[torch.dtype], is_island: bool = False) -> None:
         self._types, self._is_island = types, is_island
         self._is_leader = not is_island or dist.get_rank() == 0
+        self.devices: set[torch.device] = set()  #: those that have been copied from, except the host
         self._hosts: dict[int, torch.Tensor] = {}
         self._loaded: Mapping[int, torch.Tensor | None] = {}
         self._staged: dict[int, torch.Tensor] = {}
@@ -52,7 +54,7 @@ class Staging:
         for index in self._hosts.keys() & tensors.keys() - self._staged.keys():
             del self._hosts[index]
         for index in self._staged.keys() - self._hosts.keys() if self._is_leader else ():
-            self._hosts[index] = empty_bytes(self._staged[index].numel() * _size_of(self._types[index]), "cpu")
+            self._hosts[index] = empty_bytes(self._staged[index].numel() * size_of(self._types[index]), "cpu")
         for pack, parts in self._packs(ranges):
             self._gather(pack, parts)
             if self._is_leader:
@@ -75,6 +77,15 @@ class Staging:
                 is_rounded = torch.promote_types(live.dtype, new.dtype) != new.dtype
                 live.copy_(_with_lost_digits(new, live) if is_rounded else new)
 
+    def synchronize(self) -> None:
+        """Waits until the devices have finished their work."""
+        for device in self.devices:
+            module: Any = getattr(torch, device.type, None)
+            if device.type == "mps":
+                torch.mps.synchronize()
+            elif hasattr(module, "synchronize"):
+                module.synchronize(device)
+
     def free(self) -> None:
         self._hosts, self._loaded, self._staged, self._bounce = {}, {}, {}, None
 
@@ -94,7 +105,7 @@ class Staging:
         for part in parts:
             shard, packed = shard_of(self._staged[part.tensor], self._is_leader), pack.narrow(0, part.offset, part.length)
             if shard.is_source or not only_source:
-                yield from shard.pair(packed.view(self._types[part.tensor]), part.start // _size_of(self._types[part.tensor]))
+                yield from shard.pair(packed.view(self._types[part.tensor]), part.start // size_of(self._types[part.tensor]))
 
     def _packs(self, ranges: Sequence[Range]) -> Iterator[tuple[torch.Tensor, list[_Part]]]:
         """Divides the staged ranges into packs, and yields the memory of each on its device."""
@@ -102,6 +113,7 @@ class Staging:
         for one in ranges:
             if one.tensor in self._staged:
                 by_device.setdefault(self._device_for(self._staged[one.tensor]), []).append(one)
+        self.devices.update(device for device in by_device if device.type != "cpu")
         for device, own in by_device.items():
             parts: list[_Part] = []
             used = 0
@@ -135,7 +147,8 @@ def empty_bytes(count: int, device: torch.device | str, pin_memory: bool = False
         return torch.empty(count, dtype=torch.uint8, device=device, pin_memory=pin_memory)
 
 
-def _size_of(dtype: torch.dtype) -> int:
+@functools.cache
+def size_of(dtype: torch.dtype) -> int:
     return torch.finfo(dtype).bits // 8
 
 

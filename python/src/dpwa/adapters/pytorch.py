@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import ctypes
+import functools
 import os
 import weakref
 from collections.abc import Iterable, Iterator, Sequence
@@ -9,15 +10,16 @@ from typing import Any
 
 import torch
 
-from .._native.callback import Range
+from .._native.callback import Range, Request
 from .._native.engine import LOGGER
-from .._native.library import BUFFER, FOREIGN, PARAMETER, STATISTIC, Memory, Step
+from .._native.library import BUFFER, FOREIGN, OK, PARAMETER, STATE, STATISTIC, Memory, Step
 from ..result import MergeResult
 from ..worker import ModelTensor, Worker
 from ._averages import MovingAverages
 from ._changes import FrozenWatch, LoadHooks
 from ._optimizers import Optimizers
 from ._staging import Staging
+from ._streams import AsyncStaging
 
 WRAPPERS = (torch.nn.DataParallel, torch.nn.parallel.DistributedDataParallel)
 
@@ -29,7 +31,7 @@ class DpwaPyTorchAdapter(Worker):
     """Averages a PyTorch model with other workers. See :class:`dpwa.worker.Worker` for the methods.
 
     Parameters, running means and running variances are averaged in place; other buffers belong to their worker. No tensor of the model
-    is replaced. Of those on a GPU, the parts that a step needs are copied to the host and back.
+    is replaced. Of those on a GPU, the parts that a step needs are copied to the host and back; with CUDA, in the background.
 
     :param net: the model, in its final shapes; or several, such as the two of a GAN
     :param name: the worker's name in the configuration; by default, found in the environment (``dpwa run`` sets it)
@@ -72,6 +74,7 @@ class DpwaPyTorchAdapter(Worker):
         self._exchanged = {n: tensors[n].detach() for n in self._names}
         self._staging = Staging([t.dtype for t in self._exchanged.values()]
                                 + [torch.float32 if k.is_number else tensors[k.parameter].dtype for k in self._state_keys])
+        self._streams = AsyncStaging([t.dtype for t in self._exchanged.values()], functools.partial(_report_arrival, self._engine, self._number))
         self._optimizers.exchange(self._state_keys)
         self._frozen = FrozenWatch(self._net, self._frozen_names)
         self._hooks = LoadHooks(self._net, [tensors[n] for n in self._names], weakref.WeakMethod(self._report_load))
@@ -141,7 +144,24 @@ class DpwaPyTorchAdapter(Worker):
         self._report_load()  # one that an exception has ended
         return super()._call(function, *arguments, **options)
 
-    def _load(self, ranges: Sequence[Range]) -> None:
+    def _read_loss(self, loss: Any, ends_step: bool) -> float:
+        if not self._streams.is_active:
+            return super()._read_loss(loss, ends_step)
+        if ends_step:
+            self._streams.end_step(loss)
+        return self._streams.loss if getattr(loss, "is_cuda", False) else super()._read_loss(loss, ends_step)
+
+    def _synchronize(self, request: Request) -> None:
+        self._staging.synchronize()
+        if request.wants_buffers and self._staging.devices:
+            self._callback.set_buffers(*self._streams.offer(list(self._exchanged.values())))
+
+    def _queue(self, request: Request) -> bool:
+        self._staging.free()
+        return self._streams.queue(self._tensors_of(request.ranges), request.ranges, request.ticket)
+
+    def _tensors_of(self, ranges: Sequence[Range]) -> dict[int, Any]:
+        """Returns the present tensors for some ranges; None for optimizer state that does not exist."""
         indices, count = dict.fromkeys(r.tensor for r in ranges), len(self._names)
         own, state = [i for i in indices if i < count], {i: self._state_keys[i - count] for i in indices if i >= count}
         if not all(map(self._is_as_found, {*own, *(self._indices[key.parameter] for key in state.values())})):
@@ -154,7 +174,10 @@ class DpwaPyTorchAdapter(Worker):
                 self._exchanged[name] = self._present[name].detach()
             tensors[index] = self._exchanged[name]
         tensors.update(zip(state, self._optimizers.load(list(state.values()), self._present)))
-        for index, host in self._staging.load(tensors, ranges).items():
+        return tensors
+
+    def _load(self, ranges: Sequence[Range]) -> None:
+        for index, host in self._staging.load(self._tensors_of(ranges), ranges).items():
             self._memory[index] = Memory() if host is None else Memory(host.data_ptr(), host.numel() * host.element_size())
 
     def _store(self, ranges: Sequence[Range]) -> None:
@@ -164,6 +187,7 @@ class DpwaPyTorchAdapter(Worker):
     def _free(self) -> None:
         self._remove_hooks()
         self._staging.free()
+        self._streams.free()
         self._exchanged, self._present, self._found = {}, {}, []
 
     def _is_as_found(self, index: int) -> bool:
@@ -238,6 +262,11 @@ class ShardedSampler(torch.utils.data.Sampler):
 
     def __len__(self) -> int:
         return len(self._worker.samples(self._count, 0, self._seed))
+
+
+def _report_arrival(engine: ctypes.CDLL, worker: int, ticket: int) -> None:
+    if engine.dpwa_arrived(worker, ticket) not in (OK, STATE):  # the second: the worker has been closed
+        raise RuntimeError(engine.dpwa_error().decode())
 
 
 def _unwrap(net: Any) -> torch.nn.Module:

@@ -1,0 +1,187 @@
+"""Asynchronous staging for a model on one CUDA device: the training thread queues copies, and never waits for them.
+
+A read is gathered on the training's stream, so it sees the model between two steps, and crosses the bus on a side stream. A correction
+crosses on another side stream, and is added on the training's. The engine decides what goes where: see ``dpwa_set_staging`` in dpwa.h.
+"""
+from __future__ import annotations
+
+import itertools
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any, Callable
+
+import torch
+import torch.distributed as dist
+
+from .._native.callback import Range
+from .._native.engine import LOGGER
+from .._native.library import ADD_TO_VARIANCE, BUFFERS, READ
+from ._shards import Shard, is_distributed, shard_of
+from ._staging import empty_bytes, size_of
+
+# A buffer holds what is read in one step. It has the usual size, or less for a small model, or a sixteenth of a large one.
+USUAL_BYTES, MOST_BYTES, LARGE_WINDOWS = 64 << 20, 1 << 30, 16
+
+# The engine pads each tensor, and reads some samples too.
+PADDING, SAMPLE_BYTES = 64, 128 << 10
+
+
+class AsyncStaging:
+    """The buffers and streams of a worker. They are allocated when the model is first found on a CUDA device.
+
+    :param types: the type in which each tensor is exchanged
+    :param arrived: gets the ticket of transfers that have ended, on another thread
+    :param is_island: as for :class:`Staging`
+    """
+
+    def __init__(self, types: Sequence[torch.dtype], arrived: Callable[[int], None], is_island: bool = False) -> None:
+        self.is_active = False  #: whether the last step was staged in this way
+        self.loss = math.nan  #: that of the step before the last
+        self._types, self._arrived, self._is_island = types, arrived, is_island
+        self._is_leader = not is_island or dist.get_rank() == 0
+        self._device: torch.device | None = None
+        self._is_closed = not hasattr(torch, "_foreach_copy_")  # before PyTorch 2.1
+        self._hosts: list[torch.Tensor] = []  # the engine may use them until it is closed
+        self._arrivals: list[Future[None]] = []
+        self._step_end: Any = None
+        self._last_added = (0, 0)
+
+    def offer(self, tensors: Sequence[torch.Tensor]) -> tuple[list[int], int]:
+        """Returns the addresses of the host buffers and their size; 0 if the model needs synchronous staging. The device is idle."""
+        self.is_active = False
+        if self._device is None and not self._is_closed and tensors and tensors[0].is_cuda:
+            if all(_fits(tensor, tensors[0].device, dtype) for tensor, dtype in zip(tensors, self._types)):
+                self._try_to_allocate(tensors)
+        if not self._accepts(dict(enumerate(tensors))):
+            return [], 0
+        return [host.data_ptr() for host in self._hosts], len(self._read)
+
+    def end_step(self, loss: Any) -> None:
+        """Lets the host be one step ahead of the device, but no more, and fetches the loss of the step before.
+
+        This waits only in a loop that queues faster than the device runs, and the device then has a whole step left to do.
+        """
+        if self._step_end is not None:
+            self._step_end.synchronize()
+            self.loss = self._host_loss.item()
+        with torch.cuda.device(self._device):
+            if getattr(loss, "device", None) == self._device:
+                self._host_loss.copy_(loss.detach().reshape(()).float(), non_blocking=True)
+            self._step_end = _record(torch.cuda.current_stream())
+
+    def queue(self, tensors: Mapping[int, torch.Tensor], ranges: Sequence[Range], ticket: int) -> bool:
+        """Queues the reads and additions of a step. Returns False if the model has left the device, or has changed its type."""
+        self.is_active = self._accepts(tensors)
+        if not self.is_active:
+            return False
+        while self._arrivals and self._arrivals[0].done():
+            self._arrivals.pop(0).result()
+        shards = {index: shard_of(tensor, self._is_leader) for index, tensor in tensors.items()}
+        reads = [one for one in ranges if one.action == READ]
+        is_sharded = any(is_distributed(tensors[one.tensor]) for one in reads)
+        with torch.cuda.device(self._device):
+            read = self._begin_read(reads, is_sharded)
+            for number, ((is_read, _), group) in enumerate(itertools.groupby(ranges, lambda one: (one.action == READ, one.buffer))):
+                if is_read:
+                    self._gather(shards, list(group))
+                elif (ticket, number) > self._last_added:  # an interrupted request is repeated
+                    self._add(shards, list(group), (ticket, number))
+            if is_sharded:
+                dist.reduce(read, 0)  # each byte is 0 in all ranks but one
+            if self._is_leader:
+                self._send(read, self._hosts[reads[0].buffer if reads else 0], ticket)
+        return True
+
+    def free(self) -> None:
+        """Frees the memory of the device."""
+        if self._device is not None and not self._is_closed:
+            torch.cuda.synchronize(self._device)
+            self._thread.shutdown(wait=False)
+            del self._read, self._correction
+        self.is_active, self._is_closed = False, True
+
+    def _accepts(self, tensors: Mapping[int, torch.Tensor]) -> bool:
+        is_open = self._device is not None and not self._is_closed
+        return is_open and all(_fits(tensor, self._device, self._types[index]) for index, tensor in tensors.items())
+
+    def _try_to_allocate(self, tensors: Sequence[torch.Tensor]) -> None:
+        model = sum(tensor.numel() * tensor.element_size() + PADDING for tensor in tensors)
+        wanted = min(model, max(USUAL_BYTES - SAMPLE_BYTES, model // LARGE_WINDOWS)) + SAMPLE_BYTES
+        size = min(1 << (wanted - 1).bit_length(), MOST_BYTES)  # PyTorch rounds page-locked memory up in this way
+        device = tensors[0].device
+        try:
+            buffers = [empty_bytes(size, device) for _ in range(2)]
+            self._hosts = [empty_bytes(size, "cpu", pin_memory=True) for _ in range(BUFFERS if self._is_leader else 0)]
+            self._host_loss = empty_bytes(4, "cpu", pin_memory=True).view(torch.float32)[0].fill_(math.nan)
+        except RuntimeError as error:
+            if self._is_island:
+                raise  # the other ranks would go another way
+            self._is_closed = True
+            LOGGER.warning("There is no memory for copying the model in the background, so each step waits for its copies: %s", error)
+            return
+        self._read, self._correction = buffers
+        self._to_host, self._to_device = torch.cuda.Stream(device), torch.cuda.Stream(device)
+        self._read_sent = self._correction_used = _record(torch.cuda.current_stream(device))
+        self._thread = ThreadPoolExecutor(1, "dpwa-staging", initializer=torch.cuda.set_device, initargs=(device,))
+        self._device = device
+
+    def _begin_read(self, reads: list[Range], is_sharded: bool) -> torch.Tensor:
+        torch.cuda.current_stream().wait_event(self._read_sent)
+        read = self._read[:_end_of(reads)]
+        return read.zero_() if is_sharded else read
+
+    def _gather(self, shards: Mapping[int, Shard], ranges: list[Range]) -> None:
+        if pairs := [pair for one in ranges if shards[one.tensor].is_source for pair in self._pairs(shards, one, self._read)]:
+            torch._foreach_copy_([packed for _, packed in pairs], [live for live, _ in pairs])
+
+    def _send(self, read: torch.Tensor, host: torch.Tensor, ticket: int) -> None:
+        self._to_host.wait_stream(torch.cuda.current_stream())
+        with torch.cuda.stream(self._to_host):
+            host[:len(read)].copy_(read, non_blocking=True)
+        self._read_sent = _record(self._to_host)
+        self._arrivals.append(self._thread.submit(self._await, self._read_sent, ticket))
+
+    def _await(self, sent: Any, ticket: int) -> None:
+        sent.synchronize()
+        self._arrived(ticket)
+
+    def _add(self, shards: Mapping[int, Shard], ranges: list[Range], mark: tuple[int, int]) -> None:
+        correction = self._correction[:_end_of(ranges)]
+        if self._is_leader:
+            self._receive(correction, self._hosts[ranges[0].buffer])
+        if self._is_island:
+            dist.broadcast(correction, 0)
+        pairs = []
+        for one in ranges:
+            for live, packed in self._pairs(shards, one, correction):
+                pairs.append((live, torch.maximum(packed, live * -0.5) if one.action == ADD_TO_VARIANCE else packed))
+        self._last_added = mark
+        if pairs:
+            torch._foreach_add_([live for live, _ in pairs], [packed for _, packed in pairs])
+        self._correction_used = _record(torch.cuda.current_stream())
+
+    def _receive(self, correction: torch.Tensor, host: torch.Tensor) -> None:
+        self._to_device.wait_event(self._correction_used)
+        with torch.cuda.stream(self._to_device):
+            correction.copy_(host[:len(correction)], non_blocking=True)
+        torch.cuda.current_stream().wait_stream(self._to_device)
+
+    def _pairs(self, shards: Mapping[int, Shard], one: Range, buffer: torch.Tensor) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
+        dtype = self._types[one.tensor]
+        return shards[one.tensor].pair(buffer[one.offset:one.offset + one.length].view(dtype), one.start // size_of(dtype))
+
+
+def _fits(tensor: torch.Tensor, device: torch.device | None, dtype: torch.dtype) -> bool:
+    return tensor.device == device and tensor.dtype == dtype
+
+
+def _end_of(ranges: list[Range]) -> int:
+    return max((one.offset + one.length for one in ranges), default=0)
+
+
+def _record(stream: Any) -> Any:
+    """Returns an event for the work that a stream has now. A thread that waits for it sleeps instead of spinning."""
+    event = torch.cuda.Event(blocking=True)
+    event.record(stream)
+    return event

@@ -1,0 +1,44 @@
+namespace Dpwa.Model;
+
+/// <summary>
+/// A model on a device that runs its work in the background, as a GPU does. The training thread queues transfers behind a step, and goes
+/// on. A <see cref="IParameterSet"/> may implement it; <see cref="IParameterSet.Synchronize"/> then also waits for these transfers.
+/// </summary>
+internal interface IDeviceQueue
+{
+    /// <summary>The number of host buffers.</summary>
+    const int Buffers = 5;
+
+    /// <summary>Whether the present model can be staged in this way, as of the last <see cref="IParameterSet.Synchronize"/>.</summary>
+    bool CanQueue { get; }
+
+    /// <summary>The size of each buffer. Once the device has been able to queue, the buffers never change.</summary>
+    int BufferBytes { get; }
+
+    /// <summary>Is called with a ticket when its transfers and all earlier ones have ended. It must not be the training thread.</summary>
+    Action<long>? Arrived { get; set; }
+
+    /// <summary>Returns a host buffer. Any thread may call it.</summary>
+    Span<byte> Buffer(int index);
+
+    /// <summary>Queues transfers in their order. Returns false, and queues none, if that is not possible for the present model.</summary>
+    /// <param name="transfers">The transfers. All reads have the same buffer, and the additions from one buffer are adjacent.</param>
+    /// <param name="ticket">A number that rises with each call.</param>
+    bool TryQueue(ReadOnlySpan<DeviceTransfer> transfers, long ticket);
+}
+
+/// <summary>What a device does with a range. The values are part of the C interface.</summary>
+internal enum TransferAction
+{
+    /// <summary>Copies it into the buffer.</summary>
+    Read,
+
+    /// <summary>Adds the values in the buffer to it.</summary>
+    Add,
+
+    /// <summary>Does the same, but at most halves a value. The trainer may have lowered a variance too, which must stay positive.</summary>
+    AddToVariance,
+}
+
+/// <summary>A range of the model and its place in a host buffer.</summary>
+internal readonly record struct DeviceTransfer(TransferAction Action, TensorRange Range, int Buffer, int Offset);

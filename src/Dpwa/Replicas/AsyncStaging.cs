@@ -1,0 +1,304 @@
+using System.Runtime.InteropServices;
+using Dpwa.Model;
+using Dpwa.Policies;
+
+namespace Dpwa.Replicas;
+
+/// <summary>
+/// Keeps a model on a device in step with the replica, without a wait in the training thread. That thread only queues two things: the
+/// corrections that other threads have prepared, <c>x ← x + (newest − synced)</c>, and a read of the window that is due. When the read
+/// has arrived, the thread that says so publishes the progress in it, <c>newest ← newest + (x − synced)</c>.
+/// </summary>
+/// <remarks>
+/// <c>x + newest − synced</c> is the worker's true model, and neither operation changes it. For that, a block is in at most one correction
+/// and one read at a time, in this order. A read or a correction that is dropped loses nothing, because the next one contains it.
+/// </remarks>
+internal sealed class AsyncStaging
+{
+    private const int Reads = 2;
+
+    /// <summary>
+    /// The first is held during passes over blocks. The second, taken after it, is short, and the only one that a step takes. Other
+    /// threads hold both to change a field, so the training thread needs only one.
+    /// </summary>
+    private readonly Lock _work = new(), _lock = new();
+    private readonly IDeviceQueue _device;
+    private readonly Replica _replica;
+    private readonly ReplicaClock _clock;
+    private readonly WorkerPolicies _policies;
+    private readonly Func<TimeSpan> _now;
+    private readonly Action _beginExchange;
+    private readonly Func<int, bool> _tryClaim;
+
+    // A buffer is in one of these, or a correction is being written into it.
+    private readonly Stack<StagedBlocks> _freeReads = [], _freeCorrections = [];
+    private readonly List<StagedBlocks> _prepared = [];
+    private readonly List<Queued> _queued = [];
+
+    /// <summary>For each block, the buffers that have it.</summary>
+    private readonly Uses[] _uses;
+    private readonly List<DeviceTransfer> _transfers = [];
+    private CopyWindow _lastWindow;
+    private long _ticket;
+    private bool _isRunning;
+    private volatile bool _hasFoundNotFinite;
+
+    /// <param name="device">The device.</param>
+    /// <param name="replica">The replica.</param>
+    /// <param name="clock">The worker's clock.</param>
+    /// <param name="policies">The worker's policies.</param>
+    /// <param name="now">Returns the worker's time.</param>
+    /// <param name="beginExchange">Begins the exchange of a step; see <see cref="TryDeferExchange"/>.</param>
+    public AsyncStaging(
+        IDeviceQueue device, Replica replica, ReplicaClock clock, WorkerPolicies policies, Func<TimeSpan> now, Action beginExchange)
+    {
+        (_device, _replica, _clock, _policies, _now, _beginExchange) = (device, replica, clock, policies, now, beginExchange);
+        (_uses, _tryClaim, device.Arrived) = (new Uses[replica.Layout.Grid.ModelCount], TryClaimForCorrection, Arrived);
+        for (int index = IDeviceQueue.Buffers - 1; index >= 0; index--)
+            (index < Reads ? _freeReads : _freeCorrections).Push(replica.CreateStaged(device, index, isRead: index < Reads));
+    }
+
+    [Flags]
+    private enum Uses : byte
+    {
+        None = 0,
+        Read = 1,
+
+        /// <summary>A correction that the device has not got yet, so that a read would lack it.</summary>
+        Prepared = 2,
+        Added = 4,
+    }
+
+    /// <summary>The largest window in bytes; 0 if the device cannot queue.</summary>
+    public long Capacity => _device.CanQueue ? _device.BufferBytes - _replica.SampleBytes : 0;
+
+    /// <summary>Whether a read has had a NaN or an infinity since the last <see cref="Stop"/>.</summary>
+    public bool HasFoundNotFinite => _hasFoundNotFinite;
+
+    /// <summary>
+    /// Queues the transfers of a step. If the earlier reads are still being published, the step has none. Returns false if the device
+    /// refuses, so that the step needs a sync.
+    /// </summary>
+    public bool TryQueue(CopyWindow due, double loss)
+    {
+        lock (_lock)
+        {
+            _isRunning = true;
+            if (!_freeReads.TryPop(out StagedBlocks? read))
+                return true;
+            Plan(read, due, loss);
+        }
+
+        bool isQueued = false;
+        try
+        {
+            return isQueued = _device.TryQueue(CollectionsMarshal.AsSpan(_transfers), _ticket);
+        }
+        finally
+        {
+            if (!isQueued)
+                Withdraw();
+        }
+    }
+
+    /// <summary>
+    /// Lets the exchange of a step begin when the last read has been published, because peers would otherwise get the window before.
+    /// Returns false if that has happened already.
+    /// </summary>
+    public bool TryDeferExchange()
+    {
+        lock (_lock)
+        {
+            if (_queued.Count > 0)
+                _queued[^1] = _queued[^1] with { BeginsExchange = true };
+            return _queued.Count > 0;
+        }
+    }
+
+    /// <summary>Prepares corrections for the blocks that exchanges have changed, as far as there are buffers.</summary>
+    public void PrepareCorrections()
+    {
+        lock (_work)
+        {
+            for (bool hasMore = true; hasMore && _replica.HasRemoteUpdates && TakeCorrection() is { } correction;)
+            {
+                int before = correction.Blocks.Count;
+                hasMore = _replica.WriteCorrection(correction, _tryClaim) && correction.Blocks.Count > before;
+                lock (_lock)
+                {
+                    if (correction.Blocks.Count > 0)
+                        _prepared.Add(correction);
+                    else
+                        _freeCorrections.Push(correction);
+                }
+            }
+        }
+    }
+
+    /// <summary>
+    /// Ends all transfers before a sync, until the next <see cref="TryQueue"/>. The device must have finished those that it has got.
+    /// </summary>
+    public void Stop()
+    {
+        lock (_work)
+        {
+            Finish(_ticket);
+            (_isRunning, _hasFoundNotFinite) = (false, false);
+            _prepared.ForEach(Discard);
+            _prepared.Clear();
+        }
+    }
+
+    private void Arrived(long ticket)
+    {
+        bool beginsExchange;
+        lock (_work)
+            beginsExchange = Finish(ticket);
+        if (beginsExchange)
+            _beginExchange();
+        PrepareCorrections();
+    }
+
+    /// <summary>Lists the transfers of a step: samples, the corrections, the samples again, and the window.</summary>
+    private void Plan(StagedBlocks read, CopyWindow due, double loss)
+    {
+        bool isCorrected = _prepared.Count > 0;
+        _ticket++;
+        _transfers.Clear();
+        _replica.ListSamples(_transfers, read, isCorrected: false);
+        foreach (StagedBlocks correction in _prepared)
+        {
+            correction.ListTransfers(_transfers, isRead: false);
+            foreach (int block in correction.Blocks)
+                _uses[block] = Uses.Added;
+            _clock.Corrected(correction.Ledger);
+            _queued.Add(new(correction, _ticket));
+        }
+
+        _prepared.Clear();
+        if (isCorrected)
+            _replica.ListSamples(_transfers, read, isCorrected: true);
+        Claim(read, due);
+        if (due.HasSkippedSince(_lastWindow))
+            Claim(read, due.Previous);
+        _lastWindow = due;
+        read.ListTransfers(_transfers, isRead: true);
+        _clock.LiveLedger(read.Ledger);
+        _queued.Add(new(read, _ticket) { Read = new(due, loss, isCorrected) });
+    }
+
+    private void Claim(StagedBlocks read, CopyWindow window)
+    {
+        ModelRange range = window.In(_replica.Layout);
+        for (int block = range.FirstBlock; block < range.EndBlock && read.HasRoomFor(block); block++)
+        {
+            if ((_uses[block] & (Uses.Read | Uses.Prepared)) != Uses.None)
+                continue;
+            _uses[block] |= Uses.Read;
+            read.Add(block);
+        }
+    }
+
+    private bool TryClaimForCorrection(int block)
+    {
+        lock (_lock)
+        {
+            if (_uses[block] != Uses.None)
+                return false;
+            _uses[block] = Uses.Prepared;
+            return true;
+        }
+    }
+
+    /// <summary>Returns an empty buffer, or else the last prepared one: a slow link brings many small corrections in a step.</summary>
+    private StagedBlocks? TakeCorrection()
+    {
+        lock (_lock)
+        {
+            if (!_isRunning)
+                return null;
+            if (_freeCorrections.TryPop(out StagedBlocks? free) || _prepared.Count == 0)
+                return free;
+            StagedBlocks last = _prepared[^1];
+            _prepared.RemoveAt(_prepared.Count - 1);
+            return last;
+        }
+    }
+
+    /// <summary>Enters the transfers up to a ticket into the replica. Returns whether an exchange has waited for them.</summary>
+    private bool Finish(long ticket)
+    {
+        bool beginsExchange = false;
+        while (Oldest(ticket) is { } oldest)
+        {
+            if (oldest.Read is { } read)
+                Publish(oldest.Blocks, read);
+            else
+                _replica.EndCorrection(oldest.Blocks, isAdded: true);
+            lock (_lock)
+            {
+                beginsExchange |= _queued[0].BeginsExchange;
+                _queued.RemoveAt(0);
+                Free(oldest.Blocks, oldest.Read is null ? Uses.Added : Uses.Read);
+            }
+        }
+
+        return beginsExchange;
+    }
+
+    private Queued? Oldest(long ticket)
+    {
+        lock (_lock)
+            return _queued.Count > 0 && _queued[0].Ticket <= ticket ? _queued[0] : null;
+    }
+
+    private void Publish(StagedBlocks blocks, in StagedRead read)
+    {
+        TimeSpan began = _now();
+        _hasFoundNotFinite |= !_replica.PublishRead(blocks, read);
+        _policies.PublishedInBackground(blocks.Bytes, _now() - began);
+    }
+
+    /// <summary>Takes back the transfers that the device has refused.</summary>
+    private void Withdraw()
+    {
+        lock (_work)
+        {
+            for (; _queued.Count > 0 && _queued[^1].Ticket == _ticket; _queued.RemoveAt(_queued.Count - 1))
+            {
+                if (_queued[^1].Read is null)
+                    Discard(_queued[^1].Blocks);
+                else
+                    Free(_queued[^1].Blocks, Uses.Read);
+            }
+        }
+    }
+
+    private void Discard(StagedBlocks correction)
+    {
+        _replica.EndCorrection(correction, isAdded: false);
+        Free(correction, Uses.Prepared | Uses.Added);
+    }
+
+    private void Free(StagedBlocks blocks, Uses use)
+    {
+        foreach (int block in blocks.Blocks)
+            _uses[block] &= ~use;
+        blocks.Clear();
+        (use == Uses.Read ? _freeReads : _freeCorrections).Push(blocks);
+    }
+
+    /// <summary>A correction or a read that the device has got.</summary>
+    private readonly record struct Queued(StagedBlocks Blocks, long Ticket)
+    {
+        public StagedRead? Read { get; init; }
+
+        public bool BeginsExchange { get; init; }
+    }
+}
+
+/// <summary>The facts of a step whose window a device reads.</summary>
+/// <param name="Window">The window.</param>
+/// <param name="Loss">The loss that is sent with it.</param>
+/// <param name="IsCorrected">Whether corrections came before the read, so that it has samples from before and after them.</param>
+internal readonly record struct StagedRead(CopyWindow Window, double Loss, bool IsCorrected);
