@@ -6,24 +6,27 @@
 #   bash tests/python.sh
 #   bash tests/python.sh --arm64       compiles for arm64 instead, and runs the C program in an emulator
 #
-# Installs the frameworks with micromamba, or else with pip, and fails if it cannot. Installs a C compiler and Debian's PyTorch with apt-get.
+# Installs the frameworks with micromamba, or else with pip, and fails if it cannot. Installs compilers and Debian's PyTorch with apt-get.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 python=/usr/bin/python3
 command -v cc > /dev/null || bash tests/install.sh gcc libc6-dev zlib1g-dev
+command -v c++ > /dev/null || bash tests/install.sh g++
 "$python" -c 'import torch, torchvision' 2> /dev/null || bash tests/install.sh python3-torch python3-torchvision
 
 ports() { "$python" -c 'import socket; s = [socket.create_server(("127.0.0.1", 0)) for _ in range(2)]; print(*(x.getsockname()[1] for x in s))'; }
 
+# The simulated GPU uses PyTorch's internals and needs a build without CUDA, so both are pinned.
 present=$work/present/bin/python
 if command -v micromamba > /dev/null; then
-  micromamba create -y -q -r "$work/conda" -p "$work/present" -c conda-forge 'pytorch=2.*=cpu_generic*' numpy 'transformers>=5.9,<6' \
+  micromamba create -y -q -r "$work/conda" -p "$work/present" -c conda-forge 'pytorch=2.13.*=cpu_generic*' numpy 'transformers>=5.9,<6' \
     'accelerate>=1.13,<2' 'lightning>=2.6,<3' peft ipykernel jupyter_client pytest ruff mypy hatchling python-build pip
 else
   "$python" -m venv "$work/present" || { bash tests/install.sh python3-venv && "$python" -m venv "$work/present"; }
-  "$present" -m pip install --quiet torch numpy 'transformers>=5.9,<6' 'accelerate>=1.13,<2' 'lightning>=2.6,<3' peft ipykernel \
+  "$present" -m pip install --quiet --index-url https://download.pytorch.org/whl/cpu 'torch==2.13.*'
+  "$present" -m pip install --quiet numpy 'transformers>=5.9,<6' 'accelerate>=1.13,<2' 'lightning>=2.6,<3' peft ipykernel \
     jupyter_client pytest ruff mypy hatchling build
 fi
 
@@ -50,6 +53,8 @@ cc -Wall -Wextra -Werror -Isrc/Dpwa.Native -o "$work/client" python/tests/client
 timeout 300 "$python" -m unittest discover -s python/tests
 
 DPWA_TEST_FRAMEWORKS=required timeout 1500 "$present" -m pytest -q -p no:cacheprovider --durations 10 python/tests
+DPWA_TEST_FRAMEWORKS=required DPWA_TEST_DEVICE=simulated timeout 1500 "$present" -m pytest -q -p no:cacheprovider --durations 10 \
+  python/tests/test_simulated_gpu.py
 
 DPWA_TEST_HALF=$PWD/python/tests/half.py dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release -- --filter-class '*.MixedClusterTests' --fail-skips on
 

@@ -1,0 +1,28 @@
+"""The device on which the tests train. DPWA_TEST_DEVICE chooses it: "cpu" (the default), "cuda", or "simulated" for two simulated GPUs.
+
+A program of a test imports this before torch. For pytest's own process, conftest.py does.
+"""
+import os
+from pathlib import Path
+
+import simulated_gpu
+
+NAME = os.environ.get("DPWA_TEST_DEVICE", "cpu")
+if NAME not in ("cpu", "cuda", "simulated"):
+    raise ValueError(f"DPWA_TEST_DEVICE is {NAME!r}. Set it to cpu, cuda or simulated.")
+
+#: as PyTorch calls it
+DEVICE = "cpu" if NAME == "cpu" else "cuda"
+
+#: the simulation's settings and counters; None on a real device
+GPU = simulated_gpu.install("cuda", gpus=2) if NAME == "simulated" else None
+
+# The processes that tests start need this module too.
+_FOLDER, _PATHS = str(Path(__file__).resolve().parent), os.environ.get("PYTHONPATH", "").split(os.pathsep)
+if _FOLDER not in _PATHS:
+    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*_PATHS, _FOLDER]))
+
+
+def assert_no_races():
+    if GPU:
+        GPU.assert_no_races()
