@@ -29,6 +29,7 @@ internal static unsafe class CallerPlace
     private static DpwaOptions Adjusted(DpwaOptions configured, in NativeOptions options) => configured with
     {
         LoggerFactory = CallerLog.Instance,
+        Ranks = options.Ranks == 0 ? 1 : options.Ranks,
         Bootstrap = options.StartsFromFirst != 0 && configured.Bootstrap == BootstrapSource.Peer
             ? BootstrapSource.First
             : configured.Bootstrap,

@@ -90,7 +90,7 @@ internal unsafe struct NativeOptions
     public byte* Exclude;
     public byte** Environment;
     public int StartsFromFirst;
-    public int Reserved;
+    public int Ranks;
 
     /// <exception cref="ArgumentException">There is no structure, or its size is too small.</exception>
     public static ref readonly NativeOptions Checked(NativeOptions* options)

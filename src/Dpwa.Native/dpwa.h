@@ -94,7 +94,7 @@ typedef struct dpwa_options {
   const char *const *environment; /* "NAME=value" entries up to a NULL, which the library sees instead of the process's own.
                                      NULL: it reads the process's own, also on its threads, so do not call setenv afterwards */
   int32_t starts_from_first;      /* 1: `bootstrap: first` instead of `bootstrap: peer` */
-  int32_t reserved;
+  int32_t ranks;                  /* the processes or GPUs that compute each step of this worker together; 0 means 1 */
 } dpwa_options;
 
 /* The row-major elements of a tensor in host memory. data is NULL for optimizer state that does not exist at the moment,
@@ -192,6 +192,8 @@ typedef struct dpwa_step_state {
   double clock;         /* this and the next two as in dpwa_position, before the next step is counted */
   double progress;
   int64_t steps;
+  double relative_size; /* the ranks of this worker divided by the mean of all workers heard of in this run; 1 among equals.
+                           Multiply Adam's learning rate by its square root, so that a larger worker counts for more */
 } dpwa_step_state;
 
 typedef struct dpwa_batch {

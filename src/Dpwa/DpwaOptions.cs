@@ -40,6 +40,9 @@ public enum TransportChoice
 /// </summary>
 public sealed record DpwaOptions
 {
+    /// <summary>The maximum of <see cref="Ranks"/>.</summary>
+    internal const int MaxRanks = 1 << 20;
+
     private readonly Configuration.Overridable<ExchangeKind> _exchange = new(ExchangeKind.Swap);
     private readonly Configuration.Overridable<double> _fetchProbability = new(1);
 
@@ -172,6 +175,12 @@ public sealed record DpwaOptions
     /// The seed of this worker's random draws (<c>seed</c>). Null: a random one. The process-wide random state is never used.
     /// </summary>
     public int? Seed { get; init; }
+
+    /// <summary>
+    /// The size of this worker: the number of processes or GPUs that compute each of its steps together (default 1). It has no key in
+    /// the configuration file, because workers may differ in it. See <see cref="DpwaConnection.RelativeSize"/>.
+    /// </summary>
+    public int Ranks { get; init; } = 1;
 
     /// <summary>Your own gossip algorithm. Null: the one of the configuration.</summary>
     public GossipRule? Rule { get; init; }

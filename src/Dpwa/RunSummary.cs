@@ -54,7 +54,11 @@ public enum Contribution
 /// <param name="Steps">The number of steps that it has taken.</param>
 /// <param name="Samples">The number of samples in them; 0 without a plan.</param>
 /// <param name="Contribution">The part that its last model has in the result.</param>
-public sealed record WorkerShare(string Name, long Steps, long Samples, Contribution Contribution);
+public sealed record WorkerShare(string Name, long Steps, long Samples, Contribution Contribution)
+{
+    /// <summary>The size of the worker; see <see cref="DpwaOptions.Ranks"/>. It is 1 for a worker that has never been heard of.</summary>
+    public int Ranks { get; init; } = 1;
+}
 
 /// <summary>
 /// The account of a run: how it has ended, which samples its model contains, and what each worker has done. Samples are counted through all
@@ -159,20 +163,21 @@ public sealed record RunSummary
     /// <summary>If there are many workers, those that are missing in the result are listed first.</summary>
     private void AppendWorkers(StringBuilder text)
     {
-        bool hasSamples = PlannedSamples > 0 && !CountsSteps;
+        bool hasSamples = PlannedSamples > 0 && !CountsSteps, hasIslands = Workers.Any(worker => worker.Ranks > 1);
         double all = Math.Max(1, Workers.Sum(worker => hasSamples ? worker.Samples : worker.Steps));
         string[][] rows =
         [
             .. Workers.OrderBy(worker => Workers.Count > MaxListed && worker.Contribution == Contribution.Merged).Take(MaxListed)
                 .Select(worker => new[]
                 {
-                    worker.Name, Counted(worker.Steps, "step"), hasSamples ? Counted(worker.Samples, "sample") : "",
+                    worker.Name, hasIslands && worker.Contribution != Contribution.Absent ? Counted(worker.Ranks, "rank") : "",
+                    Counted(worker.Steps, "step"), hasSamples ? Counted(worker.Samples, "sample") : "",
                     Text($"{100 * (hasSamples ? worker.Samples : worker.Steps) / all:0} %"), InWords(worker.Contribution),
                 }),
         ];
         foreach (string[] row in rows)
         {
-            IEnumerable<string> numbers = Enumerable.Range(1, 3).Select(i => row[i].PadLeft(Width(i))).Where(cell => cell.Length > 0);
+            IEnumerable<string> numbers = Enumerable.Range(1, 4).Select(i => row[i].PadLeft(Width(i))).Where(cell => cell.Length > 0);
             text.Append(CultureInfo.InvariantCulture, $"\n  {row[0].PadRight(Width(0))}  {string.Join("  ", numbers)}  {row[^1]}");
         }
 

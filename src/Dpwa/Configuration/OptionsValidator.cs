@@ -20,6 +20,8 @@ internal static class OptionsValidator
         errors.ThrowIfAny();
 
         Settings.Table.Check(options, "", errors);
+        if (options.Ranks is < 1 or > DpwaOptions.MaxRanks)
+            errors.Add(default, $"{nameof(options.Ranks)} must be from 1 to {DpwaOptions.MaxRanks}, not {options.Ranks}");
         errors.ThrowIfAny();
 
         foreach ((_, string message) in Conflicts(options))

@@ -361,7 +361,8 @@ internal sealed class Heartbeats
         _view = null;
     }
 
-    private RunRecord NewRecord() => new(new(_endpoint.Name, _rank) { Incarnation = _endpoint.Incarnation });
+    private RunRecord NewRecord() =>
+        new(new(_endpoint.Name, _rank) { Incarnation = _endpoint.Incarnation, Ranks = _endpoint.Options.Ranks });
 
     private RunId NewId(byte number) => new(_endpoint.Nonce(number) | 1, number, RunStanding.Drawn);
 }

@@ -22,9 +22,9 @@ internal static class RecordFormat
     private const int MaxText = 200;
 
     /// <summary>The maximum sizes of an entry with the longest name, and of the stop and the saved result together.</summary>
-    private const int MaxEntryBytes = 350 + SealBytes, MaxEndBytes = 2048;
+    private const int MaxEntryBytes = 355 + SealBytes, MaxEndBytes = 2048;
     private const long MaxCount = 1L << 53;
-    private const int StoppedWaitingBit = 1, SavesBit = 2, HasStopBit = 1, HasSavedBit = 2;
+    private const int StoppedWaitingBit = 1, SavesBit = 2, HasRanksBit = 4, HasStopBit = 1, HasSavedBit = 2;
 
     public static byte[] Encode(RecordMessage record)
     {
@@ -100,7 +100,10 @@ internal static class RecordFormat
     {
         writer.Text(entry.Name);
         writer.Number(entry.Rank);
-        writer.Number((entry.HasStoppedWaiting ? StoppedWaitingBit : 0) | (entry.Saves ? SavesBit : 0));
+        writer.Number(
+            (entry.HasStoppedWaiting ? StoppedWaitingBit : 0) | (entry.Saves ? SavesBit : 0) | (entry.Ranks > 1 ? HasRanksBit : 0));
+        if (entry.Ranks > 1)
+            writer.Number(entry.Ranks);
         writer.Fixed(entry.Incarnation);
         writer.Number(Math.Min(entry.Heartbeat, MaxCount));
         writer.Number((long)entry.Stage);
@@ -116,9 +119,12 @@ internal static class RecordFormat
     private static WorkerEntry ReadEntry(ref WireReader reader)
     {
         (string name, int rank) = (ReadName(ref reader), (int)reader.Number(int.MaxValue));
-        long bits = reader.Number(StoppedWaitingBit | SavesBit);
+        long bits = reader.Number(StoppedWaitingBit | SavesBit | HasRanksBit);
+        int ranks = (bits & HasRanksBit) == 0 ? 1 : (int)reader.Number(DpwaOptions.MaxRanks);
+        reader.Require(ranks > 0);
         return new(name, rank)
         {
+            Ranks = ranks,
             HasStoppedWaiting = (bits & StoppedWaitingBit) != 0,
             Saves = (bits & SavesBit) != 0,
             Incarnation = reader.Fixed<ulong>(),

@@ -14,6 +14,25 @@ internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEn
     /// <summary>Whether a live peer has been heard of. At the start, the expected ones only count as alive.</summary>
     public bool HasCompany => Array.Exists(Live, static peer => peer.Heartbeat > 0);
 
+    /// <summary>This worker's ranks divided by the mean ranks of all workers that have been heard of, including this one.</summary>
+    public double RelativeSize
+    {
+        get
+        {
+            (long ranks, int workers) = (Self.Ranks, 1);
+            foreach (WorkerEntry[] peers in (ReadOnlySpan<WorkerEntry[]>)[Live, Gone])
+            {
+                foreach (WorkerEntry peer in peers)
+                {
+                    if (peer.IsHeardOf)
+                        (ranks, workers) = (ranks + peer.Ranks, workers + 1);
+                }
+            }
+
+            return (double)Self.Ranks * workers / ranks;
+        }
+    }
+
     /// <summary>Whether no peer that comes before this worker still trains.</summary>
     public bool IsFirstTrainer
     {

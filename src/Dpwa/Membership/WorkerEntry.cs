@@ -66,6 +66,9 @@ internal sealed record WorkerEntry(string Name, int Rank)
 {
     public ulong Id { get; } = MessageHeader.IdOf(Name);
 
+    /// <summary>The size of the worker; see <see cref="DpwaOptions.Ranks"/>.</summary>
+    public int Ranks { get; init; } = 1;
+
     /// <summary>The process that has written the entry.</summary>
     public ulong Incarnation { get; init; }
 
@@ -96,6 +99,9 @@ internal sealed record WorkerEntry(string Name, int Rank)
     public long OwnSamples { get; init; }
 
     public DataHashes Data { get; init; }
+
+    /// <summary>Whether the entry comes from the worker or from a checkpoint. Otherwise, the worker is only expected.</summary>
+    public bool IsHeardOf => Heartbeat > 0 || Steps > 0;
 
     /// <summary>Returns true if this worker comes before another: by rank, and then by name; otherwise, false.</summary>
     public bool Precedes(WorkerEntry other) => Rank != other.Rank ? Rank < other.Rank : string.CompareOrdinal(Name, other.Name) < 0;

@@ -19,7 +19,7 @@ internal readonly record struct MessageHeader
     /// <summary>The size of the checksum after a body in bytes. An empty body has none.</summary>
     public const int TrailerSize = 8;
 
-    public const byte CurrentVersion = 9;
+    public const byte CurrentVersion = 10;
 
     private const int FieldsOffset = 5, ChecksumOffset = Size - 8;
     private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, OptimizerStateBit = 8, IsolatedBit = 16, JumpedBit = 32;

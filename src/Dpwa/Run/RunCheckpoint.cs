@@ -42,7 +42,7 @@ internal static class RunCheckpoint
     }
 
     private static WorkerEntry CountsOf(WorkerEntry entry) =>
-        new(entry.Name, entry.Rank) { Steps = entry.Steps, Samples = entry.Samples, OwnSamples = entry.OwnSamples };
+        new(entry.Name, entry.Rank) { Ranks = entry.Ranks, Steps = entry.Steps, Samples = entry.Samples, OwnSamples = entry.OwnSamples };
 
     private static Contents? TryDecode(string text)
     {

@@ -48,10 +48,10 @@ internal static class Summaries
             Contribution contribution = members.Contains(name) ? Contribution.Merged
                 : final?.Outliers.Contains(name) is true ? Contribution.Outlier
                 : final?.Stale.Contains(name) is true ? Contribution.Stale
-                : entry is null or { Heartbeat: 0, Steps: 0 } ? Contribution.Absent
+                : entry is not { IsHeardOf: true } ? Contribution.Absent
                 : record.IsGone(entry.Id) && entry.Seal != final?.Seal ? Contribution.Gone
                 : Contribution.NotCollected;
-            yield return new(name, entry?.Steps ?? 0, entry?.Samples ?? 0, contribution);
+            yield return new(name, entry?.Steps ?? 0, entry?.Samples ?? 0, contribution) { Ranks = entry?.Ranks ?? 1 };
         }
     }
 

@@ -26,6 +26,9 @@ internal sealed class Scenario(int workers) : IDisposable
 
     public DpwaOptions Options { get; init; } = new();
 
+    /// <summary>The size of each worker; null if all have one rank.</summary>
+    public int[]? Ranks { get; init; }
+
     /// <summary>The network. By default, an exchange takes 2 % of a step.</summary>
     public VirtualNetworkSettings Network { get; init; } = new() { Latency = 0.0005 };
 
@@ -59,7 +62,8 @@ internal sealed class Scenario(int workers) : IDisposable
     /// <summary>Gives a worker a new connection, perhaps in a process that a launcher has restarted.</summary>
     public void Connect(Trainee worker, bool isRestarted)
     {
-        worker.Dpwa = Cluster.Connect(worker.Index, worker, Options.Nodes(workers) with { LoggerFactory = worker.Logs }, isRestarted);
+        DpwaOptions options = Options.Nodes(workers) with { LoggerFactory = worker.Logs, Ranks = Ranks?[worker.Index] ?? 1 };
+        worker.Dpwa = Cluster.Connect(worker.Index, worker, options, isRestarted);
         _connections.Add(worker.Dpwa);
     }
 

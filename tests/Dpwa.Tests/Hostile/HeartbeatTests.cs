@@ -107,7 +107,7 @@ public class HeartbeatTests
         int length = Enumerable.Range(1, 1000).Last(count => Dpwa.Configuration.TextRules.Name(new string('w', count)) is null);
         char letter = Dpwa.Configuration.TextRules.Name(new string('語', length)) is null ? '語' : 'w';
         var seal = new Seal(1, int.MaxValue, int.MaxValue, uint.MaxValue, EndsRun: true);
-        var entry = new WorkerEntry(new(letter, length), int.MaxValue) { Reach = int.MaxValue, Seal = seal };
+        var entry = new WorkerEntry(new(letter, length), int.MaxValue) { Ranks = DpwaOptions.MaxRanks, Reach = int.MaxValue, Seal = seal };
         entry = entry with { Heartbeat = 1L << 53, Steps = 1L << 53, Samples = 1L << 53, OwnSamples = 1L << 53 };
         string text = new('語', 5000);
         byte[] record = RecordFormat.Encode(

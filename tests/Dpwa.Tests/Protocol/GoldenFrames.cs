@@ -126,7 +126,7 @@ internal static class GoldenFrames
     public static RecordMessage? RecordOf(string name)
     {
         WorkerEntry w1 = new("w1", 0) { Incarnation = Asking.Incarnation, Heartbeat = 200, Steps = 3, Samples = 150 };
-        WorkerEntry w2 = new("w2", 1) { Incarnation = Answering.Incarnation, Heartbeat = 198, Steps = 4, Samples = 200 };
+        WorkerEntry w2 = new("w2", 1) { Ranks = 4, Incarnation = Answering.Incarnation, Heartbeat = 198, Steps = 4, Samples = 200 };
         return name switch
         {
             "heartbeat" => new([(w1, 0), (w2, 1)], null, null),

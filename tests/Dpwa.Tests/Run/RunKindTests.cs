@@ -140,6 +140,32 @@ public sealed class RunKindTests : IDisposable
             Assert.Single(training[0].Logs.Warnings));
     }
 
+    [Fact]
+    public void The_size_of_a_worker_is_relative_to_the_living_and_the_dead_but_not_to_the_absent()
+    {
+        using var training = new Scenario(4) { Ranks = [1, 4, 7, 100] };
+        Array.ForEach(training.Workers[..3], worker => training.StartLoop(worker, dpwa => dpwa.Steps(100)));
+        training.Cluster.After(20 * Scenario.StepTime, () => training.Cluster.Kill(2));
+        training.RunLoops();
+
+        Assert.Equal((0.25, 1), (training[0].Dpwa.RelativeSize, training[1].Dpwa.RelativeSize));
+        Assert.Matches(@"w1  1 rank   \d.*\n  w2  4 ranks  \d.*\n  w3  7 ranks .*\n  w4 +0 steps", training[0].Merged!.Summary.ToString());
+    }
+
+    [Fact]
+    public void A_resumed_worker_knows_its_relative_size_before_it_meets_a_peer()
+    {
+        string checkpoint = Path.Combine(_folder.FullName, "checkpoint");
+        SaveAfterSomeSteps(checkpoint, seed: 1, steps: 20, ranks: [2, 3, 1]);
+        using var training = new Scenario(3) { Ranks = [8, 3, 1] };
+        training.Connect(training[0]);
+        Assert.Equal(1, training[0].Dpwa.RelativeSize);
+
+        DpwaCheckpoint.Load(checkpoint, training[0].Dpwa);
+
+        Assert.Equal(2, training[0].Dpwa.RelativeSize);
+    }
+
     [Theory]
     [InlineData(Samples + 1, 1, "w2 at virtual:2 has a data set of 2,401 samples, but this worker one of 2,400")]
     [InlineData(Samples, 50, "w2 at virtual:2 trains for 50 epochs, but this worker for 1 epoch")]
@@ -254,9 +280,9 @@ public sealed class RunKindTests : IDisposable
     private static IEnumerable<int[]> OneEpoch(DpwaConnection dpwa) => dpwa.Batches(Samples, 8, epochs: 1);
 
     /// <summary>Trains on three workers, and saves a checkpoint of the first.</summary>
-    private void SaveAfterSomeSteps(string checkpoint, int seed, int steps, double startsAfter = 0)
+    private void SaveAfterSomeSteps(string checkpoint, int seed, int steps, double startsAfter = 0, int[]? ranks = null)
     {
-        using var first = new Scenario(3) { Seed = seed };
+        using var first = new Scenario(3) { Seed = seed, Ranks = ranks };
         Array.ForEach(first.Workers, worker => first.StartLoop(worker, OneEpoch, _read.AddRange, startsAfter));
         while (first[0].Step < steps)
             first.Cluster.RunNext();

@@ -27,7 +27,7 @@ class Tensor(ctypes.Structure):
 class Options(ctypes.Structure):
     _fields_ = [("size", c_uint32), ("include_frozen", c_int32), ("name", c_char_p), ("config", c_char_p),
                 ("include", c_char_p), ("exclude", c_char_p), ("environment", POINTER(c_char_p)), ("starts_from_first", c_int32),
-                ("reserved", c_int32)]
+                ("ranks", c_int32)]
 
 
 class Memory(ctypes.Structure):
@@ -65,7 +65,8 @@ class Position(ctypes.Structure):
 
 class Step(ctypes.Structure):
     _fields_ = [("size", c_uint32), ("consumed", c_int32), ("counted", c_int32), ("continues", c_int32), ("is_main", c_int32),
-                ("has_messages", c_int32), ("loss", c_double), ("clock", c_double), ("progress", c_double), ("steps", c_int64)]
+                ("has_messages", c_int32), ("loss", c_double), ("clock", c_double), ("progress", c_double), ("steps", c_int64),
+                ("relative_size", c_double)]
 
 
 class Batch(ctypes.Structure):
