@@ -31,7 +31,8 @@ internal sealed class InviteCommand : DpwaCommand
         JoinToken token = TokenOf(RunDirectory.ConfigInUse(logs), arguments.GetValue(_address))
             ?? throw new LaunchException($"No run that was started with --invite or --join uses {logs}. To begin a training, "
                 + "use 'dpwa run --invite --workers N -- COMMAND'.");
-        var line = new JoinLine(token, RunDirectory.ActiveRun(logs)?.Command ?? ["COMMAND"]);
+        RunRecord? run = RunDirectory.ActiveRun(logs);
+        var line = new JoinLine(token, run?.Command ?? ["COMMAND"], run?.GpusPerWorker);
         if (arguments.GetValue(_json)) Json.Print(new JsonObject { ["token"] = token.Encode(), ["line"] = line.Text });
         else line.Print();
         return Task.FromResult(ExitCode.Ok);

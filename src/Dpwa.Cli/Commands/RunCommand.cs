@@ -2,6 +2,7 @@ using System.CommandLine;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
+using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Launchers;
 using Dpwa.Security;
@@ -31,6 +32,10 @@ internal sealed class RunCommand : DpwaCommand
         "--workers", "N", "The number of workers; with --invite, on all machines. [default: all workers of this machine]").AtLeast(1);
     private readonly Option<string[]> _names = Value<string[]>(
         "--names", "w1,w2", "The workers to start, whatever their hosts are; with --join, the places of a machine that is lost.");
+    private readonly Option<int?> _gpus = Value<int?>(
+        "--gpus-per-worker", "N",
+        "The number of GPUs that each worker gets for itself, such as one for each rank of torchrun. [default: one, which workers share "
+        + "if there are too few]").AtLeast(1);
     private readonly JoinOptions _joining;
     private readonly Option<bool> _detach = Flag("--detach", "Run in the background. Use 'dpwa stop' to end the run.");
     private readonly Option<bool> _background = new("--background") { Hidden = true };
@@ -55,12 +60,14 @@ internal sealed class RunCommand : DpwaCommand
             "dpwa run -- dotnet out/MyTraining.dll",
             "dpwa run --workers 4 --restart on-failure -- python train.py",
             "dpwa run --invite --workers 3 -- python train.py",
+            "dpwa run --workers 2 --gpus-per-worker 4 -- torchrun --standalone --nproc-per-node 4 train.py",
             "dpwa run --config cluster.yaml --detach -- ./train")
     {
         (_all, _joining) = (all, new(_workers, _names));
         _command.Validators.Add(RequireDashes);
         Add(_command);
-        AddOptions([_config, _workers, _names, .. _joining.All, _detach, _background, _logs, _restart, _grace, _noPin, _logFormat, _json]);
+        AddOptions(
+            [_config, _workers, _names, _gpus, .. _joining.All, _detach, _background, _logs, _restart, _grace, _noPin, _logFormat, _json]);
         Validators.Add(result =>
         {
             if (_joining.Problem(result) is { } problem) result.AddError(problem);
@@ -105,7 +112,7 @@ internal sealed class RunCommand : DpwaCommand
         };
         using CancellationTokenRegistration marking = group.Stopping.Register(directory.MarkStopping);
         using var signals = new StopSignals(group);
-        if (training?.Invitation is { } token) show(new RunInvites(new(token, request.Command)));
+        if (training?.Invitation is { } token) show(new RunInvites(new(token, request.Command, request.GpusPerWorker)));
         if (inBackground)
         {
             show(new RunPlanned(plan));
@@ -127,7 +134,8 @@ internal sealed class RunCommand : DpwaCommand
     {
         // A typing error must not cost a place.
         RunPlan.FindProgram(request.Command[0]);
-        directory.UseCommand(request.Command);
+        GpuList.Own().Check(joining.Local ?? 1, request.GpusPerWorker, request.Command);
+        directory.UseCommand(request.Command, request.GpusPerWorker);
         return JoinedTraining.EnterAsync(joining, request.Command, request.Config, directory);
     }
 
@@ -174,6 +182,9 @@ internal sealed class RunCommand : DpwaCommand
             Variable = name => name == WorkerPlace.FileVariable && config is not null ? config : Environment.GetEnvironmentVariable(name),
         });
         string[] command = arguments.GetRequiredValue(_command);
-        return new(command, config, place, workers, names, Pin: !arguments.GetValue(_noPin), AsJson(arguments));
+        return new(command, config, place, workers, names, Pin: !arguments.GetValue(_noPin), AsJson(arguments))
+        {
+            GpusPerWorker = arguments.GetValue(_gpus),
+        };
     }
 }

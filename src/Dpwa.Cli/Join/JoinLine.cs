@@ -7,12 +7,14 @@ namespace Dpwa.Cli.Join;
 /// <summary>The line with which another machine joins a training. It contains the key, so it must never get into a log.</summary>
 /// <param name="Token">The token.</param>
 /// <param name="Command">The program and its arguments, as the user has typed them.</param>
-internal sealed record JoinLine(JoinToken Token, IReadOnlyList<string> Command)
+/// <param name="GpusPerWorker">The number of GPUs that the command needs; null if the user has not given one.</param>
+internal sealed record JoinLine(JoinToken Token, IReadOnlyList<string> Command, int? GpusPerWorker)
 {
     private static readonly IPNetwork[] Private =
         [.. new[] { "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7" }.Select(IPNetwork.Parse)];
 
-    public string Text => $"dpwa run --join {Token.Encode()} -- {Format(Command)}";
+    public string Text =>
+        $"dpwa run --join {Token.Encode()}{(GpusPerWorker is null ? "" : $" --gpus-per-worker {GpusPerWorker}")} -- {Format(Command)}";
 
     /// <summary>The sentences that follow the line: where it leads, and who can use it.</summary>
     public IEnumerable<string> Advice

@@ -177,7 +177,8 @@ internal sealed class RunDirectory : IDisposable
     }
 
     /// <summary>Notes the command that other machines should run. It is recorded with the configuration.</summary>
-    public void UseCommand(IReadOnlyList<string> command) => Record = Record with { Command = command };
+    public void UseCommand(IReadOnlyList<string> command, int? gpusPerWorker) =>
+        Record = Record with { Command = command, GpusPerWorker = gpusPerWorker };
 
     public void Dispose() => Task.Run(Release).Wait(Timeout);
 

@@ -14,7 +14,14 @@ namespace Dpwa.Cli.Run;
 /// <param name="Place">This process's place among the tasks of a scheduler, in which one worker is started; null to start
 /// the workers of this machine.</param>
 internal sealed record RunRequest(
-    IReadOnlyList<string> Command, string? Config, WorkerPlace? Place, int? Workers, IReadOnlyList<string> Names, bool Pin, bool JsonLogs);
+    IReadOnlyList<string> Command, string? Config, WorkerPlace? Place, int? Workers, IReadOnlyList<string> Names, bool Pin, bool JsonLogs)
+{
+    /// <summary>The number of GPUs that each worker needs for itself; null for one, which workers may share.</summary>
+    public int? GpusPerWorker { get; init; }
+
+    /// <summary>The number of processes that share the CPUs of a worker. A script that hides torchrun has one for each GPU.</summary>
+    public int Ranks => Torchrun.RanksOf(Command) ?? GpusPerWorker ?? 1;
+}
 
 /// <summary>The workers that a run will start.</summary>
 /// <param name="Config">The full path of the configuration.</param>
@@ -62,7 +69,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
             : [.. options.Nodes.Where(node => chosen.Any(own => own.Host == node.Host))];
         IReadOnlyList<CpuSet> cpus = Affinity.Own().ShareOut(beside.Length);
         var gpus = GpuList.Own();
-        if (gpus.Describe(beside.Length) is { } shared) notes.Add(shared);
+        gpus.Check(beside.Length, request.GpusPerWorker, request.Command);
+        if (gpus.Describe(beside.Length, request.GpusPerWorker) is { } shared) notes.Add(shared);
         string[] names = [.. Places.AllNodes(options).Select(node => node.Name)];
         IReadOnlyList<string> logs = directory.WorkerLogs(names);
         return new(config, [.. chosen.Select(Place)], notes);
@@ -73,7 +81,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
             int index = names.IndexOf(node.Name);
             // More threads than CPUs slow down every tensor operation.
             int threads = Affinity.Threads(cpus[share], beside.Length);
-            return Worker(request, config, node.Name, index, names.Length, threads, gpus.For(share)) with
+            return Worker(request, config, node.Name, index, names.Length, threads, gpus.For(share, request.GpusPerWorker)) with
             {
                 Cpus = request.Pin && Affinity.IsSupported ? cpus[share] : null,
                 LogFile = logs[index],
@@ -104,16 +112,26 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
 
         directory.UseConfig(config);
         notes.Add($"{place.Description}. Watch the run with 'dpwa top'.");
-        string? gpu = null;
-        if (GpuList.Own() is { Devices.Count: > 1 } gpus)
-        {
-            gpu = gpus.For(place.LocalIndex);
-            notes.Add($"This worker uses GPU {gpu} of {gpus.Devices.Count}.");
-        }
-
-        int? threads = Affinity.ThreadsInPlace(Math.Max(1, place.LocalCount));
+        string? gpu = GpusInPlace(request, place, notes);
+        int? threads = Affinity.ThreadsInPlace(Math.Max(1, place.LocalCount)) ?? (request.Ranks > 1 ? Environment.ProcessorCount : null);
         WorkerSpec worker = Worker(request, config, place.Name, place.Shard.Worker, place.Shard.Workers, threads, gpu);
         return new(config, [worker with { LogFile = directory.WorkerLogs([place.Name])[0] }], notes);
+    }
+
+    /// <summary>Returns the GPUs of a scheduler's task; null if there is nothing to choose from.</summary>
+    private static string? GpusInPlace(RunRequest request, WorkerPlace place, List<string> notes)
+    {
+        var gpus = GpuList.Own();
+        (int count, int? perWorker) = (gpus.Devices.Count, request.GpusPerWorker);
+
+        // A scheduler shows a task either its own GPUs, or those of all tasks on the machine.
+        bool areOwn = count == perWorker && Environment.GetEnvironmentVariable(GpuList.Variable) is not null;
+        gpus.Check(areOwn ? 1 : Math.Max(place.LocalCount, place.LocalIndex + 1), perWorker, request.Command);
+        if (count == 0 && gpus.Describe(workers: 1, perWorker) is { } none) notes.Add(none);
+        if (count <= 1) return null;
+        string? own = gpus.For(place.LocalIndex, perWorker);
+        notes.Add($"This worker uses {(perWorker > 1 ? "GPUs" : "GPU")} {own} of {count}.");
+        return own;
     }
 
     /// <summary>Returns a worker that finds its place in its arguments and its environment.</summary>
@@ -128,9 +146,12 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         };
         if (request.JsonLogs) environment["DPWA_LOG_FORMAT"] = "json";
         if (gpu is not null) environment[GpuList.Variable] = gpu;
+        // The worker inherits the variables of a torchrun that has started this process, but is no rank of an island.
+        if (Environment.GetEnvironmentVariable(Torchrun.RunVariable) is not null) environment["DPWA_ISLAND"] = "0";
         // libtorch, OpenMP and MKL all read this variable. The user's own value applies.
         const string threadsVariable = "OMP_NUM_THREADS";
-        if (threads is not null && Environment.GetEnvironmentVariable(threadsVariable) is null) environment[threadsVariable] = $"{threads}";
+        if (threads is not null && Environment.GetEnvironmentVariable(threadsVariable) is null)
+            environment[threadsVariable] = $"{Math.Max(1, threads.Value / request.Ranks)}";
         return new(name, [request.Command[0], .. request.Command.Skip(1).Select(Fill)], environment);
 
         string Fill(string argument) => argument

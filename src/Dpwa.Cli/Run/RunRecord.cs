@@ -37,6 +37,9 @@ internal sealed record RunRecord(string RunId, ProcessIdentity Supervisor, doubl
     /// <summary>Gets the command for the line of <c>dpwa invite</c>; null unless machines join this run with a token.</summary>
     public IReadOnlyList<string>? Command { get; init; }
 
+    /// <summary>Gets the value of <c>--gpus-per-worker</c> for that line; null if it was not given.</summary>
+    public int? GpusPerWorker { get; init; }
+
     /// <summary>Gets whether the run is on another machine. Then only that machine knows whether it still runs.</summary>
     [JsonIgnore]
     public bool IsElsewhere => Machine != Environment.MachineName;

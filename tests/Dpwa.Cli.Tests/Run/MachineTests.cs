@@ -18,24 +18,23 @@ public sealed class MachineTests : CommandTest
         Assert.Equal(shares, string.Join('|', CpuSet.Parse(cpus).ShareOut(workers)));
 
     [Theory]
-    [InlineData(null, 4, "0 1 2 3")]
-    [InlineData("GPU-5a, GPU-7b", 8, "GPU-5a GPU-7b")]
-    [InlineData("", 8, "")]
-    [InlineData("0,-1,1", 8, "0")]
-    public void The_variable_of_CUDA_decides_and_otherwise_all_GPUs_count(string? visible, int count, string devices) =>
-        Assert.Equal(devices, string.Join(' ', GpuList.Of(visible, count).Devices));
+    [InlineData("GPU-5a, GPU-7b", "GPU-5a GPU-7b")]
+    [InlineData("", "")]
+    [InlineData("0,-1,1", "0")]
+    public void The_variable_of_CUDA_lists_GPUs_up_to_an_invalid_one(string visible, string devices) =>
+        Assert.Equal(devices, string.Join(' ', GpuList.Parse(visible).Devices));
 
     [Theory]
     [InlineData(0, 3, "- - -", null)]
     [InlineData(1, 3, "0 0 0", "3 workers share 1 GPU.")]
     [InlineData(2, 3, "0 1 0", "3 workers share 2 GPUs.")]
     [InlineData(3, 3, "0 1 2", "Each worker has its own GPU (0, 1, 2).")]
-    [InlineData(8, 3, "0 1 2", "3 GPUs of 8 are used: one for each worker.")]
+    [InlineData(8, 3, "0 1 2", "3 GPUs of 8 are used: one for each worker (see --gpus-per-worker).")]
     public void Each_worker_gets_a_GPU_and_they_share_when_there_are_fewer(int gpus, int workers, string given, string? sentence)
     {
-        var list = GpuList.Of(null, gpus);
-        Assert.Equal(given, string.Join(' ', Enumerable.Range(0, workers).Select(worker => list.For(worker) ?? "-")));
-        Assert.Equal(sentence, list.Describe(workers));
+        var list = GpuList.First(gpus);
+        Assert.Equal(given, string.Join(' ', Enumerable.Range(0, workers).Select(worker => list.For(worker, perWorker: null) ?? "-")));
+        Assert.Equal(sentence, list.Describe(workers, perWorker: null));
     }
 
     [Fact]

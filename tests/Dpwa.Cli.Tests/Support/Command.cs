@@ -28,6 +28,7 @@ internal sealed class Command
     {
         (string? directory, TextWriter? output, TextWriter? error) = (Environment.CurrentDirectory, Console.Out, Console.Error);
         using StringWriter written = new(), complaints = new();
+        var before = environment.Keys.ToDictionary(name => name, Environment.GetEnvironmentVariable);
         try
         {
             Environment.CurrentDirectory = folder;
@@ -48,7 +49,7 @@ internal sealed class Command
         {
             Console.SetOut(output);
             Console.SetError(error);
-            foreach (string name in environment.Keys) Environment.SetEnvironmentVariable(name, null);
+            foreach ((string name, string? value) in before) Environment.SetEnvironmentVariable(name, value);
             Environment.CurrentDirectory = directory;
         }
     }

@@ -1,3 +1,8 @@
+using System.ComponentModel;
+using System.Diagnostics;
+using Dpwa.Cli.Output;
+using Dpwa.Cli.Run.Processes;
+
 namespace Dpwa.Cli.Run.Machine;
 
 /// <summary>The NVIDIA GPUs that this process may use, named as in <c>CUDA_VISIBLE_DEVICES</c>.</summary>
@@ -6,31 +11,60 @@ internal sealed record GpuList(IReadOnlyList<string> Devices)
     /// <summary>The environment variable that tells CUDA which GPUs a process may use.</summary>
     public const string Variable = "CUDA_VISIBLE_DEVICES";
 
-    /// <summary>Returns the GPUs that a scheduler or the user has selected, or all GPUs of this machine.</summary>
-    public static GpuList Own() => Of(Environment.GetEnvironmentVariable(Variable), CountDevices());
+    // A driver that hangs must not keep a training on CPUs from starting.
+    private static readonly TimeSpan DriverTimeout = TimeSpan.FromSeconds(20);
 
-    public static GpuList Of(string? visible, int count)
+    /// <summary>Returns the GPUs that a scheduler or the user has selected, or all GPUs of this machine.</summary>
+    public static GpuList Own() => Environment.GetEnvironmentVariable(Variable) is { } visible ? Parse(visible) : First(CountDevices());
+
+    public static GpuList First(int count) => new([.. Enumerable.Range(0, count).Select(index => $"{index}")]);
+
+    public static GpuList Parse(string visible)
     {
-        if (visible is null) return new([.. Enumerable.Range(0, count).Select(index => $"{index}")]);
         string[] devices = visible.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
         return new([.. devices.TakeWhile(device => device is not ("-1" or "NoDevFiles"))]);
     }
 
+    /// <summary>Checks that each worker can have the GPUs that it asks for. On a machine without any, workers train on its CPUs.</summary>
+    /// <param name="workers">The number of workers that divide these GPUs.</param>
+    /// <param name="perWorker">The value of <c>--gpus-per-worker</c>; null if it is not given.</param>
+    /// <param name="command">The command of a worker.</param>
+    /// <exception cref="LaunchException">There are too few GPUs, or the ranks of a worker would see only one of them.</exception>
+    public void Check(int workers, int? perWorker, IReadOnlyList<string> command)
+    {
+        if (Devices.Count > 0 && Devices.Count < (long)workers * perWorker)
+        {
+            throw new LaunchException($"--gpus-per-worker {perWorker} needs {(long)workers * perWorker} GPUs for "
+                + $"{Screen.Plural(workers, "worker")} on this machine, but found only {Devices.Count} ({string.Join(", ", Devices)}). "
+                + "Start fewer workers here, or give each one fewer GPUs.");
+        }
+
+        if (Devices.Count > 1 && perWorker is null && Torchrun.RanksOf(command) is > 1 and var ranks)
+        {
+            throw new LaunchException($"torchrun starts {ranks} ranks, but each worker would see only one of the {Devices.Count} GPUs. "
+                + $"Add '--gpus-per-worker {ranks}' before '--', or '--gpus-per-worker 1' if the ranks should share one.");
+        }
+    }
+
     /// <summary>
-    /// Returns the GPU for a worker; null if there is none. If there are fewer GPUs than workers, workers share them.
+    /// Returns the value of <see cref="Variable"/> for a worker; null if there is no GPU. If there are fewer GPUs than workers, workers
+    /// share them.
     /// </summary>
-    public string? For(int worker) => Devices.Count == 0 ? null : Devices[worker % Devices.Count];
+    public string? For(int worker, int? perWorker) => Devices.Count == 0
+        ? null
+        : string.Join(',', Devices.Skip(worker * (perWorker ?? 1) % Devices.Count).Take(perWorker ?? 1));
 
     /// <summary>
     /// Describes how <paramref name="workers"/> workers use the GPUs, in one sentence; null if there is nothing to
     /// report.
     /// </summary>
-    public string? Describe(int workers) => Devices.Count switch
+    public string? Describe(int workers, int? perWorker) => Devices.Count switch
     {
-        0 => null,
+        0 => perWorker is null ? null : "Found no GPU on this machine, so --gpus-per-worker assigns none.",
+        var count when perWorker > 1 => $"{workers * perWorker} GPUs of {count} are used: {perWorker} for each worker.",
         var count when count < workers => $"{workers} workers share {Gpus(count)}.",
         var count when count == workers => workers == 1 ? null : $"Each worker has its own GPU ({string.Join(", ", Devices)}).",
-        var count => $"{Gpus(workers)} of {count} {(workers == 1 ? "is" : "are")} used: one for each worker.",
+        var count => $"{Gpus(workers)} of {count} {(workers == 1 ? "is" : "are")} used: one for each worker (see --gpus-per-worker).",
     };
 
     private static string Gpus(int count) => count == 1 ? "1 GPU" : $"{count} GPUs";
@@ -38,7 +72,26 @@ internal sealed record GpuList(IReadOnlyList<string> Devices)
     // The driver creates a file for each GPU. A container has files only for its own GPUs, and CUDA numbers these from 0.
     private static int CountDevices()
     {
-        if (!OperatingSystem.IsLinux()) return 0;
-        return Directory.EnumerateFiles("/dev", "nvidia*").Count(file => int.TryParse(file["/dev/nvidia".Length..], out _));
+        string[] files = OperatingSystem.IsLinux() ? Directory.GetFiles("/dev", "nvidia*") : [];
+        return files.Count(file => int.TryParse(file["/dev/nvidia".Length..], out _)) is > 0 and var count ? count : AskDriver();
+    }
+
+    // Windows and WSL 2 have no such files. In WSL 2, the driver's folder is not on every PATH.
+    private static int AskDriver()
+    {
+        if ((Programs.Find("nvidia-smi") ?? Programs.Find("/usr/lib/wsl/lib/nvidia-smi")) is not { } program) return 0;
+        try
+        {
+            using Process process = Process.Start(Programs.InSession([program, "-L"]))!;
+            if (process.WaitForExit(DriverTimeout))
+                return process.StandardOutput.ReadToEnd().Split('\n').Count(line => line.StartsWith("GPU ", StringComparison.Ordinal));
+            process.Kill();
+        }
+        catch (Win32Exception)
+        {
+            // A driver that is not installed properly has no GPU to offer.
+        }
+
+        return 0;
     }
 }

@@ -66,7 +66,8 @@ internal static class ProcessTable
         }
     }
 
-    private static string[] Variables(int id) => Read($"/proc/{id}/environ").Split('\0');
+    /// <summary>Returns the environment of a process as <c>NAME=value</c> pairs; none if it has ended or belongs to another user.</summary>
+    public static string[] Variables(int id) => Read($"/proc/{id}/environ").Split('\0');
 
     // Returns an empty text if the process has ended or belongs to another user.
     private static string Read(string path)

@@ -52,17 +52,25 @@ internal abstract class ProcessTree
     }
 }
 
-/// <summary>The processes of a session that <see cref="Programs.InSession"/> has started.</summary>
-internal sealed class SessionTree(int leader) : ProcessTree
+/// <summary>
+/// The processes of a session that <see cref="Programs.InSession"/> has started for a worker. On Linux, that includes the ranks of a
+/// torchrun in it, which have sessions of their own, and would keep the worker's port and GPUs if torchrun were killed.
+/// </summary>
+internal sealed class SessionTree(int leader, string runId, string worker) : ProcessTree
 {
     // Some programs take a second signal for impatience, so nobody gets one.
     private readonly HashSet<int> _asked = [];
 
     public override void Signal(int signal)
     {
-        if (signal != Libc.SigTerm) SignalAll(signal);
-        else if (ProcessTable.IsSupported) AskPrograms();
-        else if (_asked.Add(leader)) SignalAll(signal);
+        // torchrun would pass a signal on to the data loaders too, and kill its ranks after 30 seconds, whatever the grace period is.
+        // So the ranks get the signal instead, and torchrun ends with them.
+        ProcessEntry[] alive = [.. Alive()];
+        var parents = alive.Where(process => !IsInSession(process)).Select(rank => rank.Parent).ToHashSet();
+        ProcessEntry[] others = [.. alive.Where(process => !parents.Contains(process.Id) || BelongsToRank(process))];
+        if (signal == Libc.SigTerm && ProcessTable.IsSupported) AskPrograms(others);
+        else if (others.Length < alive.Length) Array.ForEach(others, process => Libc.Kill(process.Id, signal));
+        else if (signal != Libc.SigTerm || _asked.Add(leader)) SignalAll(signal);
     }
 
     public override void Kill() => SignalAll(Libc.SigKill);
@@ -78,9 +86,8 @@ internal sealed class SessionTree(int leader) : ProcessTree
     /// nothing, if the processes that load its data end before it does. Shells do not pass the signal on, so their
     /// commands get it too.
     /// </summary>
-    private void AskPrograms()
+    private void AskPrograms(ProcessEntry[] alive)
     {
-        ProcessEntry[] alive = Alive().ToArray();
         var programs = alive.Select(process => process.Id).Where(id => !ProcessTable.IsShell(id)).ToHashSet();
         foreach (ProcessEntry process in alive.Where(process => !programs.Contains(process.Parent)))
         {
@@ -97,8 +104,17 @@ internal sealed class SessionTree(int leader) : ProcessTree
         foreach (ProcessEntry process in Alive().Where(process => Libc.GetPgid(process.Id) != leader)) _ = Libc.Kill(process.Id, signal);
     }
 
-    private IEnumerable<ProcessEntry> Alive() =>
-        ProcessTable.Alive().Where(process => process.Session == leader || process.Id == leader);
+    private IEnumerable<ProcessEntry> Alive() => ProcessTable.Alive().Where(process => IsInSession(process) || BelongsToRank(process));
+
+    private bool IsInSession(ProcessEntry process) => process.Session == leader || process.Id == leader;
+
+    private bool BelongsToRank(ProcessEntry process)
+    {
+        string[] variables = ProcessTable.Variables(process.Id);
+        return variables.Contains($"{WorkerGroup.RunIdVariable}={runId}", StringComparer.Ordinal)
+            && variables.Contains($"{WorkerPlace.NameVariable}={worker}", StringComparer.Ordinal)
+            && variables.Any(pair => pair.StartsWith($"{Torchrun.RunVariable}=", StringComparison.Ordinal));
+    }
 }
 
 /// <summary>

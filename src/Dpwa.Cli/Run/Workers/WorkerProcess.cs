@@ -166,7 +166,7 @@ internal sealed class WorkerProcess
         _group.Guard?.Started(process.Id);
         // Workers that read standard input find it empty.
         process.StandardInput.Close();
-        ProcessTree tree = Programs.HasSessions ? new SessionTree(process.Id) : new ChildTree(process, stopEvent);
+        ProcessTree tree = Programs.HasSessions ? new SessionTree(process.Id, _group.RunId, Name) : new ChildTree(process, stopEvent);
         lock (_gate)
         {
             // The group may have been asked to end in the meantime.
