@@ -54,7 +54,7 @@ timeout 300 "$python" -m unittest discover -s python/tests
 
 DPWA_TEST_FRAMEWORKS=required timeout 1500 "$present" -m pytest -q -p no:cacheprovider --durations 10 python/tests
 DPWA_TEST_FRAMEWORKS=required DPWA_TEST_DEVICE=simulated timeout 1500 "$present" -m pytest -q -p no:cacheprovider --durations 10 \
-  python/tests/test_simulated_gpu.py
+  python/tests/test_{simulated_gpu,gpu_choice}.py
 
 DPWA_TEST_HALF=$PWD/python/tests/half.py dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release -- --filter-class '*.MixedClusterTests' --fail-skips on
 

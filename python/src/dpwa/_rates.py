@@ -58,7 +58,8 @@ class StepRates:
                 optimizer.zero_grad(set_to_none=True)  # it chooses its rate itself
                 continue
             self._multiply(group, "lr", factor)
-            if factor and group.get("decoupled_weight_decay", isinstance(optimizer, torch.optim.AdamW)):
+            is_adamw = isinstance(optimizer, torch.optim.AdamW) or _is_bitsandbytes_adam(optimizer)
+            if factor and group.get("decoupled_weight_decay", is_adamw):
                 self._multiply(group, "weight_decay", 1 / factor)
 
     def _multiply(self, group: dict[str, Any], key: str, factor: float) -> None:
@@ -79,8 +80,11 @@ class StepRates:
 
 def outermost(hook: Callable[..., None]) -> Callable[..., None]:
     """Returns a step hook that runs once for each step. PyTorch runs hooks again when a subclass calls ``super().step()``."""
+    @torch.compiler.disable  # torch.compile(optimizer.step) would trace into Dpwa, and compile it again for each step
     def call(optimizer: torch.optim.Optimizer, *arguments: Any) -> None:
         wrapper = sys._getframe(1)
+        while wrapper.f_back and wrapper.f_locals.get("self") is not optimizer:
+            wrapper = wrapper.f_back
         outer = wrapper.f_back
         while outer and not (outer.f_code is wrapper.f_code and outer.f_locals.get("self") is optimizer):
             outer = outer.f_back
@@ -90,8 +94,18 @@ def outermost(hook: Callable[..., None]) -> Callable[..., None]:
     return call
 
 
+def _is_bitsandbytes_adam(optimizer: torch.optim.Optimizer) -> bool:
+    """All its Adam and AdamW classes, also the 8-bit and the paged ones, have this name, and decouple their weight decay."""
+    is_theirs = any(kind.__module__.startswith("bitsandbytes.") for kind in type(optimizer).__mro__)
+    return is_theirs and getattr(optimizer, "optimizer_name", None) == "adam"
+
+
+def _is_adam(optimizer: torch.optim.Optimizer) -> bool:
+    return isinstance(optimizer, (torch.optim.Adam, torch.optim.AdamW)) or _is_bitsandbytes_adam(optimizer)
+
+
 def _factor_of(optimizer: torch.optim.Optimizer, world_size: int) -> float:
-    if not isinstance(optimizer, (torch.optim.Adam, torch.optim.AdamW)):
+    if not _is_adam(optimizer):
         return 1
     groups = [optimizer.defaults, *optimizer.param_groups]
     peak = max(float(group.get(key) or 0) for group in groups for key in ("lr", "initial_lr", "max_lr"))

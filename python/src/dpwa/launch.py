@@ -11,9 +11,10 @@ from typing import Callable, NamedTuple
 from . import _machine, _notebook
 from ._native import engine, library
 
+MPIRUN = ("OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "MV2_COMM_WORLD_SIZE")
+
 # By these variables, frameworks decide to create a process group and to wrap the model in DistributedDataParallel.
-LAUNCHER = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "TORCHELASTIC_RUN_ID", "OMPI_COMM_WORLD_SIZE", "PMI_SIZE",
-            "MV2_COMM_WORLD_SIZE")
+LAUNCHER = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "TORCHELASTIC_RUN_ID", *MPIRUN)
 
 # Without a seed of the user's, PyTorch draws one of 64 bits.
 LARGEST_CHOSEN_SEED = 2 ** 32
@@ -65,7 +66,7 @@ def init(token: str | None = None, *, invite: int | None = None, address: str | 
     if token is not None or invite is not None:
         _notebook.enter(token, invite, address, wait)
     found = place()
-    if found.world_size > 1 and "LOCAL_RANK" in os.environ:
+    if found.world_size > 1 and _shares_gpus():
         _choose_gpu(found.local_rank)
     engine.hide(LAUNCHER)
     if found.world_size > 1:
@@ -109,13 +110,32 @@ def require_no_process_group() -> None:
     init()
 
 
+def _shares_gpus() -> bool:
+    """Whether torchrun or mpirun has started this worker, which show all GPUs to all workers. ``dpwa run`` divides them itself."""
+    return "LOCAL_RANK" in os.environ or (any(name in os.environ for name in MPIRUN) and "DPWA_NAME" not in os.environ)
+
+
 def _choose_gpu(local_rank: int) -> None:
     """A framework that trains alone would use the first GPU, or all of them."""
-    cuda = sys.modules["torch"].cuda
-    if cuda.is_initialized():
-        cuda.set_device(local_rank % cuda.device_count())
-    elif (visible := os.environ.get("CUDA_VISIBLE_DEVICES")) is None:
-        os.environ["CUDA_VISIBLE_DEVICES"] = str(local_rank % max(1, cuda.device_count()))
+    torch = sys.modules["torch"]
+    visible = os.environ.get("CUDA_VISIBLE_DEVICES")
+    gpus = [str(index) for index in range(torch.cuda.device_count())] if visible is None else visible.split(",")
+    if len(gpus) < 2:
+        return
+
+    # The driver reads the variable only once, when it starts. Only its count tells whether that has happened.
+    os.environ["CUDA_VISIBLE_DEVICES"] = gpus[local_rank % len(gpus)]
+    count = torch._C._cuda_getDeviceCount() if torch.cuda.is_available() else 0
+    if count < 2:
+        return
+
+    if visible is None:
+        del os.environ["CUDA_VISIBLE_DEVICES"]
     else:
-        gpus = visible.split(",")
-        os.environ["CUDA_VISIBLE_DEVICES"] = gpus[local_rank % len(gpus)]
+        os.environ["CUDA_VISIBLE_DEVICES"] = visible
+    index = local_rank % count
+    torch.cuda.set_device(index)
+    if not torch.cuda.memory_allocated(index):  # otherwise, the program has chosen this GPU itself
+        engine.LOGGER.warning("CUDA was started before dpwa.init(), so this worker still sees all %d GPUs. The device \"cuda\" is now its "
+                              "own, cuda:%d, but Trainer, accelerate and Lightning would put all workers on GPU 0. Call dpwa.init() before "
+                              "torch.cuda.is_available() and before you import bitsandbytes or peft, or use dpwa run.", count, index)

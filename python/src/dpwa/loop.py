@@ -86,6 +86,8 @@ class Loader:
         for count in itertools.count(1):
             before = training.steps_taken
             yield self._next(reader)
+            if count - stepped_at >= accumulation:
+                training._end_iteration()
             if training.steps_taken > before:
                 if stepped_at:  # a wrapper that prefetches takes more for the first step
                     self._check_batches(count - stepped_at)
@@ -100,7 +102,7 @@ class Loader:
         """Skipped batches are not handed out again. That would never end in a program that always skips the same one."""
         self._excess = [*self._excess[1 - STEADY_STEPS:], batches] if batches > self._feed.accumulation else []
         if self._excess == [batches] * STEADY_STEPS and self._feed.epochs is not None:
-            raise ValueError(f"Each step of the last optimizer takes {batches} batches, but accumulation is {self._feed.accumulation}, so "
+            raise ValueError(f"Each step of the optimizer takes {batches} batches, but accumulation is {self._feed.accumulation}, so "
                              f"epochs and schedules would have the wrong length. Pass accumulation={batches}.")
         if not self._excess or self._has_warned:
             return

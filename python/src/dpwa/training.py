@@ -39,8 +39,8 @@ EARLY = 0.01
 # The number of steps after the merge that a prefetching loader or the rest of a round explains.
 USUAL_LATE_STEPS = 10
 
-# The number of steps of other optimizers in a row that no GAN explains.
-MANY_OTHER_STEPS = 100
+# The number of optimizer steps within one step of the training that no GAN explains.
+MANY_OPTIMIZER_STEPS = 200
 
 # The open trainings of this process, by the name and the configuration of their worker.
 _open: weakref.WeakValueDictionary[tuple[Any, ...], Training] = weakref.WeakValueDictionary()
@@ -60,7 +60,8 @@ class Training:
     start from the weights of rank 0, and then draw different random numbers. Load a checkpoint before you read any attribute but those two.
 
     :param model: the model, or several
-    :param optimizer: its optimizer; or several, of which the last one ends a step
+    :param optimizer: its optimizer; or several. A step then ends when all have stepped, or else with the iteration of your loop: at the
+        loader's next batch, or without a loader when you read :attr:`done`. So no backward pass meets a model that has been averaged.
     :param steps: the number of optimizer steps of each worker on average, as with DistributedDataParallel; ``math.inf`` for no limit
     :param loader: a ``DataLoader`` of all data, with the batch size of this worker; or a :class:`dpwa.data.Feed`
     :param epochs: the number of epochs, instead of ``steps``
@@ -122,7 +123,7 @@ class Training:
 
         # A cell of a notebook that runs again finds the last training still open, with the port and the optimizer.
         for key, earlier in list(_open.items()):
-            if earlier.done or key == (name, config_file):
+            if earlier._is_done or key == (name, config_file):
                 earlier.close()
         averages = find_averages(self._models) if ema is None and self.world_size > 1 else _listed(ema)
         #: the adapter, for :meth:`~dpwa.Worker.status` and the like
@@ -131,7 +132,9 @@ class Training:
         _open[name, config_file] = self
 
         self._clock, self._epochs, self._steps_done = 0.0, 0.0, float(steps_done)
-        self._skipped_epochs = self._other_steps = 0
+        self._skipped_epochs = self._steps_before_iteration = 0
+        self._stepped: list[torch.optim.Optimizer] = []  #: in the present step
+        self._has_batches = loader is not None
         self._awaits_pace = self._is_declared = self._has_begun = self._is_merging = self._is_released = False
         self._is_main, self._seed, self._process = self.rank == 0, torch.initial_seed(), os.getpid()
         self._saved: dict[str, Any] | None = None
@@ -149,8 +152,8 @@ class Training:
         scales = divide_data is not False if scale_lr is None else scale_lr
         self._hooks = [one.register_step_pre_hook(outermost(self._before_step)) for one in self._optimizers]
         self._rates = StepRates(self._optimizers, self.world_size if scales else 1)
-        self._hooks += [self._optimizer.register_step_post_hook(outermost(self._after_step)),
-                        self._optimizer.register_state_dict_post_hook(self._add_state)]
+        self._hooks += [one.register_step_post_hook(outermost(self._after_step)) for one in self._optimizers]
+        self._hooks.append(self._optimizer.register_state_dict_post_hook(self._add_state))
         if self.world_size > 1:
             self._first_batches = FirstBatches(self._models, self._report_batches)
 
@@ -199,7 +202,17 @@ class Training:
 
     @property
     def done(self) -> bool:
-        """Whether the run has ended, and the model is the merged one. Until :meth:`finish`, further steps change nothing."""
+        """Whether the run has ended, and the model is the merged one. Until :meth:`finish`, further steps change nothing.
+
+        With several optimizers and without a loader, read it only between the iterations of your loop, because it ends a step in which
+        some of them have rested. In an island, all ranks must then read it.
+        """
+        if len(self._optimizers) > 1 and not self._has_batches:
+            self._end_iteration()
+        return self._is_done
+
+    @property
+    def _is_done(self) -> bool:
         return self._result is not None
 
     @property
@@ -241,7 +254,7 @@ class Training:
         """
         if not self._has_begun:
             return {"run": json.dumps(self._saved)}
-        if not self._is_released and not self.done:
+        if not self._is_released and not self._is_done:
             self._keep_worker_state()
         return {"run": json.dumps({
             **self._terms, "steps": self.steps, "world_size": self.world_size, "progress": self._clock / self.steps, "epochs": self._epochs,
@@ -309,7 +322,7 @@ class Training:
         """
         if has_failed:
             self.worker._give_up_saving()
-        if self._has_begun and not self.done and not self._is_released:
+        if self._has_begun and not self._is_done and not self._is_released:
             with contextlib.suppress(RuntimeError):  # in a signal handler, or after the adapter was closed
                 self._keep_worker_state()
             self._end_steps()
@@ -327,11 +340,12 @@ class Training:
 
     def _position(self) -> Position:
         is_between_epochs = self._loader is not None and self.feed.epochs is not None and not self._loader.is_active
-        return Position(self.steps, self._clock, self.steps_taken, self._skipped_epochs, is_between_epochs, self.done)
+        own_steps = self.steps_taken + bool(self._stepped)  # a scheduler is called after its own optimizer
+        return Position(self.steps, self._clock, own_steps, self._skipped_epochs, is_between_epochs, self._is_done)
 
     def _begin(self, will_train: bool) -> None:
         """Begins the first step as late as possible, because programs load their checkpoints in any order."""
-        if self._is_merging and not self.done and not self._is_released:
+        if self._is_merging and not self._is_done and not self._is_released:
             self._is_merging = False
             self.merge()  # it was interrupted
         if self._has_begun or self._is_released:
@@ -392,32 +406,46 @@ class Training:
             self.feed._begin(self.worker, plan)
 
     def _before_step(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
+        if torch.cuda.is_initialized() and torch.cuda.is_current_stream_capturing():
+            raise RuntimeError("optimizer.step() is being captured in a CUDA graph, whose replays would neither average nor count steps. "
+                               "Capture only the forward and the backward pass, and call optimizer.step() after each replay.")
         self.begin()
-        if self.done:
+        if self._is_done:
             return
-        self._other_steps = 0 if optimizer is self._optimizer else self._other_steps + 1
-        if self._other_steps == MANY_OTHER_STEPS:
-            LOGGER.warning("Only the last optimizer ends a step and averages, but it has not stepped during %d steps of the others. List "
-                           "the optimizer that steps from the beginning last.", MANY_OTHER_STEPS)
-        self._rates.is_frozen = self._awaits_pace
-        if optimizer is not self._optimizer:
+        if optimizer is self._optimizer:
+            self._own_schedule.before_step(optimizer)
+        if self._stepped:
             return
         if self.feed.draws and not self.feed.has_begun_pass:
             raise RuntimeError("The optimizer steps, but no batch has come from Dpwa's loader, so each worker would read all data. Loop "
                                "over the loader that dpwa.join returns, or over training.loader.")
-        self._own_schedule.before_step(optimizer)
         for schedule in self._schedules:
             schedule.before_step(self._position())
 
         # A worker that joins late must not step at the initial rate.
         self._awaits_pace = self._rates.is_frozen = self._awaits_pace and any(schedule.is_guessing for schedule in self._schedules)
 
-    def _after_step(self, *_: Any) -> None:
-        if self.done:
-            if self._rates.frozen_steps == USUAL_LATE_STEPS:
+    def _after_step(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
+        if self._is_done:
+            if optimizer is self._optimizer and self._rates.frozen_steps == USUAL_LATE_STEPS:
                 LOGGER.warning("The optimizer still steps after the merge. These steps change nothing: leave your loops when training.done "
                                "is true. To train on alone, call training.finish() first.")
             return
+        self._stepped.append(optimizer)
+        if all(one in self._stepped for one in self._optimizers):
+            self._end_step()
+        elif len(self._stepped) == MANY_OPTIMIZER_STEPS:
+            LOGGER.warning("Nothing has been averaged during %d optimizer steps, because one of the optimizers has not stepped. Loop over "
+                           "Dpwa's loader, or read training.done after each iteration.", MANY_OPTIMIZER_STEPS)
+
+    def _end_iteration(self) -> None:
+        """Between iterations, no forward pass awaits its backward pass. So the step need not wait for an optimizer that rests."""
+        if self._stepped and self.steps_taken == self._steps_before_iteration and not (self._is_done or self._is_released):
+            self._end_step()
+        self._stepped, self._steps_before_iteration = [], self.steps_taken
+
+    def _end_step(self) -> None:
+        self._stepped = []
         self.steps_taken += 1
         if self._first_batches:
             self._first_batches.stepped()
@@ -443,7 +471,7 @@ class Training:
             function.advance(position)
 
     def _report_batches(self, digest: int) -> None:
-        if not self.done and not self._is_released:
+        if not self._is_done and not self._is_released:
             self.worker._describe_data(digest, self.feed._order_hash())
 
     def _keep_worker_state(self) -> None:
@@ -505,7 +533,7 @@ def join(model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, loa
 @atexit.register
 def _warn_of_unfinished() -> None:
     for training in list(_open.values()):
-        is_left_open = training.steps_taken and not (training.done or training._is_released or training.is_terminated)
+        is_left_open = training.steps_taken and not (training._is_done or training._is_released or training.is_terminated)
         if is_left_open and training.world_size > 1 and training._process == os.getpid() and not hasattr(sys, "last_value"):
             LOGGER.warning("The program has ended at %.0f %% of the run without finish(), so its model is not the merged one. Call "
                            "finish() after your loop, and before you save the model.", 100 * training._clock / training.steps)

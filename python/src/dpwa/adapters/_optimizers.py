@@ -109,9 +109,9 @@ def _name(optimizer: Any) -> str:
 
 
 def _identity(tensor: torch.Tensor) -> Any:
-    """The memory of a tensor. ``p.detach().float()`` is no copy of a float32 parameter."""
+    """The memory of a tensor. ``p.detach().float()`` is no copy of a float32 parameter. On MPS, the address alone is ambiguous."""
     is_plain = type(tensor) in (torch.Tensor, torch.nn.Parameter) and tensor.layout == torch.strided and not tensor.is_meta
-    return (tensor.device, tensor.data_ptr(), tensor.shape) if is_plain and tensor.numel() else id(tensor)
+    return (tensor.device, tensor.data_ptr(), tensor.storage_offset(), tensor.shape) if is_plain and tensor.numel() else id(tensor)
 
 
 def _fits(value: Any, key: StateKey, parameter: torch.Tensor) -> bool:

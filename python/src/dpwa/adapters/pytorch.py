@@ -64,6 +64,7 @@ class DpwaPyTorchAdapter(Worker):
         tensors = self._tensors()
         self._optimizers = Optimizers(optimizer, {n: t for n, t in tensors.items() if isinstance(t, torch.nn.Parameter)})
         listed = [_describe(n, t, n in self._averages.names)._replace(**self._optimizers.describe(n)) for n, t in tensors.items()]
+        listed = _with_metal_addresses(listed, tensors)
         foreign = [ModelTensor("", FOREIGN, "float32", [t.numel()], [1], 0) for t in self._optimizers.foreign]
         super().__init__(listed + foreign, name, config_file, include, exclude, include_frozen, same_start)
         _warn_of_all_reduce(net, self.shard.workers)
@@ -299,6 +300,21 @@ def _find(module: Any, path: Sequence[str]) -> torch.Tensor | None:
 def _is_sharded(tensor: torch.Tensor) -> bool:
     """Whether this process has only a part of the tensor: a DTensor, a parameter of FSDP 1, or one of DeepSpeed's ZeRO-3."""
     return any(hasattr(tensor, mark) for mark in ("to_local", "_is_flat_param", "_fsdp_flattened", "ds_id"))
+
+
+def _with_metal_addresses(listed: list[ModelTensor], tensors: dict[str, torch.Tensor]) -> list[ModelTensor]:
+    """The engine finds tied tensors by their addresses. On MPS, a storage's is that of a small Metal object, so a large tensor would seem
+    to contain its neighbors. Such a storage gets a terabyte of addresses that no memory has."""
+    starts: dict[int, int] = {}
+
+    def moved(one: ModelTensor) -> ModelTensor:
+        tensor = tensors[one.name]
+        if tensor.device.type != "mps" or not one.address:
+            return one
+        offset = int(tensor.storage_offset()) * tensor.element_size()
+        return one._replace(address=starts.setdefault(one.address - offset, (1 << 62) + (len(starts) << 40)) + offset)
+
+    return [moved(one) for one in listed]
 
 
 def _describe(name: str, tensor: torch.Tensor, is_average: bool) -> ModelTensor:

@@ -150,6 +150,8 @@ class DpwaStrategy:
 
     def on_train_batch_start(self, batch: Any, *_: Any, **__: Any) -> None:
         self._is_batch_new = True
+        self.training._end_iteration()
+        self._follow_training()
         self.training.observe(batch)
 
     def training_step(self, *args: Any, **kwargs: Any) -> Any:

@@ -1,0 +1,126 @@
+"""Where a step of the training ends, and what Dpwa's hooks do in an optimizer's step."""
+import itertools
+import logging
+import unittest
+from unittest import mock
+
+import torch
+from teams import needs
+from test_adapters import DEFAULT, Warnings, cluster
+from torch import nn
+from torch.utils.data import DataLoader
+
+import dpwa
+from dpwa._rates import StepRates
+
+# Each word is an iteration of a GAN, and each letter a step of its generator or its critic. A bar is the end of a step of the training.
+ORDERS = {
+    "the usual order": "cg| cg| cg|",
+    "the generator first": "gc| gc| gc|",
+    "five steps of the critic": "cccccg| cccccg|",
+    "five steps of the critic after the generator": "gc|cccc gc|cccc",
+    "a generator in every third iteration": "c| c| cg| c| c| cg|",
+    "a generator that starts late": "c| c| gc| gc|",
+    "a critic that stops": "cg| cg| g| g|",
+}
+
+
+@needs()
+class SeveralOptimizers(unittest.TestCase):
+    def begin(self, steps=100, **options):
+        self.nets = [nn.Linear(1, 1) for _ in "gc"]
+        self.optimizers = dict(zip("gc", (torch.optim.SGD(net.parameters(), 1) for net in self.nets)))
+        training = dpwa.Training(self.nets, [*self.optimizers.values()], steps, name="w1", config_file=cluster(1, DEFAULT), **options)
+        self.addCleanup(training.close)
+        return training
+
+    def assert_steps(self, training, iterations, expected):
+        """The engine may write the model only where a step ends."""
+        training.begin()
+        events, usual = [], training.worker._step
+        training.worker._step = lambda *arguments: (events.append("|"), usual(*arguments))[1]
+        for _, word in zip(iterations, expected.replace("|", "").split()):
+            events.append(" ")
+            for letter in word:
+                events.append(letter)
+                self.optimizers[letter].step()
+        self.assertEqual(expected, "".join(events).strip())
+
+    def test_a_step_ends_when_all_have_stepped_or_else_at_the_next_batch(self):
+        for name, expected in ORDERS.items():
+            with self.subTest(name):
+                training = self.begin(loader=DataLoader(range(100)))
+                self.assert_steps(training, training.loader, expected)
+
+    def test_without_a_loader_a_step_ends_when_all_have_stepped_or_else_when_done_is_read(self):
+        for name, expected in ORDERS.items():
+            with self.subTest(name):
+                training = self.begin()
+                self.assert_steps(training, iter(lambda: training.done, True), expected)
+
+    def test_a_step_has_all_its_batches_although_an_optimizer_rests(self):
+        training = self.begin(loader=DataLoader(range(100)), accumulation=3)
+        self.assert_steps(training, training.loader, "c c c| c c cg| c c c|")
+
+    def test_a_loop_that_never_ends_a_step_gets_a_warning(self):
+        self.begin()
+        with Warnings() as lines:
+            for _ in range(500):
+                self.optimizers["c"].step()
+        self.assertEqual(1, len(lines))
+        self.assertIn("Nothing has been averaged", lines[0])
+
+    def test_a_schedule_ends_with_the_run_although_an_optimizer_rests_in_every_other_step(self):
+        training = self.begin(steps=20)
+        scheduler = torch.optim.lr_scheduler.LinearLR(self.optimizers["c"], 1, 0, 20)
+        training.follow(scheduler)
+        for letters in itertools.cycle(["cg", "c"]):
+            if training.done:
+                break
+            for letter in letters:
+                self.optimizers[letter].step()
+            scheduler.step()
+        self.assertEqual((20, 19), (training.steps_taken, scheduler.last_epoch))
+
+
+@needs()
+class Hooks(unittest.TestCase):
+    def begin(self):
+        net = nn.Linear(1, 1)
+        net(torch.ones(1)).backward()
+        optimizer = torch.optim.Adam(net.parameters())
+        training = dpwa.Training(net, optimizer, 100, name="w1", config_file=cluster(1, DEFAULT))
+        self.addCleanup(training.close)
+        return training, optimizer
+
+    def test_torch_compile_does_not_trace_into_dpwa(self):
+        from torch._dynamo import convert_frame
+
+        training, optimizer = self.begin()
+        step = torch.compile(optimizer.step, backend="eager")
+        with mock.patch.object(convert_frame, "_compile", wraps=convert_frame._compile) as compile_frame:
+            for _ in range(3):
+                step()
+
+        packages = {call.args[1]["__name__"].partition(".")[0] for call in compile_frame.call_args_list}
+        self.assertEqual((3, {"torch"}), (training.steps_taken, packages))
+
+    def test_a_step_that_is_captured_in_a_cuda_graph_is_refused(self):
+        _, optimizer = self.begin()
+        is_capturing = mock.patch.multiple(torch.cuda, is_initialized=lambda: True, is_current_stream_capturing=lambda: True)
+        with is_capturing, self.assertRaisesRegex(RuntimeError, "CUDA graph"):
+            optimizer.step()
+
+    def test_the_adam_of_bitsandbytes_gets_the_rate_of_an_all_reduce_and_its_other_optimizers_do_not(self):
+        class Optimizer2State(torch.optim.Optimizer):
+            __module__ = "bitsandbytes.optim.optimizer"
+
+            def step(self):
+                return self.param_groups[0]["lr"], self.param_groups[0]["weight_decay"]
+
+        for name, expected in ("adam", (0.002, 0.05)), ("lamb", (0.001, 0.1)):
+            optimizer = Optimizer2State(nn.Linear(1, 1).parameters(), {"lr": 0.001, "weight_decay": 0.1})
+            optimizer.optimizer_name = name
+            with mock.patch.object(logging.getLogger("dpwa"), "disabled", True):
+                StepRates([optimizer], world_size=4)
+            self.assertEqual(expected, optimizer.step())
