@@ -65,7 +65,7 @@ struct CUDAHooks : Hooks<CUDAHooksInterface, false> {
 };
 
 struct MPSHooks : Hooks<MPSHooksInterface, true> {
-  MPSHooks(MPSHooksArgs) {}
+  MPSHooks(auto...) {}  // the arguments depend on the version of PyTorch
   bool hasMPS() const override { return isBuilt(); }
   bool isOnMacOSorNewer(unsigned, unsigned) const override { return true; }
 };
