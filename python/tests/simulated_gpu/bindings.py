@@ -14,21 +14,12 @@ class Stream(torch.Stream):
         torch.cuda.init()
         return super().__new__(cls, torch.device("cuda", torch.cuda._get_device_index(device, optional=True)), priority=priority)
 
-    def record_event(self, event=None):
-        event = Event() if event is None else event
-        event.record(self)
-        return event
 
+class Event:
+    """PyTorch's methods accept no subclass of its generic event, which has the same methods."""
 
-class Event(torch.Event):
     def __new__(cls, enable_timing=False, blocking=False, interprocess=False, external=False):
-        return super().__new__(cls, "cuda", enable_timing=enable_timing)
-
-    def record(self, stream=None):
-        super().record(torch.cuda.current_stream() if stream is None else stream)
-
-    def wait(self, stream=None):
-        super().wait(torch.cuda.current_stream() if stream is None else stream)
+        return torch.Event("cuda", enable_timing=enable_timing)
 
 
 def add_storages(gpu, kind):
