@@ -12,6 +12,7 @@
 - { name: Use GPUs, href: gpus.md }
 - { name: Use Python, href: python.md }
 - { name: "Use Trainer, Lightning or accelerate", href: frameworks.md }
+- { name: Use DDP or FSDP inside a worker, href: islands.md }
 - { name: Use Windows, href: windows.md }
 - { name: Choose a method, href: choosing-a-method.md }
 - { name: Turn on encryption, href: encryption.md }

@@ -54,7 +54,8 @@ timeout 300 "$python" -m unittest discover -s python/tests
 
 DPWA_TEST_FRAMEWORKS=required timeout 1500 "$present" -m pytest -q -p no:cacheprovider --durations 10 python/tests
 DPWA_TEST_FRAMEWORKS=required DPWA_TEST_DEVICE=simulated timeout 1500 "$present" -m pytest -q -p no:cacheprovider --durations 10 \
-  python/tests/test_{simulated_gpu,gpu_choice}.py
+  python/tests/test_{simulated_gpu,gpu_choice}.py \
+  python/tests/test_islands.py::{Loop::test_ddp_beside_fsdp2_in_islands_of_two,Frameworks::test_the_trainer_resumes_with_other_sizes}
 
 DPWA_TEST_HALF=$PWD/python/tests/half.py dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release -- --filter-class '*.MixedClusterTests' --fail-skips on
 

@@ -24,7 +24,7 @@ RATE, TIMEOUT = 0.01, int(os.environ.get("DPWA_TEST_TIMEOUT", 300))
 
 # The test's own process has the engine's threads, so it cannot fork. The server imports the frameworks only once.
 PROCESSES = multiprocessing.get_context("forkserver")
-PROCESSES.set_forkserver_preload([__name__, "torch._dynamo", "dpwa.transformers", "dpwa.lightning", "lightning"])
+PROCESSES.set_forkserver_preload(["devices", __name__, "torch._dynamo", "dpwa.transformers", "dpwa.lightning", "lightning"])
 
 
 HAS_HOOKS = hasattr(torch.optim.Optimizer, "register_state_dict_post_hook")

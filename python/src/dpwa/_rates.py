@@ -14,12 +14,17 @@ from ._native.engine import LOGGER
 MOST_SCALED_WORKERS = 8
 HIGHEST_SCALED_RATE = 3e-3
 
+# In this function, torch.distributed.checkpoint steps an optimizer without state at a rate of 0. That is no step of the training.
+CREATES_STATE = "_init_optim_state"
+
 
 class StepRates:
     """Multiplies Adam's learning rate by √N, and sets every rate to 0 while the model is frozen.
 
     Adam divides by the noise of its gradients. That is √N times smaller after an all-reduce, so N workers alone move √N times less.
     Decoupled weight decay (arXiv 1711.05101) is proportional to the rate but has no noise, so it is divided by the same factor.
+
+    Exchanges weigh all workers alike, so the size of an island goes into its rate too: see :meth:`resize`.
 
     :param world_size: N; 1 to leave the rate as it is
     """
@@ -29,6 +34,7 @@ class StepRates:
         self.frozen_steps = 0  #: the steps of the last optimizer while the model was frozen
         self._last = optimizers[-1]
         self._factors = {id(one): _factor_of(one, world_size) for one in optimizers}
+        self._is_scaled, self._size, self._has_told_size = world_size > 1, 1.0, False
         self._changed: list[tuple[dict[str, Any], str, Any]] = []
         self._statistics: list[tuple[torch.Tensor, torch.Tensor]] = []
         self._hooks = [hook for one in optimizers
@@ -38,6 +44,17 @@ class StepRates:
             # A warning, because many programs show nothing less.
             LOGGER.warning("Dpwa multiplies Adam's learning rate by %.2f, to match an all-reduce of %d workers (see scale_lr).",
                            factor, world_size)
+
+    def resize(self, size: float) -> None:
+        """Lets a worker count in proportion to its batch. SGD's step does not depend on the batch, and Adam's grows with its square root.
+
+        :param size: the ranks of this worker, divided by the mean of all workers
+        """
+        self._size = size if self._is_scaled else 1
+        if self._size != 1 and not self._has_told_size:
+            self._has_told_size = True
+            LOGGER.warning("This worker has %.2f times the ranks of an average worker so far, so Dpwa also multiplies Adam's learning rate "
+                           "by the square root of that, and SGD's by that factor (see scale_lr).", size)
 
     def freeze(self, model: torch.nn.Module) -> None:
         """Lets steps change nothing. They also restore the running statistics, which the forward pass has changed."""
@@ -52,7 +69,7 @@ class StepRates:
 
     def _change(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
         self._restore()  # after a step that has raised an exception
-        factor = 0 if self.is_frozen else self._factors[id(optimizer)]
+        factor = 0 if self.is_frozen else self._factors[id(optimizer)] * self._size ** _exponent_of(optimizer)
         for group in optimizer.param_groups if factor != 1 else ():
             if group.get("lr") is None:
                 optimizer.zero_grad(set_to_none=True)  # it chooses its rate itself
@@ -87,6 +104,8 @@ def outermost(hook: Callable[..., None]) -> Callable[..., None]:
             wrapper = wrapper.f_back
         outer = wrapper.f_back
         while outer and not (outer.f_code is wrapper.f_code and outer.f_locals.get("self") is optimizer):
+            if outer.f_code.co_name == CREATES_STATE:
+                return
             outer = outer.f_back
         if outer is None:
             hook(optimizer, *arguments)
@@ -102,6 +121,10 @@ def _is_bitsandbytes_adam(optimizer: torch.optim.Optimizer) -> bool:
 
 def _is_adam(optimizer: torch.optim.Optimizer) -> bool:
     return isinstance(optimizer, (torch.optim.Adam, torch.optim.AdamW)) or _is_bitsandbytes_adam(optimizer)
+
+
+def _exponent_of(optimizer: torch.optim.Optimizer) -> float:
+    return 0.5 if _is_adam(optimizer) else 1 if isinstance(optimizer, torch.optim.SGD) else 0
 
 
 def _factor_of(optimizer: torch.optim.Optimizer, world_size: int) -> float:

@@ -10,9 +10,10 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Callable
 
 import torch
-from torch.utils.data import BatchSampler, IterableDataset, get_worker_info
+from torch.utils.data import BatchSampler, IterableDataset, RandomSampler, get_worker_info
 
 from ._checks import hash_of
+from ._island import Island
 from ._randomness import Generators
 from .launch import Place
 
@@ -47,14 +48,17 @@ class Share(Part):
     In a pass that trains, the engine chooses each batch, and this class only looks it up in the sampler's order. Any other pass yields a
     fixed share. The standard samplers are divided by samples, so that workers may differ in their batch sizes. With any other sampler,
     batches stay whole, a batch that is repeated stays with its repeats, and each counts as one sample.
+
+    In an island, all ranks look up the same samples, as many as they need together, and each keeps its part of them.
     """
 
-    def __init__(self, whole: Any, place: Place, seed: int, is_own: bool) -> None:
+    def __init__(self, whole: Any, place: Place, island: Island, seed: int, is_own: bool) -> None:
         self.whole, self.seed, self.is_own = whole, seed, is_own
         self.epoch = 0  #: the epoch of the next fixed share
         #: draws the batches of the next pass, and returns None once the training has ended
         self.next_pass: Callable[[int], Drawn | None] | None = None
         self._rank, self._parts = place.rank, 1 if is_own else place.world_size
+        self._rank_in_island, self._ranks = island.rank, island.size
         self._by_samples = type(whole) is BatchSampler and type(whole.sampler).__name__ in UNGROUPED
         self._source = whole.sampler if self._by_samples else whole
         self._orders: dict[tuple[int, int, int], list[Any]] = {}
@@ -68,7 +72,8 @@ class Share(Part):
 
     @property
     def samples_per_batch(self) -> int:
-        return self.whole.batch_size if self._by_samples else 1
+        """The samples that all ranks of the worker read together."""
+        return (self.whole.batch_size if self._by_samples else 1) * self._ranks
 
     @functools.cached_property
     def repeats(self) -> int:
@@ -86,38 +91,38 @@ class Share(Part):
         return {**vars(self), "next_pass": None, "_orders": {}}
 
     def __len__(self) -> int:
-        return len(self.whole) if self._parts == 1 else math.ceil(len(self.whole) / self.repeats / self._parts) * self.repeats
+        readers = self._parts * self._ranks
+        return len(self.whole) if readers == 1 else math.ceil(len(self.whole) / self.repeats / readers) * self.repeats
 
     def __iter__(self) -> Iterator[Any]:
         draw, self.next_pass = self.next_pass, None
-        if draw is None and self._parts == 1:
+        if draw is None and self._parts == self._ranks == 1:
             yield from self.whole
             return
         fixed = self._fixed_share()
         for _ in range(len(self) // self.repeats):
             drawn = draw(self.samples_per_batch) if draw else None
-            batch = self._look_up(drawn) if drawn else next(fixed)
-            yield from itertools.repeat(batch, self.repeats)
+            items = (self._look_up(drawn) if drawn else next(fixed))[self._rank_in_island::self._ranks]
+            yield from itertools.repeat(items if self._by_samples else items[0], self.repeats)
 
     @functools.cached_property
     def _beginning(self) -> list[Any]:
         return self._read(seed=0, epoch=0, batch=1, count=INSPECTED)
 
-    def _look_up(self, drawn: Drawn) -> Any:
+    def _look_up(self, drawn: Drawn) -> list[Any]:
         items: list[Any] = []
         for epoch, positions in itertools.groupby(drawn.positions, lambda position: position // drawn.samples):
             order = self._order(drawn.seed, epoch, drawn.founder_batch)
             items += [order[position % drawn.samples % len(order)] for position in positions]
-        if not self._by_samples:
-            return items[0]
-        # A worker without peers gets a smaller batch at the end of an epoch.
-        return items + order[:self.samples_per_batch - len(items)] if self.whole.drop_last else items
+        # A worker without peers gets a smaller batch at the end of an epoch. Its ranks need equal parts, as with DistributedSampler.
+        missing = self.samples_per_batch - len(items) if self._by_samples and self.whole.drop_last else -len(items) % self._ranks
+        return items + list(itertools.islice(itertools.cycle(order), missing))
 
-    def _fixed_share(self) -> Iterator[Any]:
+    def _fixed_share(self) -> Iterator[list[Any]]:
         self.epoch += 1
         own = itertools.islice(itertools.cycle(self._order(self.seed, self.epoch - 1)), self._rank % self._parts, None, self._parts)
         while True:
-            yield list(itertools.islice(own, self.samples_per_batch)) if self._by_samples else next(own)
+            yield list(itertools.islice(own, self.samples_per_batch))
 
     def _order(self, seed: int, epoch: int, batch: int = 0) -> list[Any]:
         key = seed, epoch, batch
@@ -207,6 +212,10 @@ def _settings(samplers: Iterable[Any], seed: int, batch: int) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         for sampler in samplers:
             settings = {"seed": seed % 2 ** 32, "initial_seed": seed % 2 ** 32}
+            if type(sampler) is RandomSampler and sampler.generator is None:
+                # It then shuffles as it would with a generator, which accelerate gives it in an island, and as DistributedSampler does.
+                stack.callback(setattr, sampler, "generator", None)
+                sampler.generator = torch.default_generator
             if batch and type(sampler).__name__ == "LengthGroupedSampler":
                 settings["batch_size"] = batch
             for name, value in settings.items():

@@ -10,8 +10,10 @@ from typing import Any
 
 from torch.utils.data import DataLoader, IterableDataset
 
+from . import _island
 from ._native.library import COUNTED, DIVIDED, EPOCHS, OWN_DATA, STEPS, Plan
-from ._samplers import INSPECTED, Part, Share, SizedStreamShare, StreamShare, layers_of
+from ._rank_samplers import replace, sizes_of, undivided
+from ._samplers import INSPECTED, Part, Share, SizedStreamShare, StreamShare
 from .launch import Place
 from .worker import Drawn, Worker
 
@@ -23,8 +25,12 @@ def divide(loader: Any, place: Place, *, divide_data: bool | None = None, seed: 
     """Returns a shallow copy of a loader that yields this worker's share. The loader itself stays as it is.
 
     :param divide_data: see :class:`dpwa.Training`
-    :raises TypeError: the loader must be divided, but is no ``DataLoader``
+    :raises TypeError: the loader must be divided, but is no ``DataLoader``, or has a sampler for the ranks of an island that Dpwa does not
+        know
     """
+    island = _island.current()
+    if island.size > 1 and divide_data is False:
+        return loader  # the program divides the worker's own data among its ranks
     copy = object.__new__(type(loader)) if isinstance(_innermost(loader), DataLoader) else None
     if copy is None:
         if place.world_size > 1 and divide_data is not False:
@@ -35,6 +41,8 @@ def divide(loader: Any, place: Place, *, divide_data: bool | None = None, seed: 
     # A DataLoader forbids setting its attributes, because it validates them only in its constructor.
     parts = vars(copy)
     parts.update({key: part.whole if isinstance(part, Part) else part for key, part in vars(loader).items()})
+    if island.size > 1 and type(loader).__name__ == "DataLoaderDispatcher" and not isinstance(loader.dataset, IterableDataset):
+        raise TypeError("In an island, every rank must read its own batches. Turn off dispatch_batches in accelerate's configuration.")
     if key := next((key for key in INNER if key in parts), None):
         parts[key] = divide(parts[key], place, divide_data=divide_data, seed=seed)
         return copy
@@ -42,11 +50,14 @@ def divide(loader: Any, place: Place, *, divide_data: bool | None = None, seed: 
     parts["_iterator"] = None  # that of persistent workers keeps its sampler
     key = "dataset" if isinstance(copy.dataset, IterableDataset) else "sampler" if copy.batch_sampler is None else "batch_sampler"
     whole = parts[key]
-    is_own = _is_divided(whole) if divide_data is None else not divide_data
-    if key != "dataset" and length_of(whole):
-        parts[key] = Share(whole, place, seed, is_own)
+    is_indexed = key != "dataset" and bool(length_of(whole))
+    if is_indexed and island.size > 1:
+        whole = undivided(whole, island.size)
+    is_own = bool(sizes_of(whole) - {island.size}) if divide_data is None else not divide_data
+    if is_indexed:
+        parts[key] = Share(whole, place, island, seed, is_own)
     elif place.world_size > 1 and not is_own:
-        parts[key] = (StreamShare if length_of(whole) is None else SizedStreamShare)(whole, place, seed)
+        parts[key] = _divide_stream(whole, place, seed)
     return copy
 
 
@@ -86,7 +97,7 @@ class Feed:
         self.has_begun_pass = False
         self._share = share_of(loader) if is_read_fully else None
         self._is_own = is_own or (self._share is not None and self._share.is_own)
-        self._steps_after_pass = steps_after_pass
+        self._steps_after_pass, self._ranks = steps_after_pass, _island.current().size
         self._worker: Worker | None = None
         self._plan = Plan(COUNTED, STEPS, 0, 0, 0)
         self._consumed = self._batches = 0
@@ -115,10 +126,10 @@ class Feed:
     def _create_plan(self, steps: int, world_size: int, saved_data: int | None) -> Plan:
         """Returns the plan for a training of so many steps per worker. ``saved_data`` is the kind of data in the checkpoint."""
         share, epochs, inner = self._share, self.epochs, _innermost(self.loader)
-        # A worker that trains alone leaves its loader as it is, unless it continues the ledger of several.
-        is_common = world_size > 1 or saved_data == DIVIDED
+        # A worker that trains alone leaves its loader as it is, unless it has several ranks or continues the ledger of several workers.
+        is_common = world_size > 1 or self._ranks > 1 or saved_data == DIVIDED
         self.draws = share is not None and (world_size > 1 and epochs is not None if self._is_own else is_common)
-        size = _batch_size(inner) if share is None else share.samples_per_batch
+        size = share.samples_per_batch if share is not None else 1 if inner is None else _batch_size(inner) * self._ranks
         data = OWN_DATA if self._is_own and epochs is not None else DIVIDED if self.draws else COUNTED
         plan = Plan(data, STEPS if epochs is None else EPOCHS, steps if epochs is None else epochs, 0, size * self.accumulation)
         if self.draws and share is not None:
@@ -137,11 +148,16 @@ class Feed:
         """Returns a hash of the samples that the workers divide; 0 if they do not."""
         if isinstance(part := _part_of(self.loader), StreamShare):
             return part.order_hash()
-        if self._plan.data != DIVIDED or self._share is None:
-            return 0
+        return self._hash_of(self._share) if self._plan.data == DIVIDED and self._share is not None else 0
+
+    def _describe(self) -> str:
+        """Describes the samples that the ranks of an island divide, to end a sentence."""
+        return "" if self._share is None else f" on {self._share.samples} samples (hash {self._hash_of(self._share):08x})"
+
+    def _hash_of(self, share: Share) -> int:
         subset = getattr(_innermost(self.loader).dataset, "indices", ())
         indices = [int(index) for index in subset[:INSPECTED]] if hasattr(subset, "__getitem__") else []
-        return zlib.crc32(repr(indices).encode(), self._share.order_hash())
+        return zlib.crc32(repr(indices).encode(), share.order_hash())
 
     def _begin(self, worker: Worker, plan: Plan) -> None:
         worker._begin_plan(plan)
@@ -169,14 +185,16 @@ def _innermost(loader: Any) -> Any:
 
 
 def _part_of(loader: Any) -> Part | None:
-    return next((part for part in getattr(_innermost(loader), "__dict__", {}).values() if isinstance(part, Part)), None)
+    parts = getattr(_innermost(loader), "__dict__", {})
+    inside_shard = getattr(parts.get("dataset"), "__dict__", {}).get("dataset")
+    return next((part for part in (*parts.values(), inside_shard) if isinstance(part, Part)), None)
 
 
-def _is_divided(whole: Any) -> bool:
-    """Whether a sampler or a stream knows of several ranks, as DistributedSampler does, or ``split_dataset_by_node`` of datasets."""
-    layers = [*layers_of(whole), getattr(whole, "_distributed", None)]
-    sizes = (getattr(layer, name, None) for layer in layers for name in ("num_replicas", "world_size"))
-    return any(isinstance(size, int) and size > 1 for size in sizes)
+def _divide_stream(whole: Any, place: Place, seed: int) -> Any:
+    # Islands may differ in size, so the workers divide the stream before accelerate divides it among the ranks.
+    if type(whole).__name__ == "IterableDatasetShard":
+        return replace(whole, dataset=_divide_stream(getattr(whole.dataset, "whole", whole.dataset), place, seed))
+    return (StreamShare if length_of(whole) is None else SizedStreamShare)(whole, place, seed)
 
 
 def _batch_size(loader: Any) -> int:

@@ -6,20 +6,28 @@ import ctypes
 import os
 import sys
 from collections.abc import Iterator
-from typing import Callable, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from . import _machine, _notebook
 from ._native import engine, library
+
+if TYPE_CHECKING:
+    from .training import Training
 
 MPIRUN = ("OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "MV2_COMM_WORLD_SIZE")
 
 # By these variables, frameworks decide to create a process group and to wrap the model in DistributedDataParallel.
 LAUNCHER = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "TORCHELASTIC_RUN_ID", *MPIRUN)
 
+# In an island, these variables number its ranks, and not the workers.
+TORCHRUN = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT", "TORCHELASTIC_RUN_ID",
+            "TORCHELASTIC_ERROR_FILE")
+
 # Without a seed of the user's, PyTorch draws one of 64 bits.
 LARGEST_CHOSEN_SEED = 2 ** 32
 
-_is_main: Callable[[], bool] | None = None
+_training: Training | None = None
+_is_island: bool | None = None  #: the program's choice
 
 
 class Place(NamedTuple):
@@ -39,36 +47,51 @@ def place(name: str | None = None, config_file: str | os.PathLike[str] | None = 
 
     :raises ConfigurationError: the configuration is invalid, or the launcher's variables contradict each other
     """
+    if is_island():
+        engine.withhold(TORCHRUN)
     numbers = [ctypes.c_int32() for _ in Place._fields]
     engine.check(engine.load().dpwa_place(library.options(name, config_file, engine.environment()), *numbers))
     return Place(*(number.value for number in numbers))
 
 
-def init(token: str | None = None, *, invite: int | None = None, address: str | None = None, wait: float = 300) -> Place:
+def init(token: str | None = None, *, invite: int | None = None, address: str | None = None, wait: float = 300,
+         island: bool | None = None) -> Place:
     """Prepares this process to be a worker, and returns its place. Use it instead of ``init_process_group``.
 
     Call it after your imports, and before you create a model, ``TrainingArguments`` or an ``Accelerator``. It hides the variables of
     ``torchrun`` and ``mpirun``, so that no framework creates a process group, and leaves this worker one GPU, as ``cuda:0``. If you have
     not seeded PyTorch, it does, so that all workers create the same weights. Further calls change nothing.
 
-    The arguments are for a notebook, or any other process that no launcher has started. With them, it waits until all workers are there.
+    An island is a process group that is one worker, with DDP or FSDP2 between its ranks. There, it neither hides variables nor chooses a
+    GPU, and you create the process group as usual.
+
+    All arguments but ``island`` are for a notebook, or any other process that no launcher has started. With them, it waits until all
+    workers are there.
 
     :param token: joins the run of an invitation, as ``dpwa run --join`` does
     :param invite: begins a run of this number of workers, and prints its token, as ``dpwa run --invite`` does
     :param address: where the others reach this machine, as ``host`` or ``host:port``; by default, at its network card
     :param wait: how many seconds to wait for the others. They can still join later.
+    :param island: whether the ranks of this ``torchrun`` are one worker together; by default, if ``dpwa run`` has started it
     :raises ConfigurationError: the token is invalid, the run cannot be reached, or it has no free place
+    :raises RuntimeError: an earlier call has made each rank a worker
     """
     import torch
 
     from .integrations import main_process
 
     if token is not None or invite is not None:
+        if island:
+            raise TypeError("An island cannot use token or invite. Start it with: dpwa run --join TOKEN -- torchrun ...")
+        _choose_island(False)
         _notebook.enter(token, invite, address, wait)
+    elif island is not None:
+        _choose_island(island)
     found = place()
-    if found.world_size > 1 and _shares_gpus():
-        _choose_gpu(found.local_rank)
-    engine.hide(LAUNCHER)
+    if not is_island():
+        if found.world_size > 1 and _shares_gpus():
+            _choose_gpu(found.local_rank)
+        engine.hide(LAUNCHER)
     if found.world_size > 1:
         main_process.patch_frameworks()
         if torch.initial_seed() >= LARGEST_CHOSEN_SEED:
@@ -79,9 +102,38 @@ def init(token: str | None = None, *, invite: int | None = None, address: str | 
 def is_main_process() -> bool:
     """Returns whether this worker is the one that should write checkpoints, save the model, and upload it.
 
-    That is rank 0 until the training begins, and then :attr:`dpwa.Training.is_main`, so the next rank takes over from a dead one.
+    That is rank 0 until the training begins, and then :attr:`dpwa.Training.is_main`, so the next rank takes over from a dead one. In an
+    island, only its rank 0 can be the main process.
     """
-    return _is_main() if _is_main else place().rank == 0
+    return _training.is_main if _training else is_main_worker() and rank_in_island() == 0
+
+
+def is_main_worker() -> bool:
+    """Returns the same as :func:`is_main_process`, but True in all ranks of that process's island."""
+    return _training.is_main_worker if _training else place().rank == 0
+
+
+def is_island() -> bool:
+    """Returns whether the ranks of this process's group are one worker. The group need not exist yet."""
+    if _is_island is not None:
+        return _is_island
+    # If a launcher has named the worker from outside, all ranks have the same name.
+    is_named = bool(os.environ.get("DPWA_NAME")) and os.environ.get("DPWA_ISLAND") != "0"
+    return is_named and (has_process_group() or {"LOCAL_RANK", "WORLD_SIZE"} <= os.environ.keys())
+
+
+def rank_in_island() -> int:
+    """Returns the rank of this process in its island; 0 if it is in none."""
+    if not is_island():
+        return 0
+    if has_process_group():
+        return sys.modules["torch"].distributed.get_rank()
+    return int(os.environ.get("RANK") or os.environ.get("LOCAL_RANK") or 0)
+
+
+def has_process_group() -> bool:
+    distributed = sys.modules.get("torch.distributed")
+    return distributed is not None and distributed.is_available() and distributed.is_initialized()
 
 
 @contextlib.contextmanager
@@ -94,20 +146,28 @@ def main_process_first() -> Iterator[None]:
         yield
 
 
-def set_main_process(is_main: Callable[[], bool]) -> None:
+def set_training(training: Training) -> None:
     """Lets a training answer :func:`is_main_process`."""
-    global _is_main
-    _is_main = is_main
+    global _training
+    _training = training
 
 
-def require_no_process_group() -> None:
-    """Hides the launcher, or explains that it is too late for that."""
+def require_no_group_of_workers() -> None:
+    """Hides a launcher that has started each process as a worker, or explains that it is too late for that."""
     import torch
 
-    if torch.distributed.is_available() and torch.distributed.is_initialized() and torch.distributed.get_world_size() > 1:
+    if has_process_group() and not is_island() and torch.distributed.get_world_size() > 1:
         raise RuntimeError("There is a process group, so the workers would wait for each other in every step. Call dpwa.init() before "
-                           "TrainingArguments() or Accelerator(), and do not call init_process_group().")
+                           "TrainingArguments() or Accelerator(), and do not call init_process_group(). To make the whole group one "
+                           "worker instead, call dpwa.init(island=True).")
     init()
+
+
+def _choose_island(is_wanted: bool) -> None:
+    global _is_island
+    if is_wanted and "LOCAL_RANK" in engine.environment().keys() - os.environ.keys():
+        raise RuntimeError("An earlier call of dpwa.init() has made each rank a worker. For an island, call dpwa.init(island=True) first.")
+    _is_island = is_wanted
 
 
 def _shares_gpus() -> bool:

@@ -68,6 +68,7 @@ class MergeResult(_Counts):
     """
 
     _merge: Merge
+    _collective: Merge  #: the same for all ranks of an island
 
     @property
     def summary(self) -> RunSummary:
@@ -77,13 +78,13 @@ class MergeResult(_Counts):
 
     @property
     def saves(self) -> bool:
-        """True in the one worker that saves the model: the lowest rank that is alive and has it.
+        """True in the one worker that saves the model: the lowest rank that is alive and has it. In an island, only in its rank 0.
 
         This does not wait, so nobody steps in if that worker dies. To write a file, prefer :meth:`save` or :meth:`save_path`.
         """
         return self._merge.read()["saves"]
 
-    def save(self, path: str | os.PathLike[str], write: Callable[[str], object]) -> str | None:
+    def save(self, path: str | os.PathLike[str], write: Callable[[str], object], *, all_ranks: bool = False) -> str | None:
         """Saves the model in one worker, under a temporary name that is then renamed, so the file is always whole.
 
         Call it in every worker, before you close it. The others wait until the model is saved, for ten minutes at most, and the next
@@ -91,50 +92,57 @@ class MergeResult(_Counts):
 
         :param path: the file or folder of the final model. Missing parent folders are created.
         :param write: writes the file or folder with the given path. If it appends a suffix, as ``numpy.save`` does, ``path`` gets it too.
+        :param all_ranks: lets all ranks of the saving island call ``write`` with the same path, as a sharded model needs. All ranks must
+            then call this method. By default, only rank 0 writes, and the other ranks return None at once.
         :return: the path of the model if this worker has saved it; otherwise, None
         """
-        self._merge.await_saver()
-        if (temporary := self._merge.temporary_for(path)) is None:
+        merge = self._await_saver(all_ranks)
+        if (temporary := merge.temporary_for(path)) is None:
             return None
-        with self._merge.saving():
+        with merge.saving():
             os.makedirs(os.path.dirname(temporary), exist_ok=True)
             write(temporary)
-            suffix = _appended_suffix(temporary)
-            return self._merge.path_for(os.fspath(path) + suffix, temporary + suffix)
+            return merge.move(temporary, path)
 
-    def save_path(self, path: str | os.PathLike[str]) -> str | None:
+    def save_path(self, path: str | os.PathLike[str], *, all_ranks: bool = False) -> str | None:
         """Returns the file or folder to which this worker saves the model, or None if another worker has saved it.
 
         The other workers wait here until the saver has written the file, closes its worker or exits, for ten minutes at most. The
         next one steps in if the saver dies.
 
+        :param all_ranks: returns the path in all ranks of the saving island; see :meth:`save`
         :return: ``path``, unless that may hold a better model of this run. Then it is a name beside it, such as ``model.w2.pt``, and a
             warning says so.
         """
-        self._merge.await_saver()
-        if chosen := self._merge.path_for(path):
-            self._merge.announce_when_written(chosen)
+        merge = self._await_saver(all_ranks)
+        if chosen := merge.path_for(path):
+            merge.announce_when_written(chosen)
         return chosen
 
-    def save_in_place(self, path: str | os.PathLike[str], write: Callable[[str], object]) -> None:
+    def save_in_place(self, path: str | os.PathLike[str], write: Callable[[str], object], *, all_ranks: bool = False) -> None:
         """Does the same as :meth:`save` for frameworks, which remember or upload the path that they write to."""
-        self._merge.await_saver()
-        if chosen := self._merge.path_for(path):
-            with self._merge.saving():
+        merge = self._await_saver(all_ranks)
+        if chosen := merge.path_for(path):
+            with merge.saving():
                 write(chosen)
 
-    def save_with(self, write: Callable[[], str | None]) -> bool:
+    def save_with(self, write: Callable[[], str | None], *, all_ranks: bool = False) -> bool:
         """Lets one worker save wherever it likes, while the others wait. Returns whether this worker was that one.
 
         :param write: saves, and may return a path for the summary
+        :param all_ranks: see :meth:`save`
         """
-        self._merge.await_saver()
-        if not self.saves:
+        merge = self._await_saver(all_ranks)
+        if not merge.read()["saves"]:
             return False
-        with self._merge.saving():
-            if path := write():
-                self._merge.path_for(path)
+        with merge.saving():
+            merge.path_for(write() or None)
         return True
+
+    def _await_saver(self, all_ranks: bool) -> Merge:
+        merge = self._collective if all_ranks else self._merge
+        merge.await_saver()
+        return merge
 
 
 class Merge:
@@ -149,10 +157,10 @@ class Merge:
     def __getstate__(self) -> dict[str, Any]:
         return {"number": 0, "_description": self.read()}
 
-    def result(self) -> MergeResult:
+    def result(self, collective: Merge | None = None) -> MergeResult:
         values = self.read()
         result = MergeResult(values["merged"], values["missing"])
-        result._merge = self
+        result._merge, result._collective = self, collective or self
         return result
 
     def read(self) -> dict[str, Any]:
@@ -167,8 +175,12 @@ class Merge:
     def temporary_for(self, path: str | os.PathLike[str]) -> str | None:
         return self._path(engine.load().dpwa_temporary_path, os.fsencode(path))
 
-    def path_for(self, path: str | os.PathLike[str], written: str | None = None) -> str | None:
-        return self._path(engine.load().dpwa_save_path, os.fsencode(path), written and os.fsencode(written))
+    def path_for(self, path: str | os.PathLike[str] | None, written: str | None = None) -> str | None:
+        return None if path is None else self._path(engine.load().dpwa_save_path, os.fsencode(path), written and os.fsencode(written))
+
+    def move(self, temporary: str, path: str | os.PathLike[str]) -> str | None:
+        suffix = _appended_suffix(temporary)
+        return self.path_for(os.fspath(path) + suffix, temporary + suffix)
 
     @contextlib.contextmanager
     def saving(self) -> Iterator[None]:

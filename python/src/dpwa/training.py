@@ -4,6 +4,7 @@ from __future__ import annotations
 import atexit
 import base64
 import contextlib
+import functools
 import json
 import logging
 import math
@@ -15,7 +16,7 @@ from typing import Any
 
 import torch
 
-from . import _notebook, launch
+from . import _island, _notebook, launch
 from ._checks import FirstBatches, OwnSchedule
 from ._native.engine import LOGGER, tell
 from ._native.signals import TerminationWatch
@@ -23,6 +24,7 @@ from ._randomness import seed_all
 from ._rates import StepRates, outermost
 from ._schedules import FunctionSchedule, Position, Schedule, warn_of_metric
 from .adapters._averages import find_averages
+from .adapters._island import IslandAdapter
 from .adapters.pytorch import DpwaPyTorchAdapter
 from .data import Feed, divide, length_of
 from .loop import Loader
@@ -59,6 +61,9 @@ class Training:
     Without a loader, pass ``steps``, divide your data by :attr:`rank` and :attr:`world_size`, and loop until :attr:`done`. All workers
     start from the weights of rank 0, and then draw different random numbers. Load a checkpoint before you read any attribute but those two.
 
+    In an island (see :func:`dpwa.init`), all ranks create the training, read their batches, step and finish together. Once it has begun,
+    any rank can read its attributes and its state alone.
+
     :param model: the model, or several
     :param optimizer: its optimizer; or several. A step then ends when all have stepped, or else with the iteration of your loop: at the
         loader's next batch, or without a loader when you read :attr:`done`. So no backward pass meets a model that has been averaged.
@@ -82,7 +87,7 @@ class Training:
     :param name: the worker's name in the configuration; by default, found in the environment
     :param config_file: the configuration; by default ``dpwa.yaml``. Without one and without a launcher, the worker trains alone.
     :raises TypeError: a loader, a scheduler or a moving average cannot be used
-    :raises RuntimeError: there is a process group, or PyTorch is older than 2.1
+    :raises RuntimeError: there is a process group that is no island, or PyTorch is older than 2.1
     """
 
     def __init__(self, model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, steps: float | None = None, *,
@@ -90,7 +95,8 @@ class Training:
                  divide_data: bool | None = None, seed: int = 0, scale_lr: bool | None = None, ema: Any = None,
                  include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, name: str | None = None,
                  config_file: str | os.PathLike[str] | None = None) -> None:
-        launch.require_no_process_group()
+        launch.require_no_group_of_workers()
+        self._island = _island.current()
         self._models = _listed(model)
         self._optimizers = [_unwrap(one) for one in _listed(optimizer)]
         self._optimizer = self._optimizers[-1]
@@ -126,9 +132,10 @@ class Training:
             if earlier._is_done or key == (name, config_file):
                 earlier.close()
         averages = find_averages(self._models) if ema is None and self.world_size > 1 else _listed(ema)
-        #: the adapter, for :meth:`~dpwa.Worker.status` and the like
-        self.worker = DpwaPyTorchAdapter(model, name, config_file, include=include, exclude=exclude, include_frozen=include_frozen,
-                                         same_start=True, optimizer=self._optimizers, ema=averages)
+        adapter = functools.partial(IslandAdapter, self._island) if self._island.world else DpwaPyTorchAdapter
+        #: the adapter, for :meth:`~dpwa.Worker.status` and the like; in an island, only rank 0 can use it
+        self.worker: DpwaPyTorchAdapter = adapter(model, name, config_file, include=include, exclude=exclude, same_start=True,
+                                                  include_frozen=include_frozen, optimizer=self._optimizers, ema=averages)
         _open[name, config_file] = self
 
         self._clock, self._epochs, self._steps_done = 0.0, 0.0, float(steps_done)
@@ -217,12 +224,22 @@ class Training:
 
     @property
     def is_main(self) -> bool:
-        """Whether this worker should write checkpoints: it has the lowest rank of those that train. At the end, it is the saver."""
-        return self._is_main if self._result is None else self._result.saves
+        """Whether this worker should write checkpoints: it has the lowest rank of those that train. At the end, it is the saver.
+
+        In an island, it is true only in rank 0.
+        """
+        return self._is_main and self._island.rank == 0 if self._result is None else self._result.saves
+
+    @property
+    def is_main_worker(self) -> bool:
+        """The same as :attr:`is_main`, but true in all ranks of that island, which write a sharded checkpoint together."""
+        return self._is_main if self._result is None else self._result._collective.read()["saves"]
 
     @property
     def is_terminated(self) -> bool:
-        """Whether this process has got SIGTERM, and the program has a handler for it."""
+        """Whether this process has got SIGTERM, and the program has a handler for it. In an island: any rank, as of the last step."""
+        if isinstance(self.worker, IslandAdapter):
+            return self.worker.is_terminated
         return self._termination is not None and self._termination.has_come
 
     @property
@@ -283,6 +300,8 @@ class Training:
         """
         if not self._has_begun:
             self._begin(will_train=False)
+        if not self.done and isinstance(self.worker, IslandAdapter):
+            self.worker.agree("stop the run")
         if not self.done and not self.is_terminated:
             self.worker.end_training(reason)
         return self.merge()
@@ -351,10 +370,14 @@ class Training:
         if self._has_begun or self._is_released:
             return
         if not self._is_declared:  # the copy of a peer's model may be interrupted
-            self._declare_plan(self._state_to_resume(will_train))
+            # The loaders of sharded checkpoints may give the state to rank 0 only.
+            text = self._optimizer.param_groups[0].pop("dpwa", None)
+            self._declare_plan(self._island.lead(self._terms_of_ranks(), lambda: self._state_to_resume(text, will_train)))
             self._is_declared = True
         self._termination = self._termination or TerminationWatch()
-        launch.set_main_process(lambda: self.is_main)
+        if isinstance(self.worker, IslandAdapter):
+            self.worker.termination = self._termination
+        launch.set_training(self)
         _notebook.report(is_complete=False)
         self._own_schedule.is_possible &= self.world_size > 1 and self.steps < ENDLESS
         if self.world_size > 1:
@@ -363,14 +386,18 @@ class Training:
         self._has_begun = True
 
         # A checkpoint has restored the generators of one worker in all, and a restarted worker must not repeat its numbers.
-        if self.world_size > 1:
-            seed_all(self._seed + self.rank + 1_000_003 * int(self._clock))
+        if self.world_size > 1 or self._island.size > 1:
+            seed_all(self._seed + self.rank + 10_007 * self._island.rank + 1_000_003 * int(self._clock))
         self._awaits_pace = self._clock > EARLY * self.steps and not all(schedule.is_restored for schedule in self._schedules)
         if not continues:
             self.merge()
 
-    def _state_to_resume(self, will_train: bool) -> dict[str, Any]:
-        text = self._optimizer.param_groups[0].pop("dpwa", None)
+    def _terms_of_ranks(self) -> str:
+        """Describes what must be equal in all ranks of an island."""
+        data = self.feed._describe() if self._island.size > 1 else ""
+        return f"train {self.steps} steps as worker {self.rank} of {self.world_size}{data}"
+
+    def _state_to_resume(self, text: object, will_train: bool) -> dict[str, Any]:
         saved = self._saved or (json.loads(text) if isinstance(text, str) else None)
         if saved is None:
             steps = max([_steps_of(self._optimizer), *(one.scheduler.last_epoch for one in self._schedules if one.is_restored)])
@@ -459,6 +486,7 @@ class Training:
         clock = step.clock if step.progress < 0 else step.progress * self.steps
         clock = round(clock) if abs(clock - round(clock)) < 1e-6 else clock
         self._is_main = bool(step.is_main)
+        self._rates.resize(step.relative_size)
         self._move_clock(min(clock, self.steps - 1) if step.continues else clock)
         return bool(step.continues)
 
@@ -487,7 +515,7 @@ class Training:
         if self._termination:
             self._termination.remove()
         # The next training may split its data at random, which all workers must do alike.
-        if self.world_size > 1:
+        if self.world_size > 1 or self._island.size > 1:
             seed_all(self._seed + self.world_size)
 
     def _release(self) -> None:

@@ -90,6 +90,8 @@ class Worker:
     program ends.
     """
 
+    _ranks = 1  #: the processes that compute each step of this worker together
+
     def __init__(self, tensors: Sequence[ModelTensor], name: str | None, config_file: str | os.PathLike[str] | None,
                  include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, same_start: bool = False) -> None:
         self._loaded = engine.load()
@@ -104,7 +106,7 @@ class Worker:
             for t in tensors))
         options = library.options(name, config_file, engine.environment())
         options.include, options.exclude = _lines(include).encode(), _lines(exclude).encode()
-        options.include_frozen, options.starts_from_first = include_frozen, same_start
+        options.include_frozen, options.starts_from_first, options.ranks = include_frozen, same_start, self._ranks
         uses, number = (ctypes.c_uint8 * len(tensors))(), ctypes.c_int64()
         self._open(number, options, described, len(tensors), uses, number)
         self._number = number.value

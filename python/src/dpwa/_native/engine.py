@@ -18,8 +18,10 @@ from . import library, signals
 class _BesideBars(logging.LoggerAdapter):
     """Lets tqdm erase its bars for a message, which would otherwise continue a bar's line."""
 
+    is_muted = False  #: True in all ranks of an island but the first, which would repeat its messages
+
     def log(self, level: int, msg: object, *arguments: Any, **options: Any) -> None:
-        if self.isEnabledFor(level):
+        if self.isEnabledFor(level) and not self.is_muted:
             with _without_bars():
                 super().log(level, msg, *arguments, **options)
 
@@ -35,6 +37,7 @@ PIECE_MS = 200
 _loaded: ctypes.CDLL | None = None
 _loaded_by = 0
 _hidden: dict[str, str] = {}
+_withheld: set[str] = set()
 
 
 class ConfigurationError(ValueError):
@@ -63,9 +66,14 @@ def hide(names: Iterable[str]) -> None:
     _hidden.update({name: os.environ.pop(name) for name in names if name in os.environ})
 
 
+def withhold(names: Iterable[str]) -> None:
+    """Keeps variables from the engine. The program still sees them."""
+    _withheld.update(names)
+
+
 def environment() -> dict[str, str]:
     """Returns the variables that the engine sees."""
-    return {**os.environ, **_hidden}
+    return {name: value for name, value in {**os.environ, **_hidden}.items() if name not in _withheld}
 
 
 def check(status: int, read: Callable[[], Any] = lambda: None) -> Any:
@@ -94,7 +102,7 @@ def tell(level: int, message: str, *arguments: Any) -> None:
     """Logs a decision about the model. It is printed even if the program has not configured logging."""
     logger = LOGGER.logger
     has_default_level = logger.level == logging.NOTSET and logging.root.level == logging.WARNING and not logging.root.manager.disable
-    if logger.hasHandlers() or logger.disabled or not has_default_level or not logging.lastResort:
+    if logger.hasHandlers() or logger.disabled or LOGGER.is_muted or not has_default_level or not logging.lastResort:
         LOGGER.log(level, message, *arguments)
     else:
         # Python prints only warnings by default, with this handler.

@@ -12,6 +12,7 @@ from typing import Any, Callable
 import torch
 
 from .._native.engine import tell
+from ._names import named_parameters, plain_name
 
 # The classes that are found without being named, if their module has been imported.
 KNOWN = {"torch.optim.swa_utils": ["AveragedModel"], "timm.utils.model_ema": ["ModelEma", "ModelEmaV2", "ModelEmaV3"],
@@ -37,7 +38,7 @@ class MovingAverages:
         self.outside: dict[str, Getter] = {}
         #: the names of all, also of those in the model
         self.names: set[str] = set()
-        own = {id(parameter): name for name, parameter in net.named_parameters()}
+        own = {id(parameter): name for name, parameter in named_parameters(net)}
         for number, average in enumerate(averages):
             getters, suffix = _parameters_of(average), f".ema{number or ''}"
             if getters and all(id(get()) in own for get in getters):
@@ -85,7 +86,7 @@ def _identity_of(average: Any) -> str:
     return repr((type(average).__name__, shapes, getattr(average, "decay", getattr(average, "beta", None))))
 
 
-def _module_of(average: Any) -> torch.nn.Module | None:
+def module_of(average: Any) -> torch.nn.Module | None:
     candidates = [*(getattr(average, name, None) for name in INNER), average]
     return next((one for one in candidates if isinstance(one, torch.nn.Module)), None)
 
@@ -93,7 +94,7 @@ def _module_of(average: Any) -> torch.nn.Module | None:
 def _parameters_of(average: Any) -> list[Getter]:
     if hasattr(average, "shadow_params"):
         return [functools.partial(_shadow, average, index) for index in range(len(average.shadow_params))]
-    module = _module_of(average)
+    module = module_of(average)
     return [] if module is None else [functools.partial(module.get_parameter, name) for name, _ in module.named_parameters()]
 
 
@@ -102,10 +103,10 @@ def _shadow(average: Any, index: int) -> torch.Tensor:
 
 
 def _statistics_of(average: Any) -> Iterator[tuple[str, Getter]]:
-    if (module := _module_of(average)) is not None:
+    if (module := module_of(average)) is not None:
         for name, _ in module.named_buffers():
             if name.endswith(("running_mean", "running_var")):
-                yield name, functools.partial(module.get_buffer, name)
+                yield plain_name(module, name), functools.partial(module.get_buffer, name)
 
 
 def _match(getters: list[Getter], net: torch.nn.Module) -> tuple[str, list[torch.nn.Parameter]] | None:
@@ -115,5 +116,5 @@ def _match(getters: list[Getter], net: torch.nn.Module) -> tuple[str, list[torch
         every = list(module.parameters())
         for parameters in (every, [one for one in every if one.requires_grad]):
             if [one.shape for one in parameters] == shapes:
-                return prefix, parameters
+                return plain_name(net, prefix), parameters
     return None

@@ -10,6 +10,8 @@ from typing import Any, Callable
 
 import torch
 
+from ._names import named_parameters
+
 SAMPLES = 64
 SPREAD = 2654435761  # a prime, so that the samples of a matrix do not lie in one column
 
@@ -73,7 +75,7 @@ class FrozenWatch:
         if not self._names:
             return []
         old = self._samples
-        self._samples = {n: _sample(p) for n, p in self._net.named_parameters() if n in self._names and not p.requires_grad}
+        self._samples = {n: sample_of(p) for n, p in named_parameters(self._net) if n in self._names and not p.requires_grad}
         # A conversion to another type is no change.
         changed = [n for n, new in self._samples.items() if new and old.get(n) and new[0] == old[n][0] and new != old[n]]
         if changed or not self._samples:
@@ -103,8 +105,9 @@ class Hook:
         return functools.partial, (sys.audit, "dpwa.copied_hook")
 
 
-def _sample(tensor: torch.Tensor) -> tuple[torch.dtype, str] | None:
+def sample_of(tensor: torch.Tensor) -> tuple[torch.dtype, str] | None:
     """Returns the type and some elements, as a text because NaN must equal NaN; None if the tensor cannot be read."""
+    tensor = getattr(tensor, "_local_tensor", tensor)  # of a DTensor
     is_plain = type(tensor) in (torch.Tensor, torch.nn.Parameter) and tensor.layout == torch.strided and not tensor.is_meta
     if not is_plain or tensor.numel() == 0:
         return None

@@ -17,11 +17,10 @@ from ..result import MergeResult
 from ..worker import ModelTensor, Worker
 from ._averages import MovingAverages
 from ._changes import FrozenWatch, LoadHooks
+from ._names import find, named_parameters, plain_name, unwrap
 from ._optimizers import Optimizers
 from ._staging import Staging
 from ._streams import AsyncStaging
-
-WRAPPERS = (torch.nn.DataParallel, torch.nn.parallel.DistributedDataParallel)
 
 # The whole model is searched for changes at the steps 1, 2, 4 and so on, and then at this interval. It takes 20 ms with a large model.
 SEARCH_EVERY = 128
@@ -48,11 +47,13 @@ class DpwaPyTorchAdapter(Worker):
     :param ema: moving averages of the weights, to be averaged and merged with them: modules, or objects with ``shadow_params``
     """
 
+    _is_island = False
+
     def __init__(self, net: torch.nn.Module | Sequence[torch.nn.Module], name: str | None = None,
                  config_file: str | os.PathLike[str] | None = None, *, include: Iterable[str] = (), exclude: Iterable[str] = (),
                  include_frozen: bool = False, same_start: bool = False, ema: Sequence[Any] = (),
                  optimizer: torch.optim.Optimizer | Sequence[torch.optim.Optimizer] | None = None) -> None:
-        self._net = torch.nn.ModuleList(map(_unwrap, net)) if isinstance(net, (list, tuple)) else _unwrap(net)
+        self._net = torch.nn.ModuleList(map(unwrap, net)) if isinstance(net, (list, tuple)) else unwrap(net)
         self._steps = 0
         self._seen: list[tuple[str, int, bool, torch.Size]] = []
         #: the exchanged tensors that the model had at the last search
@@ -63,19 +64,23 @@ class DpwaPyTorchAdapter(Worker):
         self._averages = MovingAverages(ema, self._net)
         tensors = self._tensors()
         self._optimizers = Optimizers(optimizer, {n: t for n, t in tensors.items() if isinstance(t, torch.nn.Parameter)})
-        listed = [_describe(n, t, n in self._averages.names)._replace(**self._optimizers.describe(n)) for n, t in tensors.items()]
+        listed = [_describe(n, t, n in self._averages.names, self._problem_of_shards(t))._replace(**self._optimizers.describe(n))
+                  for n, t in tensors.items()]
         listed = _with_metal_addresses(listed, tensors)
         foreign = [ModelTensor("", FOREIGN, "float32", [t.numel()], [1], 0) for t in self._optimizers.foreign]
         super().__init__(listed + foreign, name, config_file, include, exclude, include_frozen, same_start)
-        _warn_of_all_reduce(net, self.shard.workers)
+        if not self._is_island:
+            _warn_of_all_reduce(net, self.shard.workers)
         self._known = set(tensors)
         self._indices = {name: index for index, name in enumerate(self._names)}
         self._paths = [name.split(".") for name in self._names]
         # The elements at the last exchange. Peers may still train a tensor that this model has lost.
         self._exchanged = {n: tensors[n].detach() for n in self._names}
         self._staging = Staging([t.dtype for t in self._exchanged.values()]
-                                + [torch.float32 if k.is_number else tensors[k.parameter].dtype for k in self._state_keys])
-        self._streams = AsyncStaging([t.dtype for t in self._exchanged.values()], functools.partial(_report_arrival, self._engine, self._number))
+                                + [torch.float32 if k.is_number else tensors[k.parameter].dtype for k in self._state_keys],
+                                self._is_island)
+        arrived = functools.partial(_report_arrival, self._loaded, self._number)
+        self._streams = AsyncStaging([t.dtype for t in self._exchanged.values()], arrived, self._is_island)
         self._optimizers.exchange(self._state_keys)
         self._frozen = FrozenWatch(self._net, self._frozen_names)
         self._hooks = LoadHooks(self._net, [tensors[n] for n in self._names], weakref.WeakMethod(self._report_load))
@@ -126,15 +131,15 @@ class DpwaPyTorchAdapter(Worker):
     def _locate(self, index: int) -> torch.Tensor | None:
         """Returns what is now under the name of an exchanged tensor."""
         get = self._averages.outside.get(self._names[index])
-        return get() if get else _find(self._net, self._paths[index])
+        return get() if get else find(self._net, self._paths[index])
 
     def _tensors(self) -> dict[str, torch.Tensor]:
         """All tensors of the model, also if they have been replaced since the last call."""
-        tensors: dict[str, torch.Tensor] = dict(self._net.named_parameters())
+        tensors: dict[str, torch.Tensor] = dict(named_parameters(self._net))
         for prefix, module in self._net.named_modules():
             for name, buffer in module._buffers.items():
                 if buffer is not None and name not in module._non_persistent_buffers_set:
-                    tensors[f"{prefix}.{name}" if prefix else name] = buffer
+                    tensors[plain_name(self._net, f"{prefix}.{name}" if prefix else name)] = buffer
         return {**tensors, **{name: get() for name, get in self._averages.outside.items()}}
 
     def _report_load(self) -> None:
@@ -216,7 +221,7 @@ class DpwaPyTorchAdapter(Worker):
     def _follow(self, tensors: dict[str, torch.Tensor]) -> None:
         """Finds the tensors that the model has lost, and warns once of each that is not averaged because the model has changed."""
         gone = [n for n in self._names if n not in tensors]
-        sharded = [n for n in self._names if n in tensors and _is_sharded(tensors[n])]
+        sharded = [n for n in self._names if n in tensors and self._problem_of_shards(tensors[n])]
         reshaped = [n for n in self._names if n in tensors and tensors[n].shape != self._exchanged[n].shape]
         lost = {*gone, *sharded, *reshaped}
         self._present = {n: tensors[n] for n in self._names if n not in lost}
@@ -228,6 +233,10 @@ class DpwaPyTorchAdapter(Worker):
                      + [f"{n} (new)" for n, t in tensors.items() if t.requires_grad and n not in self._known and self._accepts(n)],
                      "not averaged, because the model has changed since the adapter was created: %s. "
                      "Create the adapter when the model is complete")
+
+    def _problem_of_shards(self, tensor: torch.Tensor) -> str | None:
+        problem = "is sharded (FSDP, ZeRO-3), but each worker needs the whole model, unless it is an island with FSDP2"
+        return problem if _is_sharded(tensor) else None
 
     def _warn_of_frozen(self, changed: list[str]) -> None:
         self._report(changed, "these parameters are frozen and therefore not averaged, but they change: %s. If all workers should have "
@@ -241,10 +250,7 @@ class DpwaPyTorchAdapter(Worker):
             LOGGER.warning(message, ", ".join(news[:5]) + (f" and {len(news) - 5} more" if len(news) > 5 else ""))
 
     def _has_parameter(self, name: str) -> bool:
-        try:
-            return self._net.get_parameter(name) is not None
-        except AttributeError:
-            return False
+        return isinstance(find(self._net, name.split(".")), torch.nn.Parameter)
 
 
 class ShardedSampler(torch.utils.data.Sampler):
@@ -270,14 +276,6 @@ def _report_arrival(engine: ctypes.CDLL, worker: int, ticket: int) -> None:
         raise RuntimeError(engine.dpwa_error().decode())
 
 
-def _unwrap(net: Any) -> torch.nn.Module:
-    """Returns the model in DataParallel or behind torch.compile: its tensors have the same names in all workers."""
-    if not isinstance(net, torch.nn.Module):
-        raise TypeError(f"net is a {type(net).__name__}, not a torch.nn.Module")
-    inner = net.module if isinstance(net, WRAPPERS) else getattr(net, "_orig_mod", None)
-    return net if inner is None else _unwrap(inner)
-
-
 def _warn_of_all_reduce(nets: Any, workers: int) -> None:
     """DistributedDataParallel within one machine of several is fine."""
     modules = (module for net in (nets if isinstance(nets, (list, tuple)) else [nets]) for module in (net, getattr(net, "_orig_mod", None)))
@@ -285,16 +283,6 @@ def _warn_of_all_reduce(nets: Any, workers: int) -> None:
     if workers > 1 and any(torch.distributed.get_world_size(wrapper.process_group) >= workers for wrapper in wrappers):
         LOGGER.warning("the model is wrapped in DistributedDataParallel over all %d workers, so each step waits for the slowest one, and "
                        "averaging changes nothing. Remove the wrapper. If a framework has added it, call dpwa.init() first", workers)
-
-
-def _find(module: Any, path: Sequence[str]) -> torch.Tensor | None:
-    """Returns the parameter or buffer at a path of names, if there is one. It is much faster than ``get_parameter``."""
-    try:
-        for name in path[:-1]:
-            module = module._modules[name]
-        return (module._parameters if path[-1] in module._parameters else module._buffers)[path[-1]]
-    except (KeyError, AttributeError):
-        return None
 
 
 def _is_sharded(tensor: torch.Tensor) -> bool:
@@ -317,11 +305,10 @@ def _with_metal_addresses(listed: list[ModelTensor], tensors: dict[str, torch.Te
     return [moved(one) for one in listed]
 
 
-def _describe(name: str, tensor: torch.Tensor, is_average: bool) -> ModelTensor:
+def _describe(name: str, tensor: torch.Tensor, is_average: bool, problem_of_shards: str | None) -> ModelTensor:
     kind = STATISTIC if is_average else PARAMETER if isinstance(tensor, torch.nn.Parameter) else BUFFER
-    problem = ("is sharded (FSDP, ZeRO-3), but each worker needs the whole model" if _is_sharded(tensor)
-               else "has no values (it is on the meta device)" if tensor.device.type == "meta"
-               else "is sparse" if tensor.layout != torch.strided else None)
-    strides, address = (tensor.shape, 0) if problem else (tensor.stride(), tensor.data_ptr())
+    problem = problem_of_shards or ("has no values (it is on the meta device)" if tensor.device.type == "meta"
+                                    else "is sparse" if tensor.layout != torch.strided else None)
+    strides, address = (tensor.shape, 0) if problem or _is_sharded(tensor) else (tensor.stride(), tensor.data_ptr())
     dtype = str(tensor.dtype).replace("torch.", "")
     return ModelTensor(name, kind, dtype, tensor.shape, strides, address, not tensor.requires_grad, problem)

@@ -11,12 +11,12 @@ from collections.abc import Iterable
 from typing import Any, Callable
 
 import torch
-from torch.utils.data import IterableDataset
+from torch.utils.data import DistributedSampler, IterableDataset
 
-from .. import _machine, launch
-from .._native.engine import LOGGER
+from .. import launch
 from ..data import Feed, divide, length_of, share_of
 from ..training import Training
+from .lightning_ranks import AllRanks, OneProcess
 
 # Callbacks whose workers would each train something else, with what to do instead.
 REFUSED = {
@@ -27,77 +27,57 @@ REFUSED = {
 
 
 class DpwaStrategy:
-    """Makes a Trainer a worker: ``Trainer(strategy=DpwaStrategy())``. Each worker uses one device.
+    """Makes a Trainer a worker: ``Trainer(strategy=DpwaStrategy())``. Each worker uses one device, unless it is an island.
 
     The limits mean what they mean with DistributedDataParallel: epochs are divided among the workers, and ``max_steps`` is for each of
     them, on average. As there, a stream is left to the program, and so is every loader with ``use_distributed_sampler=False``, unless
     ``divide_data`` is True. One worker logs and writes checkpoints. After ``fit()``, all have the merged model, which is also the last
-    checkpoint. The arguments are those of :class:`dpwa.Training`.
+    checkpoint. The other arguments are those of :class:`dpwa.Training`.
 
-    It is a ``SingleDeviceStrategy`` of ``lightning``, or of ``pytorch_lightning`` if the program has imported only that.
+    It is a ``SingleDeviceStrategy`` of ``lightning``, or of ``pytorch_lightning`` if the program has imported only that. In an island, it
+    has the class and the settings of ``strategy``.
+
+    :param strategy: a ``DDPStrategy`` or a ``ModelParallelStrategy``, which makes the Trainer's processes an island. By default,
+        ``DDPStrategy()`` if they are one already; see :func:`dpwa.init`.
+    :raises TypeError: an island cannot use that strategy
     """
 
-    strategy_name = "dpwa"
-    parallel_devices: list[torch.device] | None = None  # the Trainer sets them
-
-    # Members of Lightning's class.
+    # Members of its base classes.
+    _set_ranks: Callable[[], None]
+    _prepare_data: Callable[..., None]
+    global_rank: int
     lightning_module: Any
     optimizers: list[torch.optim.Optimizer]
     lr_scheduler_configs: list[Any]
-    checkpoint_io: Any
-    _root_device: torch.device
 
-    def __new__(cls, *_: Any, **__: Any) -> Any:
-        kind: type = cls
-        return object.__new__(_derived(kind, _package()))
-
-    def __init__(self, *, divide_data: bool | None = None, seed: int = 0, scale_lr: bool | None = None, ema: Any = None,
-                 include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, name: str | None = None,
-                 config_file: str | os.PathLike[str] | None = None) -> None:
-        super().__init__()
-        launch.require_no_process_group()
+    def __init__(self, strategy: Any = None, *, divide_data: bool | None = None, seed: int = 0, scale_lr: bool | None = None,
+                 ema: Any = None, include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False,
+                 name: str | None = None, config_file: str | os.PathLike[str] | None = None) -> None:
+        base = _base_for(strategy)
+        launch.require_no_group_of_workers()
+        kinds: tuple[type, ...] = type(self), AllRanks if launch.is_island() else OneProcess, type(base)
+        self.__class__ = _derived(*kinds)
+        vars(self).update(vars(base))
         self.training: Any = None  #: the :class:`dpwa.Training`, once it has begun
         self._base: Any = super()
         self._place, self._divide_data, self._seed = launch.place(name, config_file), divide_data, seed
         self._options: dict[str, Any] = dict(divide_data=divide_data, scale_lr=scale_lr, ema=ema, include=include, exclude=exclude,
                                              include_frozen=include_frozen, name=name, config_file=config_file)
-        self.global_rank, self.world_size = self._place.rank, self._place.world_size
-        importlib.import_module(f"{_package()}.utilities").rank_zero_only.rank = self.global_rank
-        self._launcher = _Launcher(self.world_size, self._begin_pass)
+        self._rank_zero_only = importlib.import_module(f"{_package()}.utilities").rank_zero_only
+        self._set_ranks()
+        self._launcher = _Launcher(self._place.world_size, self._begin_pass, self._prepare_data)
         self._state: dict[str, str] | None = None
         self._steps, self._steps_per_epoch, self._limits = math.inf, math.inf, (-1, -1)
-        self._is_batch_new = self._is_own = self._has_ended = self._has_gathered = self._is_in_step = False
+        self._is_batch_new = self._is_own = self._has_ended = self._is_in_step = False
         self._epochs_before = self._steps_before = 0  #: those of earlier calls of fit()
 
     def __repr__(self) -> str:
         return f"DpwaStrategy (for a Trainer of {_package()}; a program must import only one of Lightning's two packages)"
 
     @property
-    def root_device(self) -> torch.device:
-        return self.parallel_devices[0] if self.parallel_devices else self._root_device
-
-    @property
     def is_global_zero(self) -> bool:
-        """Whether this worker writes checkpoints; see :attr:`dpwa.Training.is_main`."""
-        return self.global_rank == 0 if self.training is None else self.training.is_main
-
-    def all_gather(self, tensor: torch.Tensor, group: Any = None, sync_grads: bool = False) -> torch.Tensor:
-        """Returns only this worker's tensor, with a first dimension of 1. Each worker evaluates all data, so none is missing there."""
-        if self.world_size == 1:
-            return tensor
-        if self._is_in_step:
-            raise RuntimeError("all_gather would make the workers wait for each other in every step, so Dpwa has none. Compute the loss "
-                               "from this worker's batch alone.")
-        if not self._has_gathered:
-            self._has_gathered = True
-            LOGGER.warning("all_gather returns only the tensor of this worker, with a first dimension of 1 instead of the world size.")
-        return tensor.unsqueeze(0)
-
-    def broadcast(self, obj: Any, src: int = 0) -> Any:
-        """Returns this worker's own value. Lightning only broadcasts what all workers know."""
-        if obj is None and self.global_rank != src:
-            LOGGER.warning("broadcast cannot wait for rank %d, so it returns None here. Compute the value in every worker.", src)
-        return obj
+        """Whether this process writes checkpoints; see :attr:`dpwa.Training.is_main`."""
+        return self._place.rank == self.global_rank == 0 if self.training is None else self.training.is_main
 
     def process_dataloader(self, dataloader: Any) -> Any:
         trainer = self.lightning_module.trainer
@@ -105,6 +85,8 @@ class DpwaStrategy:
             return dataloader
         is_stream = isinstance(getattr(dataloader, "dataset", dataloader), IterableDataset) or not hasattr(dataloader, "dataset")
         is_left_alone = is_stream or not trainer._accelerator_connector.use_distributed_sampler
+        if isinstance(self, AllRanks) and (is_stream or isinstance(getattr(dataloader, "sampler", None), DistributedSampler)):
+            is_left_alone = False  # the Trainer's rank and world size are those in the island, so the program has not divided among workers
         divide_data = False if self._divide_data is None and is_left_alone else self._divide_data
         loader, self._is_own = divide(dataloader, self._place, divide_data=divide_data, seed=self._seed), divide_data is False
         if (share := share_of(loader)) is not None:
@@ -120,7 +102,7 @@ class DpwaStrategy:
         self._state = last.state_dict() if last and not last.done else None
         if last is None:
             self._epochs_before = self._steps_before = 0
-        elif last.done and self.world_size == 1:
+        elif last.done and self._place.world_size == 1:
             self._epochs_before, self._steps_before = trainer.current_epoch, trainer.global_step
         elif last.done:
             self._epochs_before += math.ceil(last.clock / self._steps_per_epoch - 1e-6)
@@ -176,25 +158,29 @@ class DpwaStrategy:
     def on_train_end(self) -> None:
         # A worker that has only reached its own limits waits for the others.
         trainer = self.lightning_module.trainer
-        was_saver = self.training.done and self.training.is_main
+        was_saver = self.training.done and self.training.is_main_worker
         result = self.training.stop("its Trainer stopped early") if trainer.should_stop else self.training.merge()
-        if self.world_size > 1 and trainer.checkpoint_callbacks and not result.save_with(lambda: _save_last(trainer, was_saver)):
+        save = functools.partial(_save_last, trainer, was_saver)
+        if self._place.world_size > 1 and trainer.checkpoint_callbacks and not result.save_with(save, all_ranks=True):
             _adopt_checkpoints(trainer, result.summary.saved_to)
         self._has_ended = True
 
     def save_checkpoint(self, checkpoint: dict[str, Any], filepath: Any, storage_options: Any = None) -> None:
-        write = functools.partial(self.checkpoint_io.save_checkpoint, checkpoint, storage_options=storage_options)
+        write = functools.partial(self._base.save_checkpoint, checkpoint, storage_options=storage_options)
+        if self.training and isinstance(self, AllRanks) and "optimizer_states" in checkpoint:
+            checkpoint["dpwa"] = self.training.state_dict()  # the loader of a sharded optimizer drops keys that it does not know
         if self._has_ended:
             # The optimizer has no hook any more.
-            for state in checkpoint.get("optimizer_states", [])[-1:]:
+            for state in filter(None, checkpoint.get("optimizer_states", [])[-1:]):
                 state["param_groups"][0]["dpwa"] = self.training.state_dict()["run"]
-            self.training.merge().save_in_place(filepath, write)
-        elif self.is_global_zero:
+            self.training.merge().save_in_place(filepath, write, all_ranks=True)
+        elif self.training.is_main_worker if self.training else self._place.rank == 0:
             write(filepath)
 
     def on_exception(self, exception: BaseException) -> None:
         if self.training and not self._has_ended:
             self.training.close(has_failed=True)
+        self._base.on_exception(exception)
 
     def teardown(self) -> None:
         # A worker that is done stays until it has saved the model.
@@ -250,21 +236,22 @@ class _Launcher:
 
     is_interactive_compatible = True
 
-    def __init__(self, world_size: int, begin_pass: Callable[[Callable[[Any], None], Any], None]) -> None:
-        self._world_size, self._begin_pass = world_size, begin_pass
+    def __init__(self, world_size: int, begin_pass: Callable[..., None], prepare_data: Callable[..., None]) -> None:
+        self._world_size, self._begin_pass, self._prepare_data = world_size, begin_pass, prepare_data
+        self.inner: Any = None  #: the launcher that starts the other ranks of an island
 
     def launch(self, function: Callable[..., Any], *args: Any, trainer: Any, **kwargs: Any) -> Any:
         loop, data = trainer.fit_loop, trainer._data_connector
         if self._world_size > 1:
             for name in REFUSED.keys() & _callbacks_of(trainer):
                 raise RuntimeError(f"{name} would work in each worker by itself. {REFUSED[name]}")
-            data.prepare_data = functools.partial(_machine.run_once, functools.partial(_as_rank_zero, data.prepare_data))
+            data.prepare_data = functools.partial(self._prepare_data, data.prepare_data)
         limits = loop.max_epochs, loop.min_epochs, loop.epoch_loop.max_steps, loop.epoch_loop.min_steps
         validation = trainer.check_val_every_n_epoch
         # No hook of a strategy runs between the callbacks, which may read the loader too, and the start of an epoch.
         loop.epoch_loop.on_run_start = functools.partial(self._begin_pass, loop.epoch_loop.on_run_start)
         try:
-            return function(*args, **kwargs)
+            return self.inner.launch(function, *args, trainer=trainer, **kwargs) if self.inner else function(*args, **kwargs)
         finally:
             vars(data).pop("prepare_data", None)
             vars(loop.epoch_loop).pop("on_run_start", None)
@@ -272,7 +259,8 @@ class _Launcher:
             trainer.check_val_every_n_epoch = validation
 
     def kill(self, signum: Any) -> None:
-        """There are no other processes."""
+        if self.inner:
+            self.inner.kill(signum)
 
 
 def _package() -> str:
@@ -280,20 +268,22 @@ def _package() -> str:
     return "pytorch_lightning" if is_older else "lightning.pytorch"
 
 
+def _base_for(strategy: Any) -> Any:
+    """Returns the strategy of Lightning that a worker extends."""
+    strategies = importlib.import_module(f"{_package()}.strategies")
+    if strategy is None:
+        return strategies.DDPStrategy() if launch.is_island() else strategies.SingleDeviceStrategy()
+    is_known = isinstance(strategy, (strategies.DDPStrategy, strategies.ModelParallelStrategy))
+    if not is_known or isinstance(strategy, strategies.DeepSpeedStrategy) or getattr(strategy, "_start_method", "popen") != "popen":
+        raise TypeError(f"An island cannot use the strategy {strategy!r}. Pass a DDPStrategy with the default start_method, or a "
+                        "ModelParallelStrategy with fully_shard.")
+    launch.init(island=True)
+    return strategy
+
+
 @functools.cache
-def _derived(kind: type, package: str) -> type:
-    base = importlib.import_module(f"{package}.strategies").SingleDeviceStrategy
-    return kind if issubclass(kind, base) else type(base)(kind.__name__, (kind, base), {"__module__": kind.__module__})
-
-
-def _as_rank_zero(function: Callable[[], object]) -> None:
-    """Any worker may be the first of its machine, and ``rank_zero_only`` must not skip its preparation."""
-    switch = importlib.import_module(f"{_package()}.utilities").rank_zero_only
-    rank, switch.rank = switch.rank, 0
-    try:
-        function()
-    finally:
-        switch.rank = rank
+def _derived(kind: type, ranks: type, base: type) -> type:
+    return kind if issubclass(kind, ranks) else type(base)(kind.__name__, (kind, ranks, base), {"__module__": kind.__module__})
 
 
 def _callbacks_of(trainer: Any) -> set[str]:
@@ -324,11 +314,13 @@ def _save_last(trainer: Any, was_saver: bool) -> str | None:
                 callback._save_topk_checkpoint(trainer, candidates)
             callback._save_last_checkpoint(trainer, candidates)
         paths += [callback.last_model_path, callback.best_model_path]
-    return max(filter(os.path.isfile, paths), key=os.path.getmtime, default=None)
+    return max(filter(os.path.exists, paths), key=os.path.getmtime, default=None)
 
 
 def _adopt_checkpoints(trainer: Any, path: str | None) -> None:
     """Lets ``ckpt_path="best"`` find the saver's files, instead of those that this worker would have written."""
+    if path and os.path.isdir(path):
+        path = os.path.join(path, "meta.pt")  # of a sharded checkpoint
     states = torch.load(path, "meta", weights_only=False).get("callbacks", {}) if path and os.path.isfile(path) else {}
     for callback in trainer.checkpoint_callbacks:
         state = states.get(callback.state_key, {})

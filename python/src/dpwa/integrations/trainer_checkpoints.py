@@ -12,6 +12,10 @@ from .._native.engine import LOGGER
 
 # The Trainer writes this file last.
 STATE = "trainer_state.json"
+
+# The state of the run, because the loader of a sharded optimizer drops keys that it does not know.
+RUN = "dpwa_state.json"
+
 BEST = ("best_metric", "best_global_step", "best_model_checkpoint")
 
 
@@ -67,12 +71,11 @@ def choose_checkpoint(wanted: Any, output_dir: str) -> str | None:
     return None
 
 
-def adopt_best(state: Any, output_dir: str, unrelated: list[Path]) -> None:
-    """Takes the best checkpoint so far from the worker that has written the last one."""
+def best_so_far(output_dir: str, unrelated: list[Path]) -> dict[str, Any]:
+    """Returns the fields of the Trainer's state that name the best checkpoint, from the worker that has written the last one."""
     states = map(read_state, reversed(_of_this_run(output_dir, unrelated)))
     last: dict[str, Any] = next(filter(None, states), {})
-    for name in BEST:
-        setattr(state, name, last.get(name))
+    return {name: last.get(name) for name in BEST}
 
 
 def next_step(output_dir: str, unrelated: list[Path], clock: int) -> int:

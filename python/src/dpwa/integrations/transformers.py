@@ -14,11 +14,11 @@ from typing import Any, TypeVar
 from transformers import Trainer, TrainerCallback
 from transformers.trainer_callback import ProgressCallback
 
-from .. import launch
+from .. import _island, launch
 from ..data import Feed, divide
 from ..training import Training
 from . import main_process
-from .trainer_checkpoints import EarlierRun, adopt_best, choose_checkpoint, list_checkpoints, move_aside, next_step
+from .trainer_checkpoints import RUN, EarlierRun, best_so_far, choose_checkpoint, list_checkpoints, move_aside, next_step
 
 CALM_STEPS = 10
 
@@ -34,10 +34,12 @@ def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bo
     each of them, on average. One worker writes to ``output_dir`` and uploads. After ``train()``, all have the merged model, which is also
     the last checkpoint. ``trainer.dpwa`` is the :class:`dpwa.Training` once it has begun; the other arguments are those of that class.
 
-    :raises RuntimeError: there is a process group, because ``dpwa.init()`` was not called in time
+    In an island (see :func:`dpwa.init`), the Trainer keeps its DDP or FSDP2.
+
+    :raises RuntimeError: there is a process group that is no island, because ``dpwa.init()`` was not called in time
     :raises ValueError: the Trainer has an argument that workers cannot follow
     """
-    launch.require_no_process_group()
+    launch.require_no_group_of_workers()
     place = launch.place(name, config_file)
     if place.world_size > 1:
         main_process.patch_frameworks()
@@ -62,18 +64,19 @@ class _Worker(Trainer):
     _is_setting_up = _is_after_epoch = _has_final_checkpoint = _has_written_last = False
 
     def _become_worker(self, place: launch.Place, options: dict[str, Any]) -> None:
-        self._place, self._options = place, options
+        self._place, self._options, self._island = place, options, _island.current()
         self._earlier = EarlierRun()
-        self.state.is_world_process_zero = place.rank == 0
-        callbacks = self.callback_handler.callbacks
+        self.state.is_world_process_zero = place.rank == self._island.rank == 0
+        callbacks = self.callback_handler.callbacks if self._island.rank == 0 else []
         callbacks[:] = [_ProgressInEveryWorker(one.max_str_len) if type(one) is ProgressCallback else one for one in callbacks]
 
     def is_world_process_zero(self) -> bool:
-        return self._place.rank == 0 if self.dpwa is None else self.dpwa.is_main
+        return self._place.rank == self._island.rank == 0 if self.dpwa is None else self.dpwa.is_main
 
     def train(self, resume_from_checkpoint: Any = None, *args: Any, **kwargs: Any) -> Any:
+        # Another worker may be writing to the folder, so the ranks of an island would not find the same in it.
         folder = str(self.args.output_dir)
-        checkpoint = choose_checkpoint(resume_from_checkpoint, folder)
+        checkpoint = self._island.lead("choose a checkpoint", lambda: choose_checkpoint(resume_from_checkpoint, folder))
         found = [path.resolve() for path in list_checkpoints(folder)] if self._place.world_size > 1 else []
         resumed = Path(checkpoint).resolve() if checkpoint else None
         self._earlier = EarlierRun(found[found.index(resumed) + 1:] if resumed in found else found)
@@ -118,9 +121,12 @@ class _Worker(Trainer):
     def save_model(self, output_dir: str | None = None, _internal_call: bool = False) -> None:
         save = functools.partial(super().save_model, _internal_call=_internal_call)
         if self.dpwa and self.dpwa.done and not _internal_call:
-            self.dpwa.merge().save_in_place(output_dir or self.args.output_dir, save)
-        elif self.is_world_process_zero():
+            self.dpwa.merge().save_in_place(output_dir or self.args.output_dir, save, all_ranks=self.is_fsdp_enabled)
+        elif self._is_main_worker():
             save(output_dir)
+
+    def _is_main_worker(self) -> bool:
+        return self._place.rank == 0 if self.dpwa is None else self.dpwa.is_main_worker
 
     def _inner_training_loop(self, *args: Any, **kwargs: Any) -> Any:
         if self.dpwa:
@@ -132,6 +138,16 @@ class _Worker(Trainer):
         # It would give all workers the random numbers of the one that has written it.
         if self._place.world_size == 1:
             super()._load_rng_state(checkpoint)
+
+    def _save_optimizer_and_scheduler(self, output_dir: str) -> None:
+        super()._save_optimizer_and_scheduler(output_dir)
+        if self.is_fsdp_enabled and self.is_world_process_zero():
+            Path(output_dir, RUN).write_text(self.dpwa.state_dict()["run"], "utf-8")
+
+    def _load_optimizer_and_scheduler(self, checkpoint: str | None) -> None:
+        super()._load_optimizer_and_scheduler(checkpoint)
+        if checkpoint and Path(checkpoint, RUN).exists():
+            self.optimizer.param_groups[0]["dpwa"] = Path(checkpoint, RUN).read_text("utf-8")
 
     def _maybe_log_save_evaluate(self, *args: Any, **kwargs: Any) -> None:
         super()._maybe_log_save_evaluate(*args, **kwargs)
@@ -146,24 +162,30 @@ class _Worker(Trainer):
 
     def _save_checkpoint(self, model: Any, trial: Any, *args: Any, **kwargs: Any) -> None:
         self._take_over_folder()
-        if self.is_world_process_zero() and not self._has_final_checkpoint:
-            move_aside(self._earlier.checkpoints)
+        if self._is_main_worker() and not self._has_final_checkpoint:
+            self._island.lead("write a checkpoint", lambda: move_aside(self._earlier.checkpoints))
             self._has_final_checkpoint = self.dpwa.done and self._place.world_size > 1
             with self._common_step():
                 super()._save_checkpoint(model, trial, *args, **kwargs)
 
     def _take_over_folder(self) -> None:
-        is_main = self.is_world_process_zero()
+        is_main = self._is_main_worker()
         if is_main and not self._has_written_last:
-            adopt_best(self.state, str(self.args.output_dir), self._earlier.checkpoints)
+            self._adopt_best()
         self._has_written_last = is_main
+
+    def _adopt_best(self) -> None:
+        folder = str(self.args.output_dir)
+        for name, value in self._island.lead("find the best checkpoint", lambda: best_so_far(folder, self._earlier.checkpoints)).items():
+            setattr(self.state, name, value)
 
     @contextlib.contextmanager
     def _common_step(self) -> Iterator[None]:
         """Names checkpoints by the common step, so that the newest has the highest number, whichever worker has written it."""
         own = self.state.global_step, self.state.max_steps
         if self._place.world_size > 1:
-            step = next_step(str(self.args.output_dir), self._earlier.checkpoints, round(self.dpwa.clock))
+            folder, clock = str(self.args.output_dir), round(self.dpwa.clock)
+            step = self._island.lead("number a checkpoint", lambda: next_step(folder, self._earlier.checkpoints, clock))
             self.state.global_step, self.state.max_steps = step, self.dpwa.steps
         try:
             yield
@@ -180,8 +202,8 @@ class _Worker(Trainer):
 
         if not self.args.load_best_model_at_end or self._place.world_size == 1:
             save()
-        elif not result.save_with(save):
-            adopt_best(self.state, str(self.args.output_dir), self._earlier.checkpoints)
+        elif not result.save_with(save, all_ranks=True):
+            self._adopt_best()
 
 
 class _Callback(TrainerCallback):

@@ -1,0 +1,185 @@
+"""An island: the ranks of a process group that are one worker together, with DDP or FSDP2 between them.
+
+One rule keeps its collectives from hanging. All ranks make the same calls, rank 0 runs them, and the others serve its requests until it
+sends the result. No other rank decides anything by itself.
+"""
+from __future__ import annotations
+
+import contextlib
+import datetime
+import os
+import pickle
+import time
+import zlib
+from collections.abc import Iterator
+from typing import Any, Callable, TypeVar
+
+import torch
+import torch.distributed as dist
+
+from . import launch
+from ._native import engine
+
+# The ranks wait through a state transfer and the final merge, which the watchdog of NCCL would end after ten minutes.
+TIMEOUT = datetime.timedelta(days=20)
+
+# After so many seconds, a rank says that it is waiting for the others.
+PATIENCE = 120
+
+# A message up to this size takes one broadcast, and a longer one takes two.
+MESSAGE_BYTES, HEADER_BYTES = 8192, 8
+
+REQUEST, RESULT, ERROR = range(3)
+
+T = TypeVar("T")
+
+
+class Island:
+    """The collective calls of an island. A worker without a process group has an island of one rank, in which they are plain calls."""
+
+    def __init__(self, world: Any = None) -> None:
+        self.world = world  #: the default process group, or None
+        self.rank, self.size = (dist.get_rank(), dist.get_world_size()) if world else (0, 1)
+        self._group: Any = None
+        self._running: str | None = None
+        self._is_broken = False
+
+    def lead(self, purpose: str, call: Callable[[], T]) -> T:
+        """Waits for all ranks, runs a function in rank 0, and returns its result or raises its exception in all of them.
+
+        :param purpose: completes "rank 1 wants to", and must be equal in all ranks
+        """
+        self.gather(purpose)
+        return self.run(purpose, call)
+
+    def gather(self, purpose: str, number: int = 0) -> list[int]:
+        """Returns a number of each rank.
+
+        :raises RuntimeError: the ranks have come for different purposes
+        """
+        if self.size == 1:
+            return [number]
+        with self._in_step(purpose):
+            self._group = self._group or dist.new_group(backend="gloo", timeout=TIMEOUT)
+            own = torch.tensor([zlib.crc32(purpose.encode()), number], device="cpu")
+            rows = [torch.empty_like(own) for _ in range(self.size)]
+            self._wait(dist.all_gather(rows, own, self._group, async_op=True), purpose)
+            hashes, numbers = torch.stack(rows, 1).tolist()
+            if len(set(hashes)) == 1:
+                return numbers
+            purposes = [""] * self.size
+            dist.all_gather_object(purposes, purpose, self._group)
+            other = next(rank for rank, one in enumerate(purposes) if one != purposes[0])
+            raise RuntimeError(f"The ranks of this island disagree: rank 0 wants to {purposes[0]}, but rank {other} wants to "
+                               f"{purposes[other]}. All must create the same training, take the same steps, and end it together.")
+
+    def run(self, purpose: str, call: Callable[[], T], serve: Callable[[Any], object] = lambda _: None) -> T:
+        """Does the rest of :meth:`lead` after :meth:`gather`. In the other ranks, ``serve`` gets each :meth:`request` of the function."""
+        if self.size == 1:
+            return call()
+        with self._in_step(purpose):
+            kind, value = self._run_here(call) if self.rank == 0 else self._receive()
+            while kind == REQUEST:
+                serve(value)
+                kind, value = self._receive()
+        if kind == ERROR:
+            raise value
+        return value
+
+    @contextlib.contextmanager
+    def request(self, message: Any) -> Iterator[None]:
+        """Lets the other ranks serve a message while rank 0 runs a block. If that fails, nobody knows which collective they are in."""
+        if self.rank > 0 or self.size == 1:
+            yield
+            return
+        if self._running is None:
+            raise RuntimeError("In an island, only dpwa.Training may exchange the model, because all ranks must take part.")
+        self._require_intact()
+        self._is_broken = True
+        self._send(REQUEST, message)
+        yield
+        self._is_broken = False
+
+    def _run_here(self, call: Callable[[], Any]) -> tuple[int, Any]:
+        try:
+            outcome = RESULT, call()
+        except Exception as error:
+            if self._is_broken:
+                raise
+            self._send(ERROR, _portable(error))
+            return ERROR, error
+        self._send(*outcome)
+        return outcome
+
+    @contextlib.contextmanager
+    def _in_step(self, purpose: str) -> Iterator[None]:
+        """After an exception in the middle of an exchange of messages, the ranks are out of step for good."""
+        if self._running:
+            raise RuntimeError(f"This rank cannot {purpose} while it waits to {self._running}. In a signal handler, only set a flag.")
+        self._require_intact()
+        self._running = purpose
+        try:
+            yield
+        except BaseException:
+            self._is_broken = True
+            raise
+        finally:
+            self._running = None
+
+    def _require_intact(self) -> None:
+        if self._is_broken:
+            raise RuntimeError("An earlier error or interrupt has left the ranks of this island out of step. Restart all of them.")
+
+    def _send(self, kind: int, value: Any) -> None:
+        text = pickle.dumps((kind, value))
+        message = bytearray(len(text).to_bytes(HEADER_BYTES, "little") + text).ljust(MESSAGE_BYTES, b"\0")
+        self._broadcast(message[:MESSAGE_BYTES])
+        self._broadcast(message[MESSAGE_BYTES:])
+
+    def _receive(self) -> tuple[int, Any]:
+        first = self._broadcast(bytearray(MESSAGE_BYTES))
+        end = HEADER_BYTES + int.from_bytes(first[:HEADER_BYTES], "little")
+        return pickle.loads((first + self._broadcast(bytearray(max(0, end - MESSAGE_BYTES))))[HEADER_BYTES:end])
+
+    def _broadcast(self, buffer: bytearray) -> bytearray:
+        if buffer:
+            self._wait(dist.broadcast(torch.frombuffer(buffer, dtype=torch.uint8), 0, self._group, async_op=True))
+        return buffer
+
+    def _wait(self, work: Any, purpose: str | None = None) -> None:
+        """Waits in pieces, between which Python handles signals. With a purpose, it warns of a long wait."""
+        began = time.monotonic()
+        while not work.is_completed():
+            with contextlib.suppress(RuntimeError):  # the last line raises any error but the timeout again
+                work.wait(datetime.timedelta(milliseconds=engine.PIECE_MS))
+            if purpose and time.monotonic() - began > PATIENCE:
+                engine.LOGGER.logger.warning("Rank %d of this island has waited for %d s to %s. All of its ranks must do that together.",
+                                             self.rank, PATIENCE, purpose)
+                purpose = None
+        work.wait()
+
+
+_current = Island()
+
+
+def current() -> Island:
+    """Returns the island of this process.
+
+    :raises RuntimeError: several ranks have been started as one worker, but they have no process group
+    """
+    global _current
+    world = dist.group.WORLD if launch.is_island() and launch.has_process_group() else None
+    if world is None and launch.is_island() and (ranks := int(os.environ.get("WORLD_SIZE", 1))) > 1:
+        raise RuntimeError(f"These {ranks} ranks are one worker, but they have no process group. Call init_process_group() first, and wrap "
+                           "the model in DistributedDataParallel or fully_shard. For a worker on each GPU, start it without torchrun.")
+    if world is not _current.world:
+        _current = Island(world)
+        engine.LOGGER.is_muted = _current.rank > 0
+    return _current
+
+
+def _portable(error: Exception) -> Exception:
+    try:
+        return pickle.loads(pickle.dumps(error))
+    except Exception:
+        return RuntimeError(f"Rank 0 of this island has failed: {error!r}")

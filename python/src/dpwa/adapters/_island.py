@@ -1,0 +1,182 @@
+"""The adapter of an island. Every rank follows its part of the model, and rank 0 also has the engine."""
+from __future__ import annotations
+
+import ctypes
+import weakref
+import zlib
+from collections.abc import Sequence
+from typing import Any, Callable, TypeVar
+
+import torch
+
+from .._island import Island
+from .._island_merge import CollectiveMerge, PassiveMerge
+from .._native import engine
+from .._native.callback import Request, StagingCallback
+from .._native.engine import LOGGER
+from .._native.library import Memory, Plan, Step
+from .._native.signals import TerminationWatch
+from ..result import MergeResult
+from ..worker import Drawn, ModelTensor, Worker
+from ._averages import module_of
+from ._changes import sample_of
+from ._shards import is_distributed, problem_of
+from .pytorch import DpwaPyTorchAdapter
+
+# What a rank may have noticed since the last step.
+LOADED, TERMINATED = 1, 2
+
+# The step at which the ranks compare some parameters. In the very first ones, the learning rate may be 0.
+COMPARED_STEP, COMPARED_TENSORS = 4, 4
+
+T = TypeVar("T")
+
+
+class IslandWorker(Worker):
+    """The methods of a worker that :class:`dpwa.Training` calls, for all ranks of an island.
+
+    Those that move the model or return a decision are collective. Those that only tell the engine something do nothing in the other ranks.
+    """
+
+    _island: Island
+    _has_loaded = False  #: whether this rank has loaded weights since the last step
+    _state = bytearray()
+
+    termination: TerminationWatch | None = None
+    is_terminated = False  #: whether any rank had got SIGTERM at the last step
+
+    def __init__(self, tensors: Sequence[ModelTensor], *options: Any) -> None:
+        def join() -> tuple[Any, ...]:
+            Worker.__init__(self, tensors, *options)
+            return self._names, self._frozen_names, self._state_keys
+
+        model = zlib.crc32(repr([(one.name, one.type, tuple(one.shape), one.is_frozen) for one in tensors]).encode())
+        self._ranks = self._island.size
+        self._names, self._frozen_names, self._state_keys = self._island.lead(f"train {len(tensors)} tensors (hash {model:08x})", join)
+        if self._island.rank > 0:
+            # There is no worker in this rank's engine, so nothing calls back, and closing waits for no rank that may have failed.
+            self._loaded, self._number, self._last_merge = engine.load(), 0, ctypes.c_int64()
+            self._callback = StagingCallback((Memory * 0)(), self._copy)
+            self._finalizer: Any = weakref.finalize(self, lambda: None)
+
+    @property
+    def _engine(self) -> ctypes.CDLL:
+        if self._island.rank > 0:
+            raise RuntimeError("Only rank 0 of an island is connected to the other workers, so call this method there.")
+        return super()._engine
+
+    def weights_loaded(self) -> None:
+        self._has_loaded = True
+
+    def end_training(self, reason: str | None = None) -> None:
+        if self._island.rank == 0:
+            super().end_training(reason)
+
+    def final_merge(self, loss: Any = 0.0, wait: float | None = None, *, leaving: bool = False) -> MergeResult:
+        own = None
+
+        def merge() -> dict[str, Any]:
+            nonlocal own
+            own = Worker.final_merge(self, loss, wait, leaving=leaving or self.is_terminated)._merge
+            return own.read()
+
+        description = self._exchange("merge the models", merge)
+        collective = CollectiveMerge(self._island, own, description)
+        return (own or PassiveMerge(collective)).result(collective)
+
+    def agree(self, purpose: str) -> None:
+        """Tells all ranks what any of them has noticed."""
+        has_signal = self.termination is not None and self.termination.has_come
+        flags = self._island.gather(purpose, LOADED * self._has_loaded | TERMINATED * has_signal)
+        self._has_loaded = any(one & LOADED for one in flags)
+        self.is_terminated = any(one & TERMINATED for one in flags)
+
+    def _step(self, loss: Any, consumed: int, counted: int) -> Step:
+        return self._exchange("take a step", lambda: Worker._step(self, loss, consumed, counted))
+
+    def _exchange(self, purpose: str, call: Callable[[], T]) -> T:
+        """Runs a call that may move the model. Its result brings the worker's state, so that any rank can write a checkpoint alone."""
+        def run() -> tuple[T, bytearray]:
+            if self._has_loaded:
+                Worker.weights_loaded(self)
+            return call(), Worker._save_state(self)
+
+        self.agree(purpose)
+        result, self._state = self._island.run(purpose, run, serve=self._copy)
+        self._has_loaded = False
+        return result
+
+    def _copy(self, request: Request) -> bool:
+        with self._island.request(request):
+            return super()._copy(request)
+
+    def _begin_plan(self, plan: Plan) -> None:
+        self._island.lead("begin the training", lambda: Worker._begin_plan(self, plan))
+
+    def _draw(self, count: int) -> Drawn:
+        return self._island.lead(f"read a batch of {count} samples", lambda: Worker._draw(self, count))
+
+    def _load_state(self, state: bytes) -> None:
+        self._island.lead("resume", lambda: Worker._load_state(self, state))
+
+    def _save_state(self) -> bytearray:
+        return self._state
+
+    def _discard(self, consumed: int, including_consumed: bool) -> None:
+        if self._island.rank == 0:
+            super()._discard(consumed, including_consumed)
+
+    def _describe_data(self, first_batches: int, order: int) -> None:
+        if self._island.rank == 0:
+            super()._describe_data(first_batches, order)
+
+    def _accepts(self, name: str) -> bool:
+        return self._island.rank == 0 and super()._accepts(name)
+
+
+class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
+    """Averages a model that is replicated by DDP or sharded by FSDP2. The other workers see the whole model, with its usual names.
+
+    The methods of the adapter run in every rank, and reach the engine through those of :class:`IslandWorker`.
+    """
+
+    _is_island = True
+
+    def __init__(self, island: Island, net: Any, *arguments: Any, ema: Sequence[Any], **options: Any) -> None:
+        self._island = island
+        roots = [*(net if isinstance(net, (list, tuple)) else [net]), *filter(lambda one: one is not None, map(module_of, ema))]
+        self._sharded: list[Any] = [one for root in roots for one in root.modules() if hasattr(type(one), "reshard")]
+        self._reshard()
+        super().__init__(net, *arguments, ema=ema, **options)
+
+    def final_merge(self, loss: Any = 0.0, wait: float | None = None, *, leaving: bool = False) -> MergeResult:
+        self._reshard()
+        return super().final_merge(loss, wait, leaving=leaving)
+
+    def _step(self, loss: Any, consumed: int, counted: int) -> Step:
+        self._reshard()
+        if self._steps == COMPARED_STEP:
+            self._compare_replicas()
+        return super()._step(loss, consumed, counted)
+
+    def _report_load(self) -> None:
+        # A hook may run in only one rank, and in the middle of a forward pass, so the next step tells the engine.
+        if self._hooks.take():
+            self._frozen.forget()
+            self._has_loaded = True
+
+    def _problem_of_shards(self, tensor: torch.Tensor) -> str | None:
+        return problem_of(tensor) if is_distributed(tensor) else super()._problem_of_shards(tensor)
+
+    def _reshard(self) -> None:
+        """After a forward pass without a backward pass, FSDP2 keeps gathered copies in the modules, and would ignore new shards."""
+        for module in self._sharded:
+            module.reshard()
+
+    def _compare_replicas(self) -> None:
+        """Peers get only rank 0's copy of a replicated parameter, so the work of other ranks must have reached it."""
+        replicated = [one for one in self._present.values() if one.requires_grad and not is_distributed(one)]
+        digest = zlib.crc32(repr([sample_of(one) for one in replicated[-COMPARED_TENSORS:]]).encode())
+        if len(set(self._island.gather("take a step", digest))) > 1:
+            LOGGER.warning("The ranks of this island have different parameters, and only those of rank 0 are averaged, so the work of the "
+                           "others is lost. Wrap the model in DistributedDataParallel or fully_shard, and call the wrapped model.")

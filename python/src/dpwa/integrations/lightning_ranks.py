@@ -1,0 +1,109 @@
+"""The members in which ``DpwaStrategy`` differs between a worker of one process and an island. They precede those of Lightning's class."""
+from __future__ import annotations
+
+import contextlib
+from typing import Any, Callable
+
+import torch
+
+from .. import _machine, launch
+from .._native.engine import LOGGER
+
+
+class OneProcess:
+    """Gives a ``SingleDeviceStrategy`` the rank and the world size of the workers, without collectives between them."""
+
+    strategy_name = "dpwa"
+    parallel_devices: list[torch.device] | None = None  # the Trainer sets them
+
+    _place: launch.Place
+    _rank_zero_only: Any
+    _root_device: torch.device
+    _is_in_step: bool
+    _has_gathered = False
+
+    @property
+    def root_device(self) -> torch.device:
+        return self.parallel_devices[0] if self.parallel_devices else self._root_device
+
+    def all_gather(self, tensor: torch.Tensor, group: Any = None, sync_grads: bool = False) -> torch.Tensor:
+        """Returns only this worker's tensor, with a first dimension of 1. Each worker evaluates all data, so none is missing there."""
+        if self.world_size == 1:
+            return tensor
+        if self._is_in_step:
+            raise RuntimeError("all_gather would make the workers wait for each other in every step, so Dpwa has none. Compute the loss "
+                               "from this worker's batch alone.")
+        if not self._has_gathered:
+            self._has_gathered = True
+            LOGGER.warning("all_gather returns only the tensor of this worker, with a first dimension of 1 instead of the world size.")
+        return tensor.unsqueeze(0)
+
+    def broadcast(self, obj: Any, src: int = 0) -> Any:
+        """Returns this worker's own value. Lightning only broadcasts what all workers know."""
+        if obj is None and self.global_rank != src:
+            LOGGER.warning("broadcast cannot wait for rank %d, so it returns None here. Compute the value in every worker.", src)
+        return obj
+
+    def _set_ranks(self) -> None:
+        self.global_rank, self.world_size = self._place.rank, self._place.world_size
+        self._rank_zero_only.rank = self.global_rank
+
+    def _prepare_data(self, prepare: Callable[[], object]) -> None:
+        def as_rank_zero() -> None:
+            # Any worker may be the first of its machine, and rank_zero_only must not skip its preparation.
+            rank, self._rank_zero_only.rank = self._rank_zero_only.rank, 0
+            try:
+                prepare()
+            finally:
+                self._rank_zero_only.rank = rank
+
+        _machine.run_once(as_rank_zero)
+
+
+class AllRanks:
+    """Leaves the user's parallel strategy its ranks and its collectives, which are those of the island."""
+
+    _place: launch.Place
+    _rank_zero_only: Any
+    _launcher: Any
+    _state: dict[str, str] | None
+    global_rank: int
+    local_rank: int
+    world_size: int
+
+    def set_world_ranks(self) -> None:
+        base: Any = super()
+        base.set_world_ranks()
+        self._set_ranks()
+
+    def setup(self, trainer: Any) -> None:
+        base: Any = super()
+        base.setup(trainer)
+        # Lightning lets DDP broadcast the weights on a side stream, and does not wait for it before Dpwa reads them.
+        if base.root_device.type == "cuda":
+            torch.cuda.synchronize(base.root_device)
+
+    def load_checkpoint(self, *args: Any, **kwargs: Any) -> dict[str, Any]:
+        base: Any = super()
+        checkpoint = base.load_checkpoint(*args, **kwargs)
+        self._state = checkpoint.get("dpwa")
+        return checkpoint
+
+    def _configure_launcher(self) -> None:
+        base: Any = super()
+        own, self._launcher = self._launcher, None
+        base._configure_launcher()
+        own.inner, self._launcher = self._launcher, own
+
+    def _set_ranks(self) -> None:
+        # Only one process of the run logs.
+        self._rank_zero_only.rank = self._place.rank * self.world_size + self.global_rank
+
+    def _prepare_data(self, prepare: Callable[[], object]) -> None:
+        # It has a barrier, so the islands of a machine take turns, and not their ranks.
+        rank, self._rank_zero_only.rank = self._rank_zero_only.rank, self.global_rank
+        try:
+            with _machine.turn() if self.local_rank == 0 else contextlib.nullcontext():
+                prepare()
+        finally:
+            self._rank_zero_only.rank = rank

@@ -1,0 +1,218 @@
+"""Workers that are process groups, with gloo and a process for each rank. islands.py is their program."""
+import dataclasses
+import json
+import os
+import pickle
+import re
+import subprocess
+import sys
+import unittest
+from pathlib import Path
+
+import devices
+import islands
+import torch
+import torch.distributed as dist
+from islands import EPOCHS, SAMPLES, Island
+from teams import TIMEOUT, InFolder, Team, needs
+from test_adapters import cluster, free_ports
+from torch import nn
+from torch.utils.data import DataLoader, DistributedSampler
+
+import dpwa
+
+needs_fsdp2 = unittest.skipUnless(torch.__version__ >= (2, 6), "this PyTorch has no FSDP2")
+
+
+def _in_rank(me, function, argument, name, rank, ranks, port):
+    """Sets the variables that dpwa run and torchrun would."""
+    os.environ["DPWA_NAME"] = name
+    if ranks:
+        os.environ.update(RANK=str(rank), LOCAL_RANK=str(rank), WORLD_SIZE=str(ranks), LOCAL_WORLD_SIZE=str(ranks), GROUP_RANK="0",
+                          MASTER_ADDR="127.0.0.1", MASTER_PORT=str(port), TORCHELASTIC_RUN_ID=name)
+    return function(argument)
+
+
+class IslandCase(InFolder):
+    def run_ranks(self, function, *workers):
+        """Returns the result of a function in each rank. A worker is its number of ranks, and the function's argument."""
+        config = self.folder / "dpwa.yaml"
+        config.write_text(cluster(len(workers), "policies: {outlier_filter: false}\n"))
+        ranks = [(function, argument, f"w{number + 1}", rank, size, port)
+                 for number, ((size, argument), port) in enumerate(zip(workers, free_ports(len(workers)))) for rank in range(max(1, size))]
+        team = Team(self, self.folder, config, len(ranks))
+        for number, arguments in enumerate(ranks):
+            team.start(number, _in_rank, *arguments)
+        results = [team.result(number) for number in range(len(ranks))]
+        for process in team.processes.values():
+            process.join(TIMEOUT)
+        return results
+
+    def train(self, *workers, **common):
+        """Returns the reports of all ranks."""
+        for file in self.folder.glob("met-*"):
+            file.unlink()
+        self.run_ranks(islands.train, *((one.ranks, dataclasses.replace(one, workers=len(workers), **common)) for one in workers))
+        return self.reports()
+
+    def reports(self):
+        return [pickle.loads(file.read_bytes()) for file in sorted(self.folder.glob("report-*"))]
+
+    def output(self):
+        return "".join(file.read_text() for file in sorted(self.folder.glob("output*")))
+
+    def assert_one_model(self, reports, ranks, saved="final.pt"):
+        """All data were read, all ranks have the same model, and one of them has saved it."""
+        self.assertEqual(ranks, len(reports), self.output())
+        self.assert_read(SAMPLES, EPOCHS)
+        for report in reports:
+            summary = report["summary"]
+            self.assertEqual(("completed", EPOCHS * SAMPLES, 0), (summary.outcome, summary.samples_read, summary.samples_unread), summary)
+            self.assertEqual((reports[0]["weights"], reports[0].get("average")), (report["weights"], report.get("average")))
+        self.assertEqual([True] + [False] * (ranks - 1), [report["is_main"] for report in reports])
+        self.assertEqual(ranks, len({report["random"] for report in reports}))
+        self.assertEqual([saved], [path.name for path in (self.folder / "out").glob("*" + Path(saved).suffix)])
+        self.assertCountEqual(reports[0]["weights"], [one.tolist() for one in _tensors_in(self.folder / "out" / saved)])
+        self.assertNotRegex(self.output(), "(?i)another order|different order|different parameters|not averaged")
+
+    def assert_resumed(self, reports):
+        progress = float((self.folder / "saved").read_text())
+        self.assertGreater(progress, 0.05)
+        for report in reports:
+            self.assertAlmostEqual(progress, report["first_progress"], delta=0.01)
+
+
+def _tensors_in(path):
+    if path.suffix == ".safetensors":
+        from safetensors.torch import load_file
+        return load_file(path).values()
+    if path.is_dir():
+        from torch.distributed.checkpoint.format_utils import dcp_to_torch_save
+        dcp_to_torch_save(path, path := path.parent.with_name("gathered"))
+    saved = torch.load(path, weights_only=False)
+    return saved["state_dict"].values() if isinstance(saved, dict) else saved
+
+
+@needs()
+@needs_fsdp2
+class Loop(IslandCase):
+    def test_ddp_beside_fsdp2_in_islands_of_two(self):
+        reports = self.train(Island(2, is_sharded=True), Island(2))
+
+        self.assert_one_model(reports, 4)
+        self.assertEqual([True, True, False, False], [report["is_main_worker"] for report in reports])
+        self.assertEqual(["out/final.pt", "out/final.pt", None, None], [report["path"] for report in reports])
+        self.assertEqual((reports[0]["state"], reports[2]["state"]), (reports[1]["state"], reports[3]["state"]))
+        self.assertEqual([1] * 4, [report["factor"] for report in reports])
+        # The workers take their first batches in lockstep, and no two ranks read the same sample in them.
+        first = [word for file in self.folder.glob("samples*") for word in file.read_text().split()[:40]]
+        self.assertEqual(160, len(set(first)))
+
+    def test_an_island_counts_for_its_ranks_beside_an_ordinary_worker_and_one_of_a_single_rank(self):
+        reports = self.train(Island(2), Island(0), Island(1, is_sharded=True), together=20)
+
+        self.assert_one_model(reports, 4)
+        self.assertEqual([1.5, 1.5, 0.75, 0.75], [round(report["factor"], 6) for report in reports])
+        self.assertEqual(["out/final.pt", None, None, None], [report["path"] for report in reports])
+
+    def test_a_nan_in_one_shard_is_replaced(self):
+        reports = self.train(Island(1), Island(2, is_sharded=True, nan_at=5), together=20)
+
+        self.assert_one_model(reports, 3)
+        self.assertLess(reports[0]["last_loss"], reports[0]["initial_loss"] / 2)
+        self.assertEqual(["merged", "merged"], [share.contribution for share in reports[0]["summary"].workers])
+
+    def test_all_resume_from_a_sharded_checkpoint_with_other_sizes(self):
+        self.train(Island(2), Island(2), is_sharded=True, save_at=10)
+        reports = self.train(Island(1), Island(2), is_sharded=True, resumes=True)
+
+        self.assert_resumed(reports)
+        self.assert_one_model(reports, 3)
+
+    def test_an_island_alone_reads_each_sample_once_in_each_epoch(self):
+        reports = self.train(Island(2))
+
+        self.assert_one_model(reports, 2)
+        # As with DistributedSampler, one sample fills up the last batch of each epoch.
+        self.assertEqual((EPOCHS * 61, EPOCHS * (SAMPLES + 1)), (reports[0]["steps"], self.samples().total()))
+
+    def test_dpwa_run_restarts_an_island_whose_rank_has_died(self):
+        island = Island(2, is_sharded=True, kill_at=15)
+        torchrun = [sys.executable, "-m", "torch.distributed.run", "--standalone", "--local-addr", "127.0.0.1", "--nproc-per-node", "2"]
+        command = [sys.executable, "-m", "dpwa", "run", "--workers", "2", "--restart", "on-failure", "--",
+                   *torchrun, islands.__file__, json.dumps(dataclasses.asdict(island))]
+        with open(self.folder / "output", "w") as output:
+            run = subprocess.Popen(command, cwd=self.folder, stdout=output, stderr=subprocess.STDOUT)
+        self.addCleanup(run.terminate)
+        self.assertEqual(0, run.wait(2 * TIMEOUT), self.output())
+
+        reports = self.reports()
+        self.assert_one_model(reports, 4)
+        for restarted in reports[:2]:
+            self.assertGreater(restarted["first_progress"], 0.25)
+            self.assertLess(restarted["first_loss"], restarted["initial_loss"] / 2)
+
+
+@needs("transformers", "accelerate", "lightning")
+@needs_fsdp2
+class Frameworks(IslandCase):
+    def test_accelerate(self):
+        reports = self.train(Island(2), Island(0), framework="accelerate")
+
+        self.assert_one_model(reports, 3)
+        self.assertLess(min(report["last_rate"] for report in reports), 0.1)
+
+    def test_the_trainer_resumes_with_other_sizes(self):
+        # accelerate has no FSDP for CPUs.
+        common = dict(framework="trainer", is_sharded=devices.DEVICE == "cuda")
+        self.train(Island(2), Island(2), save_at=10, **common)
+        reports = self.train(Island(2), Island(1 if common["is_sharded"] else 0), resumes=True, **common)
+
+        self.assert_resumed(reports)
+        self.assert_one_model(reports, 3, "model.safetensors")
+
+    def test_lightning_with_ddp_beside_an_ordinary_worker(self):
+        self.assert_one_model(self.train(Island(2), Island(0), framework="lightning"), 3, "last.ckpt")
+        self.assertEqual([], list(self.folder.glob("prepared-*-1")))
+
+    def test_lightning_resumes_from_a_sharded_checkpoint(self):
+        self.train(Island(2), Island(2), framework="lightning", is_sharded=True, save_at=10)
+        reports = self.train(Island(2), Island(1), framework="lightning", is_sharded=True, resumes=True)
+
+        self.assert_resumed(reports)
+        self.assert_one_model(reports, 3, "last.ckpt")
+
+
+def _make_mistakes(_):
+    """Returns the errors."""
+    net, data, errors = nn.Linear(1, 1), torch.arange(64.0)[:, None], []
+    optimizer = torch.optim.SGD(net.parameters(), 0.001)
+
+    def note(function):
+        try:
+            function()
+        except (RuntimeError, TypeError, ValueError) as error:
+            errors.append(str(error))
+
+    note(lambda: dpwa.Training(net, optimizer, 10))
+    dist.init_process_group("gloo")
+    note(lambda: dpwa.join(net, optimizer, DataLoader(data, sampler=type("OwnSampler", (DistributedSampler,), {})(data)), 1))
+    note(lambda: dpwa.Training(net, optimizer, 10, name="w9"))
+    training = dpwa.Training(net, optimizer, 10)
+    for _ in range(6):
+        net(data[dist.get_rank()]).backward()
+        optimizer.step()
+    note(optimizer.step if dist.get_rank() else training.stop)
+    note(optimizer.step)
+    training.close()
+    return errors
+
+
+@needs()
+class Mistakes(IslandCase):
+    def test_every_rank_learns_what_is_wrong(self):
+        expected = ["2 ranks are one worker, but they have no process group", "OwnSampler divides the data", "w9",
+                    "rank 0 wants to stop the run, but rank 1 wants to take a step", "out of step"]
+        for errors in self.run_ranks(_make_mistakes, (2, None)):
+            self.assertRegex("\n".join(errors), re.compile(".*\n.*".join(expected), re.DOTALL))
+        self.assertEqual(1, self.output().count("ranks of this island have different parameters"))
