@@ -680,13 +680,13 @@ class Callbacks(unittest.TestCase):
     def test_a_signal_that_arrives_while_the_engine_works_is_raised_after_the_copy(self):
         # The C library's raise leaves the signal pending. Like the engine, map then calls back without any Python code in between.
         callback, libc = self.worker._callback, ctypes.CDLL(None)
-        numbers = (ctypes.c_int64 * 3)(*elements(0, 0, 4))
-        callback.request.ranges, callback.request.range_count, callback.request.is_store, callback.request.is_done = numbers, 1, 0, 0
+        numbers = (ctypes.c_int64 * 6)(*elements(0, 0, 4))
+        callback.request.ranges, callback.request.range_count, callback.request.request, callback.request.answer = numbers, 1, 0, 0
         calls = [functools.partial(libc["raise"], signal.SIGINT), functools.partial(callback.request.copy, None)]
         filled(self.mine, 5)
         with self.assertRaises(KeyboardInterrupt):
             callback.call(list, map(operator.methodcaller("__call__"), calls))
-        self.assertEqual((1, [5] * 4), (callback.request.is_done, host(self.worker, 0).tolist()))
+        self.assertEqual((1, [5] * 4), (callback.request.answer, host(self.worker, 0).tolist()))
 
     def test_ctrl_c_during_a_store_is_raised_after_the_whole_model_is_averaged(self):
         with self.assertRaises(KeyboardInterrupt):

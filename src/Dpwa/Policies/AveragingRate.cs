@@ -20,8 +20,12 @@ internal sealed class AveragingRate
     private long _lastRound;
     private int _count;
 
-    /// <summary>The number of steps in which exchanges cover as many values as the model has; null at first.</summary>
-    public double? StepsPerModel => _count > FirstExchanges ? Math.Max(1, _steps / _share) : null;
+    /// <summary>
+    /// The number of steps in which exchanges cover as many values as the model has; null at first. A step publishes one window, which
+    /// counts once however often it is averaged.
+    /// </summary>
+    public double? StepsPerModel =>
+        _count > FirstExchanges ? Math.Max(1, (Limit == FragmentLimit.Copying ? Math.Max(1, _steps) : _steps) / _share) : null;
 
     /// <summary>The limit on the size of the last exchange.</summary>
     public FragmentLimit Limit { get; private set; }

@@ -75,6 +75,9 @@ internal sealed class AsyncStaging
     /// <summary>Whether a read has had a NaN or an infinity since the last <see cref="Stop"/>.</summary>
     public bool HasFoundNotFinite => _hasFoundNotFinite;
 
+    /// <summary>Whether the last step has had no transfers, so that not even its samples are known.</summary>
+    public bool HasSkippedStep { get; private set; }
+
     /// <summary>
     /// Queues the transfers of a step. If the earlier reads are still being published, the step has none. Returns false if the device
     /// refuses, so that the step needs a sync.
@@ -84,9 +87,10 @@ internal sealed class AsyncStaging
         lock (_lock)
         {
             _isRunning = true;
-            if (!_freeReads.TryPop(out StagedBlocks? read))
+            HasSkippedStep = _freeReads.Count == 0;
+            if (HasSkippedStep)
                 return true;
-            Plan(read, due, loss);
+            Plan(_freeReads.Pop(), due, loss);
         }
 
         bool isQueued = false;
@@ -143,7 +147,7 @@ internal sealed class AsyncStaging
         lock (_work)
         {
             Finish(_ticket);
-            (_isRunning, _hasFoundNotFinite) = (false, false);
+            (_isRunning, _hasFoundNotFinite, HasSkippedStep) = (false, false, false);
             _prepared.ForEach(Discard);
             _prepared.Clear();
         }

@@ -178,6 +178,9 @@ internal sealed class LiveModel(
 
     private bool TryPublishConstrained()
     {
+        // Without the samples of the last step, that would look like a constraint.
+        if (staging is { HasSkippedStep: true })
+            return false;
         AwaitDevice();
         Open(Plan.Begin(Whole));
         bool isPublished = replica.TryPublishConstrained(model, Loss);

@@ -9,15 +9,17 @@ internal sealed class DeviceCluster : IDisposable
 {
     public static readonly TimeSpan StepTime = TimeSpan.FromMilliseconds(100);
 
-    private readonly DpwaOptions _options;
     private readonly List<DpwaConnection> _connections = [];
 
-    public DeviceCluster(int workers, ParameterLayout layout, VirtualNetworkSettings? network = null, DpwaOptions? options = null)
+    public DeviceCluster(
+        int workers, ParameterLayout layout, VirtualNetworkSettings? network = null, DpwaOptions? options = null, bool queues = false)
     {
-        _options = (options ?? new()).Nodes(workers);
-        Cluster = new(_options, seed: 1, network);
-        Workers = [.. Enumerable.Range(0, workers).Select(index => new DeviceWorker(layout, index))];
+        Options = (options ?? new()).Nodes(workers);
+        Cluster = new(Options, seed: 1, network);
+        Workers = [.. Enumerable.Range(0, workers).Select(i => queues ? new QueuedWorker(layout, i, Cluster) : new DeviceWorker(layout, i))];
     }
+
+    public DpwaOptions Options { get; }
 
     public VirtualCluster Cluster { get; }
 
@@ -32,7 +34,7 @@ internal sealed class DeviceCluster : IDisposable
     /// <summary>Gives a worker a new connection.</summary>
     public DpwaConnection Connect(DeviceWorker worker)
     {
-        _connections.Add(worker.Dpwa = Cluster.Connect(worker.Index, worker, _options with { LoggerFactory = worker.Logs }));
+        _connections.Add(worker.Dpwa = Cluster.Connect(worker.Index, worker, Options with { LoggerFactory = worker.Logs }));
         return worker.Dpwa;
     }
 

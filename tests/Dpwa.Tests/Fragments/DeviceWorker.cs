@@ -5,7 +5,7 @@ using Dpwa.Tests.Support;
 namespace Dpwa.Tests.Fragments;
 
 /// <summary>A model on a device. Host memory that was not staged is full of NaNs, so any use of it shows.</summary>
-internal sealed class DeviceWorker : IParameterSet
+internal class DeviceWorker : IParameterSet
 {
     private readonly byte[][] _host;
     private readonly Random _random;
@@ -43,7 +43,7 @@ internal sealed class DeviceWorker : IParameterSet
     public double[][] Learned { get; }
 
     /// <summary>The bytes that have crossed the bus, in both directions.</summary>
-    public long StagedBytes { get; private set; }
+    public long StagedBytes { get; protected set; }
 
     public bool HasStagedOptimizerState { get; private set; }
 
@@ -53,7 +53,7 @@ internal sealed class DeviceWorker : IParameterSet
         [.. Logs.Lines.Select(line => line.Text).Where(line => line.Contains(text, StringComparison.Ordinal))];
 
     /// <summary>Adds noise to one of 16 values, and the drift to all.</summary>
-    public void Step()
+    public virtual void Step()
     {
         for (int tensor = 0; tensor < Device.Length; tensor++)
         {
@@ -70,7 +70,11 @@ internal sealed class DeviceWorker : IParameterSet
 
     public Span<byte> Segment(int index) => _host[index];
 
-    public void Load(ReadOnlySpan<TensorRange> ranges)
+    public virtual void Synchronize()
+    {
+    }
+
+    public virtual void Load(ReadOnlySpan<TensorRange> ranges)
     {
         foreach (TensorRange range in _loaded)
             OnHost(range).Fill(0xFF);
@@ -94,5 +98,6 @@ internal sealed class DeviceWorker : IParameterSet
 
     private Span<byte> OnHost(TensorRange range) => _host[range.Tensor].AsSpan(range.Start, range.Length);
 
-    private Span<byte> OnDevice(TensorRange range) => MemoryMarshal.AsBytes(Device[range.Tensor].AsSpan()).Slice(range.Start, range.Length);
+    protected Span<byte> OnDevice(TensorRange range) =>
+         MemoryMarshal.AsBytes(Device[range.Tensor].AsSpan()).Slice(range.Start, range.Length);
 }

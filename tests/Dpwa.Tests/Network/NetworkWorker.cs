@@ -92,5 +92,5 @@ internal sealed class NetworkWorker : IAsyncDisposable
         await _host.DisposeAsync();
     }
 
-    private void Share() => new LiveModel(_worker.Endpoint, _parts.Replica, _worker.Clock, _parts.Policies, _model).Sync();
+    private void Share() => new LiveModel(_worker.Endpoint, _parts.Replica, _worker.Clock, _parts.Policies, _model, staging: null).Sync();
 }
