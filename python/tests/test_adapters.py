@@ -362,7 +362,8 @@ class Pair:
     """Two workers with the default method. The first one starts the exchanges."""
 
     def __init__(self, mine, theirs, adapter=DpwaPyTorchAdapter, **options):
-        config = cluster(settings=DEFAULT)
+        # On a busy machine, w1 takes many steps while it waits for an exchange. That must not make the weights of w2 stale.
+        config = cluster(settings=DEFAULT + "bootstrap: none\n")
         self.w1 = adapter(mine, "w1", config, **options)
         self.w2 = adapter(theirs, "w2", config + "fetch_probability: 0\n", **options)
 

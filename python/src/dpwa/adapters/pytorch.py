@@ -164,7 +164,10 @@ class DpwaPyTorchAdapter(Worker):
 
     def _queue(self, request: Request) -> bool:
         self._staging.free()
-        return self._streams.queue(self._tensors_of(request.ranges), request.ranges, request.ticket)
+        is_queued = self._streams.queue(self._tensors_of(request.ranges), request.ranges, request.ticket)
+        if not is_queued:
+            self._search()  # gives up the memory that the model has left
+        return is_queued
 
     def _tensors_of(self, ranges: Sequence[Range]) -> dict[int, Any]:
         """Returns the present tensors for some ranges; None for optimizer state that does not exist."""

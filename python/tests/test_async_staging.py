@@ -1,0 +1,123 @@
+"""Asynchronous staging on the simulated GPU: no step waits, and each wait between streams is needed."""
+import contextlib
+import inspect
+import threading
+import types
+import unittest
+
+import torch
+from devices import GPU
+from test_adapters import cluster
+from torch import nn
+
+import dpwa
+from dpwa._native.callback import Range
+from dpwa._native.library import ADD, ADD_TO_VARIANCE, READ
+from dpwa.adapters import _streams
+
+simulated = unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")
+
+# Each removes one line, or changes it.
+MUTANTS = {
+    "a read overwrites the last one before it is sent": ("torch.cuda.current_stream().wait_event(self._read_sent)", "pass"),
+    "a read is sent before it is gathered": ("self._to_host.wait_stream(torch.cuda.current_stream())", "pass"),
+    "the engine gets a read before it has arrived": ("sent.synchronize()", "pass"),
+    "a correction overwrites the last one before it is added": ("self._to_device.wait_event(self._correction_used)", "pass"),
+    "a correction is added before it has arrived": ("torch.cuda.current_stream().wait_stream(self._to_device)", "pass"),
+    "reads and corrections share a buffer": ("self._read, self._correction = buffers", "self._read = self._correction = buffers[0]"),
+    "the buffer of a correction is given back too early": ("self._thread.submit(self._await, self._read_sent,",
+                                                           "self._thread.submit(self._await, torch.cuda.Event(),"),
+}
+
+
+def run_steps(module):
+    """Plays the engine for two steps that the host queues ahead. Returns what the reads have brought, and the model."""
+    weight, variance = torch.zeros(4, device="cuda"), torch.ones(2, device="cuda")
+    reads, both_queued = [], threading.Event()
+
+    def arrived(ticket):
+        reads.append(hosts[ticket - 1][:4].tolist())
+        hosts[ticket + 1].fill_(-99)
+
+    staging = module.AsyncStaging([torch.float32] * 2, arrived)
+    torch.cuda.synchronize()
+    staging.offer([weight, variance])
+    hosts = [host.view(torch.float32) for host in staging._hosts]
+    staging._thread.submit(both_queued.wait)
+    try:
+        for ticket in (1, 2):
+            weight.add_(1)
+            hosts[ticket + 1][:4] = torch.tensor([10.0, 20, -0.25, -5])
+            ranges = [Range(0, 0, 4, READ, ticket - 1, 0), Range(0, 0, 8, ADD, ticket + 1, 0),
+                      Range(1, 0, 8, ADD_TO_VARIANCE, ticket + 1, 8), Range(0, 0, 12, READ, ticket - 1, 4)]
+            staging.queue({0: weight, 1: variance}, ranges, ticket)
+    finally:
+        both_queued.set()
+        staging._thread.shutdown()
+        staging.free()
+    GPU.assert_no_races()
+    return reads, weight.tolist(), variance.tolist()
+
+
+def forget_races():
+    """Finishes the work of a mutant. Each wait raises only the next race."""
+    while True:
+        GPU.races = 0
+        with contextlib.suppress(RuntimeError):
+            torch.cuda.synchronize()
+        if not GPU.races:
+            return
+
+
+@simulated
+class Streams(unittest.TestCase):
+    EXPECTED = [[1, 11, 21, 1], [12, 22, 42, 2]], [22, 42, 2, 2], [0.5, 0.25]
+
+    def test_reads_and_additions_keep_their_order_and_a_variance_is_at_most_halved(self):
+        self.assertEqual(self.EXPECTED, run_steps(_streams))
+
+    def test_each_mutant_is_caught(self):
+        for name, (line, replacement) in MUTANTS.items():
+            with self.subTest(name):
+                source, mutant = inspect.getsource(_streams), types.ModuleType("mutant")
+                self.assertEqual(1, source.count(line))
+                mutant.__package__ = _streams.__package__
+                exec(source.replace(line, replacement), vars(mutant))
+                try:
+                    is_wrong = run_steps(mutant) != self.EXPECTED
+                except (AssertionError, RuntimeError):
+                    is_wrong = GPU.races > 0
+                self.assertTrue(is_wrong)
+                forget_races()
+                self.assertEqual(self.EXPECTED, run_steps(_streams))
+
+
+@simulated
+class Steps(unittest.TestCase):
+    def test_a_step_waits_for_nothing_but_the_step_before_and_gets_the_loss_from_it(self):
+        net = nn.Linear(8, 8).cuda()
+        optimizer = torch.optim.SGD(net.parameters(), 0.1)
+        with dpwa.Training(net, optimizer, 100, name="w1", config_file=cluster(1, "")) as training:
+            for step in range(10):
+                net(torch.ones(8, device="cuda")).sum().backward()
+                training.loss = torch.full((), float(step), device="cuda")
+                torch.cuda.synchronize()
+                GPU.work(0 if step < 9 else 1)
+                before = GPU.counters()
+                optimizer.step()
+
+            self.assertEqual((before["synchronizations"] + 1, before["waits"]), (GPU.synchronizations, GPU.waits))
+            status = training.worker.status()
+            self.assertEqual((8, True), (status["loss"], status["decisions"]["stagesAsynchronously"]))
+
+    def test_a_model_that_has_left_the_gpu_keeps_none_of_its_memory_after_the_next_step(self):
+        net = nn.Sequential(*(nn.Linear(64, 64) for _ in range(50))).cuda()
+        optimizer = torch.optim.SGD(net.parameters(), 0.1)
+        with dpwa.Training(net, optimizer, 100, name="w1", config_file=cluster(1, "")):
+            for _ in range(4):
+                optimizer.step()
+            torch.cuda.synchronize()
+            before = GPU.device_bytes
+            net.cpu()
+            optimizer.step()
+            self.assertEqual(4 * sum(map(torch.numel, net.parameters())), before - GPU.device_bytes)
