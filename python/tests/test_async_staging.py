@@ -21,12 +21,11 @@ simulated = unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")
 MUTANTS = {
     "a read overwrites the last one before it is sent": ("torch.cuda.current_stream().wait_event(self._read_sent)", "pass"),
     "a read is sent before it is gathered": ("self._to_host.wait_stream(torch.cuda.current_stream())", "pass"),
-    "the engine gets a read before it has arrived": ("sent.synchronize()", "pass"),
+    "the engine gets a read before it has arrived": ("event.synchronize()", "pass"),
     "a correction overwrites the last one before it is added": ("self._to_device.wait_event(self._correction_used)", "pass"),
     "a correction is added before it has arrived": ("torch.cuda.current_stream().wait_stream(self._to_device)", "pass"),
     "reads and corrections share a buffer": ("self._read, self._correction = buffers", "self._read = self._correction = buffers[0]"),
-    "the buffer of a correction is given back too early": ("self._thread.submit(self._await, self._read_sent,",
-                                                           "self._thread.submit(self._await, torch.cuda.Event(),"),
+    "the buffer of a correction is given back too early": ("expect(self._read_sent,", "expect(torch.cuda.Event(),"),
 }
 
 
@@ -36,14 +35,15 @@ def run_steps(module):
     reads, both_queued = [], threading.Event()
 
     def arrived(ticket):
-        reads.append(hosts[ticket - 1][:4].tolist())
-        hosts[ticket + 1].fill_(-99)
+        if ticket > 0:
+            reads.append(hosts[ticket - 1][:4].tolist())
+            hosts[ticket + 1].fill_(-99)
 
     staging = module.AsyncStaging([torch.float32] * 2, arrived)
     torch.cuda.synchronize()
     staging.offer([weight, variance])
     hosts = [host.view(torch.float32) for host in staging._hosts]
-    staging._thread.submit(both_queued.wait)
+    staging._arrivals.expect(types.SimpleNamespace(synchronize=both_queued.wait), ticket=0)
     try:
         for ticket in (1, 2):
             weight.add_(1)
@@ -53,7 +53,7 @@ def run_steps(module):
             staging.queue({0: weight, 1: variance}, ranges, ticket)
     finally:
         both_queued.set()
-        staging._thread.shutdown()
+        staging._arrivals.close()
         staging.free()
     GPU.assert_no_races()
     return reads, weight.tolist(), variance.tolist()

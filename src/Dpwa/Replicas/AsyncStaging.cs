@@ -37,6 +37,9 @@ internal sealed class AsyncStaging
 
     /// <summary>For each block, the buffers that have it.</summary>
     private readonly Uses[] _uses;
+
+    /// <summary>For each block, the ticket of its last read.</summary>
+    private readonly long[] _readIn;
     private readonly List<DeviceTransfer> _transfers = [];
     private CopyWindow _lastWindow;
     private long _ticket;
@@ -53,7 +56,8 @@ internal sealed class AsyncStaging
         IDeviceQueue device, Replica replica, ReplicaClock clock, WorkerPolicies policies, Func<TimeSpan> now, Action beginExchange)
     {
         (_device, _replica, _clock, _policies, _now, _beginExchange) = (device, replica, clock, policies, now, beginExchange);
-        (_uses, _tryClaim, device.Arrived) = (new Uses[replica.Layout.Grid.ModelCount], TryClaimForCorrection, Arrived);
+        (_uses, _readIn) = (new Uses[replica.Layout.Grid.ModelCount], new long[replica.Layout.Grid.ModelCount]);
+        (_tryClaim, device.Arrived) = (TryClaimForCorrection, Arrived);
         for (int index = IDeviceQueue.Buffers - 1; index >= 0; index--)
             (index < Reads ? _freeReads : _freeCorrections).Push(replica.CreateStaged(device, index, isRead: index < Reads));
     }
@@ -93,15 +97,17 @@ internal sealed class AsyncStaging
             Plan(_freeReads.Pop(), due, loss);
         }
 
-        bool isQueued = false;
+        // After an exception, nobody knows which corrections were added. To lose half of an exchange is better than to overshoot.
+        bool? isQueued = null;
         try
         {
-            return isQueued = _device.TryQueue(CollectionsMarshal.AsSpan(_transfers), _ticket);
+            isQueued = _device.TryQueue(CollectionsMarshal.AsSpan(_transfers), _ticket);
+            return isQueued.Value;
         }
         finally
         {
-            if (!isQueued)
-                Withdraw();
+            if (isQueued != true)
+                Withdraw(areAdded: isQueued is null);
         }
     }
 
@@ -148,7 +154,8 @@ internal sealed class AsyncStaging
         {
             Finish(_ticket);
             (_isRunning, _hasFoundNotFinite, HasSkippedStep) = (false, false, false);
-            _prepared.ForEach(Discard);
+            foreach (StagedBlocks correction in _prepared)
+                End(correction, isAdded: false);
             _prepared.Clear();
         }
     }
@@ -182,23 +189,38 @@ internal sealed class AsyncStaging
         _prepared.Clear();
         if (isCorrected)
             _replica.ListSamples(_transfers, read, isCorrected: true);
-        Claim(read, due);
+        ModelRange window = due.In(_replica.Layout);
+        Claim(read, Overdue(window.Blocks));
+        Claim(read, window);
         if (due.HasSkippedSince(_lastWindow))
-            Claim(read, due.Previous);
+            Claim(read, due.Previous.In(_replica.Layout));
         _lastWindow = due;
         read.ListTransfers(_transfers, isRead: true);
         _clock.LiveLedger(read.Ledger);
         _queued.Add(new(read, _ticket) { Read = new(due, loss, isCorrected) });
     }
 
-    private void Claim(StagedBlocks read, CopyWindow window)
+    /// <summary>
+    /// Returns up to a window of blocks that have missed their turn twice. The clock of a slow worker skips ticks, and may always skip
+    /// the same windows.
+    /// </summary>
+    private ModelRange Overdue(int blocks)
     {
-        ModelRange range = window.In(_replica.Layout);
+        long limit = _ticket - 2L * _readIn.Length / blocks - 2;
+        int first = limit > 0 ? _readIn.AsSpan().IndexOfAnyInRange(0, limit) : -1, end = first + 1;
+        while (first >= 0 && end < Math.Min(first + blocks, _readIn.Length) && _readIn[end] <= limit)
+            end++;
+        return first < 0 ? default : _replica.Layout.Range(first, end);
+    }
+
+    private void Claim(StagedBlocks read, ModelRange range)
+    {
         for (int block = range.FirstBlock; block < range.EndBlock && read.HasRoomFor(block); block++)
         {
             if ((_uses[block] & (Uses.Read | Uses.Prepared)) != Uses.None)
                 continue;
             _uses[block] |= Uses.Read;
+            _readIn[block] = _ticket;
             read.Add(block);
         }
     }
@@ -263,24 +285,24 @@ internal sealed class AsyncStaging
         _policies.PublishedInBackground(blocks.Bytes, _now() - began);
     }
 
-    /// <summary>Takes back the transfers that the device has refused.</summary>
-    private void Withdraw()
+    /// <summary>Takes back the transfers of the last ticket, which will never arrive.</summary>
+    private void Withdraw(bool areAdded)
     {
         lock (_work)
         {
             for (; _queued.Count > 0 && _queued[^1].Ticket == _ticket; _queued.RemoveAt(_queued.Count - 1))
             {
                 if (_queued[^1].Read is null)
-                    Discard(_queued[^1].Blocks);
+                    End(_queued[^1].Blocks, areAdded);
                 else
                     Free(_queued[^1].Blocks, Uses.Read);
             }
         }
     }
 
-    private void Discard(StagedBlocks correction)
+    private void End(StagedBlocks correction, bool isAdded)
     {
-        _replica.EndCorrection(correction, isAdded: false);
+        _replica.EndCorrection(correction, isAdded);
         Free(correction, Uses.Prepared | Uses.Added);
     }
 

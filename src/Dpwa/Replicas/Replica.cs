@@ -38,6 +38,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>Whether the last steps were read by a device, which may have skipped blocks.</summary>
     private bool _isStaged;
 
+    /// <summary>The block for which the last correction had no room. The next begins there, so that all blocks get their turn.</summary>
+    private int _nextCorrected;
+
     /// <summary>The state that peers get. The first one is a copy of the live model; until then and after the end, null.</summary>
     public Snapshot? Newest { get; private set; }
 
@@ -221,7 +224,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             if (_isDisposed || NeedsWholeModel)
                 return true;
             _isStaged = true;
-            Snapshot? next = blocks.Bytes > 0 ? store.TryWrite() : null;
+
+            // The next state would lack the optimizer's, which the next sync needs.
+            Snapshot? next = blocks.Bytes > 0 && !_hasOptimizerUpdates ? store.TryWrite() : null;
             bool? isFinite = next is null ? null : ModelUpdate.AddProgress(blocks, Newest!, _synced, next);
             if (_sampler.Trained(blocks.Reserved) && isFinite != false && float.IsFinite(TensorPrimitives.Sum(_sampler.Step)))
                 policies.Learned(_sampler.Step, _sampler.Correction);
@@ -253,8 +258,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             if (_isDisposed || NeedsWholeModel)
                 return false;
             correction.Ledger.CopyFrom(Newest!.Ledger);
-            for (int block = 0; block < Model.EndBlock; block++)
+            for (int count = 0; count < Model.EndBlock; count++, _nextCorrected = (_nextCorrected + 1) % Model.EndBlock)
             {
+                int block = _nextCorrected;
                 if (Newest.Shares(_synced, block))
                     continue;
                 if (!correction.HasRoomFor(block))
@@ -267,6 +273,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
                     Mixing.Subtract(correction.SpanOf(piece), piece.In(Newest), piece.In(_synced), piece.Tensor.Type);
             }
 
+            _nextCorrected = 0;
             return false;
         }
     }

@@ -103,6 +103,28 @@ public class AsyncStagingTests
         Assert.All(cluster.Workers, worker => Assert.Equal(initial + 0.3, worker.Device[1].Average(), 0.002));
     }
 
+    [Theory]
+    [InlineData(2)]
+    [InlineData(4)]
+    public void Progress_in_every_block_passes_between_a_slow_worker_and_its_peers(int slowdown)
+    {
+        using DeviceCluster cluster = Start(workers: 4);
+        foreach (QueuedWorker worker in Devices(cluster))
+            worker.BufferBytes = Bytes / 8 + SampleBytes + 64;
+        (cluster[0].Slowdown, cluster[0].Drift) = (slowdown, 0.001f);
+        float[] initial = [.. cluster[0].Device[1]];
+        cluster.Start(cluster[0], 400 / slowdown);
+        cluster.Train(400, 1, 2, 3);
+
+        // Each worker has a quarter of the drift, except for that of the last steps.
+        double expected = 0.1 / slowdown;
+        foreach (DeviceWorker worker in cluster.Workers)
+        {
+            IEnumerable<float[]> blocks = worker.Device[1].Zip(initial, (now, first) => now - first).Chunk(1024);
+            Assert.All(blocks, block => Assert.InRange(block.Average(), 0.7 * expected, expected + 0.03));
+        }
+    }
+
     [Fact]
     public void The_switch_turns_it_off()
     {

@@ -51,7 +51,7 @@ internal sealed class DeviceCluster : IDisposable
             for (int step = 0; step < steps && worker.IsTraining; step++)
             {
                 worker.Dpwa!.UpdateSend(1);
-                await Cluster.Events.Until(Cluster.Now + StepTime);
+                await Cluster.Events.Until(Cluster.Now + worker.Slowdown * StepTime);
                 worker.Step();
                 worker.Results.Add(await worker.Dpwa.UpdateWaitAsync(1));
             }

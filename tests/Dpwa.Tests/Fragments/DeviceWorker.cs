@@ -36,6 +36,9 @@ internal class DeviceWorker : IParameterSet
     /// <summary>The amount that each step adds to all values.</summary>
     public float Drift { get; set; }
 
+    /// <summary>How many times longer than usual its steps take.</summary>
+    public int Slowdown { get; set; } = 1;
+
     /// <summary>The float32 tensors.</summary>
     public float[][] Device { get; }
 

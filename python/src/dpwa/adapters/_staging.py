@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import functools
+import mmap
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -54,7 +55,7 @@ class Staging:
         for index in self._hosts.keys() & tensors.keys() - self._staged.keys():
             del self._hosts[index]
         for index in self._staged.keys() - self._hosts.keys() if self._is_leader else ():
-            self._hosts[index] = empty_bytes(self._staged[index].numel() * size_of(self._types[index]), "cpu")
+            self._hosts[index] = _mapped_bytes(self._staged[index].numel() * size_of(self._types[index]))
         for pack, parts in self._packs(ranges):
             self._gather(pack, parts)
             if self._is_leader:
@@ -145,6 +146,12 @@ def empty_bytes(count: int, device: torch.device | str, pin_memory: bool = False
     # A tensor that is created in inference mode cannot be written after it.
     with torch.inference_mode(False):
         return torch.empty(count, dtype=torch.uint8, device=device, pin_memory=pin_memory)
+
+
+def _mapped_bytes(count: int) -> torch.Tensor:
+    """Returns memory that goes back to the system when it is freed. The heap would keep most of a copy of the model."""
+    with torch.inference_mode(False):
+        return torch.frombuffer(mmap.mmap(-1, max(1, count), access=mmap.ACCESS_COPY), dtype=torch.uint8)[:count]
 
 
 @functools.cache

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import itertools
 import math
+import queue
+import threading
+import weakref
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Callable
 
 import torch
@@ -35,6 +37,8 @@ class AsyncStaging:
     :param is_island: as for :class:`Staging`
     """
 
+    _arrivals: _Arrivals
+
     def __init__(self, types: Sequence[torch.dtype], arrived: Callable[[int], None], is_island: bool = False) -> None:
         self.is_active = False  #: whether the last step was staged in this way
         self.loss = math.nan  #: that of the step before the last
@@ -43,7 +47,6 @@ class AsyncStaging:
         self._device: torch.device | None = None
         self._is_closed = not hasattr(torch, "_foreach_copy_")  # before PyTorch 2.1
         self._hosts: list[torch.Tensor] = []  # the engine may use them until it is closed
-        self._arrivals: list[Future[None]] = []
         self._step_end: Any = None
         self._last_added = (0, 0)
 
@@ -75,8 +78,7 @@ class AsyncStaging:
         self.is_active = self._accepts(tensors)
         if not self.is_active:
             return False
-        while self._arrivals and self._arrivals[0].done():
-            self._arrivals.pop(0).result()
+        self._arrivals.raise_if_failed()
         shards = {index: shard_of(tensor, self._is_leader) for index, tensor in tensors.items()}
         reads = [one for one in ranges if one.action == READ]
         is_sharded = any(is_distributed(tensors[one.tensor]) for one in reads)
@@ -86,7 +88,10 @@ class AsyncStaging:
                 if is_read:
                     self._gather(shards, list(group))
                 elif (ticket, number) > self._last_added:  # an interrupted request is repeated
-                    self._add(shards, list(group), (ticket, number))
+                    try:
+                        self._add(shards, list(group), (ticket, number))
+                    finally:
+                        self._correction_used = _record(torch.cuda.current_stream())
             if is_sharded:
                 dist.reduce(read, 0)  # each byte is 0 in all ranks but one
             if self._is_leader:
@@ -97,7 +102,7 @@ class AsyncStaging:
         """Frees the memory of the device."""
         if self._device is not None and not self._is_closed:
             torch.cuda.synchronize(self._device)
-            self._thread.shutdown(wait=False)
+            self._arrivals.close()
             del self._read, self._correction
         self.is_active, self._is_closed = False, True
 
@@ -123,7 +128,7 @@ class AsyncStaging:
         self._read, self._correction = buffers
         self._to_host, self._to_device = torch.cuda.Stream(device), torch.cuda.Stream(device)
         self._read_sent = self._correction_used = _record(torch.cuda.current_stream(device))
-        self._thread = ThreadPoolExecutor(1, "dpwa-staging", initializer=torch.cuda.set_device, initargs=(device,))
+        self._arrivals = _Arrivals(device, self._arrived)
         self._device = device
 
     def _begin_read(self, reads: list[Range], is_sharded: bool) -> torch.Tensor:
@@ -140,11 +145,7 @@ class AsyncStaging:
         with torch.cuda.stream(self._to_host):
             host[:len(read)].copy_(read, non_blocking=True)
         self._read_sent = _record(self._to_host)
-        self._arrivals.append(self._thread.submit(self._await, self._read_sent, ticket))
-
-    def _await(self, sent: Any, ticket: int) -> None:
-        sent.synchronize()
-        self._arrived(ticket)
+        self._arrivals.expect(self._read_sent, ticket, self._read, self._correction)
 
     def _add(self, shards: Mapping[int, Shard], ranges: list[Range], mark: tuple[int, int]) -> None:
         correction = self._correction[:_end_of(ranges)]
@@ -152,14 +153,14 @@ class AsyncStaging:
             self._receive(correction, self._hosts[ranges[0].buffer])
         if self._is_island:
             dist.broadcast(correction, 0)
-        pairs = []
+        targets, addends = [], []
         for one in ranges:
             for live, packed in self._pairs(shards, one, correction):
-                pairs.append((live, torch.maximum(packed, live * -0.5) if one.action == ADD_TO_VARIANCE else packed))
-        self._last_added = mark
-        if pairs:
-            torch._foreach_add_([live for live, _ in pairs], [packed for _, packed in pairs])
-        self._correction_used = _record(torch.cuda.current_stream())
+                targets.append(live)
+                addends.append(torch.maximum(packed, live * -0.5) if one.action == ADD_TO_VARIANCE else packed)
+        if targets:
+            self._last_added = mark
+            torch._foreach_add_(targets, addends)
 
     def _receive(self, correction: torch.Tensor, host: torch.Tensor) -> None:
         self._to_device.wait_event(self._correction_used)
@@ -170,6 +171,42 @@ class AsyncStaging:
     def _pairs(self, shards: Mapping[int, Shard], one: Range, buffer: torch.Tensor) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
         dtype = self._types[one.tensor]
         return shards[one.tensor].pair(buffer[one.offset:one.offset + one.length].view(dtype), one.start // size_of(dtype))
+
+
+class _Arrivals:
+    """A thread that waits for transfers in their order, and reports them. An executor would refuse work once the main thread has ended."""
+
+    def __init__(self, device: torch.device, arrived: Callable[[int], None]) -> None:
+        self._expected: queue.SimpleQueue[Any] = queue.SimpleQueue()
+        self._errors: list[Exception] = []
+        thread = threading.Thread(target=self._report, args=(device, arrived, self._expected, self._errors), name="dpwa-staging")
+        thread.daemon = True
+        thread.start()
+        self.close = weakref.finalize(self, self._stop, self._expected, thread)
+
+    def expect(self, event: Any, ticket: int, *buffers: torch.Tensor) -> None:
+        """Keeps the buffers until then, because PyTorch would reuse their memory without regard for the side streams."""
+        self._expected.put((event, ticket, buffers))
+
+    def raise_if_failed(self) -> None:
+        if self._errors:
+            raise self._errors[0]
+
+    @staticmethod
+    def _report(device: torch.device, arrived: Callable[[int], None], expected: queue.SimpleQueue[Any], errors: list[Exception]) -> None:
+        try:
+            torch.cuda.set_device(device)
+            for event, ticket, _ in iter(expected.get, None):
+                event.synchronize()
+                arrived(ticket)
+        except Exception as error:
+            errors.append(error)
+
+    @staticmethod
+    def _stop(expected: queue.SimpleQueue[Any], thread: threading.Thread) -> None:
+        expected.put(None)
+        if thread is not threading.current_thread():
+            thread.join()
 
 
 def _fits(tensor: torch.Tensor, device: torch.device | None, dtype: torch.dtype) -> bool:
