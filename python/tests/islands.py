@@ -78,6 +78,7 @@ class Net(nn.Module):
         elif self.batches == island.kill_at and (self.name, rank) == ("w1", island.ranks - 1):
             os.kill(os.getpid(), signal.SIGKILL)
         elif self.batches == 4 * island.kill_at and self.name != "w1":
+            Path("ahead").touch()
             wait_for("restarted")
         if island.save_at and self.batches > island.save_at:
             wait_for("saved")
@@ -94,6 +95,8 @@ def train(island):
     if devices.DEVICE == "cuda":
         torch.cuda.set_device(dpwa.launch.rank_in_island() % torch.cuda.device_count())
     net, data = Net(island), [{"number": number} for number in range(SAMPLES)]
+    if net.is_restarted:
+        wait_for("ahead")
     training = globals()[f"_with_{island.framework}"](net, data, island)
     report = dict(net.notes, weights=[whole(one).tolist() for one in net.parameters()], summary=training.summary, is_main=training.is_main,
                   is_main_worker=training.is_main_worker, state=training.state_dict(), steps=training.steps_taken)
@@ -151,12 +154,16 @@ def _with_loop(net, data, island):
     net.notes["first_loss"] = _evaluate(model)
     for _ in range(training.epoch, EPOCHS):
         for batch in loader:
-            model(batch["number"].to(devices.DEVICE))["loss"].backward()
+            training.loss = model(batch["number"].to(devices.DEVICE))["loss"]
+            training.loss.backward()
+            if net.batches == island.together:
+                net.notes["early_loss"] = training.loss.item()
             if net.batches == island.nan_at and dist.get_rank() == island.ranks - 1:
                 net.body[0].weight.grad.to_local().fill_(torch.nan)
             average.update()
             optimizer.step()
             optimizer.zero_grad()
+            net.notes["is_asynchronous"] = net.notes.get("is_asynchronous") or training.worker._streams.is_active
             if training.is_main:
                 optimizer.state_dict()  # the other ranks need not take part
             if training.is_main_worker and training.steps_taken == island.save_at:

@@ -1,9 +1,11 @@
 """Workers that are process groups, with gloo and a process for each rank. islands.py is their program."""
 import dataclasses
 import json
+import math
 import os
 import pickle
 import re
+import signal
 import subprocess
 import sys
 import unittest
@@ -103,7 +105,7 @@ class Loop(IslandCase):
         self.assertEqual([True, True, False, False], [report["is_main_worker"] for report in reports])
         self.assertEqual(["out/final.pt", "out/final.pt", None, None], [report["path"] for report in reports])
         self.assertEqual((reports[0]["state"], reports[2]["state"]), (reports[1]["state"], reports[3]["state"]))
-        self.assertEqual([1] * 4, [report["factor"] for report in reports])
+        self.assertEqual([(1, devices.DEVICE == "cuda")] * 4, [(report["factor"], report["is_asynchronous"]) for report in reports])
         # The workers take their first batches in lockstep, and no two ranks read the same sample in them.
         first = [word for file in self.folder.glob("samples*") for word in file.read_text().split()[:40]]
         self.assertEqual(160, len(set(first)))
@@ -120,7 +122,7 @@ class Loop(IslandCase):
 
         self.assert_one_model(reports, 3)
         self.assertLess(reports[0]["last_loss"], reports[0]["initial_loss"] / 2)
-        self.assertEqual(["merged", "merged"], [share.contribution for share in reports[0]["summary"].workers])
+        self.assertTrue(all(math.isfinite(report["early_loss"]) for report in reports))
 
     def test_all_resume_from_a_sharded_checkpoint_with_other_sizes(self):
         self.train(Island(2), Island(2), is_sharded=True, save_at=10)
@@ -208,8 +210,44 @@ def _make_mistakes(_):
     return errors
 
 
+def _train_until_terminated(is_preempted):
+    dist.init_process_group("gloo")
+    signal.signal(signal.SIGTERM, lambda *_: None)
+    net = nn.parallel.DistributedDataParallel(nn.Linear(1, 1))
+    optimizer = torch.optim.SGD(net.parameters(), 0.001)
+    training = dpwa.Training(net, optimizer, 20)
+    while not training.done and not training.is_terminated:
+        net(torch.ones(1)).backward()
+        if is_preempted and training.steps_taken == 2 and dist.get_rank() == 1:
+            signal.raise_signal(signal.SIGTERM)
+        if not is_preempted and training.steps_taken == 2:
+            islands.wait_for("left")
+        optimizer.step()
+    outcome = training.stop().summary.outcome
+    Path("left").touch()
+    return outcome, training.steps_taken
+
+
+def _find_place(variables):
+    del os.environ["DPWA_NAME"], os.environ["DPWA_CONFIG"]
+    os.environ.update(variables)
+    return dpwa.init(island=True)[:2], dpwa.is_main_process(), os.environ["WORLD_SIZE"]
+
+
 @needs()
-class Mistakes(IslandCase):
+class Ranks(IslandCase):
+    def test_sigterm_in_one_rank_takes_out_its_island_only(self):
+        first, second, survivor = self.run_ranks(_train_until_terminated, (2, True), (1, False))
+
+        self.assertEqual([("left", 3), ("left", 3), "completed"], [first, second, survivor[0]])
+
+    def test_under_slurm_a_node_is_a_worker(self):
+        job = dict(SLURM_JOB_ID="7", SLURM_STEP_ID="0", SLURM_STEP_NODELIST="node[1-2]", SLURM_STEP_TASKS_PER_NODE="1(x2)",
+                   SLURM_NTASKS="2", SLURM_STEP_NUM_TASKS="2", SLURM_LOCALID="0")
+        places = self.run_ranks(_find_place, *((3, dict(job, SLURM_PROCID=node, SLURM_NODEID=node)) for node in "01"))
+
+        self.assertEqual([((0, 2), True, "3"), *[((0, 2), False, "3")] * 2, *[((1, 2), False, "3")] * 3], places)
+
     def test_every_rank_learns_what_is_wrong(self):
         expected = ["2 ranks are one worker, but they have no process group", "OwnSampler divides the data", "w9",
                     "rank 0 wants to stop the run, but rank 1 wants to take a step", "out of step"]
