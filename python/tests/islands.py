@@ -33,6 +33,7 @@ class Island:
     framework: str = "loop"
     workers: int = 2
     together: int = 10  #: the number of batches that the workers take in lockstep
+    evaluates: bool = False  #: before each step, which leaves gathered copies of the shards in the model
     nan_at: int = 0  #: the batch after which the last rank gets a NaN
     save_at: int = 0  #: the step after which the main worker writes a checkpoint, and all die
     resumes: bool = False
@@ -160,6 +161,8 @@ def _with_loop(net, data, island):
                 net.notes["early_loss"] = training.loss.item()
             if net.batches == island.nan_at and dist.get_rank() == island.ranks - 1:
                 net.body[0].weight.grad.to_local().fill_(torch.nan)
+            if island.evaluates:
+                _evaluate(model)
             average.update()
             optimizer.step()
             optimizer.zero_grad()

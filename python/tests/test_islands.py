@@ -99,9 +99,10 @@ def _tensors_in(path):
 @needs_fsdp2
 class Loop(IslandCase):
     def test_ddp_beside_fsdp2_in_islands_of_two(self):
-        reports = self.train(Island(2, is_sharded=True), Island(2))
+        reports = self.train(Island(2, is_sharded=True), Island(2), evaluates=True)
 
         self.assert_one_model(reports, 4)
+        self.assertAlmostEqual(reports[0]["last_loss"], reports[2]["last_loss"], places=6)
         self.assertEqual([True, True, False, False], [report["is_main_worker"] for report in reports])
         self.assertEqual(["out/final.pt", "out/final.pt", None, None], [report["path"] for report in reports])
         self.assertEqual((reports[0]["state"], reports[2]["state"]), (reports[1]["state"], reports[3]["state"]))
