@@ -23,6 +23,14 @@ if _FOLDER not in _PATHS:
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*_PATHS, _FOLDER]))
 
 
+def keep_one_gpu(rank):
+    """Does what ``dpwa run`` does for a worker. The Trainer would spread over all GPUs."""
+    if DEVICE == "cuda":
+        import torch
+        gpus = os.environ.get("CUDA_VISIBLE_DEVICES") or ",".join(map(str, range(torch.cuda.device_count())))
+        os.environ["CUDA_VISIBLE_DEVICES"] = gpus.split(",")[rank % len(gpus.split(","))]
+
+
 def assert_no_races():
     if GPU:
         GPU.assert_no_races()

@@ -13,7 +13,9 @@ import unittest
 from dataclasses import dataclass
 from pathlib import Path
 
+import devices
 import torch
+from devices import DEVICE
 from test_adapters import cluster
 from torch import nn
 from torch.utils.data import DataLoader
@@ -82,7 +84,7 @@ def weights_in(path):
     if path.suffix == ".safetensors":
         from safetensors.torch import load_file
         return load_file(path)["layer.weight"].tolist()
-    state = torch.load(path, weights_only=False)
+    state = torch.load(path, "cpu", weights_only=False)
     return (state["state_dict"]["net.layer.weight"] if "state_dict" in state else state["layer.weight"]).tolist()
 
 
@@ -156,7 +158,9 @@ def _work(pipe, rank, folder, config, barrier, event, function, arguments):
         for stream in (sys.stdout, sys.stderr):
             os.dup2(output.fileno(), stream.fileno())
     try:
-        pipe.send((function(Me(rank, barrier, event), *arguments), None))
+        result = function(Me(rank, barrier, event), *arguments)
+        devices.assert_no_races()
+        pipe.send((result, None))
     except Exception:
         pipe.send((None, traceback.format_exc() + Path(f"output{rank}").read_text()))
 
@@ -172,7 +176,7 @@ class Net(nn.Module):
     def forward(self, number, labels=None):
         if self.training and torch.is_grad_enabled():
             self._before_batch(number.tolist())
-        inputs = (number[:, None] * torch.arange(1.0, 5)).sin()
+        inputs = (number[:, None] * torch.arange(1.0, 5, device=number.device)).sin()
         return {"loss": (self.layer(inputs) - inputs.sum(1, keepdim=True)).square().mean()}
 
     def _before_batch(self, numbers):
@@ -197,6 +201,7 @@ class Net(nn.Module):
 
 def train(me, settings):
     """Returns the summary, the final weights, and the last learning rate as a part of the first."""
+    devices.keep_one_gpu(me.rank)
     dpwa.init()
     net, data = Net(me, settings), [{"number": number} for number in settings.samples]
     training, optimizer = globals()[f"_with_{settings.framework}"](net, data, settings)
@@ -221,8 +226,8 @@ def _with_trainer(net, data, settings):
     signals = []
     signal.signal(signal.SIGTERM, lambda *_: signals.append(1))
     multiprocessing.set_start_method("fork", force=True)
-    args = TrainingArguments("out", use_cpu=True, disable_tqdm=True, save_steps=10 ** 6, optim="sgd", learning_rate=RATE, seed=settings.seed,
-                             num_train_epochs=settings.epochs, per_device_train_batch_size=settings.batch,
+    args = TrainingArguments("out", use_cpu=DEVICE == "cpu", disable_tqdm=True, save_steps=10 ** 6, optim="sgd", learning_rate=RATE,
+                             seed=settings.seed, num_train_epochs=settings.epochs, per_device_train_batch_size=settings.batch,
                              gradient_accumulation_steps=settings.accumulation, dataloader_num_workers=settings.loader_workers)
     trainer = prepare_trainer(Trainer(net, args, train_dataset=data, callbacks=[Events()]), divide_data=settings.divide_data)
     trainer.train(resume_from_checkpoint=settings.resumes)
@@ -258,7 +263,7 @@ def _with_lightning(net, data, settings):
             return {"optimizer": optimizer, "lr_scheduler": {"scheduler": scheduler, "interval": "step"}}
 
     strategy = DpwaStrategy(divide_data=settings.divide_data, seed=settings.seed)
-    trainer = L.Trainer(strategy=strategy, accelerator="cpu", max_epochs=settings.epochs, accumulate_grad_batches=settings.accumulation,
+    trainer = L.Trainer(strategy=strategy, accelerator=DEVICE, max_epochs=settings.epochs, accumulate_grad_batches=settings.accumulation,
                         logger=False, enable_progress_bar=False, enable_model_summary=False,
                         callbacks=ModelCheckpoint("out", every_n_train_steps=10 ** 6, save_last=True, enable_version_counter=False))
     try:
@@ -272,11 +277,11 @@ def _with_lightning(net, data, settings):
 def _with_accelerate(net, data, settings):
     from accelerate import Accelerator
 
-    return _with_loop(net, data, settings, Accelerator(cpu=True, gradient_accumulation_steps=settings.accumulation))
+    return _with_loop(net, data, settings, Accelerator(cpu=DEVICE == "cpu", gradient_accumulation_steps=settings.accumulation))
 
 
 def _with_loop(net, data, settings, accelerator=None):
-    loader, optimizer, signals = _loader(data, settings), torch.optim.SGD(net.parameters(), RATE), []
+    loader, optimizer, signals = _loader(data, settings), torch.optim.SGD(net.to(DEVICE).parameters(), RATE), []
     scheduler = torch.optim.lr_scheduler.LinearLR(optimizer, 1, 0, settings.epochs * -(-len(loader) // settings.accumulation))
     signal.signal(signal.SIGTERM, lambda *_: signals.append(1))
     if accelerator:
@@ -288,7 +293,7 @@ def _with_loop(net, data, settings, accelerator=None):
         part.load_state_dict(state)
     for count, batch in enumerate((batch for _ in range(loader.training.epoch, settings.epochs) for batch in loader), 1):
         with accelerator.accumulate(net) if accelerator else contextlib.nullcontext():
-            net(**batch)["loss"].backward()
+            net(batch["number"].to(DEVICE))["loss"].backward()
             if accelerator or count % settings.accumulation == 0:
                 optimizer.step()
                 scheduler.step()

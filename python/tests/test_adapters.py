@@ -129,10 +129,6 @@ class Averaging(unittest.TestCase):
     def test_tensors_in_another_order_of_memory(self):
         self.exchange("", memory_format=torch.channels_last)
 
-    @unittest.skipUnless(torch.cuda.is_available(), "there is no GPU")
-    def test_a_model_on_a_gpu(self):
-        self.exchange("", device="cuda")
-
     def test_numpy_and_pytorch_in_one_cluster(self):
         config = cluster()
         weight, net = numpy.full((2, 3), 1, numpy.float32), nn.Linear(3, 2, bias=False)
@@ -151,7 +147,7 @@ class Averaging(unittest.TestCase):
             optimizer = torch.optim.SGD(net.parameters(), 0.1)
             for _ in range(20):
                 optimizer.zero_grad()
-                loss = (net(torch.rand(8, 1, 4, 4)) - worker.shard.worker).square().mean()
+                loss = (net(torch.rand(8, 1, 4, 4).to(net[0].weight)) - worker.shard.worker).square().mean()
                 loss.backward()
                 optimizer.step()
                 worker.step(loss)

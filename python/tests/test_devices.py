@@ -1,0 +1,282 @@
+"""The ways in which programs train on a GPU. Two workers must learn, average exactly, and end with the same model."""
+import contextlib
+import io
+import itertools
+import math
+import statistics
+import unittest
+from dataclasses import dataclass
+from unittest import mock
+
+import test_adapters
+import torch
+from devices import DEVICE, GPU
+from teams import TIMEOUT, InFolder, Team, needs
+from torch import nn
+
+import dpwa
+
+on_a_gpu = unittest.skipUnless(DEVICE == "cuda", "needs DPWA_TEST_DEVICE=simulated or cuda")
+
+# The outer optimizer, which a busy machine may start, changes the sum of the models on purpose.
+SETTINGS = "timeout_ms: 60000\npolicies: {outlier_filter: false, outer_optimizer: false}\n"
+
+# A training has its events, then moves the marker, and then goes on until that is averaged.
+EVENT, SECOND_EVENT, MARK, FEWEST_STEPS, MOST_STEPS = 10, 20, 40, 60, 3000
+
+
+class Net(nn.Module):
+    """Its marker has no gradient, so only exchanges change it."""
+
+    def __init__(self):
+        super().__init__()
+        torch.manual_seed(0)
+        self.marker = nn.Parameter(torch.zeros(5000))
+        self.body = nn.Sequential(nn.Unflatten(1, (4, 4, 4)), nn.Conv2d(4, 16, 3), nn.BatchNorm2d(16), nn.Flatten(), nn.ReLU())
+        self.head = nn.Linear(64, 2)
+
+    def forward(self, inputs):
+        return self.head(self.body(inputs).to(self.head.weight.device)).to(inputs.device)
+
+
+class Program:
+    """A plain loop. Each subclass changes a part of it."""
+
+    def __init__(self, rank):
+        self.rank, self.net = rank, self.create_net()
+        self.optimizer = self.create_optimizer()
+        self.optimizers = [self.optimizer]
+
+    def create_net(self):
+        return Net().to(DEVICE)
+
+    def create_optimizer(self):
+        return torch.optim.AdamW(self.net.parameters(), 0.01)
+
+    def batch(self):
+        inputs = torch.randn(64, 64, dtype=self.net.marker.dtype, device=self.net.marker.device)
+        return inputs, (inputs[:, :16].sum(1) > 0).long()
+
+    def loss(self, step):
+        inputs, labels = self.batch()
+        return nn.functional.cross_entropy(self.net(inputs), labels)
+
+    def step(self, step):
+        self.optimizer.zero_grad()
+        loss = self.loss(step)
+        loss.backward()
+        self.optimizer.step()
+        return loss
+
+
+class MixedPrecision(Program):
+    """Fused Adam with a GradScaler that skips the first steps, channels_last, and a checkpoint that is loaded."""
+
+    def create_net(self):
+        return Net().to(DEVICE, memory_format=torch.channels_last)
+
+    def create_optimizer(self):
+        self.scaler = torch.amp.GradScaler(DEVICE, init_scale=2.0 ** 22)
+        return torch.optim.AdamW(self.net.parameters(), 0.01, fused=True)
+
+    def step(self, step):
+        if step == SECOND_EVENT:
+            torch.save((self.net.state_dict(), self.optimizer.state_dict()), file := io.BytesIO())
+            for part, state in zip((self.net, self.optimizer), torch.load(io.BytesIO(file.getvalue()), DEVICE)):
+                part.load_state_dict(state)
+        self.optimizer.zero_grad()
+        with torch.autocast(DEVICE, torch.float16):
+            loss = self.loss(step)
+        self.scaler.scale(loss).backward()
+        self.scaler.step(self.optimizer)
+        self.scaler.update()
+        return loss
+
+
+class AllOnTheGpu(Program):
+    """A model in bfloat16, with capturable Adam, a rate that is a tensor, and the GPU as the default device."""
+
+    def create_net(self):
+        torch.set_default_device(DEVICE)
+        return Net().bfloat16()
+
+    def create_optimizer(self):
+        return torch.optim.AdamW(self.net.parameters(), torch.tensor(0.01), capturable=True)
+
+
+class Compiled(Program):
+    def create_optimizer(self):
+        self.net.compile(backend="aot_eager")
+        optimizer = super().create_optimizer()
+        optimizer.step = torch.compile(optimizer.step, backend="eager")
+        return optimizer
+
+
+class Diverging(Program):
+    def loss(self, step):
+        return super().loss(step) * (math.nan if self.rank == 1 and step == EVENT else 1)
+
+
+class OnTwoGpus(Diverging):
+    def create_net(self):
+        net = super().create_net()
+        net.head.to("cuda:1")
+        return net
+
+
+class Moving(Program):
+    """Begins on the CPU, moves to the GPU, and moves back while the marker is averaged."""
+
+    def create_net(self):
+        return Net()
+
+    def step(self, step):
+        if step in (EVENT, MARK + 3):
+            self.net.to(DEVICE if step == EVENT else "cpu")
+            self.optimizer.load_state_dict(self.optimizer.state_dict())  # moves its state
+        return super().step(step)
+
+
+class NonIid(Program):
+    """The workers disagree on what some of the inputs mean."""
+
+    def create_optimizer(self):
+        return torch.optim.SGD(self.net.parameters(), 0.02, momentum=0.9)
+
+    def batch(self):
+        inputs, _ = super().batch()
+        return inputs, (inputs[:, :16].sum(1) + (self.rank - 0.5) * inputs[:, 16:32].sum(1) > 0).long()
+
+
+class Gan(Program):
+    """The order of a GAN: the head steps between the forward and the backward pass of the body, and is listed last."""
+
+    def __init__(self, rank):
+        super().__init__(rank)
+        self.optimizers = [torch.optim.AdamW(part.parameters(), 0.01) for part in (self.net.body, self.net.head)]
+
+    def step(self, step):
+        inputs, labels = self.batch()
+        features = self.net.body(inputs)
+        for optimizer, seen in zip(reversed(self.optimizers), (features.detach(), features)):
+            optimizer.zero_grad()
+            loss = nn.functional.cross_entropy(self.net.head(seen), labels)
+            loss.backward()
+            optimizer.step()
+        return loss
+
+
+@dataclass
+class End:
+    loss: float  #: of the merged model; 0.69 by chance
+    marker: list  #: its smallest and its largest value before the merge
+    weights: list  #: after the merge
+    decisions: dict
+
+
+def all_agree(me, is_true):
+    if not is_true:
+        me.event.set()
+    me.barrier.wait(TIMEOUT)
+    result = not me.event.is_set()
+    if me.barrier.wait(TIMEOUT) == 0:
+        me.event.clear()
+    return result
+
+
+def train(me, kind, late_steps, decision):
+    """The workers take their steps together, so that none falls behind however busy the machine is.
+
+    :param late_steps: the steps that the second worker misses
+    :param decision: one that the workers must have made before the marker moves
+    """
+    program, marked_at = kind(me.rank), math.inf
+    if me.rank == 1 and late_steps:
+        me.barrier.wait(TIMEOUT)
+    if GPU:
+        GPU.seconds_per_copy = 0.003  # so that transfers are still under way when the next step is queued
+    with dpwa.Training(program.net, program.optimizers, math.inf) as training:
+        training.begin()
+        for step in range(late_steps * me.rank - late_steps, MOST_STEPS):
+            if me.rank == 0 and step == 0 and late_steps:
+                me.barrier.wait(TIMEOUT)
+            if step >= 0:
+                me.barrier.wait(TIMEOUT)
+            if GPU:
+                GPU.work(0.005)
+            training.loss = program.step(step).detach()
+
+            # Only every tenth step waits for the device, because each wait could hide a race.
+            if step < MARK or step % 10:
+                continue
+            marker, decisions = program.net.marker.detach(), training.worker.status()["decisions"]
+            if marked_at > step:
+                if all_agree(me, decision is None or decisions[decision]):
+                    marked_at = step
+                    marker.add_(me.rank)
+            elif all_agree(me, step >= FEWEST_STEPS and (marker - 0.5).abs().max() < 0.01):
+                break
+        extremes = [marker.min().item(), marker.max().item()]
+    loss = statistics.mean(program.loss(step).item() for _ in range(20))
+    return End(loss, extremes, [tensor.tolist() for tensor in program.net.parameters()], decisions)
+
+
+@needs()
+@on_a_gpu
+class Ways(InFolder):
+    def train(self, kind, *, late_steps=0, decision=None, settings=SETTINGS, ends_asynchronous=True):
+        config = self.folder / "dpwa.yaml"
+        config.write_text(test_adapters.cluster(2, settings))
+        team = Team(self, self.folder, config, 2)
+        for rank in range(2):
+            team.start(rank, train, kind, late_steps, decision)
+        ends = [team.result(rank) for rank in range(2)]
+
+        # One marker has moved by 1. If a correction is lost, added twice or computed from other values, they do not meet in the middle.
+        for value in itertools.chain(*(end.marker for end in ends)):
+            self.assertAlmostEqual(0.5, value, delta=0.01)
+        self.assertTrue(ends[0].weights == ends[1].weights, "the workers end with different models")
+        self.assertLess(max(end.loss for end in ends), 0.55)
+        self.assertEqual([ends_asynchronous] * 2, [end.decisions["stagesAsynchronously"] for end in ends])
+
+    def test_mixed_precision_with_fused_adam_channels_last_and_a_checkpoint(self):
+        self.train(MixedPrecision)
+
+    def test_bfloat16_with_capturable_adam_and_the_gpu_as_default_device(self):
+        self.train(AllOnTheGpu)
+
+    def test_a_compiled_model_and_step(self):
+        self.train(Compiled)
+
+    def test_a_late_worker_that_recovers_from_a_nan(self):
+        self.train(Diverging, late_steps=50)
+
+    def test_a_model_on_two_gpus_that_recovers_from_a_nan(self):
+        if torch.cuda.device_count() < 2:
+            self.skipTest("needs two GPUs")
+        self.train(OnTwoGpus, ends_asynchronous=False)
+
+    def test_a_model_that_moves_to_the_gpu_and_back(self):
+        self.train(Moving, ends_asynchronous=False)
+
+    def test_non_iid_data_for_which_the_state_of_the_optimizer_is_averaged(self):
+        self.train(NonIid, decision="averagesOptimizerState", ends_asynchronous=False)
+
+    def test_a_gan_whose_critic_steps_between_the_passes_of_its_generator(self):
+        self.train(Gan)
+
+    def test_synchronous_staging(self):
+        self.train(Program, settings=SETTINGS.replace("{", "{async_staging: false, "), ends_asynchronous=False)
+
+
+@needs()
+@on_a_gpu
+class Adapter(test_adapters.Averaging, test_adapters.Buffers, test_adapters.ChangedModels, test_adapters.Checkpoints,
+              test_adapters.Loading, test_adapters.Optimizers):
+    """The adapter's own tests, with their tensors on the GPU. They expect each effect in its own step, so the staging is synchronous."""
+
+    def setUp(self):
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(torch.device(DEVICE))
+            stack.enter_context(mock.patch.object(test_adapters, "DEFAULT", test_adapters.DEFAULT.replace("{", "{async_staging: false, ")))
+            self.addCleanup(stack.pop_all().close)
