@@ -1,23 +1,22 @@
 #!/usr/bin/env bash
-# Two PyTorch workers share a GPU: is the loss the same as on the CPU, what do exchanges cost, and does a checkpoint load
-# on the CPU? Prints a table for docs/results.md. Needs CUDA and its PyTorch, and says SKIPPED without them.
+# Checks the Python package on the GPUs of this machine: the adapter, nine ways to train, the frameworks that are installed, islands if
+# there are two GPUs, and what staging costs. Prints a report in Markdown for a bug report, and fails if a check does or there is no GPU.
 #
-#   bash tests/gpu.sh [WHEEL]         by default, the wheel in artifacts/wheels, or a new one
-#   DEVICE=cpu bash tests/gpu.sh      the same checks without a GPU
+#   bash tests/gpu.sh [WHEEL] | tee report.md       by default, the wheel in artifacts/wheels, or a new one
+#   DPWA_TEST_DEVICE=simulated bash tests/gpu.sh    on two simulated GPUs; needs a C++ compiler and a CPU build of PyTorch 2.13
 #
-# The machine needs neither .NET nor a network if you bring the wheel. PYTHON names the interpreter that has PyTorch.
+# Needs Linux, NumPy and PyTorch 2.6 or newer, and neither .NET nor a network if you bring the wheel. PYTHON names the interpreter.
 set -euo pipefail
+wheel=${1:+$(realpath "$1")}
 cd "$(dirname "$0")/.."
-export DEVICE=${DEVICE:-cuda}
+export DPWA_TEST_DEVICE=${DPWA_TEST_DEVICE:-cuda}
 python=${PYTHON:-python3}
-if ! "$python" -c 'import sys, torch; sys.exit(sys.argv[1] == "cuda" and not torch.cuda.is_available())' "$DEVICE" 2> /dev/null; then
-  echo "SKIPPED: $python has no PyTorch that finds a GPU"
-  exit
+if ! (cd python/tests && "$python" -B -c 'import devices, numpy, sys, torch; sys.exit(devices.NAME == "cpu" or not torch.cuda.is_available())'); then
+  echo "$python has no PyTorch that finds a GPU. Name another interpreter in PYTHON, or set DPWA_TEST_DEVICE=simulated." >&2
+  exit 2
 fi
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-"$python" -m pip install --quiet --no-deps --target "$work/site" "${1:-./python}"
-export PYTHONPATH=$work/site
-timeout 300 "$python" -m unittest discover -s python/tests
-timeout 300 "$python" python/tests/gpu.py
+"$python" -m pip install --quiet --no-deps --target "$work/site" "${wheel:-./python}" >&2
+PYTHONPATH=$work/site OMP_NUM_THREADS=1 DPWA_TEST_TIMEOUT=90 "$python" -B python/tests/gpu.py

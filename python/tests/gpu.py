@@ -1,110 +1,166 @@
-"""Two workers that share a GPU, compared with the CPU. tests/gpu.sh runs it."""
-import multiprocessing
+"""Runs the tests and the benchmark that matter on a GPU, and prints a report in Markdown. tests/gpu.sh runs it."""
+import devices
+
+# isort: split
+import contextlib
+import importlib.metadata
 import os
-import resource
-import statistics
+import platform
+import shutil
+import signal
+import subprocess
+import sys
 import tempfile
 import time
+import unittest
+from pathlib import Path
 
 import torch
-from test_adapters import PULL, cluster, free_ports
-from torch import nn
 
-from dpwa.adapters.pytorch import DpwaPyTorchAdapter
+FOLDER = Path(__file__).resolve().parent
+BENCHMARK = [FOLDER.parents[1] / "benchmarks" / "staging.py", "--device", devices.NAME, "--milliseconds", "80", "--seconds", "10"]
 
-DEVICE = os.environ["DEVICE"]
-WIDTH, STEPS = (8192, 200) if DEVICE == "cuda" else (256, 50)
+ADAPTER = [f"test_devices.{name}" for name in ("Averaging", "Optimizers", "Buffers", "ChangedModels", "Checkpoints", "Loading")]
+FRAMEWORKS = [f"test_conformance.{name}.test_a_run_resumes_with_more_workers" for name in ("Loop", "Accelerate", "Trainer", "Lightning")]
+ISLANDS = [f"test_islands.{name}" for name in (
+    "Loop.test_ddp_beside_fsdp2_in_islands_of_two", "Loop.test_a_nan_in_one_shard_is_replaced",
+    "Loop.test_dpwa_run_restarts_an_island_whose_rank_has_died", "Frameworks.test_the_trainer_resumes_with_other_sizes")]
 
-
-class Training:
-    """A training that starts with the same weights and data on each device."""
-
-    def __init__(self, worker, device, width):
-        torch.manual_seed(1)
-        self.net = nn.Sequential(nn.Linear(width, width), nn.BatchNorm1d(width), nn.ReLU(), nn.Linear(width, 2)).to(device)
-        self.optimizer = torch.optim.Adam(self.net.parameters(), 0.001)
-        self.test_points = torch.randn(64, width).to(device)
-        torch.manual_seed(2 + worker)
-        self.points = torch.randn(64, width).to(device)
-        self.labels = (self.points.sum(1) > 0).long()
-
-    def step(self):
-        self.optimizer.zero_grad()
-        loss = nn.functional.cross_entropy(self.net(self.points), self.labels)
-        loss.backward()
-        self.optimizer.step()
-        return loss.item()
-
-    def test(self):
-        self.net.eval()
-        with torch.no_grad():
-            return self.net(self.test_points).cpu()
+# The seconds after which a part counts as hanging, and the lines of a failure's output that the report has.
+TIMEOUT, SHOWN_LINES = 300, 30
 
 
-def losses(device):
-    """Returns the losses of two workers. One fetches what the other has just published, so the result does not depend on time."""
-    ports, trainings = free_ports(2), [Training(worker, device, 64) for worker in range(2)]
-    fetches, publishes = (cluster(settings=PULL.replace("fetch_probability: 1", f"fetch_probability: {p}"), ports=ports) for p in (1, 0))
-    with DpwaPyTorchAdapter(trainings[0].net, "w1", fetches) as w1, DpwaPyTorchAdapter(trainings[1].net, "w2", publishes) as w2:
-        result = []
-        for _ in range(20):
-            w2.update_send()
-            w1.update_send()
-            result.append([training.step() for training in trainings])
-            assert w1.update_wait(0).outcome == "averaged"
-            w2.update_wait(0)
-        return torch.tensor(result)
+class Lines(unittest.TestResult):
+    """Appends a line of the report to a file when a test ends, so that a later crash does not lose it."""
+
+    def __init__(self, path, is_summed):
+        super().__init__()
+        self._path, self._is_summed, self.passed = path, is_summed, 0
+
+    def startTest(self, test):
+        super().startTest(test)
+        self._failed, self._skipped, self._began = len(self.failures + self.errors), len(self.skipped), time.monotonic()
+
+    def stopTest(self, test):
+        super().stopTest(test)
+        _, kind, name = test.id().split(".")
+        title = f"{kind}: {name.removeprefix('test_').replace('_', ' ')}"
+        if len(self.failures + self.errors) > self._failed:
+            self.write(f"- **FAILED** {title}")
+        elif len(self.skipped) > self._skipped:
+            self.write(f"- skipped {title} ({self.skipped[-1][1].strip()})")
+        else:
+            self.passed += 1
+            if not self._is_summed:
+                self.write(f"- ok {title} ({time.monotonic() - self._began:.0f} s)")
+
+    def write(self, line):
+        with open(self._path, "a") as file:
+            print(line, file=file)
 
 
-def train(worker, configuration, checkpoint):
-    """One of two processes that train at the same time. Without a configuration, they exchange nothing."""
-    training, exchanges, times, start = Training(worker, DEVICE, WIDTH), 0, [], time.monotonic()
-    dpwa = DpwaPyTorchAdapter(training.net, f"w{worker + 1}", configuration) if configuration else None
-    while len(times) < STEPS:
-        begin = time.perf_counter()
-        loss = training.step()
-        exchanges += dpwa is not None and dpwa.step(loss).outcome == "averaged"
-        if dpwa is None or exchanges > 0:
-            times.append(time.perf_counter() - begin)
-        assert time.monotonic() < start + 120, f"{exchanges} exchanges in two minutes"
-    if dpwa:
-        assert dpwa.final_merge(wait=60).merged == 1
-        torch.save({"net": training.net.state_dict(), "optimizer": training.optimizer.state_dict(), "dpwa": dpwa.state_dict()}, checkpoint)
-    device_memory = torch.cuda.max_memory_allocated() if DEVICE == "cuda" else 0
-    host_memory = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
-    return exchanges, 1000 * statistics.median(times), device_memory, host_memory, training.test()
+def run_tests(path, *names):
+    """One part of the report, in a process of its own. The adapter's tests are too many for a line each."""
+    is_summed = list(names) == ADAPTER
+    result = Lines(path, is_summed)
+    unittest.defaultTestLoader.loadTestsFromNames(names).run(result)
+    if is_summed:
+        result.write(f"- ok {result.passed} of {result.testsRun} tests")
+    for test, text in result.failures + result.errors:
+        result.write(f"\n{test.id()}\n{quoted(text)}")
+    sys.exit(not result.wasSuccessful())
+
+
+def quoted(text):
+    return "\n".join(["```", *(line[:200] for line in text.strip().splitlines()[-SHOWN_LINES:]), "```"])
+
+
+def run(*arguments):
+    """Returns the exit code of a Python program, or None if it hangs, and what it has written to its two streams."""
+    with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as errors:
+        process = subprocess.Popen([sys.executable, *arguments], stdout=output, stderr=errors, start_new_session=True)
+        try:
+            code = process.wait(TIMEOUT)
+        except subprocess.TimeoutExpired:
+            code = None
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)  # no worker may keep a GPU
+        output.seek(0)
+        errors.seek(0)
+        return code, output.read(), errors.read()
+
+
+def report_end(code, errors):
+    ending = f"did not end within {TIMEOUT} s" if code is None else f"ended with the exit code {code}"
+    print(f"- **FAILED** This part {ending}.\n\n{quoted(errors)}")
+
+
+def report_tests(title, names):
+    print(f"\n### {title}\n", flush=True)
+    with tempfile.NamedTemporaryFile("r") as lines:
+        code, _, errors = run(__file__, lines.name, *names)
+        text = lines.read()
+    print(text, end="")
+    if code != 0 and (code != 1 or "FAILED" not in text):
+        report_end(code, errors)
+    return code == 0
+
+
+def report_benchmark():
+    print("\n### Staging, for two workers with 498 MB\n", flush=True)
+    if torch.cuda.device_count() < 2:
+        print("The workers share one GPU, which makes their steps longer.\n")
+    code, table, errors = run(*BENCHMARK)
+    print(table, end="")
+    if code != 0:
+        report_end(code, errors)
+    return code == 0
+
+
+def version_of(package):
+    try:
+        return f"{package} {importlib.metadata.version(package)}"
+    except importlib.metadata.PackageNotFoundError:
+        return f"no {package}"
+
+
+def driver():
+    if not shutil.which("nvidia-smi"):
+        return "unknown, there is no nvidia-smi"
+    command = ["nvidia-smi", "--query-gpu=driver_version", "--format=csv,noheader"]
+    return subprocess.run(command, capture_output=True, text=True, timeout=60).stdout.partition("\n")[0] or "unknown"
+
+
+def report_machine():
+    print("## Dpwa on GPUs\n")
+    if devices.GPU:
+        print("**These GPUs are simulated on the CPU. The report says nothing about real ones, and its times are not theirs.**\n")
+    print("-", ", ".join(map(version_of, ("dpwa", "torch", "transformers", "accelerate", "lightning"))))
+    print(f"- Python {platform.python_version()} on {platform.platform()}, {os.cpu_count()} CPUs")
+    if not devices.GPU:
+        nccl = ".".join(map(str, torch.cuda.nccl.version())) if torch.distributed.is_nccl_available() else None
+        print(f"- driver {driver()}, CUDA {torch.version.cuda}, ROCm {torch.version.hip}, NCCL {nccl}")
+    for index in range(torch.cuda.device_count()):
+        gpu = torch.cuda.get_device_properties(index)
+        print(f"- GPU {index}: {gpu.name}, {gpu.total_memory / 2 ** 30:.0f} GiB, compute capability {gpu.major}.{gpu.minor}")
 
 
 def main():
-    here, cpu = losses(DEVICE), losses("cpu")
-    torch.testing.assert_close(here, cpu, rtol=0.01, atol=0.001)
-    print(f"loss of the two workers after {len(cpu)} steps: {here[-1].tolist()}, on the CPU {cpu[-1].tolist()}\n")
+    began = time.monotonic()
+    report_machine()
+    results = [report_tests("The adapter", ADAPTER), report_tests("Ways to train, with two workers", ["test_devices.Ways"]),
+               report_tests("Frameworks", FRAMEWORKS)]
+    if torch.cuda.device_count() > 1:
+        results.append(report_tests("Islands", ISLANDS))
+    else:
+        print("\n### Islands\n\n- skipped (needs two GPUs)")
+    results.append(report_benchmark())
 
-    print(f"| two workers, {WIDTH * WIDTH / 1e6:.1f} million parameters | exchanges | step | device memory | host memory |")
-    print("|---|---|---|---|---|")
-    with tempfile.TemporaryDirectory() as folder:
-        checkpoint, device_memory = f"{folder}/w%d.pt", []
-        for name, configuration in ("without exchanges", None), ("with exchanges", cluster(settings="")):
-            with multiprocessing.get_context("spawn").Pool(2) as pool:
-                results = pool.starmap(train, [(worker, configuration, checkpoint % worker) for worker in range(2)], chunksize=1)
-            for exchanges, step, device, host, _ in results:
-                print(f"| {name} | {exchanges} | {step:.1f} ms | {device / 1e6:.0f} MB | {host / 1e6:.0f} MB |")
-            device_memory.append(max(device for _, _, device, _, _ in results))
-        assert device_memory[1] <= 1.01 * device_memory[0], "exchanges take memory of the device"
-        outputs = [output for *_, output in results]
-        assert torch.equal(*outputs), "the workers end with different models"
-
-        saved = torch.load(checkpoint % 0, map_location="cpu")
-        training = Training(0, "cpu", WIDTH)
-        training.net.load_state_dict(saved["net"])
-        training.optimizer.load_state_dict(saved["optimizer"])
-        with DpwaPyTorchAdapter(training.net, "w1", cluster(settings="")) as dpwa:
-            dpwa.load_state_dict(saved["dpwa"])
-            torch.testing.assert_close(training.test(), outputs[0], rtol=0.01, atol=0.01)
-            training.net.train()
-            dpwa.step(training.step())
-    print("\nThe checkpoint continues on the CPU.")
+    verdict = "Nothing has failed" if all(results) else f"**{results.count(False)} of {len(results)} parts have FAILED**"
+    print(f"\n{verdict}, in {time.monotonic() - began:.0f} s.")
+    sys.exit(not all(results))
 
 
 if __name__ == "__main__":
-    main()
+    run_tests(*sys.argv[1:]) if sys.argv[1:] else main()

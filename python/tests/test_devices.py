@@ -25,6 +25,10 @@ SETTINGS = "timeout_ms: 60000\npolicies: {outlier_filter: false, outer_optimizer
 EVENT, SECOND_EVENT, MARK, FEWEST_STEPS, MOST_STEPS = 10, 20, 40, 60, 3000
 
 
+def synchronous(settings):
+    return settings.replace("policies: {", "policies: {async_staging: false, ")
+
+
 class Net(nn.Module):
     """Its marker has no gradient, so only exchanges change it."""
 
@@ -266,17 +270,40 @@ class Ways(InFolder):
         self.train(Gan)
 
     def test_synchronous_staging(self):
-        self.train(Program, settings=SETTINGS.replace("{", "{async_staging: false, "), ends_asynchronous=False)
+        self.train(Program, settings=synchronous(SETTINGS), ends_asynchronous=False)
 
 
-@needs()
 @on_a_gpu
-class Adapter(test_adapters.Averaging, test_adapters.Buffers, test_adapters.ChangedModels, test_adapters.Checkpoints,
-              test_adapters.Loading, test_adapters.Optimizers):
-    """The adapter's own tests, with their tensors on the GPU. They expect each effect in its own step, so the staging is synchronous."""
+class OnTheGpu:
+    """Runs tests of the adapter with their tensors on the GPU. They expect each effect in its own step, so the staging is synchronous."""
 
     def setUp(self):
         with contextlib.ExitStack() as stack:
             stack.enter_context(torch.device(DEVICE))
-            stack.enter_context(mock.patch.object(test_adapters, "DEFAULT", test_adapters.DEFAULT.replace("{", "{async_staging: false, ")))
+            stack.enter_context(mock.patch.object(test_adapters, "DEFAULT", synchronous(test_adapters.DEFAULT)))
             self.addCleanup(stack.pop_all().close)
+        super().setUp()
+
+
+class Averaging(OnTheGpu, test_adapters.Averaging):
+    pass
+
+
+class Optimizers(OnTheGpu, test_adapters.Optimizers):
+    test_a_late_worker_keeps_its_state_and_a_nan_resets_a_step_count_that_is_an_int = None  # the simulation has no sparse tensors
+
+
+class Buffers(OnTheGpu, test_adapters.Buffers):
+    pass
+
+
+class ChangedModels(OnTheGpu, test_adapters.ChangedModels):
+    pass
+
+
+class Checkpoints(OnTheGpu, test_adapters.Checkpoints):
+    pass
+
+
+class Loading(OnTheGpu, test_adapters.Loading):
+    test_a_forked_child_may_load = None  # CUDA does not work there
