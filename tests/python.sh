@@ -55,7 +55,7 @@ timeout 300 "$python" -m unittest discover -s python/tests
 # The whole conformance suite runs on the simulated GPU, and only that of the plain loop on the CPU too.
 pytest() { DPWA_TEST_FRAMEWORKS=required timeout 1500 "$present" -m pytest -q -p no:cacheprovider --durations 10 "$@"; }
 DPWA_TEST_DEVICE=cpu pytest python/tests -k 'not test_conformance or Loop'
-DPWA_TEST_DEVICE=simulated pytest python/tests/test_{simulated_gpu,gpu_choice,devices,conformance}.py \
+DPWA_TEST_DEVICE=simulated pytest python/tests/test_{simulated_gpu,gpu_choice,async_staging,devices,conformance}.py \
   python/tests/test_islands.py::{Loop::test_ddp_beside_fsdp2_in_islands_of_two,Frameworks::test_the_trainer_resumes_with_other_sizes}
 
 DPWA_TEST_HALF=$PWD/python/tests/half.py dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release -- --filter-class '*.MixedClusterTests' --fail-skips on

@@ -24,7 +24,7 @@ ADAPTER = [f"test_devices.{name}" for name in ("Averaging", "Optimizers", "Buffe
 FRAMEWORKS = [f"test_conformance.{name}.test_a_run_resumes_with_more_workers" for name in ("Loop", "Accelerate", "Trainer", "Lightning")]
 ISLANDS = [f"test_islands.{name}" for name in (
     "Loop.test_ddp_beside_fsdp2_in_islands_of_two", "Loop.test_a_nan_in_one_shard_is_replaced",
-    "Loop.test_dpwa_run_restarts_an_island_whose_rank_has_died", "Frameworks.test_the_trainer_resumes_with_other_sizes")]
+    "Loop.test_all_resume_from_a_sharded_checkpoint_with_other_sizes", "Frameworks.test_the_trainer_resumes_with_other_sizes")]
 
 # The seconds after which a part counts as hanging, and the lines of a failure's output that the report has.
 TIMEOUT, SHOWN_LINES = 300, 30

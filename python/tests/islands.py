@@ -92,7 +92,8 @@ def train(island):
     """Trains, and writes a report."""
     dpwa.init()
     if island.ranks:
-        dist.init_process_group("gloo")
+        # NCCL needs a GPU for each rank.
+        dist.init_process_group("nccl" if devices.DEVICE == "cuda" and island.ranks <= torch.cuda.device_count() else "gloo")
     if devices.DEVICE == "cuda":
         torch.cuda.set_device(dpwa.launch.rank_in_island() % torch.cuda.device_count())
     net, data = Net(island), [{"number": number} for number in range(SAMPLES)]
@@ -234,8 +235,8 @@ def _with_trainer(net, data, island):
         os.environ["ACCELERATE_TORCH_DEVICE"] = "cpu"  # with several processes it is "cpu:0", to which the Trainer cannot load
     state_type = "SHARDED_STATE_DICT" if island.save_at or island.resumes else "FULL_STATE_DICT"
     sharding = dict(fsdp=True, fsdp_config={"version": 2, "state_dict_type": state_type}) if island.is_sharded else {}
-    args = TrainingArguments("out", use_cpu=devices.DEVICE == "cpu", ddp_backend="gloo" if island.ranks else None, learning_rate=RATE,
-                             num_train_epochs=EPOCHS, per_device_train_batch_size=BATCH, save_steps=10 ** 6, **sharding)
+    args = TrainingArguments("out", use_cpu=devices.DEVICE == "cpu", ddp_backend=str(dist.get_backend()) if island.ranks else None,
+                             learning_rate=RATE, num_train_epochs=EPOCHS, per_device_train_batch_size=BATCH, save_steps=10 ** 6, **sharding)
     trainer = prepare_trainer(Trainer(net, args, train_dataset=data, callbacks=[Checkpoint()]))
     trainer.train(resume_from_checkpoint=island.resumes)
     if island.is_sharded:

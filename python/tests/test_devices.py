@@ -21,8 +21,9 @@ on_a_gpu = unittest.skipUnless(DEVICE == "cuda", "needs DPWA_TEST_DEVICE=simulat
 # The outer optimizer, which a busy machine may start, changes the sum of the models on purpose.
 SETTINGS = "timeout_ms: 60000\npolicies: {outlier_filter: false, outer_optimizer: false}\n"
 
-# A training has its events, then moves the marker, and then goes on until that is averaged.
-EVENT, SECOND_EVENT, MARK, FEWEST_STEPS, MOST_STEPS = 10, 20, 40, 60, 3000
+# A training has its events, then moves one worker's marker by 1 in some steps, and then goes on until that is averaged.
+EVENT, SECOND_EVENT, MARK, MARKED_STEPS, MOST_STEPS = 10, 20, 30, 20, 1000
+TOLERANCE = 1e-4
 
 
 def synchronous(settings):
@@ -58,7 +59,7 @@ class Program:
         return torch.optim.AdamW(self.net.parameters(), 0.01)
 
     def batch(self):
-        inputs = torch.randn(64, 64, dtype=self.net.marker.dtype, device=self.net.marker.device)
+        inputs = torch.randn(64, 64, dtype=self.net.head.weight.dtype, device=self.net.marker.device)
         return inputs, (inputs[:, :16].sum(1) > 0).long()
 
     def loss(self, step):
@@ -102,7 +103,9 @@ class AllOnTheGpu(Program):
 
     def create_net(self):
         torch.set_default_device(DEVICE)
-        return Net().bfloat16()
+        net = Net().bfloat16()
+        net.marker.data = net.marker.data.float()
+        return net
 
     def create_optimizer(self):
         return torch.optim.AdamW(self.net.parameters(), torch.tensor(0.01), capturable=True)
@@ -135,7 +138,7 @@ class Moving(Program):
         return Net()
 
     def step(self, step):
-        if step in (EVENT, MARK + 3):
+        if step in (EVENT, MARK + 8):
             self.net.to(DEVICE if step == EVENT else "cpu")
             self.optimizer.load_state_dict(self.optimizer.state_dict())  # moves its state
         return super().step(step)
@@ -176,6 +179,7 @@ class End:
     marker: list  #: its smallest and its largest value before the merge
     weights: list  #: after the merge
     decisions: dict
+    warnings: list
 
 
 def all_agree(me, is_true):
@@ -198,8 +202,8 @@ def train(me, kind, late_steps, decision):
     if me.rank == 1 and late_steps:
         me.barrier.wait(TIMEOUT)
     if GPU:
-        GPU.seconds_per_copy = 0.003  # so that transfers are still under way when the next step is queued
-    with dpwa.Training(program.net, program.optimizers, math.inf) as training:
+        GPU.seconds_per_copy = 0.004
+    with test_adapters.Warnings() as warnings, dpwa.Training(program.net, program.optimizers, math.inf) as training:
         training.begin()
         for step in range(late_steps * me.rank - late_steps, MOST_STEPS):
             if me.rank == 0 and step == 0 and late_steps:
@@ -207,7 +211,9 @@ def train(me, kind, late_steps, decision):
             if step >= 0:
                 me.barrier.wait(TIMEOUT)
             if GPU:
-                GPU.work(0.005)
+                GPU.work(0.025)  # so that the host runs ahead, and transfers are under way while it queues the next step
+            if marked_at < step <= marked_at + MARKED_STEPS:
+                program.net.marker.detach().add_(me.rank / MARKED_STEPS)
             training.loss = program.step(step).detach()
 
             # Only every tenth step waits for the device, because each wait could hide a race.
@@ -217,12 +223,11 @@ def train(me, kind, late_steps, decision):
             if marked_at > step:
                 if all_agree(me, decision is None or decisions[decision]):
                     marked_at = step
-                    marker.add_(me.rank)
-            elif all_agree(me, step >= FEWEST_STEPS and (marker - 0.5).abs().max() < 0.01):
+            elif step > marked_at + MARKED_STEPS and all_agree(me, (marker - 0.5).abs().max() < TOLERANCE):
                 break
         extremes = [marker.min().item(), marker.max().item()]
     loss = statistics.mean(program.loss(step).item() for _ in range(20))
-    return End(loss, extremes, [tensor.tolist() for tensor in program.net.parameters()], decisions)
+    return End(loss, extremes, [tensor.tolist() for tensor in program.net.parameters()], decisions, warnings)
 
 
 @needs()
@@ -238,9 +243,12 @@ class Ways(InFolder):
 
         # One marker has moved by 1. If a correction is lost, added twice or computed from other values, they do not meet in the middle.
         for value in itertools.chain(*(end.marker for end in ends)):
-            self.assertAlmostEqual(0.5, value, delta=0.01)
+            self.assertAlmostEqual(0.5, value, delta=TOLERANCE)
         self.assertTrue(ends[0].weights == ends[1].weights, "the workers end with different models")
         self.assertLess(max(end.loss for end in ends), 0.55)
+        # Page-locked memory that is read too early has NaNs too, from which the engine would recover.
+        saw_nan = [any("NaN" in line for line in end.warnings) for end in ends]
+        self.assertEqual([False, issubclass(kind, Diverging)], saw_nan, [end.warnings for end in ends])
         self.assertEqual([ends_asynchronous] * 2, [end.decisions["stagesAsynchronously"] for end in ends])
 
     def test_mixed_precision_with_fused_adam_channels_last_and_a_checkpoint(self):
