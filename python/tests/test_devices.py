@@ -178,8 +178,8 @@ class End:
     loss: float  #: of the merged model; 0.69 by chance
     marker: list  #: its smallest and its largest value before the merge
     weights: list  #: after the merge
-    decisions: dict
     warnings: list
+    waits: int  #: the synchronous stagings since the marker began to move
 
 
 def all_agree(me, is_true):
@@ -222,18 +222,19 @@ def train(me, kind, late_steps, decision):
             marker, decisions = program.net.marker.detach(), training.worker.status()["decisions"]
             if marked_at > step:
                 if all_agree(me, decision is None or decisions[decision]):
-                    marked_at = step
+                    marked_at, staging = step, training.worker._staging
+                    staging.synchronize = mock.Mock(wraps=staging.synchronize)
             elif step > marked_at + MARKED_STEPS and all_agree(me, (marker - 0.5).abs().max() < TOLERANCE):
                 break
-        extremes = [marker.min().item(), marker.max().item()]
+        extremes, waits = [marker.min().item(), marker.max().item()], staging.synchronize.call_count
     loss = statistics.mean(program.loss(step).item() for _ in range(20))
-    return End(loss, extremes, [tensor.tolist() for tensor in program.net.parameters()], decisions, warnings)
+    return End(loss, extremes, [tensor.tolist() for tensor in program.net.parameters()], warnings, waits)
 
 
 @needs()
 @on_a_gpu
 class Ways(InFolder):
-    def train(self, kind, *, late_steps=0, decision=None, settings=SETTINGS, ends_asynchronous=True):
+    def train(self, kind, *, late_steps=0, decision=None, settings=SETTINGS, is_asynchronous=True):
         config = self.folder / "dpwa.yaml"
         config.write_text(test_adapters.cluster(2, settings))
         team = Team(self, self.folder, config, 2)
@@ -246,10 +247,11 @@ class Ways(InFolder):
             self.assertAlmostEqual(0.5, value, delta=TOLERANCE)
         self.assertTrue(ends[0].weights == ends[1].weights, "the workers end with different models")
         self.assertLess(max(end.loss for end in ends), 0.55)
-        # Page-locked memory that is read too early has NaNs too, from which the engine would recover.
         saw_nan = [any("NaN" in line for line in end.warnings) for end in ends]
         self.assertEqual([False, issubclass(kind, Diverging)], saw_nan, [end.warnings for end in ends])
-        self.assertEqual([ends_asynchronous] * 2, [end.decisions["stagesAsynchronously"] for end in ends])
+
+        # Page-locked memory that is read too early has NaNs, after which the engine would wait and copy again.
+        self.assertEqual([is_asynchronous] * 2, [end.waits == 0 for end in ends], [end.waits for end in ends])
 
     def test_mixed_precision_with_fused_adam_channels_last_and_a_checkpoint(self):
         self.train(MixedPrecision)
@@ -266,19 +268,19 @@ class Ways(InFolder):
     def test_a_model_on_two_gpus_that_recovers_from_a_nan(self):
         if torch.cuda.device_count() < 2:
             self.skipTest("needs two GPUs")
-        self.train(OnTwoGpus, ends_asynchronous=False)
+        self.train(OnTwoGpus, is_asynchronous=False)
 
     def test_a_model_that_moves_to_the_gpu_and_back(self):
-        self.train(Moving, ends_asynchronous=False)
+        self.train(Moving, is_asynchronous=False)
 
     def test_non_iid_data_for_which_the_state_of_the_optimizer_is_averaged(self):
-        self.train(NonIid, decision="averagesOptimizerState", ends_asynchronous=False)
+        self.train(NonIid, decision="averagesOptimizerState", is_asynchronous=False)
 
     def test_a_gan_whose_critic_steps_between_the_passes_of_its_generator(self):
         self.train(Gan)
 
     def test_synchronous_staging(self):
-        self.train(Program, settings=synchronous(SETTINGS), ends_asynchronous=False)
+        self.train(Program, settings=synchronous(SETTINGS), is_asynchronous=False)
 
 
 @on_a_gpu
