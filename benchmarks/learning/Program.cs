@@ -17,7 +17,10 @@ using Dpwa.Benchmarks.Learning.Transformer;
 using static TorchSharp.torch;
 
 string[] names =
-    [LinkTable.Name, OuterTable.Name, AdamTable.Name, .. Table.All.Select(table => table.Name).Distinct(), PolicyTable.Name];
+[
+    LinkTable.Name, OuterTable.Name, AdamTable.Name, IslandTable.Name, .. Table.All.Select(table => table.Name).Distinct(),
+    PolicyTable.Name,
+];
 Argument<string[]> chosen = new("tables") { Description = $"The tables: {string.Join(", ", names)}", DefaultValueFactory = _ => names };
 chosen.AcceptOnlyFromAmong(names);
 Option<string> directory = new("--directory")
@@ -28,7 +31,7 @@ Option<string> directory = new("--directory")
 Option<int> seeds = new("--seeds") { Description = "How often each training runs", DefaultValueFactory = _ => 3 };
 Option<int> parallel = new("--parallel")
 {
-    Description = "How many trainings run at a time, each on one core; not for the tables transformer, outer and adam",
+    Description = "How many trainings run at a time, each on one core; not for the tables transformer, outer, adam and islands",
     DefaultValueFactory = _ => 1,
 };
 Option<string> folder = new("--results")
@@ -55,7 +58,10 @@ Option<string[]> methods = new("--methods")
     AllowMultipleArgumentsPerToken = true,
 };
 methods.AcceptOnlyFromAmong([.. LinkTable.Methods, Recipe.PlainGossip]);
-Option<bool> again = new("--again") { Description = "Tables transformer, outer and adam: train Dpwa again, and replace its results" };
+Option<bool> again = new("--again")
+{
+    Description = "Tables transformer, outer, adam and islands: train Dpwa again, and replace its results",
+};
 Option<bool> check = new("--check") { Description = "Run a short training, and fail if gossip averaging needs more steps than it should" };
 
 set_num_threads(1);
@@ -79,6 +85,8 @@ root.SetAction(parsed =>
         Console.WriteLine(OuterTable.Run(study));
     if (parsed.GetValue(chosen)!.Contains(AdamTable.Name, StringComparer.Ordinal))
         Console.WriteLine(AdamTable.Run(study, parsed.GetValue(workers)!));
+    if (parsed.GetValue(chosen)!.Contains(IslandTable.Name, StringComparer.Ordinal))
+        Console.WriteLine(IslandTable.Run(study));
 
     var results = new Results(Path.Combine(parsed.GetValue(folder)!, "results.csv"));
     Table[] tables = [.. Table.All.Where(table => parsed.GetValue(chosen)!.Contains(table.Name, StringComparer.Ordinal))];

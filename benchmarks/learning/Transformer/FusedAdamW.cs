@@ -26,6 +26,9 @@ internal sealed class FusedAdamW : IInnerOptimizer
     /// <summary>The owner of the moments.</summary>
     public AdamW Optimizer { get; }
 
+    /// <summary>The factor of the learning rate. As in the Python package, it does not apply to the weight decay.</summary>
+    public double RateFactor { get; init; } = 1;
+
     public void Dispose() => Optimizer.Dispose();
 
     public void Step(double rate)
@@ -35,7 +38,8 @@ internal sealed class FusedAdamW : IInnerOptimizer
         foreach ((Parameter parameter, Tensor gradient, AdamW.State state) in _parameters.Zip(gradients, _states))
         {
             state.step++;
-            float size = (float)(rate / (1 - Math.Pow(Beta1, state.step))), unbias = (float)(1 / (1 - Math.Pow(Beta2, state.step)));
+            float size = (float)(rate * RateFactor / (1 - Math.Pow(Beta1, state.step)));
+            float unbias = (float)(1 / (1 - Math.Pow(Beta2, state.step)));
             float decay = parameter.dim() >= 2 ? (float)(1 - rate * WeightDecay) : 1;
             Span<Vector<float>> x = Vectors(parameter), g = Vectors(gradient), m = Vectors(state.exp_avg), v = Vectors(state.exp_avg_sq);
             for (int i = 0; i < x.Length; i++)

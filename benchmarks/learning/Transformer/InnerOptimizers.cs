@@ -19,14 +19,14 @@ internal interface IInnerOptimizer : IDisposable
 }
 
 /// <summary>SGD with a momentum of 0.9, and gradients that are clipped to a norm of 1.</summary>
-internal sealed class MomentumSgd(Parameter[] parameters) : IInnerOptimizer
+internal sealed class MomentumSgd(Parameter[] parameters, double rateFactor) : IInnerOptimizer
 {
     private readonly SGD _optimizer = optim.SGD(parameters, learningRate: 0, momentum: 0.9);
 
     public void Step(double rate)
     {
         nn.utils.clip_grad_norm_(parameters, 1);
-        _optimizer.ParamGroups.Single().LearningRate = rate;
+        _optimizer.ParamGroups.Single().LearningRate = rate * rateFactor;
         _optimizer.step();
         _optimizer.zero_grad();
     }

@@ -9,7 +9,7 @@ internal sealed record Recipe
         "text,weights,optimizer,schedule,method,workers,link,slowdown,batch,steps,learning rate,gain,momentum,interval,seed";
 
     public const string PlainGossip = "ad-psgd without outer_optimizer";
-    public const string LocalSgd = "local SGD", DiLoCo = "Streaming DiLoCo", SparseLoCo = "SparseLoCo";
+    public const string LocalSgd = "local SGD", DiLoCo = "Streaming DiLoCo", SparseLoCo = "SparseLoCo", ExactAveraging = "exact averaging";
 
     /// <summary>The text to learn; see <see cref="Texts"/>.</summary>
     public string Text { get; init; } = Texts.Whole;
@@ -24,6 +24,9 @@ internal sealed record Recipe
     public string Method { get; init; } = Trial.Gossip;
 
     public int Workers { get; init; } = 1;
+
+    /// <summary>The sizes of the workers, and the rule for them; null if all have one rank.</summary>
+    public Islands? Islands { get; init; }
 
     /// <summary>The number of steps in which the trained weights cross a worker's link, unquantized. 0 means an unlimited link.</summary>
     public int Link { get; init; }
@@ -71,6 +74,6 @@ internal sealed record Recipe
     /// <summary>Returns the cells of this recipe in the results.</summary>
     public override string ToString() => string.Create(
         CultureInfo.InvariantCulture,
-        $"{Text},{Weights},{Optimizer},{(HasConstantRate ? "constant" : "cosine")},{Method},{Workers},{Link},{Slowdown},{Batch},{Steps},"
-            + $"{Rate:0.########},{Gain},{Momentum},{Interval},{Seed}");
+        $"{Text},{Weights},{Optimizer},{(HasConstantRate ? "constant" : "cosine")},{Method}{(Islands is null ? "" : $" of {Islands}")},"
+            + $"{Workers},{Link},{Slowdown},{Batch},{Steps},{Rate:0.########},{Gain},{Momentum},{Interval},{Seed}");
 }

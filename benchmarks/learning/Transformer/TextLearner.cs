@@ -21,9 +21,11 @@ internal sealed class TextLearner : IDisposable
 
     public TextLearner(Recipe recipe, Texts texts, int worker, Gpt? pretrained)
     {
-        (_recipe, _parts, _random) = (recipe, Math.Max(1, recipe.Batch / MaxPart), new(1000 * recipe.Seed + worker));
-        ArgumentOutOfRangeException.ThrowIfNotEqual(recipe.Batch % _parts, 0, nameof(recipe));
-        _training = new(texts.Training(recipe.Text, worker, recipe.Workers), Texts.Context, recipe.Batch / _parts);
+        int batch = recipe.Batch * (recipe.Islands is null ? 1 : Islands.Ranks[worker]);
+        double rateFactor = recipe.Islands?.RateFactor(recipe, worker) ?? 1;
+        (_recipe, _parts, _random) = (recipe, Math.Max(1, batch / MaxPart), new(1000 * recipe.Seed + worker));
+        ArgumentOutOfRangeException.ThrowIfNotEqual(batch % _parts, 0, nameof(recipe));
+        _training = new(texts.Training(recipe.Text, worker, recipe.Workers), Texts.Context, batch / _parts);
         _validation = new(texts.Validation(recipe.Text), Texts.Context, MaxPart);
         Net = new(texts.Shape, recipe.Seed);
         if (pretrained is not null)
@@ -31,9 +33,9 @@ internal sealed class TextLearner : IDisposable
         _weights = TrainedWeights.Create(recipe.Weights, Net);
         _optimizer = recipe.Optimizer switch
         {
-            OptimizerKind.Sgd => new MomentumSgd(_weights.Optimized),
+            OptimizerKind.Sgd => new MomentumSgd(_weights.Optimized, rateFactor),
             OptimizerKind.Muon => new Muon(Net),
-            _ => new FusedAdamW(_weights.Optimized),
+            _ => new FusedAdamW(_weights.Optimized) { RateFactor = rateFactor },
         };
         Parameters = new(_weights.Shared, new() { Optimizer = _weights.Shared == Net ? (_optimizer as FusedAdamW)?.Optimizer : null });
     }
