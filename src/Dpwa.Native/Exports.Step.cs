@@ -10,7 +10,7 @@ internal static unsafe partial class Exports
     public static Status Step(long worker, TensorMemory* tensors, int count, int maxWait, NativeStep* step) =>
         Call(worker, tensors, count, own =>
     {
-        if (step is null || step->Size < NativeStep.MinSize)
+        if (step is null || step->Size < sizeof(NativeStep))
             throw new ArgumentException("The step is missing, or its size is not set.");
         if (!own.Memory.IsAvailable)
             return Status.Tensors;

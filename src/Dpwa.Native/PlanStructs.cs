@@ -61,9 +61,6 @@ internal struct NativeProgress
 /// <summary><c>struct dpwa_step_state</c></summary>
 internal struct NativeStep
 {
-    /// <summary>The size without <see cref="RelativeSize"/>, which was added later.</summary>
-    public const int MinSize = 56;
-
     public uint Size;
     public int Consumed;
     public int Counted;
@@ -80,8 +77,7 @@ internal struct NativeStep
     {
         (Continues, IsMain) = (continues ? 1 : 0, connection.IsMain ? 1 : 0);
         (Clock, Progress, Steps) = (connection.Clock, connection.Progress ?? -1, connection.TrainingLoop.PlannedSteps);
-        if (Size > MinSize)
-            RelativeSize = connection.RelativeSize;
+        RelativeSize = connection.RelativeSize;
     }
 }
 

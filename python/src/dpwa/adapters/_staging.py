@@ -1,7 +1,6 @@
 """Synchronous staging: host memory for tensors that the engine cannot average in place."""
 from __future__ import annotations
 
-import functools
 import mmap
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
@@ -55,7 +54,7 @@ class Staging:
         for index in self._hosts.keys() & tensors.keys() - self._staged.keys():
             del self._hosts[index]
         for index in self._staged.keys() - self._hosts.keys() if self._is_leader else ():
-            self._hosts[index] = _mapped_bytes(self._staged[index].numel() * size_of(self._types[index]))
+            self._hosts[index] = _mapped_bytes(self._staged[index].numel() * _size_of(self._types[index]))
         for pack, parts in self._packs(ranges):
             self._gather(pack, parts)
             if self._is_leader:
@@ -106,7 +105,7 @@ class Staging:
         for part in parts:
             shard, packed = shard_of(self._staged[part.tensor], self._is_leader), pack.narrow(0, part.offset, part.length)
             if shard.is_source or not only_source:
-                yield from shard.pair(packed.view(self._types[part.tensor]), part.start // size_of(self._types[part.tensor]))
+                yield from shard.pair(packed.view(self._types[part.tensor]), part.start // _size_of(self._types[part.tensor]))
 
     def _packs(self, ranges: Sequence[Range]) -> Iterator[tuple[torch.Tensor, list[_Part]]]:
         """Divides the staged ranges into packs, and yields the memory of each on its device."""
@@ -154,8 +153,7 @@ def _mapped_bytes(count: int) -> torch.Tensor:
         return torch.frombuffer(mmap.mmap(-1, max(1, count), access=mmap.ACCESS_COPY), dtype=torch.uint8)[:count]
 
 
-@functools.cache
-def size_of(dtype: torch.dtype) -> int:
+def _size_of(dtype: torch.dtype) -> int:
     return torch.finfo(dtype).bits // 8
 
 

@@ -10,7 +10,7 @@ import math
 import queue
 import threading
 import weakref
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Callable
 
 import torch
@@ -20,13 +20,15 @@ from .._native.callback import Range
 from .._native.engine import LOGGER
 from .._native.library import ADD_TO_VARIANCE, BUFFERS, READ
 from ._shards import Shard, is_distributed, shard_of
-from ._staging import empty_bytes, size_of
+from ._staging import empty_bytes
 
 # A buffer holds what is read in one step. It has the usual size, or less for a small model, or a sixteenth of a large one.
 USUAL_BYTES, MOST_BYTES, LARGE_WINDOWS = 64 << 20, 1 << 30, 16
 
 # The engine pads each tensor, and reads some samples too.
 PADDING, SAMPLE_BYTES = 64, 128 << 10
+
+KEPT_VIEWS = 8192
 
 
 class AsyncStaging:
@@ -49,10 +51,12 @@ class AsyncStaging:
         self._hosts: list[torch.Tensor] = []  # the engine may use them until it is closed
         self._step_end: Any = None
         self._last_added = (0, 0)
+        self._views = _Views(self._is_leader)
 
     def offer(self, tensors: Sequence[torch.Tensor]) -> tuple[list[int], int]:
         """Returns the addresses of the host buffers and their size; 0 if the model needs synchronous staging. The device is idle."""
         self.is_active = False
+        self._views.clear()
         if self._device is None and not self._is_closed and tensors and tensors[0].is_cuda:
             if all(_fits(tensor, tensors[0].device, dtype) for tensor, dtype in zip(tensors, self._types)):
                 self._try_to_allocate(tensors)
@@ -79,17 +83,17 @@ class AsyncStaging:
         if not self.is_active:
             return False
         self._arrivals.raise_if_failed()
-        shards = {index: shard_of(tensor, self._is_leader) for index, tensor in tensors.items()}
+        self._views.follow(tensors)
         reads = [one for one in ranges if one.action == READ]
         is_sharded = any(is_distributed(tensors[one.tensor]) for one in reads)
         with torch.cuda.device(self._device):
             read = self._begin_read(reads, is_sharded)
             for number, ((is_read, _), group) in enumerate(itertools.groupby(ranges, lambda one: (one.action == READ, one.buffer))):
                 if is_read:
-                    self._gather(shards, list(group))
+                    self._gather(list(group))
                 elif (ticket, number) > self._last_added:  # an interrupted request is repeated
                     try:
-                        self._add(shards, list(group), (ticket, number))
+                        self._add(list(group), (ticket, number))
                     finally:
                         self._correction_used = _record(torch.cuda.current_stream())
             if is_sharded:
@@ -103,6 +107,7 @@ class AsyncStaging:
         if self._device is not None and not self._is_closed:
             torch.cuda.synchronize(self._device)
             self._arrivals.close()
+            self._views.clear()
             del self._read, self._correction
         self.is_active, self._is_closed = False, True
 
@@ -136,8 +141,8 @@ class AsyncStaging:
         read = self._read[:_end_of(reads)]
         return read.zero_() if is_sharded else read
 
-    def _gather(self, shards: Mapping[int, Shard], ranges: list[Range]) -> None:
-        if pairs := [pair for one in ranges if shards[one.tensor].is_source for pair in self._pairs(shards, one, self._read)]:
+    def _gather(self, ranges: list[Range]) -> None:
+        if pairs := [pair for one in ranges for pair in self._views.of(one, self._read)]:
             torch._foreach_copy_([packed for _, packed in pairs], [live for live, _ in pairs])
 
     def _send(self, read: torch.Tensor, host: torch.Tensor, ticket: int) -> None:
@@ -147,7 +152,7 @@ class AsyncStaging:
         self._read_sent = _record(self._to_host)
         self._arrivals.expect(self._read_sent, ticket, self._read, self._correction)
 
-    def _add(self, shards: Mapping[int, Shard], ranges: list[Range], mark: tuple[int, int]) -> None:
+    def _add(self, ranges: list[Range], mark: tuple[int, int]) -> None:
         correction = self._correction[:_end_of(ranges)]
         if self._is_leader:
             self._receive(correction, self._hosts[ranges[0].buffer])
@@ -155,7 +160,7 @@ class AsyncStaging:
             dist.broadcast(correction, 0)
         targets, addends = [], []
         for one in ranges:
-            for live, packed in self._pairs(shards, one, correction):
+            for live, packed in self._views.of(one, self._correction):
                 targets.append(live)
                 addends.append(torch.maximum(packed, live * -0.5) if one.action == ADD_TO_VARIANCE else packed)
         if targets:
@@ -168,9 +173,38 @@ class AsyncStaging:
             correction.copy_(host[:len(correction)], non_blocking=True)
         torch.cuda.current_stream().wait_stream(self._to_device)
 
-    def _pairs(self, shards: Mapping[int, Shard], one: Range, buffer: torch.Tensor) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
-        dtype = self._types[one.tensor]
-        return shards[one.tensor].pair(buffer[one.offset:one.offset + one.length].view(dtype), one.start // size_of(dtype))
+
+class _Views:
+    """Matching views of the model and of a buffer. Most ranges return, and creating their views would be most of a step's cost."""
+
+    def __init__(self, is_leader: bool) -> None:
+        self._is_leader = is_leader
+        self._shards: dict[int, Shard] = {}
+        self._known: dict[tuple[Any, ...], list[tuple[torch.Tensor, torch.Tensor]]] = {}
+
+    def follow(self, tensors: Mapping[int, Any]) -> None:
+        """Forgets the views if a tensor has got other memory."""
+        for index, tensor in tensors.items():
+            local, old = getattr(tensor, "_local_tensor", tensor), self._shards.get(index)
+            if old is not None and (old.values.data_ptr(), old.values.stride()) == (local.data_ptr(), local.stride()):
+                continue
+            self._shards[index] = shard_of(tensor, self._is_leader)
+            if old is not None:
+                self._known.clear()
+        if len(self._known) > KEPT_VIEWS:
+            self._known.clear()
+
+    def of(self, one: Range, buffer: torch.Tensor) -> list[tuple[torch.Tensor, torch.Tensor]]:
+        key = one.tensor, one.start, one.length, one.action, one.offset
+        if (pairs := self._known.get(key)) is None:
+            shard = self._shards[one.tensor]
+            flat = buffer[one.offset:one.offset + one.length].view(shard.values.dtype)
+            is_needed = shard.is_source or one.action != READ
+            pairs = self._known[key] = list(shard.pair(flat, one.start // flat.element_size())) if is_needed else []
+        return pairs
+
+    def clear(self) -> None:
+        self._shards, self._known = {}, {}
 
 
 class _Arrivals:
