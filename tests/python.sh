@@ -25,7 +25,8 @@ if command -v micromamba > /dev/null; then
     'accelerate>=1.13,<2' 'lightning>=2.6,<3' peft ipykernel jupyter_client pytest ruff mypy hatchling python-build pip
 else
   "$python" -m venv "$work/present" || { bash tests/install.sh python3-venv && "$python" -m venv "$work/present"; }
-  "$present" -m pip install --quiet --index-url https://download.pytorch.org/whl/cpu 'torch==2.13.*'
+  "$present" -m pip install --quiet 'torch==2.13.0+cpu' ||
+    { echo "Set PIP_EXTRA_INDEX_URL to PyTorch's index of CPU builds, or install micromamba."; exit 1; }
   "$present" -m pip install --quiet numpy 'transformers>=5.9,<6' 'accelerate>=1.13,<2' 'lightning>=2.6,<3' peft ipykernel \
     jupyter_client pytest ruff mypy hatchling build
 fi

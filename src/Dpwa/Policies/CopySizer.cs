@@ -11,7 +11,7 @@ internal sealed class CopySizer(bool isOn, ParameterLayout layout, StepTimer ste
     /// <summary>The part of a step that copying may take, and the part that it must stay below for the windows to grow again.</summary>
     private const double MaxShare = 0.1, GrowthShare = 0.07;
 
-    /// <summary>The same for publishing in the background. Averaging and correcting a window take about three times as long again.</summary>
+    /// <summary>The same for publishing in the background. Averaging and correcting a window take three times as long.</summary>
     private const double MaxBackgroundShare = 0.25, BackgroundGrowthShare = 0.18;
 
     /// <summary>A step copies the window that is due, and the one or two that exchanges have changed.</summary>

@@ -16,7 +16,8 @@ internal sealed class DeviceCluster : IDisposable
     {
         Options = (options ?? new()).Nodes(workers);
         Cluster = new(Options, seed: 1, network);
-        Workers = [.. Enumerable.Range(0, workers).Select(i => queues ? new QueuedWorker(layout, i, Cluster) : new DeviceWorker(layout, i))];
+        Workers = [.. Enumerable.Range(0, workers).Select(i =>
+            queues ? new QueuedWorker(layout, i, Cluster) : new DeviceWorker(layout, i))];
     }
 
     public DpwaOptions Options { get; }
