@@ -54,7 +54,7 @@ class StepRates:
         if self._size != 1 and not self._has_told_size:
             self._has_told_size = True
             LOGGER.warning("This worker has %.2f times the ranks of an average worker so far, so Dpwa also multiplies Adam's learning rate "
-                           "by the square root of that, and SGD's by that factor (see scale_lr).", size)
+                           "by %.2f, and SGD's by %.2f (see scale_lr).", size, math.sqrt(size), size)
 
     def freeze(self, model: torch.nn.Module) -> None:
         """Lets steps change nothing. They also restore the running statistics, which the forward pass has changed."""

@@ -28,6 +28,8 @@ internal sealed record JoinLine(JoinToken Token, IReadOnlyList<string> Command, 
                 ? $"The line leads to {address}, which works only within this network. For another address, use --address."
                 : $"The line leads to {address}. That port must be open; the other machines need none.";
             yield return "It contains the key of the training, so treat it like a password.";
+            if (GpusPerWorker is not null)
+                yield return "On a machine with another number of GPUs, change that number in the line.";
         }
     }
 
