@@ -82,6 +82,33 @@ class SeveralOptimizers(unittest.TestCase):
             scheduler.step()
         self.assertEqual((20, 19), (training.steps_taken, scheduler.last_epoch))
 
+    @needs("lightning")
+    def test_in_lightning_a_step_ends_with_its_batch_if_an_optimizer_rests(self):
+        import lightning
+
+        from dpwa.lightning import DpwaStrategy
+
+        class Gan(lightning.LightningModule):
+            def __init__(self):
+                super().__init__()
+                self.nets, self.automatic_optimization = nn.ModuleList(nn.Linear(1, 1) for _ in "gc"), False
+
+            def configure_optimizers(self):
+                return [torch.optim.SGD(net.parameters(), 1) for net in self.nets]
+
+            def training_step(self, _, index):
+                generator, critic = self.optimizers()
+                critic.step()
+                seen.append(strategy.training.steps_taken)
+                if index >= 2:
+                    generator.step()
+
+        seen, strategy = [], DpwaStrategy(name="w1", config_file=cluster(1, DEFAULT))
+        trainer = lightning.Trainer(strategy=strategy, accelerator="cpu", max_epochs=1, barebones=True)
+        trainer.fit(Gan(), DataLoader(range(5)))
+        strategy.training.close()
+        self.assertEqual(([0, 1, 2, 3, 4], 5), (seen, strategy.training.steps_taken))
+
 
 @needs()
 class Hooks(unittest.TestCase):
