@@ -72,7 +72,7 @@ class IslandCase(InFolder):
             self.assertEqual(("completed", EPOCHS * SAMPLES, 0), (summary.outcome, summary.samples_read, summary.samples_unread), summary)
             self.assertEqual((reports[0]["weights"], reports[0].get("average")), (report["weights"], report.get("average")))
         self.assertEqual([True] + [False] * (ranks - 1), [report["is_main"] for report in reports])
-        self.assertEqual(ranks, len({report["random"] for report in reports}))
+        self.assertEqual(len(summary.workers), len({report["random"] for report in reports}), "the ranks of an island were seeded alike")
         self.assertEqual([saved], [path.name for path in (self.folder / "out").glob("*" + Path(saved).suffix)])
         self.assertCountEqual(reports[0]["weights"], [one.tolist() for one in _tensors_in(self.folder / "out" / saved)])
         self.assertNotRegex(self.output(), "(?i)another order|different order|different parameters|not averaged")
@@ -229,6 +229,23 @@ def _train_until_terminated(is_preempted):
     return outcome, training.steps_taken
 
 
+def _read_a_random_stream_and_stop_in_validation(_):
+    from torch.distributed.fsdp import fully_shard
+
+    class Crops(torch.utils.data.IterableDataset):
+        def __iter__(self):
+            return iter(lambda: int(torch.randint(10 ** 9, ())), None)
+
+    dist.init_process_group("gloo")
+    torch.manual_seed(1337 + dist.get_rank())
+    net = fully_shard(nn.Linear(1, 2), mesh=dist.device_mesh.init_device_mesh("cpu", (dist.get_world_size(),)))
+    loader = dpwa.join(net, torch.optim.SGD(net.parameters(), 0.001), DataLoader(Crops(), 4), steps=100)
+    first = next(iter(loader)).tolist()
+    with torch.inference_mode():
+        loader.stop()
+    return first
+
+
 def _find_place(variables):
     del os.environ["DPWA_NAME"], os.environ["DPWA_CONFIG"]
     os.environ.update(variables)
@@ -241,6 +258,12 @@ class Ranks(IslandCase):
         first, second, survivor = self.run_ranks(_train_until_terminated, (2, True), (1, False))
 
         self.assertEqual([("left", 3), ("left", 3), "completed"], [first, second, survivor[0]])
+
+    @needs_fsdp2
+    def test_ranks_with_their_own_seeds_read_other_samples_of_a_stream_and_can_stop_in_inference_mode(self):
+        batches = self.run_ranks(_read_a_random_stream_and_stop_in_validation, (2, None), (2, None))
+
+        self.assertEqual(16, len({sample for batch in batches for sample in batch}))
 
     def test_under_slurm_a_node_is_a_worker(self):
         job = dict(SLURM_JOB_ID="7", SLURM_STEP_ID="0", SLURM_STEP_NODELIST="node[1-2]", SLURM_STEP_TASKS_PER_NODE="1(x2)",

@@ -115,7 +115,8 @@ class Island:
     def _in_step(self, purpose: str) -> Iterator[None]:
         """After an exception in the middle of an exchange of messages, the ranks are out of step for good."""
         if self._running:
-            raise RuntimeError(f"This rank cannot {purpose} while it waits to {self._running}. In a signal handler, only set a flag.")
+            raise RuntimeError(f"This rank cannot {purpose} while it waits to {self._running}. In a signal handler, only set a flag. "
+                               "To prefetch, use the loader's num_workers instead of a thread.")
         self._require_intact()
         self._running = purpose
         try:

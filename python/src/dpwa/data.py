@@ -8,9 +8,11 @@ import math
 import zlib
 from typing import Any
 
+import torch
 from torch.utils.data import DataLoader, IterableDataset
 
 from . import _island
+from ._native.engine import LOGGER
 from ._native.library import COUNTED, DIVIDED, EPOCHS, OWN_DATA, STEPS, Plan
 from ._rank_samplers import replace, sizes_of, undivided
 from ._samplers import INSPECTED, Part, Share, SizedStreamShare, StreamShare
@@ -52,12 +54,17 @@ def divide(loader: Any, place: Place, *, divide_data: bool | None = None, seed: 
     whole = parts[key]
     is_indexed = key != "dataset" and bool(length_of(whole))
     if is_indexed and island.size > 1:
+        if divide_data is None and not sizes_of(whole) and not hasattr(whole, "num_processes"):
+            LOGGER.warning("The loader has no DistributedSampler, so Dpwa assumes that every rank has all data, and divides them. If each "
+                           "rank has only a part, the rest is never read: pass all data. Otherwise, divide_data=True ends this warning.")
         whole = undivided(whole, island.size)
     is_own = bool(sizes_of(whole) - {island.size}) if divide_data is None else not divide_data
     if is_indexed:
         parts[key] = Share(whole, place, island, seed, is_own)
     elif place.world_size > 1 and not is_own:
-        parts[key] = _divide_stream(whole, place, seed)
+        # A stream that samples at random differs between the ranks of an island by their seeds.
+        seeds = island.gather("divide a stream", torch.initial_seed() % 2 ** 32)
+        parts[key] = _divide_stream(whole, place, seed + 10_007 * (seeds[island.rank] - seeds[0]))
     return copy
 
 

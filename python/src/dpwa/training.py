@@ -386,8 +386,9 @@ class Training:
         self._has_begun = True
 
         # A checkpoint has restored the generators of one worker in all, and a restarted worker must not repeat its numbers.
-        if self.world_size > 1 or self._island.size > 1:
-            seed_all(self._seed + self.rank + 10_007 * self._island.rank + 1_000_003 * int(self._clock))
+        # The ranks of an island differ only if the program has seeded them differently: LayerDrop, for example, needs them alike.
+        if self.world_size > 1:
+            seed_all(self._seed + 10_007 * self.rank + 1_000_003 * int(self._clock))
         self._awaits_pace = self._clock > EARLY * self.steps and not all(schedule.is_restored for schedule in self._schedules)
         if not continues:
             self.merge()

@@ -150,8 +150,10 @@ class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
         super().__init__(net, *arguments, ema=ema, **options)
 
     def final_merge(self, loss: Any = 0.0, wait: float | None = None, *, leaving: bool = False) -> MergeResult:
-        self._reshard()
-        return super().final_merge(loss, wait, leaving=leaving)
+        # A program may stop during its validation, but a DTensor cannot be detached in inference mode.
+        with torch.inference_mode(False):
+            self._reshard()
+            return super().final_merge(loss, wait, leaving=leaving)
 
     def _step(self, loss: Any, consumed: int, counted: int) -> Step:
         self._reshard()
