@@ -1,0 +1,101 @@
+"""Runs each example with the command at its top, and checks the result that it promises."""
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import torch
+from teams import TIMEOUT, InFolder, needs
+from test_adapters import free_ports
+from test_notebook import Kernels
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+EXAMPLES = REPOSITORY / "examples" / "pytorch"
+
+ACCURACY = r"Test accuracy: ([\d.]+)%"
+
+# The trainings are so short that, on a busy machine, one worker could complete them before the other has started.
+BEGIN_TOGETHER = """
+import pathlib, time, dpwa
+def create(self, *arguments, usual=dpwa.Training.__init__, folder=pathlib.Path({folder!r}), **options):
+    usual(self, *arguments, **options)
+    (folder / f"ready{{self.rank}}").touch()
+    while len(list(folder.glob("ready*"))) < 2:
+        time.sleep(0.01)
+dpwa.Training.__init__ = create
+"""
+
+
+class Scripts(InFolder):
+    def run_example(self, name, pattern, model):
+        """Returns the result that both workers print, and checks that they have saved the model."""
+        (self.folder / name).write_text(BEGIN_TOGETHER.format(folder=str(self.folder)) + (EXAMPLES / name).read_text())
+        command = shlex.split(re.search(r"^    (dpwa run .*)", (EXAMPLES / name).read_text(), re.MULTILINE)[1])
+        environment = {**os.environ, "PATH": os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]]), "HF_HUB_OFFLINE": "1"}
+        run = subprocess.run([sys.executable, "-m", *command], cwd=self.folder, env=environment, timeout=TIMEOUT, text=True,
+                             stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+
+        self.assertEqual(0, run.returncode, run.stdout)
+        self.assertTrue((self.folder / model).exists(), run.stdout)
+        first, second = re.findall(pattern, run.stdout)
+        self.assertEqual(first, second, run.stdout)
+        return first
+
+    @needs()
+    def test_the_plain_loop(self):
+        self.assertGreater(float(self.run_example("loop.py", ACCURACY, "model.pt")), 90)
+
+    @needs("accelerate")
+    def test_accelerate(self):
+        self.assertGreater(float(self.run_example("with_accelerate.py", ACCURACY, "model.pt")), 90)
+
+    @needs("lightning")
+    def test_lightning(self):
+        self.assertGreater(float(self.run_example("with_lightning.py", ACCURACY, "model.ckpt")), 90)
+
+    @needs()
+    def test_fsdp_islands(self):
+        self.assertGreater(float(self.run_example("fsdp_islands.py", ACCURACY, "model.pt")), 90)
+
+    @needs("transformers", "peft")
+    def test_lora(self):
+        # A folder with the name of a model takes the place of the Hub.
+        save_tiny_model(self.folder / "HuggingFaceTB" / "SmolLM2-135M")
+        shutil.copy(REPOSITORY / "docs" / "protocol.md", self.folder / "book.txt")
+        before, after = self.run_example("lora.py", r"Test loss: ([\d.]+) before, ([\d.]+) after", "adapter/adapter_model.safetensors")
+
+        self.assertLess(float(after), float(before))
+
+
+@needs("ipykernel", "jupyter_client")
+class Notebook(Kernels):
+    def test_two_kernels_end_with_one_model(self):
+        cells = json.loads((EXAMPLES / "notebook.ipynb").read_text())["cells"]
+        invitation, training = ("".join(cell["source"]) for cell in cells if cell["cell_type"] == "code")
+        (_, first), (_, second) = self.kernel("first"), self.kernel("second")
+        first.execute(invitation.replace("invite=2", f"invite=2, address='127.0.0.1:{free_ports(1)[0]}'"))
+        second.execute(invitation.replace("dpwa.init(invite=2)", self.until(first, "dpwa.init[(].*[)]")[0]))
+        for client in (first, second):
+            client.execute(BEGIN_TOGETHER.format(folder=str(self.folder)) + training)
+
+        one, other = (float(self.until(client, ACCURACY)[1]) for client in (first, second))
+        self.assertEqual(one, other)
+        self.assertGreater(one, 90)
+        self.assertEqual([self.folder / "first" / "model.pt"], list(self.folder.glob("*/model.pt")))
+
+
+def save_tiny_model(folder):
+    from tokenizers import Tokenizer, models, pre_tokenizers
+    from transformers import LlamaConfig, LlamaForCausalLM, PreTrainedTokenizerFast
+
+    letters = sorted(pre_tokenizers.ByteLevel.alphabet())
+    tokenizer = Tokenizer(models.BPE({letter: number for number, letter in enumerate(letters)}, []))
+    tokenizer.pre_tokenizer = pre_tokenizers.ByteLevel()
+    PreTrainedTokenizerFast(tokenizer_object=tokenizer, pad_token=letters[0]).save_pretrained(folder)
+    torch.manual_seed(0)
+    config = LlamaConfig(vocab_size=len(letters), hidden_size=32, intermediate_size=64, num_hidden_layers=1, num_attention_heads=2)
+    LlamaForCausalLM(config).save_pretrained(folder)
