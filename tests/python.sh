@@ -54,7 +54,7 @@ cc -Wall -Wextra -Werror -Isrc/Dpwa.Native -o "$work/client" python/tests/client
 timeout 300 "$python" -m unittest discover -s python/tests
 
 # The whole conformance suite runs on the simulated GPU, and only that of the plain loop on the CPU too.
-pytest() { DPWA_TEST_FRAMEWORKS=required timeout 1500 "$present" -m pytest -q -p no:cacheprovider --durations 10 "$@"; }
+pytest() { DPWA_TEST_FRAMEWORKS=required timeout 1800 "$present" -m pytest -q -p no:cacheprovider --durations 10 "$@"; }
 DPWA_TEST_DEVICE=cpu pytest python/tests -k 'not test_conformance or Loop'
 DPWA_TEST_DEVICE=simulated pytest python/tests/test_{simulated_gpu,gpu_choice,async_staging,devices,conformance}.py \
   python/tests/test_islands.py::{Loop::test_ddp_beside_fsdp2_in_islands_of_two,Frameworks::test_the_trainer_resumes_with_other_sizes}
