@@ -159,15 +159,18 @@ internal sealed class OuterOptimizer(ParameterLayout layout)
     {
         Piece piece = layout.Pieces[index];
         int size = piece.Tensor.Type.Size(), count = piece.Length / size;
-        Span<T> vectors = Vectors!.Of<T>(index);
         for (int first = 0; first < count; first += Quantizer.Group)
         {
             int length = Math.Min(Quantizer.Group, count - first);
             Piece group = piece with { Offset = piece.Offset + first * size, Length = length * size };
 
             // A difference that is too large for the quantizer counts as 0. The progress is then only this worker's own, with its noise.
-            bool isAveraged = !group.In(step.Average).SequenceEqual(group.In(step.Newest));
-            if (isAveraged && !TryStepGroup(group, step, vectors.Slice(first, length), vectors.Slice(count + first, length)))
+            if (group.In(step.Average).SequenceEqual(group.In(step.Newest)))
+                continue;
+
+            // Only now, so that pieces which never change take no memory.
+            Span<T> vectors = Vectors!.Of<T>(index);
+            if (!TryStepGroup(group, step, vectors.Slice(first, length), vectors.Slice(count + first, length)))
                 vectors[first] = T.NaN;
         }
     }
