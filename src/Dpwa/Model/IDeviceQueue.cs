@@ -27,7 +27,7 @@ internal interface IDeviceQueue
     bool TryQueue(ReadOnlySpan<DeviceTransfer> transfers, long ticket);
 }
 
-/// <summary>What a device does with a range. The values are part of the C interface.</summary>
+/// <summary>The operation that a device applies to a range. The values are part of the C interface.</summary>
 internal enum TransferAction
 {
     /// <summary>Copies it into the buffer.</summary>

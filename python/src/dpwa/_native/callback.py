@@ -18,9 +18,9 @@ class Range(NamedTuple):
     tensor: int  #: the index among the exchanged tensors, which the optimizer's state follows
     start: int  #: in bytes
     length: int  #: in bytes
-    action: int = library.READ  #: this and the next two are only for asynchronous staging
+    action: int = library.READ  #: this and the buffer are only for asynchronous staging
     buffer: int = 0
-    offset: int = 0  #: in the buffer, in bytes
+    offset: int = 0  #: in that buffer, or in a pack of synchronous staging; in bytes
 
 
 class Request(NamedTuple):

@@ -3,30 +3,19 @@ from __future__ import annotations
 
 import mmap
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 import torch
 import torch.distributed as dist
 
 from .._native.callback import Range
-from ._shards import is_distributed, problem_of, shard_of
-
-__all__ = ["Staging", "problem_of"]
+from ._shards import is_distributed, shard_of
 
 # Ranges cross the bus in packs of up to so many bytes, because each crossing is a wait, and in an island a collective.
 PACK_BYTES = 16 << 20
 
 # Each range in a pack begins at a multiple of the largest element size.
 ALIGNMENT = 8
-
-
-class _Part(NamedTuple):
-    """A range in a pack. All numbers are in bytes."""
-
-    tensor: int
-    start: int
-    length: int
-    offset: int
 
 
 class Staging:
@@ -92,7 +81,7 @@ class Staging:
     def _is_in_place(self, index: int, tensor: torch.Tensor) -> bool:
         return not self._is_island and tensor.is_cpu and tensor.is_contiguous() and tensor.dtype == self._types[index]
 
-    def _gather(self, pack: torch.Tensor, parts: list[_Part]) -> None:
+    def _gather(self, pack: torch.Tensor, parts: list[Range]) -> None:
         is_sharded = any(is_distributed(self._staged[part.tensor]) for part in parts)
         if is_sharded:
             pack.zero_()
@@ -101,13 +90,13 @@ class Staging:
         if is_sharded:
             dist.reduce(pack, 0)  # each byte is 0 in all ranks but one
 
-    def _pairs(self, pack: torch.Tensor, parts: list[_Part], only_source: bool) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
+    def _pairs(self, pack: torch.Tensor, parts: list[Range], only_source: bool) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
         for part in parts:
             shard, packed = shard_of(self._staged[part.tensor], self._is_leader), pack.narrow(0, part.offset, part.length)
             if shard.is_source or not only_source:
                 yield from shard.pair(packed.view(self._types[part.tensor]), part.start // _size_of(self._types[part.tensor]))
 
-    def _packs(self, ranges: Sequence[Range]) -> Iterator[tuple[torch.Tensor, list[_Part]]]:
+    def _packs(self, ranges: Sequence[Range]) -> Iterator[tuple[torch.Tensor, list[Range]]]:
         """Divides the staged ranges into packs, and yields the memory of each on its device."""
         by_device: dict[torch.device, list[Range]] = {}
         for one in ranges:
@@ -115,7 +104,7 @@ class Staging:
                 by_device.setdefault(self._device_for(self._staged[one.tensor]), []).append(one)
         self.devices.update(device for device in by_device if device.type != "cpu")
         for device, own in by_device.items():
-            parts: list[_Part] = []
+            parts: list[Range] = []
             used = 0
             for one in own:
                 for start in range(one.start, one.start + one.length, PACK_BYTES):
@@ -123,7 +112,7 @@ class Staging:
                     if used + length > PACK_BYTES:
                         yield empty_bytes(used, device), parts
                         parts, used = [], 0
-                    parts.append(_Part(one.tensor, start, length, used))
+                    parts.append(Range(one.tensor, start, length, offset=used))
                     used += length + -length % ALIGNMENT
             yield empty_bytes(used, device), parts
 
