@@ -63,7 +63,7 @@ public class ExchangeBenchmarks
     /// <summary>Creates two workers that have both published before the first exchange.</summary>
     private void Start(ClusterKeySource? key)
     {
-        DpwaNode[] names = [new("w1", "127.0.0.1", 0), new("w2", "127.0.0.1", 0)];
+        WorkerAddress[] names = [new("w1", "127.0.0.1", 0), new("w2", "127.0.0.1", 0)];
         var options = new DpwaOptions
         {
             Seed = 1,
@@ -76,7 +76,7 @@ public class ExchangeBenchmarks
             // Otherwise, the library would warn that nothing is learned.
             LoggerFactory = new LoggerFactory(),
         };
-        _nodes = [.. names.Select(n => new DpwaConnection(n.Name, options with { Nodes = [n] }))];
+        _nodes = [.. names.Select(n => new DpwaConnection(n.Name, options with { Workers = [n] }))];
         foreach (DpwaConnection node in _nodes)
         {
             node.UpdateSend(_mine, 1);

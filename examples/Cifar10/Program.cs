@@ -38,7 +38,7 @@ static int Train(Settings settings, Display display)
     Device device = settings.UseDevice();
 
     // Each worker trains on its own share of the images.
-    DataShard shard = cluster is null ? new DataShard(worker: 0, workers: 1) : DataShard.Of(cluster, settings.Name);
+    DataShard shard = cluster is null ? new DataShard(rank: 0, worldSize: 1) : DataShard.Of(cluster, settings.Name);
     ShardedSampler own = settings.Sampler(shard, data.Train);
     ImageBatches train = settings.TrainingBatches(data, shard, device);
     var test = new ImageBatches(data.Test, batchSize: 250) { Device = device };
@@ -58,14 +58,14 @@ static int Train(Settings settings, Display display)
         display.Say($"{settings.Name}: there is no {settings.CheckpointFile} yet, so this starts from the beginning");
     display.Say(
         $"{settings.Name}: {settings.Model} on {data.Description}, "
-            + $"{(joined is null ? "alone" : $"worker {shard.Worker + 1} of {shard.Workers}")}, "
+            + $"{(joined is null ? "alone" : $"worker {shard.Rank + 1} of {shard.WorldSize}")}, "
             + $"{own.Count:N0} of {data.Train.Count:N0} images an epoch");
 
     // Peers get a moving average of the loss. It starts with the loss of a model that guesses.
     var loss = new MovingAverage(initial: resumed?.Loss ?? Math.Log(data.ClassNames.Count));
     var summary = new Summary(settings.Name, resumed);
     var steps = new StepTrace(settings);
-    int stepsPerEpoch = train.Batches(data.Train.Count / shard.Workers);
+    int stepsPerEpoch = train.Batches(data.Train.Count / shard.WorldSize);
 
     // The plan counts the steps of all workers, so a fast one takes more of them, and survivors take those of a dead one.
     using IEnumerator<long>? plan = joined?.Steps((long)settings.Epochs * stepsPerEpoch).GetEnumerator();

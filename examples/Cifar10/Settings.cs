@@ -77,7 +77,7 @@ internal sealed partial record Settings
     public ImageBatches TrainingBatches(DataSet data, DataShard shard, torch.Device device) => new(data.Train, BatchSize)
     {
         Augmentation = data.Augmentation,
-        Seed = new SplitMix64((ulong)Seed, (ulong)shard.Worker).Next(),
+        Seed = new SplitMix64((ulong)Seed, (ulong)shard.Rank).Next(),
         Device = device,
     };
 

@@ -24,7 +24,7 @@ return CommandLine.Run(args, settings =>
     (DigitSet train, DigitSet test) = DigitFiles.Load(settings.Data).Split();
 
     // [dpwa 1 of 3] Join the cluster, or train alone if there is none.
-    var place = WorkerPlace.Find();
+    var place = WorkerInfo.Find();
     using var dpwa = new DpwaConnection(place);
 
     // Use the share of the first epoch throughout, so that no worker ever sees another worker's images.
@@ -37,7 +37,7 @@ return CommandLine.Run(args, settings =>
 
     // All workers start with the same network and draw different batches.
     var net = new Perceptron(settings.Seed);
-    var random = new Random(settings.Seed + shard.Worker);
+    var random = new Random(settings.Seed + shard.Rank);
     int[] batch = new int[settings.BatchSize];
     double loss = Math.Log(Perceptron.Classes);
     int averaged = 0,

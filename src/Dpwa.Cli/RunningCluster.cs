@@ -7,10 +7,10 @@ namespace Dpwa.Cli;
 internal static class RunningCluster
 {
     /// <summary>Returns true if <c>dpwa run</c> has written a worker into the configuration of a joined training as its own.</summary>
-    public static bool IsHere(DpwaNode node) => node is { Listen: not null, ListenPort: not null };
+    public static bool IsHere(WorkerAddress node) => node is { Listen: not null, ListenPort: not null };
 
     /// <summary>Returns a worker of a joined training with its address from here. That of a router often works only from outside.</summary>
-    public static DpwaNode FromHere(DpwaNode node) =>
+    public static WorkerAddress FromHere(WorkerAddress node) =>
         IsHere(node) ? node with { Host = "127.0.0.1", Port = node.ListenPort!.Value } : node;
 
     /// <summary>
@@ -29,13 +29,13 @@ internal static class RunningCluster
         }
 
         var options = DpwaOptions.Load(path);
-        if (options.Members is not { } members) return options;
-        if (members.Gossip is not null) return options with { Nodes = [.. options.Nodes.Select(FromHere)] };
+        if (options.Discovery is not { } members) return options;
+        if (members.Gossip is not null) return options with { Workers = [.. options.Workers.Select(FromHere)] };
         try
         {
-            IReadOnlyList<DpwaNode> workers = await IMemberList.Of(members).ReadAsync(ct);
+            IReadOnlyList<WorkerAddress> workers = await IMemberList.Of(members).ReadAsync(ct);
             return workers.Count > 0 || mayBeEmpty
-                ? options with { Nodes = workers }
+                ? options with { Workers = workers }
                 : throw new LaunchException($"{path}: no worker is running by {members}.");
         }
         catch (SocketException e) when (mayBeEmpty && e.SocketErrorCode is SocketError.HostNotFound or SocketError.NoData)

@@ -7,13 +7,13 @@ namespace Dpwa.Native;
 internal static unsafe class CallerPlace
 {
     /// <summary>Returns the worker's share of the data, and its position on this machine.</summary>
-    public static (DataShard Shard, int LocalIndex) Find(in NativeOptions options)
+    public static (DataShard Shard, int LocalRank) Find(in NativeOptions options)
     {
         UseEnvironment(options.Environment);
         if (Inline(options) is var (name, parsed))
             return (DataShard.Of(parsed, name), 0);
-        WorkerPlace place = Launched(options);
-        return (place.Shard, place.LocalIndex);
+        WorkerInfo place = Launched(options);
+        return (place.Shard, place.LocalRank);
     }
 
     /// <summary>Joins the cluster.</summary>
@@ -22,7 +22,7 @@ internal static unsafe class CallerPlace
         UseEnvironment(options.Environment);
         if (Inline(options) is var (name, parsed))
             return new(name, Adjusted(parsed, options), memory);
-        WorkerPlace place = Launched(options);
+        WorkerInfo place = Launched(options);
         return new(place.With(Adjusted(place.Options, options)), memory);
     }
 
@@ -46,15 +46,15 @@ internal static unsafe class CallerPlace
             : throw new ArgumentException("The name of the worker is missing. It is needed with a configuration that is no file.");
     }
 
-    private static WorkerPlace Launched(in NativeOptions options)
+    private static WorkerInfo Launched(in NativeOptions options)
     {
         (string? name, string? config) = (Texts.Read(options.Name), Texts.Read(options.Config));
-        return WorkerPlace.FindIn(new LaunchEnvironment
+        return WorkerInfo.FindIn(new LaunchEnvironment
         {
             Variable = variable => variable switch
             {
-                WorkerPlace.NameVariable when name is not null => name,
-                WorkerPlace.FileVariable when config is not null => config,
+                WorkerInfo.NameVariable when name is not null => name,
+                WorkerInfo.FileVariable when config is not null => config,
                 _ => Environment.GetEnvironmentVariable(variable),
             },
         });

@@ -16,7 +16,7 @@ internal static unsafe partial class Exports
         ArgumentNullException.ThrowIfNull(workers);
         ArgumentNullException.ThrowIfNull(localIndex);
         (DataShard shard, *localIndex) = CallerPlace.Find(NativeOptions.Checked(options));
-        (*index, *workers) = (shard.Worker, shard.Workers);
+        (*index, *workers) = (shard.Rank, shard.WorldSize);
         return Status.Ok;
     });
 

@@ -175,7 +175,7 @@ internal static unsafe partial class Exports
         ArgumentNullException.ThrowIfNull(index);
         ArgumentNullException.ThrowIfNull(workers);
         DataShard shard = NativeWorker.Of(worker).Connection.Shard;
-        (*index, *workers) = (shard.Worker, shard.Workers);
+        (*index, *workers) = (shard.Rank, shard.WorldSize);
         return Status.Ok;
     });
 

@@ -5,7 +5,7 @@ using Dpwa.Rpc;
 namespace Dpwa.Simulation;
 
 /// <summary>The machine of a virtual worker, as the worker sees it: its clock, its timers and its connections.</summary>
-internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode node, ulong incarnation) : TimeProvider, INetwork
+internal sealed class VirtualHost(VirtualCluster cluster, int index, WorkerAddress node, ulong incarnation) : TimeProvider, INetwork
 {
     private readonly Queue<Action> _waiting = new();
     private readonly List<VirtualDuplex> _connections = [];
@@ -47,7 +47,7 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
     public void Run(Func<ValueTask> work) => cluster.Events.Watch(work());
 
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<IDuplex> ConnectAsync(DpwaNode peer)
+    public async ValueTask<IDuplex> ConnectAsync(WorkerAddress peer)
     {
         int to = cluster.IndexOf(peer);
         if (cluster.Network.IsSeparated(index, to, cluster.Now) || cluster.IsDropped?.Invoke(index, to) is true)
@@ -68,7 +68,7 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, DpwaNode no
         return mine;
     }
 
-    public IReadOnlyList<EndPoint> Listen(DpwaNode self, Func<IDuplex, ValueTask> accepted)
+    public IReadOnlyList<EndPoint> Listen(WorkerAddress self, Func<IDuplex, ValueTask> accepted)
     {
         Accept = accepted;
         return [new DnsEndPoint(self.Host, self.Port)];

@@ -23,7 +23,7 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     private double _lastLoss;
 
     /// <summary>
-    /// Joins the cluster, or trains alone if there is none. <see cref="WorkerPlace.Find"/> determines the worker's name
+    /// Joins the cluster, or trains alone if there is none. <see cref="WorkerInfo.Find"/> determines the worker's name
     /// from the launcher: <c>dpwa run</c>, Slurm, <c>mpirun</c>, <c>torchrun</c> or Kubernetes. Prints the result as
     /// one line to standard error.
     /// </summary>
@@ -78,12 +78,12 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// </summary>
     /// <param name="net">The model, in its final types and shapes. The caller owns it and must keep it until the
     /// adapter is disposed.</param>
-    /// <param name="place">The worker's place, from <see cref="WorkerPlace.Find"/>.</param>
+    /// <param name="place">The worker's place, from <see cref="WorkerInfo.Find"/>.</param>
     /// <param name="torchOptions">Selects the tensors to exchange; null for the defaults.</param>
     /// <exception cref="DpwaConfigurationException">The configuration or a filter is invalid.</exception>
     /// <exception cref="DpwaBindException">The worker cannot listen on its address.</exception>
     /// <exception cref="ArgumentException">A tensor cannot be exchanged.</exception>
-    public DpwaTorchAdapter(nn.Module net, WorkerPlace place, DpwaTorchOptions? torchOptions = null)
+    public DpwaTorchAdapter(nn.Module net, WorkerInfo place, DpwaTorchOptions? torchOptions = null)
         : this(net, [], torchOptions, parameters => new DpwaConnection(place, parameters))
     {
     }
@@ -310,7 +310,7 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
         _parameters.Dispose();
     }
 
-    private static DpwaConnection Launched(IParameterSet parameters) => new(WorkerPlace.Find(), parameters);
+    private static DpwaConnection Launched(IParameterSet parameters) => new(WorkerInfo.Find(), parameters);
 
     private void WarnOfFrozen(IReadOnlyList<string> changed)
     {

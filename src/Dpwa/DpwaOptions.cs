@@ -47,18 +47,18 @@ public sealed record DpwaOptions
     private readonly Configuration.Overridable<double> _fetchProbability = new(1);
 
     /// <summary>The workers, in the same order on all machines (<c>nodes</c>). The list is copied.</summary>
-    public IReadOnlyList<DpwaNode> Nodes
+    public IReadOnlyList<WorkerAddress> Workers
     {
         get;
 
         // Validate reports null, together with all other errors.
-        init => field = value is null ? null! : Configuration.ValueList<DpwaNode>.Of(value);
-    } = Configuration.ValueList<DpwaNode>.Empty;
+        init => field = value is null ? null! : Configuration.ValueList<WorkerAddress>.Of(value);
+    } = Configuration.ValueList<WorkerAddress>.Empty;
 
     /// <summary>
-    /// How workers find each other at run time (<c>members</c>). Null: <see cref="Nodes"/> is the list of all workers.
+    /// How workers find each other at run time (<c>members</c>). Null: <see cref="Workers"/> is the list of all workers.
     /// </summary>
-    public MembersOptions? Members { get; init; }
+    public DiscoveryOptions? Discovery { get; init; }
 
     /// <summary>
     /// The probability, in [0, 1], that a step starts an exchange (<c>fetch_probability</c>, default 1; with the method
@@ -230,17 +230,17 @@ public sealed record DpwaOptions
 
     /// <summary>Returns the worker with this name.</summary>
     /// <exception cref="DpwaConfigurationException">No worker has this name. The message lists the names.</exception>
-    public DpwaNode Node(string name) => Configuration.OptionsValidator.FindNode(this, name);
+    public WorkerAddress Worker(string name) => Configuration.OptionsValidator.FindNode(this, name);
 
     /// <summary>Returns a path of these options, which is relative to the folder of the configuration file.</summary>
     internal string Locate(string path) =>
         Source is { } source && Path.GetDirectoryName(source) is { Length: > 0 } folder ? Path.Combine(folder, path) : path;
 
-    /// <summary>Returns the position of a worker in <see cref="Nodes"/>, which is the same on every machine.</summary>
+    /// <summary>Returns the position of a worker in <see cref="Workers"/>, which is the same on every machine.</summary>
     /// <exception cref="DpwaConfigurationException">No worker has this name.</exception>
     internal int IndexOf(string name)
     {
-        DpwaNode node = Node(name);
-        return Nodes.TakeWhile(other => other.Name != node.Name).Count();
+        WorkerAddress node = Worker(name);
+        return Workers.TakeWhile(other => other.Name != node.Name).Count();
     }
 }

@@ -37,7 +37,7 @@ public enum FailureKind
     OtherCluster,
 
     /// <summary>A different worker listens on the peer's address.</summary>
-    OtherNode,
+    WrongWorker,
 
     /// <summary>The peer has not published any parameters yet.</summary>
     NotReady,
@@ -63,7 +63,7 @@ public enum FailureKind
     NothingNewer,
 
     /// <summary>The peer does not know this worker, or has removed it.</summary>
-    NotAMember,
+    NotAPeer,
 
     /// <summary>
     /// This worker has never reached the peer, and the peer has no connection to it. The peer has not joined yet, or both are behind a
@@ -119,9 +119,9 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.OtherModel => "build the same model, with the same filters and the same method, in every worker",
         FailureKind.OtherCluster =>
             "give all workers of one cluster the same 'cluster', and workers of different clusters different ports",
-        FailureKind.NotAMember =>
+        FailureKind.NotAPeer =>
             "add this worker under 'nodes' in the peer's configuration, or with AddPeer; if it was removed on purpose, stop it",
-        FailureKind.OtherNode => "use the same configuration for all workers, and check which one was started there",
+        FailureKind.WrongWorker => "use the same configuration for all workers, and check which one was started there",
         FailureKind.NotReady =>
             "this is normal if it has just started: it publishes with its first UpdateSend; otherwise, check whether its parameters "
                 + "are finite",

@@ -33,7 +33,7 @@ public enum Topology
     /// <summary>
     /// A random worker on the same machine or, on average once per step and machine, on another one. For machines with
     /// several workers each and a slow network between them. Workers are on one machine if their
-    /// <see cref="DpwaNode.Host"/> is the same.
+    /// <see cref="WorkerAddress.Host"/> is the same.
     /// </summary>
     Hosts,
 }

@@ -41,13 +41,13 @@ public sealed class CertCommandTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task Check_says_why_it_is_not_let_in()
     {
-        await using var node = new DpwaConnection("w1", new DpwaOptions { Nodes = [new("w1", "127.0.0.1", 0)] });
+        await using var node = new DpwaConnection("w1", new DpwaOptions { Workers = [new("w1", "127.0.0.1", 0)] });
         Command made = await DpwaAsync("cert", "--cluster-key", "cluster.key");
         Folder.Write("dpwa.yaml", $"nodes: [{{name: w1, host: 127.0.0.1, port: {PortOf(node)}}}]\ncluster_key: {{file: cluster.key}}\n");
 
         Command check = await DpwaAsync("check", "--timeout", "60", "--json");
 
-        JsonElement report = JsonDocument.Parse(check.OutputText).RootElement.GetProperty("nodes")[0];
+        JsonElement report = JsonDocument.Parse(check.OutputText).RootElement.GetProperty("workers")[0];
         Assert.Equal((1, "stranger"), (check.ExitCode, report.GetProperty("state").GetString()));
         Assert.Contains("it has neither 'tls' nor 'cluster_key', but this side encrypts", $"{report.GetProperty("advice")}");
     }
@@ -138,7 +138,7 @@ public sealed class CertCommandTests : CommandTest
 
     private DpwaConnection Start(string name) => new(name, new DpwaOptions
     {
-        Nodes = [new(name, "127.0.0.1", 0)],
+        Workers = [new(name, "127.0.0.1", 0)],
         Tls = TlsOptions.Folder(Folder["certs"]),
         Timeout = TimeSpan.FromSeconds(60),
     });

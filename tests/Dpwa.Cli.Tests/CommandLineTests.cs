@@ -104,7 +104,7 @@ public sealed class CommandLineTests : CommandTest
         var address = new Uri(new(said.RootElement.GetProperty("url").GetString()!), "api/cluster");
 
         using var client = new HttpClient();
-        Assert.Contains("\"nodes\":[\"w1\",\"w2\"]", await client.GetStringAsync(address, TestContext.Current.CancellationToken));
+        Assert.Contains("\"workers\":[\"w1\",\"w2\"]", await client.GetStringAsync(address, TestContext.Current.CancellationToken));
         Assert.True(File.Exists(Folder[".dpwa/runs.db"]));
         await dashboard.SignalAsync("TERM");
         Assert.Equal(0, await dashboard.ExitCodeAsync());

@@ -29,7 +29,7 @@ public sealed class SimulateTests : CommandTest
 
         Assert.Equal(
             ("dpwa", "random", 512),
-            (answer.GetProperty("method").GetString(), answer.GetProperty("topology").GetString(), answer.GetProperty("nodes").GetInt32()));
+            (answer.GetProperty("method").GetString(), answer.GetProperty("topology").GetString(), answer.GetProperty("workers").GetInt32()));
         Assert.True(answer.GetProperty("seconds").GetDouble() > 0 && answer.GetProperty("peak_rss_mb").GetDouble() > 1);
         Assert.Equal(Enumerable.Range(0, 17).Select(round => (double)round), Course(answer, "round"));
         Assert.Equal(Enumerable.Range(0, 17).Select(round => 64.0 * round), Course(answer, "bytes_per_node"));

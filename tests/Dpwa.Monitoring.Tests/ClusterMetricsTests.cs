@@ -14,7 +14,7 @@ public sealed partial class ClusterMetricsTests
     [Fact]
     public async Task Each_worker_has_its_own_samples()
     {
-        NodeStatus other = Status("w2") with { Round = 7, Loss = null, Samples = null, Sketch = [3, 0] };
+        WorkerStatus other = Status("w2") with { Round = 7, Loss = null, Samples = null, Sketch = [3, 0] };
         Dictionary<string, double> samples = await Scrape(Status("w1"), other);
         Assert.Equal(100, samples["""dpwa_steps_total{dpwa_node="w1"}"""]);
         Assert.Equal(7, samples["""dpwa_steps_total{dpwa_node="w2"}"""]);
@@ -56,7 +56,7 @@ public sealed partial class ClusterMetricsTests
     public async Task The_number_of_series_does_not_grow_with_the_pairs()
     {
         string[] names = [.. Enumerable.Range(0, 64).Select(i => $"w{i}")];
-        IEnumerable<NodeStatus> nodes = names.Select(name =>
+        IEnumerable<WorkerStatus> nodes = names.Select(name =>
             Status(name) with
             {
                 Peers = [.. names.Where(n => n != name).Select(n => new PeerStatus(n, "", 1000, PeerState.Available, null, 0, 0, 0, 0))],
@@ -68,7 +68,7 @@ public sealed partial class ClusterMetricsTests
     [Fact]
     public async Task A_hostile_worker_cannot_change_the_metrics_of_others()
     {
-        NodeStatus evil = Status("\"} 1\nfake_metric 1\n") with
+        WorkerStatus evil = Status("\"} 1\nfake_metric 1\n") with
         {
             Outcomes = [.. Enumerable.Repeat(1L, 1000)],
             BlockedSeconds = double.NaN,
@@ -116,7 +116,7 @@ public sealed partial class ClusterMetricsTests
         ];
     }
 
-    internal static NodeView Running(NodeStatus status) =>
+    internal static NodeView Running(WorkerStatus status) =>
         new(new(status.Name, "127.0.0.1", 1), WatchState.Running, Views.Start) { Status = status };
 
     internal static async Task<string> Text(ClusterView view)
@@ -126,7 +126,7 @@ public sealed partial class ClusterMetricsTests
         return Encoding.UTF8.GetString(output.ToArray());
     }
 
-    internal static NodeStatus Status(string name) => new()
+    internal static WorkerStatus Status(string name) => new()
     {
         Name = name,
         Version = "1",
@@ -145,7 +145,7 @@ public sealed partial class ClusterMetricsTests
         Peers = [new("w2", "127.0.0.1:1", 900, PeerState.BackingOff, "w2 hung up", 1000, 500, 90, 8)],
     };
 
-    private static Task<Dictionary<string, double>> Scrape(params NodeStatus[] nodes) => Scrape(Views.At(0, [.. nodes.Select(Running)]));
+    private static Task<Dictionary<string, double>> Scrape(params WorkerStatus[] nodes) => Scrape(Views.At(0, [.. nodes.Select(Running)]));
 
     private static async Task<Dictionary<string, double>> Scrape(ClusterView view) =>
         (await Text(view))

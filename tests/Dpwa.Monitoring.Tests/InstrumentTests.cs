@@ -32,18 +32,18 @@ public sealed partial class InstrumentTests
         Assert.All(StatusMetric.All, m => Assert.Equal(ClusterMetrics.NameOf(m), Rows().Single(r => r.Name == m.Name).Prometheus));
 
         // A worker that has left is read no more.
-        Assert.Contains("w2", listener.Nodes);
+        Assert.Contains("w2", listener.Workers);
         await workers.DisposeAsync();
-        listener.Nodes.Clear();
+        listener.Workers.Clear();
         listener.Read();
-        Assert.Empty(listener.Nodes);
+        Assert.Empty(listener.Workers);
     }
 
     /// <summary>In a large cluster, only the first hundred peers have their own series.</summary>
     [Fact]
     public void Peers_beyond_the_limit_are_summed_up()
     {
-        NodeStatus status = ClusterMetricsTests.Status("w1") with
+        WorkerStatus status = ClusterMetricsTests.Status("w1") with
         {
             Peers = [.. Enumerable.Range(0, 5).Select(i => new PeerStatus($"p{i}", "", 1000, PeerState.Available, null, 0, 0, 10 + i, i))],
         };
@@ -96,7 +96,7 @@ public sealed partial class InstrumentTests
 
         public ConcurrentDictionary<string, string> Attributes { get; } = new();
 
-        public ConcurrentBag<string> Nodes { get; } = [];
+        public ConcurrentBag<string> Workers { get; } = [];
 
         public void Read() => _listener.RecordObservableInstruments();
 
@@ -105,7 +105,7 @@ public sealed partial class InstrumentTests
         private void Record(Instrument instrument, ReadOnlySpan<KeyValuePair<string, object?>> tags)
         {
             Assert.Equal("dpwa.node", tags[0].Key);
-            Nodes.Add((string)tags[0].Value!);
+            Workers.Add((string)tags[0].Value!);
             string[] others = [.. tags[1..].ToArray().Select(t => t.Key)];
             Attributes[instrument.Name] = string.Join(", ", others);
         }

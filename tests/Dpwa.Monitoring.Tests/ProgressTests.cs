@@ -42,7 +42,7 @@ public sealed class ProgressTests
     [InlineData(0.5, -1.0, false)]
     [InlineData(0.5, 1e300, false)]
     public void A_status_with_an_impossible_progress_is_rejected(double done, double seconds, bool isValid) =>
-        Assert.Equal(isValid, NodeStatus.TryDecode(With("w1", done, seconds).Status!.Encode()) is not null);
+        Assert.Equal(isValid, WorkerStatus.TryDecode(With("w1", done, seconds).Status!.Encode()) is not null);
 
     private static NodeView With(string name, double done, double seconds, WorkerPhase phase = WorkerPhase.Training)
     {

@@ -24,7 +24,7 @@ public sealed class PrometheusTests
         await using var workers = new Workers(3);
         using var folder = new TemporaryFolder();
         await using DashboardServer dashboard = await DashboardServer.StartAsync(
-            new() { Title = "c", Nodes = ["w1", "w2", "w3"], Data = folder.File("runs.db"), Port = 0 });
+            new() { Title = "c", Workers = ["w1", "w2", "w3"], Data = folder.File("runs.db"), Port = 0 });
         using var prometheus = new Server(program, folder, dashboard.Address.Port);
 
         // A proxy from the environment cannot reach this machine.
@@ -56,7 +56,7 @@ public sealed class PrometheusTests
     }
 
     private static ClusterView View(Workers workers) =>
-        Views.At(0, [.. workers.Nodes.Select((node, i) => ClusterMetricsTests.Running(node.Status with { Sketch = [i, 1] }))]);
+        Views.At(0, [.. workers.Connections.Select((node, i) => ClusterMetricsTests.Running(node.Status with { Sketch = [i, 1] }))]);
 
     /// <summary>Returns the number of series that a query finds; −1 while the server is not ready.</summary>
     private static async Task<int> Count(HttpClient http, string query, CancellationToken ct)

@@ -116,7 +116,7 @@ public sealed partial class RunTests : IDisposable
         Assert.Equal(
             (1, 60.0, "running running notAnswering"),
             (update.GetProperty("run").GetInt64(), update.GetProperty("t").GetDouble(), States(update)));
-        Assert.Equal(["w1: 1, 4", "w2: 2, ", "w0: , 3"], History.Nodes.Select(node => $"{node.Name}: {string.Join(", ", node.Loss)}"));
+        Assert.Equal(["w1: 1, 4", "w2: 2, ", "w0: , 3"], History.Workers.Select(node => $"{node.Name}: {string.Join(", ", node.Loss)}"));
         Assert.Equal([new("w1", "w0", 1, 0), new("w2", "w1", 3, 0)], History.Edges);
     }
 
@@ -157,7 +157,7 @@ public sealed partial class RunTests : IDisposable
         RunHistory all = new RunReader(Data).History(1, RunStore.MaxPoints)!;
         Assert.Equal((8, seconds / 8, seconds), (all.Width, all.Times.Count, all.Cluster["averaged"].Sum()));
         // The mean loss of the first eight seconds (0 to 7), and the last clock of the run.
-        Assert.Equal((3.5f, 3.5f, seconds - 1), (all.Nodes[0].Loss[0], all.Cluster["loss"][0], all.Nodes[0].Clock[^1]));
+        Assert.Equal((3.5f, 3.5f, seconds - 1), (all.Workers[0].Loss[0], all.Cluster["loss"][0], all.Workers[0].Clock[^1]));
         Assert.Equal((64, seconds / 64, seconds), (History.Width, History.Times.Count, History.Cluster["averaged"].Sum()));
         Assert.Equal([new("w2", "w1", seconds, 0)], all.Edges);
         Assert.InRange(new FileInfo(Data).Length + new FileInfo($"{Data}-wal").Length, 0, 1_000_000);
@@ -239,7 +239,7 @@ public sealed partial class RunTests : IDisposable
         Assert.Equal([0, 4], run.Times);
         Assert.Equal(
             ["w2: 1, 2; 10, 20", "w1: , 3; , 30"],
-            run.Nodes.Select(node => $"{node.Name}: {string.Join(", ", node.Loss)}; {string.Join(", ", node.Clock)}"));
+            run.Workers.Select(node => $"{node.Name}: {string.Join(", ", node.Loss)}; {string.Join(", ", node.Clock)}"));
         Assert.Equal([6, 7], run.Cluster["averaged"]);
         Assert.Equal([new("w1", "w2", 13, 1)], run.Edges);
         Assert.Equal("w1 started", Assert.Single(run.Events).Text);
@@ -262,7 +262,7 @@ public sealed partial class RunTests : IDisposable
         JsonSerializer.SerializeToElement(_recorder.Add(Views.At(seconds, nodes)), PageFiles.Json);
 
     private static string States(JsonElement update) =>
-        string.Join(' ', update.GetProperty("nodes").EnumerateArray().Select(node => node.GetProperty("state").GetString()));
+        string.Join(' ', update.GetProperty("workers").EnumerateArray().Select(node => node.GetProperty("state").GetString()));
 
     private void Restart(params string[] workers)
     {

@@ -102,7 +102,7 @@ public sealed class ServerTests : IDisposable
                 (s, "running"),
                 (
                     update.RootElement.GetProperty("t").GetInt32(),
-                    update.RootElement.GetProperty("nodes")[0].GetProperty("state").GetString()));
+                    update.RootElement.GetProperty("workers")[0].GetProperty("state").GetString()));
             await listening.ReadLineAsync(Ct);
         }
 
@@ -114,7 +114,7 @@ public sealed class ServerTests : IDisposable
             (3, "w1"),
             (
                 stored.RootElement.GetProperty("times").GetArrayLength(),
-                stored.RootElement.GetProperty("nodes")[0].GetProperty("name").GetString()));
+                stored.RootElement.GetProperty("workers")[0].GetProperty("name").GetString()));
 
         static ClusterView View(int s) => Views.At(s, Views.Running("w1", step: s), Views.Running("w2"));
     }
@@ -182,7 +182,7 @@ public sealed class ServerTests : IDisposable
 
     private Task<DashboardServer> Start(Func<DashboardOptions, DashboardOptions>? change = null)
     {
-        var options = new DashboardOptions { Title = "dpwa.yaml", Nodes = ["w1", "w2"], Data = _folder.File("runs.db"), Port = 0 };
+        var options = new DashboardOptions { Title = "dpwa.yaml", Workers = ["w1", "w2"], Data = _folder.File("runs.db"), Port = 0 };
         return DashboardServer.StartAsync(change?.Invoke(options) ?? options, Ct);
     }
 

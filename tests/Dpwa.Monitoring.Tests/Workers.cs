@@ -12,7 +12,7 @@ internal sealed class Workers : IAsyncDisposable
     public Workers(int count)
     {
         _values = [.. Enumerable.Range(0, count).Select(i => new float[] { i, 0, 0 })];
-        Nodes =
+        Connections =
         [
             .. Enumerable
                 .Range(1, count)
@@ -20,7 +20,7 @@ internal sealed class Workers : IAsyncDisposable
                     $"w{i}",
                     new DpwaOptions
                     {
-                        Nodes = [new DpwaNode($"w{i}", "127.0.0.1", 0)],
+                        Workers = [new WorkerAddress($"w{i}", "127.0.0.1", 0)],
                         Seed = 1,
                         Bootstrap = BootstrapSource.None,
                         Transport = TransportChoice.Tcp,
@@ -28,23 +28,23 @@ internal sealed class Workers : IAsyncDisposable
                     })),
         ];
         for (int i = 0; i < count; i++)
-            Nodes[i].UpdateSend(_values[i], 1);
-        foreach (DpwaConnection node in Nodes)
+            Connections[i].UpdateSend(_values[i], 1);
+        foreach (DpwaConnection node in Connections)
         {
             for (int i = 0; i < count; i++)
             {
-                if (node != Nodes[i])
-                    node.AddPeer(new DpwaNode($"w{i + 1}", "127.0.0.1", ((IPEndPoint)Nodes[i].ListenEndPoint).Port));
+                if (node != Connections[i])
+                    node.AddPeer(new WorkerAddress($"w{i + 1}", "127.0.0.1", ((IPEndPoint)Connections[i].ListenEndPoint).Port));
             }
         }
     }
 
-    public DpwaConnection[] Nodes { get; }
+    public DpwaConnection[] Connections { get; }
 
     /// <summary>Runs steps of each worker until it has averaged, one worker after the other.</summary>
     public void Average()
     {
-        foreach ((DpwaConnection node, float[] values) in Nodes.Zip(_values))
+        foreach ((DpwaConnection node, float[] values) in Connections.Zip(_values))
         {
             node.AddSamples(10);
             Exchanges.UntilAveragedAsync(node, values).GetAwaiter().GetResult();
@@ -54,14 +54,14 @@ internal sealed class Workers : IAsyncDisposable
     /// <summary>Averages in a loop with a plan, until each worker has estimated the time left, so that it has every metric.</summary>
     public void AverageWithPlan()
     {
-        _plans ??= [.. Nodes.Select(node => node.Steps(1_000_000_000).GetEnumerator())];
+        _plans ??= [.. Connections.Select(node => node.Steps(1_000_000_000).GetEnumerator())];
         do
         {
             Assert.All(_plans, plan => Assert.True(plan.MoveNext()));
             Average();
         }
-        while (Nodes.Any(node => node.Status.SecondsLeft is null));
+        while (Connections.Any(node => node.Status.SecondsLeft is null));
     }
 
-    public async ValueTask DisposeAsync() => await Task.WhenAll(Nodes.Select(n => n.DisposeAsync().AsTask()));
+    public async ValueTask DisposeAsync() => await Task.WhenAll(Connections.Select(n => n.DisposeAsync().AsTask()));
 }

@@ -5,7 +5,7 @@ internal static class Endless
 {
     public static void Run()
     {
-        using var node = new DpwaConnection("w1", new DpwaOptions { Nodes = [new DpwaNode("w1", "127.0.0.1", 0)] });
+        using var node = new DpwaConnection("w1", new DpwaOptions { Workers = [new WorkerAddress("w1", "127.0.0.1", 0)] });
         node.UpdateSend([1], 1);
         LineLogs.Say("training");
         Thread.Sleep(Timeout.Infinite);

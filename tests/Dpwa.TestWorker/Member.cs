@@ -14,9 +14,9 @@ internal static class Member
     public static void Run(string endFile)
     {
         using var logs = new LineLogs();
-        using var node = new DpwaConnection(WorkerPlace.Find(options => options with { LoggerFactory = logs }));
-        (int own, float[] x, bool knowsAll) = (node.Shard.Worker, new float[node.Shard.Workers + 1], false);
-        LineLogs.Say($"has share {own + 1} of {node.Shard.Workers}");
+        using var node = new DpwaConnection(WorkerInfo.Find(options => options with { LoggerFactory = logs }));
+        (int own, float[] x, bool knowsAll) = (node.Shard.Rank, new float[node.Shard.WorldSize + 1], false);
+        LineLogs.Say($"has share {own + 1} of {node.Shard.WorldSize}");
         var random = new Random(own);
         while (!File.Exists(endFile) && !StopSignal.Token.IsCancellationRequested)
         {

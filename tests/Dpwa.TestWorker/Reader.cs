@@ -17,7 +17,7 @@ internal static class Reader
     public static void Run(int samples, int batchSize, int seed)
     {
         using var logs = new LineLogs();
-        using var node = new DpwaConnection(WorkerPlace.Find(options => options with { LoggerFactory = logs }));
+        using var node = new DpwaConnection(WorkerInfo.Find(options => options with { LoggerFactory = logs }));
         float[] weights = new float[Features];
         node.Bootstrap(weights, wait: TimeSpan.FromSeconds(1));
         foreach (int[] batch in node.Batches(samples, batchSize, epochs: 1, seed: seed))

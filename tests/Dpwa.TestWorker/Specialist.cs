@@ -13,8 +13,8 @@ internal static class Specialist
     /// <summary>Trains, says what it <c>knows</c>, and merges its model with the others'.</summary>
     public static async Task RunAsync(string name, DpwaOptions options, int steps)
     {
-        float[] x = new float[options.Nodes.Count];
-        int own = options.Nodes.ToList().FindIndex(node => node.Name == name);
+        float[] x = new float[options.Workers.Count];
+        int own = options.Workers.ToList().FindIndex(node => node.Name == name);
         using var logs = new LineLogs();
         await using var node = new DpwaConnection(name, options with { LoggerFactory = logs });
         for (int step = 0; step < steps; step++)

@@ -62,7 +62,8 @@ internal static class Starved
         Console.WriteLine("disposed");
     }
 
-    private static DpwaConnection Join(string name, DpwaOptions options) => new(name, options with { Nodes = [new(name, "localhost", 0)] });
+    private static DpwaConnection Join(string name, DpwaOptions options) =>
+        new(name, options with { Workers = [new(name, "localhost", 0)] });
 
     private static UpdateOutcome Step(DpwaConnection worker, float[] model)
     {

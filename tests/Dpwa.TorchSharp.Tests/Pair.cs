@@ -13,7 +13,7 @@ internal sealed class Pair : IDisposable
     public Pair(nn.Module mine, nn.Module theirs, DpwaTorchOptions? torchOptions = null, DpwaTorchOptions? theirOptions = null)
     {
         // Tests fill models with any numbers, whenever they like.
-        var options = new DpwaOptions { Nodes = [new("w1", "w1", 1), new("w2", "w2", 1)], Policies = new() { OutlierFilter = false } };
+        var options = new DpwaOptions { Workers = [new("w1", "w1", 1), new("w2", "w2", 1)], Policies = new() { OutlierFilter = false } };
         _cluster = new(options, seed: 1);
         Mine = new(mine, [], torchOptions, set => _cluster.Connect(0, set, options with { LoggerFactory = Log }));
         Theirs = new(theirs, [], theirOptions ?? torchOptions, set => _cluster.Connect(1, set, options with { FetchProbability = 0 }));

@@ -59,8 +59,8 @@ public sealed class Corpus
     /// </summary>
     public ReadOnlyMemory<long> Of(DataShard shard)
     {
-        int start = (int)((long)_trained * shard.Worker / shard.Workers);
-        int end = (int)((long)_trained * (shard.Worker + 1) / shard.Workers);
+        int start = (int)((long)_trained * shard.Rank / shard.WorldSize);
+        int end = (int)((long)_trained * (shard.Rank + 1) / shard.WorldSize);
         return _tokens.AsMemory(start, end - start);
     }
 

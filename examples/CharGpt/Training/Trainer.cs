@@ -36,7 +36,7 @@ internal sealed class Trainer(Settings settings, Corpus corpus, DataShard shard)
         int taken = 0, failed = 0;
 
         // Each worker draws its own windows, and the same ones in every run.
-        var random = new Random(unchecked((int)settings.Seed * 1_000_003 + shard.Worker));
+        var random = new Random(unchecked((int)settings.Seed * 1_000_003 + shard.Rank));
 
         // In a cluster, the loop ends when the workers together are done, so a fast worker takes more steps.
         foreach (long step in dpwa?.Steps(settings.Steps) ?? Enumerable.Range(0, settings.Steps).Select(step => (long)step))

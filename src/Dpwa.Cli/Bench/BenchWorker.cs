@@ -79,7 +79,7 @@ internal sealed class BenchWorker(BenchSettings settings, int index)
         string name = $"w{index + 1}";
         DpwaOptions options = GossipMethods.Options(settings.Method) with
         {
-            Nodes = [new(name, "127.0.0.1", 0)],
+            Workers = [new(name, "127.0.0.1", 0)],
             Transport = Enum.Parse<TransportChoice>(settings.Transport.Replace("_", "", StringComparison.Ordinal), ignoreCase: true),
             Codec = Enum.Parse<PayloadCodec>(settings.Codec, ignoreCase: true),
 

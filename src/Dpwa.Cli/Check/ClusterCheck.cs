@@ -24,7 +24,7 @@ internal enum NodeState
 }
 
 internal sealed record NodeReport(
-    DpwaNode Node, NodeState State, IReadOnlyList<IPAddress> Addresses, bool IsLocal, IReadOnlyList<string> Advice)
+    WorkerAddress Node, NodeState State, IReadOnlyList<IPAddress> Addresses, bool IsLocal, IReadOnlyList<string> Advice)
 {
     public NodeGreeting? Greeting { get; init; }
 
@@ -35,10 +35,10 @@ internal sealed record NodeReport(
 /// <summary>Checks from this machine whether each worker can be reached, and says how to fix problems.</summary>
 /// <param name="probe">Connects to the workers, as <see cref="NodeProbe.ProbeAsync"/> does.</param>
 internal sealed class ClusterCheck(
-    IHostLookup hosts, Func<DpwaNode, IPEndPoint, CancellationToken, Task<ProbeResult>> probe, PortCheck ports)
+    IHostLookup hosts, Func<WorkerAddress, IPEndPoint, CancellationToken, Task<ProbeResult>> probe, PortCheck ports)
 {
     /// <summary>Checks all workers in parallel, and returns a report for each, in the same order.</summary>
-    public async Task<IReadOnlyList<NodeReport>> RunAsync(IReadOnlyList<DpwaNode> nodes, CancellationToken ct = default)
+    public async Task<IReadOnlyList<NodeReport>> RunAsync(IReadOnlyList<WorkerAddress> nodes, CancellationToken ct = default)
     {
         NodeReport[] reports = await Task.WhenAll(nodes.Select(node => CheckAsync(node, ct)));
         reports = [.. reports.Select(report => CompareAddresses(report, reports))];
@@ -56,7 +56,7 @@ internal sealed class ClusterCheck(
 
     /// <summary>Checks the workers of a joined training, many of which can be reached only through a peer.</summary>
     public async Task<IReadOnlyList<NodeReport>> RunAsync(ClusterView view, CancellationToken ct = default) =>
-        CompareModels(await Task.WhenAll(view.Nodes.Select(async seen => seen switch
+        CompareModels(await Task.WhenAll(view.Workers.Select(async seen => seen switch
         {
             { State: WatchState.Running, Through: { } peer, Status: { } status } =>
                 new NodeReport(seen.Node, NodeState.Running, [], IsLocal: false, [$"It answers through {peer}, as behind a router."])
@@ -71,7 +71,7 @@ internal sealed class ClusterCheck(
             _ => await CheckAsync(seen.Node, ct),
         })));
 
-    private async Task<NodeReport> CheckAsync(DpwaNode node, CancellationToken ct)
+    private async Task<NodeReport> CheckAsync(WorkerAddress node, CancellationToken ct)
     {
         IReadOnlyList<IPAddress>? addresses = await hosts.ResolveAsync(node.Host, ct);
         if (addresses is null or [])
@@ -113,13 +113,13 @@ internal sealed class ClusterCheck(
 
     // A worker may not listen on all addresses of its host, which may even include another machine's. Use the best
     // result.
-    private async Task<ProbeResult> ProbeAsync(DpwaNode node, IReadOnlyList<IPAddress> addresses, CancellationToken ct)
+    private async Task<ProbeResult> ProbeAsync(WorkerAddress node, IReadOnlyList<IPAddress> addresses, CancellationToken ct)
     {
         ProbeResult[] found = await Task.WhenAll(addresses.Select(address => probe(node, new(address, node.Port), ct)));
         return found.MinBy(result => result.Outcome)!;
     }
 
-    private static string? Advice(DpwaNode node, ProbeResult found)
+    private static string? Advice(WorkerAddress node, ProbeResult found)
     {
         string place = node.Address;
         return (found.Outcome, found.Failure?.Kind) switch
@@ -131,7 +131,7 @@ internal sealed class ClusterCheck(
             (ProbeOutcome.Unreachable, _) => $"Cannot reach {node.Host}. Is its address correct, and is this machine in the same network?",
             (_, FailureKind.OtherCluster) => $"Another cluster uses {place}. Use other ports for one of the clusters, "
                 + "or set the same 'cluster' for all workers of one cluster.",
-            (_, FailureKind.OtherNode) => "Names or addresses differ between configurations. Use the same file for all workers, "
+            (_, FailureKind.WrongWorker) => "Names or addresses differ between configurations. Use the same file for all workers, "
                 + $"and check which worker was started at {place}.",
             (_, FailureKind.NotAuthenticated) => $"This machine and the worker at {place} need matching certificates "
                 + "or the same cluster key. 'dpwa cert' creates them.",
@@ -194,7 +194,7 @@ internal sealed class ClusterCheck(
     private static bool IsOnlyHere(IReadOnlyList<IPAddress> addresses) =>
         addresses.Count > 0 && addresses.All(IPAddress.IsLoopback) && !addresses.Contains(SocketListener.DebianOwnName);
 
-    private static string Sentence(string problem, DpwaNode node)
+    private static string Sentence(string problem, WorkerAddress node)
     {
         // The output shows the place in the file anyway.
         string place = $"{node.Source}: ";
@@ -228,13 +228,13 @@ internal sealed record ProbeResult(ProbeOutcome Outcome, NodeGreeting? Greeting 
 internal sealed class NodeProbe(Operator me, DpwaOptions options, TimeSpan timeout)
 {
     /// <summary>Tests whether a worker answers at an address. Network failures are returned, not thrown.</summary>
-    public async Task<ProbeResult> ProbeAsync(DpwaNode node, IPEndPoint endpoint, CancellationToken ct)
+    public async Task<ProbeResult> ProbeAsync(WorkerAddress node, IPEndPoint endpoint, CancellationToken ct)
     {
         using var late = new CancellationTokenSource(timeout);
         using var either = CancellationTokenSource.CreateLinkedTokenSource(late.Token, ct);
         try
         {
-            DpwaNode there = node with { Host = endpoint.Address.ToString(), Port = endpoint.Port };
+            WorkerAddress there = node with { Host = endpoint.Address.ToString(), Port = endpoint.Port };
             using NodeQuery query = me.Query(there, options);
             return new(ProbeOutcome.Running, await query.GreetAsync(either.Token).WaitAsync(ct));
         }

@@ -50,12 +50,12 @@ internal static class Diagnosis
         {
             IReadOnlyList<NodeLink> links = Links.Of(view);
             IEnumerable<Finding?> seen = reports.Zip(
-                view.Nodes, (report, node) => report.Greeting is null ? OnlyHere(report, view) : NoStatus(node));
+                view.Workers, (report, node) => report.Greeting is null ? OnlyHere(report, view) : NoStatus(node));
             found.AddRange(seen.OfType<Finding>());
             found.AddRange([.. DuplicateNames(view), .. Versions(view), .. Clocks(view)]);
 
             // With gossip, each machine has other addresses: its own, and those of its tunnels.
-            found.AddRange(options.Members?.Gossip is null ? Configurations(view) : []);
+            found.AddRange(options.Discovery?.Gossip is null ? Configurations(view) : []);
             found.AddRange([.. Links.Failures(view, links), .. Links.Slow(view, links), .. NotFinite(view), .. Failing(view)]);
             found.AddRange(Decisions(view));
         }
@@ -68,7 +68,7 @@ internal static class Diagnosis
     public static IEnumerable<Finding> DuplicateNames(ClusterView view)
     {
         var duplicateNames = view.Running.SelectMany(node => node.Status!.DuplicateNames).ToHashSet(StringComparer.Ordinal);
-        return from node in view.Nodes
+        return from node in view.Workers
                let name = node.Node.Name
                where duplicateNames.Contains(name)
                select new Finding(name, FindingKind.DuplicateName, IsProblem: true,
@@ -167,11 +167,11 @@ internal static class Diagnosis
         foreach (NodeView node in view.Running)
         {
             ILookup<string, PeerStatus> known = node.Status!.Peers.ToLookup(peer => peer.Name, StringComparer.Ordinal);
-            DpwaNode[] others = [.. view.Nodes.Select(other => other.Node).Where(other => other.Name != node.Node.Name)];
+            WorkerAddress[] others = [.. view.Workers.Select(other => other.Node).Where(other => other.Name != node.Node.Name)];
             string[] missing = [.. others.Select(other => other.Name).Where(name => !known.Contains(name))];
             if (missing.Length > 0)
                 yield return Warning(node.Node.Name, FindingKind.Configuration, $"It does not know {Screen.Names(missing)}. {remedy}");
-            foreach (DpwaNode other in others)
+            foreach (WorkerAddress other in others)
             {
                 string place = other.Address;
                 string? expected = known[other.Name].FirstOrDefault()?.Endpoint;

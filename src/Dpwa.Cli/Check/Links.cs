@@ -59,7 +59,7 @@ internal static class Links
             (string to, FailureKind kind, bool isProblem) = alike.Key;
             string who = Screen.Names([.. alike.Select(link => link.From)]);
             long tries = alike.Min(link => link.Seen.FailuresInARow);
-            string advice = Advice(view.Nodes.First(node => node.Node.Name == to).Node, kind, isProblem, [.. alike], links);
+            string advice = Advice(view.Workers.First(node => node.Node.Name == to).Node, kind, isProblem, [.. alike], links);
             yield return new(to, FindingKind.Link, isProblem,
                 $"It is running, but {who} failed to exchange with it{(tries > 1 ? $" {tries:N0} times in a row" : "")}: "
                 + $"{alike.First().Seen.LastError!.TrimEnd('.')}.{advice}");
@@ -75,7 +75,7 @@ internal static class Links
         foreach (NodeLink link in links.Where(link => link.Seen.Throughput < SlowShare * median))
         {
             double speed = link.Seen.Throughput!.Value;
-            long bytes = view.Nodes.First(node => node.Node.Name == link.To).Status!.SnapshotBytes;
+            long bytes = view.Workers.First(node => node.Node.Name == link.To).Status!.SnapshotBytes;
             yield return new(link.From, FindingKind.SlowLink, IsProblem: false,
                 $"It receives parameters from {link.To} at {Numbers.Bytes(speed)}/s, "
                 + $"while half of the links reach {Numbers.Bytes(median)}/s or more. "
@@ -84,7 +84,7 @@ internal static class Links
         }
     }
 
-    private static string Advice(DpwaNode node, FailureKind kind, bool isProblem, NodeLink[] failing, IReadOnlyList<NodeLink> links)
+    private static string Advice(WorkerAddress node, FailureKind kind, bool isProblem, NodeLink[] failing, IReadOnlyList<NodeLink> links)
     {
         if (kind is FailureKind.TimedOut)
         {

@@ -83,7 +83,7 @@ internal sealed class CertCommand : DpwaCommand
         string path = arguments.GetRequiredValue(_folder)!;
         string config = arguments.GetRequiredValue(_config);
         var options = DpwaOptions.Load(config);
-        if (options.Nodes.Count == 0)
+        if (options.Workers.Count == 0)
         {
             throw new LaunchException(
                 $"{config} has no list of workers, so their names are not known, and they cannot get certificates. "
@@ -92,7 +92,7 @@ internal sealed class CertCommand : DpwaCommand
 
         var folder = new CertificateFolder(path, TimeProvider.System);
         IReadOnlyList<CertificateReport> all = folder.Fill(
-            options.Nodes.Select(node => node.Name), arguments.GetValue(_days), arguments.GetValue(_renew));
+            options.Workers.Select(node => node.Name), arguments.GetValue(_days), arguments.GetValue(_renew));
         (CertificateReport authority, CertificateReport[] certificates) = (all[0], all.Skip(1).ToArray());
         if (arguments.GetValue(_json))
         {

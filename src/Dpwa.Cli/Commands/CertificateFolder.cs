@@ -30,7 +30,7 @@ internal sealed class CertificateFolder(string path, TimeProvider time)
     /// <exception cref="DpwaConfigurationException">An existing file is invalid.</exception>
     public IReadOnlyList<CertificateReport> Fill(IEnumerable<string> nodes, int days, bool renew)
     {
-        string[] names = [.. nodes, DpwaNode.Operator];
+        string[] names = [.. nodes, WorkerAddress.Operator];
         string[] errors =
         [
             .. names.Where(IsNoFile).Select(name => $"The name of the worker '{name}' cannot be used as a file name. "

@@ -37,7 +37,7 @@ internal sealed class CheckCommand : DpwaCommand
         var me = Operator.Of(options, timeout);
         var probe = new NodeProbe(me, options, timeout);
         var check = new ClusterCheck(new SystemHostLookup(timeout), probe.ProbeAsync, new(me.Host, options));
-        (IReadOnlyList<NodeReport> reports, ClusterView? view) = options.Members?.Gossip is null
+        (IReadOnlyList<NodeReport> reports, ClusterView? view) = options.Discovery?.Gossip is null
             ? await CheckListedAsync(check, me, options, ct)
             : await CheckJoinedAsync(check, options, timeout, ct);
         IReadOnlyList<Finding> findings = Diagnosis.Examine(options, reports, view);
@@ -53,18 +53,18 @@ internal sealed class CheckCommand : DpwaCommand
     private static async Task<(IReadOnlyList<NodeReport>, ClusterView?)> CheckListedAsync(
         ClusterCheck check, Operator me, DpwaOptions options, CancellationToken ct)
     {
-        IReadOnlyList<NodeReport> reports = await check.RunAsync(options.Nodes, ct);
-        DpwaNode[] there = [.. reports.Where(report => report.Greeting is not null).Select(report => report.Node)];
+        IReadOnlyList<NodeReport> reports = await check.RunAsync(options.Workers, ct);
+        WorkerAddress[] there = [.. reports.Where(report => report.Greeting is not null).Select(report => report.Node)];
         if (there.Length == 0) return (reports, null);
         using var watch = new ClusterWatch(there, node => me.Query(node, options), me.Timeout, TimeProvider.System)
         {
             WithSketches = false,
         };
         ClusterView view = await AskTwiceAsync(watch, ct);
-        var asked = view.Nodes.ToDictionary(node => node.Node.Name, StringComparer.Ordinal);
+        var asked = view.Workers.ToDictionary(node => node.Node.Name, StringComparer.Ordinal);
         return (reports, view with
         {
-            Nodes = [.. options.Nodes.Select(node => asked.GetValueOrDefault(node.Name) ?? new(node, WatchState.Waiting, view.At))],
+            Workers = [.. options.Workers.Select(node => asked.GetValueOrDefault(node.Name) ?? new(node, WatchState.Waiting, view.At))],
         });
     }
 
@@ -83,8 +83,8 @@ internal sealed class CheckCommand : DpwaCommand
     private static async Task<ClusterView> AskTwiceAsync(ClusterWatch watch, CancellationToken ct)
     {
         ClusterView first = await watch.AskAsync(ct), second = await watch.AskAsync(ct);
-        IEnumerable<NodeView> nodes = first.Nodes.Zip(second.Nodes, (before, now) => now with { News = [.. before.News, .. now.News] });
-        return second with { Nodes = [.. nodes] };
+        IEnumerable<NodeView> nodes = first.Workers.Zip(second.Workers, (before, now) => now with { News = [.. before.News, .. now.News] });
+        return second with { Workers = [.. nodes] };
     }
 
     private static void PrintJson(
@@ -98,7 +98,7 @@ internal sealed class CheckCommand : DpwaCommand
             ["config"] = path,
             ["ok"] = isRight,
             ["topology"] = Json.Word(options.Topology),
-            ["nodes"] = Json.Array(reports.Select((report, place) => ToJson(report, view?.Nodes[place]))),
+            ["workers"] = Json.Array(reports.Select((report, place) => ToJson(report, view?.Workers[place]))),
             ["links"] = Json.Array((view is null ? [] : Links.Of(view)).Select(ToJson)),
             ["findings"] = Json.Of(findings, JsonTypes.Default.Findings),
         });
@@ -140,7 +140,7 @@ internal sealed class CheckCommand : DpwaCommand
         IAnsiConsole console = Screen.Create();
         if (reports.Count == 0)
         {
-            console.MarkupLineInterpolated($"[green]{path} is valid[/]. Workers find each other by {options.Members!}. None is running.");
+            console.MarkupLineInterpolated($"[green]{path} is valid[/]. Workers find each other by {options.Discovery!}. None is running.");
             return;
         }
 
@@ -176,7 +176,7 @@ internal sealed class CheckCommand : DpwaCommand
 
         void Print(NodeReport report, bool isProblem, string text)
         {
-            string place = $"{(options.Members?.Gossip is null ? $"{report.Node.Source ?? path}: " : "")}{report.Node.Name}:";
+            string place = $"{(options.Discovery?.Gossip is null ? $"{report.Node.Source ?? path}: " : "")}{report.Node.Name}:";
             console.MarkupLineInterpolated($"[{(isProblem ? "red" : "yellow")}]{place}[/] {text}");
         }
     }

@@ -40,8 +40,8 @@ internal sealed class InviteCommand : DpwaCommand
 
     private static JoinToken? TokenOf(string? config, HostAndPort? address) =>
         config is not null
-        && DpwaOptions.Load(config) is { Members.Gossip: { } workers, ClusterKey.File: { } file } options
-        && options.Nodes.FirstOrDefault(RunningCluster.IsHere) is { } own
+        && DpwaOptions.Load(config) is { Discovery.Gossip: { } workers, ClusterKey.File: { } file } options
+        && options.Workers.FirstOrDefault(RunningCluster.IsHere) is { } own
             ? JoinToken.Of(SecretFile.ReadSecret(options.Locate(file), "the cluster key").Trim(), workers, address?.Of(own) ?? own)
             : null;
 }

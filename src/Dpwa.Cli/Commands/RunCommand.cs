@@ -177,9 +177,9 @@ internal sealed class RunCommand : DpwaCommand
         int? workers = isJoining ? null : arguments.GetValue(_workers);
         IReadOnlyList<string> names = isJoining ? [] : arguments.GetList(_names);
         // A scheduler has assigned a place to this process, unless the user selects workers.
-        WorkerPlace? place = isJoining || workers is not null || names.Count > 0 ? null : WorkerPlace.FindLaunched(new()
+        WorkerInfo? place = isJoining || workers is not null || names.Count > 0 ? null : WorkerInfo.FindLaunched(new()
         {
-            Variable = name => name == WorkerPlace.FileVariable && config is not null ? config : Environment.GetEnvironmentVariable(name),
+            Variable = name => name == WorkerInfo.FileVariable && config is not null ? config : Environment.GetEnvironmentVariable(name),
         });
         string[] command = arguments.GetRequiredValue(_command);
         return new(command, config, place, workers, names, Pin: !arguments.GetValue(_noPin), AsJson(arguments))

@@ -35,14 +35,14 @@ internal sealed class StatusCommand : DpwaCommand
         ClusterView view = await watch.AskAsync(ct);
         if (arguments.GetValue(_json)) Json.Print(ViewJson.Of(view, path));
         else Print(view, IsStarting(view, path));
-        return view.Nodes.All(node => node.State is WatchState.Running or WatchState.Left) ? ExitCode.Ok : ExitCode.Failed;
+        return view.Workers.All(node => node.State is WatchState.Running or WatchState.Left) ? ExitCode.Ok : ExitCode.Failed;
     }
 
     /// <summary>Prints a table of the workers, their problems and decisions, the progress, and a summary of the cluster.</summary>
     internal static void Print(ClusterView view, bool isStarting = false)
     {
         IAnsiConsole console = Screen.Create();
-        console.Write(NodeTable.Build(view, [.. Enumerable.Range(0, view.Nodes.Count)], console.Profile.Width));
+        console.Write(NodeTable.Build(view, [.. Enumerable.Range(0, view.Workers.Count)], console.Profile.Width));
         foreach ((string name, bool isBad, string text) in Remarks(view))
             console.MarkupLineInterpolated($"[{(isBad ? "red" : "yellow")}]{name}:[/] {text}");
         foreach (Finding duplicate in Diagnosis.DuplicateNames(view))
@@ -58,9 +58,9 @@ internal sealed class StatusCommand : DpwaCommand
     /// <summary>Returns true if <c>dpwa run</c> is active here with this configuration, and none of its workers is listening.</summary>
     private static bool IsStarting(ClusterView view, string config)
     {
-        NodeView[] own = [.. view.Nodes.Where(node => RunningCluster.IsHere(node.Node))];
+        NodeView[] own = [.. view.Workers.Where(node => RunningCluster.IsHere(node.Node))];
         return !view.Running.Any()
-            && (own.Length > 0 ? own : view.Nodes).All(node => node is { State: WatchState.Waiting, IsAbsent: true })
+            && (own.Length > 0 ? own : view.Workers).All(node => node is { State: WatchState.Waiting, IsAbsent: true })
             && RunDirectory.ActiveRun(RunDirectory.DefaultPath) is { IsElsewhere: false, IsStopping: false }
             && RunDirectory.ConfigToShow(RunDirectory.DefaultPath) == config;
     }
@@ -68,7 +68,7 @@ internal sealed class StatusCommand : DpwaCommand
     /// <summary>Returns a line such as <c>4 of 4 workers running, consensus distance 0.12, clock spread 1.5 steps.</c></summary>
     private static string Summary(ClusterView view)
     {
-        bool isUnknown = view.Nodes.All(node => node is { State: WatchState.Waiting, IsAbsent: true });
+        bool isUnknown = view.Workers.All(node => node is { State: WatchState.Waiting, IsAbsent: true });
         string why = isUnknown ? ": the run has ended, or has not started yet" : "";
         string distance = view.ConsensusDistance is { } apart ? $", consensus distance {Numbers.Show(apart)}" : "";
         string spread = view.ClockSpread is { } steps ? $", clock spread {Numbers.Show(steps)} steps" : "";
@@ -77,7 +77,7 @@ internal sealed class StatusCommand : DpwaCommand
 
     private static IEnumerable<(string Node, bool IsBad, string Text)> Remarks(ClusterView view)
     {
-        foreach (NodeView node in view.Nodes)
+        foreach (NodeView node in view.Workers)
         {
             string name = node.Node.Name;
             if (node is { State: not WatchState.Left, Failure: { } failure } && (view.Running.Any() || !node.IsAbsent))

@@ -22,12 +22,12 @@ internal static class ClusterMetrics
         MetricFactory factory = Metrics.WithCustomRegistry(registry);
         if (view is null) return registry.CollectAndExportAsTextAsync(output, ct);
         Gauge up = factory.CreateGauge("dpwa_up", "1 if the worker answers; otherwise, 0.", Node);
-        foreach (NodeView node in view.Nodes) up.WithLabels(node.Node.Name).Set(node.State is WatchState.Running ? 1 : 0);
+        foreach (NodeView node in view.Workers) up.WithLabels(node.Node.Name).Set(node.State is WatchState.Running ? 1 : 0);
         foreach (StatusMetric metric in StatusMetric.All.Where(metric => !metric.IsOfPeers)) Add(factory, metric, view);
 
         Gauge score = factory.CreateGauge("dpwa_score", "The worker's lowest flow-control score among its peers, from 10 to 1000.", Node);
-        ILookup<string, PeerStatus> opinions = ClusterView.OpinionsOf(view.Nodes);
-        foreach (string name in view.Nodes.Select(node => node.Node.Name).Where(opinions.Contains))
+        ILookup<string, PeerStatus> opinions = ClusterView.OpinionsOf(view.Workers);
+        foreach (string name in view.Workers.Select(node => node.Node.Name).Where(opinions.Contains))
             score.WithLabels(name).Set(opinions[name].Min(peer => peer.Score));
 
         const string apart = "The root mean square distance between the workers' parameters and their average, estimated from sketches.";

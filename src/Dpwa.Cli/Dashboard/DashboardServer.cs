@@ -85,7 +85,7 @@ internal sealed class DashboardServer : IAsyncDisposable
     /// <summary>Shows and stores the state of the workers after each update.</summary>
     public async Task WatchAsync(IAsyncEnumerable<ClusterView> views, CancellationToken ct)
     {
-        var recorder = new RunRecorder(_store, _options.Title, _options.Nodes);
+        var recorder = new RunRecorder(_store, _options.Title, _options.Workers);
         try
         {
             await foreach (ClusterView view in views.WithCancellation(ct))
@@ -129,7 +129,7 @@ internal sealed class DashboardServer : IAsyncDisposable
     private JsonObject Cluster(RunReader runs) => new()
     {
         ["title"] = _options.Title,
-        ["nodes"] = Json.Array(_options.Nodes),
+        ["workers"] = Json.Array(_options.Workers),
         ["interval"] = _options.Interval,
         ["runs"] = Json.Of(runs.Runs(), JsonTypes.Default.Runs),
     };
@@ -167,7 +167,7 @@ internal sealed record DashboardOptions
 
     // The path of the configuration, the names of its workers, and the file that stores runs.
     public required string Title { get; init; }
-    public required IReadOnlyList<string> Nodes { get; init; }
+    public required IReadOnlyList<string> Workers { get; init; }
     public required string Data { get; init; }
 
     // Port 0 picks a free one. Names are additional host names under which browsers may open the page.

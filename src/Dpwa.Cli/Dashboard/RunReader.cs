@@ -27,7 +27,7 @@ internal sealed class RunReader(string path)
         var times = new List<double>();
         Dictionary<string, List<float?>> cluster =
             RunStore.ClusterColumns.ToDictionary(column => column, _ => new List<float?>(), StringComparer.Ordinal);
-        var nodes = summary.Nodes.ToDictionary(name => name, name => new NodeSeries(name, [], []), StringComparer.Ordinal);
+        var nodes = summary.Workers.ToDictionary(name => name, name => new NodeSeries(name, [], []), StringComparer.Ordinal);
         foreach ((long time, string worker, float?[] values) in
             connection.Rows($"{RunStore.MergedPoints} ORDER BY time, worker", Point, run, width))
         {
@@ -77,7 +77,7 @@ internal sealed class RunReader(string path)
 
 /// <param name="Title">The path of the configuration.</param>
 /// <param name="Ended">The time when one of its workers was last seen running.</param>
-internal sealed record StoredRun(long Id, string Title, DateTimeOffset Started, DateTimeOffset Ended, IReadOnlyList<string> Nodes);
+internal sealed record StoredRun(long Id, string Title, DateTimeOffset Started, DateTimeOffset Ended, IReadOnlyList<string> Workers);
 
 /// <summary>The data of a run. Each series has one value for each of the times; null where it is unknown.</summary>
 /// <param name="Width">The number of seconds that one point covers.</param>
@@ -88,7 +88,7 @@ internal sealed record RunHistory(
     StoredRun Run,
     double Width,
     IReadOnlyList<double> Times,
-    IReadOnlyList<NodeSeries> Nodes,
+    IReadOnlyList<NodeSeries> Workers,
     IReadOnlyDictionary<string, List<float?>> Cluster,
     IReadOnlyList<Edge> Edges,
     IReadOnlyList<ClusterEvent> Events);

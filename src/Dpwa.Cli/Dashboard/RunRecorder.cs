@@ -43,7 +43,7 @@ internal sealed class RunRecorder
         view = view with { At = DateTimeOffset.FromUnixTimeMilliseconds(view.At.ToUnixTimeMilliseconds()) };
         IReadOnlyList<ClusterEvent> events = _events.Next(view);
         ChooseRun(view);
-        view = view with { Nodes = [.. view.Nodes.Select(InThisRun)] };
+        view = view with { Workers = [.. view.Workers.Select(InThisRun)] };
 
         // The first answer of a worker contains exchanges of the past. Include those of the last second.
         double watched = (view.At - (_watched ??= view.At)).TotalSeconds + 1;
@@ -67,7 +67,7 @@ internal sealed class RunRecorder
             ["run"] = _hasRun ? _run : null,
             ["t"] = _hasRun ? Math.Max(0, (view.At - _started).TotalSeconds) : 0,
             ["at"] = view.At,
-            ["nodes"] = Json.Array(view.Nodes.Select(ForPage)),
+            ["workers"] = Json.Array(view.Workers.Select(ForPage)),
             ["cluster"] = Json.Of(cluster, JsonTypes.Default.ClusterPoint),
             ["progress"] = view.Progress is { } progress ? ForPage(progress) : null,
             ["exchanges"] = Json.Array(known.OrderBy(exchange => exchange.Ago).Take(MaxExchanges).Select(ForPage)),

@@ -150,7 +150,7 @@ internal sealed class RunStore : IDisposable
             run, time, all.Running, all.Loss, all.Consensus, all.Spread, all.Steps, all.Samples, all.Bytes, all.Averaged, all.Failed);
         foreach (NodeView node in update.View.Running)
         {
-            (string name, NodeStatus status) = (node.Node.Name, node.Status!);
+            (string name, WorkerStatus status) = (node.Node.Name, node.Status!);
             _connection.Run(
                 "INSERT OR REPLACE INTO point (run, time, worker, loss, clock) VALUES ($0, $1, $2, $3, $4)",
                 run, time, name, status.Loss, status.Clock);

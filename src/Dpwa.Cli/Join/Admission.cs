@@ -20,11 +20,11 @@ internal static class Admission
     /// <param name="wait">How long the user wants to wait at most.</param>
     /// <param name="say">Receives a message for the user when the first try has failed.</param>
     /// <exception cref="LaunchException">Nobody answers, another training does, or all places are taken.</exception>
-    public static async Task<string> AskAsync(DpwaOptions options, DpwaNode inviter, int needed, TimeSpan wait, Action<string> say)
+    public static async Task<string> AskAsync(DpwaOptions options, WorkerAddress inviter, int needed, TimeSpan wait, Action<string> say)
     {
         using NodeQuery query = Operator.Of(options, options.Timeout).Query(inviter, options);
         (long start, ulong number) = (TimeProvider.System.GetTimestamp(), BitConverter.ToUInt64(Guid.NewGuid().ToByteArray()));
-        int workers = options.Members!.Gossip!.Value;
+        int workers = options.Discovery!.Gossip!.Value;
         TimeSpan timeout = wait < MaxTimeout ? wait : MaxTimeout;
         for (bool isFirst = true; ; isFirst = false)
         {
@@ -44,7 +44,7 @@ internal static class Admission
     }
 
     /// <summary>Returns true if a worker of the training answers now; otherwise, false.</summary>
-    public static async Task<bool> AnswersAsync(DpwaOptions options, DpwaNode worker)
+    public static async Task<bool> AnswersAsync(DpwaOptions options, WorkerAddress worker)
     {
         using NodeQuery query = Operator.Of(options, options.Timeout).Query(worker, options);
         try
@@ -59,7 +59,7 @@ internal static class Admission
     }
 
     /// <summary>Returns the error for a failed attempt to reach a training, with its remedy.</summary>
-    public static LaunchException Explain(in Failure failure, DpwaNode inviter) => new(failure switch
+    public static LaunchException Explain(in Failure failure, WorkerAddress inviter) => new(failure switch
     {
         { IsAway: true } => $"""
             Cannot join: {failure.Text}.

@@ -22,7 +22,7 @@ internal sealed record HostAndPort(string Host, int? Port)
     };
 
     /// <summary>Returns a worker at this address. It keeps its port if this address has none.</summary>
-    public DpwaNode Of(DpwaNode node) => node with { Host = Host, Port = Port ?? node.Port };
+    public WorkerAddress Of(WorkerAddress node) => node with { Host = Host, Port = Port ?? node.Port };
 
     internal static HostAndPort? TryParse(string text)
     {

@@ -24,7 +24,7 @@ internal sealed class JoinedTraining : IDisposable
     private readonly SavedPlace _place;
     private readonly RunDirectory _directory;
     private readonly DpwaOptions _settings;
-    private DpwaNode[] _own = [];
+    private WorkerAddress[] _own = [];
 
     private JoinedTraining(JoinRequest request, SavedPlace place, DpwaOptions settings, RunDirectory directory)
     {
@@ -34,8 +34,8 @@ internal sealed class JoinedTraining : IDisposable
             Cluster = place.Record.Cluster,
             ClusterKey = new(place.KeyFile),
             Tls = null,
-            Members = new() { Gossip = request.Workers },
-            Nodes = [],
+            Discovery = new() { Gossip = request.Workers },
+            Workers = [],
             Source = null,
         };
     }
@@ -54,18 +54,19 @@ internal sealed class JoinedTraining : IDisposable
     /// <summary>The token for other machines if this one invites; otherwise, null.</summary>
     public JoinToken? Invitation => _request.Token is null ? JoinToken.Of(_place.ReadKey(), _request.Workers, _own[0]) : null;
 
-    private DpwaNode? Inviter => _request.Token?.Inviter is { } inviter ? _request.Via?.Of(inviter) ?? inviter : null;
+    private WorkerAddress? Inviter => _request.Token?.Inviter is { } inviter ? _request.Via?.Of(inviter) ?? inviter : null;
 
     /// <summary>The options with all addresses that are known. Two machines behind routers may have the same one.</summary>
     private DpwaOptions Options
     {
         get
         {
-            IEnumerable<DpwaNode> known = AddressList.TryDecode(Encoding.UTF8.GetBytes(_place.Record.Addresses), _request.Workers) ?? [];
-            IEnumerable<DpwaNode> all = [.. _own, .. new[] { Inviter }.OfType<DpwaNode>(), .. known];
+            IEnumerable<WorkerAddress> known =
+                AddressList.TryDecode(Encoding.UTF8.GetBytes(_place.Record.Addresses), _request.Workers) ?? [];
+            IEnumerable<WorkerAddress> all = [.. _own, .. new[] { Inviter }.OfType<WorkerAddress>(), .. known];
             return _settings with
             {
-                Nodes = [.. all.DistinctBy(node => node.Name).DistinctBy(node => node.Address, StringComparer.OrdinalIgnoreCase)
+                Workers = [.. all.DistinctBy(node => node.Name).DistinctBy(node => node.Address, StringComparer.OrdinalIgnoreCase)
                     .OrderBy(node => Places.IndexOf(node.Name, _request.Workers))],
             };
         }
@@ -108,9 +109,9 @@ internal sealed class JoinedTraining : IDisposable
         await using var lobby = new Lobby(Options, _own);
 
         // After a crash, this machine must not give away the places of those that have come.
-        lobby.Arrived += () => Remember(lobby.Nodes);
+        lobby.Arrived += () => Remember(lobby.Workers);
         await lobby.WaitAsync(_request.Wait, Inviter, say, ct);
-        Remember(lobby.Nodes);
+        Remember(lobby.Workers);
     }
 
     /// <summary>Stores the addresses that this machine's first worker learns, so that a restart needs no particular machine.</summary>
@@ -124,7 +125,7 @@ internal sealed class JoinedTraining : IDisposable
             try
             {
                 IReadOnlyList<PeerStatus> peers = (await query.AskAsync(withSketch: false, ct)).Peers;
-                Remember(peers.Select(peer => HostAndPort.TryParse(peer.Endpoint)?.Of(new(peer.Name, "", 0))).OfType<DpwaNode>());
+                Remember(peers.Select(peer => HostAndPort.TryParse(peer.Endpoint)?.Of(new(peer.Name, "", 0))).OfType<WorkerAddress>());
             }
             catch (TransportException)
             {
@@ -181,7 +182,7 @@ internal sealed class JoinedTraining : IDisposable
         }
 
         _place.Save(place => place with { Names = names, Port = port });
-        var first = new DpwaNode("", OwnAddress.Find(), port) { Listen = LaunchEnvironment.AllAddresses };
+        var first = new WorkerAddress("", OwnAddress.Find(), port) { Listen = LaunchEnvironment.AllAddresses };
         first = _request.Address?.Of(first) ?? first;
         _own = [.. names.Select((name, i) => first with { Name = name, Port = first.Port + i, ListenPort = port + i })];
         WriteConfig();
@@ -205,7 +206,7 @@ internal sealed class JoinedTraining : IDisposable
                 + "not allowed. Stop the other program, or choose another port with --port.");
     }
 
-    private void Remember(IEnumerable<DpwaNode> nodes)
+    private void Remember(IEnumerable<WorkerAddress> nodes)
     {
         string addresses = Encoding.UTF8.GetString(AddressList.Encode(nodes.Where(node => !Names.Contains(node.Name))));
         if (addresses == _place.Record.Addresses) return;

@@ -21,12 +21,12 @@ internal sealed class Lobby : IAsyncDisposable
     private readonly SocketHost _host;
     private readonly RpcEndpoint _endpoint;
     private readonly AddressGossip _addresses;
-    private readonly IReadOnlyList<DpwaNode> _own;
+    private readonly IReadOnlyList<WorkerAddress> _own;
 
     /// <param name="options">The training.</param>
     /// <param name="own">The workers of this machine. The first one's port is used.</param>
     /// <exception cref="DpwaBindException">That port is in use.</exception>
-    public Lobby(DpwaOptions options, IReadOnlyList<DpwaNode> own)
+    public Lobby(DpwaOptions options, IReadOnlyList<WorkerAddress> own)
     {
         (_own, _host) = (own, new(options, own[0].Name));
         options = options with { LoggerFactory = _silent };
@@ -39,7 +39,7 @@ internal sealed class Lobby : IAsyncDisposable
     public event Action? Arrived;
 
     /// <summary>The workers, with the addresses that are known.</summary>
-    public IReadOnlyList<DpwaNode> Nodes => _endpoint.Peers.Nodes;
+    public IReadOnlyList<WorkerAddress> Workers => _endpoint.Peers.Workers;
 
     /// <summary>Waits until all workers have come or some train already, and reports each one that comes.</summary>
     /// <param name="longest">The time after which the training begins without the others.</param>
@@ -47,10 +47,10 @@ internal sealed class Lobby : IAsyncDisposable
     /// <param name="say">Receives the messages for the user.</param>
     /// <param name="ct">Ends the wait.</param>
     /// <exception cref="LaunchException">This machine has joined with a token, and no worker answers.</exception>
-    public async Task WaitAsync(TimeSpan longest, DpwaNode? inviter, Action<string> say, CancellationToken ct)
+    public async Task WaitAsync(TimeSpan longest, WorkerAddress? inviter, Action<string> say, CancellationToken ct)
     {
         HashSet<string> present = [.. _own.Select(node => node.Name)];
-        int workers = Nodes.Count;
+        int workers = Workers.Count;
         bool hasSaidWait = false;
         while (present.Count < workers && !_addresses.HasMetTraining && !ct.IsCancellationRequested)
         {

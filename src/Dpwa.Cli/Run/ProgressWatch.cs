@@ -14,7 +14,7 @@ internal static class ProgressWatch
         try
         {
             DpwaOptions options = await RunningCluster.LoadAsync(plan.Config, ct, mayBeEmpty: true);
-            DpwaNode[] own = [.. options.Nodes.Where(node => plan.Workers.Any(worker => worker.Name == node.Name))];
+            WorkerAddress[] own = [.. options.Workers.Where(node => plan.Workers.Any(worker => worker.Name == node.Name))];
             var me = Operator.Of(options, Interval);
             using var watch = new ClusterWatch(own, node => me.Query(node, options), Interval, TimeProvider.System)
             {

@@ -14,7 +14,7 @@ namespace Dpwa.Cli.Run;
 /// <param name="Place">This process's place among the tasks of a scheduler, in which one worker is started; null to start
 /// the workers of this machine.</param>
 internal sealed record RunRequest(
-    IReadOnlyList<string> Command, string? Config, WorkerPlace? Place, int? Workers, IReadOnlyList<string> Names, bool Pin, bool JsonLogs)
+    IReadOnlyList<string> Command, string? Config, WorkerInfo? Place, int? Workers, IReadOnlyList<string> Names, bool Pin, bool JsonLogs)
 {
     /// <summary>The number of GPUs that each worker needs for itself; null for one, which workers may share.</summary>
     public int? GpusPerWorker { get; init; }
@@ -56,17 +56,17 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         string config = Path.GetFullPath(file);
         directory.UseConfig(config);
         var options = DpwaOptions.Load(file);
-        DpwaNode[] chosen = await ChooseAsync(request, file, options, notes, ct);
+        WorkerAddress[] chosen = await ChooseAsync(request, file, options, notes, ct);
 
         // If some workers failed at once, the others would train alone, on a part of the data.
         IReadOnlyList<string> problems = new PortCheck(new SocketHost(options, identity: null), options).FindProblems(chosen);
         if (problems.Count > 0) throw new LaunchException(string.Join(Environment.NewLine, problems));
-        foreach (DpwaNode node in chosen) NodeIdentity.Load(options, node.Name)?.Certificate.TargetCertificate.Dispose();
+        foreach (WorkerAddress node in chosen) NodeIdentity.Load(options, node.Name)?.Certificate.TargetCertificate.Dispose();
 
         // Workers that join others get the share that they would have had among them.
-        DpwaNode[] beside = directory.JoinedConfig is null
+        WorkerAddress[] beside = directory.JoinedConfig is null
             ? chosen
-            : [.. options.Nodes.Where(node => chosen.Any(own => own.Host == node.Host))];
+            : [.. options.Workers.Where(node => chosen.Any(own => own.Host == node.Host))];
         IReadOnlyList<CpuSet> cpus = Affinity.Own().ShareOut(beside.Length);
         var gpus = GpuList.Own();
         gpus.Check(beside.Length, request.GpusPerWorker, request.Command);
@@ -75,7 +75,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         IReadOnlyList<string> logs = directory.WorkerLogs(names);
         return new(config, [.. chosen.Select(Place)], notes);
 
-        WorkerSpec Place(DpwaNode node)
+        WorkerSpec Place(WorkerAddress node)
         {
             int share = beside.IndexOf(node);
             int index = names.IndexOf(node.Name);
@@ -93,12 +93,12 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     /// Plans a single worker for a process that a scheduler has started. The scheduler's CPUs and limits stay in
     /// effect.
     /// </summary>
-    private static RunPlan InPlace(RunRequest request, WorkerPlace place, RunDirectory directory, List<string> notes)
+    private static RunPlan InPlace(RunRequest request, WorkerInfo place, RunDirectory directory, List<string> notes)
     {
         DpwaOptions options = place.Options;
         // A worker that trains alone listens on any port, but 'dpwa status' has to know it.
-        if (options is { Members: null, Nodes: [{ Port: 0 } only] })
-            options = options with { Nodes = [only with { Port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random()) }] };
+        if (options is { Discovery: null, Workers: [{ Port: 0 } only] })
+            options = options with { Workers = [only with { Port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random()) }] };
         string config = directory.TemporaryConfig;
         try
         {
@@ -114,22 +114,22 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         notes.Add($"{place.Description}. Watch the run with 'dpwa top'.");
         string? gpu = GpusInPlace(request, place, notes);
         int? threads = Affinity.ThreadsInPlace(Math.Max(1, place.LocalCount)) ?? (request.Ranks > 1 ? Environment.ProcessorCount : null);
-        WorkerSpec worker = Worker(request, config, place.Name, place.Shard.Worker, place.Shard.Workers, threads, gpu);
+        WorkerSpec worker = Worker(request, config, place.Name, place.Shard.Rank, place.Shard.WorldSize, threads, gpu);
         return new(config, [worker with { LogFile = directory.WorkerLogs([place.Name])[0] }], notes);
     }
 
     /// <summary>Returns the GPUs of a scheduler's task; null if there is nothing to choose from.</summary>
-    private static string? GpusInPlace(RunRequest request, WorkerPlace place, List<string> notes)
+    private static string? GpusInPlace(RunRequest request, WorkerInfo place, List<string> notes)
     {
         var gpus = GpuList.Own();
         (int count, int? perWorker) = (gpus.Devices.Count, request.GpusPerWorker);
 
         // A scheduler shows a task either its own GPUs, or those of all tasks on the machine.
         bool areOwn = count == perWorker && Environment.GetEnvironmentVariable(GpuList.Variable) is not null;
-        gpus.Check(areOwn ? 1 : Math.Max(place.LocalCount, place.LocalIndex + 1), perWorker, request.Command);
+        gpus.Check(areOwn ? 1 : Math.Max(place.LocalCount, place.LocalRank + 1), perWorker, request.Command);
         if (count == 0 && gpus.Describe(workers: 1, perWorker) is { } none) notes.Add(none);
         if (count <= 1) return null;
-        string? own = gpus.For(place.LocalIndex, perWorker);
+        string? own = gpus.For(place.LocalRank, perWorker);
         notes.Add($"This worker uses {(perWorker > 1 ? "GPUs" : "GPU")} {own} of {count}.");
         return own;
     }
@@ -139,8 +139,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     {
         var environment = new Dictionary<string, string?>(StringComparer.Ordinal)
         {
-            [WorkerPlace.NameVariable] = name,
-            [WorkerPlace.FileVariable] = config,
+            [WorkerInfo.NameVariable] = name,
+            [WorkerInfo.FileVariable] = config,
             ["DPWA_WORKER_INDEX"] = $"{index}",
             ["DPWA_WORKER_COUNT"] = $"{count}",
         };
@@ -179,24 +179,24 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         return path;
     }
 
-    private static async Task<DpwaNode[]> ChooseAsync(
+    private static async Task<WorkerAddress[]> ChooseAsync(
         RunRequest request, string config, DpwaOptions options, List<string> notes, CancellationToken ct)
     {
         if (request.Names.Count > 0)
         {
-            var named = request.Names.Select(options.Node).ToHashSet();
-            return [.. options.Nodes.Where(named.Contains)];
+            var named = request.Names.Select(options.Worker).ToHashSet();
+            return [.. options.Workers.Where(named.Contains)];
         }
 
-        if (options.Nodes.Count == 0)
+        if (options.Workers.Count == 0)
         {
             throw new LaunchException($"{config} has 'members' but no list of workers to start. Start each worker yourself, with its "
                 + "position in DPWA_WORKER_INDEX and the number of workers in DPWA_WORKER_COUNT, or use Slurm, mpirun or Kubernetes.");
         }
 
         var machine = new OwnNodes(new SystemHostLookup(), TimeProvider.System, Console.Error.WriteLine);
-        (IReadOnlyList<DpwaNode> local, IReadOnlyList<DpwaNode> others, IReadOnlyList<DpwaNode> unknown) =
-            await machine.FindAsync(options.Nodes, ct);
+        (IReadOnlyList<WorkerAddress> local, IReadOnlyList<WorkerAddress> others, IReadOnlyList<WorkerAddress> unknown) =
+            await machine.FindAsync(options.Workers, ct);
         string unknownHosts = OwnNodes.Some([.. unknown.Select(node => $"{node.Host} of {node.Name}")]);
         if (local.Count == 0)
         {
@@ -204,7 +204,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
             throw new LaunchException($"{config}: no worker's host is this machine{why}; name the workers to start here with --names.");
         }
 
-        int all = options.Nodes.Count;
+        int all = options.Workers.Count;
         string otherNames = OwnNodes.Some([.. others.Select(node => node.Name)]);
         if (others.Count > 0)
             notes.Add($"{others.Count} of {all} workers belong to other machines, and are not started here: {otherNames}.");

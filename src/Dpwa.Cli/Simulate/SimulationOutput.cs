@@ -38,7 +38,7 @@ internal static class SimulationOutput
         SimulationSettings settings = reports[0].Plan.Settings;
         string repeated = settings.Repeat > 1 ? $", means of {settings.Repeat} repetitions" : "";
         string problem = settings.Problem.Kind.ToString().ToLowerInvariant();
-        string workers = Screen.Plural(settings.Options.Nodes.Count, "worker");
+        string workers = Screen.Plural(settings.Options.Workers.Count, "worker");
         console.WriteLine($"{workers}, problem {problem}, {Screen.Plural(settings.Rounds, "round")}{repeated}");
         foreach (SimulationReport report in reports) console.Write(Course(report));
         console.Write(Summary(reports));
@@ -50,7 +50,7 @@ internal static class SimulationOutput
     {
         ["method"] = report.Plan.Method,
         ["topology"] = report.Plan.Topology,
-        ["nodes"] = report.Plan.Settings.Options.Nodes.Count,
+        ["workers"] = report.Plan.Settings.Options.Workers.Count,
         ["trace_hash"] = report.Result.TraceHash.ToString("x16", CultureInfo.InvariantCulture),
         ["seconds"] = report.Seconds,
         ["peak_rss_mb"] = report.PeakRssMb,

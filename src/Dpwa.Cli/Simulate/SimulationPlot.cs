@@ -32,7 +32,7 @@ internal static class SimulationPlot
 
         using var plot = new Plot();
         plot.Add.Palette = Palette.FromColors(Colours);
-        plot.Title($"{settings.Options.Nodes.Count} workers, {settings.Problem.Kind.ToString().ToLowerInvariant()}");
+        plot.Title($"{settings.Options.Workers.Count} workers, {settings.Problem.Kind.ToString().ToLowerInvariant()}");
         plot.XLabel("virtual time (s)");
         plot.YLabel(learns ? "loss of the average model" : "consensus distance Σ‖x − mean‖²");
 

@@ -33,11 +33,11 @@ internal sealed record ClusterDecision(
 
         ClusterDecision Describe(Decision decision, string[] workers)
         {
-            string names = workers.Length > 2 && workers.Length == view.Nodes.Count
+            string names = workers.Length > 2 && workers.Length == view.Workers.Count
                 ? $"All {workers.Length} workers"
                 : Screen.Names(workers);
             bool isOne = workers.Length == 1;
-            bool isAboutPeer = decision.Kind is DecisionKind.Rejection && view.Nodes.Any(node => node.Node.Name == decision.Peer);
+            bool isAboutPeer = decision.Kind is DecisionKind.Rejection && view.Workers.Any(node => node.Node.Name == decision.Peer);
             string text = hasEnded ? decision.DescribeEnd(names, isOne) : decision.Describe(names, isOne);
             return new(
                 decision.Kind, decision.Topic, isAboutPeer ? decision.Peer! : workers[0], workers, text, hasEnded ? null : decision.Advice);

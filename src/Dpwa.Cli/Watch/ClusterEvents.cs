@@ -42,7 +42,7 @@ internal sealed class ClusterEvents
     {
         (ClusterView? before, _before) = (_before, view);
         if (before is null) return _decisions.Next(view);
-        IEnumerable<ClusterEvent> ofNodes = before.Nodes.Zip(view.Nodes).SelectMany(pair => OfNode(pair.First, pair.Second, view.At));
+        IEnumerable<ClusterEvent> ofNodes = before.Workers.Zip(view.Workers).SelectMany(pair => OfNode(pair.First, pair.Second, view.At));
         return [.. ofNodes, .. OfLinks(before, view), .. _decisions.Next(view)];
     }
 
@@ -69,10 +69,11 @@ internal sealed class ClusterEvents
     private IEnumerable<ClusterEvent> OfLinks(ClusterView before, ClusterView after)
     {
         // Workers outside the configuration are not queried, so only the reports of their peers count.
-        var away = before.Nodes.Concat(after.Nodes).Where(node => node.State is not WatchState.Running)
+        var away = before.Workers.Concat(after.Workers).Where(node => node.State is not WatchState.Running)
             .Select(node => node.Node.Name).ToHashSet(StringComparer.Ordinal);
         List<(string Asker, string Peer, string? Error)> changes = [];
-        foreach ((NodeView first, NodeView second) in before.Nodes.Zip(after.Nodes).Where(pair => pair.Second.State is WatchState.Running))
+        foreach ((NodeView first, NodeView second) in
+            before.Workers.Zip(after.Workers).Where(pair => pair.Second.State is WatchState.Running))
         {
             string asker = second.Node.Name;
             if (!IsSameLife(first, second))

@@ -13,7 +13,7 @@ internal sealed class History
     {
         if (_views.Count == Rounds) _views.RemoveAt(0);
         // Drop large data that no curve needs. The consensus distance is already computed.
-        _views.Add(view with { Nodes = [.. view.Nodes.Select(Small)] });
+        _views.Add(view with { Workers = [.. view.Workers.Select(Small)] });
 
         static NodeView Small(NodeView node) => node with
         {
@@ -28,7 +28,7 @@ internal sealed class History
     /// <summary>Draws a value of some workers with the same scale, so that they can be compared.</summary>
     public string[] Draw(Func<NodeView, double?> value, IEnumerable<int> nodes, int width, bool isRate)
     {
-        return Draw([.. nodes.Select(i => _views.Select(view => Of(view.Nodes[i])))], width, isRate);
+        return Draw([.. nodes.Select(i => _views.Select(view => Of(view.Workers[i])))], width, isRate);
 
         double? Of(NodeView node) => node.State is WatchState.Running ? value(node) : null;
     }

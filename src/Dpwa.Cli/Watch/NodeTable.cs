@@ -36,8 +36,8 @@ internal static class NodeTable
     /// <param name="history">The data for curves; null for a table without curves.</param>
     public static Table Build(ClusterView view, IReadOnlyList<int> rows, int width, History? history = null)
     {
-        NodeView[] nodes = rows.Select(row => view.Nodes[row]).ToArray();
-        var shown = Columns.Where(column => !column.IsOptional || view.Nodes.Any(node => column.Text(node) != Numbers.Unknown)).ToList();
+        NodeView[] nodes = rows.Select(row => view.Workers[row]).ToArray();
+        var shown = Columns.Where(column => !column.IsOptional || view.Workers.Any(node => column.Text(node) != Numbers.Unknown)).ToList();
         while (shown.Count > 2 && shown.Sum(Width) > width) shown.Remove(shown.MaxBy(column => column.Priority)!);
         Column[] curves = shown.Where(column => history is not null && column.Curve is not null).ToArray();
         int length = curves.Length == 0 ? 0 : Math.Min((width - shown.Sum(Width)) / curves.Length - Padding, LongestCurve);

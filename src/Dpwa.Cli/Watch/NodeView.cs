@@ -14,10 +14,10 @@ internal enum WatchState
 
 /// <summary>The state of one worker after an update.</summary>
 /// <param name="Since">The time when the worker entered this state, by the clock of this machine, UTC.</param>
-internal sealed record NodeView(DpwaNode Node, WatchState State, DateTimeOffset Since)
+internal sealed record NodeView(WorkerAddress Node, WatchState State, DateTimeOffset Since)
 {
     // The last answer, and when it came by the clock of this machine, UTC.
-    public NodeStatus? Status { get; init; }
+    public WorkerStatus? Status { get; init; }
     public DateTimeOffset? AnsweredAt { get; init; }
 
     /// <summary>The peer that has fetched the status, because this machine cannot reach the worker; otherwise, null.</summary>
@@ -39,7 +39,7 @@ internal sealed record NodeView(DpwaNode Node, WatchState State, DateTimeOffset 
         { IsAbsent: true } => "no answer",
         { Failure.Kind: FailureKind.Unreachable } => "unreachable",
         { Failure.Kind: FailureKind.NotAuthenticated } => "no access",
-        { Failure.Kind: FailureKind.OtherNode or FailureKind.OtherCluster or FailureKind.Protocol } => "wrong worker",
+        { Failure.Kind: FailureKind.WrongWorker or FailureKind.OtherCluster or FailureKind.Protocol } => "wrong worker",
         _ => "no answer",
     };
 

@@ -23,6 +23,6 @@ internal sealed record Operator(IHost Host, string Name, TimeSpan Timeout)
     /// <param name="node">The worker to ask.</param>
     /// <param name="options">The cluster.</param>
     /// <param name="subject">The peer whose status the worker should fetch; null for its own.</param>
-    public NodeQuery Query(DpwaNode node, DpwaOptions options, DpwaNode? subject = null) =>
+    public NodeQuery Query(WorkerAddress node, DpwaOptions options, WorkerAddress? subject = null) =>
         new(Host, Name, node, options with { Timeout = Timeout }) { Subject = subject?.Name };
 }

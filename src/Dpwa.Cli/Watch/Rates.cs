@@ -11,13 +11,13 @@ internal sealed class Rates
     private static readonly TimeSpan Shortest = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan Longest = TimeSpan.FromMinutes(1);
 
-    private readonly Queue<(TimeSpan At, NodeStatus Status)> _answers = [];
+    private readonly Queue<(TimeSpan At, WorkerStatus Status)> _answers = [];
 
     /// <summary>Returns a view with the rates up to a new answer.</summary>
     /// <param name="at">The time of the answer, on a monotonic clock.</param>
     public NodeView Apply(NodeView view, TimeSpan at)
     {
-        NodeStatus status = view.Status!;
+        WorkerStatus status = view.Status!;
         // Before the training, a worker may take over the step of a checkpoint or a peer. Afterwards it only waits.
         if (status.Phase is not WorkerPhase.Training)
         {
@@ -26,10 +26,10 @@ internal sealed class Rates
         }
 
         // Start again after a restart. The sketch is not needed here.
-        if (_answers.TryPeek(out (TimeSpan At, NodeStatus Status) oldest) && oldest.Status.Incarnation != status.Incarnation)
+        if (_answers.TryPeek(out (TimeSpan At, WorkerStatus Status) oldest) && oldest.Status.Incarnation != status.Incarnation)
             _answers.Clear();
         while (_answers.TryPeek(out oldest) && at - oldest.At > Longest) _answers.Dequeue();
-        (TimeSpan At, NodeStatus Status) before = _answers.Reverse()
+        (TimeSpan At, WorkerStatus Status) before = _answers.Reverse()
             .FirstOrDefault(answer => at - answer.At >= Shortest && status.Round - answer.Status.Round >= Steps, oldest);
         _answers.Enqueue((at, status with { Sketch = [], Exchanges = [] }));
         double seconds = (at - before.At).TotalSeconds;
@@ -41,7 +41,7 @@ internal sealed class Rates
             BytesOutPerSecond = PerSecond(node => node.Peers.Sum(peer => peer.BytesSent)),
         };
 
-        double PerSecond(Func<NodeStatus, long> of) => Math.Max(0, of(status) - of(before.Status)) / seconds;
+        double PerSecond(Func<WorkerStatus, long> of) => Math.Max(0, of(status) - of(before.Status)) / seconds;
     }
 
     /// <summary>
@@ -50,7 +50,7 @@ internal sealed class Rates
     /// </summary>
     private static NodeView ByExchanges(NodeView view)
     {
-        NodeStatus status = view.Status!;
+        WorkerStatus status = view.Status!;
         if (status.Exchanges.Count == 0) return view;
         ExchangeRecord from = status.Exchanges.FirstOrDefault(exchange => status.Now - exchange.At <= Longest, status.Exchanges[^1]);
         double seconds = (status.Now - from.At).TotalSeconds;

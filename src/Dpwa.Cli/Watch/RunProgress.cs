@@ -28,11 +28,11 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
     public string Percent => Invariant($"{Math.Floor(100 * (decimal)Done):0} %");
 
     /// <summary>Returns the progress of the model that is furthest ahead, which the others soon have too; null without a plan.</summary>
-    public static RunProgress? Of(IEnumerable<NodeStatus> workers)
+    public static RunProgress? Of(IEnumerable<WorkerStatus> workers)
     {
-        NodeStatus[] planned = [.. workers.Where(worker => worker.Progress is not null).OrderByDescending(worker => worker.Progress)];
+        WorkerStatus[] planned = [.. workers.Where(worker => worker.Progress is not null).OrderByDescending(worker => worker.Progress)];
         if (planned is not [{ Progress: { } done }, ..]) return null;
-        NodeStatus? trainer = Array.Find(planned, worker => worker is { Phase: WorkerPhase.Training, SecondsLeft: not null });
+        WorkerStatus? trainer = Array.Find(planned, worker => worker is { Phase: WorkerPhase.Training, SecondsLeft: not null });
         return new(done, done < 1 ? trainer?.SecondsLeft : null);
     }
 

@@ -69,7 +69,7 @@ internal sealed class TopScreen : IDisposable
         IRenderable[] progress = view.Progress is { } plan && width >= NarrowestFigures ? [plan.Line(width - RunProgress.TextWidth)] : [];
         int room = height - HeadLines - progress.Length - TableHead - decisions.Length - 2;
         int[] rows = Choose(view, room - MinEvents);
-        int hidden = view.Nodes.Count - rows.Length;
+        int hidden = view.Workers.Count - rows.Length;
         List<IRenderable> lines =
         [
             Title(view, width),
@@ -94,15 +94,15 @@ internal sealed class TopScreen : IDisposable
     /// <summary>Returns the indexes of all workers, or of as many as fit, starting with those that are not running.</summary>
     private static int[] Choose(ClusterView view, int most)
     {
-        IEnumerable<int> all = Enumerable.Range(0, view.Nodes.Count);
-        if (view.Nodes.Count <= most) return [.. all];
-        return [.. all.OrderBy(i => view.Nodes[i].State is WatchState.Running).Take(Math.Max(1, most)).Order()];
+        IEnumerable<int> all = Enumerable.Range(0, view.Workers.Count);
+        if (view.Workers.Count <= most) return [.. all];
+        return [.. all.OrderBy(i => view.Workers[i].State is WatchState.Running).Take(Math.Max(1, most)).Order()];
     }
 
     private IRenderable Title(ClusterView view, int width)
     {
-        string colour = view.Nodes.Any(node => node.State is WatchState.NotAnswering) ? "red"
-            : view.Nodes.All(node => node.State is WatchState.Running) ? "green"
+        string colour = view.Workers.Any(node => node.State is WatchState.NotAnswering) ? "red"
+            : view.Workers.All(node => node.State is WatchState.Running) ? "green"
             : "default";
         var title = new Markup($"[bold]dpwa top[/]  {Markup.Escape(_config)}  [{colour}]{view.Headline}[/]");
         var hint = new Markup($"[dim]{Time(view.At)}  q to quit[/]");

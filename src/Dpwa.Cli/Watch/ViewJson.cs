@@ -19,7 +19,7 @@ internal static class ViewJson
         ["meanLoss"] = view.MeanLoss,
         ["stepsPerSecond"] = view.StepsPerSecond,
         ["samplesPerSecond"] = view.SamplesPerSecond,
-        ["nodes"] = Json.Array(view.Nodes.Select(Of)),
+        ["workers"] = Json.Array(view.Workers.Select(Of)),
         ["decisions"] = Json.Of(ClusterDecision.Of(view), JsonTypes.Default.Decisions),
         ["events"] = Json.Of(events, JsonTypes.Default.Events),
     };

@@ -5,7 +5,7 @@ using Dpwa.Runtime;
 namespace Dpwa.Cli.Watch;
 
 /// <summary>Queries one worker repeatedly and keeps its last answer.</summary>
-internal sealed class WatchedNode(DpwaNode node, INodeQuery query, TimeProvider time) : IDisposable
+internal sealed class WatchedNode(WorkerAddress node, INodeQuery query, TimeProvider time) : IDisposable
 {
     private readonly Rates _rates = new();
     private readonly long _start = time.GetTimestamp();
@@ -29,7 +29,7 @@ internal sealed class WatchedNode(DpwaNode node, INodeQuery query, TimeProvider 
             if (_asking is { IsCompleted: false })
                 await _asking.WaitAsync(either.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             either.Token.ThrowIfCancellationRequested();
-            Task<NodeStatus> asking = (_route?.Query ?? query).AskAsync(withSketch, either.Token);
+            Task<WorkerStatus> asking = (_route?.Query ?? query).AskAsync(withSketch, either.Token);
             _asking = asking;
             return Answered(await asking.WaitAsync(either.Token), asked, time.GetElapsedTime(start));
         }
@@ -79,7 +79,7 @@ internal sealed class WatchedNode(DpwaNode node, INodeQuery query, TimeProvider 
         _route = route;
     }
 
-    private NodeView Answered(NodeStatus status, DateTimeOffset asked, TimeSpan roundTrip)
+    private NodeView Answered(WorkerStatus status, DateTimeOffset asked, TimeSpan roundTrip)
     {
         DateTimeOffset now = time.GetUtcNow();
         bool isSameLife = _last?.Status?.Incarnation == status.Incarnation;

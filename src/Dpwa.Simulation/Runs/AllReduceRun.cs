@@ -9,11 +9,11 @@ namespace Dpwa.Simulation.Runs;
 /// </summary>
 internal sealed class AllReduceRun(SimulationSettings settings, int seed)
 {
-    private readonly IProblem _problem = settings.Problem.Create(settings.Options.Nodes.Count, seed);
+    private readonly IProblem _problem = settings.Problem.Create(settings.Options.Workers.Count, seed);
 
     public SimulationRun Run(CancellationToken ct)
     {
-        int nodes = settings.Options.Nodes.Count;
+        int nodes = settings.Options.Workers.Count;
         int[] all = [.. Enumerable.Range(0, nodes)];
         float[] models = new float[nodes * _problem.Dimension];
         var ensemble = new Ensemble(_problem);

@@ -6,7 +6,7 @@ namespace Dpwa.Simulation.Runs;
 /// Creates a configuration from the words of a command line. They are parsed as a configuration file, so that keys mean the same and errors
 /// look the same.
 /// </summary>
-internal sealed class ConfigurationWords(IReadOnlyList<DpwaNode> nodes)
+internal sealed class ConfigurationWords(IReadOnlyList<WorkerAddress> nodes)
 {
     // Keys that only their own options may set, and keys that must not be set twice.
     private static readonly string[] OnlyByOption = ["seed", "nodes"], ByOptionToo = ["method", "topology"];

@@ -19,7 +19,7 @@ internal sealed class GossipRun
 
     public GossipRun(SimulationSettings settings, int seed)
     {
-        int nodes = settings.Options.Nodes.Count;
+        int nodes = settings.Options.Workers.Count;
         (_settings, _seed, _downUntil) = (settings, seed, new int?[nodes]);
         _problem = settings.Problem.Create(nodes, seed);
         _cluster = new VirtualCluster(
@@ -81,7 +81,7 @@ internal sealed class GossipRun
         double loss = _losses[node] = _problem.Step(node, Model(node));
         if (!double.IsFinite(loss) && (_settings.Options.Interpolation == "loss" || _settings.Options.DivergenceThreshold > 0))
             throw new SimulationDivergedException(
-                $"The loss of {_settings.Options.Nodes[node].Name} became {loss} in round {_rounds.Count}, and the mixing factor depends "
+                $"The loss of {_settings.Options.Workers[node].Name} became {loss} in round {_rounds.Count}, and the mixing factor depends "
                     + "on it. Try a smaller learning rate.");
     }
 

@@ -42,7 +42,7 @@ internal static class SimulationPlan
         SimulationSettings settings)
     {
         int perHost = settings.Network.WorkersPerHost;
-        DpwaNode[] workers = [.. Enumerable.Range(0, nodes).Select(i => new DpwaNode($"w{i + 1}", $"v{i / perHost}", i + 1))];
+        WorkerAddress[] workers = [.. Enumerable.Range(0, nodes).Select(i => new WorkerAddress($"w{i + 1}", $"v{i / perHost}", i + 1))];
         var plans = new List<PlannedSimulation>();
         foreach (string? method in methods.DefaultIfEmpty(null))
         {

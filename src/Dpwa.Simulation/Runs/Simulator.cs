@@ -33,7 +33,7 @@ internal static class Simulator
     public static void Check(SimulationSettings settings)
     {
         settings.Options.Validate();
-        int nodes = settings.Options.Nodes.Count;
+        int nodes = settings.Options.Workers.Count;
         CheckMemory(nodes, settings.Problem);
         if (settings.Stragglers is { } slow && slow.Count > nodes)
             throw new SimulationException($"{slow.Count} stragglers are not possible with {nodes} workers.");

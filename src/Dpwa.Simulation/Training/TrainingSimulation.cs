@@ -55,12 +55,12 @@ public sealed class TrainingSimulation
             return;
         }
 
-        if (options.Nodes.Count == 0)
-            options = options with { Nodes = [.. trainers.Select((_, i) => new DpwaNode($"w{i + 1}", "virtual", i + 1))] };
-        if (options.Nodes.Count != trainers.Count)
+        if (options.Workers.Count == 0)
+            options = options with { Workers = [.. trainers.Select((_, i) => new WorkerAddress($"w{i + 1}", "virtual", i + 1))] };
+        if (options.Workers.Count != trainers.Count)
             throw new ArgumentException(
-                $"The options have {options.Nodes.Count} workers, but there are {trainers.Count} trainers. Options without workers fit any "
-                    + "number of trainers.",
+                $"The options list {options.Workers.Count} workers, but there are {trainers.Count} trainers. Options without workers fit "
+                    + "any number of trainers.",
                 nameof(settings));
         options = options with { Seed = settings.Seed };
         options.Validate();

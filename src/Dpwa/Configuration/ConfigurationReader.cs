@@ -14,18 +14,18 @@ internal static class ConfigurationReader
     /// <param name="path">The file.</param>
     /// <param name="nodes">The workers from a launcher's list; null to use those in the file.</param>
     /// <param name="prefersFile">true to use that list only if the file has none.</param>
-    public static DpwaOptions Load(string path, IReadOnlyList<DpwaNode>? nodes = null, bool prefersFile = false)
+    public static DpwaOptions Load(string path, IReadOnlyList<WorkerAddress>? nodes = null, bool prefersFile = false)
     {
         ArgumentNullException.ThrowIfNull(path);
         DpwaOptions options = Parse(Text(path), path, nodes, prefersFile);
 
         // All workers that read the file meet in the same folder, wherever they are started.
-        return options.Members is { Folder: { } folder } members
-            ? options with { Members = members with { Folder = Path.GetFullPath(options.Locate(folder)) } }
+        return options.Discovery is { Folder: { } folder } members
+            ? options with { Discovery = members with { Folder = Path.GetFullPath(options.Locate(folder)) } }
             : options;
     }
 
-    public static DpwaOptions Parse(string yaml, string? file, IReadOnlyList<DpwaNode>? nodes = null, bool prefersFile = false)
+    public static DpwaOptions Parse(string yaml, string? file, IReadOnlyList<WorkerAddress>? nodes = null, bool prefersFile = false)
     {
         ArgumentNullException.ThrowIfNull(yaml);
         var start = new Place(file, 1, 1);
@@ -44,7 +44,7 @@ internal static class ConfigurationReader
         if (nodes is null && !map.Entries.Exists(entry => entry.Key is "nodes" or "members"))
             errors.Add(map.Place, "nodes is missing: list every worker, for example 'nodes: [{name: w1, host: 10.0.0.1, port: 23700}]'");
 
-        DpwaOptions options = GossipMethods.Options(Method(document, map)) with { Source = file, Nodes = nodes ?? [] };
+        DpwaOptions options = GossipMethods.Options(Method(document, map)) with { Source = file, Workers = nodes ?? [] };
         options = Settings.Table.Read(options, map, "", errors);
         errors.ThrowIfAny();
 

@@ -5,18 +5,18 @@ internal sealed class NodesSetting() : Setting<DpwaOptions>("nodes", "The worker
 {
     private const string Example = "{name: w1, host: 10.0.0.1, port: 23700}";
 
-    private static readonly SettingTable<DpwaNode> Keys = new(
-        new TextSetting<DpwaNode>("name", n => n.Name ?? "", (n, v) => n with { Name = v }, NameFault) { IsRequired = true },
-        new TextSetting<DpwaNode>("host", n => n.Host ?? "", (n, v) => n with { Host = v }, TextRules.Host) { IsRequired = true },
+    private static readonly SettingTable<WorkerAddress> Keys = new(
+        new TextSetting<WorkerAddress>("name", n => n.Name ?? "", (n, v) => n with { Name = v }, NameFault) { IsRequired = true },
+        new TextSetting<WorkerAddress>("host", n => n.Host ?? "", (n, v) => n with { Host = v }, TextRules.Host) { IsRequired = true },
 
         // In code, port 0 stands for any free port.
-        new NumberSetting<DpwaNode>("port", 1, 65_535, n => n.Port == 0 ? null : n.Port, (n, v) => n with { Port = (int)v })
+        new NumberSetting<WorkerAddress>("port", 1, 65_535, n => n.Port == 0 ? null : n.Port, (n, v) => n with { Port = (int)v })
         {
             IsWhole = true,
             IsRequired = true,
         },
-        new TextSetting<DpwaNode>("listen", n => n.Listen, (n, v) => n with { Listen = v }, TextRules.Host),
-        new NumberSetting<DpwaNode>("listen_port", 1, 65_535, n => n.ListenPort, (n, v) => n with { ListenPort = (int)v })
+        new TextSetting<WorkerAddress>("listen", n => n.Listen, (n, v) => n with { Listen = v }, TextRules.Host),
+        new NumberSetting<WorkerAddress>("listen_port", 1, 65_535, n => n.ListenPort, (n, v) => n with { ListenPort = (int)v })
         {
             IsWhole = true,
         });
@@ -31,7 +31,7 @@ internal sealed class NodesSetting() : Setting<DpwaOptions>("nodes", "The worker
             return options;
         }
 
-        List<(DpwaNode Node, Place Place)> nodes = [];
+        List<(WorkerAddress Node, Place Place)> nodes = [];
         foreach (YamlValue item in list.Items)
         {
             if (item is YamlMap map)
@@ -41,29 +41,29 @@ internal sealed class NodesSetting() : Setting<DpwaOptions>("nodes", "The worker
         }
 
         CheckUnique(nodes, errors);
-        return options with { Nodes = [.. nodes.Select(pair => pair.Node)] };
+        return options with { Workers = [.. nodes.Select(pair => pair.Node)] };
     }
 
     public override void Check(DpwaOptions options, string name, ErrorList errors)
     {
-        if (options.Nodes.Count == 0 && options.Members is null)
+        if (options.Workers.Count == 0 && options.Discovery is null)
             errors.Add(default, "nodes is empty; list every worker");
-        for (int i = 0; i < options.Nodes.Count; i++)
-            Keys.Check(options.Nodes[i], $"nodes[{i}].", errors);
-        CheckUnique(options.Nodes.Select(node => (node, default(Place))), errors);
+        for (int i = 0; i < options.Workers.Count; i++)
+            Keys.Check(options.Workers[i], $"nodes[{i}].", errors);
+        CheckUnique(options.Workers.Select(node => (node, default(Place))), errors);
     }
 
-    public override string? Write(DpwaOptions options) => options is { Members: not null, Nodes.Count: 0 }
+    public override string? Write(DpwaOptions options) => options is { Discovery: not null, Workers.Count: 0 }
         ? null
-        : $"[{string.Join(", ", options.Nodes.Select(node => $"{{{string.Join(", ", Keys.Write(node))}}}"))}]";
+        : $"[{string.Join(", ", options.Workers.Select(node => $"{{{string.Join(", ", Keys.Write(node))}}}"))}]";
 
     private static string? NameFault(string name) => RemovedWords.AdviceForName(name) ?? TextRules.Name(name);
 
-    private static void CheckUnique(IEnumerable<(DpwaNode Node, Place Place)> nodes, ErrorList errors)
+    private static void CheckUnique(IEnumerable<(WorkerAddress Node, Place Place)> nodes, ErrorList errors)
     {
         var names = new HashSet<string>(StringComparer.Ordinal);
         var addresses = new Dictionary<string, string>(StringComparer.OrdinalIgnoreCase);
-        foreach ((DpwaNode node, Place place) in nodes)
+        foreach ((WorkerAddress node, Place place) in nodes)
         {
             if (node is { Name.Length: > 0 } && !names.Add(node.Name))
                 errors.Add(place, $"two workers are named {Words.Quote(node.Name)}");

@@ -9,11 +9,11 @@ internal static class OptionsValidator
         var errors = new ErrorList();
         (string Name, object? Value)[] values =
         [
-            (nameof(options.Nodes), options.Nodes), (nameof(options.Interpolation), options.Interpolation),
+            (nameof(options.Workers), options.Workers), (nameof(options.Interpolation), options.Interpolation),
             (nameof(options.Cluster), options.Cluster), (nameof(options.Method), options.Method),
             (nameof(options.Policies), options.Policies),
             (nameof(options.LoggerFactory), options.LoggerFactory), (nameof(options.TimeProvider), options.TimeProvider),
-            .. (options.Nodes ?? []).Select(node => ("a worker", (object?)node)),
+            .. (options.Workers ?? []).Select(node => ("a worker", (object?)node)),
         ];
         foreach ((string name, _) in values.Where(v => v.Value is null))
             errors.Add(default, $"{name} must not be null");
@@ -49,25 +49,26 @@ internal static class OptionsValidator
             yield return ("codec", "the codec difference applies only to the method ad-psgd; use 'codec: auto'");
         if (o is { Transport: TransportChoice.SharedMemory, Exchange: ExchangeKind.PushSum })
             yield return ("transport", "shared_memory does not apply to push-sum; use 'transport: auto'");
-        if (o.Members is { } m && new object?[] { m.Gossip, m.Folder, m.Dns, m.Command }.Count(place => place is not null) != 1)
+        if (o.Discovery is { } m && new object?[] { m.Gossip, m.Folder, m.Dns, m.Command }.Count(place => place is not null) != 1)
             yield return ("members", "members needs exactly one of gossip, folder, dns and command");
-        if (o.Members?.Gossip is { } workers && o.Nodes.FirstOrDefault(node => Places.IndexOf(node.Name, workers) is null) is { } other)
+        if (o.Discovery?.Gossip is { } workers && o.Workers.FirstOrDefault(node => Places.IndexOf(node.Name, workers) is null) is { } other)
             yield return ("nodes", $"with 'gossip: {workers}', the workers are named w1 to w{workers}, not {Words.Quote(other.Name)}");
         if (o.ClusterKey is { } key && key.File is null == key.Environment is null)
             yield return ("cluster_key", "cluster_key needs either a file or an environment variable");
         if (o is { Tls: not null, ClusterKey: not null })
             yield return ("cluster_key", "tls and cluster_key cannot be combined: give only one of them");
-        if (o is not { Tls: null, ClusterKey: null } && o.Nodes.Any(node => node.Name == DpwaNode.Operator))
-            yield return ("nodes", $"with tls or cluster_key, no worker may be named '{DpwaNode.Operator}': 'dpwa check' uses that name");
+        if (o is not { Tls: null, ClusterKey: null } && o.Workers.Any(node => node.Name == WorkerAddress.Operator))
+            yield return ("nodes",
+                $"with tls or cluster_key, no worker may be named '{WorkerAddress.Operator}': 'dpwa check' uses that name");
     }
 
-    public static DpwaNode FindNode(DpwaOptions options, string name)
+    public static WorkerAddress FindNode(DpwaOptions options, string name)
     {
         ArgumentNullException.ThrowIfNull(name);
-        if (options.Nodes.FirstOrDefault(n => n.Name == name) is { } found)
+        if (options.Workers.FirstOrDefault(n => n.Name == name) is { } found)
             return found;
 
-        string[] names = [.. options.Nodes.Select(n => n.Name)];
+        string[] names = [.. options.Workers.Select(n => n.Name)];
         string nearest = Words.Nearest(name, names) is { } near ? $"; did you mean {Words.Quote(near)}?" : "";
         string known = names.Length == 0 ? "there are no workers" : $"the workers are {Words.List(names)}";
         throw ErrorList.Fatal(new(options.Source, 0, 0), $"no worker is named {Words.Quote(name)}{nearest} ({known})");

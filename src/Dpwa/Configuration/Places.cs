@@ -21,11 +21,11 @@ internal static class Places
             : null;
 
     /// <summary>Returns all workers of the options. With gossip, those that they do not list have no address.</summary>
-    public static IReadOnlyList<DpwaNode> AllNodes(DpwaOptions options)
+    public static IReadOnlyList<WorkerAddress> AllNodes(DpwaOptions options)
     {
-        if (options.Members?.Gossip is not { } workers)
-            return options.Nodes;
-        var listed = options.Nodes.ToDictionary(node => node.Name, StringComparer.Ordinal);
+        if (options.Discovery?.Gossip is not { } workers)
+            return options.Workers;
+        var listed = options.Workers.ToDictionary(node => node.Name, StringComparer.Ordinal);
         return [.. Enumerable.Range(0, workers).Select(NameOf).Select(name => listed.GetValueOrDefault(name) ?? new(name, "", 0))];
     }
 }

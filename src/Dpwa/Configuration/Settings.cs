@@ -11,18 +11,18 @@ internal static class Settings
 
     public static SettingTable<DpwaOptions> Table { get; } = new(
         new NodesSetting { Default = "required without `members`", More = "#nodes" },
-        new MapSetting<DpwaOptions, MembersOptions>(
+        new MapSetting<DpwaOptions, DiscoveryOptions>(
             "members", "{gossip: WORKERS}, {folder: PATH}, {dns: HOST} or {command: COMMAND}",
             new(
-                new NumberSetting<MembersOptions>("gossip", 1, Places.MaxWorkers, o => o.Gossip, (o, v) => o with { Gossip = (int)v })
+                new NumberSetting<DiscoveryOptions>("gossip", 1, Places.MaxWorkers, o => o.Gossip, (o, v) => o with { Gossip = (int)v })
                 {
                     IsWhole = true,
                 },
-                new TextSetting<MembersOptions>("folder", o => o.Folder, (o, v) => o with { Folder = v }, TextRules.NotEmpty),
-                new TextSetting<MembersOptions>("dns", o => o.Dns, (o, v) => o with { Dns = v }, TextRules.Host),
-                new NumberSetting<MembersOptions>("port", 1, 65_535, o => o.Port, (o, v) => o with { Port = (int)v }) { IsWhole = true },
-                new TextSetting<MembersOptions>("command", o => o.Command, (o, v) => o with { Command = v }, TextRules.NotEmpty)),
-            new(), o => o.Members, (o, v) => o with { Members = v },
+                new TextSetting<DiscoveryOptions>("folder", o => o.Folder, (o, v) => o with { Folder = v }, TextRules.NotEmpty),
+                new TextSetting<DiscoveryOptions>("dns", o => o.Dns, (o, v) => o with { Dns = v }, TextRules.Host),
+                new NumberSetting<DiscoveryOptions>("port", 1, 65_535, o => o.Port, (o, v) => o with { Port = (int)v }) { IsWhole = true },
+                new TextSetting<DiscoveryOptions>("command", o => o.Command, (o, v) => o with { Command = v }, TextRules.NotEmpty)),
+            new(), o => o.Discovery, (o, v) => o with { Discovery = v },
             "Where workers find each other at run time, instead of a list.")
         { Default = "none", More = "#members" },
         new WordSetting("method", GossipMethods.Names, o => o.Method, (o, v) => o with { Method = v },

@@ -28,15 +28,15 @@ public sealed class ShardedSampler
     public static ShardedSampler ByIndex(DataShard shard, int samples, long seed = 0)
     {
         // The shard may be `default`.
-        ArgumentOutOfRangeException.ThrowIfLessThan(shard.Workers, 1, nameof(shard));
+        ArgumentOutOfRangeException.ThrowIfLessThan(shard.WorldSize, 1, nameof(shard));
         ArgumentOutOfRangeException.ThrowIfNegative(samples);
-        int count = (int)(((long)samples - shard.Worker + shard.Workers - 1) / shard.Workers);
+        int count = (int)(((long)samples - shard.Rank + shard.WorldSize - 1) / shard.WorldSize);
         return new(count, epoch =>
         {
             int[] deck = Deck(shard, samples, seed, epoch);
             int[] own = new int[count];
             for (int i = 0; i < count; i++)
-                own[i] = deck[shard.Worker + i * shard.Workers];
+                own[i] = deck[shard.Rank + i * shard.WorldSize];
             return own;
         });
     }
@@ -55,14 +55,14 @@ public sealed class ShardedSampler
     /// <exception cref="ArgumentOutOfRangeException"><paramref name="piecesPerWorker"/> is below 1.</exception>
     public static ShardedSampler ByLabel(DataShard shard, ReadOnlySpan<int> labels, long seed = 0, int piecesPerWorker = 1)
     {
-        ArgumentOutOfRangeException.ThrowIfLessThan(shard.Workers, 1, nameof(shard));
+        ArgumentOutOfRangeException.ThrowIfLessThan(shard.WorldSize, 1, nameof(shard));
         ArgumentOutOfRangeException.ThrowIfLessThan(piecesPerWorker, 1);
         int[] keys = labels.ToArray();
         int[] sorted = [.. Enumerable.Range(0, keys.Length).OrderBy(i => keys[i])];
-        int[] pieces = Shuffled(Enumerable.Range(0, checked(shard.Workers * piecesPerWorker)), seed);
-        int[] own = [.. pieces.Skip(shard.Worker * piecesPerWorker).Take(piecesPerWorker)
+        int[] pieces = Shuffled(Enumerable.Range(0, checked(shard.WorldSize * piecesPerWorker)), seed);
+        int[] own = [.. pieces.Skip(shard.Rank * piecesPerWorker).Take(piecesPerWorker)
             .SelectMany(piece => sorted[StartOf(piece)..StartOf(piece + 1)])];
-        return new(own.Length, epoch => Shuffled(own, seed, (long)shard.Order, shard.Worker, epoch));
+        return new(own.Length, epoch => Shuffled(own, seed, (long)shard.Order, shard.Rank, epoch));
 
         int StartOf(int piece) => (int)((long)piece * sorted.Length / pieces.Length);
     }

@@ -73,7 +73,7 @@ internal sealed class StepExchange(
 
     /// <summary>With gossip, workers also learn the addresses of those behind a router, at which no peer can be reached.</summary>
     private Failure Explain(PeerRecord peer, in Failure failure) =>
-        endpoint.Options.Members?.Gossip is not null && peer is { HasAccepted: false, IsUnreachable: true }
+        endpoint.Options.Discovery?.Gossip is not null && peer is { HasAccepted: false, IsUnreachable: true }
             ? new(FailureKind.NoRoute, $"there is no connection with {endpoint.NameOf(peer.Id)}: {failure.Text}")
             : failure;
 

@@ -94,13 +94,13 @@ internal sealed record LaunchEnvironment
     /// <summary>
     /// Creates this worker for a cluster whose members find each other at run time. It listens on any free port.
     /// </summary>
-    public DpwaNode OwnNode(string name) => new(name, Address(), 0) { Listen = AllAddresses };
+    public WorkerAddress OwnNode(string name) => new(name, Address(), 0) { Listen = AllAddresses };
 
     /// <summary>
     /// Creates this worker for a cluster whose members find each other through DNS, which provides only addresses. So
     /// the worker is named after its address.
     /// </summary>
-    public DpwaNode OwnNode(int port)
+    public WorkerAddress OwnNode(int port)
     {
         string address = Address();
         return new(address, address, port) { Listen = AllAddresses };

@@ -28,7 +28,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     /// <summary>The port of workers in Kubernetes, where each pod has its own address.</summary>
     private const int PodPort = 23_700;
 
-    public int LocalIndex { get; init; }
+    public int LocalRank { get; init; }
 
     /// <summary>The number of workers on this machine; 0 if the launcher does not tell it.</summary>
     public int LocalCount { get; init; }
@@ -37,7 +37,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     public bool IsOnOneMachine => LocalCount == Count;
 
     /// <summary>All workers, in order; null if the launcher does not provide their addresses.</summary>
-    public IReadOnlyList<DpwaNode>? Nodes { get; init; }
+    public IReadOnlyList<WorkerAddress>? Workers { get; init; }
 
     /// <summary>The shared folder in which the workers find each other; null if they need none.</summary>
     public string? Folder { get; init; }
@@ -45,13 +45,13 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     public string? RunFile { get; init; }
 
     /// <summary>The first worker, if the launcher tells only its machine. The workers then learn the other addresses from it.</summary>
-    public DpwaNode? First { get; init; }
+    public WorkerAddress? First { get; init; }
 
     /// <summary>
     /// Launchers that number the workers and give their run an id, but do not tell where the workers are. `srun` may set
     /// the variables of MPICH's process manager too, which Intel MPI and others also use.
     /// </summary>
-    private static readonly (string By, string Index, string Count, string LocalIndex, string LocalCount, string[] Run)[] KnownLaunchers =
+    private static readonly (string By, string Index, string Count, string LocalRank, string LocalCount, string[] Run)[] KnownLaunchers =
     [
         ("mpirun", "OMPI_COMM_WORLD_RANK", "OMPI_COMM_WORLD_SIZE", "OMPI_COMM_WORLD_LOCAL_RANK", "OMPI_COMM_WORLD_LOCAL_SIZE",
             ["PMIX_NAMESPACE", "OMPI_MCA_ess_base_jobid"]),
@@ -193,13 +193,13 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
             : FirstPort + (int)((job + (uint)step * 17UL) % Runs) * PortsOfARun;
         return new($"Slurm job {job}", $"{hosts[node]}-{local}", tasks[..node].Sum() + local, tasks.Sum(), $"slurm-{job}-{step}")
         {
-            LocalIndex = local,
+            LocalRank = local,
             LocalCount = tasks[node],
             RunFile = FileOf(here.Text("SLURM_SUBMIT_DIR") ?? here.Directory, $"slurm-{job}-{step}"),
 
             // Not ordered by SLURM_PROCID, whose assignment to machines depends on --distribution.
-            Nodes = [.. hosts.SelectMany((host, i) => Enumerable.Range(0, tasks[i])
-                .Select(task => new DpwaNode($"{host}-{task}", host, port + task) { Listen = LaunchEnvironment.AllAddresses }))],
+            Workers = [.. hosts.SelectMany((host, i) => Enumerable.Range(0, tasks[i])
+                .Select(task => new WorkerAddress($"{host}-{task}", host, port + task) { Listen = LaunchEnvironment.AllAddresses }))],
         };
     }
 
@@ -265,8 +265,9 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
 
         LaunchedTask Pods(string run, int own, string[] names) => new($"Kubernetes job {run}", names[own], own, names.Length, run)
         {
-            Nodes =
-                [.. names.Select(name => new DpwaNode(name, $"{name}.{parts[1]}", PodPort) { Listen = LaunchEnvironment.AllAddresses })],
+            Workers =
+                [.. names.Select(name =>
+                    new WorkerAddress(name, $"{name}.{parts[1]}", PodPort) { Listen = LaunchEnvironment.AllAddresses })],
         };
     }
 
@@ -288,7 +289,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         // Hydra and others give each process a folder of its own. On one machine, the workers meet wherever that is.
         LaunchedTask task = new LaunchedTask(by, $"rank{rank.Index}", rank.Index, rank.Count, run ?? by)
         {
-            LocalIndex = here.Number(localIndex) ?? 0,
+            LocalRank = here.Number(localIndex) ?? 0,
             LocalCount = here.Number(localCount) ?? 0,
         }.ContextOf(here.Text("OMPI_MCA_initial_wdir") ?? here.StartFolder);
         return task.IsOnOneMachine ? task with { Folder = Path.Combine(here.TemporaryFolder, task.Run) } : task;

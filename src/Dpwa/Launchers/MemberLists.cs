@@ -12,20 +12,20 @@ internal interface IMemberList
 {
     /// <summary>Reads the list, without the thread pool.</summary>
     /// <exception cref="IOException">The list cannot be read or is invalid.</exception>
-    Task<IReadOnlyList<DpwaNode>> ReadAsync(CancellationToken ct);
+    Task<IReadOnlyList<WorkerAddress>> ReadAsync(CancellationToken ct);
 
     /// <summary>
     /// Publishes a worker's address. Called periodically, so that workers whose machine has failed can be detected.
     /// </summary>
     /// <returns>A problem for the user, or null.</returns>
-    string? Join(DpwaNode self) => null;
+    string? Join(WorkerAddress self) => null;
 
     /// <summary>Removes a worker that is shutting down.</summary>
-    void Leave(DpwaNode self)
+    void Leave(WorkerAddress self)
     {
     }
 
-    public static IMemberList Of(MembersOptions options) => options switch
+    public static IMemberList Of(DiscoveryOptions options) => options switch
     {
         // The program may move to another folder later.
         { Folder: { } folder } => new MemberFolder(Path.GetFullPath(folder)),
@@ -34,7 +34,7 @@ internal interface IMemberList
     };
 
     /// <summary>Returns the worker with this name, host and port, or null if one of them is invalid.</summary>
-    static DpwaNode? Parse(string[] parts) =>
+    static WorkerAddress? Parse(string[] parts) =>
         parts is [var name, var host, var digits] && TextRules.Name(name) is null && TextRules.Host(host) is null
         && int.TryParse(digits, NumberStyles.None, CultureInfo.InvariantCulture, out int port) && port is > 0 and <= IPEndPoint.MaxPort
             ? new(name, host, port)
@@ -87,14 +87,14 @@ internal sealed class MemberFolder(string path) : IMemberList
     /// <summary>Takes over the name that <see cref="Reserve"/> has reserved. Returns null if there is none.</summary>
     public NameReservation? UseName(string name) => NameReservation.Use(path, name);
 
-    public Task<IReadOnlyList<DpwaNode>> ReadAsync(CancellationToken ct)
+    public Task<IReadOnlyList<WorkerAddress>> ReadAsync(CancellationToken ct)
     {
-        (DpwaNode Node, DateTime Time)[] files = [.. Files("*")];
+        (WorkerAddress Node, DateTime Time)[] files = [.. Files("*")];
 
         // This machine's clock may differ from the file server's, so compare with the time of a file.
         DateTime now = _own is null ? files.Select(file => file.Time).DefaultIfEmpty().Max() : File.GetLastWriteTimeUtc(_own);
-        ILookup<bool, (DpwaNode Node, DateTime Time)> byState = files.ToLookup(file => now - file.Time < Lifetime);
-        foreach ((DpwaNode failed, _) in _own is null ? [] : byState[false])
+        ILookup<bool, (WorkerAddress Node, DateTime Time)> byState = files.ToLookup(file => now - file.Time < Lifetime);
+        foreach ((WorkerAddress failed, _) in _own is null ? [] : byState[false])
         {
             File.Delete(FileOf(failed));
 
@@ -104,11 +104,11 @@ internal sealed class MemberFolder(string path) : IMemberList
                 File.Delete(reservation);
         }
 
-        IEnumerable<DpwaNode> alive = byState[true].GroupBy(file => file.Node.Name).Select(same => same.MaxBy(file => file.Time).Node);
-        return Task.FromResult<IReadOnlyList<DpwaNode>>([.. alive]);
+        IEnumerable<WorkerAddress> alive = byState[true].GroupBy(file => file.Node.Name).Select(same => same.MaxBy(file => file.Time).Node);
+        return Task.FromResult<IReadOnlyList<WorkerAddress>>([.. alive]);
     }
 
-    public string? Join(DpwaNode self)
+    public string? Join(WorkerAddress self)
     {
         Directory.CreateDirectory(path);
         bool wasRemoved = _own is not null && !File.Exists(_own);
@@ -118,9 +118,9 @@ internal sealed class MemberFolder(string path) : IMemberList
         File.WriteAllText(_own, "\n");
 
         // Before a restart, this worker may have had another address.
-        DpwaNode[] others = [.. Files($"{Uri.EscapeDataString(self.Name)}{Separator}*")
+        WorkerAddress[] others = [.. Files($"{Uri.EscapeDataString(self.Name)}{Separator}*")
             .Select(file => file.Node).Where(node => node.Address != self.Address)];
-        foreach (DpwaNode other in others)
+        foreach (WorkerAddress other in others)
             File.Delete(FileOf(other));
 
         // Another process did the same to this worker, so both are running.
@@ -130,20 +130,20 @@ internal sealed class MemberFolder(string path) : IMemberList
             : null;
     }
 
-    public void Leave(DpwaNode self)
+    public void Leave(WorkerAddress self)
     {
         File.Delete(FileOf(self));
         if (Directory.Exists(path) && !Directory.EnumerateFileSystemEntries(path).Any())
             Directory.Delete(path);
     }
 
-    private IEnumerable<(DpwaNode Node, DateTime Time)> Files(string pattern) =>
+    private IEnumerable<(WorkerAddress Node, DateTime Time)> Files(string pattern) =>
         from file in Directory.Exists(path) ? new DirectoryInfo(path).EnumerateFiles(pattern) : []
         let node = IMemberList.Parse([.. file.Name.Split(Separator).Select(Uri.UnescapeDataString)])
         where node is not null
         select (node!, file.LastWriteTimeUtc);
 
-    private string FileOf(DpwaNode node) =>
+    private string FileOf(WorkerAddress node) =>
         Path.Combine(path, string.Join(Separator, Uri.EscapeDataString(node.Name), Uri.EscapeDataString(node.Host), node.Port));
 }
 
@@ -154,15 +154,15 @@ internal sealed class MemberFolder(string path) : IMemberList
 /// </summary>
 internal sealed class MemberAddresses(string host, int port) : IMemberList
 {
-    public Task<IReadOnlyList<DpwaNode>> ReadAsync(CancellationToken ct) =>
+    public Task<IReadOnlyList<WorkerAddress>> ReadAsync(CancellationToken ct) =>
         DedicatedThreads.RunAsync(() => Of(Dns.GetHostAddresses(host), port)).WaitAsync(ct);
 
-    internal static IReadOnlyList<DpwaNode> Of(IReadOnlyList<IPAddress> addresses, int port) =>
+    internal static IReadOnlyList<WorkerAddress> Of(IReadOnlyList<IPAddress> addresses, int port) =>
     [
         .. from address in addresses
            where address.AddressFamily == addresses.Min(other => other.AddressFamily)
            group address by address.ToString() into same
-           select new DpwaNode(same.Key, same.Key, port),
+           select new WorkerAddress(same.Key, same.Key, port),
     ];
 }
 
@@ -175,11 +175,11 @@ internal sealed class MemberCommand(string command) : IMemberList
     /// Returns this worker's entry in the command's output, so that it listens on the port that its peers connect to;
     /// null if it is not listed.
     /// </summary>
-    public static DpwaNode? Find(string command, string name)
+    public static WorkerAddress? Find(string command, string name)
     {
         try
         {
-            IReadOnlyList<DpwaNode> members = new MemberCommand(command).Read(default);
+            IReadOnlyList<WorkerAddress> members = new MemberCommand(command).Read(default);
             return members.FirstOrDefault(member => member.Name == name) is { } own
                 ? own with { Listen = LaunchEnvironment.AllAddresses }
                 : null;
@@ -191,9 +191,9 @@ internal sealed class MemberCommand(string command) : IMemberList
         }
     }
 
-    public Task<IReadOnlyList<DpwaNode>> ReadAsync(CancellationToken ct) => DedicatedThreads.RunAsync(() => Read(ct));
+    public Task<IReadOnlyList<WorkerAddress>> ReadAsync(CancellationToken ct) => DedicatedThreads.RunAsync(() => Read(ct));
 
-    private IReadOnlyList<DpwaNode> Read(CancellationToken ct)
+    private IReadOnlyList<WorkerAddress> Read(CancellationToken ct)
     {
         bool isWindows = OperatingSystem.IsWindows();
         var shell = new ProcessStartInfo(isWindows ? "cmd.exe" : "/bin/sh", [isWindows ? "/c" : "-c", command])
@@ -214,7 +214,7 @@ internal sealed class MemberCommand(string command) : IMemberList
             (string output, string problem) = (printed.Result, errors.Result.Trim());
             if (process.ExitCode != 0)
                 throw new IOException($"it ended with exit code {process.ExitCode}{(problem.Length == 0 ? "" : $": {problem}")}");
-            DpwaNode[] members = [.. output.Split('\n', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries)
+            WorkerAddress[] members = [.. output.Split('\n', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries)
                 .Select(Member)];
             return members.CountBy(member => member.Name).FirstOrDefault(name => name.Value > 1) is { Key: { } twice }
                 ? throw new IOException($"it printed two lines for the worker {Words.Quote(twice)}")
@@ -237,7 +237,7 @@ internal sealed class MemberCommand(string command) : IMemberList
             return pipe.ReadToEnd();
     });
 
-    private static DpwaNode Member(string line) =>
+    private static WorkerAddress Member(string line) =>
         IMemberList.Parse(line.Split((char[]?)null, StringSplitOptions.RemoveEmptyEntries))
             ?? throw new IOException($"it printed {Words.Quote(line)} instead of NAME HOST PORT");
 }

@@ -23,10 +23,10 @@ internal sealed class MemberWatch : IAsyncDisposable
     private static readonly TimeSpan LeaveTimeout = TimeSpan.FromSeconds(2);
 
     private readonly CancellationTokenSource _stop = new();
-    private readonly Dictionary<string, DpwaNode> _known = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, WorkerAddress> _known = new(StringComparer.Ordinal);
     private readonly IMemberList _list;
-    private readonly DpwaNode _self;
-    private readonly Action<DpwaNode> _add;
+    private readonly WorkerAddress _self;
+    private readonly Action<WorkerAddress> _add;
     private readonly Action<string> _remove;
     private readonly Action<string> _warn;
     private readonly TimeProvider _time;
@@ -44,7 +44,8 @@ internal sealed class MemberWatch : IAsyncDisposable
     /// <param name="warn">Reports a problem with the list, once until the list works again.</param>
     /// <param name="time">The clock.</param>
     public MemberWatch(
-        IMemberList list, DpwaNode self, int workers, Action<DpwaNode> add, Action<string> remove, Action<string> warn, TimeProvider time)
+        IMemberList list, WorkerAddress self, int workers, Action<WorkerAddress> add, Action<string> remove,
+        Action<string> warn, TimeProvider time)
     {
         (_list, _self, _workers, _add, _remove, _warn) = (list, self, workers, add, remove, warn);
         _time = DedicatedTimers.For(time);
@@ -143,13 +144,13 @@ internal sealed class MemberWatch : IAsyncDisposable
     /// <summary>Reads the list and updates the peers. Returns the number of members.</summary>
     private int Refresh()
     {
-        IReadOnlyList<DpwaNode> members = _list.ReadAsync(_stop.Token).GetAwaiter().GetResult();
+        IReadOnlyList<WorkerAddress> members = _list.ReadAsync(_stop.Token).GetAwaiter().GetResult();
         ulong id = MessageHeader.IdOf(_self.Name);
         Use([.. members.Where(member => member.Name != _self.Name && ArePeers(MessageHeader.IdOf(member.Name), id, members.Count))]);
         return members.Count;
     }
 
-    private void Use(IReadOnlyList<DpwaNode> peers)
+    private void Use(IReadOnlyList<WorkerAddress> peers)
     {
         foreach (string gone in _known.Keys.Except(peers.Select(peer => peer.Name)).ToArray())
         {
@@ -157,7 +158,7 @@ internal sealed class MemberWatch : IAsyncDisposable
             _remove(gone);
         }
 
-        foreach (DpwaNode peer in peers.Where(peer => !_known.TryGetValue(peer.Name, out DpwaNode? known) || known != peer))
+        foreach (WorkerAddress peer in peers.Where(peer => !_known.TryGetValue(peer.Name, out WorkerAddress? known) || known != peer))
         {
             _known[peer.Name] = peer;
             _add(peer);

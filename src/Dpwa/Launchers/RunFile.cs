@@ -30,9 +30,9 @@ internal sealed class RunFile : IDisposable
             // If the workers find each other at run time, the first one writes the file. The others would write the
             // same.
             Directory.CreateDirectory(Path.GetDirectoryName(path)!);
-            if (options.Members is null or { Gossip: not null } || !File.Exists(path))
+            if (options.Discovery is null or { Gossip: not null } || !File.Exists(path))
                 Write(path, options);
-            return new(path, options.Members?.Folder);
+            return new(path, options.Discovery?.Folder);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
@@ -47,10 +47,10 @@ internal sealed class RunFile : IDisposable
         File.WriteAllText(path, Settings.Write(options with
         {
             // A reader of the file gets the current workers from 'members'. With gossip, it asks those with a known port.
-            Nodes = options.Members is null or { Gossip: not null } ? [.. options.Nodes.Where(node => node.Port > 0)] : [],
-            Members = options.Members is { Folder: { } folder } members
+            Workers = options.Discovery is null or { Gossip: not null } ? [.. options.Workers.Where(node => node.Port > 0)] : [],
+            Discovery = options.Discovery is { Folder: { } folder } members
                 ? members with { Folder = Path.GetFullPath(folder) }
-                : options.Members,
+                : options.Discovery,
             ClusterKey = options.ClusterKey is { File: { } file } ? new(FullPath(file)) : options.ClusterKey,
             Tls = options.Tls is { } tls ? new(FullPath(tls.Authority), FullPath(tls.Certificate), FullPath(tls.Key)) : null,
         }));
@@ -92,7 +92,7 @@ internal sealed class RunFile : IDisposable
     /// <summary>Returns true if the workers were killed: those that meet in a folder update their files there while they run.</summary>
     private static bool IsOver(FileInfo run)
     {
-        if (DpwaOptions.Load(run.FullName).Members is not { Folder: { } folder })
+        if (DpwaOptions.Load(run.FullName).Discovery is not { Folder: { } folder })
             return false;
         FileInfo[] workers = Directory.Exists(folder) ? new DirectoryInfo(folder).GetFiles() : [];
         return workers.Append(run).Max(file => file.LastWriteTimeUtc) < TimeProvider.System.GetUtcNow().UtcDateTime - MemberFolder.Lifetime;

@@ -28,7 +28,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     private readonly Dictionary<ulong, int> _given = [];
 
     /// <summary>The addresses that workers have announced. Those in the configuration are not passed on: one may be a tunnel's.</summary>
-    private readonly SortedDictionary<ulong, DpwaNode> _announced = [];
+    private readonly SortedDictionary<ulong, WorkerAddress> _announced = [];
     private byte[] _list = [];
     private TimeSpan _pause = MinPause;
     private Failure _lastFailure = new(FailureKind.Unreachable, "nobody has joined");
@@ -69,7 +69,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
 
     /// <summary>Begins to gossip, until the worker shuts down.</summary>
     /// <param name="self">This worker, with the port that peers use.</param>
-    public void Begin(DpwaNode self)
+    public void Begin(WorkerAddress self)
     {
         // Many addresses are those of machines behind a router, and no step should wait for them.
         endpoint.ConnectsAhead = true;
@@ -78,14 +78,14 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     }
 
     /// <summary>Notes the addresses of workers, and passes them on from now on.</summary>
-    public void Announce(IReadOnlyList<DpwaNode> nodes)
+    public void Announce(IReadOnlyList<WorkerAddress> nodes)
     {
         if (nodes.Count == 0)
             return;
         lock (_lock)
         {
             int before = _announced.Count;
-            foreach (DpwaNode node in nodes)
+            foreach (WorkerAddress node in nodes)
                 _announced[MessageHeader.IdOf(node.Name)] = node;
             endpoint.Peers.Learn(nodes);
             (_list, _pause) = (AddressList.Encode(_announced.Values), _announced.Count > before ? MinPause : _pause);
@@ -127,7 +127,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     /// </summary>
     private int FreePlace(uint needed)
     {
-        IReadOnlyList<DpwaNode> nodes = endpoint.Peers.Nodes;
+        IReadOnlyList<WorkerAddress> nodes = endpoint.Peers.Workers;
         int[] free =
         [
             .. Enumerable.Range(endpoint.Peers.Self, nodes.Count)
@@ -230,7 +230,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     /// <exception cref="TransportException">The connection has ended, or the list is invalid.</exception>
     private async ValueTask ReceiveListAsync(Link link)
     {
-        int workers = endpoint.Options.Members!.Gossip!.Value;
+        int workers = endpoint.Options.Discovery!.Gossip!.Value;
         int length = BitConverter.ToInt32(await ReceiveAsync(link, sizeof(int)).ConfigureAwait(false));
         if (length <= 0 || length > AddressList.MaxBytes(workers)
             || AddressList.TryDecode(await ReceiveAsync(link, length).ConfigureAwait(false), workers) is not { } nodes)
@@ -253,12 +253,12 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     }
 
     /// <summary>A worker knows its own address best. What others say of it replaces only an address that is missing or fails.</summary>
-    private bool IsNews(DpwaNode node, ulong from)
+    private bool IsNews(WorkerAddress node, ulong from)
     {
         ulong id = MessageHeader.IdOf(node.Name);
         if (endpoint.Peers.Record(id) is not { } peer)
             return false;
-        return !_announced.TryGetValue(id, out DpwaNode? known)
+        return !_announced.TryGetValue(id, out WorkerAddress? known)
             || (known.Address != node.Address && (id == from || (peer.IsUnreachable && !endpoint.Connections.IsConnected(id))));
     }
 }

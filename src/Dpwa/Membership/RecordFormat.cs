@@ -71,7 +71,7 @@ internal static class RecordFormat
 
     public static void Write(ref WireWriter writer, in Seal seal)
     {
-        writer.Number(seal.Members);
+        writer.Number(seal.Contributors);
         if (!seal.Exists)
             return;
         writer.Fixed(seal.Progress);

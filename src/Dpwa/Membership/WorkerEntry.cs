@@ -34,13 +34,13 @@ internal enum RunStage : byte
 
 /// <summary>The identity of a final model. Of two, the greater one is kept. <c>default</c> is none, and the least.</summary>
 /// <param name="Progress">The part of the plan that the model contains; without a plan, its steps.</param>
-/// <param name="Members">The number of workers whose models are in it.</param>
+/// <param name="Contributors">The number of workers whose models are in it.</param>
 /// <param name="Collector">The rank of the worker that has computed it. The lower one wins.</param>
 /// <param name="Nonce">A number that breaks ties.</param>
 /// <param name="EndsRun">Whether the plan is complete or was stopped, so that training on would add nothing.</param>
-internal readonly record struct Seal(double Progress, int Members, int Collector, uint Nonce, bool EndsRun) : IComparable<Seal>
+internal readonly record struct Seal(double Progress, int Contributors, int Collector, uint Nonce, bool EndsRun) : IComparable<Seal>
 {
-    public bool Exists => Members > 0;
+    public bool Exists => Contributors > 0;
 
     public static bool operator >(Seal one, Seal other) => one.CompareTo(other) > 0;
 
@@ -51,7 +51,7 @@ internal readonly record struct Seal(double Progress, int Members, int Collector
     public static bool operator <=(Seal one, Seal other) => one.CompareTo(other) <= 0;
 
     public int CompareTo(Seal other) =>
-        (Progress, Members, -Collector, Nonce).CompareTo((other.Progress, other.Members, -other.Collector, other.Nonce));
+        (Progress, Contributors, -Collector, Nonce).CompareTo((other.Progress, other.Contributors, -other.Collector, other.Nonce));
 }
 
 /// <summary>Hashes by which workers compare their data. 0 is unknown.</summary>

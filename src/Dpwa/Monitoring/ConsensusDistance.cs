@@ -1,7 +1,7 @@
 namespace Dpwa.Monitoring;
 
 /// <summary>
-/// Estimates the consensus distance from the workers' sketches (<see cref="NodeStatus.Sketch"/>):
+/// Estimates the consensus distance from the workers' sketches (<see cref="WorkerStatus.Sketch"/>):
 /// <c>√(1/N·Σ‖x_i − x̄‖²)</c>, the root mean square distance of the models to their mean. The squared estimate has a
 /// standard deviation of 4.4 % or less if the differences are spread over many weights (see <c>ParameterSketch</c>).
 /// </summary>
@@ -13,7 +13,7 @@ internal static class ConsensusDistance
     /// </summary>
     /// <param name="nodes">The status of each worker, with a sketch.</param>
     /// <returns>The estimate; null if fewer than two workers have the same model.</returns>
-    public static double? Estimate(IEnumerable<NodeStatus> nodes)
+    public static double? Estimate(IEnumerable<WorkerStatus> nodes)
     {
         ArgumentNullException.ThrowIfNull(nodes);
         IEnumerable<IGrouping<(ulong Fingerprint, int Count), IReadOnlyList<float>>> models = nodes

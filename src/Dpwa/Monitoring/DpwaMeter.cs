@@ -23,7 +23,7 @@ internal static class DpwaMeter
         ?? "";
 
     private static readonly Meter Meter = new(Name, Version);
-    private static readonly ConcurrentDictionary<Observation, Func<NodeStatus>> Observed = new();
+    private static readonly ConcurrentDictionary<Observation, Func<WorkerStatus>> Observed = new();
 
     private static readonly double[] Seconds = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60];
     private static readonly double[] Tenths = [0.05, 0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 1];
@@ -76,7 +76,7 @@ internal static class DpwaMeter
     }
 
     /// <summary>Includes a worker in the metrics until the returned object is disposed.</summary>
-    public static IDisposable Observe(Func<NodeStatus> status)
+    public static IDisposable Observe(Func<WorkerStatus> status)
     {
         var observation = new Observation();
         Observed[observation] = status;
@@ -127,7 +127,7 @@ internal static class DpwaMeter
 
     private static KeyValuePair<string, object?> Of(string node) => new("dpwa.node", node);
 
-    private static IEnumerable<Measurement<double>> Measured(StatusMetric metric, NodeStatus status) =>
+    private static IEnumerable<Measurement<double>> Measured(StatusMetric metric, WorkerStatus status) =>
         metric
             .Read(status, MaxPeers)
             .Select(reading =>

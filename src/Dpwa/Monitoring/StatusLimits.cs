@@ -10,10 +10,10 @@ internal static class StatusLimits
     /// Whether the lists are short enough, the numbers finite and the counts, alone and summed over all peers, from 0
     /// to 2^53, the limit of exact integers in a double.
     /// </summary>
-    public static bool Admit(NodeStatus s) =>
-        s.Peers.Count <= NodeStatus.MaxPeers
-        && s.DuplicateNames.Count <= NodeStatus.MaxPeers
-        && s.Decisions.RejectedPeers.Count <= NodeStatus.MaxPeers
+    public static bool Admit(WorkerStatus s) =>
+        s.Peers.Count <= WorkerStatus.MaxPeers
+        && s.DuplicateNames.Count <= WorkerStatus.MaxPeers
+        && s.Decisions.RejectedPeers.Count <= WorkerStatus.MaxPeers
         && AreFinite(s.Decisions.DiscardedSteps, s.Decisions.StepsPerAverage, s.Decisions.OuterGain)
         && AreCounts(s.Decisions.TookOverAtRound, s.Decisions.SmallerBatch)
         && s.Exchanges.Count <= StepHistory.Kept

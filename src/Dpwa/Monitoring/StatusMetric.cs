@@ -19,7 +19,7 @@ internal enum StatusMetricKind
 internal readonly record struct StatusReading(double Value, string? Attribute = null);
 
 /// <summary>
-/// A metric that is read from the status of a worker (<see cref="NodeStatus"/>): by the meter <c>Dpwa</c> in the
+/// A metric that is read from the status of a worker (<see cref="WorkerStatus"/>): by the meter <c>Dpwa</c> in the
 /// worker's process, and by tools that query workers over the network. Names, units and attributes follow the
 /// OpenTelemetry conventions. All metrics have the attribute <c>dpwa.node</c>. docs/monitoring.md lists them.
 /// </summary>
@@ -30,7 +30,7 @@ internal sealed class StatusMetric
     private static readonly (PeerState State, string Name)[] States =
         [(PeerState.Available, "available"), (PeerState.BackingOff, "backing_off"), (PeerState.Left, "left")];
 
-    private readonly Func<NodeStatus, int, IEnumerable<StatusReading>> _read;
+    private readonly Func<WorkerStatus, int, IEnumerable<StatusReading>> _read;
 
     private StatusMetric(
         string name,
@@ -38,7 +38,7 @@ internal sealed class StatusMetric
         string? unit,
         string description,
         string? attribute,
-        Func<NodeStatus, int, IEnumerable<StatusReading>> read
+        Func<WorkerStatus, int, IEnumerable<StatusReading>> read
     ) => (Name, Kind, Unit, Description, Attribute, _read) = (name, kind, unit, description, attribute, read);
 
     /// <summary>All metrics.</summary>
@@ -110,20 +110,20 @@ internal sealed class StatusMetric
     /// <param name="status">The status of the worker.</param>
     /// <param name="maxPeers">The maximum number of peers with their own value. The counts of the others are summed up
     /// under <c>_other</c>.</param>
-    public IEnumerable<StatusReading> Read(NodeStatus status, int maxPeers)
+    public IEnumerable<StatusReading> Read(WorkerStatus status, int maxPeers)
     {
         ArgumentNullException.ThrowIfNull(status);
         ArgumentOutOfRangeException.ThrowIfNegative(maxPeers);
         return _read(status, maxPeers);
     }
 
-    private static StatusMetric Counter(string name, string unit, string description, Func<NodeStatus, double?> value) =>
+    private static StatusMetric Counter(string name, string unit, string description, Func<WorkerStatus, double?> value) =>
         new(name, StatusMetricKind.Counter, unit, description, null, One(value));
 
-    private static StatusMetric Gauge(string name, string? unit, string description, Func<NodeStatus, double?> value) =>
+    private static StatusMetric Gauge(string name, string? unit, string description, Func<WorkerStatus, double?> value) =>
         new(name, StatusMetricKind.Gauge, unit, description, null, One(value));
 
-    private static Func<NodeStatus, int, IEnumerable<StatusReading>> One(Func<NodeStatus, double?> value) =>
+    private static Func<WorkerStatus, int, IEnumerable<StatusReading>> One(Func<WorkerStatus, double?> value) =>
         (s, _) => value(s) is { } known ? [new(known)] : [];
 
     private static StatusMetric PeerCounter(string name, string unit, string description, Func<PeerStatus, double> value) =>

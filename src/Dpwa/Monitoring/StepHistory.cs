@@ -50,7 +50,7 @@ internal sealed class StepHistory(TimeProvider time)
     }
 
     /// <summary>Returns the status with the values of this history, and the exchanges after a number.</summary>
-    public NodeStatus Complete(NodeStatus status, ulong after)
+    public WorkerStatus Complete(WorkerStatus status, ulong after)
     {
         lock (_gate)
         {

@@ -11,7 +11,7 @@ internal static class SocketConnector
     private static readonly TimeSpan PerAddressTimeout = TimeSpan.FromMilliseconds(500);
 
     /// <exception cref="TransportException">The worker cannot be reached, or the attempt was cancelled.</exception>
-    public static NonBlockingSocket Connect(DpwaNode node, CancellationToken cancellationToken)
+    public static NonBlockingSocket Connect(WorkerAddress node, CancellationToken cancellationToken)
     {
         try
         {
@@ -46,7 +46,7 @@ internal static class SocketConnector
         DedicatedThreads.RunAsync(() => Dns.GetHostAddresses(host)).WaitAsync(cancellationToken).GetAwaiter().GetResult();
 
     /// <summary>Tries one of several addresses, with a short timeout because the next one may work.</summary>
-    private static Socket? TryConnect(DpwaNode node, IPAddress address, CancellationToken cancellationToken)
+    private static Socket? TryConnect(WorkerAddress node, IPAddress address, CancellationToken cancellationToken)
     {
         using var soon = new CancellationTokenSource(PerAddressTimeout, DedicatedTimers.Instance);
         using CancellationTokenRegistration giveUp = cancellationToken.Register(soon.Cancel);
@@ -60,7 +60,7 @@ internal static class SocketConnector
         }
     }
 
-    private static Socket Connect(DpwaNode node, IPAddress address, CancellationToken cancellationToken)
+    private static Socket Connect(WorkerAddress node, IPAddress address, CancellationToken cancellationToken)
     {
         Socket socket = OpenSockets.Add(new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp));
         try

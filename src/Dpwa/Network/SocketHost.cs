@@ -30,7 +30,7 @@ internal sealed class SocketHost(DpwaOptions options, NodeIdentity? identity) : 
 
     public void Run(Func<ValueTask> work) => DedicatedThreads.Start(() => Begin(work));
 
-    public IReadOnlyList<EndPoint> Listen(DpwaNode self, Func<IDuplex, ValueTask> accepted)
+    public IReadOnlyList<EndPoint> Listen(WorkerAddress self, Func<IDuplex, ValueTask> accepted)
     {
         var listener = SocketListener.Listen(self, client =>
         {
@@ -43,7 +43,7 @@ internal sealed class SocketHost(DpwaOptions options, NodeIdentity? identity) : 
         return listener.EndPoints;
     }
 
-    public ValueTask<IDuplex> ConnectAsync(DpwaNode peer)
+    public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer)
     {
         using var late = new CancellationTokenSource(options.Timeout, Time);
         using CancellationTokenRegistration giveUp = _closing.Token.Register(late.Cancel);

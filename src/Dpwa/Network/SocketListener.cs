@@ -43,7 +43,7 @@ internal sealed class SocketListener : IDisposable
     /// <param name="accepted">Takes over the socket of a connection that a peer has opened, and returns when the next may be
     /// accepted.</param>
     /// <exception cref="DpwaBindException">An address is in use, or none belongs to this machine.</exception>
-    public static SocketListener Listen(DpwaNode node, Action<Socket> accepted)
+    public static SocketListener Listen(WorkerAddress node, Action<Socket> accepted)
     {
         string host = node.Listen ?? node.Host;
         IPAddress[] addresses = Resolve(node, host);
@@ -158,7 +158,7 @@ internal sealed class SocketListener : IDisposable
         }
     }
 
-    private static IPAddress[] Resolve(DpwaNode node, string host)
+    private static IPAddress[] Resolve(WorkerAddress node, string host)
     {
         if (IPAddress.TryParse(host, out IPAddress? literal))
             return [literal];
@@ -175,7 +175,7 @@ internal sealed class SocketListener : IDisposable
         }
     }
 
-    private static string Explain(DpwaNode node, string host, IPAddress address, SocketError error) => Place(node) + error switch
+    private static string Explain(WorkerAddress node, string host, IPAddress address, SocketError error) => Place(node) + error switch
     {
         SocketError.AddressAlreadyInUse =>
             $"worker '{node.Name}': port {node.Port} of {host} is in use; " + (node.Port < FirstOutgoingPort
@@ -190,5 +190,5 @@ internal sealed class SocketListener : IDisposable
         _ => $"worker '{node.Name}': cannot listen on {host}:{node.Port}: {error}",
     };
 
-    private static string Place(DpwaNode node) => node.Source is null ? "" : $"{node.Source}: ";
+    private static string Place(WorkerAddress node) => node.Source is null ? "" : $"{node.Source}: ";
 }

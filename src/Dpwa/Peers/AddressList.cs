@@ -13,18 +13,18 @@ internal static class AddressList
     public static int MaxBytes(int workers) => workers * MaxLine;
 
     /// <summary>Returns the list of the workers whose address is known.</summary>
-    public static byte[] Encode(IEnumerable<DpwaNode> nodes) => Encoding.UTF8.GetBytes(string.Concat(
+    public static byte[] Encode(IEnumerable<WorkerAddress> nodes) => Encoding.UTF8.GetBytes(string.Concat(
         from node in nodes
         where node is { HasAddress: true, Port: > 0 }
         select string.Create(CultureInfo.InvariantCulture, $"{node.Name} {node.Host} {node.Port}\n")));
 
     /// <summary>Reads an untrusted list. Returns null if a line is invalid, repeats a worker, or names one without a place.</summary>
-    public static IReadOnlyList<DpwaNode>? TryDecode(ReadOnlySpan<byte> bytes, int workers)
+    public static IReadOnlyList<WorkerAddress>? TryDecode(ReadOnlySpan<byte> bytes, int workers)
     {
-        var nodes = new Dictionary<string, DpwaNode>(StringComparer.Ordinal);
+        var nodes = new Dictionary<string, WorkerAddress>(StringComparer.Ordinal);
         foreach (string line in Encoding.UTF8.GetString(bytes).Split('\n', StringSplitOptions.RemoveEmptyEntries))
         {
-            DpwaNode? node = IMemberList.Parse(line.Split(' '));
+            WorkerAddress? node = IMemberList.Parse(line.Split(' '));
             if (node is null || Places.IndexOf(node.Name, workers) is null || !nodes.TryAdd(node.Name, node))
                 return null;
         }

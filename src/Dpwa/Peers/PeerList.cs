@@ -12,17 +12,17 @@ internal sealed class PeerList
 
     /// <summary>Creates a list of workers, in the order of the configuration.</summary>
     /// <exception cref="ArgumentException">Two workers have the same name.</exception>
-    public PeerList(IEnumerable<DpwaNode> nodes)
+    public PeerList(IEnumerable<WorkerAddress> nodes)
     {
-        Nodes = [.. nodes];
-        Ids = [.. Nodes.Select(n => MessageHeader.IdOf(n.Name))];
+        Workers = [.. nodes];
+        Ids = [.. Workers.Select(n => MessageHeader.IdOf(n.Name))];
         _indexById = Ids.Select((id, index) => KeyValuePair.Create(id, index)).ToDictionary();
-        _names = new(() => [.. Nodes.Select(node => node.Name)]);
-        _byHost = new(() => Enumerable.Range(0, Nodes.Length).ToLookup(index => Nodes[index].Host, StringComparer.Ordinal));
+        _names = new(() => [.. Workers.Select(node => node.Name)]);
+        _byHost = new(() => Enumerable.Range(0, Workers.Length).ToLookup(index => Workers[index].Host, StringComparer.Ordinal));
     }
 
     /// <summary>The workers.</summary>
-    public ImmutableArray<DpwaNode> Nodes { get; }
+    public ImmutableArray<WorkerAddress> Workers { get; }
 
     /// <summary>The names of the workers, at the same indices.</summary>
     public ImmutableArray<string> Names => _names.Value;
@@ -30,7 +30,7 @@ internal sealed class PeerList
     /// <summary>The ids of the workers, at the same indices.</summary>
     public ImmutableArray<ulong> Ids { get; }
 
-    public DpwaNode? Find(ulong id) => _indexById.TryGetValue(id, out int index) ? Nodes[index] : null;
+    public WorkerAddress? Find(ulong id) => _indexById.TryGetValue(id, out int index) ? Workers[index] : null;
 
     /// <summary>Returns the index of a worker, or −1.</summary>
     public int IndexOf(ulong id) => _indexById.TryGetValue(id, out int index) ? index : -1;
@@ -39,13 +39,13 @@ internal sealed class PeerList
     public int IndexOf(string name) => IndexOf(MessageHeader.IdOf(name));
 
     /// <summary>Returns the indices of the workers on the machine of a worker, which is one of them.</summary>
-    public IEnumerable<int> OnMachineOf(int index) => _byHost.Value[Nodes[index].Host];
+    public IEnumerable<int> OnMachineOf(int index) => _byHost.Value[Workers[index].Host];
 
     /// <summary>Returns the list with one more worker, or with a changed address.</summary>
-    public PeerList With(DpwaNode node) => IndexOf(node.Name) is var index and >= 0
-        ? new(Nodes.SetItem(index, node))
-        : new(Nodes.Add(node));
+    public PeerList With(WorkerAddress node) => IndexOf(node.Name) is var index and >= 0
+        ? new(Workers.SetItem(index, node))
+        : new(Workers.Add(node));
 
     /// <summary>Returns the list without a worker.</summary>
-    public PeerList Without(string name) => new(Nodes.Where(n => n.Name != name));
+    public PeerList Without(string name) => new(Workers.Where(n => n.Name != name));
 }

@@ -199,7 +199,7 @@ internal sealed class PeerRecord(ulong id)
         }
     }
 
-    public PeerStatus StatusAs(DpwaNode node, TimeSpan now)
+    public PeerStatus StatusAs(WorkerAddress node, TimeSpan now)
     {
         lock (_lock)
         {

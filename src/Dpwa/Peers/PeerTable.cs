@@ -15,7 +15,7 @@ internal sealed class PeerTable
     private readonly Dictionary<ulong, PeerRecord> _records = [];
 
     /// <summary>The addresses from the configuration, for the peers that have announced another one.</summary>
-    private readonly Dictionary<ulong, DpwaNode> _configured = [];
+    private readonly Dictionary<ulong, WorkerAddress> _configured = [];
     private readonly List<TimeSpan> _steps = [];
     private readonly ulong _self;
     private readonly PeerChoice _choice;
@@ -35,26 +35,26 @@ internal sealed class PeerTable
     /// <summary>The number of steps that this worker has started.</summary>
     public long Round { get; private set; }
 
-    public int Count => _members.Nodes.Length - (Self >= 0 ? 1 : 0);
+    public int Count => _members.Workers.Length - (Self >= 0 ? 1 : 0);
 
-    public int MemberCount => _members.Nodes.Length;
+    public int MemberCount => _members.Workers.Length;
 
     /// <summary>The index of this worker among all workers, or −1 if it is not one of them.</summary>
     public int Self { get; private set; }
 
     /// <summary>All workers, with this one.</summary>
-    public IReadOnlyList<DpwaNode> Nodes => _members.Nodes;
+    public IReadOnlyList<WorkerAddress> Workers => _members.Workers;
 
     /// <summary>The names of all workers.</summary>
     public IReadOnlyList<string> Names => _members.Names;
 
     /// <summary>The names of the peers on this worker's machine.</summary>
     public IEnumerable<string> Neighbors =>
-        Self < 0 ? [] : _members.OnMachineOf(Self).Where(member => member != Self).Select(member => _members.Nodes[member].Name);
+        Self < 0 ? [] : _members.OnMachineOf(Self).Where(member => member != Self).Select(member => _members.Workers[member].Name);
 
     /// <summary>Adds a worker, or gives a known one a new address. It then keeps its position, and begins a new record.</summary>
     /// <returns>true if a known worker has moved; otherwise, false.</returns>
-    public bool Add(DpwaNode node)
+    public bool Add(WorkerAddress node)
     {
         lock (_lock)
         {
@@ -83,17 +83,17 @@ internal sealed class PeerTable
     }
 
     /// <summary>Notes the addresses that known workers have announced. Their records and their configured addresses stay.</summary>
-    public void Learn(IReadOnlyList<DpwaNode> announced)
+    public void Learn(IReadOnlyList<WorkerAddress> announced)
     {
         lock (_lock)
         {
-            DpwaNode[] nodes = [.. _members.Nodes];
-            foreach (DpwaNode node in announced)
+            WorkerAddress[] nodes = [.. _members.Workers];
+            foreach (WorkerAddress node in announced)
             {
                 ulong id = MessageHeader.IdOf(node.Name);
                 if (_members.IndexOf(id) < 0)
                     continue;
-                ref DpwaNode known = ref nodes[_members.IndexOf(id)];
+                ref WorkerAddress known = ref nodes[_members.IndexOf(id)];
                 _configured.TryAdd(id, known);
                 if (!known.HasAddress)
                     _records.GetValueOrDefault(id)?.ForgetFailures();
@@ -105,7 +105,7 @@ internal sealed class PeerTable
     }
 
     /// <summary>Returns the addresses at which to try a peer. The configured one comes first, because it may be that of a tunnel.</summary>
-    public DpwaNode[] AddressesOf(ulong id)
+    public WorkerAddress[] AddressesOf(ulong id)
     {
         lock (_lock)
         {
@@ -132,7 +132,7 @@ internal sealed class PeerTable
     }
 
     /// <summary>Returns a worker, or null. This needs no lock, because the list is immutable.</summary>
-    public DpwaNode? Find(ulong id) => _members.Find(id);
+    public WorkerAddress? Find(ulong id) => _members.Find(id);
 
     /// <summary>Returns the record of a worker, creating it if needed; null if the worker is unknown.</summary>
     public PeerRecord? Record(ulong id)
@@ -203,7 +203,7 @@ internal sealed class PeerTable
     /// Selects like the original, where the largest sum of the score and a random number in [10, 1000] wins. That takes a few tries,
     /// however many peers there are. Only if nearly all have failed, it has to look at each.
     /// </summary>
-    public DpwaNode? DrawByScore()
+    public WorkerAddress? DrawByScore()
     {
         const int maxTries = 64;
         const double low = 10, high = PeerHealth.MaxScore;
@@ -215,15 +215,15 @@ internal sealed class PeerTable
         {
             int index = Random.Next(MemberCount);
             if (ScoreOf(index) >= threshold)
-                return _members.Nodes[index];
+                return _members.Workers[index];
         }
 
-        (double best, DpwaNode? chosen) = (0, null);
+        (double best, WorkerAddress? chosen) = (0, null);
         for (int index = 0; index < MemberCount; index++)
         {
             double? sum = ScoreOf(index) + (high - low) * Random.NextDouble();
             if (sum > best)
-                (best, chosen) = (sum.Value, _members.Nodes[index]);
+                (best, chosen) = (sum.Value, _members.Workers[index]);
         }
 
         return chosen;

@@ -58,7 +58,7 @@ internal enum MessageType : byte
     /// </summary>
     StatusRequest = 17,
 
-    /// <summary>Answers <see cref="StatusRequest"/> with a <see cref="NodeStatus"/> as JSON.</summary>
+    /// <summary>Answers <see cref="StatusRequest"/> with a <see cref="WorkerStatus"/> as JSON.</summary>
     Status = 18,
 
     /// <summary>Asks which sealed model the receiver holds. No body.</summary>
@@ -117,7 +117,7 @@ internal enum RefusalReason : byte
     OtherCluster = 3,
 
     /// <summary>The message is for another worker.</summary>
-    OtherNode = 4,
+    WrongWorker = 4,
 
     Busy = 5,
 
@@ -144,7 +144,7 @@ internal enum RefusalReason : byte
     OtherRun = 12,
 
     /// <summary>The sender belongs to the cluster, but is not a peer of the receiver.</summary>
-    NotAMember = 13,
+    NotAPeer = 13,
 
     /// <summary>The two workers have plans with different terms.</summary>
     OtherTerms = 14,

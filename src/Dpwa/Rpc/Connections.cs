@@ -267,7 +267,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
     /// <exception cref="TransportException">The peer cannot be reached.</exception>
     private ValueTask<Link> ConnectAsync(PeerRecord peer, bool isSpare = false)
     {
-        DpwaNode[] addresses = endpoint.Peers.AddressesOf(peer.Id);
+        WorkerAddress[] addresses = endpoint.Peers.AddressesOf(peer.Id);
         if (addresses.Length == 0)
             throw new TransportException(new(FailureKind.Unreachable, $"the address of {endpoint.NameOf(peer.Id)} is not known"));
         var opened = new TaskCompletionSource<Link>();
@@ -308,7 +308,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
         return new(opened.Task);
     }
 
-    private async ValueTask<IDuplex> ConnectToAnyAsync(DpwaNode[] addresses)
+    private async ValueTask<IDuplex> ConnectToAnyAsync(WorkerAddress[] addresses)
     {
         for (int i = 0; ; i++)
         {

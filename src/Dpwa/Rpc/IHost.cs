@@ -13,7 +13,7 @@ internal interface IHost
 
     /// <summary>Connects to a peer.</summary>
     /// <exception cref="TransportException">The peer cannot be reached.</exception>
-    ValueTask<IDuplex> ConnectAsync(DpwaNode peer);
+    ValueTask<IDuplex> ConnectAsync(WorkerAddress peer);
 }
 
 /// <summary>A full-duplex byte stream. It is all that an exchange knows of a network.</summary>
@@ -77,5 +77,5 @@ internal interface INetwork : IHost, IAsyncDisposable
     /// <param name="self">The worker.</param>
     /// <param name="accepted">Serves a connection that a peer has opened.</param>
     /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
-    IReadOnlyList<EndPoint> Listen(DpwaNode self, Func<IDuplex, ValueTask> accepted);
+    IReadOnlyList<EndPoint> Listen(WorkerAddress self, Func<IDuplex, ValueTask> accepted);
 }

@@ -70,7 +70,7 @@ internal static class MessageChecks
         if (link.Theirs.Cluster != request.Cluster)
             return OfRefusal(link, RefusalReason.OtherCluster);
         if (request.Receiver != 0 && link.Theirs.Sender != request.Receiver)
-            return OfRefusal(link, RefusalReason.OtherNode);
+            return OfRefusal(link, RefusalReason.WrongWorker);
         if (link.Theirs.Type == MessageType.Accepted && link.Theirs.Fingerprint != request.Fingerprint)
             return OfRefusal(link, RefusalReason.OtherModel);
         bool isForThisWorker = link.Endpoint.Misdirected(link.Theirs) is null;
@@ -89,8 +89,8 @@ internal static class MessageChecks
         RefusalReason.Isolated => new(FailureKind.Busy, "only one of the two workers has loaded weights, so they do not average yet"),
         RefusalReason.OtherModel => new(FailureKind.OtherModel, $"{link.PeerName} runs another model"),
         RefusalReason.OtherCluster => new(FailureKind.OtherCluster, $"{link.PeerName} belongs to another cluster"),
-        RefusalReason.NotAMember => new(FailureKind.NotAMember, $"{link.PeerName} does not have this worker among its peers"),
-        RefusalReason.OtherNode => new(FailureKind.OtherNode, $"another worker answers at the address of {link.PeerName}"),
+        RefusalReason.NotAPeer => new(FailureKind.NotAPeer, $"{link.PeerName} does not have this worker among its peers"),
+        RefusalReason.WrongWorker => new(FailureKind.WrongWorker, $"another worker answers at the address of {link.PeerName}"),
 
         // The connection on which the two had opened their memory has just ended.
         RefusalReason.NotShared when link is { Endpoint.Memory: not null, WhyNoMemory: null } => link.Busy,

@@ -116,7 +116,7 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
                 DifferenceTransfer.EncodedLength(endpoint.Layout!, RangeOf(request, response)!.Value),
             MessageType.Snapshot => RangeOf(request, response)!.Value.Length,
             MessageType.Layout => 4L * endpoint.Layout!.EncodedLength + 64 * 1024,
-            MessageType.Status => NodeStatus.MaxBytes(endpoint.Options.Members?.Gossip ?? endpoint.Options.Nodes.Count),
+            MessageType.Status => WorkerStatus.MaxBytes(endpoint.Options.Discovery?.Gossip ?? endpoint.Options.Workers.Count),
             MessageType.Seal => MaxText + 300L * Math.Max(endpoint.Peers.MemberCount, Configuration.Places.MaxWorkers),
             _ => MaxText,
         };

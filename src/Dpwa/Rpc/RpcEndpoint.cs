@@ -15,7 +15,8 @@ internal sealed class RpcEndpoint
     private volatile bool _isClosing;
     private ulong _lastRequest;
 
-    public RpcEndpoint(DpwaNode self, DpwaOptions options, PeerList members, Random random, ulong incarnation, IHost host, WorkerLog log)
+    public RpcEndpoint(
+        WorkerAddress self, DpwaOptions options, PeerList members, Random random, ulong incarnation, IHost host, WorkerLog log)
     {
         (Name, Id, Cluster, Incarnation) = (self.Name, MessageHeader.IdOf(self.Name), MessageHeader.IdOf(options.Cluster), incarnation);
         (Options, Host, Log) = (options, host, log);
@@ -131,7 +132,7 @@ internal sealed class RpcEndpoint
     /// <summary>Returns the refusal for a message of another cluster or for another receiver, which must change nothing; or null.</summary>
     public RefusalReason? Misdirected(in MessageHeader message) =>
         message.Cluster != Cluster ? RefusalReason.OtherCluster
-        : message.Receiver != 0 && message.Receiver != Id ? RefusalReason.OtherNode
+        : message.Receiver != 0 && message.Receiver != Id ? RefusalReason.WrongWorker
         : null;
 
     /// <summary>
@@ -184,7 +185,7 @@ internal sealed class RpcEndpoint
     public string NameOf(ulong worker) => worker == Id ? Name : Peers.Find(worker)?.Name ?? "a removed peer";
 
     /// <summary>Adds a worker, or changes the address of a known one.</summary>
-    public void AddPeer(DpwaNode node)
+    public void AddPeer(WorkerAddress node)
     {
         if (Peers.Add(node))
             Connections.Drop(MessageHeader.IdOf(node.Name));

@@ -37,7 +37,7 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
         _hasBegun = true;
         RunId id = heartbeats.Id;
         string? saver = notes?.Take(endpoint.Name, id.Standing == RunStanding.Returning ? null : id.Value);
-        bool hasPeers = endpoint.Peers.Count > 0 || endpoint.Options.Members is not null;
+        bool hasPeers = endpoint.Peers.Count > 0 || endpoint.Options.Discovery is not null;
         if (hasPeers && id.Standing is RunStanding.Returning or RunStanding.Restored && endpoint.Peers.CountMet(static _ => false) == 0)
             FoundNobody(saver);
     }

@@ -133,14 +133,14 @@ internal sealed class SealTransfer(
     /// <summary>All workers must end alike, so a mean that has considered this worker's model is not judged again by its history.</summary>
     private bool TryCommit(DownloadedModel model, SealedModel offered)
     {
-        Encounter encounter = comparison.EncounterWith(model.Header, [.. offered.Members.Select(MessageHeader.IdOf)]) with
+        Encounter encounter = comparison.EncounterWith(model.Header, [.. offered.Contributors.Select(MessageHeader.IdOf)]) with
         {
-            IsAgreed = offered.Members.Count > 1 || offered.HasJudged(endpoint.Name),
-            Majority = Math.Max(0, offered.Members.Count - (Held?.Members.Count ?? 1)),
+            IsAgreed = offered.Contributors.Count > 1 || offered.HasJudged(endpoint.Name),
+            Majority = Math.Max(0, offered.Contributors.Count - (Held?.Contributors.Count ?? 1)),
         };
         CommitResult result = transfer.Commit(model, new(ExchangeAction.Merge, model.Body!.Range) { Factor = 1 }, encounter);
         if (result.Outcome == CommitOutcome.Rejected)
-            endpoint.Log.Visible.MergeRejects(string.Join(", ", offered.Members), DecisionLog.Times(result.TimesUsual));
+            endpoint.Log.Visible.MergeRejects(string.Join(", ", offered.Contributors), DecisionLog.Times(result.TimesUsual));
         if (!result.IsApplied)
             _declined.Add(offered.Seal);
         return result.IsApplied;

@@ -5,20 +5,21 @@ namespace Dpwa.Run;
 
 /// <summary>The contents of a final model, which travel with it.</summary>
 /// <param name="Seal">Its identity.</param>
-/// <param name="Members">The workers whose last models are in the mean.</param>
+/// <param name="Contributors">The workers whose last models are in the mean.</param>
 /// <param name="Outliers">The workers whose models were left out as outliers.</param>
 /// <param name="Stale">The workers whose models were left out as stale.</param>
-internal sealed record SealedModel(Seal Seal, IReadOnlyList<string> Members, IReadOnlyList<string> Outliers, IReadOnlyList<string> Stale)
+internal sealed record SealedModel(
+    Seal Seal, IReadOnlyList<string> Contributors, IReadOnlyList<string> Outliers, IReadOnlyList<string> Stale)
 {
     /// <summary>Whether the mean is rounded; see <see cref="MeanRounding"/>. Only then is it smaller as differences.</summary>
     public bool IsRounded { get; init; }
 
     /// <summary>Returns true if the collector has seen the model of a worker; otherwise, false.</summary>
-    public bool HasJudged(string worker) => Members.Concat(Outliers).Concat(Stale).Contains(worker);
+    public bool HasJudged(string worker) => Contributors.Concat(Outliers).Concat(Stale).Contains(worker);
 
     public byte[] Encode()
     {
-        IReadOnlyList<string>[] lists = [Members, Outliers, Stale];
+        IReadOnlyList<string>[] lists = [Contributors, Outliers, Stale];
         int ofNames = lists.Sum(names => WireWriter.MaxNumber + names.Sum(WireWriter.MaxBytes));
         byte[] bytes = new byte[RecordFormat.SealBytes + ofNames + WireWriter.MaxNumber];
         var writer = new WireWriter(bytes);
@@ -44,7 +45,7 @@ internal sealed record SealedModel(Seal Seal, IReadOnlyList<string> Members, IRe
         {
             IsRounded = reader.Number(max: 1) == 1,
         };
-        return reader.IsComplete && model.Seal.Exists && model.Members.Count == model.Seal.Members ? model : null;
+        return reader.IsComplete && model.Seal.Exists && model.Contributors.Count == model.Seal.Contributors ? model : null;
     }
 
     private static List<string> ReadNames(ref WireReader reader, int max)

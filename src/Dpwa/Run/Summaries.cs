@@ -40,7 +40,7 @@ internal static class Summaries
     private static IEnumerable<WorkerShare> Shares(RecordView record, IEnumerable<string> names, SealedModel? final)
     {
         var entries = record.All.ToDictionary(entry => entry.Name, StringComparer.Ordinal);
-        HashSet<string> members = [.. final?.Members ?? []];
+        HashSet<string> members = [.. final?.Contributors ?? []];
         foreach (string name in record.All.Select(entry => entry.Name).Union(names).Union(members)
             .OrderBy(name => entries.GetValueOrDefault(name)?.Rank ?? int.MaxValue).ThenBy(name => name, StringComparer.Ordinal))
         {

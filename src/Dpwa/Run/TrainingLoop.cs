@@ -50,16 +50,16 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     public bool IsComplete { get; private set; }
 
     /// <summary>Whether this worker has peers, but no rank among them, because workers come and go.</summary>
-    private bool HasNoRank => shard.Workers <= 1 && !IsAlone;
+    private bool HasNoRank => shard.WorldSize <= 1 && !IsAlone;
 
-    private bool IsAlone => endpoint.Peers.Count == 0 && endpoint.Options.Members is null;
+    private bool IsAlone => endpoint.Peers.Count == 0 && endpoint.Options.Discovery is null;
 
     /// <summary>Declares the program's plan. From now on, peers with other terms are refused.</summary>
     public void Begin(PlanRequest request)
     {
         // Own data are counted by rank.
         request = request.Data == DataKind.Own && HasNoRank ? request with { Data = DataKind.Counted } : request;
-        (Request, _selector, _position) = (request, new(request, HasNoRank ? -1 : shard.Worker, endpoint.Id), new());
+        (Request, _selector, _position) = (request, new(request, HasNoRank ? -1 : shard.Rank, endpoint.Id), new());
         (IsComplete, _withoutStep) = (false, 0);
         Discard(includingConsumed: true);
         heartbeats.Declare(request.Terms, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : 0);
@@ -141,7 +141,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     /// <summary>A model that has come from a checkpoint or a peer may have no plan yet, or one of other terms.</summary>
     private void ReadLedger()
     {
-        clock.EnsurePlan(Request!, shard.Worker, HasNoRank ? endpoint.Peers.MemberCount : shard.Workers, endpoint.Options.ExchangeEvery);
+        clock.EnsurePlan(Request!, shard.Rank, HasNoRank ? endpoint.Peers.MemberCount : shard.WorldSize, endpoint.Options.ExchangeEvery);
         clock.LiveLedger(_ledger);
     }
 
@@ -149,7 +149,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     private double CoverageOfSlowest()
     {
         RecordView record = heartbeats.ViewWithCounts();
-        double own = shard.Worker < Plan.WorldSize ? InLedger(shard.Worker) : Reported(record.Self);
+        double own = shard.Rank < Plan.WorldSize ? InLedger(shard.Rank) : Reported(record.Self);
 
         // A peer's own count ends the wait for it even if its models never arrive.
         return record.Live.Where(peer => peer.Stage == RunStage.Training)

@@ -128,17 +128,17 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
         if (summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData)
             worker.Start.EndedRuns?.Write(away, _heartbeats.Id.Value, _saving.Saver.Worker);
         WarnIfEndedApart();
-        return Reported(new(_final.Members.Count(name => name != _endpoint.Name), missing) { Summary = summary, Saving = _saving });
+        return Reported(new(_final.Contributors.Count(name => name != _endpoint.Name), missing) { Summary = summary, Saving = _saving });
     }
 
     /// <summary>The record of a large cluster lacks most workers. Those that are in the mean then count as holding it.</summary>
     private static IEnumerable<string> Holders(RecordView record, SealedModel final) => record.All
         .Where(entry => entry.Seal == final.Seal).Select(entry => entry.Name)
-        .Concat(final.Members.Except(record.All.Select(entry => entry.Name)));
+        .Concat(final.Contributors.Except(record.All.Select(entry => entry.Name)));
 
     private Saving NewSaving(RecordView record, bool mayHaveRival)
     {
-        bool hasPeers = _endpoint.Peers.Count > 0 || worker.Start.Shard.Workers > 1;
+        bool hasPeers = _endpoint.Peers.Count > 0 || worker.Start.Shard.WorldSize > 1;
         var file = new ResultFile(_endpoint.Name, _heartbeats.Id.Value, _final!.Seal, () => Block(static () => false, ShortPause))
         {
             MayHaveRival = mayHaveRival,
@@ -164,9 +164,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
     private MergeResult Reported(MergeResult result)
     {
         RunSummary summary = result.Summary;
-        int expected = _endpoint.Options.Members?.Workers ?? 0;
+        int expected = _endpoint.Options.Discovery?.Workers ?? 0;
         if (summary.Workers.Count < expected && _final is not null)
-            _endpoint.Log.Visible.MergeWithoutUnknown(summary.Workers.Count, expected, _endpoint.Options.Members!.ToString());
+            _endpoint.Log.Visible.MergeWithoutUnknown(summary.Workers.Count, expected, _endpoint.Options.Discovery!.ToString());
 
         bool isWhole = summary.Outcome is RunOutcome.Completed or RunOutcome.Finished && result.Missing.Count == 0;
         string text = result.Saves || _final is null ? summary.ToString() : Briefly(result, summary);

@@ -17,7 +17,7 @@ internal interface INodeQuery : IDisposable
     /// </summary>
     /// <exception cref="TransportException">No worker answers, or a different one does; the failure has the
     /// details.</exception>
-    Task<NodeStatus> AskAsync(bool withSketch, CancellationToken ct = default);
+    Task<WorkerStatus> AskAsync(bool withSketch, CancellationToken ct = default);
 }
 
 /// <summary>The answer of a worker to a ping. The fingerprint is that of its model, or 0.</summary>
@@ -29,7 +29,7 @@ internal readonly record struct NodeGreeting(string Name, double Clock, ulong Ro
 /// </summary>
 internal sealed class NodeQuery : INodeQuery
 {
-    private readonly DpwaNode _node;
+    private readonly WorkerAddress _node;
     private readonly RpcEndpoint _self;
     private readonly PeerRecord _worker;
     private ulong _incarnation;
@@ -39,7 +39,7 @@ internal sealed class NodeQuery : INodeQuery
     /// <param name="identity">The name in that; empty if there is none.</param>
     /// <param name="node">The worker.</param>
     /// <param name="options">The cluster.</param>
-    public NodeQuery(IHost host, string identity, DpwaNode node, DpwaOptions options)
+    public NodeQuery(IHost host, string identity, WorkerAddress node, DpwaOptions options)
     {
         _node = node;
         _self = new RpcEndpoint(new(identity, "", 0), options, new([node]), new Random(), incarnation: 0, host, new(NullLogger.Instance));
@@ -50,7 +50,7 @@ internal sealed class NodeQuery : INodeQuery
     public string? Subject { get; init; }
 
     /// <inheritdoc/>
-    public async Task<NodeStatus> AskAsync(bool withSketch, CancellationToken ct = default)
+    public async Task<WorkerStatus> AskAsync(bool withSketch, CancellationToken ct = default)
     {
         MessageHeader request = _self.Message(MessageType.StatusRequest, _worker.Id) with
         {
@@ -60,7 +60,7 @@ internal sealed class NodeQuery : INodeQuery
         };
         Response response = await AskAsync(request, ct).ConfigureAwait(false);
         using IPayload body = response.Body!;
-        if (NodeStatus.TryDecode(body.AsSpan()) is not { } status)
+        if (WorkerStatus.TryDecode(body.AsSpan()) is not { } status)
             throw new TransportException(new(FailureKind.Protocol, $"{_node} sent an invalid status"));
 
         // A restarted worker counts its exchanges from 1 again.
@@ -83,7 +83,7 @@ internal sealed class NodeQuery : INodeQuery
         MessageHeader header = response.Header;
         return header.Sender == _worker.Id
             ? new(name, header.Clock, header.Round, header.Fingerprint)
-            : throw new TransportException(new(FailureKind.OtherNode, $"another worker answers at the address of {_node}: {name}"));
+            : throw new TransportException(new(FailureKind.WrongWorker, $"another worker answers at the address of {_node}: {name}"));
     }
 
     /// <summary>Asks the worker for a free place in its training. Returns the place from 1; 0 if too few are free.</summary>

@@ -11,7 +11,7 @@ internal sealed class RequestHandler(
     RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, AddressGossip? addresses, bool isLobby)
     : IEndpointOwner
 {
-    private static readonly ulong Operator = MessageHeader.IdOf(DpwaNode.Operator);
+    private static readonly ulong Operator = MessageHeader.IdOf(WorkerAddress.Operator);
 
     private volatile ModelParts? _model;
     private StatusForwarding? _forwarding;
@@ -87,7 +87,7 @@ internal sealed class RequestHandler(
 
         // If workers find each other at run time, an unknown sender soon becomes a peer.
         if (request.Type != MessageType.Fetch && !isPeer)
-            return endpoint.Options.Members is null ? RefusalReason.NotAMember : RefusalReason.Busy;
+            return endpoint.Options.Discovery is null ? RefusalReason.NotAPeer : RefusalReason.Busy;
         return request switch
         {
             { Type: MessageType.Offer } when request.Flags != (uint)endpoint.Options.Exchange => RefusalReason.Unsupported,

@@ -52,7 +52,7 @@ internal sealed class StatusForwarding(RpcEndpoint endpoint)
     {
         lock (_subjects)
         {
-            if (endpoint.Options.Members?.Gossip is null || endpoint.Peers.Record(request.Subject) is not { } peer)
+            if (endpoint.Options.Discovery?.Gossip is null || endpoint.Peers.Record(request.Subject) is not { } peer)
                 return null;
             bool isReachable = endpoint.Connections.IsConnected(peer.Id) || peer is { HasAccepted: true, IsUnreachable: false };
             if (!isReachable || _subjects.Count(subject => subject == peer.Id) == MaxWaiting)

@@ -207,7 +207,7 @@ internal sealed class StepCoordinator : IDisposable
         if (_clock.Round > 0)
             return;
         uint first = hasStepped ? _created : _model.Hash();
-        _clock.Begin(new InitialWeights(_created == 0 ? first : _created, first), isFirstWorker: _worker.Start.Shard.Worker == 0);
+        _clock.Begin(new InitialWeights(_created == 0 ? first : _created, first), isFirstWorker: _worker.Start.Shard.Rank == 0);
     }
 
     /// <summary>Returns the result of the step, and the parameters that a pull has fetched. An invalid loss prevents averaging.</summary>

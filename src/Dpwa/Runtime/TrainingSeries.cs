@@ -43,7 +43,7 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
         RestartCounts.Any(name => Environment.GetEnvironmentVariable(name) is not (null or "" or "0")), EndedRuns.OfThisUser);
 
     /// <summary>Returns how a new connection begins. The first one of a process joins a run with any number.</summary>
-    public WorkerStart Next(DpwaOptions options, DpwaNode self, DataShard shard)
+    public WorkerStart Next(DpwaOptions options, WorkerAddress self, DataShard shard)
     {
         bool isFirst = !_next.TryGetValue(Key(options, self), out (byte Number, bool IsRejoining) next);
         return new()
@@ -57,12 +57,12 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     }
 
     /// <summary>Notes that a worker's connection has been closed.</summary>
-    public void Closed(DpwaOptions options, DpwaNode self, RunId run, bool hasMerged)
+    public void Closed(DpwaOptions options, WorkerAddress self, RunId run, bool hasMerged)
     {
         // Without a fixed address or a common place, nobody can tell whether the next connection is the same worker.
-        if (self.Port != 0 || options.Members is not null)
+        if (self.Port != 0 || options.Discovery is not null)
             _next[Key(options, self)] = hasMerged ? (run.NextNumber, false) : (run.Number, true);
     }
 
-    private static (string, string) Key(DpwaOptions options, DpwaNode self) => (options.Cluster, $"{self} {options.Members}");
+    private static (string, string) Key(DpwaOptions options, WorkerAddress self) => (options.Cluster, $"{self} {options.Discovery}");
 }

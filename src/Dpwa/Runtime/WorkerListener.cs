@@ -25,7 +25,7 @@ internal static class WorkerListener
     /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
     [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     public static IReadOnlyList<EndPoint> Open(
-        INetwork network, DpwaNode self, DpwaOptions options, WorkerLog log, Func<IDuplex, ValueTask> accepted)
+        INetwork network, WorkerAddress self, DpwaOptions options, WorkerLog log, Func<IDuplex, ValueTask> accepted)
     {
         (self, TimeProvider time) = (OnOwnPort(self), DedicatedTimers.For(options.TimeProvider));
         long start = time.GetTimestamp();
@@ -47,7 +47,7 @@ internal static class WorkerListener
 
     /// <summary>Tries whether a worker can listen now, and returns what must be disposed to free the address again.</summary>
     /// <exception cref="DpwaBindException">The worker cannot listen now.</exception>
-    public static IDisposable Try(IHost host, DpwaNode self, DpwaOptions options) =>
+    public static IDisposable Try(IHost host, WorkerAddress self, DpwaOptions options) =>
         Explained(() => SocketListener.Listen(OnOwnPort(self), OpenSockets.Close), host, OnOwnPort(self), options);
 
     /// <summary>
@@ -61,10 +61,10 @@ internal static class WorkerListener
             log.Visible.OpenToAll(listening.ToString()!);
     }
 
-    private static DpwaNode OnOwnPort(DpwaNode self) => self with { Port = self.ListenPort ?? self.Port };
+    private static WorkerAddress OnOwnPort(WorkerAddress self) => self with { Port = self.ListenPort ?? self.Port };
 
     /// <summary>Listens. If another worker uses the port, the message says which.</summary>
-    private static T Explained<T>(Func<T> listen, IHost host, DpwaNode self, DpwaOptions options)
+    private static T Explained<T>(Func<T> listen, IHost host, WorkerAddress self, DpwaOptions options)
     {
         try
         {
@@ -77,7 +77,7 @@ internal static class WorkerListener
     }
 
     /// <summary>Whether the problem may be temporary because it comes from the name server.</summary>
-    public static bool MayPass(DpwaNode self, DpwaBindException problem) =>
+    public static bool MayPass(WorkerAddress self, DpwaBindException problem) =>
         !IPAddress.TryParse(self.Listen ?? self.Host, out _)
         && ErrorOf(problem)
             is SocketError.HostNotFound
@@ -89,7 +89,7 @@ internal static class WorkerListener
     private static SocketError? ErrorOf(DpwaBindException problem) => (problem.InnerException as SocketException)?.SocketErrorCode;
 
     /// <summary>Asks the program on the worker's port for its name. Returns null if it is not a worker.</summary>
-    private static string? FindHolder(IHost host, DpwaNode self, DpwaOptions options)
+    private static string? FindHolder(IHost host, WorkerAddress self, DpwaOptions options)
     {
         using var late = new CancellationTokenSource(options.Timeout, DedicatedTimers.For(options.TimeProvider));
         try
@@ -105,7 +105,7 @@ internal static class WorkerListener
             return e.Failure.Kind switch
             {
                 FailureKind.OtherCluster => "a worker of another cluster",
-                FailureKind.OtherNode => "another worker",
+                FailureKind.WrongWorker => "another worker",
                 FailureKind.NotAuthenticated => "a worker with another key or certificate",
                 _ => null,
             };

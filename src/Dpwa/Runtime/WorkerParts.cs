@@ -19,10 +19,10 @@ internal sealed class WorkerParts
     public WorkerParts(RpcEndpoint endpoint, WorkerStart start, IWaiter waiter)
     {
         (Endpoint, Start, Waiter) = (endpoint, start, waiter);
-        int counter = (int)((start.Shard.Workers > 1 ? (ulong)start.Shard.Worker : endpoint.Id) % Ledger.Counters);
+        int counter = (int)((start.Shard.WorldSize > 1 ? (ulong)start.Shard.Rank : endpoint.Id) % Ledger.Counters);
         Clock = new(endpoint.Incarnation, counter, weight: 1.0 / Math.Max(1, endpoint.Peers.MemberCount));
-        Heartbeats = new(endpoint, start.Shard.Worker, start.RunNumber, start.IsReturning);
-        Addresses = endpoint.Options.Members?.Gossip is null ? null : new(endpoint);
+        Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning);
+        Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint);
         Watch = new(endpoint, Heartbeats, start.EndedRuns);
         Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
         endpoint.Owner = _handler = new(endpoint, Heartbeats, Clock, Addresses, start.IsLobby);

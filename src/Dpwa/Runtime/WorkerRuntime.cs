@@ -15,7 +15,7 @@ internal sealed class WorkerRuntime
     /// <summary>How long an exchange may take that is under way when the worker shuts down.</summary>
     private static readonly TimeSpan TimeToFinish = TimeSpan.FromMilliseconds(200);
 
-    private readonly DpwaNode _self;
+    private readonly WorkerAddress _self;
     private readonly DpwaOptions _options;
     private readonly INetwork _network;
     private readonly SketchCache _sketches;
@@ -24,7 +24,7 @@ internal sealed class WorkerRuntime
     private readonly RpcEndpoint _endpoint;
 
     /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
-    public WorkerRuntime(DpwaNode self, DpwaOptions options, INetwork network, WorkerStart start, IWaiter waiter)
+    public WorkerRuntime(WorkerAddress self, DpwaOptions options, INetwork network, WorkerStart start, IWaiter waiter)
     {
         (_self, _options, _network) = (self, options, network);
         _started = options.TimeProvider.GetUtcNow();
@@ -101,7 +101,7 @@ internal sealed class WorkerRuntime
     private ISnapshotMemory? ShareMemory(ParameterLayout layout)
     {
         bool isRequired = _options.Transport == TransportChoice.SharedMemory;
-        bool isUseful = _options.Transport != TransportChoice.Tcp && (_options.Members is not null || HasNeighbors());
+        bool isUseful = _options.Transport != TransportChoice.Tcp && (_options.Discovery is not null || HasNeighbors());
         if (_options.Exchange == ExchangeKind.PushSum || !(isRequired || isUseful))
             return null;
         string problem = "this system does not support memfd_create; Linux does";
@@ -113,10 +113,10 @@ internal sealed class WorkerRuntime
     }
 
     /// <summary>Returns the status, without a sketch and without the exchanges that the caller already has.</summary>
-    public NodeStatus Status(ulong after)
+    public WorkerStatus Status(ulong after)
     {
         using Snapshot? newest = Worker.Model?.Replica.LeaseNewest();
-        var status = new NodeStatus
+        var status = new WorkerStatus
         {
             Name = _self.Name,
             Version = DpwaMeter.Version,
@@ -163,7 +163,7 @@ internal sealed class WorkerRuntime
     /// </summary>
     private byte[] StatusFor(MessageHeader request)
     {
-        NodeStatus status = Status(after: request.Sequence);
+        WorkerStatus status = Status(after: request.Sequence);
         bool hasSketch = request.Flags == MessageHeader.WithSketch && Phase == WorkerPhase.Training;
         using Snapshot? snapshot = hasSketch ? Worker.Model!.Replica.LeaseNewest() : null;
         return (snapshot is null ? status : status with { Sketch = _sketches.Of(snapshot) }).Encode();
@@ -172,7 +172,8 @@ internal sealed class WorkerRuntime
     /// <summary>Whether another worker runs on the same host, according to the configuration.</summary>
     private bool HasNeighbors() =>
         OwnAddress.IsLoopback(_self.Host)
-        || _options.Nodes.Any(node => node.Name != _self.Name && string.Equals(node.Host, _self.Host, StringComparison.OrdinalIgnoreCase));
+        || _options.Workers.Any(node =>
+            node.Name != _self.Name && string.Equals(node.Host, _self.Host, StringComparison.OrdinalIgnoreCase));
 
     private static int HashSeed(int seed, string name) =>
         unchecked((int)(MessageHeader.IdOf(name) ^ ((ulong)(uint)seed * 0x9E3779B97F4A7C15)));

@@ -14,7 +14,7 @@ namespace Dpwa.Security;
 /// <param name="key">The cluster key.</param>
 /// <param name="workers">The number of workers of the training.</param>
 /// <param name="inviter">A worker that can be reached.</param>
-internal sealed class JoinToken(byte[] key, int workers, DpwaNode inviter)
+internal sealed class JoinToken(byte[] key, int workers, WorkerAddress inviter)
 {
     public const string Prefix = "dpwa1-";
 
@@ -26,7 +26,7 @@ internal sealed class JoinToken(byte[] key, int workers, DpwaNode inviter)
 
     public int Workers => workers;
 
-    public DpwaNode Inviter => inviter;
+    public WorkerAddress Inviter => inviter;
 
     public string Cluster => ClusterOf(Key);
 
@@ -37,7 +37,7 @@ internal sealed class JoinToken(byte[] key, int workers, DpwaNode inviter)
     public static string NewKey() => RandomNumberGenerator.GetHexString(2 * KeyBytes, lowercase: true);
 
     /// <summary>Returns the token for a key in hexadecimal; null if that is not one of <see cref="NewKey"/>.</summary>
-    public static JoinToken? Of(string key, int workers, DpwaNode inviter) =>
+    public static JoinToken? Of(string key, int workers, WorkerAddress inviter) =>
         key.Length == 2 * KeyBytes && key.All(char.IsAsciiHexDigit) ? new(Convert.FromHexString(key), workers, inviter) : null;
 
     /// <summary>Reads an untrusted token. White space is ignored, because mail and chat programs break long lines.</summary>

@@ -66,16 +66,16 @@ internal sealed class NodeIdentity
     {
         ArgumentNullException.ThrowIfNull(options);
         if (options.Tls is not { } tls)
-            return Load(options, DpwaNode.Operator);
+            return Load(options, WorkerAddress.Operator);
         options.Validate();
         ThrowWithoutTls13(options);
-        foreach (string name in options.Nodes.Select(node => node.Name).Prepend(DpwaNode.Operator))
+        foreach (string name in options.Workers.Select(node => node.Name).Prepend(WorkerAddress.Operator))
         {
             if (File.Exists(Path(options, tls.Certificate, name)) && File.Exists(Path(options, tls.Key, name)))
                 return FromFiles(options, tls, name, expected: null);
         }
 
-        string looked = Path(options, tls.Key, DpwaNode.Operator);
+        string looked = Path(options, tls.Key, WorkerAddress.Operator);
         throw SecretFile.Wrong(
             options.Source,
             $"tls: this machine has neither the operator's certificate and key nor a worker's (looked for {looked} first): copy one of "

@@ -12,7 +12,7 @@ public sealed class CheckTests : CommandTest
 {
     private static readonly DpwaOptions Ours = new()
     {
-        Nodes = [.. new[] { "up", "other", "theirs" }.Select(name => new DpwaNode(name, "127.0.0.1", 0))],
+        Workers = [.. new[] { "up", "other", "theirs" }.Select(name => new WorkerAddress(name, "127.0.0.1", 0))],
         Cluster = "ours",
     };
 
@@ -49,7 +49,7 @@ public sealed class CheckTests : CommandTest
 
         JsonElement answer = JsonDocument.Parse(check.OutputText).RootElement;
         Assert.Equal((1, false), (check.ExitCode, answer.GetProperty("ok").GetBoolean()));
-        JsonElement[] reports = answer.GetProperty("nodes").EnumerateArray().ToArray();
+        JsonElement[] reports = answer.GetProperty("workers").EnumerateArray().ToArray();
         Assert.All(workers.Zip(reports), pair =>
         {
             ((string Name, string Place, string State, string Advice) worker, JsonElement report) = pair;

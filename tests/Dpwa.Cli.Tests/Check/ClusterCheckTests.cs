@@ -12,7 +12,7 @@ namespace Dpwa.Cli.Tests.Check;
 /// <summary>Tests what a check says about machines and name servers that a test cannot have.</summary>
 public sealed class ClusterCheckTests
 {
-    private static readonly DpwaNode There = new("there", "far", 24_002);
+    private static readonly WorkerAddress There = new("there", "far", 24_002);
 
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData(
@@ -31,7 +31,7 @@ public sealed class ClusterCheckTests
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task A_loopback_address_is_useless_to_workers_on_other_machines()
     {
-        DpwaNode here = There with { Name = "here", Host = "localhost" };
+        WorkerAddress here = There with { Name = "here", Host = "localhost" };
 
         Assert.Contains("means this machine only", Assert.Single((await CheckAsync(ProbeOutcome.Running, "", here, There))[0].Advice));
         Assert.Empty((await CheckAsync(ProbeOutcome.Running, "", here))[0].Advice);
@@ -42,7 +42,7 @@ public sealed class ClusterCheckTests
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task Of_two_workers_with_one_address_both_are_named()
     {
-        DpwaNode here = There with { Name = "here", Host = "localhost" }, again = here with { Name = "again", Host = "::1" };
+        WorkerAddress here = There with { Name = "here", Host = "localhost" }, again = here with { Name = "again", Host = "::1" };
 
         IReadOnlyList<NodeReport> reports = await CheckAsync(ProbeOutcome.Stranger, "", here, again, here with { Port = 1 });
 
@@ -88,12 +88,12 @@ public sealed class ClusterCheckTests
     /// <param name="found">What each worker answers.</param>
     /// <param name="models">A digit for the model of each worker from a; 0 if it has none yet.</param>
     /// <param name="nodes">The workers.</param>
-    private static Task<IReadOnlyList<NodeReport>> CheckAsync(ProbeOutcome found, string models, params DpwaNode[] nodes)
+    private static Task<IReadOnlyList<NodeReport>> CheckAsync(ProbeOutcome found, string models, params WorkerAddress[] nodes)
     {
         var host = new SocketHost(new DpwaOptions(), identity: null);
         return new ClusterCheck(new Hosts(), Probe, new(host, new())).RunAsync(nodes, TestContext.Current.CancellationToken);
 
-        Task<ProbeResult> Probe(DpwaNode node, IPEndPoint at, CancellationToken ct) => Task.FromResult(new ProbeResult(
+        Task<ProbeResult> Probe(WorkerAddress node, IPEndPoint at, CancellationToken ct) => Task.FromResult(new ProbeResult(
             found,
             models.Length == 0 ? null : new NodeGreeting(node.Name, Clock: 1, Round: 1, (ulong)(models[node.Name[0] - 'a'] - '0'))));
     }

@@ -21,7 +21,7 @@ public sealed class DiagnosisTests
     {
         foreach (string name in Names)
         {
-            var node = new DpwaNode(name, $"host-{name}", 45_000);
+            var node = new WorkerAddress(name, $"host-{name}", 45_000);
             _reports[name] = new(node, NodeState.Running, [], IsLocal: false, []) { Greeting = new NodeGreeting(name, 1, 1, 7) };
             _nodes[name] = new(node, WatchState.Running, Time.GetUtcNow())
             {
@@ -190,7 +190,7 @@ public sealed class DiagnosisTests
         new CertificateFolder(folder.Location, time).Fill(["w1"], days: 30, renew: false);
         var options = new DpwaOptions
         {
-            Nodes = [.. _reports.Values.Select(report => report.Node)],
+            Workers = [.. _reports.Values.Select(report => report.Node)],
             Tls = new(folder["authority.pem"], folder["{name}.pem"], folder["{name}.key"]),
             TimeProvider = time,
         };
@@ -238,6 +238,6 @@ public sealed class DiagnosisTests
         Change(from, status => status with { Peers = [.. status.Peers.Where(peer => peer.Name != to), change(seen)] });
     }
 
-    private void Change(string name, Func<NodeStatus, NodeStatus> change) =>
+    private void Change(string name, Func<WorkerStatus, WorkerStatus> change) =>
         _nodes[name] = _nodes[name] with { Status = change(_nodes[name].Status!) };
 }

@@ -19,7 +19,7 @@ public sealed class WatchingTests : CommandTest
         JsonElement status = await JsonAsync("status");
         Assert.Equal(2, status.GetProperty("running").GetInt32());
         Assert.True(status.GetProperty("consensusDistance").GetDouble() >= 0);
-        Assert.All(status.GetProperty("nodes").EnumerateArray(), node =>
+        Assert.All(status.GetProperty("workers").EnumerateArray(), node =>
         {
             Assert.Equal("running", node.GetProperty("state").GetString());
             Assert.NotEqual(0, node.GetProperty("exchanges").GetInt64());
@@ -35,13 +35,13 @@ public sealed class WatchingTests : CommandTest
         JsonElement check = await JsonAsync("check", "--running");
         Assert.Equal(["w1 to w2", "w2 to w1"], check.GetProperty("links").EnumerateArray().Select(link =>
             $"{link.GetProperty("from")} to {link.GetProperty("to")}"));
-        JsonElement[] nodes = check.GetProperty("nodes").EnumerateArray().ToArray();
+        JsonElement[] nodes = check.GetProperty("workers").EnumerateArray().ToArray();
         Assert.All(nodes, node => Assert.NotEqual(0, node.GetProperty("step").GetInt64()));
         Assert.Single(nodes.Select(node => (node.GetProperty("model").GetString()!, node.GetProperty("version").GetString()!)).Distinct());
 
         long[] steps =
         [.. (await TopAsync("--rounds", "3", "--json")).Select(line =>
-            JsonDocument.Parse(line).RootElement.GetProperty("nodes")[0].GetProperty("step").GetInt64())];
+            JsonDocument.Parse(line).RootElement.GetProperty("workers")[0].GetProperty("step").GetInt64())];
         Assert.Equal(3, steps.Length);
         Assert.Equal(steps.Order(), steps);
         IReadOnlyList<string> lines = await TopAsync("--rounds", "2");

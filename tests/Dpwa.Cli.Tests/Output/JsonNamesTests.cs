@@ -19,14 +19,14 @@ public sealed class JsonNamesTests : CommandTest
         int port = FreePorts.FindRange(IPAddress.Loopback, 4, new Random());
         var options = new DpwaOptions
         {
-            Nodes = [.. Enumerable.Range(0, 3).Select(i => new DpwaNode($"w{i + 1}", "127.0.0.1", port + i))],
+            Workers = [.. Enumerable.Range(0, 3).Select(i => new WorkerAddress($"w{i + 1}", "127.0.0.1", port + i))],
             Transport = TransportChoice.Tcp,
             Timeout = TimeSpan.FromMinutes(1),
             Bootstrap = BootstrapSource.None,
         };
         Folder.Write(
             "dpwa.yaml",
-            $"nodes:\n{string.Concat(options.Nodes.Select(node => $"  - {{name: {node.Name}, host: {node.Host}, port: {node.Port}}}\n"))}  "
+            $"nodes:\n{string.Concat(options.Workers.Select(w => $"  - {{name: {w.Name}, host: {w.Host}, port: {w.Port}}}\n"))}  "
                 + $"- {{name: w4, host: 127.0.0.1, port: {port + 3}}}\n"
         );
         await using var one = new DpwaConnection("w1", options);
@@ -34,13 +34,13 @@ public sealed class JsonNamesTests : CommandTest
         float[] x = [1, 2], y = [3, 4];
         await Exchanges.NextAsync(two, y);
         one.RemovePeer("w2");
-        await using (var three = new DpwaConnection("w3", options with { Nodes = [options.Nodes[2]] }))
+        await using (var three = new DpwaConnection("w3", options with { Workers = [options.Workers[2]] }))
         {
             three.UpdateSend([5], 1);
             Assert.Equal(UpdateOutcome.Rejected, (await Exchanges.NextAsync(one, x)).Outcome);
         }
 
-        one.AddPeer(options.Nodes[1]);
+        one.AddPeer(options.Workers[1]);
         await Exchanges.UntilAveragedAsync(one, x);
 
         Command status = await DpwaAsync("status", "--json", "--timeout", "60");

@@ -38,7 +38,7 @@ public sealed class InitTests : CommandTest
 
         var options = DpwaOptions.Parse(text);
 
-        Assert.Equal(Enumerable.Range(0, 12).Select(i => new DpwaNode($"w{i + 1}", "::1", 24_000 + i)), options.Nodes);
-        Assert.Equal(GossipMethods.Options(method) with { Nodes = options.Nodes }, options);
+        Assert.Equal(Enumerable.Range(0, 12).Select(i => new WorkerAddress($"w{i + 1}", "::1", 24_000 + i)), options.Workers);
+        Assert.Equal(GossipMethods.Options(method) with { Workers = options.Workers }, options);
     }
 }

@@ -77,7 +77,8 @@ public class OwnNodesTests
 
     private Task<NodePlaces> FindAsync(string hosts) =>
         new OwnNodes(_machine, _time, _said.Add).FindAsync(
-            [.. hosts.Split(' ').Select((host, i) => new DpwaNode($"w{i + 1}", host, 24_000 + i))], TestContext.Current.CancellationToken);
+            [.. hosts.Split(' ').Select((host, i) => new WorkerAddress($"w{i + 1}", host, 24_000 + i))],
+            TestContext.Current.CancellationToken);
 
     private sealed class Machine : IHostLookup
     {

@@ -10,7 +10,7 @@ public sealed class ClusterEventsTests : IDisposable
 
     public ClusterEventsTests()
     {
-        _nodes = _cluster.Nodes;
+        _nodes = _cluster.Workers;
         foreach (FakeNode node in _nodes)
         {
             foreach (FakeNode? peer in _nodes.Where(peer => peer != node)) node.Knows(peer.Node.Name, 1000);
@@ -22,7 +22,7 @@ public sealed class ClusterEventsTests : IDisposable
     [Fact]
     public async Task Each_change_of_a_worker_is_reported_once()
     {
-        NodeStatus? before = _nodes[4].Status;
+        WorkerStatus? before = _nodes[4].Status;
         await ExpectAsync();
         _nodes[4].Status = null;
         await ExpectAsync(

@@ -10,7 +10,7 @@ public sealed class ClusterWatchTests : IDisposable
     private readonly FakeCluster _cluster = new(3);
     private readonly FakeNode _w1, _w2, _w3;
 
-    public ClusterWatchTests() => (_w1, _w2, _w3) = (_cluster.Nodes[0], _cluster.Nodes[1], _cluster.Nodes[2]);
+    public ClusterWatchTests() => (_w1, _w2, _w3) = (_cluster.Workers[0], _cluster.Workers[1], _cluster.Workers[2]);
 
     public void Dispose() => _cluster.Dispose();
 
@@ -18,7 +18,7 @@ public sealed class ClusterWatchTests : IDisposable
     public async Task Rates_cover_three_seconds_or_four_steps_whichever_is_longer()
     {
         _w1.Step(100, samples: 3200);
-        Assert.Null((await NextAsync()).Nodes[0].StepsPerSecond);
+        Assert.Null((await NextAsync()).Workers[0].StepsPerSecond);
         for (int second = 0; second < 10; second++)
         {
             _w1.Step(8, samples: 256);
@@ -28,11 +28,11 @@ public sealed class ClusterWatchTests : IDisposable
         }
 
         ClusterView view = await _cluster.AskAsync();
-        Assert.Equal((8, 256, 500), (view.Nodes[0].StepsPerSecond, view.Nodes[0].SamplesPerSecond, view.Nodes[0].BytesOutPerSecond));
-        Assert.Equal((10_000L, 5000L, 1000d), (view.Nodes[0].BytesIn, view.Nodes[0].BytesOut, view.Nodes[0].BytesInPerSecond));
+        Assert.Equal((8, 256, 500), (view.Workers[0].StepsPerSecond, view.Workers[0].SamplesPerSecond, view.Workers[0].BytesOutPerSecond));
+        Assert.Equal((10_000L, 5000L, 1000d), (view.Workers[0].BytesIn, view.Workers[0].BytesOut, view.Workers[0].BytesInPerSecond));
         // The last four steps of this worker took seven seconds.
-        Assert.Equal((4 / 7d, null), (view.Nodes[1].StepsPerSecond!.Value, view.Nodes[1].SamplesPerSecond));
-        Assert.Equal((0, 8 + 4 / 7d, 256), (view.Nodes[2].StepsPerSecond, view.StepsPerSecond, view.SamplesPerSecond));
+        Assert.Equal((4 / 7d, null), (view.Workers[1].StepsPerSecond!.Value, view.Workers[1].SamplesPerSecond));
+        Assert.Equal((0, 8 + 4 / 7d, 256), (view.Workers[2].StepsPerSecond, view.StepsPerSecond, view.SamplesPerSecond));
     }
 
     [Fact]
@@ -46,7 +46,7 @@ public sealed class ClusterWatchTests : IDisposable
         }
 
         _w1.Status = _w1.Status! with { Samples = 180 * 32 };
-        NodeView view = (await _cluster.AskAsync()).Nodes[0];
+        NodeView view = (await _cluster.AskAsync()).Workers[0];
 
         Assert.Equal(2, view.StepsPerSecond!.Value, 0.05);
         Assert.Equal(64, view.SamplesPerSecond!.Value, 1.6);
@@ -59,19 +59,20 @@ public sealed class ClusterWatchTests : IDisposable
         _w1.Step(50);
         DateTimeOffset start = _cluster.Time.GetUtcNow();
         ClusterView first = await NextAsync();
-        Assert.Equal((WatchState.Waiting, "not running", null), (first.Nodes[1].State, first.Nodes[1].Condition, first.Nodes[1].Status));
+        Assert.Equal((WatchState.Waiting, "not running", null),
+            (first.Workers[1].State, first.Workers[1].Condition, first.Workers[1].Status));
 
         await NextAsync();
         _w1.Status = null;
         await NextAsync();
-        NodeView gone = (await NextAsync()).Nodes[0];
+        NodeView gone = (await NextAsync()).Workers[0];
         Assert.Equal(
             (WatchState.NotAnswering, start + 3 * Second, start + 2 * Second, 50L),
             (gone.State, gone.Since, gone.AnsweredAt, gone.Status!.Round));
         Assert.Equal((null, null), (gone.StepsPerSecond, gone.BytesInPerSecond));
 
         _w1.Status = FakeNode.Fresh("w1", _cluster.Time, incarnation: 2);
-        NodeView back = (await NextAsync()).Nodes[0];
+        NodeView back = (await NextAsync()).Workers[0];
         Assert.Equal((WatchState.Running, start + 5 * Second, 0L, null), (back.State, back.Since, back.Status!.Round, back.StepsPerSecond));
     }
 
@@ -85,21 +86,21 @@ public sealed class ClusterWatchTests : IDisposable
         ClusterView view = await NextAsync();
         Assert.Equal(
             [(WatchState.Running, null), (WatchState.Running, 900d), (WatchState.Left, 600d)],
-            view.Nodes.Select(node => (node.State, node.Score)));
+            view.Workers.Select(node => (node.State, node.Score)));
 
         // The others leave too, and their goodbye is heard once.
         _w1.IsLeaving = _w2.IsLeaving = true;
         foreach (ClusterView next in (ClusterView[])[await NextAsync(), await NextAsync()])
         {
             Assert.Equal((true, "The run has ended"), (next.HasEnded, next.Headline));
-            Assert.All(next.Nodes, node => Assert.Equal("ended", node.Condition));
-            Assert.Equal(view.At, next.Nodes[2].Since);
+            Assert.All(next.Workers, node => Assert.Equal("ended", node.Condition));
+            Assert.Equal(view.At, next.Workers[2].Since);
         }
 
         _w1.Status = FakeNode.Fresh("w1", _cluster.Time, incarnation: 2);
-        Assert.Equal(WatchState.Running, (await NextAsync()).Nodes[0].State);
+        Assert.Equal(WatchState.Running, (await NextAsync()).Workers[0].State);
         _w1.Status = null;
-        Assert.Equal(WatchState.NotAnswering, (await NextAsync()).Nodes[0].State);
+        Assert.Equal(WatchState.NotAnswering, (await NextAsync()).Workers[0].State);
     }
 
     [Fact]
@@ -113,10 +114,10 @@ public sealed class ClusterWatchTests : IDisposable
         _cluster.Time.Advance(2 * Second);
 
         ClusterView view = await asking;
-        Assert.Equal(new Failure(FailureKind.TimedOut, "w2 at 127.0.0.1:24000 did not answer within 2 s"), view.Nodes[1].Failure);
-        Assert.Equal([WatchState.Running, WatchState.NotAnswering, WatchState.Running], view.Nodes.Select(node => node.State));
+        Assert.Equal(new Failure(FailureKind.TimedOut, "w2 at 127.0.0.1:24000 did not answer within 2 s"), view.Workers[1].Failure);
+        Assert.Equal([WatchState.Running, WatchState.NotAnswering, WatchState.Running], view.Workers.Select(node => node.State));
         _w2.IsSuspended = false;
-        Assert.Equal(WatchState.Running, (await NextAsync()).Nodes[1].State);
+        Assert.Equal(WatchState.Running, (await NextAsync()).Workers[1].State);
     }
 
     [Fact]
@@ -124,16 +125,16 @@ public sealed class ClusterWatchTests : IDisposable
     {
         _w1.Exchange("w2");
         _w1.Exchange("w3", UpdateOutcome.TimedOut, "w3 is slow");
-        Assert.Equal([1, 2], (await NextAsync()).Nodes[0].News.Select(exchange => exchange.Number));
+        Assert.Equal([1, 2], (await NextAsync()).Workers[0].News.Select(exchange => exchange.Number));
         _w1.Exchange("w2");
 
-        NodeView view = (await NextAsync()).Nodes[0];
+        NodeView view = (await NextAsync()).Workers[0];
 
         Assert.Equal((3, "w3 is slow"), (Assert.Single(view.News).Number, view.LastFailure?.Reason));
         _w1.Status = null;
-        Assert.Empty((await NextAsync()).Nodes[0].News);
+        Assert.Empty((await NextAsync()).Workers[0].News);
         _w1.Status = FakeNode.Fresh("w1", _cluster.Time, incarnation: 2);
-        Assert.Null((await NextAsync()).Nodes[0].LastFailure);
+        Assert.Null((await NextAsync()).Workers[0].LastFailure);
     }
 
     [Fact]
@@ -141,7 +142,7 @@ public sealed class ClusterWatchTests : IDisposable
     {
         (_w1.Takes, _w1.Ahead) = (TimeSpan.FromMilliseconds(200), TimeSpan.FromMinutes(-1));
 
-        NodeView view = (await NextAsync()).Nodes[0];
+        NodeView view = (await NextAsync()).Workers[0];
 
         Assert.Equal((TimeSpan.FromMinutes(-1), TimeSpan.FromMilliseconds(200)), (view.ClockOffset, view.RoundTrip));
     }
@@ -169,7 +170,7 @@ public sealed class ClusterWatchTests : IDisposable
         Set(_w2, WorkerPhase.Training, step: 900);
         Set(_w3, WorkerPhase.Merging, step: 1000);
         ClusterView view = await NextAsync();
-        Assert.Equal(["starting", "running", "merging"], view.Nodes.Select(node => node.Condition));
+        Assert.Equal(["starting", "running", "merging"], view.Workers.Select(node => node.Condition));
         Assert.Equal("3 of 3 workers running, 1 waiting in the final merge", view.Headline);
         Assert.Null(view.ClockSpread);
 
@@ -177,7 +178,7 @@ public sealed class ClusterWatchTests : IDisposable
         await NextAsync();
         Set(_w1, WorkerPhase.Training, step: 803);
         view = await NextAsync();
-        Assert.Equal((2, null, 97), (view.Nodes[0].StepsPerSecond, view.Nodes[2].StepsPerSecond, view.ClockSpread));
+        Assert.Equal((2, null, 97), (view.Workers[0].StepsPerSecond, view.Workers[2].StepsPerSecond, view.ClockSpread));
 
         static void Set(FakeNode node, WorkerPhase phase, long step) =>
             node.Status = node.Status! with { Phase = phase, Round = step, Clock = step };
@@ -186,8 +187,8 @@ public sealed class ClusterWatchTests : IDisposable
     [Fact]
     public async Task The_last_loss_stays_until_the_next_run()
     {
-        foreach ((FakeNode? node, double loss) in _cluster.Nodes.Zip([0.1, 0.2, 0.6])) node.Status = node.Status! with { Loss = loss };
-        foreach (FakeNode node in _cluster.Nodes)
+        foreach ((FakeNode? node, double loss) in _cluster.Workers.Zip([0.1, 0.2, 0.6])) node.Status = node.Status! with { Loss = loss };
+        foreach (FakeNode node in _cluster.Workers)
         {
             Assert.Equal(0.3, (await NextAsync()).MeanLoss!.Value, 1e-9);
             node.IsLeaving = true;
@@ -214,7 +215,7 @@ public sealed class ClusterWatchTests : IDisposable
         await stop.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(async () => await next);
         _cluster.Dispose();
-        Assert.All(_cluster.Nodes, node => Assert.True(node.IsDisposed));
+        Assert.All(_cluster.Workers, node => Assert.True(node.IsDisposed));
     }
 
     private Task<ClusterView> NextAsync()

@@ -95,7 +95,7 @@ public sealed class DecisionTests : IDisposable
     {
         await ExpectAsync();
         _cluster.Time.Advance(TimeSpan.FromMinutes(1));
-        _cluster.Nodes[1].Status = FakeNode.Fresh("w2", _cluster.Time, incarnation: 2);
+        _cluster.Workers[1].Status = FakeNode.Fresh("w2", _cluster.Time, incarnation: 2);
         Decide(new() { TookOverFrom = "w1", TookOverAtRound = 600 }, 1);
         await ExpectAsync(
             (Started, "w2 restarted (process 100)"),
@@ -113,7 +113,7 @@ public sealed class DecisionTests : IDisposable
             (DecisionWarning, "w1 rejects the model of w3 as an outlier"), (DecisionWarning, "w1 rejects the model of w4 as an outlier"));
         await ExpectAsync();
         Decide(new(), 0);
-        _cluster.Nodes[0].Knows("w4", 1000, PeerState.Left);
+        _cluster.Workers[0].Knows("w4", 1000, PeerState.Left);
         await ExpectAsync((Recovered, "w1 accepts the model of w3 again"));
     }
 
@@ -142,7 +142,7 @@ public sealed class DecisionTests : IDisposable
 
     private void Decide(WorkerDecisions decisions, params int[] workers)
     {
-        foreach (int i in workers) _cluster.Nodes[i].Status = _cluster.Nodes[i].Status! with { Decisions = decisions };
+        foreach (int i in workers) _cluster.Workers[i].Status = _cluster.Workers[i].Status! with { Decisions = decisions };
     }
 
     private async Task<(string Node, bool IsWarning, string Text)[]> ShownAsync() =>

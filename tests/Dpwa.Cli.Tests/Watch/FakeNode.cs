@@ -13,13 +13,14 @@ internal sealed class FakeCluster : IDisposable
 
     public FakeCluster(int workers)
     {
-        Nodes = [.. Enumerable.Range(1, workers).Select(i => new FakeNode($"w{i}", Time))];
-        _watch = new([.. Nodes.Select(node => node.Node)], node => Nodes.Single(fake => fake.Node == node), TimeSpan.FromSeconds(2), Time);
+        Workers = [.. Enumerable.Range(1, workers).Select(i => new FakeNode($"w{i}", Time))];
+        _watch = new([.. Workers.Select(node => node.Node)],
+            node => Workers.Single(fake => fake.Node == node), TimeSpan.FromSeconds(2), Time);
     }
 
     public FakeTimeProvider Time { get; } = new();
 
-    public FakeNode[] Nodes { get; }
+    public FakeNode[] Workers { get; }
 
     public Task<ClusterView> AskAsync() => _watch.AskAsync(TestContext.Current.CancellationToken);
 
@@ -33,10 +34,10 @@ internal sealed class FakeNode(string name, FakeTimeProvider time) : INodeQuery
 {
     private long _exchanges, _told;
 
-    public DpwaNode Node { get; } = new(name, "127.0.0.1", 24_000);
+    public WorkerAddress Node { get; } = new(name, "127.0.0.1", 24_000);
 
     /// <summary>The worker's current status; null if it is not running.</summary>
-    public NodeStatus? Status { get; set; } = Fresh(name, time);
+    public WorkerStatus? Status { get; set; } = Fresh(name, time);
 
     /// <summary>true if the worker answers the next request with a goodbye.</summary>
     public bool IsLeaving { get; set; }
@@ -54,7 +55,7 @@ internal sealed class FakeNode(string name, FakeTimeProvider time) : INodeQuery
 
     public bool IsDisposed { get; private set; }
 
-    public static NodeStatus Fresh(string name, TimeProvider time, ulong incarnation = 1) =>
+    public static WorkerStatus Fresh(string name, TimeProvider time, ulong incarnation = 1) =>
         new()
         {
             Name = name,
@@ -98,12 +99,12 @@ internal sealed class FakeNode(string name, FakeTimeProvider time) : INodeQuery
         Status = Status! with { Peers = [.. Status.Peers.Where(other => other.Name != name), peer] };
     }
 
-    public Task<NodeStatus> AskAsync(bool withSketch, CancellationToken ct = default)
+    public Task<WorkerStatus> AskAsync(bool withSketch, CancellationToken ct = default)
     {
         Asked++;
         if (IsSuspended)
         {
-            var never = new TaskCompletionSource<NodeStatus>();
+            var never = new TaskCompletionSource<WorkerStatus>();
             ct.Register(() => never.TrySetException(new TransportException(new(FailureKind.Closed, "closed"))));
             return never.Task;
         }
@@ -111,11 +112,11 @@ internal sealed class FakeNode(string name, FakeTimeProvider time) : INodeQuery
         if (IsLeaving)
         {
             (Status, IsLeaving) = (null, false);
-            return Task.FromException<NodeStatus>(new TransportException(new(FailureKind.Leaving, $"{Node} has shut down")));
+            return Task.FromException<WorkerStatus>(new TransportException(new(FailureKind.Leaving, $"{Node} has shut down")));
         }
 
         if (Status is not { } status)
-            return Task.FromException<NodeStatus>(
+            return Task.FromException<WorkerStatus>(
                 new TransportException(
                     new(FailureKind.Unreachable, $"{Node} cannot be reached: nothing listens there"),
                     new SocketException((int)SocketError.ConnectionRefused)));

@@ -24,7 +24,7 @@ internal static class Snippets
     {
         HostApplicationBuilder builder = Host.CreateApplicationBuilder(args);
         builder.Services.AddSingleton(host => new DpwaConnection(
-            WorkerPlace.Find(options => options with { LoggerFactory = host.GetRequiredService<ILoggerFactory>() })));
+            WorkerInfo.Find(options => options with { LoggerFactory = host.GetRequiredService<ILoggerFactory>() })));
         builder.Services.AddHostedService<Trainer>();       // your BackgroundService; it takes the connection in its constructor
         builder.Build().Run();
     }

@@ -7,7 +7,7 @@ namespace Dpwa.Tests.Averaging;
 /// </summary>
 public class UpdateCycleTests
 {
-    private static readonly DpwaOptions Options = new() { Method = "dpwa", Nodes = [new("w1", "virtual", 1), new("w2", "virtual", 2)] };
+    private static readonly DpwaOptions Options = new() { Method = "dpwa", Workers = [new("w1", "virtual", 1), new("w2", "virtual", 2)] };
 
     /// <summary>Returns two workers, whose models are filled with 0 and 1.</summary>
     private static VirtualCluster Cluster(DpwaOptions options)

@@ -26,11 +26,11 @@ public class ConnectionTests
         float[] theirs = [.. Enumerable.Range(0, length).Select(i => i * 0.5f)], mine = new float[length];
         mesh.Step(0, theirs);
 
-        BootstrapResult result = mesh.Nodes[1].Bootstrap(mine);
+        BootstrapResult result = mesh.Workers[1].Bootstrap(mine);
 
         Assert.True(result.HasModel, result.Reason);
         Assert.True(theirs.AsSpan().SequenceEqual(mine));
-        await Eventually.NothingIsLeased(mesh.Nodes);
+        await Eventually.NothingIsLeased(mesh.Workers);
     }
 
     [Theory]
@@ -110,7 +110,7 @@ public class ConnectionTests
         mesh.Cluster.Run(VirtualMesh.Batch);
         joiner.UpdateWait(1);
 
-        Assert.NotNull(mesh.Nodes[0].UpdateWait(theirs, 1).Incoming);
+        Assert.NotNull(mesh.Workers[0].UpdateWait(theirs, 1).Incoming);
         Assert.Equal([1f, 2f, 3f], mine.Values);
         Assert.Equal([1f, 2f, 3f], theirs);
     }
@@ -137,7 +137,7 @@ public class ConnectionTests
     public void A_time_to_wait_that_is_none_is_refused_before_anything_is_done(double milliseconds)
     {
         using var mesh = VirtualMesh.Start(1);
-        DpwaConnection node = mesh.Nodes[0];
+        DpwaConnection node = mesh.Workers[0];
         var wait = TimeSpan.FromMilliseconds(milliseconds);
         Assert.Throws<ArgumentOutOfRangeException>(() => node.Bootstrap(new float[1], wait));
         Assert.False(node.Bootstrap(new float[1]).HasModel);
@@ -177,7 +177,7 @@ public class ConnectionTests
 
         VirtualDuplex Client(int worker)
         {
-            VirtualHost client = new(mesh.Cluster, worker, mesh.Options.Nodes[worker], incarnation: 0), server = mesh.Cluster.Host(0)!;
+            VirtualHost client = new(mesh.Cluster, worker, mesh.Options.Workers[worker], incarnation: 0), server = mesh.Cluster.Host(0)!;
             (VirtualDuplex mine, VirtualDuplex theirs) = VirtualDuplex.Pair(client, server);
             server.Run(() => server.Accept!(theirs));
             return mine;

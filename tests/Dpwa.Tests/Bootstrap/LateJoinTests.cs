@@ -293,7 +293,7 @@ public class LateJoinTests
     {
         var options = new DpwaOptions
         {
-            Nodes = [.. Enumerable.Range(0, nodes).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
+            Workers = [.. Enumerable.Range(0, nodes).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
             Timeout = Timeout,
         };
         return new(change?.Invoke(options) ?? options, ParameterLayout.Flat(parameters), seed: 1);

@@ -173,8 +173,8 @@ public class TakeoverTests
 
         void EndTraining(int worker, float[] model)
         {
-            mesh.Nodes[worker].FinalMerge(model, 1, TimeSpan.Zero);
-            mesh.Nodes[worker].Dispose();
+            mesh.Workers[worker].FinalMerge(model, 1, TimeSpan.Zero);
+            mesh.Workers[worker].Dispose();
             mesh.Connect(worker);
         }
     }

@@ -9,7 +9,7 @@ namespace Dpwa.Tests.Checkpoints;
 /// </summary>
 public sealed class WorkerCheckpointTests : IDisposable
 {
-    private static readonly DpwaOptions Alone = new() { Nodes = [new("w1", "127.0.0.1", 0)] };
+    private static readonly DpwaOptions Alone = new() { Workers = [new("w1", "127.0.0.1", 0)] };
     private readonly Scratch _scratch = new();
 
     public void Dispose() => _scratch.Dispose();
@@ -55,7 +55,7 @@ public sealed class WorkerCheckpointTests : IDisposable
         DpwaOptions options = Alone with
         {
             Exchange = ExchangeKind.PushSum,
-            Nodes = [new("w1", "127.0.0.1", 0), new("w2", "127.0.0.1", 0), new("w3", "127.0.0.1", 0), new("w4", "127.0.0.1", 0)],
+            Workers = [new("w1", "127.0.0.1", 0), new("w2", "127.0.0.1", 0), new("w3", "127.0.0.1", 0), new("w4", "127.0.0.1", 0)],
         };
         await using var node = new DpwaConnection("w1", options);
         Assert.Equal(0.25, node.ExportState().Weight);

@@ -49,7 +49,7 @@ public class HostileTextTests
     {
         string nodes = string.Concat(Enumerable.Range(0, 10_000).Select(i => $"- {{name: w{i}, host: w{i}.example.org, port: 45000}}\n"));
         DpwaOptions options = await Task.Run(() => DpwaOptions.Parse("nodes:\n" + nodes), TestContext.Current.CancellationToken);
-        Assert.Equal(10_000, options.Nodes.Count);
+        Assert.Equal(10_000, options.Workers.Count);
     }
 
     private static string Repeat(string text, int times) => new StringBuilder().Insert(0, text, times).ToString();

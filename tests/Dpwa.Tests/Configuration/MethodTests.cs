@@ -3,13 +3,13 @@ namespace Dpwa.Tests.Configuration;
 /// <summary>Tests that a method means the same in code as in a file.</summary>
 public class MethodTests
 {
-    private const string Nodes = "nodes: [{name: w1, host: localhost, port: 1}]";
+    private const string Workers = "nodes: [{name: w1, host: localhost, port: 1}]";
 
     [Fact]
     public void New_options_are_those_of_a_file_without_settings()
     {
-        var file = DpwaOptions.Parse(Nodes);
-        Assert.Equal(file, new DpwaOptions { Nodes = file.Nodes });
+        var file = DpwaOptions.Parse(Workers);
+        Assert.Equal(file, new DpwaOptions { Workers = file.Workers });
         Assert.Equal(("ad-psgd", ExchangeKind.Swap), (file.Method, file.Exchange));
     }
 
@@ -23,7 +23,7 @@ public class MethodTests
         [
             new() { Method = method },
             GossipMethods.Options("gosgd") with { Method = method },
-            DpwaOptions.Parse($"method: {method}\n{Nodes}"),
+            DpwaOptions.Parse($"method: {method}\n{Workers}"),
         ];
         Assert.All(all, options => Assert.Equal((exchange, probability), (options.Exchange, options.FetchProbability)));
     }

@@ -5,7 +5,7 @@ namespace Dpwa.Tests.Configuration;
 /// <summary>Tests the presets and the table of combinations in docs/methods.md.</summary>
 public sealed partial class MethodsDocumentTests
 {
-    private const string Nodes = "nodes: [{name: w1, host: localhost, port: 1}, {name: w2, host: localhost, port: 2}]\n";
+    private const string Workers = "nodes: [{name: w1, host: localhost, port: 1}, {name: w2, host: localhost, port: 2}]\n";
 
     private static readonly string Page = File.ReadAllText(Configs.RepositoryFile("docs", "methods.md")).ReplaceLineEndings("\n");
 
@@ -28,9 +28,9 @@ public sealed partial class MethodsDocumentTests
         Assert.Matches(@"https://(arxiv\.org/abs/\d{4}\.\d{5}|openreview\.net/forum)", section);
         Assert.Contains("- **When**:", section, StringComparison.Ordinal);
         Assert.Contains("- **When not**:", section, StringComparison.Ordinal);
-        var listed = DpwaOptions.Parse(Nodes + Yaml().Match(section).Groups["text"].Value);
+        var listed = DpwaOptions.Parse(Workers + Yaml().Match(section).Groups["text"].Value);
         Assert.Equal(
-            DpwaOptions.Parse($"{Nodes}method: {method}"),
+            DpwaOptions.Parse($"{Workers}method: {method}"),
             listed with { Exchange = listed.Exchange, FetchProbability = listed.FetchProbability, Method = method });
     }
 
@@ -42,7 +42,7 @@ public sealed partial class MethodsDocumentTests
     [MemberData(nameof(Combinations))]
     public void The_table_says_which_settings_go_with_an_exchange(string settings, string exchange, bool isValid)
     {
-        string yaml = $"{Nodes}exchange: {exchange}\n{settings}";
+        string yaml = $"{Workers}exchange: {exchange}\n{settings}";
         if (isValid)
             DpwaOptions.Parse(yaml).Validate();
         else

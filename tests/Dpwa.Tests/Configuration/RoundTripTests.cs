@@ -21,7 +21,7 @@ public class RoundTripTests
             new DpwaOptions
             {
                 Method = "dpwa",
-                Nodes = [.. names.Select((n, i) => new DpwaNode(n, "localhost", 45000 + i) { Listen = i % 2 == 0 ? "::" : null })],
+                Workers = [.. names.Select((n, i) => new WorkerAddress(n, "localhost", 45000 + i) { Listen = i % 2 == 0 ? "::" : null })],
                 FetchProbability = probability,
                 Timeout = TimeSpan.FromMilliseconds(timeout),
                 ExchangeDeadline = isOdd ? TimeSpan.FromMilliseconds(timeout * 2L) : null,
@@ -50,8 +50,8 @@ public class RoundTripTests
     [Fact]
     public void A_command_of_several_lines_stays_one()
     {
-        DpwaOptions options = new() { Method = "dpwa", Members = new() { Command = "for i in 1 2; do\n  echo \"w$i\" '😀' 7\ndone\n" } };
-        Assert.Equal(options.Members, DpwaOptions.Parse(Settings.Write(options)).Members);
+        DpwaOptions options = new() { Method = "dpwa", Discovery = new() { Command = "for i in 1 2; do\n  echo \"w$i\" '😀' 7\ndone\n" } };
+        Assert.Equal(options.Discovery, DpwaOptions.Parse(Settings.Write(options)).Discovery);
     }
 
     private static string Write(DpwaOptions options, string item) =>

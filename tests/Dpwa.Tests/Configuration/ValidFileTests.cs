@@ -12,8 +12,8 @@ public sealed class ValidFileTests : IDisposable
     public void The_sample_has_the_default_values()
     {
         string path = Configs.RepositoryFile("samples", "config.yaml");
-        DpwaNode[] nodes = [.. Enumerable.Range(0, 4).Select(i => new DpwaNode($"w{i + 1}", "localhost", 23700 + i))];
-        Assert.Equal(GossipMethods.Options("ad-psgd") with { Nodes = nodes, Source = path }, DpwaOptions.Load(path));
+        WorkerAddress[] nodes = [.. Enumerable.Range(0, 4).Select(i => new WorkerAddress($"w{i + 1}", "localhost", 23700 + i))];
+        Assert.Equal(GossipMethods.Options("ad-psgd") with { Workers = nodes, Source = path }, DpwaOptions.Load(path));
     }
 
     [Fact]
@@ -22,7 +22,7 @@ public sealed class ValidFileTests : IDisposable
         var expected = new DpwaOptions
         {
             Method = "dpwa",
-            Nodes = [.. Enumerable.Range(0, 4).Select(i => new DpwaNode($"w{i + 1}", "localhost", 45000 + i))],
+            Workers = [.. Enumerable.Range(0, 4).Select(i => new WorkerAddress($"w{i + 1}", "localhost", 45000 + i))],
             DivergenceThreshold = 0.2,
         };
         Assert.Equal(expected, DpwaOptions.Parse(Configs.Original));
@@ -83,7 +83,7 @@ public sealed class ValidFileTests : IDisposable
         var expected = new DpwaOptions
         {
             Method = "dpwa",
-            Nodes = [new("1", "a.example.org", 45000) { Listen = "::" }],
+            Workers = [new("1", "a.example.org", 45000) { Listen = "::" }],
             FetchProbability = 0.5,
             Timeout = TimeSpan.FromMilliseconds(500),
             ExchangeDeadline = TimeSpan.FromSeconds(3),
@@ -131,9 +131,9 @@ public sealed class ValidFileTests : IDisposable
               - {name: w3, host: *here, port: &port 45002, listen: &all 0.0.0.0}
               - {name: w4, host: w4, port: *port, listen: *all}
             """);
-        DpwaNode first = new("w1", "localhost", 45000) { Listen = "0.0.0.0" };
-        DpwaNode third = first with { Name = "w3", Port = 45002 };
-        Assert.Equal([first, first with { Name = "w2", Port = 45001 }, third, third with { Name = "w4", Host = "w4" }], options.Nodes);
+        WorkerAddress first = new("w1", "localhost", 45000) { Listen = "0.0.0.0" };
+        WorkerAddress third = first with { Name = "w3", Port = 45002 };
+        Assert.Equal([first, first with { Name = "w2", Port = 45001 }, third, third with { Name = "w4", Host = "w4" }], options.Workers);
     }
 
     [Fact]
@@ -141,6 +141,6 @@ public sealed class ValidFileTests : IDisposable
     {
         string path = Path.Combine(folder.FullName, "dpwa.yaml");
         File.WriteAllText(path, Configs.OneNode);
-        Assert.Equal($"{path}:1:9", DpwaOptions.Load(path).Nodes[0].Source);
+        Assert.Equal($"{path}:1:9", DpwaOptions.Load(path).Workers[0].Source);
     }
 }

@@ -3,7 +3,7 @@ namespace Dpwa.Tests.Configuration;
 /// <summary>Tests the validation of options that are created in code.</summary>
 public class ValidatorTests
 {
-    private static readonly DpwaOptions Valid = new() { Method = "dpwa", Nodes = [new("w1", "localhost", 0), new("w2", "localhost", 0)] };
+    private static readonly DpwaOptions Valid = new() { Method = "dpwa", Workers = [new("w1", "localhost", 0), new("w2", "localhost", 0)] };
 
     [Fact]
     public void Valid_options_pass() => Valid.Validate();
@@ -13,7 +13,7 @@ public class ValidatorTests
     {
         DpwaOptions options = Valid with
         {
-            Nodes =
+            Workers =
             [
                 new("w1", "a", 45000), new("w1", "b", -1), new("", "x y", 1) { Listen = "" }, new("w4", "A", 45000), new(null!, null!, 1),
             ],
@@ -55,18 +55,18 @@ public class ValidatorTests
     {
         Assert.Equal(["nodes is empty; list every worker"], ErrorsOf(new()));
         Assert.Equal(
-            ["Nodes must not be null", "Cluster must not be null", "TimeProvider must not be null"],
-            ErrorsOf(Valid with { Nodes = null!, Cluster = null!, TimeProvider = null! }));
-        Assert.Equal(["a worker must not be null"], ErrorsOf(Valid with { Nodes = [null!] }));
+            ["Workers must not be null", "Cluster must not be null", "TimeProvider must not be null"],
+            ErrorsOf(Valid with { Workers = null!, Cluster = null!, TimeProvider = null! }));
+        Assert.Equal(["a worker must not be null"], ErrorsOf(Valid with { Workers = [null!] }));
     }
 
     [Fact]
     public void The_list_of_workers_is_a_copy()
     {
-        List<DpwaNode> nodes = [new("w1", "localhost", 45000)];
-        var options = new DpwaOptions { Method = "dpwa", Nodes = nodes };
+        List<WorkerAddress> nodes = [new("w1", "localhost", 45000)];
+        var options = new DpwaOptions { Method = "dpwa", Workers = nodes };
         nodes.Clear();
-        Assert.Single(options.Nodes);
+        Assert.Single(options.Workers);
     }
 
     /// <summary>A bug of the Python library dpwa: an unknown name causes an AttributeError.</summary>
@@ -74,13 +74,14 @@ public class ValidatorTests
     [InlineData("w5", "dpwa.yaml: no worker is named 'w5'; did you mean 'w1'? (the workers are w1, w2)")]
     [InlineData("trainer", "dpwa.yaml: no worker is named 'trainer' (the workers are w1, w2)")]
     public void An_unknown_name_is_explained(string name, string message) =>
-        Assert.Equal(message, Assert.Throws<DpwaConfigurationException>(() => (Valid with { Source = "dpwa.yaml" }).Node(name)).Message);
+        Assert.Equal(message, Assert.Throws<DpwaConfigurationException>(() => (Valid with { Source = "dpwa.yaml" }).Worker(name)).Message);
 
     [Fact]
     public void Of_many_workers_only_some_are_listed()
     {
-        DpwaOptions options = new() { Nodes = [.. Enumerable.Range(0, 1000).Select(i => new DpwaNode($"worker{i}", "localhost", 0))] };
-        string message = Assert.Throws<DpwaConfigurationException>(() => options.Node("x")).Message;
+        DpwaOptions options =
+            new() { Workers = [.. Enumerable.Range(0, 1000).Select(i => new WorkerAddress($"worker{i}", "localhost", 0))] };
+        string message = Assert.Throws<DpwaConfigurationException>(() => options.Worker("x")).Message;
         Assert.EndsWith("worker39 and 960 more)", message, StringComparison.Ordinal);
     }
 

@@ -79,7 +79,7 @@ public sealed class ShardedSamplerTests
     [Fact]
     public void A_nodes_number_is_its_place_in_the_configuration()
     {
-        var options = new DpwaOptions { Nodes = [new("b", "127.0.0.1", 1), new("a", "127.0.0.1", 2), new("c", "127.0.0.1", 3)] };
+        var options = new DpwaOptions { Workers = [new("b", "127.0.0.1", 1), new("a", "127.0.0.1", 2), new("c", "127.0.0.1", 3)] };
         Assert.Equal(new DataShard(1, 3), DataShard.Of(options, "a"));
         Assert.Throws<DpwaConfigurationException>(() => DataShard.Of(options, "d"));
     }

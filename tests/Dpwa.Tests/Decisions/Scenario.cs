@@ -37,7 +37,7 @@ internal sealed class Scenario(int workers) : IDisposable
 
     public SmallData Data => field ??= new(Seed);
 
-    public VirtualCluster Cluster => field ??= new(Options.Nodes(workers), Seed, Network);
+    public VirtualCluster Cluster => field ??= new(Options.Workers(workers), Seed, Network);
 
     public Trainee[] Workers => field ??= [.. Enumerable.Range(0, workers).Select(index => new Trainee(this, index))];
 
@@ -62,7 +62,7 @@ internal sealed class Scenario(int workers) : IDisposable
     /// <summary>Gives a worker a new connection, perhaps in a process that a launcher has restarted.</summary>
     public void Connect(Trainee worker, bool isRestarted)
     {
-        DpwaOptions options = Options.Nodes(workers) with { LoggerFactory = worker.Logs, Ranks = Ranks?[worker.Index] ?? 1 };
+        DpwaOptions options = Options.Workers(workers) with { LoggerFactory = worker.Logs, Ranks = Ranks?[worker.Index] ?? 1 };
         worker.Dpwa = Cluster.Connect(worker.Index, worker, options, isRestarted);
         _connections.Add(worker.Dpwa);
     }

@@ -75,7 +75,7 @@ public class StragglerTests
     private static VirtualCluster Cluster() => new(
         GossipMethods.Options("ad-psgd") with
         {
-            Nodes = [.. Enumerable.Range(0, Workers).Select(i => new DpwaNode($"w{i}", "virtual", 1 + i))],
+            Workers = [.. Enumerable.Range(0, Workers).Select(i => new WorkerAddress($"w{i}", "virtual", 1 + i))],
         },
         ParameterLayout.Flat(Length),
         seed: 1);

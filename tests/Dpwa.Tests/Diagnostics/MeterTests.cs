@@ -36,9 +36,9 @@ public class MeterTests
         using var mesh = VirtualMesh.Start(1);
         using var counts = new Counts();
         float[] values = [2];
-        mesh.Nodes[0].UpdateSend(values, 1);
-        mesh.Nodes[0].UpdateWait(values, 1);
-        mesh.Nodes[0].UpdateWait(values, 1);
+        mesh.Workers[0].UpdateSend(values, 1);
+        mesh.Workers[0].UpdateWait(values, 1);
+        mesh.Workers[0].UpdateWait(values, 1);
         Assert.Equal(
             (1, 1, 0),
             (counts.Read("dpwa.exchanges", "no_peer"), counts.Read("dpwa.exchanges", "skipped"), counts.Times("dpwa.exchange.size")));

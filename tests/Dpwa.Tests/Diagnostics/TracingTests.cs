@@ -18,12 +18,12 @@ public class TracingTests
         using var traces = new Traces();
         using var step = new Activity("step");
         step.Start();
-        DateTime began = mesh.Nodes[0].Status.Now.UtcDateTime;
+        DateTime began = mesh.Workers[0].Status.Now.UtcDateTime;
         float[] values = [2];
-        mesh.Nodes[0].UpdateSend(values, 1);
+        mesh.Workers[0].UpdateSend(values, 1);
         Assert.Same(step, Activity.Current);
         mesh.Cluster.Run(VirtualMesh.Batch);
-        UpdateResult result = mesh.Nodes[0].UpdateWait(values, 1);
+        UpdateResult result = mesh.Workers[0].UpdateWait(values, 1);
         Assert.Same(step, Activity.Current);
 
         Activity exchange = Assert.Single(traces.Of("w1"));
@@ -46,7 +46,7 @@ public class TracingTests
         using var traces = new Traces();
         float[] values = [2];
         UpdateResult result = mesh.Step(0, values);
-        mesh.Nodes[0].UpdateWait(values, 1);
+        mesh.Workers[0].UpdateWait(values, 1);
 
         Activity exchange = Assert.Single(traces.Of("w1"));
         Assert.Equal(
@@ -60,11 +60,11 @@ public class TracingTests
     {
         using var mesh = VirtualMesh.Published([[1], [1]]);
         var told = new List<(object? Sender, UpdateResult Result, int Thread)>();
-        mesh.Nodes[0].Exchanged += (sender, result) => told.Add((sender, result, Environment.CurrentManagedThreadId));
+        mesh.Workers[0].Exchanged += (sender, result) => told.Add((sender, result, Environment.CurrentManagedThreadId));
         float[] values = [2];
         UpdateResult result = mesh.Step(0, values);
-        mesh.Nodes[0].UpdateWait(values, 1);
-        Assert.Equal((mesh.Nodes[0], result, Environment.CurrentManagedThreadId), Assert.Single(told));
+        mesh.Workers[0].UpdateWait(values, 1);
+        Assert.Equal((mesh.Workers[0], result, Environment.CurrentManagedThreadId), Assert.Single(told));
     }
 
     private sealed class Traces : IDisposable

@@ -80,10 +80,10 @@ public class AdaptiveTimeTests
         var options = new DpwaOptions { Timeout = TimeSpan.FromSeconds(0.1), Policies = new() { Fragments = false } };
         using var mesh = VirtualMesh.Published([model, model], options, new() { BytesPerSecond = rate * Megabytes });
 
-        mesh.Nodes[0].UpdateSend(model, 1);
-        TimeSpan took = mesh.RunUntil(() => Inside.IsIdle(mesh.Nodes[0]));
+        mesh.Workers[0].UpdateSend(model, 1);
+        TimeSpan took = mesh.RunUntil(() => Inside.IsIdle(mesh.Workers[0]));
 
-        Assert.Equal(arrives ? UpdateOutcome.Averaged : UpdateOutcome.TimedOut, mesh.Nodes[0].UpdateWait(model, 1).Outcome);
+        Assert.Equal(arrives ? UpdateOutcome.Averaged : UpdateOutcome.TimedOut, mesh.Workers[0].UpdateWait(model, 1).Outcome);
         Assert.Equal(arrives ? megabytes / rate : Math.Max(1, 2 * megabytes / 12.5), took.TotalSeconds, 0.02);
     }
 
@@ -109,9 +109,9 @@ public class AdaptiveTimeTests
         };
         float[] model = new float[values];
         using var mesh = VirtualMesh.Published([model, model], new() { Method = "dpwa" }, network);
-        mesh.Nodes[0].UpdateSend(model, 1);
-        mesh.RunUntil(() => Inside.IsIdle(mesh.Nodes[0]));
-        PeerStatus peer = mesh.Nodes[0].Peers.Single();
+        mesh.Workers[0].UpdateSend(model, 1);
+        mesh.RunUntil(() => Inside.IsIdle(mesh.Workers[0]));
+        PeerStatus peer = mesh.Workers[0].Peers.Single();
         Assert.Equal(0.1, peer.Latency!.Value.TotalSeconds, 1e-2);
         Assert.Equal(4 * Megabytes, peer.Throughput!.Value, 0.1 * Megabytes);
     }
@@ -133,7 +133,7 @@ public class AdaptiveTimeTests
             Latency = Distribution.LogNormal(0.02, 1),
         };
         var cluster = new VirtualCluster(
-            new DpwaOptions { Method = "dpwa", Timeout = TimeSpan.FromSeconds(60) }.Nodes(nodes),
+            new DpwaOptions { Method = "dpwa", Timeout = TimeSpan.FromSeconds(60) }.Workers(nodes),
             ParameterLayout.Flat(values), seed: 5, network);
         int steps = 0;
         for (int i = asking; i < nodes; i++)
@@ -170,7 +170,7 @@ public class AdaptiveTimeTests
         /// <summary>The duration of the last exchange, in seconds.</summary>
         public double Waited { get; private set; }
 
-        public PeerStatus Peer => _mesh.Nodes[0].Peers.Single();
+        public PeerStatus Peer => _mesh.Workers[0].Peers.Single();
 
         /// <summary>Runs a step until its exchange has ended, as soon as the peer may be asked.</summary>
         public UpdateResult Step()
@@ -185,9 +185,9 @@ public class AdaptiveTimeTests
                 cluster.Freeze(1, true);
             if (double.IsFinite(Latency))
                 cluster.After(TimeSpan.FromSeconds(Latency - 0.005), () => cluster.Freeze(1, false));
-            _mesh.Nodes[0].UpdateSend([0], 1);
-            Waited = _mesh.RunUntil(() => Inside.IsIdle(_mesh.Nodes[0])).TotalSeconds;
-            return _mesh.Nodes[0].UpdateWait([0], 1);
+            _mesh.Workers[0].UpdateSend([0], 1);
+            Waited = _mesh.RunUntil(() => Inside.IsIdle(_mesh.Workers[0])).TotalSeconds;
+            return _mesh.Workers[0].UpdateWait([0], 1);
         }
 
         public void Dispose() => _mesh.Dispose();

@@ -22,7 +22,7 @@ public class AdmissionTests
     {
         var options = new DpwaOptions
         {
-            Nodes = [.. Enumerable.Range(0, 10).Select(i => new DpwaNode($"w{i}", "h", 1 + i))],
+            Workers = [.. Enumerable.Range(0, 10).Select(i => new WorkerAddress($"w{i}", "h", 1 + i))],
             MaxConnections = Most,
             Timeout = TimeSpan.FromSeconds(90),
         };

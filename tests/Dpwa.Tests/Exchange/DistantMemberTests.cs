@@ -15,7 +15,7 @@ public class DistantMemberTests
     private const ulong MemberSource = 1;
 
     private readonly VirtualCluster _cluster = new(
-        new DpwaOptions { Nodes = [new("w0", "h", 1), new("w1", "h", 2)] }, ParameterLayout.Flat(1), seed: 1, new() { Latency = 0 });
+        new DpwaOptions { Workers = [new("w0", "h", 1), new("w1", "h", 2)] }, ParameterLayout.Flat(1), seed: 1, new() { Latency = 0 });
 
     private int _served;
 

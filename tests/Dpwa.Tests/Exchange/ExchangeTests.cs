@@ -82,7 +82,7 @@ public class ExchangeTests
     {
         using var mesh = VirtualMesh.Published(_models, Options(method));
         Assert.Equal(["w2"], Partners(mesh, 0));
-        mesh.Nodes[1].Dispose();
+        mesh.Workers[1].Dispose();
         for (int step = 0; step < 5; step++)
         {
             mesh.Step(2, _models[2]);
@@ -143,9 +143,9 @@ public class ExchangeTests
         using var mesh = VirtualMesh.Start(2, Options(method));
         while (mesh.Cluster.Now < TimeSpan.FromSeconds(1))
         {
-            mesh.Nodes[0].UpdateSend(_models[0], 1);
+            mesh.Workers[0].UpdateSend(_models[0], 1);
             mesh.Cluster.Run(TimeSpan.FromMilliseconds(5));
-            Assert.Equal(UpdateOutcome.NoPeer, mesh.Nodes[0].UpdateWait(_models[0], 1).Outcome);
+            Assert.Equal(UpdateOutcome.NoPeer, mesh.Workers[0].UpdateWait(_models[0], 1).Outcome);
         }
 
         // It pauses for 0.1 s, give or take a quarter, after each answer.
@@ -167,13 +167,13 @@ public class ExchangeTests
         for (int peer = 1; peer < models.Length; peer++)
             mesh.Cluster.Freeze(peer, true);
 
-        mesh.Nodes[0].UpdateSend(models[0], 1);
-        mesh.RunUntil(() => Inside.IsIdle(mesh.Nodes[0]));
-        UpdateResult result = mesh.Nodes[0].UpdateWait(models[0], 1);
+        mesh.Workers[0].UpdateSend(models[0], 1);
+        mesh.RunUntil(() => Inside.IsIdle(mesh.Workers[0]));
+        UpdateResult result = mesh.Workers[0].UpdateWait(models[0], 1);
 
         Assert.Equal((UpdateOutcome.TimedOut, 7), (result.Outcome, models[0][0]));
         Assert.NotNull(result.Reason);
-        Assert.Equal([1, 1, 0], mesh.Nodes[0].Peers.Select(peer => peer.Failures));
+        Assert.Equal([1, 1, 0], mesh.Workers[0].Peers.Select(peer => peer.Failures));
     }
 
     [Theory]
@@ -195,12 +195,12 @@ public class ExchangeTests
     private static DpwaOptions Options(string method) =>
         Methods.Options(method) with { Rule = new InOrderRule(), Bootstrap = BootstrapSource.None };
 
-    private static PeerStatus Peer(VirtualMesh mesh, string name) => mesh.Nodes[0].Peers.Single(peer => peer.Name == name);
+    private static PeerStatus Peer(VirtualMesh mesh, string name) => mesh.Workers[0].Peers.Single(peer => peer.Name == name);
 
     /// <summary>Runs a step until its exchange has ended, and returns the peers with which parameters have moved.</summary>
     private string[] Partners(VirtualMesh mesh, int index)
     {
-        DpwaConnection worker = mesh.Nodes[index];
+        DpwaConnection worker = mesh.Workers[index];
         long[] before = [.. worker.Peers.Select(Bytes)];
         worker.UpdateSend(_models[index], 1);
         mesh.RunUntil(() => Inside.IsIdle(worker));

@@ -7,13 +7,13 @@ namespace Dpwa.Tests.Exchange;
 /// <summary>Tests the final merge, after which all workers have the mean of their models.</summary>
 public class FinalMergeTests
 {
-    private const int Nodes = 5;
+    private const int Workers = 5;
     private const int Length = 3;
 
-    private static VirtualCluster Cluster(int seed = 1, int nodes = Nodes, string method = "ad-psgd", bool bootstraps = true) => new(
+    private static VirtualCluster Cluster(int seed = 1, int nodes = Workers, string method = "ad-psgd", bool bootstraps = true) => new(
         GossipMethods.Options(method) with
         {
-            Nodes = [.. Enumerable.Range(0, nodes).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
+            Workers = [.. Enumerable.Range(0, nodes).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
             Timeout = TimeSpan.FromMilliseconds(200),
             Bootstrap = bootstraps ? BootstrapSource.Peer : BootstrapSource.None,
             Codec = method == "ad-psgd" ? PayloadCodec.Difference : PayloadCodec.Auto,
@@ -114,8 +114,8 @@ public class FinalMergeTests
     public void A_worker_that_comes_too_late_gets_the_model_of_those_that_are_still_there()
     {
         VirtualCluster cluster = Cluster();
-        var results = new MergeResult?[Nodes];
-        for (int i = 0; i < Nodes; i++)
+        var results = new MergeResult?[Workers];
+        for (int i = 0; i < Workers; i++)
         {
             int node = i;
             cluster.Model(i).Values().Fill(i);
@@ -125,8 +125,8 @@ public class FinalMergeTests
         }
 
         cluster.Run(TimeSpan.FromSeconds(9));
-        Assert.All(Enumerable.Range(0, Nodes).Where(i => i != 3), i => Assert.Equal(["w3"], results[i]!.Missing));
-        Assert.All(Enumerable.Range(0, Nodes).Where(i => i != 3), i => Assert.Equal(7 / 4f, cluster.Model(i).Values()[0], 1e-6f));
+        Assert.All(Enumerable.Range(0, Workers).Where(i => i != 3), i => Assert.Equal(["w3"], results[i]!.Missing));
+        Assert.All(Enumerable.Range(0, Workers).Where(i => i != 3), i => Assert.Equal(7 / 4f, cluster.Model(i).Values()[0], 1e-6f));
         cluster.Run(TimeSpan.FromSeconds(9));
         Assert.Equal(["w3"], results[3]!.Missing);
         Assert.Equal(cluster.Model(0).Values()[0], cluster.Model(3).Values()[0]);
@@ -159,7 +159,7 @@ public class FinalMergeTests
         const int hidden = 3;
         VirtualCluster cluster = Cluster(bootstraps: false);
         cluster.IsBehindFirewall = worker => worker == hidden;
-        for (int i = 0; i < Nodes; i++)
+        for (int i = 0; i < Workers; i++)
             cluster.UpdateSend(i, 1);
         for (int step = 0; step < 50; step++)
         {
@@ -170,8 +170,8 @@ public class FinalMergeTests
 
         // All have heard of it, and now its connections end.
         cluster.Kill(hidden);
-        var results = new MergeResult?[Nodes];
-        for (int i = 0; i < Nodes; i++)
+        var results = new MergeResult?[Workers];
+        for (int i = 0; i < Workers; i++)
         {
             int node = i;
             cluster.Model(i).Values().Fill(i);
@@ -185,7 +185,7 @@ public class FinalMergeTests
 
         cluster.Run(TimeSpan.FromSeconds(15));
         Assert.All(results, result => Assert.Empty(result!.Missing));
-        Assert.All(Enumerable.Range(0, Nodes), i => Assert.Equal(2f, cluster.Model(i).Values()[0], 1e-6f));
+        Assert.All(Enumerable.Range(0, Workers), i => Assert.Equal(2f, cluster.Model(i).Values()[0], 1e-6f));
     }
 
     /// <summary>An exchange is under way when the first one finishes, as in Python, whose last call is update_send.</summary>
@@ -254,7 +254,7 @@ public class FinalMergeTests
     public void Training_goes_on_after_a_merge_and_ends_with_another()
     {
         VirtualCluster cluster = Cluster();
-        int[] merges = new int[Nodes];
+        int[] merges = new int[Workers];
         void Merge(int node)
         {
             cluster.Model(node).Values()[0] += node;
@@ -267,19 +267,19 @@ public class FinalMergeTests
             }));
         }
 
-        for (int i = 0; i < Nodes; i++)
+        for (int i = 0; i < Workers; i++)
             Merge(i);
         RunUntil(cluster, () => merges.Min() == 10);
         Assert.All(merges, m => Assert.Equal(10, m));
-        Assert.All(Enumerable.Range(0, Nodes), i => Assert.Equal(10 * 2f, cluster.Model(i).Values()[0], 1e-4f));
+        Assert.All(Enumerable.Range(0, Workers), i => Assert.Equal(10 * 2f, cluster.Model(i).Values()[0], 1e-4f));
     }
 
     [Fact]
     public void All_end_with_the_mean_whenever_they_finish()
     {
         VirtualCluster cluster = Cluster();
-        var results = new MergeResult[Nodes];
-        for (int i = 0; i < Nodes; i++)
+        var results = new MergeResult[Workers];
+        for (int i = 0; i < Workers; i++)
         {
             int node = i;
             cluster.Model(i).Values().Fill(i);
@@ -289,15 +289,15 @@ public class FinalMergeTests
 
         RunUntil(cluster, () => results.All(result => result is not null));
         Assert.All(results, r => Assert.Equal((4, 0), (r.Merged, r.Missing.Count)));
-        Assert.All(Enumerable.Range(0, Nodes), i => Assert.Equal(2f, cluster.Model(i).Values()[0], 1e-6f));
+        Assert.All(Enumerable.Range(0, Workers), i => Assert.Equal(2f, cluster.Model(i).Values()[0], 1e-6f));
     }
 
     [Fact]
     public void Whoever_has_died_or_left_or_never_finishes_is_missing_and_nobody_waits_for_longer_than_told()
     {
         VirtualCluster cluster = Cluster();
-        var results = new MergeResult?[Nodes];
-        for (int i = 0; i < Nodes; i++)
+        var results = new MergeResult?[Workers];
+        for (int i = 0; i < Workers; i++)
         {
             cluster.Model(i).Values().Fill(i);
             cluster.UpdateSend(i, 1);
@@ -337,8 +337,8 @@ public class FinalMergeTests
                 "goes silent" => new() { SilentFrom = chance.Next(2000) },
                 _ => new() { DamagedAt = chance.Next(2000) },
             };
-            var results = new MergeResult?[Nodes];
-            for (int i = 0; i < Nodes; i++)
+            var results = new MergeResult?[Workers];
+            for (int i = 0; i < Workers; i++)
             {
                 int node = i;
                 cluster.Model(i).Values().Fill(i);
@@ -348,7 +348,7 @@ public class FinalMergeTests
 
             RunUntil(cluster, () => results.All(result => result is not null));
             Assert.All(results, result => Assert.Empty(result!.Missing));
-            Assert.All(Enumerable.Range(0, Nodes), i => Assert.Equal(2f, cluster.Model(i).Values()[0], 1e-6f));
+            Assert.All(Enumerable.Range(0, Workers), i => Assert.Equal(2f, cluster.Model(i).Values()[0], 1e-6f));
         }
     }
 
@@ -375,7 +375,7 @@ public class FinalMergeTests
         float[][] values = [.. Enumerable.Range(0, nodes).Select(i => Enumerable.Repeat((float)i, length).ToArray())];
         await using var mesh = Mesh.Published(nodes, i => values[i], options);
 
-        await Task.WhenAll(Enumerable.Range(0, nodes).Select(i => Mesh.OnAThread(() => Train(mesh.Nodes[i], values[i], steps: 5 * i))));
+        await Task.WhenAll(Enumerable.Range(0, nodes).Select(i => Mesh.OnAThread(() => Train(mesh.Workers[i], values[i], steps: 5 * i))));
 
         Assert.All(values, v => Assert.True(v.AsSpan().SequenceEqual(values[0])));
 
@@ -410,11 +410,11 @@ public class FinalMergeTests
         using var mesh = VirtualMesh.Published(models);
         for (int step = 0; step < 10; step++)
             mesh.Step(models);
-        mesh.Nodes[1].Dispose();
+        mesh.Workers[1].Dispose();
         models[0][0] = 0;
         TimeSpan start = mesh.Cluster.Now;
 
-        MergeResult[] results = mesh.Together([0, 2], i => mesh.Nodes[i].FinalMerge(models[i], 1, TimeSpan.FromDays(1)));
+        MergeResult[] results = mesh.Together([0, 2], i => mesh.Workers[i].FinalMerge(models[i], 1, TimeSpan.FromDays(1)));
 
         Assert.All(results, r => Assert.Equal(["w2"], r.Missing));
         Assert.Equal((0.5f, 0.5f), (models[0][0], models[2][0]));
@@ -426,9 +426,9 @@ public class FinalMergeTests
     {
         var logs = new RecordingLogs();
         using var mesh = VirtualMesh.Published([[1], [1]], new() { LoggerFactory = logs });
-        mesh.Cluster.After(TimeSpan.FromSeconds(10), () => mesh.Nodes[1].FinalMerge([1], 1));
+        mesh.Cluster.After(TimeSpan.FromSeconds(10), () => mesh.Workers[1].FinalMerge([1], 1));
 
-        Assert.Equal(1, mesh.Nodes[0].FinalMerge([1], 1, TimeSpan.FromSeconds(40)).Merged);
+        Assert.Equal(1, mesh.Workers[0].FinalMerge([1], 1, TimeSpan.FromSeconds(40)).Merged);
 
         Assert.Contains(
             "w2 is still training, so the final merge waits for up to 40 s", Assert.Single(logs.Of(120)), StringComparison.Ordinal);
@@ -443,7 +443,7 @@ public class FinalMergeTests
         using var mesh = VirtualMesh.Start(3, new() { Method = method, LoggerFactory = logs });
         float[][] models = [[1, float.NaN], [2, 2], [4, 4]];
 
-        MergeResult[] results = mesh.Together([0, 1, 2], i => mesh.Nodes[i].FinalMerge(models[i], 1, Timeout.InfiniteTimeSpan));
+        MergeResult[] results = mesh.Together([0, 1, 2], i => mesh.Workers[i].FinalMerge(models[i], 1, Timeout.InfiniteTimeSpan));
 
         Assert.Equal([[1, float.NaN], [3, 3], [3, 3]], models);
         Assert.Equal([0, 1, 1], results.Select(result => result.Merged));
@@ -455,7 +455,7 @@ public class FinalMergeTests
     {
         using var mesh = VirtualMesh.Published([[1, 2]]);
         float[] model = [1, float.NaN];
-        mesh.Nodes[0].FinalMerge(model, 1);
+        mesh.Workers[0].FinalMerge(model, 1);
         Assert.Equal([1, 2], model);
     }
 

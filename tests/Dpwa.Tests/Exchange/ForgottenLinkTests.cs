@@ -8,7 +8,7 @@ namespace Dpwa.Tests.Exchange;
 /// </summary>
 public class ForgottenLinkTests
 {
-    private const int Nodes = 3;
+    private const int Workers = 3;
 
     [Theory]
     [ClassData<Methods>]
@@ -18,7 +18,7 @@ public class ForgottenLinkTests
         {
             ExchangeEvery = 1,
             FetchProbability = 1,
-            Nodes = [.. Enumerable.Range(0, Nodes).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
+            Workers = [.. Enumerable.Range(0, Workers).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
             Seed = 1,
         };
         var cluster = new VirtualCluster(options, ParameterLayout.Flat(300), seed: 1)
@@ -29,19 +29,19 @@ public class ForgottenLinkTests
         const int steps = 30;
         for (int step = 0; step < steps; step++)
         {
-            for (int i = 0; i < Nodes; i++)
+            for (int i = 0; i < Workers; i++)
                 cluster.UpdateSend(i, 1);
             cluster.Run(TimeSpan.FromSeconds(10));
-            for (int i = 0; i < Nodes; i++)
+            for (int i = 0; i < Workers; i++)
                 averaged += cluster.UpdateWait(i, 1).Outcome == UpdateOutcome.Averaged ? 1 : 0;
         }
 
         // One failure is normal, because no worker has published when the first one sends its request.
-        Assert.All(Enumerable.Range(0, Nodes).SelectMany(i => cluster.Node(i).Worker.Endpoint.Peers.Statuses(cluster.Now)), peer =>
+        Assert.All(Enumerable.Range(0, Workers).SelectMany(i => cluster.Node(i).Worker.Endpoint.Peers.Statuses(cluster.Now)), peer =>
             Assert.True(peer.LastFailure is Dpwa.FailureKind.None && peer.Failures <= 1, $"{peer.Failures}: {peer.LastError}"));
-        Assert.InRange(averaged, Nodes * steps / 2, Nodes * steps);
+        Assert.InRange(averaged, Workers * steps / 2, Workers * steps);
         if (options.Exchange == ExchangeKind.PushSum)
-            Assert.Equal(1, Enumerable.Range(0, Nodes).Sum(i => cluster.Node(i).Worker.Clock.Weight), 12);
+            Assert.Equal(1, Enumerable.Range(0, Workers).Sum(i => cluster.Node(i).Worker.Clock.Weight), 12);
     }
 
     [Fact]
@@ -49,7 +49,7 @@ public class ForgottenLinkTests
     {
         using var mesh = VirtualMesh.Published([[1], [1]]);
         mesh.Cluster.Faults = _ => new() { ForgottenAfter = TimeSpan.FromSeconds(5) };
-        DpwaConnection worker = mesh.Nodes[0];
+        DpwaConnection worker = mesh.Workers[0];
         for (int step = 0; step < 3; step++)
         {
             worker.UpdateSend([1], 1);

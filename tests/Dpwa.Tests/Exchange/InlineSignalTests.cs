@@ -62,6 +62,6 @@ public class InlineSignalTests
 
         public void Run(Func<ValueTask> work) => Work.Add(work);
 
-        public ValueTask<IDuplex> ConnectAsync(DpwaNode peer) => throw new NotSupportedException();
+        public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer) => throw new NotSupportedException();
     }
 }

@@ -142,10 +142,11 @@ public sealed class MergeTopologyTests : IDisposable
         const int workers = 6;
         using var mesh = new VirtualMesh(workers);
         for (int i = 0; i < workers; i++)
-            mesh.Connect(i, options: mesh.Options with { Nodes = [.. mesh.Options.Nodes.Where((_, other) => Math.Abs(other - i) <= 1)] });
+            mesh.Connect(i,
+                options: mesh.Options with { Workers = [.. mesh.Options.Workers.Where((_, other) => Math.Abs(other - i) <= 1)] });
         float[][] models = [.. Enumerable.Range(0, workers).Select(i => new float[] { i })];
 
-        MergeResult[] results = mesh.Together([.. Enumerable.Range(0, workers)], i => mesh.Nodes[i].FinalMerge(models[i], 1));
+        MergeResult[] results = mesh.Together([.. Enumerable.Range(0, workers)], i => mesh.Workers[i].FinalMerge(models[i], 1));
 
         Assert.All(results, result => Assert.Equal(["w4", "w5", "w6"], result.Missing.Order()));
         Assert.All(models, model => Assert.Equal(1f, model[0], 1e-6f));
@@ -164,7 +165,7 @@ public sealed class MergeTopologyTests : IDisposable
 
     private VirtualCluster Cluster(int workers, int seed, TimeSpan? timeout = null)
     {
-        DpwaOptions options = new DpwaOptions { Policies = new() { OutlierFilter = false }, LoggerFactory = _logs }.Nodes(workers);
+        DpwaOptions options = new DpwaOptions { Policies = new() { OutlierFilter = false }, LoggerFactory = _logs }.Workers(workers);
         return new(options with { Timeout = timeout ?? options.Timeout }, ParameterLayout.Flat(3), seed);
     }
 

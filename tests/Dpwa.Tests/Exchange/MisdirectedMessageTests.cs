@@ -14,7 +14,7 @@ public class MisdirectedMessageTests
     public void A_message_of_another_cluster_or_for_another_receiver_changes_nothing(string cluster, string receiver)
     {
         using var mesh = VirtualMesh.Published([[1], [3]]);
-        PeerStatus before = Assert.Single(mesh.Nodes[0].Peers);
+        PeerStatus before = Assert.Single(mesh.Workers[0].Peers);
         VirtualHost worker = mesh.Cluster.Host(0)!;
         (VirtualDuplex client, VirtualDuplex accepted) = VirtualDuplex.Pair(mesh.Cluster.Host(1)!, worker);
         mesh.Cluster.After(TimeSpan.Zero, () => worker.Run(() => worker.Accept!(accepted)));
@@ -23,12 +23,12 @@ public class MisdirectedMessageTests
         MessageHeader ping = Frames.Request(MessageType.Ping, "w2", cluster) with { Receiver = MessageHeader.IdOf(receiver) };
         for (ulong i = 0; i < 10; i++)
             Send(ping with { Incarnation = 1 + i % 2, HasDuplicateName = true });
-        Link link = Assert.Single(Inside.LinksOf(mesh.Nodes[0]));
+        Link link = Assert.Single(Inside.LinksOf(mesh.Workers[0]));
         Send(ping with { Type = MessageType.Goodbye });
 
         Assert.Equal((0ul, null), (link.Peer, link.Record));
-        Assert.Empty(mesh.Nodes[0].Status.DuplicateNames);
-        Assert.Equal(before, Assert.Single(mesh.Nodes[0].Peers));
+        Assert.Empty(mesh.Workers[0].Status.DuplicateNames);
+        Assert.Equal(before, Assert.Single(mesh.Workers[0].Peers));
         Assert.Equal(UpdateOutcome.Averaged, mesh.Step(0, [1]).Outcome);
 
         void Send(MessageHeader message)
@@ -42,7 +42,7 @@ public class MisdirectedMessageTests
     public void A_worker_that_was_removed_is_told_so_and_what_to_do()
     {
         using var mesh = VirtualMesh.Published([[1], [3]]);
-        mesh.Nodes[0].RemovePeer("w2");
+        mesh.Workers[0].RemovePeer("w2");
 
         string? reason = mesh.Step(1, [3]).Reason;
 

@@ -14,13 +14,13 @@ public class OfferTests
         mesh.Step(0, _models[0]);
 
         // Both workers had the same weight w. The receiver gets w/2, which is a third of its new weight.
-        Assert.Equal(1.0 / 3, mesh.Nodes[1].UpdateWait(_models[1], 1).Factor, 12);
+        Assert.Equal(1.0 / 3, mesh.Workers[1].UpdateWait(_models[1], 1).Factor, 12);
         Assert.Equal(2f / 3, _models[1][0], 1e-6f);
         Assert.Equal(0, _models[0][0]);
 
         // Now w1 has w/2 and w2 has 3w/2, of which it sends half.
         mesh.Step(1, _models[1]);
-        Assert.Equal(0.75 / (0.75 + 0.5), mesh.Nodes[0].UpdateWait(_models[0], 1).Factor, 12);
+        Assert.Equal(0.75 / (0.75 + 0.5), mesh.Workers[0].UpdateWait(_models[0], 1).Factor, 12);
         mesh.AssertNothingIsLeased();
     }
 
@@ -28,12 +28,12 @@ public class OfferTests
     public void Gossip_averaging_moves_both_half_way_and_what_was_trained_meanwhile_is_kept()
     {
         using var mesh = VirtualMesh.Published(_models);
-        mesh.Nodes[0].UpdateSend(_models[0], 1);
+        mesh.Workers[0].UpdateSend(_models[0], 1);
         mesh.Cluster.Run(VirtualMesh.Batch);
         _models[0][0] += 8;
         _models[1][0] += 4;
 
-        UpdateResult asker = mesh.Nodes[0].UpdateWait(_models[0], 1), asked = mesh.Nodes[1].UpdateWait(_models[1], 1);
+        UpdateResult asker = mesh.Workers[0].UpdateWait(_models[0], 1), asked = mesh.Workers[1].UpdateWait(_models[1], 1);
 
         Assert.Equal((UpdateOutcome.Averaged, "w2", 0.5, null), (asker.Outcome, asker.Peer, asker.Factor, asker.Incoming));
         Assert.Equal((UpdateOutcome.Averaged, "w1", 0.5, "w1"), (asked.Outcome, asked.Peer, asked.Factor, asked.Incoming?.Peer));
@@ -52,11 +52,11 @@ public class OfferTests
         mesh.Step(0, _models[0]);
         Assert.Equal(0.5f, _models[0][0]);
         _models[0][0]++;
-        mesh.Nodes[0].UpdateWait(_models[0], 1);
+        mesh.Workers[0].UpdateWait(_models[0], 1);
 
         // The shared state of w2 is now 0.5, not its initial value of 1.
         mesh.Step(0, _models[0]);
-        mesh.Nodes[1].UpdateWait(_models[1], 1);
+        mesh.Workers[1].UpdateWait(_models[1], 1);
 
         Assert.Equal([[1], [1]], _models);
         mesh.AssertNothingIsLeased();

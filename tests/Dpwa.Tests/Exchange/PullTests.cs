@@ -17,7 +17,7 @@ public class PullTests
 
         Assert.Equal((UpdateOutcome.Averaged, "w2", 0.5, 1.0), (result.Outcome, result.Peer, result.Factor, result.PeerLoss));
         Assert.Equal(ParameterLayout.Flat(1).PayloadLength, result.Bytes);
-        Assert.Equal(UpdateOutcome.Skipped, mesh.Nodes[1].UpdateWait(models[1], 1).Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, mesh.Workers[1].UpdateWait(models[1], 1).Outcome);
         Assert.Equal([[0.5f], [1]], models);
         mesh.AssertNothingIsLeased();
     }
@@ -45,7 +45,7 @@ public class PullTests
 
         // The clocks 1 and 3 give a factor of 3/4. The loss is half the divergence threshold, which halves the factor.
         Assert.Equal((0.375, 3.0, 2.0), (result.Factor, result.PeerClock, result.PeerLoss));
-        Assert.Equal((0.375 * 3 + 0.625 * 1, 0.375f), (mesh.Nodes[0].Clock, model[0]));
+        Assert.Equal((0.375 * 3 + 0.625 * 1, 0.375f), (mesh.Workers[0].Clock, model[0]));
     }
 
     [Fact]
@@ -53,13 +53,13 @@ public class PullTests
     {
         float[][] models = [[1], [2]];
         using var mesh = VirtualMesh.Published(models, Pull);
-        mesh.Nodes[0].UpdateSend(models[0], 1);
+        mesh.Workers[0].UpdateSend(models[0], 1);
         models[0][0] = 4;
-        mesh.Nodes[0].UpdateSend(models[0], 1);
+        mesh.Workers[0].UpdateSend(models[0], 1);
 
-        Assert.Equal(UpdateOutcome.Averaged, mesh.Nodes[0].UpdateWait(models[0], 1).Outcome);
+        Assert.Equal(UpdateOutcome.Averaged, mesh.Workers[0].UpdateWait(models[0], 1).Outcome);
 
-        Assert.Equal((3, 1), (models[0][0], mesh.Nodes[0].Peers[0].Exchanges));
+        Assert.Equal((3, 1), (models[0][0], mesh.Workers[0].Peers[0].Exchanges));
         Assert.Equal((3, 3), (mesh.Step(1, models[1]).PeerClock, models[1][0]));
     }
 
@@ -70,7 +70,7 @@ public class PullTests
         float[][] models = [[1, 1], [3, 3]];
         using var mesh = VirtualMesh.Published(models, Pull with { LoggerFactory = logs });
         for (int step = 0; step < 3; step++)
-            mesh.Nodes[0].UpdateSend([5, float.NaN], 1);
+            mesh.Workers[0].UpdateSend([5, float.NaN], 1);
 
         Assert.Equal(1, mesh.Step(1, models[1]).PeerClock);
 

@@ -6,7 +6,7 @@ namespace Dpwa.Tests.Exchange;
 /// <summary>Tests that push-sum weight stays with the workers that train, whatever another worker does.</summary>
 public class PushSumWeightTests
 {
-    private const int Nodes = 4;
+    private const int Workers = 4;
     private const int Steps = 400;
     private static readonly TimeSpan Training = TimeSpan.FromMilliseconds(20);
 
@@ -34,35 +34,35 @@ public class PushSumWeightTests
             FetchProbability = 1,
             Seed = 1,
             Bootstrap = BootstrapSource.None,
-            Nodes = [.. Enumerable.Range(0, Nodes).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
+            Workers = [.. Enumerable.Range(0, Workers).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
         };
         var cluster = new VirtualCluster(options, ParameterLayout.Flat(300), seed: 1);
         double most = 0, least = 1;
         int averaged = 0;
         for (int step = 0; step < Steps; step++)
         {
-            for (int i = 0; i < Nodes; i++)
+            for (int i = 0; i < Workers; i++)
             {
                 for (int times = i > 0 ? 1 : Times(trouble, step); times > 0; times--)
                 {
                     if (trouble == Trouble.NotANumber && i == 0 && step >= 20)
                         cluster.Model(0).Values()[0] = float.NaN;
                     cluster.UpdateSend(i, 1);
-                    cluster.Run(Training / Nodes);
+                    cluster.Run(Training / Workers);
                     UpdateResult result = cluster.UpdateWait(i, 1);
                     most = Math.Max(most, result.Factor);
                     averaged += i > 0 && step >= Steps / 2 && result.Outcome == UpdateOutcome.Averaged ? 1 : 0;
                 }
             }
 
-            least = Math.Min(least, Enumerable.Range(1, Nodes - 1).Min(i => cluster.Node(i).Worker.Clock.Weight));
+            least = Math.Min(least, Enumerable.Range(1, Workers - 1).Min(i => cluster.Node(i).Worker.Clock.Weight));
         }
 
         Assert.InRange(most, 0.1, 0.8 + 1e-9);
         Assert.InRange(least, 1e-4, 1);
 
         // The three healthy workers still average with each other in the second half of the steps.
-        Assert.InRange(averaged, Steps / 4, (Nodes - 1) * Steps);
+        Assert.InRange(averaged, Steps / 4, (Workers - 1) * Steps);
     }
 
     /// <summary>
@@ -74,7 +74,7 @@ public class PushSumWeightTests
     {
         DpwaOptions options = Mesh.Options with { Method = "gosgd", FetchProbability = 1, TimeProvider = new PatientTime() };
         await using var mesh = Mesh.Published(2, i => [i], options);
-        DpwaConnection giver = mesh.Nodes[0], receiver = mesh.Nodes[1];
+        DpwaConnection giver = mesh.Workers[0], receiver = mesh.Workers[1];
         lock (Inside.WeighingOf(giver))
         {
             giver.UpdateSend([0], 1);

@@ -25,9 +25,9 @@ public class SentenceTests
         [FailureKind.NotFinite] = (request => Snapshot(request, float.NaN), "a NaN or an infinity", "lower its learning rate"),
         [FailureKind.BadState] = (request => Snapshot(request, clock: -1), "has the clock -1", "check its loss"),
         [FailureKind.OtherCluster] = (Refusal(RefusalReason.OtherCluster), "belongs to another cluster", "the same 'cluster'"),
-        [FailureKind.NotAMember] = (Refusal(RefusalReason.NotAMember), "does not have this worker among its peers", "with AddPeer"),
-        [FailureKind.OtherNode] = (
-            Refusal(RefusalReason.OtherNode), "another worker answers at the address of", "same configuration for all workers"),
+        [FailureKind.NotAPeer] = (Refusal(RefusalReason.NotAPeer), "does not have this worker among its peers", "with AddPeer"),
+        [FailureKind.WrongWorker] = (
+            Refusal(RefusalReason.WrongWorker), "another worker answers at the address of", "same configuration for all workers"),
         [FailureKind.OtherRun] = (Refusal(RefusalReason.OtherRun), "has resumed another experiment", "load checkpoints of one run"),
         [FailureKind.NotReady] = (Refusal(RefusalReason.NotReady), "has published nothing yet", "with its first UpdateSend"),
         [FailureKind.Busy] = (Refusal(RefusalReason.Busy), "is busy", "is exchanging at this moment"),
@@ -87,11 +87,11 @@ public class SentenceTests
     {
         Assert.SkipUnless(OperatingSystem.IsLinux(), "Shared memory is Linux's.");
         await using var sharing = Mesh.Start(1, Mesh.Options with { Transport = TransportChoice.SharedMemory });
-        DpwaNode peer = new("w2", "127.0.0.1", 0);
-        await using var other = new DpwaConnection("w2", Mesh.Options with { Nodes = [peer] });
+        WorkerAddress peer = new("w2", "127.0.0.1", 0);
+        await using var other = new DpwaConnection("w2", Mesh.Options with { Workers = [peer] });
         other.UpdateSend([1], 1);
-        other.AddPeer(new("w1", "127.0.0.1", Pair.PortOf(sharing.Nodes[0].ListenEndPoint)));
-        sharing.Nodes[0].AddPeer(peer with { Port = Pair.PortOf(other.ListenEndPoint) });
+        other.AddPeer(new("w1", "127.0.0.1", Pair.PortOf(sharing.Workers[0].ListenEndPoint)));
+        sharing.Workers[0].AddPeer(peer with { Port = Pair.PortOf(other.ListenEndPoint) });
         Says(sharing.Step(0, [1]), UpdateOutcome.Rejected, "w2 at 127.0.0.1", "shared memory", "'transport: auto'");
     }
 
@@ -204,10 +204,10 @@ public class SentenceTests
         mesh.Cluster.Host(1)!.Accept = AnswerAsync;
 
         // Otherwise, the real worker behind the script would connect for its heartbeats.
-        mesh.Nodes[1].RemovePeer("w1");
-        mesh.Nodes[0].UpdateSend([1], 1);
-        mesh.RunUntil(() => Inside.IsIdle(mesh.Nodes[0]));
-        return mesh.Nodes[0].UpdateWait([1], 1);
+        mesh.Workers[1].RemovePeer("w1");
+        mesh.Workers[0].UpdateSend([1], 1);
+        mesh.RunUntil(() => Inside.IsIdle(mesh.Workers[0]));
+        return mesh.Workers[0].UpdateWait([1], 1);
 
         async ValueTask AnswerAsync(IDuplex connection)
         {

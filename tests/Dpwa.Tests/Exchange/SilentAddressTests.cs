@@ -85,7 +85,7 @@ public class SilentAddressTests
     public void In_a_large_cluster_a_step_connects_to_one_peer_and_meets_a_new_one()
     {
         const int nodes = 500, steps = 200;
-        DpwaOptions options = GossipMethods.Options("ad-psgd").Nodes(nodes);
+        DpwaOptions options = GossipMethods.Options("ad-psgd").Workers(nodes);
         var cluster = new VirtualCluster(options, ParameterLayout.Flat(1), seed: 1, new()
         {
             Partitions = [new NetworkPartition(First: 0, Last: 0, From: TimeSpan.Zero, To: TimeSpan.FromSeconds(1))],
@@ -124,7 +124,7 @@ public class SilentAddressTests
             ExchangeEvery = 1,
             FetchProbability = 1,
             Seed = 1,
-            Nodes = [.. Enumerable.Range(0, 2 + silent).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
+            Workers = [.. Enumerable.Range(0, 2 + silent).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
         };
         return new(options, ParameterLayout.Flat(300), seed: 1, new VirtualNetworkSettings
         {

@@ -7,7 +7,7 @@ namespace Dpwa.Tests.Exchange;
 /// </summary>
 public class StalePeerTests
 {
-    private const int Nodes = 4;
+    private const int Workers = 4;
     private const int Steps = 400;
     private const int Accident = 20;
     private const float Kept = 0.99f;
@@ -48,18 +48,18 @@ public class StalePeerTests
         {
             FetchProbability = 1,
             Seed = 1,
-            Nodes = [.. Enumerable.Range(0, Nodes).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
+            Workers = [.. Enumerable.Range(0, Workers).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
         };
         var cluster = new VirtualCluster(options, ParameterLayout.Flat(100), seed: 1);
-        for (int i = 0; i < Nodes; i++)
+        for (int i = 0; i < Workers; i++)
             cluster.Model(i).Values().Fill(1);
         for (int step = 0; step < Steps; step++)
         {
             bool isSick = trouble != Trouble.None && step >= Accident;
             int first = isSick && (trouble == Trouble.Hangs || (trouble == Trouble.Slow && step % 20 > 0)) ? 1 : 0;
-            for (int i = first; i < Nodes; i++)
+            for (int i = first; i < Workers; i++)
                 cluster.UpdateSend(i, 1);
-            for (int i = first; i < Nodes; i++)
+            for (int i = first; i < Workers; i++)
             {
                 // A gradient step on the loss x²/2.
                 foreach (ref float x in cluster.Model(i).Values())
@@ -67,10 +67,10 @@ public class StalePeerTests
             }
 
             cluster.Run(Training);
-            for (int i = first; i < Nodes; i++)
+            for (int i = first; i < Workers; i++)
                 cluster.UpdateWait(i, 1);
         }
 
-        return Enumerable.Range(1, Nodes - 1).Min(i => Math.Log(cluster.Model(i).Values()[0]) / Math.Log(Kept));
+        return Enumerable.Range(1, Workers - 1).Min(i => Math.Log(cluster.Model(i).Values()[0]) / Math.Log(Kept));
     }
 }

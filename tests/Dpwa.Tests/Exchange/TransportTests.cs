@@ -24,13 +24,13 @@ public class TransportTests
             await using var mesh = Mesh.Published(2, i => models[i], options);
 
             mesh.Step(0, models[0]);
-            mesh.Nodes[1].UpdateWait(models[1], 1);
+            mesh.Workers[1].UpdateWait(models[1], 1);
 
             (float asker, float asked) = method switch { "dpwa" => (3, 6), "gosgd" => (0, 4), _ => (3, 3) };
             Assert.Equal(asker, models[0][0], 1e-6f);
             Assert.Equal(asked, models[1][0], 1e-6f);
             Assert.All(models, model => Assert.Equal(-1, model.AsSpan().IndexOfAnyExcept(model[0])));
-            await Eventually.NothingIsLeased(mesh.Nodes);
+            await Eventually.NothingIsLeased(mesh.Workers);
         }
     }
 
@@ -45,7 +45,7 @@ public class TransportTests
         {
             TestContext.Current.CancellationToken.ThrowIfCancellationRequested();
             mesh.Step(0, models[0]);
-            mesh.Nodes[1].UpdateWait(models[1], 1);
+            mesh.Workers[1].UpdateWait(models[1], 1);
         }
 
         Assert.Equal(-1, models[1].AsSpan().IndexOfAnyExcept(3));
@@ -58,11 +58,11 @@ public class TransportTests
         DpwaOptions options = Options(transport, encrypts, "ad-psgd");
         float[] model = [0];
         await using var mesh = Mesh.Published(1, _ => model, options);
-        DpwaConnection worker = mesh.Nodes[0];
-        DpwaNode self = new("w1", "127.0.0.1", Pair.PortOf(worker.ListenEndPoint)), peer = new("w2", "127.0.0.1", 0);
+        DpwaConnection worker = mesh.Workers[0];
+        WorkerAddress self = new("w1", "127.0.0.1", Pair.PortOf(worker.ListenEndPoint)), peer = new("w2", "127.0.0.1", 0);
         foreach (float expected in (float[])[4, 6])
         {
-            await using (var other = new DpwaConnection("w2", options with { Nodes = [self, peer] }))
+            await using (var other = new DpwaConnection("w2", options with { Workers = [self, peer] }))
             {
                 worker.AddPeer(peer with { Port = Pair.PortOf(other.ListenEndPoint) });
                 other.UpdateSend([8], 1);

@@ -15,10 +15,10 @@ public class UnusualValuesTests
         using var mesh = VirtualMesh.Published(models, Methods.Options(method));
         mesh.Step(0, models[0]);
         mesh.Step(1, models[1]);
-        mesh.Nodes[0].UpdateWait(models[0], 1);
+        mesh.Workers[0].UpdateWait(models[0], 1);
         Assert.All(models, model => Assert.InRange(model[0], 1.1, 2.9));
 
-        mesh.Together([0, 1], i => mesh.Nodes[i].FinalMerge(models[i], 1));
+        mesh.Together([0, 1], i => mesh.Workers[i].FinalMerge(models[i], 1));
 
         Assert.Equal(models[0], models[1]);
         Assert.Equal(float.NegativeInfinity, models[0][1]);
@@ -29,7 +29,7 @@ public class UnusualValuesTests
     {
         float[] model = [1, float.NegativeInfinity];
         using var mesh = VirtualMesh.Start(1);
-        DpwaConnection worker = mesh.Nodes[0];
+        DpwaConnection worker = mesh.Workers[0];
         for (int step = 0; step < 3; step++)
         {
             worker.UpdateSend(model, 1);

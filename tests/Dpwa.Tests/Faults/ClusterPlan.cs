@@ -26,7 +26,7 @@ internal sealed class ClusterPlan
         };
         Options = GossipMethods.Options(method) with
         {
-            Nodes = [.. Enumerable.Range(0, Workers).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
+            Workers = [.. Enumerable.Range(0, Workers).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
             Timeout = TimeSpan.FromSeconds(1),
             LoggerFactory = Logs,
             Bootstrap = hasFaults && !OneIn(4) ? BootstrapSource.Peer : BootstrapSource.None,
@@ -44,7 +44,7 @@ internal sealed class ClusterPlan
         bool isFirstFast = OneIn(2), isCloseRace = isFirstFast && Workers is 3 or 4;
         Paces = isFirstFast
             ? [isCloseRace ? 1.5 / (Workers - 1) : 0.6, .. Enumerable.Repeat(1.4, Workers - 1)]
-            : [.. Options.Nodes.Select(_ => Pick(1.0, 1, 1, 2))];
+            : [.. Options.Workers.Select(_ => Pick(1.0, 1, 1, 2))];
         Hidden = OneIn(3) ? Random.Next(Workers) : -1;
         Connection = new() { Window = !isLarge && OneIn(3) ? Random.Next(8, 300) : int.MaxValue, Hesitates = OneIn(2) };
 

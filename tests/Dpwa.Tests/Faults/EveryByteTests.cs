@@ -68,7 +68,7 @@ public class EveryByteTests
             DpwaOptions options = method == "difference"
                 ? GossipMethods.Options("ad-psgd") with { Codec = PayloadCodec.Difference }
                 : GossipMethods.Options(method);
-            options = options.Nodes(2) with { FetchProbability = 1, Rule = new FirstAsksRule(), LoggerFactory = Logs };
+            options = options.Workers(2) with { FetchProbability = 1, Rule = new FirstAsksRule(), LoggerFactory = Logs };
             _duration = fault?.SilentFrom < long.MaxValue ? 3 * options.Timeout : options.Timeout / 10;
             int ends = 0;
             _cluster = new(options, Layout, seed: 1)

@@ -23,7 +23,7 @@ internal sealed class RandomCluster
     {
         _plan = plan;
         var values = new ModelValues(plan.Layout);
-        RandomModel[] models = [.. plan.Options.Nodes.Select(_ => new RandomModel(plan, values))];
+        RandomModel[] models = [.. plan.Options.Workers.Select(_ => new RandomModel(plan, values))];
         _cluster = new(plan.Options, worker => new VirtualModel(models[worker]), plan.Seed, plan.Network)
         {
             Faults = _ => plan.Connection,

@@ -94,8 +94,8 @@ public class AsyncStagingTests
         cluster[0].Dpwa.RemovePeer("w2");
         cluster.Connect(cluster[1]).RemovePeer("w1");
         cluster.Train(300, only: 1);
-        cluster[0].Dpwa.AddPeer(cluster.Options.Nodes[1]);
-        cluster[1].Dpwa.AddPeer(cluster.Options.Nodes[0]);
+        cluster[0].Dpwa.AddPeer(cluster.Options.Workers[1]);
+        cluster[1].Dpwa.AddPeer(cluster.Options.Workers[0]);
         cluster[1].Drift = 0;
         cluster.Train(20);
 

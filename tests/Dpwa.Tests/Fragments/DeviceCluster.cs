@@ -14,7 +14,7 @@ internal sealed class DeviceCluster : IDisposable
     public DeviceCluster(
         int workers, ParameterLayout layout, VirtualNetworkSettings? network = null, DpwaOptions? options = null, bool queues = false)
     {
-        Options = (options ?? new()).Nodes(workers);
+        Options = (options ?? new()).Workers(workers);
         Cluster = new(Options, seed: 1, network);
         Workers = [.. Enumerable.Range(0, workers).Select(i =>
             queues ? new QueuedWorker(layout, i, Cluster) : new DeviceWorker(layout, i))];

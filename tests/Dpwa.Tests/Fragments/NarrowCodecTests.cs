@@ -19,7 +19,7 @@ public class NarrowCodecTests
     {
         var layout = new ParameterLayout([new("a", [Length], one, TensorRole.Parameter), new("b", [Length], other, TensorRole.Parameter)]);
         var values = new ModelValues(layout);
-        var cluster = new VirtualCluster(new DpwaOptions { Codec = PayloadCodec.Difference }.Nodes(4), layout, seed: 1);
+        var cluster = new VirtualCluster(new DpwaOptions { Codec = PayloadCodec.Difference }.Workers(4), layout, seed: 1);
         float[] common = Normal.Values(values.Count, 1);
         for (int i = 0; i < cluster.Count; i++)
             values.Write(cluster.Model(i), [.. common.Zip(Normal.Values(values.Count, 2 + i), (x, own) => 0.02 * x + 0.002 * (own + i))]);

@@ -33,11 +33,11 @@ public class FuzzTests
         string text = Settings.Write(
             new DpwaOptions
             {
-                Nodes = [new("w1", "a", 1)],
+                Workers = [new("w1", "a", 1)],
                 ExchangeDeadline = TimeSpan.FromMinutes(1),
                 Seed = 1,
                 OuterGain = 2,
-                Members = new() { Folder = "f" },
+                Discovery = new() { Folder = "f" },
                 Tls = new("a", "c", "k"),
                 ClusterKey = new("f"),
             });

@@ -34,7 +34,7 @@ internal sealed class AttackedCluster : IDisposable
             _mesh.Connect(i, options: _mesh.Options with { LoggerFactory = Logs });
 
         // Only the machine of this worker is needed. The script answers in its place.
-        _mesh.Connect(Honest, options: _mesh.Options with { Nodes = [Nodes[Honest]], Members = null });
+        _mesh.Connect(Honest, options: _mesh.Options with { Workers = [Addresses[Honest]], Discovery = null });
         Serve(RefuseAsync);
     }
 
@@ -42,11 +42,11 @@ internal sealed class AttackedCluster : IDisposable
 
     public ParameterLayout Layout { get; }
 
-    public IReadOnlyList<DpwaNode> Nodes => _mesh.Options.Nodes;
+    public IReadOnlyList<WorkerAddress> Addresses => _mesh.Options.Workers;
 
     public float[][] Models { get; }
 
-    public DpwaConnection[] Workers => _mesh.Nodes[..Honest];
+    public DpwaConnection[] Workers => _mesh.Workers[..Honest];
 
     public string[] Warnings => [.. Logs.Lines.Where(line => line.Level >= LogLevel.Warning).Select(line => line.Text)];
 
@@ -106,7 +106,7 @@ internal sealed class AttackedCluster : IDisposable
         host.Run(async () =>
         {
             for (int i = 0; i < times && !_isOver; i++)
-                await new ScriptedConnection(await host.ConnectAsync(_mesh.Options.Nodes[worker]), Cluster).RunAsync(script);
+                await new ScriptedConnection(await host.ConnectAsync(_mesh.Options.Workers[worker]), Cluster).RunAsync(script);
         });
     });
 

@@ -13,7 +13,7 @@ internal sealed class AttackedWorker : IAsyncDisposable
     {
         _options = new DpwaOptions
         {
-            Nodes = [new DpwaNode("w1", "127.0.0.1", 0)],
+            Workers = [new WorkerAddress("w1", "127.0.0.1", 0)],
             Timeout = TimeSpan.FromSeconds(20),
             LoggerFactory = Logs,
             Seed = 1,
@@ -71,11 +71,11 @@ internal sealed class AttackedWorker : IAsyncDisposable
             "good",
             _options with
             {
-                Nodes = [new DpwaNode("good", "127.0.0.1", 0), new DpwaNode("w1", "127.0.0.1", Port)],
+                Workers = [new WorkerAddress("good", "127.0.0.1", 0), new WorkerAddress("w1", "127.0.0.1", Port)],
                 LoggerFactory = new RecordingLogs(),
                 TimeProvider = new ManualTime(),
             });
-        Node.AddPeer(new DpwaNode("good", "127.0.0.1", Pair.PortOf(_good.ListenEndPoint)));
+        Node.AddPeer(new WorkerAddress("good", "127.0.0.1", Pair.PortOf(_good.ListenEndPoint)));
         await Exchanges.UntilAveragedAsync(_good, theirs);
         await Eventually.Is(() => Node.UpdateWait(Values, 1).Outcome == UpdateOutcome.Averaged, "the worker has averaged too");
         Assert.All([.. Values, .. theirs], (float value) => Assert.Equal(2, value));

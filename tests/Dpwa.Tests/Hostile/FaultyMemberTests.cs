@@ -44,7 +44,7 @@ public class FaultyMemberTests
     [Fact]
     public void A_peer_cannot_ask_for_its_own_status()
     {
-        using var cluster = new AttackedCluster(new() { Members = new() { Gossip = 4 } });
+        using var cluster = new AttackedCluster(new() { Discovery = new() { Gossip = 4 } });
         cluster.Train(5);
         MessageHeader answer = default;
         cluster.Serve(async peer =>

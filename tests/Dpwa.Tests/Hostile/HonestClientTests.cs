@@ -34,7 +34,7 @@ public class HonestClientTests
     public async Task An_offer_is_accepted_and_the_models_are_swapped_and_averaged()
     {
         await using AttackedWorker worker = await AttackedWorker.Published();
-        worker.Node.AddPeer(new DpwaNode("client", "127.0.0.1", 1));
+        worker.Node.AddPeer(new WorkerAddress("client", "127.0.0.1", 1));
         using RawClient client = await RawClient.Connect(worker.Port);
         MessageHeader answer = await client.Ask(Request(MessageType.Offer) with { Flags = (uint)ExchangeKind.Swap, Request = 99 });
         Assert.Equal((MessageType.Accepted, 99UL, Fingerprint), (answer.Type, answer.Request, answer.Fingerprint));
@@ -87,7 +87,7 @@ public class HonestClientTests
         MessageHeader request = Request((MessageType)type);
         await IsRefused(worker, request with { Fingerprint = 1 }, RefusalReason.OtherModel, client);
         await IsRefused(worker, request with { Cluster = 1 }, RefusalReason.OtherCluster, client);
-        await IsRefused(worker, request with { Receiver = 1 }, RefusalReason.OtherNode, client);
+        await IsRefused(worker, request with { Receiver = 1 }, RefusalReason.WrongWorker, client);
         await client.Send(Request(MessageType.Fetch));
         Assert.Equal(MessageType.Snapshot, (await client.Receive()).Header.Type);
     }

@@ -84,7 +84,7 @@ public abstract class HostileClientSuite
     public async Task A_peer_that_sends_half_its_model_changes_nothing(string then)
     {
         await using AttackedWorker worker = await Scene();
-        worker.Node.AddPeer(new DpwaNode("client", "127.0.0.1", 1));
+        worker.Node.AddPeer(new WorkerAddress("client", "127.0.0.1", 1));
         using RawClient client = await Connect(worker);
         ManualTimer timeout = await worker.Time.RunningTimerAsync();
         Assert.Equal(MessageType.Accepted, (await client.Ask(OfferHeader)).Type);

@@ -21,12 +21,12 @@ internal sealed class HostilePeer : IAsyncDisposable
     {
         _script = script;
         _listener.Start();
-        Node = new DpwaNode(Name, "127.0.0.1", ((IPEndPoint)_listener.LocalEndpoint).Port);
+        Node = new WorkerAddress(Name, "127.0.0.1", ((IPEndPoint)_listener.LocalEndpoint).Port);
         _accepting = Task.Run(AcceptAsync);
     }
 
     /// <summary>The name and address of this peer, for the node under test.</summary>
-    public DpwaNode Node { get; }
+    public WorkerAddress Node { get; }
 
     /// <summary>The number of connections so far.</summary>
     public int Connections => Volatile.Read(ref _connections);
@@ -87,7 +87,7 @@ internal sealed class SilentPeer : IAsyncDisposable
         await visit.Stall();
     });
 
-    public DpwaNode Node => _peer.Node;
+    public WorkerAddress Node => _peer.Node;
 
     /// <summary>Completes when the first bytes have arrived, so that the worker waits for an answer.</summary>
     public Task Asked => _asked.Task.WaitAsync(TestContext.Current.CancellationToken);

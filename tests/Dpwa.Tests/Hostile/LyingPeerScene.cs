@@ -8,8 +8,8 @@ namespace Dpwa.Tests.Hostile;
 /// </summary>
 internal sealed class LyingPeerScene : IDisposable
 {
-    private static readonly DpwaNode Self = new("w1", "virtual", 1), Liar = new(HostilePeer.Name, "virtual", 2);
-    private static readonly DpwaNode Good = new("good", "virtual", 3);
+    private static readonly WorkerAddress Self = new("w1", "virtual", 1), Liar = new(HostilePeer.Name, "virtual", 2);
+    private static readonly WorkerAddress Good = new("good", "virtual", 3);
 
     private readonly DpwaOptions _options;
     private readonly VirtualCluster _cluster;
@@ -20,7 +20,7 @@ internal sealed class LyingPeerScene : IDisposable
     {
         _options = options with
         {
-            Nodes = [Self, Liar, Good],
+            Workers = [Self, Liar, Good],
             Timeout = TimeSpan.FromSeconds(1),
             Bootstrap = BootstrapSource.None,
 
@@ -28,7 +28,7 @@ internal sealed class LyingPeerScene : IDisposable
             Codec = PayloadCodec.Float32,
         };
         _cluster = new VirtualCluster(_options, seed: 1);
-        Worker = _cluster.Connect(0, options: _options with { Nodes = [Self, Liar], LoggerFactory = Logs });
+        Worker = _cluster.Connect(0, options: _options with { Workers = [Self, Liar], LoggerFactory = Logs });
         Impersonate(1, script);
     }
 
@@ -101,7 +101,7 @@ internal sealed class LyingPeerScene : IDisposable
     public void GoesOn()
     {
         float[] theirs = [.. Enumerable.Repeat(3f, Answers.Length)];
-        using DpwaConnection good = _cluster.Connect(2, options: _options with { Nodes = [Good] });
+        using DpwaConnection good = _cluster.Connect(2, options: _options with { Workers = [Good] });
         Step(good, theirs);
         good.AddPeer(Self);
         Worker.AddPeer(Good);
@@ -119,7 +119,7 @@ internal sealed class LyingPeerScene : IDisposable
     private void Impersonate(int index, Func<ScriptedConnection, Task> script)
     {
         // Only the machine of this worker is needed. The script answers in its place.
-        _cluster.Connect(index, options: _options with { Nodes = [_options.Nodes[index]] });
+        _cluster.Connect(index, options: _options with { Workers = [_options.Workers[index]] });
         _cluster.Host(index)!.Accept = duplex => new ScriptedConnection(duplex, _cluster).RunAsync(script);
     }
 

@@ -48,7 +48,7 @@ public abstract class LyingPeerSuite(string method)
 
     [Theory]
     [InlineData("request", "Protocol", "unexpected answer")]
-    [InlineData("sender", "OtherNode")]
+    [InlineData("sender", "WrongWorker")]
     [InlineData("cluster", "OtherCluster")]
     [InlineData("model", "OtherModel")]
     public void Parameters_of_another_worker_cluster_or_model_are_rejected(string other, string kind, string text = "") =>
@@ -173,7 +173,7 @@ public abstract class LyingPeerSuite(string method)
 
     [Theory]
     [InlineData(RefusalReason.OtherCluster, "OtherCluster")]
-    [InlineData(RefusalReason.OtherNode, "OtherNode")]
+    [InlineData(RefusalReason.WrongWorker, "WrongWorker")]
     [InlineData(RefusalReason.Unsupported, "Protocol")]
     public void The_reason_of_a_refusal_is_logged(object reason, string kind) => IsRejected(r => Refusal(r, (RefusalReason)reason), kind);
 

@@ -17,7 +17,7 @@ public class SlowReaderTests
         float[] model = new float[length];
         DpwaOptions options = new() { Transport = TransportChoice.Tcp, Bootstrap = BootstrapSource.None, TimeProvider = new ManualTime() };
         await using var mesh = Mesh.Published(2, _ => model, options);
-        DpwaConnection worker = mesh.Nodes[0];
+        DpwaConnection worker = mesh.Workers[0];
         List<RawClient> slow = [];
         for (int i = 0; i < 8; i++)
         {

@@ -53,7 +53,7 @@ public class UnreachablePeerTests
     }
 
     /// <summary>Checks that an exchange fails, that this is counted and logged, and that the worker goes on with others.</summary>
-    private static async Task Fails(DpwaNode peer, UpdateOutcome outcome, string logged)
+    private static async Task Fails(WorkerAddress peer, UpdateOutcome outcome, string logged)
     {
         await using var worker = new AttackedWorker();
         worker.Node.AddPeer(peer);

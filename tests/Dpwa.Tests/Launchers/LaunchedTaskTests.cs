@@ -73,23 +73,23 @@ public class LaunchedTaskTests
     [InlineData("DPWA_NAME=w1")]
     public void A_worker_trains_alone_if_asked_to_whatever_has_started_it(string environment)
     {
-        WorkerPlace place = Find($"{environment} DPWA_WORKER_COUNT=1");
-        Assert.Equal((new DataShard(0, 1), null, 1), (place.Shard, place.Options.Members, place.Options.Nodes.Count));
+        WorkerInfo place = Find($"{environment} DPWA_WORKER_COUNT=1");
+        Assert.Equal((new DataShard(0, 1), null, 1), (place.Shard, place.Options.Discovery, place.Options.Workers.Count));
     }
 
     /// <summary>On several machines, the folder in which the program was started is the only one that they share.</summary>
     [Fact]
     public void Workers_on_several_machines_meet_where_they_were_started() => Assert.Equal(
-        "/shared/.dpwa/kvs_311_0", Find($"{Hydra} PWD=/shared", "/shared/outputs/1").Options.Members!.Folder);
+        "/shared/.dpwa/kvs_311_0", Find($"{Hydra} PWD=/shared", "/shared/outputs/1").Options.Discovery!.Folder);
 
     [Fact]
     public void Torchrun_on_several_machines_needs_only_the_address_of_the_first()
     {
-        WorkerPlace first = Find($"{TorchRun} RANK=0 LOCAL_WORLD_SIZE=2"), last = Find($"{TorchRun} LOCAL_WORLD_SIZE=2", "/elsewhere");
+        WorkerInfo first = Find($"{TorchRun} RANK=0 LOCAL_WORLD_SIZE=2"), last = Find($"{TorchRun} LOCAL_WORLD_SIZE=2", "/elsewhere");
 
-        Assert.All([first, last], place => Assert.Equal((4, null), (place.Options.Members!.Gossip, place.Options.Members.Folder)));
+        Assert.All([first, last], place => Assert.Equal((4, null), (place.Options.Discovery!.Gossip, place.Options.Discovery.Folder)));
         Assert.Equal(first.Options.Cluster, last.Options.Cluster);
-        Assert.Equal(first.Options.Nodes.Single().Address, last.Options.Nodes[0].Address);
+        Assert.Equal(first.Options.Workers.Single().Address, last.Options.Workers[0].Address);
         Assert.Equal((new DataShard(0, 4), new DataShard(3, 4)), (first.Shard, last.Shard));
     }
 
@@ -105,7 +105,7 @@ public class LaunchedTaskTests
             Find(
                 $"{TorchRun} LOCAL_WORLD_SIZE=4 TORCHELASTIC_ERROR_FILE=/tmp/torchelastic_x/none_y/attempt_{attempt}/0/error.json",
                 directory
-            ).Options.Members!.Folder!;
+            ).Options.Discovery!.Folder!;
     }
 
     /// <summary>
@@ -134,12 +134,12 @@ public class LaunchedTaskTests
     public void All_tasks_of_a_Slurm_step_have_the_same_list_and_an_own_share_of_the_data()
     {
         (int Node, int Local)[] tasks = [(0, 0), (0, 1), (1, 0), (2, 0), (3, 0)];
-        WorkerPlace[] places = [.. tasks.Select(task => Find($"{SlurmStep} SLURM_NODEID={task.Node} SLURM_LOCALID={task.Local}"))];
+        WorkerInfo[] places = [.. tasks.Select(task => Find($"{SlurmStep} SLURM_NODEID={task.Node} SLURM_LOCALID={task.Local}"))];
         Assert.Equal(["node01-0", "node01-1", "node02-0", "node03-0", "node04-0"], places.Select(place => place.Name));
-        Assert.All(places, place => Assert.Equal(places[0].Options.Nodes, place.Options.Nodes));
+        Assert.All(places, place => Assert.Equal(places[0].Options.Workers, place.Options.Workers));
         Assert.Equal(Enumerable.Range(0, 5).Select(i => new DataShard(i, 5)), places.Select(place => place.Shard));
-        Assert.Equal(5, places[0].Options.Nodes.Select(node => node.Address).Distinct().Count());
-        Assert.All(places[0].Options.Nodes, node => Assert.InRange(node.Port, 1024, 32_767));
+        Assert.Equal(5, places[0].Options.Workers.Select(node => node.Address).Distinct().Count());
+        Assert.All(places[0].Options.Workers, node => Assert.InRange(node.Port, 1024, 32_767));
     }
 
     /// <summary>Jobs that share a machine have similar numbers, and a job has only a few steps at a time.</summary>
@@ -156,7 +156,7 @@ public class LaunchedTaskTests
         ];
         foreach (DpwaOptions[] runs in (DpwaOptions[][])[jobs, steps])
         {
-            Assert.Equal(runs.Length, runs.Select(run => run.Nodes[0].Port).Distinct().Count());
+            Assert.Equal(runs.Length, runs.Select(run => run.Workers[0].Port).Distinct().Count());
             Assert.Equal(runs.Length, runs.Select(run => run.Cluster).Distinct().Count());
         }
     }
@@ -164,7 +164,7 @@ public class LaunchedTaskTests
     [Fact]
     public void Ports_that_Slurm_has_reserved_are_taken() =>
         Assert.Equal(
-            [12_000, 12_001], Find($"{SlurmStep} SLURM_STEP_RESV_PORTS=12000-12001").Options.Nodes.Take(2).Select(node => node.Port));
+            [12_000, 12_001], Find($"{SlurmStep} SLURM_STEP_RESV_PORTS=12000-12001").Options.Workers.Take(2).Select(node => node.Port));
 
     [Fact]
     public void Pods_are_found_by_their_names() =>
@@ -175,19 +175,19 @@ public class LaunchedTaskTests
                 "digits-2.digits.default.svc.cluster.local:23700",
                 "digits-3.digits.default.svc.cluster.local:23700",
             ],
-            Find(Pod).Options.Nodes.Select(node => node.Address));
+            Find(Pod).Options.Workers.Select(node => node.Address));
 
     /// <summary>JobSet names the pods of its jobs in this way: https://jobset.sigs.k8s.io.</summary>
     [Fact]
     public void The_pods_of_all_jobs_of_a_JobSet_are_workers_of_one_cluster()
     {
-        WorkerPlace place = Find(
+        WorkerInfo place = Find(
             "JOB_COMPLETION_INDEX=1 DPWA_WORKER_COUNT=6 DPWA_JOB_COUNT=3", host: "digits-worker-2-1.digits.default.svc.cluster.local");
         Assert.Equal(("digits-worker-2-1", new DataShard(5, 6)), (place.Name, place.Shard));
         Assert.Equal(
             ["digits-worker-0-0", "digits-worker-0-1", "digits-worker-1-0", "digits-worker-1-1", "digits-worker-2-0", "digits-worker-2-1"],
-            place.Options.Nodes.Select(node => node.Name));
-        Assert.Equal("digits-worker-1-0.digits.default.svc.cluster.local", place.Options.Nodes[2].Host);
+            place.Options.Workers.Select(node => node.Name));
+        Assert.Equal("digits-worker-1-0.digits.default.svc.cluster.local", place.Options.Workers[2].Host);
     }
 
     [Theory]
@@ -231,7 +231,7 @@ public class LaunchedTaskTests
         Assert.Equal(machines.Split(' '), SlurmLists.Hosts(text));
 
     /// <summary>Finds a worker's place in an environment. If a variable is given twice, the last one counts.</summary>
-    internal static WorkerPlace Find(
+    internal static WorkerInfo Find(
         string environment, string directory = "/here", string host = "digits-2.digits.default.svc.cluster.local")
     {
         var variables = new Dictionary<string, string>(StringComparer.Ordinal);
@@ -240,7 +240,7 @@ public class LaunchedTaskTests
                 .Split((char[]?)null, StringSplitOptions.RemoveEmptyEntries)
                 .Select(variable => variable.Split('=', 2)))
             variables[pair[0]] = pair[1];
-        return WorkerPlace.FindIn(new LaunchEnvironment
+        return WorkerInfo.FindIn(new LaunchEnvironment
         {
             Variable = variables.GetValueOrDefault,
             Directory = directory,

@@ -25,7 +25,7 @@ public sealed class MemberWatchTests : IDisposable
     {
         var peers = new ConcurrentDictionary<string, string>();
         var folder = new MemberFolder(_directory.FullName);
-        DpwaNode first = new("a b/c", "10.0.0.1", 1), back = first with { Host = "fd00::2", Port = 2 };
+        WorkerAddress first = new("a b/c", "10.0.0.1", 1), back = first with { Host = "fd00::2", Port = 2 };
         folder.Join(first);
         await using (Watch(new("self", "10.0.0.9", 9), peers))
         {
@@ -57,7 +57,7 @@ public sealed class MemberWatchTests : IDisposable
     {
         DpwaOptions options = DpwaOptions.Parse($"members: {{folder: '{_directory.FullName}'}}") with
         {
-            Nodes = [new("w1", "127.0.0.1", 0)],
+            Workers = [new("w1", "127.0.0.1", 0)],
             TimeProvider = _time,
         };
 
@@ -80,8 +80,8 @@ public sealed class MemberWatchTests : IDisposable
         File.WriteAllText(file, "");
         DpwaOptions options = GossipMethods.Options("ad-psgd") with
         {
-            Nodes = [new("w1", "127.0.0.1", 0)],
-            Members = new() { Folder = file },
+            Workers = [new("w1", "127.0.0.1", 0)],
+            Discovery = new() { Folder = file },
         };
         Assert.Contains(
             "cannot write to it",
@@ -176,7 +176,7 @@ public sealed class MemberWatchTests : IDisposable
             TestContext.Current.CancellationToken.ThrowIfCancellationRequested();
         }
 
-        DpwaConnection Join(string name) => new(name, options with { Nodes = [new(name, "127.0.0.1", 0)] });
+        DpwaConnection Join(string name) => new(name, options with { Workers = [new(name, "127.0.0.1", 0)] });
     }
 
     /// <summary>
@@ -200,12 +200,12 @@ public sealed class MemberWatchTests : IDisposable
     {
         string list = Path.Combine(_directory.FullName, "list");
         DpwaOptions options = DpwaOptions.Parse($"members: {{command: 'cat {list} 2> /dev/null'}}") with { TimeProvider = _time };
-        await using DpwaConnection other = new("other", options with { Nodes = [new("other", "127.0.0.1", 0)] });
+        await using DpwaConnection other = new("other", options with { Workers = [new("other", "127.0.0.1", 0)] });
         float[] trained = [7];
         other.UpdateSend(trained, 1);
         other.UpdateWait(trained, 1);
         var own = new VirtualModel(ParameterLayout.Flat(1));
-        await using DpwaConnection back = new("back", options with { Nodes = [new("back", "127.0.0.1", 0)] }, own);
+        await using DpwaConnection back = new("back", options with { Workers = [new("back", "127.0.0.1", 0)] }, own);
         var wait = TimeSpan.FromDays(1);
         Assert.Null(back.Bootstrap(wait, limit: TimeSpan.Zero));
 
@@ -220,10 +220,10 @@ public sealed class MemberWatchTests : IDisposable
 
     private sealed class FixedList(Action looked) : IMemberList
     {
-        public Task<IReadOnlyList<DpwaNode>> ReadAsync(CancellationToken ct)
+        public Task<IReadOnlyList<WorkerAddress>> ReadAsync(CancellationToken ct)
         {
             looked();
-            return Task.FromResult<IReadOnlyList<DpwaNode>>([new("w1", "h", 1), new("w2", "h", 2)]);
+            return Task.FromResult<IReadOnlyList<WorkerAddress>>([new("w1", "h", 1), new("w2", "h", 2)]);
         }
     }
 
@@ -238,7 +238,7 @@ public sealed class MemberWatchTests : IDisposable
         },
         what);
 
-    private MemberWatch Watch(DpwaNode self, ConcurrentDictionary<string, string> peers, IMemberList? list = null) =>
+    private MemberWatch Watch(WorkerAddress self, ConcurrentDictionary<string, string> peers, IMemberList? list = null) =>
         new(
             list ?? new MemberFolder(_directory.FullName),
             self,

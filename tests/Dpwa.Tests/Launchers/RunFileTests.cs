@@ -17,13 +17,13 @@ public sealed class RunFileTests : IDisposable
     public void The_first_worker_of_a_run_leaves_the_configuration_until_it_ends()
     {
         Assert.Null(Find($"{Step} SLURM_NODEID=1").RunFile);
-        WorkerPlace first = Find($"{Step} SLURM_NODEID=0");
+        WorkerInfo first = Find($"{Step} SLURM_NODEID=0");
         using (RunFile.TryWrite(first.RunFile, first.Options with { Codec = PayloadCodec.Difference, ClusterKey = new("cluster.key") }))
         {
             string newest = RunFile.Newest(_directory.FullName)!;
             Assert.Equal(Path.Combine(_directory.FullName, ".dpwa", "slurm-4711-0.yaml"), newest);
             var read = DpwaOptions.Load(newest);
-            Assert.Equal(first.Options.Nodes.Select(node => node.Address), read.Nodes.Select(node => node.Address));
+            Assert.Equal(first.Options.Workers.Select(node => node.Address), read.Workers.Select(node => node.Address));
             Assert.Equal((PayloadCodec.Difference, Path.GetFullPath("cluster.key")), (read.Codec, read.ClusterKey?.File));
         }
 
@@ -33,10 +33,10 @@ public sealed class RunFileTests : IDisposable
     [Fact]
     public void Workers_that_meet_at_run_time_are_found_where_they_meet()
     {
-        WorkerPlace place = Find("OMPI_COMM_WORLD_RANK=2 OMPI_COMM_WORLD_SIZE=4 PMIX_NAMESPACE=115");
+        WorkerInfo place = Find("OMPI_COMM_WORLD_RANK=2 OMPI_COMM_WORLD_SIZE=4 PMIX_NAMESPACE=115");
         string folder = Path.Combine(_directory.FullName, ".dpwa", "115");
         RunFile file = RunFile.TryWrite(place.RunFile, place.Options)!;
-        Assert.Equal(folder, DpwaOptions.Load(RunFile.Newest(_directory.FullName)!).Members?.Folder);
+        Assert.Equal(folder, DpwaOptions.Load(RunFile.Newest(_directory.FullName)!).Discovery?.Folder);
 
         // The file stays until the last worker has removed the folder.
         Directory.CreateDirectory(folder);
@@ -50,9 +50,9 @@ public sealed class RunFileTests : IDisposable
     [Fact]
     public void The_file_of_a_killed_run_is_passed_over()
     {
-        WorkerPlace place = Find("OMPI_COMM_WORLD_RANK=2 OMPI_COMM_WORLD_SIZE=4 PMIX_NAMESPACE=115");
+        WorkerInfo place = Find("OMPI_COMM_WORLD_RANK=2 OMPI_COMM_WORLD_SIZE=4 PMIX_NAMESPACE=115");
         RunFile.TryWrite(place.RunFile, place.Options);
-        string worker = Path.Combine(Directory.CreateDirectory(place.Options.Members!.Folder!).FullName, "rank2@127.0.0.1@24000");
+        string worker = Path.Combine(Directory.CreateDirectory(place.Options.Discovery!.Folder!).FullName, "rank2@127.0.0.1@24000");
         File.WriteAllText(worker, "");
         DateTime before = File.GetLastWriteTimeUtc(worker) - TimeSpan.FromHours(1);
 
@@ -69,5 +69,5 @@ public sealed class RunFileTests : IDisposable
         Assert.Null(RunFile.TryWrite(Find($"{Step} SLURM_NODEID=0").RunFile, new DpwaOptions()));
     }
 
-    private WorkerPlace Find(string environment) => LaunchedTaskTests.Find(environment, _directory.FullName);
+    private WorkerInfo Find(string environment) => LaunchedTaskTests.Find(environment, _directory.FullName);
 }

@@ -10,7 +10,7 @@ public class AveragingTests
     [InlineData(true)]
     public async Task Two_workers_average_and_all_models_together_stay_the_same(bool encrypts)
     {
-        await using var first = new NetworkWorker("w1", encrypts, value: 1, new DpwaNode("w2", "127.0.0.1", 1));
+        await using var first = new NetworkWorker("w1", encrypts, value: 1, new WorkerAddress("w2", "127.0.0.1", 1));
         await using var second = new NetworkWorker("w2", encrypts, value: 5, first.Node);
         await Eventually.Is(
             () =>
@@ -31,7 +31,7 @@ public class AveragingTests
     public async Task A_worker_to_which_nobody_can_connect_takes_full_part(bool encrypts)
     {
         using var closed = new ClosedPort();
-        await using var reachable = new NetworkWorker("w1", encrypts, value: 1, new DpwaNode("w2", "127.0.0.1", closed.Number));
+        await using var reachable = new NetworkWorker("w1", encrypts, value: 1, new WorkerAddress("w2", "127.0.0.1", closed.Number));
         await using var hidden = new NetworkWorker("w2", encrypts, value: 5, reachable.Node);
         reachable.Step();
         await Eventually.Is(() => Step(hidden) > 0, "it has connected");

@@ -14,7 +14,7 @@ public class ConnectorTests
         using var listener = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
         listener.Bind(new IPEndPoint(IPAddress.Loopback, 0));
         listener.Listen();
-        var node = new DpwaNode("w1", "127.0.0.1", ((IPEndPoint)listener.LocalEndPoint!).Port);
+        var node = new WorkerAddress("w1", "127.0.0.1", ((IPEndPoint)listener.LocalEndPoint!).Port);
         var random = new Random(1);
         for (int i = 0; i < 2000; i++)
         {

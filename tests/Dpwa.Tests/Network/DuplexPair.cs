@@ -24,14 +24,15 @@ internal sealed class DuplexPair : IAsyncDisposable
         NodeIdentity? identity = encrypts ? Identities.Member("server") : null;
         var host = new SocketHost(Options, identity);
         var accepted = new TaskCompletionSource<IDuplex>(TaskCreationOptions.RunContinuationsAsynchronously);
-        IReadOnlyList<EndPoint> there = host.Listen(new DpwaNode("server", address, 0), async duplex =>
+        IReadOnlyList<EndPoint> there = host.Listen(new WorkerAddress("server", address, 0), async duplex =>
         {
             // The handshake takes place on the first call.
             await duplex.WhenReadableAsync();
             await duplex.MoveAsync(default, new byte[1]);
             accepted.SetResult(duplex);
         });
-        IDuplex client = await OnAThread(async () => await host.ConnectAsync(new DpwaNode("server", address, DuplexPair.PortOf(there[0]))));
+        IDuplex client = await OnAThread(
+            async () => await host.ConnectAsync(new WorkerAddress("server", address, DuplexPair.PortOf(there[0]))));
         client.Post([1]);
         return new(host, client, await accepted.Task);
     }

@@ -25,7 +25,7 @@ public sealed class FloodTests : IDisposable
         await using var host = new SocketHost(new DpwaOptions(), identity: null);
         var evicted = new ConcurrentQueue<IDuplex>();
         int accepted = 0, most = 0;
-        Flood(Many, [], DuplexPair.PortOf(host.Listen(new DpwaNode("w1", "127.0.0.1", 0), duplex =>
+        Flood(Many, [], DuplexPair.PortOf(host.Listen(new WorkerAddress("w1", "127.0.0.1", 0), duplex =>
         {
             duplex.Abort();
             evicted.Enqueue(duplex);
@@ -50,7 +50,7 @@ public sealed class FloodTests : IDisposable
         await using var host = new SocketHost(new DpwaOptions(), identity: null);
         var mayEnd = new SemaphoreSlim(0);
         int accepted = 0, begun = 0;
-        Flood(Many, [1], DuplexPair.PortOf(host.Listen(new DpwaNode("w1", "127.0.0.1", 0), async duplex =>
+        Flood(Many, [1], DuplexPair.PortOf(host.Listen(new WorkerAddress("w1", "127.0.0.1", 0), async duplex =>
         {
             Interlocked.Increment(ref accepted);
             await duplex.WhenReadableAsync();

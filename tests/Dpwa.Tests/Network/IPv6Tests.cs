@@ -14,17 +14,17 @@ public class IPv6Tests
     public async Task Workers_exchange_over_IPv6_and_those_that_listen_everywhere_over_both(string host, string? listen, string reachedAt)
     {
         IPv6.SkipWithout();
-        await using DpwaConnection server = Worker(new DpwaNode("w1", host, 0) { Listen = listen });
+        await using DpwaConnection server = Worker(new WorkerAddress("w1", host, 0) { Listen = listen });
         server.UpdateSend([3], 1);
-        await using DpwaConnection client = Worker(new DpwaNode("w2", reachedAt, 0));
-        client.AddPeer(new DpwaNode("w1", reachedAt, Pair.PortOf(server.ListenEndPoint)));
-        server.AddPeer(new DpwaNode("w2", reachedAt, Pair.PortOf(client.ListenEndPoint)));
+        await using DpwaConnection client = Worker(new WorkerAddress("w2", reachedAt, 0));
+        client.AddPeer(new WorkerAddress("w1", reachedAt, Pair.PortOf(server.ListenEndPoint)));
+        server.AddPeer(new WorkerAddress("w2", reachedAt, Pair.PortOf(client.ListenEndPoint)));
         float[] values = [1];
         UpdateResult result = await Exchanges.NextAsync(client, values);
         Assert.True(result.Outcome == UpdateOutcome.Averaged, result.Reason);
         Assert.Equal([2f], values);
 
-        static DpwaConnection Worker(DpwaNode self) =>
-            new(self.Name, new DpwaOptions { Nodes = [self], Bootstrap = BootstrapSource.None, TimeProvider = new ManualTime() });
+        static DpwaConnection Worker(WorkerAddress self) =>
+            new(self.Name, new DpwaOptions { Workers = [self], Bootstrap = BootstrapSource.None, TimeProvider = new ManualTime() });
     }
 }

@@ -19,7 +19,7 @@ public class IdleTests
     {
         await using var host = new SocketHost(new DpwaOptions(), identity: null);
         var waits = new ConcurrentBag<Task>();
-        int port = DuplexPair.PortOf(host.Listen(new DpwaNode("w1", "127.0.0.1", 0), duplex =>
+        int port = DuplexPair.PortOf(host.Listen(new WorkerAddress("w1", "127.0.0.1", 0), duplex =>
         {
             waits.Add(duplex.WhenReadableAsync().AsTask());
             return default;

@@ -23,10 +23,10 @@ public class ListenerTests
     [Fact]
     public void The_error_for_a_port_in_use_names_the_worker_and_the_port()
     {
-        using var first = SocketListener.Listen(new DpwaNode("w1", "127.0.0.1", 0), socket => socket.Dispose());
+        using var first = SocketListener.Listen(new WorkerAddress("w1", "127.0.0.1", 0), socket => socket.Dispose());
         int port = DuplexPair.PortOf(first.EndPoints[0]);
         string message = Assert.Throws<DpwaBindException>(() => SocketListener.Listen(
-            new DpwaNode("w2", "127.0.0.1", port) { Source = "dpwa.yaml:4:5" }, socket => socket.Dispose())).Message;
+            new WorkerAddress("w2", "127.0.0.1", port) { Source = "dpwa.yaml:4:5" }, socket => socket.Dispose())).Message;
         Assert.StartsWith($"dpwa.yaml:4:5: worker 'w2': port {port} of 127.0.0.1 is in use", message, StringComparison.Ordinal);
     }
 
@@ -34,7 +34,7 @@ public class ListenerTests
     public void A_port_is_free_as_soon_as_its_worker_no_longer_listens()
     {
         // Not port 0: the system could give such a port to a connection of another test meanwhile.
-        var node = new DpwaNode("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
+        var node = new WorkerAddress("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
         for (int i = 0; i < 20; i++)
             SocketListener.Listen(node, socket => socket.Dispose()).Dispose();
     }

@@ -26,17 +26,17 @@ internal sealed class NetworkWorker : IAsyncDisposable
     /// <param name="encrypts">Whether it uses TLS.</param>
     /// <param name="value">Each parameter of its model.</param>
     /// <param name="peers">The others, where it can reach them.</param>
-    public NetworkWorker(string name, bool encrypts, float value, params DpwaNode[] peers)
+    public NetworkWorker(string name, bool encrypts, float value, params WorkerAddress[] peers)
         : this("ad-psgd", name, encrypts, value, peers)
     {
     }
 
-    public NetworkWorker(string method, string name, bool encrypts, float value, DpwaNode[] peers)
+    public NetworkWorker(string method, string name, bool encrypts, float value, WorkerAddress[] peers)
     {
-        var self = new DpwaNode(name, "127.0.0.1", 0);
+        var self = new WorkerAddress(name, "127.0.0.1", 0);
         DpwaOptions options = GossipMethods.Options(method) with
         {
-            Nodes = [self, .. peers],
+            Workers = [self, .. peers],
             Timeout = TimeSpan.FromSeconds(20),
             Bootstrap = BootstrapSource.None,
             FetchProbability = 1,
@@ -48,7 +48,7 @@ internal sealed class NetworkWorker : IAsyncDisposable
         NodeIdentity? identity = encrypts ? Identities.Member(name) : null;
         _host = new SocketHost(options, identity);
         var endpoint = new RpcEndpoint(
-            self, options, new PeerList(options.Nodes), new Random(1), MessageHeader.IdOf(name), _host, new(new RecordingLogs()));
+            self, options, new PeerList(options.Workers), new Random(1), MessageHeader.IdOf(name), _host, new(new RecordingLogs()));
         _worker = new(endpoint, new(), new ThreadWaiter());
         _parts = _worker.Bind(Layout, memory: null);
         _trainer = new StepCoordinator(_worker, _model);
@@ -58,7 +58,7 @@ internal sealed class NetworkWorker : IAsyncDisposable
         Node = self with { Port = DuplexPair.PortOf(_host.Listen(self, endpoint.Connections.AcceptedAsync)[0]) };
     }
 
-    public DpwaNode Node { get; }
+    public WorkerAddress Node { get; }
 
     /// <summary>The weight in a push-sum.</summary>
     public double Weight => _worker.Clock.Weight;

@@ -156,7 +156,7 @@ public class RejectionTests
     public async Task An_address_where_nothing_listens_is_named()
     {
         using var closed = new ClosedPort();
-        var gone = new DpwaNode("w1", "127.0.0.1", closed.Number);
+        var gone = new WorkerAddress("w1", "127.0.0.1", closed.Number);
         Assert.Equal(new Failure(FailureKind.Unreachable, $"{gone} cannot be reached: nothing listens there"), await Ask(gone, null));
     }
 
@@ -170,7 +170,7 @@ public class RejectionTests
         listener.Listen(0);
         using var first = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
         await first.ConnectAsync(listener.LocalEndPoint!, TestContext.Current.CancellationToken);
-        var hidden = new DpwaNode("w1", "127.0.0.1", DuplexPair.PortOf(listener.LocalEndPoint!));
+        var hidden = new WorkerAddress("w1", "127.0.0.1", DuplexPair.PortOf(listener.LocalEndPoint!));
         Task<Failure> asking = Ask(hidden, null);
         await _time.ExpireAsync();
         Assert.Equal(new Failure(FailureKind.ConnectTimedOut, $"{hidden} did not accept a connection within 20 s"), await asking);
@@ -187,7 +187,7 @@ public class RejectionTests
     }
 
     /// <summary>Asks as w2, and returns why there is no answer.</summary>
-    private Task<Failure> Ask(DpwaNode peer, NodeIdentity? identity) => DuplexPair.OnAThread(async () =>
+    private Task<Failure> Ask(WorkerAddress peer, NodeIdentity? identity) => DuplexPair.OnAThread(async () =>
     {
         DpwaOptions options = Options;
         await using var host = new SocketHost(options, identity);
@@ -211,9 +211,9 @@ public class RejectionTests
         new(new(name, "127.0.0.1", 0), options, new PeerList([]), new Random(1), incarnation: 1, host, new(NullLogger.Instance));
 
     /// <summary>The worker w1, which serves one connection.</summary>
-    private sealed class Server(SocketHost host, DpwaNode node, Task<Failure> failure) : IAsyncDisposable
+    private sealed class Server(SocketHost host, WorkerAddress node, Task<Failure> failure) : IAsyncDisposable
     {
-        public DpwaNode Node => node;
+        public WorkerAddress Node => node;
 
         /// <summary>Why the connection has ended.</summary>
         public Task<Failure> Failure => failure;
@@ -222,13 +222,13 @@ public class RejectionTests
         {
             var host = new SocketHost(options, identity);
             var failure = new TaskCompletionSource<Failure>(TaskCreationOptions.RunContinuationsAsynchronously);
-            IReadOnlyList<EndPoint> there = host.Listen(new DpwaNode("w1", "127.0.0.1", 0), async duplex =>
+            IReadOnlyList<EndPoint> there = host.Listen(new WorkerAddress("w1", "127.0.0.1", 0), async duplex =>
             {
                 using var link = new Link(duplex, Worker("w1", options, host));
                 await link.ServeAsync(_ => default, _ => { });
                 failure.TrySetResult(link.Error?.Failure ?? default);
             });
-            return new(host, new DpwaNode("w1", "127.0.0.1", DuplexPair.PortOf(there[0])), failure.Task);
+            return new(host, new WorkerAddress("w1", "127.0.0.1", DuplexPair.PortOf(there[0])), failure.Task);
         }
 
         public ValueTask DisposeAsync() => host.DisposeAsync();

@@ -64,20 +64,20 @@ public class WorkerListenerTests
     [Fact]
     public void The_error_for_a_port_in_the_range_for_outgoing_connections_says_so()
     {
-        using var first = SocketListener.Listen(new DpwaNode("w1", "127.0.0.1", 0), socket => socket.Dispose());
+        using var first = SocketListener.Listen(new WorkerAddress("w1", "127.0.0.1", 0), socket => socket.Dispose());
         int port = DuplexPair.PortOf(first.EndPoints[0]);
         Assert.SkipUnless(port >= 32_768, "This system takes the ports of connections from elsewhere.");
         string message = Assert.Throws<DpwaBindException>(
-            () => SocketListener.Listen(new DpwaNode("w1", "127.0.0.1", port), socket => socket.Dispose())).Message;
+            () => SocketListener.Listen(new WorkerAddress("w1", "127.0.0.1", port), socket => socket.Dispose())).Message;
         Assert.EndsWith(
             "choose one below 32768, because systems use higher ones for outgoing connections", message, StringComparison.Ordinal);
     }
 
     private static DpwaOptions Options(RecordingLogs logs, string host = "trainer1") =>
-        new() { Nodes = [new DpwaNode("w1", host, 23_700)], LoggerFactory = logs, TimeProvider = new SkippingTime() };
+        new() { Workers = [new WorkerAddress("w1", host, 23_700)], LoggerFactory = logs, TimeProvider = new SkippingTime() };
 
     private static DpwaOptions Cluster(string name, int port, string cluster) =>
-        new() { Nodes = [new DpwaNode(name, "127.0.0.1", port)], Cluster = cluster, Timeout = TimeSpan.FromMinutes(1) };
+        new() { Workers = [new WorkerAddress(name, "127.0.0.1", port)], Cluster = cluster, Timeout = TimeSpan.FromMinutes(1) };
 
     /// <summary>A network on which the first attempts to listen fail.</summary>
     private sealed class LateName(SocketError error, int failures) : INetwork
@@ -86,14 +86,14 @@ public class WorkerListenerTests
 
         public TimeProvider Time => TimeProvider.System;
 
-        public IReadOnlyList<EndPoint> Listen(DpwaNode self, Func<IDuplex, ValueTask> accepted) =>
+        public IReadOnlyList<EndPoint> Listen(WorkerAddress self, Func<IDuplex, ValueTask> accepted) =>
             Tries++ < failures
                 ? throw new DpwaBindException("the name is not ready", new SocketException((int)error))
                 : [new IPEndPoint(IPAddress.Loopback, self.Port)];
 
         public void Run(Func<ValueTask> work) => throw new NotSupportedException();
 
-        public ValueTask<IDuplex> ConnectAsync(DpwaNode peer) => throw new NotSupportedException();
+        public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer) => throw new NotSupportedException();
 
         public ValueTask DisposeAsync() => ValueTask.CompletedTask;
     }

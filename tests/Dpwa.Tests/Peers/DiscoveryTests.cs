@@ -15,11 +15,11 @@ public sealed class DiscoveryTests : IDisposable
         using VirtualMesh mesh = Joined(200);
         float[][] models = Models(mesh);
 
-        Step(mesh, mesh.Nodes, models, rounds: 3);
+        Step(mesh, mesh.Workers, models, rounds: 3);
 
-        Assert.All(mesh.Nodes, worker => Assert.Contains(worker.Peers, peer => peer.Exchanges > 0));
-        Assert.All(mesh.Nodes, worker => Assert.DoesNotContain(worker.Peers, peer => peer.Endpoint.Length == 0));
-        Assert.Equal(Enumerable.Range(0, 200), mesh.Nodes.Select(worker => worker.Shard.Worker));
+        Assert.All(mesh.Workers, worker => Assert.Contains(worker.Peers, peer => peer.Exchanges > 0));
+        Assert.All(mesh.Workers, worker => Assert.DoesNotContain(worker.Peers, peer => peer.Endpoint.Length == 0));
+        Assert.Equal(Enumerable.Range(0, 200), mesh.Workers.Select(worker => worker.Shard.Rank));
         Assert.Equal(_logs.Of(DifferentWeights), _logs.Warnings);
     }
 
@@ -30,11 +30,11 @@ public sealed class DiscoveryTests : IDisposable
     public void They_do_also_if_the_first_dies_after_each_has_reached_it_once(bool silently)
     {
         using VirtualMesh mesh = Joined(200);
-        mesh.RunUntil(() => mesh.Nodes[0].Peers[^1].Endpoint.Length > 0 && mesh.Nodes[0].Peers.All(peer => peer.Endpoint.Length > 0));
+        mesh.RunUntil(() => mesh.Workers[0].Peers[^1].Endpoint.Length > 0 && mesh.Workers[0].Peers.All(peer => peer.Endpoint.Length > 0));
         mesh.Cluster.Run(TimeSpan.FromMilliseconds(5));
-        Assert.Contains(mesh.Nodes, worker => worker.Peers.Count(peer => peer.Endpoint.Length > 0) == 1);
+        Assert.Contains(mesh.Workers, worker => worker.Peers.Count(peer => peer.Endpoint.Length > 0) == 1);
         mesh.Cluster.Kill(0, silently);
-        DpwaConnection[] others = mesh.Nodes[1..];
+        DpwaConnection[] others = mesh.Workers[1..];
         float[][] models = Models(mesh)[1..];
 
         Step(mesh, others, models, rounds: 8);
@@ -53,12 +53,12 @@ public sealed class DiscoveryTests : IDisposable
         using VirtualMesh mesh = Joined(4, isDropped: (_, to) => to != 0);
         float[][] models = Models(mesh);
 
-        Step(mesh, mesh.Nodes, models, rounds: 60);
+        Step(mesh, mesh.Workers, models, rounds: 60);
 
         Assert.All(models, model => Assert.Equal(1.5f, model[0], 0.01f));
-        Assert.All(mesh.Nodes, worker => Assert.Equal(0, worker.Status.Failed + worker.Peers.Sum(peer => peer.Failures)));
-        Assert.Equal(FailureKind.NoRoute, mesh.Nodes[1].Peers.Single(peer => peer.Name == "w3").LastFailure);
-        Assert.All(mesh.Together([0, 1, 2, 3], i => mesh.Nodes[i].FinalMerge(models[i], 1)), result => Assert.Empty(result.Missing));
+        Assert.All(mesh.Workers, worker => Assert.Equal(0, worker.Status.Failed + worker.Peers.Sum(peer => peer.Failures)));
+        Assert.Equal(FailureKind.NoRoute, mesh.Workers[1].Peers.Single(peer => peer.Name == "w3").LastFailure);
+        Assert.All(mesh.Together([0, 1, 2, 3], i => mesh.Workers[i].FinalMerge(models[i], 1)), result => Assert.Empty(result.Missing));
         Assert.Equal(_logs.Of(DifferentWeights), _logs.Warnings);
     }
 
@@ -81,7 +81,7 @@ public sealed class DiscoveryTests : IDisposable
     {
         using VirtualMesh mesh = Joined(6, isDropped: (_, to) => to != 0);
         float[][] models = Models(mesh);
-        Step(mesh, mesh.Nodes, models, rounds: 30);
+        Step(mesh, mesh.Workers, models, rounds: 30);
         mesh.Cluster.Kill(5);
 
         // It remembers all addresses, of which only one works.
@@ -95,7 +95,7 @@ public sealed class DiscoveryTests : IDisposable
     [Fact]
     public void A_worker_that_finds_nobody_says_so_once()
     {
-        using var mesh = new VirtualMesh(3, new() { Members = new() { Gossip = 3 }, LoggerFactory = _logs });
+        using var mesh = new VirtualMesh(3, new() { Discovery = new() { Gossip = 3 }, LoggerFactory = _logs });
         mesh.Connect(1, options: Knowing(mesh, 1));
 
         mesh.Cluster.Run(TimeSpan.FromMinutes(2));
@@ -106,9 +106,9 @@ public sealed class DiscoveryTests : IDisposable
     public void Dispose() => _logs.Dispose();
 
     private static DpwaOptions Knowing(VirtualMesh mesh, int worker) =>
-        mesh.Options with { Nodes = [.. new[] { 0, worker }.Distinct().Select(index => mesh.Options.Nodes[index])] };
+        mesh.Options with { Workers = [.. new[] { 0, worker }.Distinct().Select(index => mesh.Options.Workers[index])] };
 
-    private static float[][] Models(VirtualMesh mesh) => [.. mesh.Nodes.Select((_, worker) => new float[] { worker })];
+    private static float[][] Models(VirtualMesh mesh) => [.. mesh.Workers.Select((_, worker) => new float[] { worker })];
 
     /// <summary>Runs steps one after the other. In exact lockstep, the same worker would always reach a busy peer first.</summary>
     private static void Step(VirtualMesh mesh, DpwaConnection[] workers, float[][] models, int rounds)
@@ -129,7 +129,7 @@ public sealed class DiscoveryTests : IDisposable
     {
         var options = new DpwaOptions
         {
-            Members = new() { Gossip = workers },
+            Discovery = new() { Gossip = workers },
             Policies = new() { OutlierFilter = false },
             Bootstrap = BootstrapSource.None,
             Codec = PayloadCodec.Float32,

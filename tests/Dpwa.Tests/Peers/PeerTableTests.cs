@@ -14,7 +14,7 @@ public class PeerTableTests
 
     private static PeerTable Table(int nodes, int seed = 1) =>
         new(
-            new PeerList(Enumerable.Range(0, nodes).Select(i => new DpwaNode($"w{i}", "host", 1 + i))),
+            new PeerList(Enumerable.Range(0, nodes).Select(i => new WorkerAddress($"w{i}", "host", 1 + i))),
             MessageHeader.IdOf("w0"),
             new Random(seed));
 

@@ -229,7 +229,7 @@ public class DifferenceTests
         PayloadCodec codec, int seed, VirtualNetworkSettings? network = null, ParameterLayout? layout = null) => new(
         GossipMethods.Options("ad-psgd") with
         {
-            Nodes = [.. Enumerable.Range(0, 4).Select(i => new DpwaNode($"w{i}", "virtual", 1 + i))],
+            Workers = [.. Enumerable.Range(0, 4).Select(i => new WorkerAddress($"w{i}", "virtual", 1 + i))],
             Codec = codec,
             Timeout = TimeSpan.FromSeconds(1),
             ExchangeDeadline = TimeSpan.FromSeconds(1),

@@ -21,7 +21,7 @@ internal static class GoldenFrames
     ]);
 
     private static readonly RunTerms Terms = new(DataKind.Divided, LengthUnit.Epochs, Samples: 50_000, Length: 2);
-    private static readonly Seal Sealed = new(Progress: 0.5, Members: 2, Collector: 0, Nonce: 0x61626364, EndsRun: false);
+    private static readonly Seal Sealed = new(Progress: 0.5, Contributors: 2, Collector: 0, Nonce: 0x61626364, EndsRun: false);
 
     private static readonly MessageHeader Asking = new()
     {
@@ -139,7 +139,7 @@ internal static class GoldenFrames
     }
 
     /// <summary>Returns the status of a worker that has averaged once.</summary>
-    private static byte[] StatusBody() => new NodeStatus
+    private static byte[] StatusBody() => new WorkerStatus
     {
         Name = "w2",
         Version = "1.0.0",

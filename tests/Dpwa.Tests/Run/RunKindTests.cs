@@ -191,7 +191,7 @@ public sealed class RunKindTests : IDisposable
         mesh.Step(0, [1]);
         TimeSpan began = mesh.Cluster.Now;
 
-        Assert.True(mesh.Nodes[0].FinalMerge([1], 1, TimeSpan.FromMinutes(10)).Saves);
+        Assert.True(mesh.Workers[0].FinalMerge([1], 1, TimeSpan.FromMinutes(10)).Saves);
 
         Assert.InRange(mesh.Cluster.Now - began, TimeSpan.Zero, TimeSpan.FromSeconds(1));
     }

@@ -59,7 +59,7 @@ internal sealed class SimulatedRun : IDisposable
             Partitions = _partitions,
             BytesPerSecond = scenario.TransferSteps > 0 ? SlowBytesPerSecond : default(Distribution?),
         };
-        Cluster = new(_options.Nodes(_machines.Length), seed, network)
+        Cluster = new(_options.Workers(_machines.Length), seed, network)
         {
             IsDropped = (from, to) => !CanConnect(from, to),
             Faults = scenario.BreaksConnections ? BrokenConnection : null,
@@ -203,7 +203,7 @@ internal sealed class SimulatedRun : IDisposable
             _disturbedAt = EndBegan is null ? _disturbedAt : Cluster.Now;
         Workers.Add(new(this, rank, _machines[rank].Batch, _machines[rank].Slowdown));
         Workers[^1].Start(
-            _options.Nodes(_worldSize), _checkpoints.TryGetValue(rank, out (float[], WorkerState) saved) ? saved : null, isRestarted);
+            _options.Workers(_worldSize), _checkpoints.TryGetValue(rank, out (float[], WorkerState) saved) ? saved : null, isRestarted);
     });
 
     private void Strike(RunFault fault)

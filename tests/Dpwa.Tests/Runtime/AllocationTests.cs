@@ -48,8 +48,8 @@ public class AllocationTests
         float[] model = [1];
         long median = await Median(GC.GetAllocatedBytesForCurrentThread, worker =>
         {
-            mesh.Nodes[worker].UpdateSend(model, 1);
-            return mesh.Nodes[worker].UpdateWait(model, 1);
+            mesh.Workers[worker].UpdateSend(model, 1);
+            return mesh.Workers[worker].UpdateWait(model, 1);
         });
         Assert.InRange(median, 0, IsOptimized ? 0 : 1024);
     }
@@ -90,7 +90,7 @@ public class AllocationTests
         {
             await using var mesh = Mesh.Published(2, _ => [1]);
             await Median(() => 0, worker => mesh.Step(worker, [1]));
-            return new WeakReference(Inside.StateOf(mesh.Nodes[0]));
+            return new WeakReference(Inside.StateOf(mesh.Workers[0]));
         });
         await Eventually.Is(IsCollected, "the snapshots are collected");
 

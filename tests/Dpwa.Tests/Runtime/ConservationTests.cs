@@ -22,9 +22,9 @@ public class ConservationTests
         double[] learned = await Task.WhenAll(Enumerable.Range(0, workers).Select(i => Mesh.OnAThread(() => Train(i))));
 
         // Messages that are still on their way arrive, and all workers apply them.
-        Eventually.Idle(mesh.Nodes);
+        Eventually.Idle(mesh.Workers);
         for (int i = 0; i < workers; i++)
-            mesh.Nodes[i].UpdateWait(models[i], 1);
+            mesh.Workers[i].UpdateWait(models[i], 1);
 
         // The first exchange on a link is a fragment, which measures its speed. So blocks may differ, but none is torn.
         int block = (int)(ParameterLayout.Flat(length).Grid.Size / sizeof(float));
@@ -34,7 +34,7 @@ public class ConservationTests
 
         double Train(int worker)
         {
-            DpwaConnection node = mesh.Nodes[worker];
+            DpwaConnection node = mesh.Workers[worker];
             var random = new Random(worker);
             double sum = 0;
             while (node.Peers.Sum(peer => peer.Exchanges) < exchanges)

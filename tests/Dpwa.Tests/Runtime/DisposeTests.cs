@@ -16,10 +16,10 @@ public class DisposeTests
     public async Task The_port_is_free_at_once_even_after_connections_on_it()
     {
         // The port is outside the dynamic range, so no outgoing connection can take it between two lives.
-        var self = new DpwaNode("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
+        var self = new WorkerAddress("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
         for (int life = 0; life < 3; life++)
         {
-            var node = new DpwaConnection("w1", Mesh.Options with { Nodes = [self] });
+            var node = new DpwaConnection("w1", Mesh.Options with { Workers = [self] });
             using var client = new TcpClient(self.Host, self.Port);
             client.Client.Send(Frames.Of(Frames.Request(MessageType.Ping, "client")));
             Assert.NotEqual(0, client.Client.Receive(new byte[1024]));
@@ -31,9 +31,9 @@ public class DisposeTests
     public async Task The_port_is_taken_while_a_node_lives_and_the_error_says_so()
     {
         await using var mesh = Mesh.Start(1);
-        int port = Pair.PortOf(mesh.Nodes[0].ListenEndPoint);
+        int port = Pair.PortOf(mesh.Workers[0].ListenEndPoint);
         DpwaBindException e = Assert.Throws<DpwaBindException>(() =>
-            new DpwaConnection("w1", new DpwaOptions { Nodes = [new DpwaNode("w1", "127.0.0.1", port)] }));
+            new DpwaConnection("w1", new DpwaOptions { Workers = [new WorkerAddress("w1", "127.0.0.1", port)] }));
         Assert.True(e.IsTransient);
         Assert.Contains($"port {port} of 127.0.0.1 is in use", e.Message, StringComparison.Ordinal);
     }
@@ -47,7 +47,7 @@ public class DisposeTests
         using var silent = new TcpListener(IPAddress.Loopback, 0);
         silent.Start();
         await using var mesh = Mesh.Start(1, Mesh.Options with { Method = "dpwa" });
-        DpwaConnection node = mesh.Nodes[0];
+        DpwaConnection node = mesh.Workers[0];
         node.AddPeer(new("silent", "127.0.0.1", Pair.PortOf(silent.LocalEndpoint)));
         float[] model = [1];
         node.UpdateSend(model, 1);
@@ -64,7 +64,7 @@ public class DisposeTests
     public async Task Disposing_completes_while_a_client_is_stuck_and_every_lease_ends()
     {
         await using var mesh = Mesh.Published(1, _ => new float[Large]);
-        DpwaConnection node = mesh.Nodes[0];
+        DpwaConnection node = mesh.Workers[0];
         using var client = new TcpClient("127.0.0.1", Pair.PortOf(node.ListenEndPoint));
         client.Client.Send(Frames.Of(Frames.Request(MessageType.Fetch, "client", fingerprint: node.Status.Fingerprint)));
         await Eventually.Is(() => Inside.HoldsLeases(node), "the client is being served");
@@ -82,7 +82,7 @@ public class DisposeTests
         {
             float[][] models = [new float[100], new float[100]];
             using var mesh = VirtualMesh.Published(models, Methods.Options(method));
-            DpwaConnection node = mesh.Nodes[0];
+            DpwaConnection node = mesh.Workers[0];
             mesh.Cluster.Faults = _ => new() { SilentFrom = part };
             node.UpdateSend(models[0], 1);
             mesh.Cluster.Run(VirtualMesh.Batch);
@@ -100,19 +100,19 @@ public class DisposeTests
     public void Disposing_while_an_exchange_is_ready_and_nobody_took_it(string method)
     {
         using var mesh = VirtualMesh.Published([[1], [2]], Methods.Options(method));
-        mesh.Nodes[0].UpdateSend([1], 1);
+        mesh.Workers[0].UpdateSend([1], 1);
         mesh.Cluster.Run(VirtualMesh.Batch);
 
-        mesh.Nodes[0].Dispose();
+        mesh.Workers[0].Dispose();
 
-        Assert.DoesNotContain(mesh.Nodes, Inside.HoldsLeases);
+        Assert.DoesNotContain(mesh.Workers, Inside.HoldsLeases);
     }
 
     [Fact]
     public async Task Disposing_twice_and_from_several_threads_at_once()
     {
         var mesh = Mesh.Start(2);
-        await Task.WhenAll(Enumerable.Range(0, 4).Select(_ => Task.Run(mesh.Nodes[0].Dispose)));
+        await Task.WhenAll(Enumerable.Range(0, 4).Select(_ => Task.Run(mesh.Workers[0].Dispose)));
         await mesh.DisposeAsync();
         await mesh.DisposeAsync();
     }
@@ -121,7 +121,7 @@ public class DisposeTests
     public async Task After_disposing_every_update_says_so()
     {
         using var mesh = VirtualMesh.Start(1);
-        DpwaConnection node = mesh.Nodes[0];
+        DpwaConnection node = mesh.Workers[0];
         node.Dispose();
         Assert.Throws<ObjectDisposedException>(() => node.UpdateSend([1], 1));
         Assert.Throws<ObjectDisposedException>(() => node.UpdateWait(new float[1], 1));
@@ -140,12 +140,12 @@ public class DisposeTests
         {
             await using var mesh = Mesh.Published(3, _ => new float[length], Mesh.Options with { Method = method });
             Task[] trainers =
-                [.. mesh.Nodes.Select(node => Mesh.OnAThread(() => Assert.Throws<ObjectDisposedException>(() => Train(node))))];
-            await Eventually.Is(() => mesh.Nodes.Sum(n => n.Peers.Sum(p => p.Exchanges)) >= exchanges, "they work");
-            foreach (DpwaConnection node in mesh.Nodes)
+                [.. mesh.Workers.Select(node => Mesh.OnAThread(() => Assert.Throws<ObjectDisposedException>(() => Train(node))))];
+            await Eventually.Is(() => mesh.Workers.Sum(n => n.Peers.Sum(p => p.Exchanges)) >= exchanges, "they work");
+            foreach (DpwaConnection node in mesh.Workers)
                 await node.DisposeAsync();
             await Task.WhenAll(trainers);
-            await NothingIsLeft(mesh.Nodes);
+            await NothingIsLeft(mesh.Workers);
         }
 
         static void Train(DpwaConnection node)

@@ -17,11 +17,11 @@ public class SickWorkerTests
 
         models[0][1] = float.NaN;
         models[0][2] = 100;
-        UpdateResult sick = mesh.Nodes[0].UpdateWait(models[0], 1);
+        UpdateResult sick = mesh.Workers[0].UpdateWait(models[0], 1);
 
         Assert.True(sick.ModelWasReplaced);
         Assert.Equal([2, 2, 2], models[0]);
-        Assert.Equal(1, mesh.Nodes[0].Status.ModelReplacements);
+        Assert.Equal(1, mesh.Workers[0].Status.ModelReplacements);
         Assert.StartsWith(
             "the parameters contain a NaN or an infinity: the shared state of the workers has replaced them; reset the optimizer's "
                 + "momentum",
@@ -32,7 +32,7 @@ public class SickWorkerTests
 
         Assert.Equal([2, 2, 2], models[0]);
         Assert.Equal([2, 2, 2], models[1]);
-        Assert.Null(mesh.Nodes[1].Status.ModelReplacements);
+        Assert.Null(mesh.Workers[1].Status.ModelReplacements);
     }
 
     /// <summary>A flipped bit in an exponent makes a number enormous, but it is still finite.</summary>
@@ -69,13 +69,13 @@ public class SickWorkerTests
         using var logs = new RecordingLogs();
         using var mesh = VirtualMesh.Start(1, new() { LoggerFactory = logs });
         float[] model = [1];
-        mesh.Nodes[0].UpdateSend(model, 1);
+        mesh.Workers[0].UpdateSend(model, 1);
         for (int step = 0; step < 50; step++)
         {
             Assert.Equal(step >= 20, logs.Of(31).Any());
             model[0] = float.NaN;
-            mesh.Nodes[0].UpdateWait(model, 1);
-            mesh.Nodes[0].UpdateSend(model, 1);
+            mesh.Workers[0].UpdateWait(model, 1);
+            mesh.Workers[0].UpdateSend(model, 1);
         }
 
         Assert.StartsWith("the last 20 steps were all lost", Assert.Single(logs.Of(31)), StringComparison.Ordinal);
@@ -111,6 +111,6 @@ public class SickWorkerTests
         }
 
         Assert.Equal(200 * VirtualMesh.Batch, mesh.Cluster.Now);
-        Assert.All(mesh.Nodes[0].Peers, peer => Assert.Equal(FailureKind.TimedOut, peer.LastFailure));
+        Assert.All(mesh.Workers[0].Peers, peer => Assert.Equal(FailureKind.TimedOut, peer.LastFailure));
     }
 }

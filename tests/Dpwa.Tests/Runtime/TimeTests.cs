@@ -20,10 +20,10 @@ public class TimeTests
         using var mesh = VirtualMesh.Published(models, Methods.Options(method));
         mesh.Cluster.Freeze(1, true);
 
-        mesh.Nodes[0].UpdateSend(models[0], 1);
+        mesh.Workers[0].UpdateSend(models[0], 1);
 
-        Assert.Equal(RoundTrip + Timeout, mesh.RunUntil(() => Inside.IsIdle(mesh.Nodes[0])));
-        Assert.Equal(UpdateOutcome.TimedOut, mesh.Nodes[0].UpdateWait(models[0], 1).Outcome);
+        Assert.Equal(RoundTrip + Timeout, mesh.RunUntil(() => Inside.IsIdle(mesh.Workers[0])));
+        Assert.Equal(UpdateOutcome.TimedOut, mesh.Workers[0].UpdateWait(models[0], 1).Outcome);
     }
 
     [Fact]
@@ -56,14 +56,14 @@ public class TimeTests
         float[][] models = [new float[Length], new float[Length]];
         using var mesh = VirtualMesh.Published(models, Methods.Options(method));
         mesh.Cluster.Faults = _ => new() { Window = Piece };
-        mesh.Nodes[1].UpdateSend(models[1], 1);
-        mesh.RunUntil(() => Inside.HoldsLeases(mesh.Nodes[0]));
+        mesh.Workers[1].UpdateSend(models[1], 1);
+        mesh.RunUntil(() => Inside.HoldsLeases(mesh.Workers[0]));
 
         mesh.Cluster.Freeze(1, true);
 
         // The side that is asked waits twice as long, so that the other one gives up first.
-        Assert.Equal(2 * Timeout, mesh.RunUntil(() => !Inside.HoldsLeases(mesh.Nodes[0])));
-        Assert.Equal(0, Inside.Open(mesh.Nodes[0]));
+        Assert.Equal(2 * Timeout, mesh.RunUntil(() => !Inside.HoldsLeases(mesh.Workers[0])));
+        Assert.Equal(0, Inside.Open(mesh.Workers[0]));
     }
 
     [Theory]
@@ -87,8 +87,8 @@ public class TimeTests
         using var mesh = VirtualMesh.Start(2, new() { Method = "dpwa" });
         mesh.Cluster.Host(1)!.Accept = AnswerAsync;
         float[] model = new float[Length];
-        mesh.Nodes[0].UpdateSend(model, 1);
-        return mesh.Nodes[0].UpdateWait(model, 1);
+        mesh.Workers[0].UpdateSend(model, 1);
+        return mesh.Workers[0].UpdateWait(model, 1);
 
         async ValueTask AnswerAsync(IDuplex connection)
         {

@@ -15,10 +15,10 @@ public class UpdateCallTests
     public async Task UpdateWait_without_UpdateSend_is_skipped(string method)
     {
         using var mesh = VirtualMesh.Start(2, Methods.Options(method));
-        Assert.Equal(default(UpdateResult) with { Outcome = UpdateOutcome.Skipped }, mesh.Nodes[0].UpdateWait(_models[0], 1));
+        Assert.Equal(default(UpdateResult) with { Outcome = UpdateOutcome.Skipped }, mesh.Workers[0].UpdateWait(_models[0], 1));
         mesh.Step(0, _models[0]);
-        Assert.Equal(UpdateOutcome.Skipped, mesh.Nodes[0].UpdateWait(_models[0], 1).Outcome);
-        Assert.Equal(UpdateOutcome.Skipped, (await mesh.Nodes[0].UpdateWaitAsync(_models[0], 1)).Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, mesh.Workers[0].UpdateWait(_models[0], 1).Outcome);
+        Assert.Equal(UpdateOutcome.Skipped, (await mesh.Workers[0].UpdateWaitAsync(_models[0], 1)).Outcome);
         Assert.Equal([1, 2, 3], _models[0]);
     }
 
@@ -28,20 +28,20 @@ public class UpdateCallTests
     {
         using var mesh = VirtualMesh.Start(2, new() { Method = method, FetchProbability = 0 });
         Assert.Equal(UpdateOutcome.Skipped, mesh.Step(0, _models[0]).Outcome);
-        Assert.Equal(1, mesh.Nodes[0].Clock);
-        Assert.NotEqual(0, mesh.Nodes[0].Status.SnapshotBytes);
+        Assert.Equal(1, mesh.Workers[0].Clock);
+        Assert.NotEqual(0, mesh.Workers[0].Status.SnapshotBytes);
     }
 
     [Fact]
     public void UpdateSend_twice_keeps_the_exchange_under_way()
     {
         using var mesh = VirtualMesh.Published(_models);
-        mesh.Nodes[0].UpdateSend(_models[0], 1);
+        mesh.Workers[0].UpdateSend(_models[0], 1);
 
         Assert.Equal(UpdateOutcome.Averaged, mesh.Step(0, _models[0]).Outcome);
 
         Assert.Equal([3, 3.5f, 4], _models[0]);
-        Assert.Equal(1, mesh.Nodes[0].Peers[0].Exchanges);
+        Assert.Equal(1, mesh.Workers[0].Peers[0].Exchanges);
     }
 
     [Fact]
@@ -49,7 +49,7 @@ public class UpdateCallTests
     {
         using var mesh = VirtualMesh.Published(_models, Waiting);
         using var cancellation = new CancellationTokenSource();
-        DpwaConnection node = mesh.Nodes[0];
+        DpwaConnection node = mesh.Workers[0];
         node.UpdateSend(_models[0], 1);
         ValueTask<UpdateResult> waiting = node.UpdateWaitAsync(_models[0], 1, cancellation.Token);
 
@@ -69,7 +69,7 @@ public class UpdateCallTests
     public async Task A_second_caller_is_told_and_the_first_is_not_disturbed()
     {
         using var mesh = VirtualMesh.Published(_models, Waiting);
-        DpwaConnection node = mesh.Nodes[0];
+        DpwaConnection node = mesh.Workers[0];
         node.UpdateSend(_models[0], 1);
         ValueTask<UpdateResult> waiting = node.UpdateWaitAsync(_models[0], 1);
 
@@ -84,7 +84,7 @@ public class UpdateCallTests
     public void Wrong_arguments_are_told_and_leave_the_connection_usable()
     {
         using var mesh = VirtualMesh.Start(2);
-        DpwaConnection node = mesh.Nodes[0];
+        DpwaConnection node = mesh.Workers[0];
         Assert.Throws<ArgumentException>(() => node.UpdateSend([], 1));
         mesh.Step(1, _models[1]);
         node.UpdateSend(_models[0], 1);

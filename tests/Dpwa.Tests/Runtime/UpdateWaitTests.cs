@@ -24,16 +24,16 @@ public class UpdateWaitTests
     public async Task Many_trainers_on_the_thread_pool_of_one_process()
     {
         await using var mesh = Mesh.Published(12, Values, Options);
-        int[] averaged = await Task.WhenAll(mesh.Nodes.Select((node, i) => Task.Run(() => Train(node, i, steps: 20))));
+        int[] averaged = await Task.WhenAll(mesh.Workers.Select((node, i) => Task.Run(() => Train(node, i, steps: 20))));
         EveryStepIsWell(mesh, averaged, 20);
-        await Eventually.NothingIsLeased(mesh.Nodes);
+        await Eventually.NothingIsLeased(mesh.Workers);
     }
 
     [Fact]
     public async Task Many_trainers_on_threads_of_their_own()
     {
         await using var mesh = Mesh.Published(6, Values, Options);
-        int[] averaged = await Task.WhenAll(mesh.Nodes.Select((node, i) => Mesh.OnAThread(() => Train(node, i, steps: 30))));
+        int[] averaged = await Task.WhenAll(mesh.Workers.Select((node, i) => Mesh.OnAThread(() => Train(node, i, steps: 30))));
         EveryStepIsWell(mesh, averaged, 30);
     }
 
@@ -41,7 +41,7 @@ public class UpdateWaitTests
     public async Task Many_trainers_that_await()
     {
         await using var mesh = Mesh.Published(12, Values, Options);
-        int[] averaged = await Task.WhenAll(mesh.Nodes.Select(async (node, i) =>
+        int[] averaged = await Task.WhenAll(mesh.Workers.Select(async (node, i) =>
         {
             float[] values = Values(i);
             int count = 0;
@@ -62,7 +62,7 @@ public class UpdateWaitTests
     public async Task A_trainer_under_a_synchronization_context_of_one_thread(bool awaits)
     {
         await using var mesh = Mesh.Published(2, Values, Options);
-        DpwaConnection node = mesh.Nodes[0];
+        DpwaConnection node = mesh.Workers[0];
         float[] values = Values(0);
         int averaged = await OneThread.Run(async () =>
         {
@@ -89,8 +89,8 @@ public class UpdateWaitTests
     private static void EveryStepIsWell(Mesh mesh, int[] averaged, int steps)
     {
         Assert.All(averaged, count => Assert.Equal(steps, count));
-        Assert.All(mesh.Nodes.SelectMany(n => n.Peers), peer => Assert.True(peer.Failures == 0, peer.LastError));
-        Assert.All(mesh.Nodes, n => Assert.InRange(n.Peers.Sum(p => p.Exchanges), 1, steps));
+        Assert.All(mesh.Workers.SelectMany(n => n.Peers), peer => Assert.True(peer.Failures == 0, peer.LastError));
+        Assert.All(mesh.Workers, n => Assert.InRange(n.Peers.Sum(p => p.Exchanges), 1, steps));
     }
 
     private static int Train(DpwaConnection node, int seed, int steps)

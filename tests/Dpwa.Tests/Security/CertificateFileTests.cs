@@ -117,7 +117,7 @@ public sealed class CertificateFileTests : IDisposable
 
     private DpwaOptions Options(string name) => new()
     {
-        Nodes = [new DpwaNode(name, "127.0.0.1", 0), new DpwaNode("w2", "127.0.0.1", 1)],
+        Workers = [new WorkerAddress(name, "127.0.0.1", 0), new WorkerAddress("w2", "127.0.0.1", 1)],
         Tls = TlsOptions.Folder("."),
         Source = _folder.Of("dpwa.yaml"),
     };

@@ -127,7 +127,7 @@ public sealed class ClusterKeyTests : IDisposable
     [Fact]
     public void No_worker_can_be_named_operator()
     {
-        DpwaOptions options = Options(DpwaNode.Operator);
+        DpwaOptions options = Options(WorkerAddress.Operator);
         options.Validate();
         Assert.Contains(
             "no worker may be named 'operator'",
@@ -146,7 +146,7 @@ public sealed class ClusterKeyTests : IDisposable
             StringComparison.Ordinal);
 
     private static DpwaOptions Options(string name) =>
-        new() { Nodes = [new DpwaNode(name, "127.0.0.1", 0)], Timeout = TimeSpan.FromSeconds(20), Transport = TransportChoice.Tcp };
+        new() { Workers = [new WorkerAddress(name, "127.0.0.1", 0)], Timeout = TimeSpan.FromSeconds(20), Transport = TransportChoice.Tcp };
 
     private static string Wrong(ClusterKeySource source)
     {

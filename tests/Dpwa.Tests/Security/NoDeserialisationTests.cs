@@ -26,7 +26,7 @@ public class NoDeserialisationTests
     /// They read a status, which is JSON. The deserializer is source-generated for these records only, so the data
     /// cannot name a type.
     /// </summary>
-    private static readonly string[] ReadsOneKnownType = ["Dpwa.NodeStatus", "Dpwa.StatusJson"];
+    private static readonly string[] ReadsOneKnownType = ["Dpwa.WorkerStatus", "Dpwa.StatusJson"];
 
     [Fact]
     public void Received_data_cannot_name_a_type()
@@ -35,6 +35,6 @@ public class NoDeserialisationTests
             .That().HaveDependencyOnAny(Makers)
             .GetTypes()
             .Select(type => type.FullName!);
-        Assert.Equal(ReadsOneKnownType, found.Order());
+        Assert.Equal(ReadsOneKnownType.Order(), found.Order());
     }
 }

@@ -181,7 +181,7 @@ public class RefusalTests
     public async Task A_message_in_the_name_of_another_worker_is_rejected(object type)
     {
         await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
-        server.Node.AddPeer(new DpwaNode("w3", "127.0.0.1", 1));
+        server.Node.AddPeer(new WorkerAddress("w3", "127.0.0.1", 1));
         using RawClient client = await RawClient.Connect(server.Address.Port, Identities.Member("w2"));
         Assert.Equal(MessageType.Pong, (await client.Ask(Frames.Request(MessageType.Ping, "w2"))).Type);
         await client.Send(Frames.Request((MessageType)type, "w3"));
@@ -237,15 +237,15 @@ public class RefusalTests
     {
         await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
         ulong model = ParameterLayout.Flat(100).Fingerprint;
-        using RawClient client = await RawClient.Connect(server.Address.Port, Identities.Member(DpwaNode.Operator));
-        MessageHeader answer = await client.Ask(Frames.Request((MessageType)asked, DpwaNode.Operator, fingerprint: model));
+        using RawClient client = await RawClient.Connect(server.Address.Port, Identities.Member(WorkerAddress.Operator));
+        MessageHeader answer = await client.Ask(Frames.Request((MessageType)asked, WorkerAddress.Operator, fingerprint: model));
         Assert.Equal(
             ((MessageType)answered, (MessageType)answered == MessageType.Refusal ? RefusalReason.Unsupported : default),
             (answer.Type, answer.Reason));
     }
 
     /// <summary>Checks that nothing was averaged, and that the log and the result give the same reason.</summary>
-    private static async Task IsRefused(TlsNode client, DpwaNode server, string text)
+    private static async Task IsRefused(TlsNode client, WorkerAddress server, string text)
     {
         UpdateResult result = await client.Step(server);
         Assert.Equal((UpdateOutcome.Rejected, 1f), (result.Outcome, client.Value));

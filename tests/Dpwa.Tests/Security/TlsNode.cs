@@ -16,7 +16,7 @@ internal sealed class TlsNode : IAsyncDisposable
         _values = [.. Enumerable.Repeat(value, length)];
         var options = new DpwaOptions
         {
-            Nodes = [new DpwaNode(name, "127.0.0.1", 0)],
+            Workers = [new WorkerAddress(name, "127.0.0.1", 0)],
             Seed = 1,
             TimeProvider = Time,
             Bootstrap = BootstrapSource.None,
@@ -37,12 +37,12 @@ internal sealed class TlsNode : IAsyncDisposable
 
     public DpwaConnection Node { get; }
 
-    public DpwaNode Address => new(Name, "127.0.0.1", Pair.PortOf(Node.ListenEndPoint));
+    public WorkerAddress Address => new(Name, "127.0.0.1", Pair.PortOf(Node.ListenEndPoint));
 
     public float Value => _values[0];
 
     /// <summary>Offers an exchange to whatever listens at an address.</summary>
-    public Task<UpdateResult> Step(DpwaNode peer)
+    public Task<UpdateResult> Step(WorkerAddress peer)
     {
         Node.AddPeer(peer);
         return Exchanges.NextAsync(Node, _values);

@@ -50,5 +50,5 @@ public class WarningTests
     }
 
     private static DpwaOptions Options(string host, string? listen, bool encrypts) =>
-        new() { Nodes = [new DpwaNode("w1", host, 0) { Listen = listen }], ClusterKey = encrypts ? Identities.Source : null };
+        new() { Workers = [new WorkerAddress("w1", host, 0) { Listen = listen }], ClusterKey = encrypts ? Identities.Source : null };
 }

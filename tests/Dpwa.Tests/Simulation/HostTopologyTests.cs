@@ -26,7 +26,7 @@ public class HostTopologyTests
     [Fact]
     public void Workers_that_come_at_run_time_are_neighbours_if_their_hosts_are_the_same()
     {
-        DpwaNode self = new("self", "a", 1);
+        WorkerAddress self = new("self", "a", 1);
         var peers = new PeerTable(new PeerList([self]), MessageHeader.IdOf("self"), new Random(1));
         ulong exchange = 0;
         Assert.Null(Draw());

@@ -53,7 +53,7 @@ public class LearningTests
         var network = new VirtualNetworkSettings { Latency = (exchange / 4 * Step).TotalSeconds };
         DpwaOptions options = GossipMethods.Options("ad-psgd") with
         {
-            Nodes = [.. Enumerable.Range(1, Workers).Select(i => new DpwaNode($"w{i}", "virtual", i))],
+            Workers = [.. Enumerable.Range(1, Workers).Select(i => new WorkerAddress($"w{i}", "virtual", i))],
             Timeout = TimeSpan.FromMinutes(1),
         };
         var cluster = new VirtualCluster(options, ParameterLayout.Flat(1), seed, network);

@@ -9,7 +9,7 @@ namespace Dpwa.Tests.Simulation;
 /// </summary>
 public class OfferFaultTests
 {
-    private const int Nodes = 6;
+    private const int Workers = 6;
     private static readonly TimeSpan Step = TimeSpan.FromSeconds(1);
 
     /// <summary>With push-sum, Σw is always 1, and Σw·x never changes.</summary>
@@ -21,14 +21,14 @@ public class OfferFaultTests
         for (int round = 0; round < 60; round++)
         {
             Round(cluster);
-            Assert.Equal(1, Enumerable.Range(0, Nodes).Sum(i => cluster.Node(i).Worker.Clock.Weight), 12);
+            Assert.Equal(1, Enumerable.Range(0, Workers).Sum(i => cluster.Node(i).Worker.Clock.Weight), 12);
             Assert.Equal(mass, Mass(), 5);
         }
 
-        Assert.All(Enumerable.Range(0, Nodes), i => Assert.Equal(mass, cluster.Model(i).Values()[0], 1e-2));
+        Assert.All(Enumerable.Range(0, Workers), i => Assert.Equal(mass, cluster.Model(i).Values()[0], 1e-2));
 
 
-        double Mass() => Enumerable.Range(0, Nodes).Sum(i => cluster.Node(i).Worker.Clock.Weight * cluster.Model(i).Values()[0]);
+        double Mass() => Enumerable.Range(0, Workers).Sum(i => cluster.Node(i).Worker.Clock.Weight * cluster.Model(i).Values()[0]);
     }
 
     /// <summary>
@@ -87,18 +87,18 @@ public class OfferFaultTests
         {
             VirtualCluster cluster = Cluster(kind, seed: moment);
             Round(cluster);
-            for (int i = 0; i < Nodes; i++)
+            for (int i = 0; i < Workers; i++)
                 cluster.UpdateSend(i, 1);
             cluster.Run(TimeSpan.FromMilliseconds(moment * 0.7));
             WorkerParts worker = cluster.Node(0).Worker;
-            for (int other = 1; other < Nodes; other++)
+            for (int other = 1; other < Workers; other++)
                 Assert.True(worker.Endpoint.RemovePeer($"w{other}"));
             cluster.Run(TimeSpan.FromMinutes(1));
             Assert.False(cluster.Node(0).Worker.Model!.Replica.Newest!.IsLeased);
             cluster.UpdateWait(0, 1);
 
-            for (int other = 1; other < Nodes; other++)
-                worker.Endpoint.AddPeer(new DpwaNode($"w{other}", "virtual", 45_000 + other));
+            for (int other = 1; other < Workers; other++)
+                worker.Endpoint.AddPeer(new WorkerAddress($"w{other}", "virtual", 45_000 + other));
             cluster.UpdateSend(0, 1);
             cluster.Run(Step);
             Assert.Equal(1, cluster.Node(0).Worker.Endpoint.Peers.Statuses(cluster.Now).Count(peer => peer.BytesSent > 0));
@@ -110,7 +110,7 @@ public class OfferFaultTests
         var cluster = new VirtualCluster(
             GossipMethods.Options("ad-psgd") with
             {
-                Nodes = [new("a", "virtual", 1), new("b", "virtual", 2)],
+                Workers = [new("a", "virtual", 1), new("b", "virtual", 2)],
                 Timeout = TimeSpan.FromMilliseconds(200),
             },
             ParameterLayout.Flat(3),
@@ -125,23 +125,23 @@ public class OfferFaultTests
             new DpwaOptions
             {
                 Method = "dpwa",
-                Nodes = [.. Enumerable.Range(0, Nodes).Select(i => new DpwaNode($"w{i}", "virtual", 45_000 + i))],
+                Workers = [.. Enumerable.Range(0, Workers).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
                 Timeout = TimeSpan.FromMilliseconds(200),
                 Exchange = kind,
             },
             ParameterLayout.Flat(3),
             seed);
-        for (int i = 0; i < Nodes; i++)
+        for (int i = 0; i < Workers; i++)
             cluster.Model(i).Values().Fill(i);
         return cluster;
     }
 
     private static void Round(VirtualCluster cluster)
     {
-        for (int i = 0; i < Nodes; i++)
+        for (int i = 0; i < Workers; i++)
             cluster.UpdateSend(i, 1);
         cluster.Run(Step);
-        for (int i = 0; i < Nodes; i++)
+        for (int i = 0; i < Workers; i++)
             cluster.UpdateWait(i, 1);
     }
 }

@@ -11,11 +11,11 @@ internal static class Simulations
     /// <summary>The options of the original library's method.</summary>
     public static DpwaOptions Pull { get; } = new() { Method = "dpwa" };
 
-    public static DpwaOptions Nodes(this DpwaOptions options, int nodes) =>
-        options with { Nodes = [.. Enumerable.Range(1, nodes).Select(i => new DpwaNode($"w{i}", "virtual", i))] };
+    public static DpwaOptions Workers(this DpwaOptions options, int nodes) =>
+        options with { Workers = [.. Enumerable.Range(1, nodes).Select(i => new WorkerAddress($"w{i}", "virtual", i))] };
 
     public static SimulationSettings Of(DpwaOptions options, int nodes, int rounds, int dimension = 1) =>
-        new() { Options = options.Nodes(nodes), Rounds = rounds, Problem = new() { Dimension = dimension } };
+        new() { Options = options.Workers(nodes), Rounds = rounds, Problem = new() { Dimension = dimension } };
 
     /// <summary>Returns a problem without a gradient, in which the models only take random steps.</summary>
     public static ProblemSettings Noise(int dimension, double rate) =>

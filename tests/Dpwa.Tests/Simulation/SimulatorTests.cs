@@ -146,7 +146,7 @@ public class SimulatorTests
         SimulationSettings settings = Settings with
         {
             Rounds = 60,
-            Options = GossipMethods.Options("ad-psgd").Nodes(8),
+            Options = GossipMethods.Options("ad-psgd").Workers(8),
             Problem = new() { Kind = (ProblemKind)kind, Noise = 0.1 },
         };
         SimulationResult result = Simulator.Run(settings);
@@ -160,13 +160,13 @@ public class SimulatorTests
         {
             Rounds = 100,
             Problem = new() { Kind = ProblemKind.Logistic, NonIid = true },
-            Options = GossipMethods.Options("ad-psgd").Nodes(8),
+            Options = GossipMethods.Options("ad-psgd").Workers(8),
         };
         RoundFigures together = Simulator.Run(settings).Rounds[^1];
         RoundFigures alone = Simulator.Run(settings with { Options = settings.Options with { FetchProbability = 0 } }).Rounds[^1];
         Assert.True(together.ConsensusDistance < alone.ConsensusDistance / 3, $"{together} against {alone}");
 
-        // Nodes that exchange are close to the mean model, so its loss on all labels is also theirs.
+        // Workers that exchange are close to the mean model, so its loss on all labels is also theirs.
         Assert.True(together.Loss < alone.Loss, $"{together} against {alone}");
         Assert.True(together.Loss < Math.Log(10) / 2, $"{together}");
     }

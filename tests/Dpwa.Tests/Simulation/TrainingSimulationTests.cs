@@ -138,7 +138,7 @@ public sealed class TrainingSimulationTests
     [Fact]
     public void A_configuration_for_another_number_of_workers_is_rejected()
     {
-        DpwaOptions three = Gossip with { Nodes = [new("a", "h", 1), new("b", "h", 2), new("c", "h", 3)] };
+        DpwaOptions three = Gossip with { Workers = [new("a", "h", 1), new("b", "h", 2), new("c", "h", 3)] };
         ArgumentException error = Assert.Throws<ArgumentException>(() => Simulation(new() { Options = three }, Models(2, _ => 0)));
         Assert.Contains("have 3 workers, but there are 2 trainers", error.Message, StringComparison.Ordinal);
     }

@@ -8,7 +8,7 @@ public class VirtualClusterTests
     private static readonly DpwaOptions Options = new()
     {
         Method = "dpwa",
-        Nodes = [.. Enumerable.Range(0, 3).Select(i => new DpwaNode($"w{i + 1}", "virtual", 45_000 + i))],
+        Workers = [.. Enumerable.Range(0, 3).Select(i => new WorkerAddress($"w{i + 1}", "virtual", 45_000 + i))],
     };
 
     [Fact]

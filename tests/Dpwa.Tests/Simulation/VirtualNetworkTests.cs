@@ -6,7 +6,7 @@ namespace Dpwa.Tests.Simulation;
 /// <summary>Tests the simulated network, and how nodes behave in it.</summary>
 public class VirtualNetworkTests
 {
-    private static readonly DpwaOptions Pair = GossipMethods.Options("dpwa").Nodes(2);
+    private static readonly DpwaOptions Pair = GossipMethods.Options("dpwa").Workers(2);
 
     [Fact]
     public void However_latencies_vary_messages_of_a_connection_arrive_in_order()
@@ -45,7 +45,7 @@ public class VirtualNetworkTests
         // Only the first node has published, so all others fetch from it. Its link transfers one model per second.
         const int values = 1_000_000;
         var network = new VirtualNetworkSettings { BytesPerSecond = values * sizeof(float) };
-        var cluster = new VirtualCluster(GossipMethods.Options("dpwa").Nodes(4), ParameterLayout.Flat(values), seed: 1, network);
+        var cluster = new VirtualCluster(GossipMethods.Options("dpwa").Workers(4), ParameterLayout.Flat(values), seed: 1, network);
         cluster.UpdateSend(0, 1);
         var done = new List<TimeSpan>();
         for (int i = 1; i < 4; i++)
@@ -73,7 +73,7 @@ public class VirtualNetworkTests
         var rates = Distribution.LogNormal(values * sizeof(float), 1);
         double[] takes = [.. VirtualNetwork.Rates(rates, nodes, seed).Select(rate => values * sizeof(float) / rate)];
         Assert.True(takes.Max() > 3 * takes.Min(), $"from {takes.Min()} to {takes.Max()} s");
-        DpwaOptions options = new DpwaOptions { Method = "dpwa", Timeout = TimeSpan.FromSeconds(60) }.Nodes(nodes);
+        DpwaOptions options = new DpwaOptions { Method = "dpwa", Timeout = TimeSpan.FromSeconds(60) }.Workers(nodes);
         for (int i = 1; i < nodes; i++)
         {
             // Only the first node has published.

@@ -103,7 +103,7 @@ public class SketchTests
 
     private static double? Distance(params float[][] sketches) => ConsensusDistance.Estimate(sketches.Select(s => Of(s)));
 
-    private static NodeStatus Of(float[] sketch, ulong fingerprint = 1) => new()
+    private static WorkerStatus Of(float[] sketch, ulong fingerprint = 1) => new()
     {
         Name = "w1",
         Version = "1",

@@ -19,16 +19,16 @@ public class StatusTests
     {
         await using var mesh = Mesh.Published(2, i => [i, i, i]);
         float[] values = [0, 0, 0];
-        using NodeQuery query = Query(mesh.Nodes[0]);
-        NodeStatus first = await Ask(query, withSketch: true);
+        using NodeQuery query = Query(mesh.Workers[0]);
+        WorkerStatus first = await Ask(query, withSketch: true);
         Assert.Equal(("w1", 1L, 1d), (first.Name, first.Round, first.Clock));
         ExchangeRecord alone = Assert.Single(first.Exchanges);
         Assert.Equal((1L, UpdateOutcome.NoPeer), (alone.Number, alone.Outcome));
         Assert.StartsWith("there are no peers", alone.Reason, StringComparison.Ordinal);
 
-        mesh.Nodes[0].AddSamples(32);
+        mesh.Workers[0].AddSamples(32);
         Assert.Equal(UpdateOutcome.Averaged, mesh.Step(0, values, loss: 0.25).Outcome);
-        NodeStatus second = await Ask(query, withSketch: true);
+        WorkerStatus second = await Ask(query, withSketch: true);
 
         Assert.Equal((2L, 0.25, 32L, 1L, 0L), (second.Round, second.Loss, second.Samples, second.Averaged, second.Failed));
         ExchangeRecord averaged = Assert.Single(second.Exchanges);
@@ -39,15 +39,15 @@ public class StatusTests
         Assert.Equal("w2", Assert.Single(second.Peers).Name);
         Assert.Equal((2L, 3L), (second.PublishedRound, second.Elements));
         Assert.Empty((await Ask(query)).Exchanges);
-        Assert.Equal(second.Incarnation, mesh.Nodes[0].Status.Incarnation);
-        await Eventually.NothingIsLeased(mesh.Nodes);
+        Assert.Equal(second.Incarnation, mesh.Workers[0].Status.Incarnation);
+        await Eventually.NothingIsLeased(mesh.Workers);
     }
 
     [Fact]
     public void A_loss_is_reported_from_the_first_batch_on()
     {
         using var mesh = VirtualMesh.Start(1);
-        DpwaConnection worker = mesh.Nodes[0];
+        DpwaConnection worker = mesh.Workers[0];
         Assert.Equal((WorkerPhase.Starting, null), (worker.Status.Phase, worker.Status.Loss));
         worker.UpdateSend([1], 0.881);
         Assert.Equal((WorkerPhase.Training, null), (worker.Status.Phase, worker.Status.Loss));
@@ -62,13 +62,13 @@ public class StatusTests
         using var mesh = VirtualMesh.Published([[0], [1]]);
         mesh.Cluster.After(TimeSpan.FromSeconds(5), () =>
         {
-            Assert.Equal([WorkerPhase.Merging, WorkerPhase.Training], mesh.Nodes.Select(worker => worker.Status.Phase));
-            mesh.Nodes[1].FinalMerge([1], 1);
+            Assert.Equal([WorkerPhase.Merging, WorkerPhase.Training], mesh.Workers.Select(worker => worker.Status.Phase));
+            mesh.Workers[1].FinalMerge([1], 1);
         });
 
-        mesh.Nodes[0].FinalMerge([0], 1);
+        mesh.Workers[0].FinalMerge([0], 1);
 
-        Assert.All(mesh.Nodes, worker => Assert.Equal(WorkerPhase.Merged, worker.Status.Phase));
+        Assert.All(mesh.Workers, worker => Assert.Equal(WorkerPhase.Merged, worker.Status.Phase));
     }
 
     [Fact]
@@ -76,15 +76,15 @@ public class StatusTests
     {
         await using var mesh = Mesh.Published(2, i => [i == 0 ? 1 : 4, 0, 0]);
         await using var fresh = Mesh.Start(1, Mesh.Options with { TimeProvider = new PatientTime() });
-        using NodeQuery one = Query(mesh.Nodes[0]), two = Query(mesh.Nodes[1]), three = Query(fresh.Nodes[0]);
-        NodeStatus[] all = [await Ask(one, withSketch: true), await Ask(two, withSketch: true), await Ask(three, withSketch: true)];
+        using NodeQuery one = Query(mesh.Workers[0]), two = Query(mesh.Workers[1]), three = Query(fresh.Workers[0]);
+        WorkerStatus[] all = [await Ask(one, withSketch: true), await Ask(two, withSketch: true), await Ask(three, withSketch: true)];
         Assert.Equal(1.5, ConsensusDistance.Estimate(all)!.Value, 1e-6);
         Assert.Empty((await Ask(one)).Sketch);
 
-        fresh.Nodes[0].UpdateSend([1], 1);
+        fresh.Workers[0].UpdateSend([1], 1);
         Assert.NotEmpty((await Ask(three, withSketch: true)).Sketch);
-        fresh.Nodes[0].UpdateWait([1], 1);
-        fresh.Nodes[0].FinalMerge([1], 1);
+        fresh.Workers[0].UpdateWait([1], 1);
+        fresh.Workers[0].FinalMerge([1], 1);
         Assert.Empty((await Ask(three, withSketch: true)).Sketch);
     }
 
@@ -95,11 +95,11 @@ public class StatusTests
         float[] values = [1];
         for (int step = 0; step < 600; step++)
         {
-            mesh.Nodes[0].UpdateSend(values, double.NaN);
-            mesh.Nodes[0].UpdateWait(values, double.NaN);
+            mesh.Workers[0].UpdateSend(values, double.NaN);
+            mesh.Workers[0].UpdateWait(values, double.NaN);
         }
 
-        NodeStatus status = mesh.Nodes[0].Status;
+        WorkerStatus status = mesh.Workers[0].Status;
         Assert.Equal((512, 89L, 600L), (status.Exchanges.Count, status.Exchanges[0].Number, status.Exchanges[^1].Number));
         Assert.Equal((0L, 600L, null), (status.Failed, status.Round, status.Loss));
     }
@@ -107,13 +107,13 @@ public class StatusTests
     [Fact]
     public async Task A_worker_that_was_started_again_is_asked_on_a_new_connection_and_counts_from_1()
     {
-        var node = new DpwaNode("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
-        var options = new DpwaOptions { Nodes = [node], TimeProvider = new PatientTime() };
+        var node = new WorkerAddress("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
+        var options = new DpwaOptions { Workers = [node], TimeProvider = new PatientTime() };
         var first = new DpwaConnection("w1", options);
         using NodeQuery query = Query(first);
         first.UpdateSend([1], 1);
         first.UpdateWait([1], 1);
-        NodeStatus before = await Ask(query);
+        WorkerStatus before = await Ask(query);
         Assert.Single(before.Exchanges);
         await first.DisposeAsync();
 
@@ -147,7 +147,7 @@ public class StatusTests
     [Fact]
     public void Text_in_a_status_can_neither_control_a_terminal_nor_be_missing()
     {
-        NodeStatus status = Read("""
+        WorkerStatus status = Read("""
             "name":null,"version":"1\u001b[2J","outcomes":null,"sketch":null,
             "peers":[null,{"lastError":"a\nb"}],"exchanges":[{"peer":"\u202ew2","reason":"\u0007"}]
             """)!;
@@ -179,7 +179,7 @@ public class StatusTests
     [InlineData("exchanges", "{}", 512)]
     [InlineData("sketch", "1", 1024)]
     [InlineData("outcomes", "1", 64)]
-    [InlineData("peers", "{}", NodeStatus.MaxPeers)]
+    [InlineData("peers", "{}", WorkerStatus.MaxPeers)]
     public void A_status_with_a_list_that_is_too_long_is_rejected(string name, string item, int most)
     {
         Assert.NotNull(Read(List(most)));
@@ -191,7 +191,7 @@ public class StatusTests
     [Fact]
     public void The_status_of_a_newer_version_is_read_as_far_as_it_is_known()
     {
-        NodeStatus status = Read(Named + """
+        WorkerStatus status = Read(Named + """
             "round":7,"mood":{"good":true},"peers":[{"name":"w2","state":"Dreaming","lastFailure":"Bored","tail":[1]}],
             "exchanges":[{"number":1,"outcome":"Dreamt"}]
             """)!;
@@ -201,18 +201,18 @@ public class StatusTests
 
     private const string Named = "\"name\":\"w1\",\"version\":\"1\",";
 
-    private static NodeStatus? Read(string members) => NodeStatus.TryDecode(Encoding.UTF8.GetBytes(
+    private static WorkerStatus? Read(string members) => WorkerStatus.TryDecode(Encoding.UTF8.GetBytes(
         $$"""{"incarnation":1,"process":1,"started":"2026-01-01T00:00:00Z","now":"2026-01-01T00:00:00Z",{{members}}}"""));
 
-    private static Task<NodeStatus> Ask(NodeQuery query, bool withSketch = false) =>
+    private static Task<WorkerStatus> Ask(NodeQuery query, bool withSketch = false) =>
         query.AskAsync(withSketch, TestContext.Current.CancellationToken);
 
     private static NodeQuery Query(DpwaConnection worker) =>
-        Query(new DpwaNode(worker.Status.Name, "127.0.0.1", Pair.PortOf(worker.ListenEndPoint)));
+        Query(new WorkerAddress(worker.Status.Name, "127.0.0.1", Pair.PortOf(worker.ListenEndPoint)));
 
-    private static NodeQuery Query(DpwaNode node)
+    private static NodeQuery Query(WorkerAddress node)
     {
-        DpwaOptions options = Mesh.Options with { Nodes = [node] };
+        DpwaOptions options = Mesh.Options with { Workers = [node] };
         return new(new SocketHost(options, identity: null), identity: "", node, options);
     }
 }

@@ -4,12 +4,12 @@ namespace Dpwa.Tests.Support;
 /// <remarks>Use it only for what needs sockets or threads. Tests of behavior use <see cref="VirtualMesh"/>.</remarks>
 internal sealed class Mesh : IAsyncDisposable
 {
-    private Mesh(DpwaConnection[] nodes) => Nodes = nodes;
+    private Mesh(DpwaConnection[] nodes) => Workers = nodes;
 
     /// <summary>The default options. Nothing times out, however busy the machine is, and the pace does not select a codec.</summary>
     public static DpwaOptions Options { get; } = new() { Seed = 1, Transport = TransportChoice.Tcp, TimeProvider = new StandingTime() };
 
-    public DpwaConnection[] Nodes { get; }
+    public DpwaConnection[] Workers { get; }
 
     public static Mesh Start(int count, DpwaOptions? options = null)
     {
@@ -42,18 +42,18 @@ internal sealed class Mesh : IAsyncDisposable
     /// <summary>Runs a step of one worker whose batch lasts until the exchange has ended on both sides.</summary>
     public UpdateResult Step(int index, float[] model, double loss = 1)
     {
-        Nodes[index].UpdateSend(model, loss);
-        Eventually.Idle(Nodes[index]);
-        Eventually.Idle(Nodes);
-        return Nodes[index].UpdateWait(model, loss);
+        Workers[index].UpdateSend(model, loss);
+        Eventually.Idle(Workers[index]);
+        Eventually.Idle(Workers);
+        return Workers[index].UpdateWait(model, loss);
     }
 
-    public async ValueTask DisposeAsync() => await Task.WhenAll(Nodes.Select(n => n.DisposeAsync().AsTask()));
+    public async ValueTask DisposeAsync() => await Task.WhenAll(Workers.Select(n => n.DisposeAsync().AsTask()));
 
     private static DpwaConnection[] Strangers(int count, DpwaOptions? options)
     {
         options ??= Options;
-        return [.. Enumerable.Range(0, count).Select(i => new DpwaConnection(Address(i).Name, options with { Nodes = [Address(i)] }))];
+        return [.. Enumerable.Range(0, count).Select(i => new DpwaConnection(Address(i).Name, options with { Workers = [Address(i)] }))];
     }
 
     private static void Introduce(DpwaConnection[] nodes)
@@ -68,5 +68,5 @@ internal sealed class Mesh : IAsyncDisposable
         }
     }
 
-    private static DpwaNode Address(int index) => new($"w{index + 1}", "127.0.0.1", 0);
+    private static WorkerAddress Address(int index) => new($"w{index + 1}", "127.0.0.1", 0);
 }

@@ -18,8 +18,8 @@ internal sealed class VirtualMesh : IDisposable
     /// <summary>Creates a cluster in which no worker runs yet.</summary>
     public VirtualMesh(int count, DpwaOptions? options = null, VirtualNetworkSettings? network = null)
     {
-        Options = (options ?? new()).Nodes(count);
-        (Cluster, Nodes) = (new(Options, seed: 1, network), new DpwaConnection[count]);
+        Options = (options ?? new()).Workers(count);
+        (Cluster, Workers) = (new(Options, seed: 1, network), new DpwaConnection[count]);
     }
 
     public DpwaOptions Options { get; }
@@ -27,7 +27,7 @@ internal sealed class VirtualMesh : IDisposable
     public VirtualCluster Cluster { get; }
 
     /// <summary>The newest connection of each worker.</summary>
-    public DpwaConnection[] Nodes { get; }
+    public DpwaConnection[] Workers { get; }
 
     public static VirtualMesh Start(int count, DpwaOptions? options = null, VirtualNetworkSettings? network = null)
     {
@@ -43,10 +43,10 @@ internal sealed class VirtualMesh : IDisposable
         var mesh = new VirtualMesh(models.Length, options, network);
         for (int i = 0; i < models.Length; i++)
         {
-            mesh.Connect(i, options: mesh.Options with { Nodes = [mesh.Options.Nodes[i]] }).UpdateSend(models[i], 1);
-            mesh.Nodes[i].UpdateWait(models[i], 1);
-            foreach (DpwaNode peer in mesh.Options.Nodes.Where((_, other) => other != i))
-                mesh.Nodes[i].AddPeer(peer);
+            mesh.Connect(i, options: mesh.Options with { Workers = [mesh.Options.Workers[i]] }).UpdateSend(models[i], 1);
+            mesh.Workers[i].UpdateWait(models[i], 1);
+            foreach (WorkerAddress peer in mesh.Options.Workers.Where((_, other) => other != i))
+                mesh.Workers[i].AddPeer(peer);
         }
 
         return mesh;
@@ -55,25 +55,25 @@ internal sealed class VirtualMesh : IDisposable
     /// <inheritdoc cref="VirtualCluster.Connect"/>
     public DpwaConnection Connect(int index, IParameterSet? parameters = null, DpwaOptions? options = null)
     {
-        _all.Add(Nodes[index] = Cluster.Connect(index, parameters, options));
-        return Nodes[index];
+        _all.Add(Workers[index] = Cluster.Connect(index, parameters, options));
+        return Workers[index];
     }
 
     /// <summary>Runs a step of one worker.</summary>
     public UpdateResult Step(int index, float[] model, double loss = 1)
     {
-        Nodes[index].UpdateSend(model, loss);
+        Workers[index].UpdateSend(model, loss);
         Cluster.Run(Batch);
-        return Nodes[index].UpdateWait(model, loss);
+        return Workers[index].UpdateWait(model, loss);
     }
 
     /// <summary>Runs a step of all workers at the same time.</summary>
     public UpdateResult[] Step(float[][] models)
     {
         for (int i = 0; i < models.Length; i++)
-            Nodes[i].UpdateSend(models[i], 1);
+            Workers[i].UpdateSend(models[i], 1);
         Cluster.Run(Batch);
-        return [.. models.Select((model, i) => Nodes[i].UpdateWait(model, 1))];
+        return [.. models.Select((model, i) => Workers[i].UpdateWait(model, 1))];
     }
 
     /// <summary>Makes a blocking call for several workers at the same time. Each begins while the one before waits.</summary>
@@ -99,7 +99,7 @@ internal sealed class VirtualMesh : IDisposable
     public void AssertNothingIsLeased()
     {
         Cluster.Run(Batch);
-        Assert.DoesNotContain(Nodes.Where((_, i) => Cluster.Host(i) is { IsDown: false }), Inside.HoldsLeases);
+        Assert.DoesNotContain(Workers.Where((_, i) => Cluster.Host(i) is { IsDown: false }), Inside.HoldsLeases);
     }
 
     /// <summary>The meter of the process would otherwise keep the workers, and report them to other tests.</summary>

@@ -88,7 +88,7 @@ public sealed class ResumeTests : IDisposable
                 ("fc", nn.Linear(16, 2)));
             Optimizer = Made[optimizer](Net.parameters());
             Worker = new DpwaTorchAdapter(
-                Net, "w1", new DpwaOptions { Nodes = [new("w1", "127.0.0.1", 0)] }, new() { Optimizer = Optimizer });
+                Net, "w1", new DpwaOptions { Workers = [new("w1", "127.0.0.1", 0)] }, new() { Optimizer = Optimizer });
         }
 
         public nn.Module Net { get; }

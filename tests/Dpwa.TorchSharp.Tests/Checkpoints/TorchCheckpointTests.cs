@@ -107,7 +107,7 @@ public sealed class TorchCheckpointTests : IDisposable
     public void A_worker_that_returns_takes_the_model_of_a_peer_or_else_its_checkpoint(bool peerTrains, float expected)
     {
         using Linear saved = Filled(1), theirs = Filled(2), own = Filled(0);
-        var cluster = new VirtualCluster(new() { Nodes = [new("back", "back", 1), new("peer", "peer", 1)] }, seed: 1);
+        var cluster = new VirtualCluster(new() { Workers = [new("back", "back", 1), new("peer", "peer", 1)] }, seed: 1);
         using (DpwaTorchAdapter before = Join(saved, 0))
             TorchCheckpoint.Save(File, saved, adapter: before);
         cluster.Kill(0);
@@ -153,7 +153,7 @@ public sealed class TorchCheckpointTests : IDisposable
         Assert.Contains("its optimizer is SGD, not Adam", Refusal(() => TorchCheckpoint.Load(File, same, adam)), StringComparison.Ordinal);
         Assert.Contains(
             "would not be loaded: dpwa.optimizer.conv", Refusal(() => TorchCheckpoint.Load(File, same)), StringComparison.Ordinal);
-        using var worker = new DpwaTorchAdapter(same, "w1", new DpwaOptions { Nodes = [new("w1", "127.0.0.1", 0)] });
+        using var worker = new DpwaTorchAdapter(same, "w1", new DpwaOptions { Workers = [new("w1", "127.0.0.1", 0)] });
         using SGD right = optim.SGD(same.parameters(), 1, momentum: 0.5);
         Assert.Contains(
             "it has no worker's state", Refusal(() => TorchCheckpoint.Load(File, same, right, worker)), StringComparison.Ordinal);

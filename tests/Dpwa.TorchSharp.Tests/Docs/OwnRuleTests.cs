@@ -13,7 +13,7 @@ public class OwnRuleTests
     {
         DpwaOptions options = GossipMethods.Options("dpwa") with
         {
-            Nodes = [.. Names.Select(name => new DpwaNode(name, name, 1))],
+            Workers = [.. Names.Select(name => new WorkerAddress(name, name, 1))],
             Rule = new Snippets.Ring(),
         };
         var cluster = new VirtualCluster(options, seed: 1);

@@ -10,7 +10,7 @@ public sealed class SnippetTests
     [Fact]
     public void A_data_loader_gives_each_worker_another_share_in_each_epoch()
     {
-        var options = new DpwaOptions { Nodes = [new("w1", "127.0.0.1", 0), new("w2", "127.0.0.1", 0)] };
+        var options = new DpwaOptions { Workers = [new("w1", "127.0.0.1", 0), new("w2", "127.0.0.1", 0)] };
         using Linear net = nn.Linear(1, 1);
         var seen = new Dictionary<string, List<long>>();
         foreach (string name in new[] { "w1", "w2" })

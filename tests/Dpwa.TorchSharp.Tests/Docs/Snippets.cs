@@ -111,13 +111,13 @@ internal static class Snippets
     private static void MonitoringLogs(nn.Module net)
     {
         using ILoggerFactory loggers = LoggerFactory.Create(b => b.AddJsonConsole());
-        WorkerPlace place = WorkerPlace.Find(options => options with { LoggerFactory = loggers });
+        WorkerInfo place = WorkerInfo.Find(options => options with { LoggerFactory = loggers });
         using var dpwa = new DpwaTorchAdapter(net, place);
     }
 
     private static void SlurmCheckpoint(DpwaTorchAdapter dpwa, nn.Module net, OptimizerHelper optimizer, string checkpoint)
     {
-        if (File.Exists(checkpoint))                // such as $"worker{dpwa.Shard.Worker}.safetensors"
+        if (File.Exists(checkpoint))                // such as $"worker{dpwa.Shard.Rank}.safetensors"
             TorchCheckpoint.Load(checkpoint, net, optimizer, dpwa);
     }
 
@@ -125,7 +125,7 @@ internal static class Snippets
     {
         using var optimizer = optim.Adam(net.parameters());
         using var dpwa = new DpwaTorchAdapter(net, optimizer);
-        string checkpoint = $"worker{dpwa.Shard.Worker}.safetensors";       // each worker has its own
+        string checkpoint = $"worker{dpwa.Shard.Rank}.safetensors";       // each worker has its own
         int first = 0;
         if (File.Exists(checkpoint))
             first = int.Parse(TorchCheckpoint.Load(checkpoint, net, optimizer, dpwa)["epoch"]) + 1;
@@ -139,8 +139,8 @@ internal static class Snippets
     private static async Task Checkpoint()
     {
         float[] x = new float[1_000];
-        await using var node = new DpwaConnection(WorkerPlace.Find());
-        string checkpoint = $"worker{node.Shard.Worker}.safetensors";       // each worker has its own
+        await using var node = new DpwaConnection(WorkerInfo.Find());
+        string checkpoint = $"worker{node.Shard.Rank}.safetensors";       // each worker has its own
         if (File.Exists(checkpoint))
             DpwaCheckpoint.Load(checkpoint, node, x);               // before the first UpdateSend
         node.Bootstrap(x);                                          // copies a peer's model if that is far ahead
@@ -150,14 +150,14 @@ internal static class Snippets
 
     private static void TorchSharpOptions(nn.Module net, OptimizerHelper optimizer)
     {
-        WorkerPlace place = WorkerPlace.Find(options => options with { ExchangeEvery = 2 });
+        WorkerInfo place = WorkerInfo.Find(options => options with { ExchangeEvery = 2 });
         using var dpwa = new DpwaTorchAdapter(net, place, new DpwaTorchOptions { Optimizer = optimizer });
     }
 
     private static void Gpus(nn.Module net)
     {
-        WorkerPlace place = WorkerPlace.Find();
-        net.to(new Device(DeviceType.CUDA, place.LocalIndex % cuda.device_count()));
+        WorkerInfo place = WorkerInfo.Find();
+        net.to(new Device(DeviceType.CUDA, place.LocalRank % cuda.device_count()));
         using var optimizer = optim.Adam(net.parameters());
         using var dpwa = new DpwaTorchAdapter(net, place, new DpwaTorchOptions { Optimizer = optimizer });
     }
@@ -168,7 +168,7 @@ internal static class Snippets
         const double rate = 0.1;
         using var optimizer = optim.SGD(net.parameters(), rate, momentum: 0.9);
         using var dpwa = new DpwaTorchAdapter(net, optimizer);
-        string checkpoint = $"worker{dpwa.Shard.Worker}.safetensors";       // each worker has its own
+        string checkpoint = $"worker{dpwa.Shard.Rank}.safetensors";       // each worker has its own
         if (File.Exists(checkpoint))
             TorchCheckpoint.Load(checkpoint, net, optimizer, dpwa);
         foreach (long step in dpwa.Steps(steps).TakeWhile(_ => !StopSignal.Token.IsCancellationRequested))
@@ -210,7 +210,7 @@ internal static class Snippets
 
     private static void OwnRule(nn.Module net)
     {
-        using var dpwa = new DpwaTorchAdapter(net, WorkerPlace.Find(options => options with { Rule = new Ring() }));
+        using var dpwa = new DpwaTorchAdapter(net, WorkerInfo.Find(options => options with { Rule = new Ring() }));
     }
 
     internal class Ring : GossipRule

@@ -48,7 +48,7 @@ internal sealed class LiveCluster : IAsyncDisposable
         foreach (string[] names in Enumerable.Range(1, workers).Select(i => $"w{i}").Chunk(inProcess))
             cluster.Start(string.Join(',', names));
         cluster._server = await DashboardServer.StartAsync(
-            new() { Title = "dpwa.yaml", Nodes = [.. cluster._options.Nodes.Select(node => node.Name)], Data = cluster.Data, Port = 0 });
+            new() { Title = "dpwa.yaml", Workers = [.. cluster._options.Workers.Select(w => w.Name)], Data = cluster.Data, Port = 0 });
         cluster._watching = cluster._server.WatchAsync(
             cluster._watch.WatchAsync(TimeSpan.FromSeconds(1), cluster._end.Token), cluster._end.Token);
         return cluster;

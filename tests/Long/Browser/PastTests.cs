@@ -212,7 +212,7 @@ public sealed class PastTests(Chromium chromium) : IClassFixture<Chromium>
             new()
             {
                 Title = "dpwa.yaml",
-                Nodes = ["w1", "w2"],
+                Workers = ["w1", "w2"],
                 Data = folder.File("runs.db"),
                 Port = 0,
                 Listen = IPAddress.Any,
@@ -238,7 +238,7 @@ public sealed class PastTests(Chromium chromium) : IClassFixture<Chromium>
     private static async Task<DashboardServer> Start(TemporaryFolder folder, int port = 0)
     {
         DashboardServer server = await DashboardServer.StartAsync(
-            new() { Title = "dpwa.yaml", Nodes = ["w1", "w2"], Data = folder.File("runs.db"), Port = port });
+            new() { Title = "dpwa.yaml", Workers = ["w1", "w2"], Data = folder.File("runs.db"), Port = port });
         await server.WatchAsync(
             new[] { Views.At(1000, Views.Silent("w1"), Views.Silent("w2")) }.ToAsyncEnumerable(), TestContext.Current.CancellationToken);
         return server;

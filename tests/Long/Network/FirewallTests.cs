@@ -29,7 +29,7 @@ public class FirewallTests
             (exitCode, report) = await cluster.CheckAsync(at: "w2");
 
         Assert.Equal((1, false), (exitCode, report.GetProperty("ok").GetBoolean()));
-        Assert.All(report.GetProperty("nodes").EnumerateArray(), node => Assert.Equal("running", node.GetProperty("state").GetString()));
+        Assert.All(report.GetProperty("workers").EnumerateArray(), node => Assert.Equal("running", node.GetProperty("state").GetString()));
         foreach ((string from, string to) in new[] { ("w1", "w3"), ("w3", "w1") })
         {
             Assert.Equal(kind, Link(report, from, to).GetProperty("failureKind").GetString());

@@ -4,7 +4,8 @@ using Dpwa.Runtime;
 namespace Dpwa.Cli.Run.Machine;
 
 /// <summary>The workers of a configuration, grouped by machine. Unknown are those whose host is.</summary>
-internal sealed record NodePlaces(IReadOnlyList<DpwaNode> Here, IReadOnlyList<DpwaNode> Elsewhere, IReadOnlyList<DpwaNode> Unknown);
+internal sealed record NodePlaces(
+    IReadOnlyList<WorkerAddress> Here, IReadOnlyList<WorkerAddress> Elsewhere, IReadOnlyList<WorkerAddress> Unknown);
 
 /// <summary>Finds the workers that belong to this machine.</summary>
 /// <param name="say">Receives a message for the user if a host is unknown.</param>
@@ -18,7 +19,7 @@ internal sealed class OwnNodes(IHostLookup hosts, TimeProvider time, Action<stri
     /// </summary>
     /// <exception cref="LaunchException">An address of a worker may belong to several machines, and each of them would
     /// start the worker.</exception>
-    public async Task<NodePlaces> FindAsync(IReadOnlyList<DpwaNode> nodes, CancellationToken ct = default)
+    public async Task<NodePlaces> FindAsync(IReadOnlyList<WorkerAddress> nodes, CancellationToken ct = default)
     {
         Dictionary<string, IReadOnlyList<IPAddress>> addresses = await ResolveAsync(nodes, ct);
         var here = nodes.Where(node => Of(node).Any(IsOnlyHere)).ToHashSet();
@@ -32,14 +33,14 @@ internal sealed class OwnNodes(IHostLookup hosts, TimeProvider time, Action<stri
         var unknown = nodes.Where(node => Of(node).Count == 0).ToList();
         return new([.. nodes.Where(here.Contains)], [.. nodes.Except(here).Except(unknown)], unknown);
 
-        IReadOnlyList<IPAddress> Of(DpwaNode node) => addresses.GetValueOrDefault(node.Host, []);
+        IReadOnlyList<IPAddress> Of(WorkerAddress node) => addresses.GetValueOrDefault(node.Host, []);
         bool IsOnlyHere(IPAddress address) => hosts.IsOwn(address) && hosts.VirtualBridgeOf(address) is null;
-        string Explain(DpwaNode node) => $"{(node.Source is null ? "" : $"{node.Source}: ")}{node.Host} is the address of "
+        string Explain(WorkerAddress node) => $"{(node.Source is null ? "" : $"{node.Source}: ")}{node.Host} is the address of "
             + $"{hosts.VirtualBridgeOf(Of(node)[0])}, which other machines may have too: each of them would start {node.Name}. "
             + "Use the address of a network card, or name the workers to start here with --names.";
     }
 
-    private async Task<Dictionary<string, IReadOnlyList<IPAddress>>> ResolveAsync(IReadOnlyList<DpwaNode> nodes, CancellationToken ct)
+    private async Task<Dictionary<string, IReadOnlyList<IPAddress>>> ResolveAsync(IReadOnlyList<WorkerAddress> nodes, CancellationToken ct)
     {
         var known = new Dictionary<string, IReadOnlyList<IPAddress>>(StringComparer.OrdinalIgnoreCase);
         string[] unknown = [.. nodes.Select(node => node.Host).Distinct(StringComparer.OrdinalIgnoreCase)];

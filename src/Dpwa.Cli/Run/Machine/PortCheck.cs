@@ -10,10 +10,10 @@ internal sealed class PortCheck(IHost host, DpwaOptions options)
     /// Returns one sentence for each worker that cannot listen, with its line in the configuration. An unknown host name is
     /// not a problem, because the worker waits until it is known.
     /// </summary>
-    public IReadOnlyList<string> FindProblems(IEnumerable<DpwaNode> nodes)
+    public IReadOnlyList<string> FindProblems(IEnumerable<WorkerAddress> nodes)
     {
         // All listen at the same time, because two workers may have the same port under different names of this machine.
-        var listeners = new List<(IDisposable Listener, DpwaNode Node)>();
+        var listeners = new List<(IDisposable Listener, WorkerAddress Node)>();
         try
         {
             return [.. nodes.Select(node => FindProblem(node, listeners)).OfType<string>()];
@@ -24,7 +24,7 @@ internal sealed class PortCheck(IHost host, DpwaOptions options)
         }
     }
 
-    private string? FindProblem(DpwaNode node, List<(IDisposable Listener, DpwaNode Node)> listeners)
+    private string? FindProblem(WorkerAddress node, List<(IDisposable Listener, WorkerAddress Node)> listeners)
     {
         try
         {
@@ -34,7 +34,7 @@ internal sealed class PortCheck(IHost host, DpwaOptions options)
         catch (DpwaBindException e)
         {
             if (WorkerListener.MayPass(node, e)) return null;
-            DpwaNode? other = listeners.Find(open => open.Node.Port == node.Port).Node;
+            WorkerAddress? other = listeners.Find(open => open.Node.Port == node.Port).Node;
             return other is null ? e.Message : $"{node.Source}: worker '{node.Name}' has the same address and port as '{other.Name}'.";
         }
     }

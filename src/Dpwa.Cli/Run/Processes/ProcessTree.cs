@@ -112,7 +112,7 @@ internal sealed class SessionTree(int leader, string runId, string worker) : Pro
     {
         string[] variables = ProcessTable.Variables(process.Id);
         return variables.Contains($"{WorkerGroup.RunIdVariable}={runId}", StringComparer.Ordinal)
-            && variables.Contains($"{WorkerPlace.NameVariable}={worker}", StringComparer.Ordinal)
+            && variables.Contains($"{WorkerInfo.NameVariable}={worker}", StringComparer.Ordinal)
             && variables.Any(pair => pair.StartsWith($"{Torchrun.RunVariable}=", StringComparison.Ordinal));
     }
 }

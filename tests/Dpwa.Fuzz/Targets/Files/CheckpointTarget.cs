@@ -12,7 +12,7 @@ namespace Dpwa.Fuzz.Targets.Files;
 /// </summary>
 internal sealed class CheckpointTarget : FuzzTarget
 {
-    private static readonly DpwaOptions Options = new() { Nodes = [new("w1", "127.0.0.1", 0)], Transport = TransportChoice.Tcp };
+    private static readonly DpwaOptions Options = new() { Workers = [new("w1", "127.0.0.1", 0)], Transport = TransportChoice.Tcp };
     private static readonly ParameterLayout Layout = new(
     [
         new TensorInfo("weight", [2, 3], ElementType.Float32, TensorRole.Parameter),

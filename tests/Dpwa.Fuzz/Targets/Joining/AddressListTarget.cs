@@ -28,7 +28,7 @@ internal sealed class AddressListTarget : FuzzTarget
         if (AddressList.TryDecode(input, Workers) is not { } nodes)
             return false;
         Require(nodes.Select(node => Places.IndexOf(node.Name, Workers)).OfType<int>().Distinct().Count() == nodes.Count, "a wrong name");
-        foreach (DpwaNode node in nodes)
+        foreach (WorkerAddress node in nodes)
             ForPeople.Check(node.Address);
         byte[] again = AddressList.Encode(nodes);
         Require(again.Length <= AddressList.MaxBytes(nodes.Count), "a list is too long to be passed on");

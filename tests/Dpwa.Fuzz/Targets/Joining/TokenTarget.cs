@@ -50,7 +50,7 @@ internal sealed class TokenTarget : FuzzTarget
             return false;
         }
 
-        new DpwaOptions { Cluster = token.Cluster, Members = new() { Gossip = token.Workers }, Nodes = [token.Inviter] }.Validate();
+        new DpwaOptions { Cluster = token.Cluster, Discovery = new() { Gossip = token.Workers }, Workers = [token.Inviter] }.Validate();
         ForPeople.Check(token.Inviter.Address);
         Require(!token.ToString().Contains(token.Key, StringComparison.Ordinal), "a description shows the key");
         var again = JoinToken.Parse(token.Encode());

@@ -12,7 +12,7 @@ namespace Dpwa.Fuzz.Targets.Run;
 /// </summary>
 internal sealed class RunStateTarget : FuzzTarget
 {
-    private static readonly DpwaOptions Options = new() { Nodes = [new("w1", "virtual", 1), new("w2", "virtual", 2)] };
+    private static readonly DpwaOptions Options = new() { Workers = [new("w1", "virtual", 1), new("w2", "virtual", 2)] };
 
     public override string Name => "run-states";
 

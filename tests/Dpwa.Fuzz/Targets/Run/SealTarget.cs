@@ -25,5 +25,5 @@ internal sealed class SealTarget : FuzzTarget
         return true;
     }
 
-    private static IEnumerable<string> NamesIn(SealedModel model) => model.Members.Concat(model.Outliers).Concat(model.Stale);
+    private static IEnumerable<string> NamesIn(SealedModel model) => model.Contributors.Concat(model.Outliers).Concat(model.Stale);
 }

@@ -90,7 +90,7 @@ internal sealed class Session
     }
 
     private async ValueTask AskAsync() =>
-        await _peer.TalkAsync(await _cluster.Node(1).Host.ConnectAsync(_settings.Options.Nodes[0]).ConfigureAwait(false), begins: true)
+        await _peer.TalkAsync(await _cluster.Node(1).Host.ConnectAsync(_settings.Options.Workers[0]).ConfigureAwait(false), begins: true)
             .ConfigureAwait(false);
 
     /// <summary>Lets time pass until something has ended, which must not take longer than the worker promises.</summary>

@@ -21,7 +21,7 @@ internal readonly struct SessionSettings(byte first, byte second)
 
     public DpwaOptions Options => new()
     {
-        Nodes = [new(Session.Name, "virtual", 1), new(Session.Peer, "virtual", 2)],
+        Workers = [new(Session.Name, "virtual", 1), new(Session.Peer, "virtual", 2)],
         Exchange = Kinds[first & 3],
         Codec = (first & 4) != 0 ? PayloadCodec.Difference : PayloadCodec.Float32,
         Interpolation = (second & 128) != 0 ? "loss" : "clock",

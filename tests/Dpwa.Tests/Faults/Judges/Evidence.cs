@@ -33,7 +33,7 @@ internal sealed class Evidence(ClusterPlan plan, VirtualCluster cluster, ModelVa
 
     public double[] Of(in MessageHeader theirs) => Published[(theirs.Incarnation, theirs.Sequence)];
 
-    public int IndexOf(string name) => plan.Options.Nodes.Index().First(node => node.Item.Name == name).Index;
+    public int IndexOf(string name) => plan.Options.Workers.Index().First(node => node.Item.Name == name).Index;
 
     public void Count(Occurrence occurrence, bool hasOccurred = true)
     {

@@ -62,12 +62,12 @@ public class SharingTests
     {
         using var folder = new Folder();
         int port = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
-        DpwaNode[] nodes = [new("w1", "127.0.0.1", port), new("w2", "127.0.0.1", port + 1)];
+        WorkerAddress[] nodes = [new("w1", "127.0.0.1", port), new("w2", "127.0.0.1", port + 1)];
         string config = folder.Write(
             "dpwa.yaml",
             $"method: ad-psgd\ntransport: shared_memory\nnodes:\n- {{name: w1, host: 127.0.0.1, port: {port}}}\n"
                 + $"- {{name: w2, host: 127.0.0.1, port: {port + 1}}}\n");
-        await using var worker = new DpwaConnection("w1", Options with { Nodes = nodes, Transport = TransportChoice.SharedMemory });
+        await using var worker = new DpwaConnection("w1", Options with { Workers = nodes, Transport = TransportChoice.SharedMemory });
         float[] model = new float[Length];
         HashSet<string> files = [];
         using Process peer = Start(config);
@@ -119,8 +119,8 @@ public class SharingTests
         public Two(params TransportChoice[] choices)
         {
             int port = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
-            DpwaNode[] nodes = [new("w1", "127.0.0.1", port), new("w2", "127.0.0.1", port + 1)];
-            DpwaOptions options = Options with { Nodes = nodes };
+            WorkerAddress[] nodes = [new("w1", "127.0.0.1", port), new("w2", "127.0.0.1", port + 1)];
+            DpwaOptions options = Options with { Workers = nodes };
             _workers = [.. nodes.Select((node, i) => new DpwaConnection(node.Name, options with { Transport = choices[i] }))];
             Models[1].AsSpan().Fill(8);
         }

@@ -36,14 +36,14 @@ export class Charts {
     this.#charts.failures.set(failed > 0 ? one("failed", bad, each) : [], from, to, "No exchange has failed.");
     const sub = (id, text) => (document.getElementById(id).textContent = text);
     sub("throughput-sub", `${run.hasSamples ? "Samples" : "Steps"} per second, all workers`);
-    sub("loss-sub", run.nodes.size > COLOURS ? `Each of ${run.nodes.size} workers, and their mean` : "Each worker");
+    sub("loss-sub", run.workers.size > COLOURS ? `Each of ${run.workers.size} workers, and their mean` : "Each worker");
   }
 
   #losses(run, selected) {
-    const nodes = [...run.nodes.values()];
+    const workers = [...run.workers.values()];
     const { series, text } = this.#colours;
-    const isMany = nodes.length > COLOURS;
-    const lines = nodes.map((node, i) => ({
+    const isMany = workers.length > COLOURS;
+    const lines = workers.map((node, i) => ({
       name: node.name, points: run.points(node.loss), colour: isMany ? series[node.name === selected ? 1 : 0] : series[i],
       width: node.name === selected ? 3 : isMany ? 1 : 1.8,
       opacity: selected ? (node.name === selected ? 1 : 0.2) : isMany ? 0.3 : 1,

@@ -38,18 +38,18 @@ export class Graph {
   }
 
   /** Draws workers ({ name, state }) and past exchanges ({ from, to, averaged, failed }). */
-  set(nodes, edges, selected) {
-    this.#empty.textContent = nodes.length === 0 ? "No workers." : "";
-    this.#names = nodes.map((node) => node.name);
+  set(workers, edges, selected) {
+    this.#empty.textContent = workers.length === 0 ? "No workers." : "";
+    this.#names = workers.map((node) => node.name);
     const known = new Set(this.#names);
-    const isMany = nodes.length > FEW;
+    const isMany = workers.length > FEW;
     const most = Math.max(1, ...edges.map((edge) => edge.averaged));
     const { accent } = this.#colours;
     const links = edges.filter((edge) => edge.averaged > 0 && known.has(edge.from) && known.has(edge.to)).map((edge) => ({
       source: edge.from, target: edge.to, value: edge.averaged,
       lineStyle: { color: accent, width: 0.6 + 1.4 * (edge.averaged / most), opacity: (isMany ? 0.08 : 0.16) + 0.14 * (edge.averaged / most) },
     }));
-    const data = nodes.map((node, i) => this.#node(node, i, isMany, selected));
+    const data = workers.map((node, i) => this.#node(node, i, isMany, selected));
     this.#chart.setOption({
       animation: false,
       tooltip: {
@@ -62,11 +62,11 @@ export class Graph {
   }
 
   /** Lights up exchanges ({ from, to, ok, ago }) one after another, in their real order, within `interval` seconds. */
-  shine(exchanges, nodes, interval) {
+  shine(exchanges, workers, interval) {
     const now = performance.now();
     for (const { from, to, ok, ago } of exchanges.slice(0, MOST_SHINING).reverse()) {
       const start = now + Math.max(0, interval - ago) * 1000;
-      this.#shining.set(`${from}-${to}`, { source: nodes[from].name, target: nodes[to].name, ok, start: calm.matches ? now : start });
+      this.#shining.set(`${from}-${to}`, { source: workers[from].name, target: workers[to].name, ok, start: calm.matches ? now : start });
     }
     if (!this.#isRunning) this.#frame();
   }

@@ -16,7 +16,7 @@ import { Workers } from "./workers.js";
 const find = (id) => document.getElementById(id);
 const [tiles, decisions, charts, events] = [new Tiles(), new Decisions(), new Charts(), new Events()];
 const [graph, workers] = [new Graph("exchanges", select), new Workers(select)];
-let cluster = { title: "", nodes: [], runs: [], interval: 1 };
+let cluster = { title: "", workers: [], runs: [], interval: 1 };
 let run = nothing(), other = null, selected = null;
 // The number of the live run, and whether the page switches to new runs.
 let current = null, follows = true;
@@ -26,15 +26,15 @@ let pending = [];
 
 function nothing(started) {
   return new Run({
-    run: { id: null, nodes: cluster.nodes, started }, width: 1, times: [], edges: [], events: [], nodes: cluster.nodes.map((name) => ({ name, loss: [], clock: [] })),
+    run: { id: null, workers: cluster.workers, started }, width: 1, times: [], edges: [], events: [], workers: cluster.workers.map((name) => ({ name, loss: [], clock: [] })),
     cluster: { running: [], loss: [], consensus: [], spread: [], steps: [], samples: [], bytes: [], averaged: [], failed: [] },
   });
 }
 
 const isPast = () => run.id !== current || source.isReport;
-const isAny = (state) => run.last?.nodes.some((node) => node.state === state) ?? false;
+const isAny = (state) => run.last?.workers.some((node) => node.state === state) ?? false;
 const hasEnded = () => isAny("left") && !isAny("running") && !isAny("notAnswering");
-const load = async (id) => new Run(await source.history(id, innerWidth < 700 || cluster.nodes.length > 16 ? 300 : 600));
+const load = async (id) => new Run(await source.history(id, innerWidth < 700 || cluster.workers.length > 16 ? 300 : 600));
 
 /**
  * Returns the workers with their current state, or with their last state in a past run. Each worker keeps its colour,
@@ -42,20 +42,20 @@ const load = async (id) => new Run(await source.history(id, innerWidth < 700 || 
  */
 function nodesOf() {
   const last = (values) => values.findLast((value) => value !== null) ?? null;
-  const nodes = !isPast() && run.last ? run.last.nodes : [...run.nodes.values()].map((node) => ({ name: node.name, state: run.id === null ? "waiting" : "past", condition: "", clock: last(node.clock), loss: last(node.loss) }));
-  const places = new Map([...run.nodes.keys()].map((name, place) => [name, place]));
-  return nodes.map((node) => ({ ...node, colour: places.size > COLOURS ? 0 : places.get(node.name) }));
+  const workers = !isPast() && run.last ? run.last.workers : [...run.workers.values()].map((node) => ({ name: node.name, state: run.id === null ? "waiting" : "past", condition: "", clock: last(node.clock), loss: last(node.loss) }));
+  const places = new Map([...run.workers.keys()].map((name, place) => [name, place]));
+  return workers.map((node) => ({ ...node, colour: places.size > COLOURS ? 0 : places.get(node.name) }));
 }
 
 function show() {
-  const nodes = nodesOf();
+  const workers = nodesOf();
   showProgress(isPast() ? null : run.last?.progress);
-  tiles.set(run, nodes, isPast() || hasEnded());
+  tiles.set(run, workers, isPast() || hasEnded());
   decisions.set(isPast() ? [] : run.last?.decisions ?? []);
   charts.set(run, other, Number(find("span").value), selected);
-  graph.set(nodes, [...run.edges.values()], selected);
-  workers.set(nodes, selected, run.hasSamples);
-  const none = nodes.length === 1 ? "A worker alone has none" : "No exchanges yet";
+  graph.set(workers, [...run.edges.values()], selected);
+  workers.set(workers, selected, run.hasSamples);
+  const none = workers.length === 1 ? "A worker alone has none" : "No exchanges yet";
   find("exchanges-sub").textContent = run.averaged + run.failed === 0 ? none : `${count(run.averaged)} averaged, ${count(run.failed)} failed`;
   say();
 }
@@ -163,7 +163,7 @@ function told(tick) {
     if (run.id !== tick.run) return;
     run.add(tick);
     events.add(tick.events);
-    graph.shine(tick.exchanges, tick.nodes, cluster.interval);
+    graph.shine(tick.exchanges, tick.workers, cluster.interval);
     draw("all", show);
     if (run.isFull && run.id !== null) open(run.id).catch(failed);
   }

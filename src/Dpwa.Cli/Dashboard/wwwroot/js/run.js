@@ -10,7 +10,7 @@ export class Run {
     this.times = history.times;
     this.widths = history.times.map(() => history.width);
     this.cluster = history.cluster;
-    this.nodes = new Map(history.nodes.map((node) => [node.name, node]));
+    this.workers = new Map(history.workers.map((node) => [node.name, node]));
     this.edges = new Map(history.edges.map((edge) => [`${edge.from}→${edge.to}`, edge]));
     this.events = history.events;
     this.last = null;
@@ -48,7 +48,7 @@ export class Run {
     // Without running workers there is nothing to draw, except one point that shows this.
     if (tick.cluster.running === 0 && !(this.cluster.running.at(-1) > 0)) return;
     for (const { from, to, ok } of tick.exchanges) {
-      const [source, target] = [tick.nodes[from].name, tick.nodes[to].name];
+      const [source, target] = [tick.workers[from].name, tick.workers[to].name];
       const key = `${source}→${target}`;
       const edge = this.edges.get(key) ?? { from: source, to: target, averaged: 0, failed: 0 };
       this.edges.set(key, edge);
@@ -60,8 +60,8 @@ export class Run {
     this.widths.push(Math.min(Math.max(before ? tick.t - before.t : 1, 0.5), 10));
     this.times.push(tick.t);
     for (const name of CLUSTER) this.cluster[name].push(tick.cluster[name]);
-    for (const node of tick.nodes) {
-      const series = this.nodes.get(node.name) ?? this.#join(node.name);
+    for (const node of tick.workers) {
+      const series = this.workers.get(node.name) ?? this.#join(node.name);
       const runs = node.state === "running";
       series.loss.push(runs ? node.loss : null);
       series.clock.push(runs ? node.clock : null);
@@ -77,13 +77,13 @@ export class Run {
   #join(name) {
     const nothing = () => Array(this.times.length - 1).fill(null);
     const series = { name, loss: nothing(), clock: nothing() };
-    this.nodes.set(name, series);
+    this.workers.set(name, series);
     return series;
   }
 
   // Removes the oldest point of a run that is not stored, because it cannot be loaded again.
   #forget() {
-    const series = [...this.nodes.values()].flatMap(({ loss, clock }) => [loss, clock]);
+    const series = [...this.workers.values()].flatMap(({ loss, clock }) => [loss, clock]);
     for (const list of [this.times, this.widths, ...Object.values(this.cluster), ...series]) list.shift();
   }
 }

@@ -16,7 +16,7 @@ async function get(address) {
 export async function cluster() {
   if (!isReport) return get("api/cluster");
   const { run } = JSON.parse(embedded.textContent);
-  return { title: run.title, nodes: run.nodes, interval: 1, runs: [run] };
+  return { title: run.title, workers: run.workers, interval: 1, runs: [run] };
 }
 
 export const history = async (run, points) => (isReport ? JSON.parse(embedded.textContent) : get(`api/runs/${run}?points=${points}`));

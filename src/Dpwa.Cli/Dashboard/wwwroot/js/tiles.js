@@ -19,7 +19,7 @@ export class Tiles {
   }
 
   /** Shows the latest figures of a run. */
-  set(run, nodes, isPast) {
+  set(run, workers, isPast) {
     const known = (name) => run.cluster[name].filter((value) => value !== null);
     const now = (name) => (isPast ? known(name).at(-1) : run.cluster[name].at(-1)) ?? null;
     // Of a run that has ended, the last rate says little: its slowest worker was alone then.
@@ -28,14 +28,14 @@ export class Tiles {
     const maximum = (name) => (known(name).length === 0 ? "" : `maximum ${number(Math.max(...known(name)))}`);
     const c = run.cluster;
     const running = isPast ? Math.max(0, ...c.running) : now("running") ?? 0;
-    const silent = nodes.filter((node) => node.state === "notAnswering").map((node) => node.name);
+    const silent = workers.filter((node) => node.state === "notAnswering").map((node) => node.name);
     const [failed, averaged] = isPast ? [run.failed, run.averaged] : [this.#recent(run, c.failed), this.#recent(run, c.averaged)];
-    const merging = nodes.filter((node) => node.condition === "merging").length;
+    const merging = workers.filter((node) => node.condition === "merging").length;
     const more = silent.length > 0 ? `no answer: ${silent.join(", ")}`
       : isPast ? "during the run"
       : merging > 0 ? `${merging} in the final merge`
-      : running === nodes.length && running > 0 ? "all running" : "";
-    this.#tile(0, running, `of ${nodes.length}`, more, silent.length > 0);
+      : running === workers.length && running > 0 ? "all running" : "";
+    this.#tile(0, running, `of ${workers.length}`, more, silent.length > 0);
     this.#tile(1, number(now("loss")), "", known("loss").length === 0 ? "" : `started at ${number(known("loss")[0])}`);
     this.#tile(2, number(now("consensus")), "", maximum("consensus"));
     this.#tile(3, number(now("spread")), "steps", maximum("spread"));

@@ -14,15 +14,15 @@ export class Workers {
   }
 
   /** Shows workers after an update. */
-  set(nodes, selected, hasSamples) {
+  set(workers, selected, hasSamples) {
     const head = hasSamples ? "Samples/s" : "Steps/s";
     write(document.getElementById("rate-head"), head);
     for (const [name, row] of this.#rows) {
-      if (nodes.some((node) => node.name === name)) continue;
+      if (workers.some((node) => node.name === name)) continue;
       row.remove();
       this.#rows.delete(name);
     }
-    for (const [i, node] of nodes.entries()) {
+    for (const [i, node] of workers.entries()) {
       const row = this.#row(node.name);
       if (this.#body.rows[i] !== row) this.#body.insertBefore(row, this.#body.rows[i]);
       const colour = `var(--s${node.colour})`;

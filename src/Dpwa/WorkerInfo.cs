@@ -9,7 +9,7 @@ namespace Dpwa;
 /// <c>torchrun</c> and Kubernetes set them in environment variables, so that a program needs no name and no list of
 /// workers.
 /// </summary>
-public sealed class WorkerPlace
+public sealed class WorkerInfo
 {
     /// <summary>The environment variable with the worker's name.</summary>
     internal const string NameVariable = "DPWA_NAME";
@@ -19,7 +19,7 @@ public sealed class WorkerPlace
 
     private const string DefaultFile = "dpwa.yaml";
 
-    private WorkerPlace(string name, DpwaOptions options, DataShard shard, string description) =>
+    private WorkerInfo(string name, DpwaOptions options, DataShard shard, string description) =>
         (Name, Options, Shard, Description) = (name, options, shard, description);
 
     /// <summary>The name of the worker, unique in its cluster.</summary>
@@ -35,7 +35,7 @@ public sealed class WorkerPlace
     /// The worker's position among those that the launcher has started on this machine, from 0. Use it to choose a GPU.
     /// With <c>dpwa run</c>, it is 0, because each worker sees only its own GPU.
     /// </summary>
-    public int LocalIndex { get; private set; }
+    public int LocalRank { get; private set; }
 
     /// <summary>The number of workers that the launcher has started on this machine; 0 if it is not known.</summary>
     internal int LocalCount { get; private set; }
@@ -62,20 +62,20 @@ public sealed class WorkerPlace
     /// others.</returns>
     /// <exception cref="DpwaConfigurationException">The configuration is invalid, the variables contradict each other,
     /// or they do not identify this worker among several.</exception>
-    public static WorkerPlace Find(Func<DpwaOptions, DpwaOptions>? configure = null)
+    public static WorkerInfo Find(Func<DpwaOptions, DpwaOptions>? configure = null)
     {
-        WorkerPlace place = FindIn(new LaunchEnvironment());
+        WorkerInfo place = FindIn(new LaunchEnvironment());
         return configure is null ? place : place.With(configure(place.Options));
     }
 
     /// <summary>Replaces the options and returns this object.</summary>
-    internal WorkerPlace With(DpwaOptions options)
+    internal WorkerInfo With(DpwaOptions options)
     {
         Options = options;
         return this;
     }
 
-    internal static WorkerPlace FindIn(LaunchEnvironment here)
+    internal static WorkerInfo FindIn(LaunchEnvironment here)
     {
         string? file = FindFile(here);
         if (here.Text(NameVariable) is { } name)
@@ -94,8 +94,8 @@ public sealed class WorkerPlace
         var options = DpwaOptions.Load(file);
         return options switch
         {
-            { Members: { Gossip: null } } => Member($"{here.HostName}-{here.Id}", shard: null, options, file, here),
-            { Members: null, Nodes: [var only] } => InFile(only.Name, options, file),
+            { Discovery: { Gossip: null } } => Member($"{here.HostName}-{here.Id}", shard: null, options, file, here),
+            { Discovery: null, Workers: [var only] } => InFile(only.Name, options, file),
             _ => throw ErrorList.Fatal(
                 new(file, 0, 0),
                 $"the file has {Places.AllNodes(options).Count} workers, and nothing says which one this is; "
@@ -107,7 +107,7 @@ public sealed class WorkerPlace
     /// Returns this worker's place if the environment tells it without a name: by a number or by a launcher; otherwise,
     /// null.
     /// </summary>
-    internal static WorkerPlace? FindLaunched(LaunchEnvironment here)
+    internal static WorkerInfo? FindLaunched(LaunchEnvironment here)
     {
         if (here.IsAlone)
             return AloneByCount();
@@ -118,8 +118,8 @@ public sealed class WorkerPlace
             return Launched(task, file, here);
         if (LaunchedTask.FindNumber(here) is not { } number)
             return null;
-        WorkerPlace place = Numbered(number, file, here);
-        place.LocalIndex = here.Number("LOCAL_RANK") ?? 0;
+        WorkerInfo place = Numbered(number, file, here);
+        place.LocalRank = here.Number("LOCAL_RANK") ?? 0;
         return place;
     }
 
@@ -131,7 +131,7 @@ public sealed class WorkerPlace
         return folders.Select(folder => Path.Combine(folder, given ?? DefaultFile)).FirstOrDefault(File.Exists) ?? given;
     }
 
-    private static WorkerPlace Named(string name, string? file, LaunchEnvironment here)
+    private static WorkerInfo Named(string name, string? file, LaunchEnvironment here)
     {
         if (file is null && here.IsAlone)
             return AloneByCount();
@@ -139,16 +139,16 @@ public sealed class WorkerPlace
             throw ErrorList.Fatal(default, $"{NameVariable} is {Words.Quote(name)}, but there is no {DefaultFile} in {here.Directory}; "
                 + $"set {FileVariable} to the path of the configuration, or write one with 'dpwa init'");
         var options = DpwaOptions.Load(file);
-        bool isListed = options.Members is null || options.Nodes.Any(node => node.Name == name);
+        bool isListed = options.Discovery is null || options.Workers.Any(node => node.Name == name);
         if (here.IsAlone)
-            return InFile(name, options with { Nodes = [isListed ? options.Node(name) : here.OwnNode(name)], Members = null }, file);
+            return InFile(name, options with { Workers = [isListed ? options.Worker(name) : here.OwnNode(name)], Discovery = null }, file);
         return isListed
             ? InFile(name, options, file)
             : Member(name, ShardOf(here.Rank(LaunchEnvironment.IndexVariable, LaunchEnvironment.CountVariable)), options, file, here);
     }
 
     /// <summary>Finds a worker by its position and the variable that tells it.</summary>
-    private static WorkerPlace Numbered((Rank Rank, string By) number, string? file, LaunchEnvironment here)
+    private static WorkerInfo Numbered((Rank Rank, string By) number, string? file, LaunchEnvironment here)
     {
         Rank rank = number.Rank;
         string called = $"this is worker {rank.Index} of {rank.Count} by {number.By}";
@@ -160,12 +160,12 @@ public sealed class WorkerPlace
         }
 
         var options = DpwaOptions.Load(file);
-        if (options.Members is { Gossip: null })
+        if (options.Discovery is { Gossip: null })
             return Member(Places.NameOf(rank.Index), ShardOf(rank), options, file, here);
-        IReadOnlyList<DpwaNode> nodes = Places.AllNodes(options);
+        IReadOnlyList<WorkerAddress> nodes = Places.AllNodes(options);
         if (nodes.Count != rank.Count)
             throw ErrorList.Fatal(new(file, 0, 0), $"the file has {nodes.Count} workers, but {called}");
-        DpwaNode own = nodes[rank.Index];
+        WorkerAddress own = nodes[rank.Index];
         return own.HasAddress ? InFile(own.Name, options, file) : Member(own.Name, ShardOf(rank), options, file, here);
     }
 
@@ -173,80 +173,81 @@ public sealed class WorkerPlace
     private static bool ListsWorkers(DpwaOptions options, LaunchedTask task)
     {
         // 'dpwa init' writes workers for one machine, and they would never meet on several.
-        bool isLocal = options.Nodes.All(node => OwnAddress.IsLoopback(node.Host));
+        bool isLocal = options.Workers.All(node => OwnAddress.IsLoopback(node.Host));
         bool canMeet = task.First is { } first && (!isLocal || OwnAddress.IsLoopback(first.Host));
-        return options.Members is { Gossip: not null } || (options is { Members: null, Nodes.Count: > 0 } && canMeet);
+        return options.Discovery is { Gossip: not null } || (options is { Discovery: null, Workers.Count: > 0 } && canMeet);
     }
 
     /// <summary>Returns the place of a worker that knows the first one, and learns the addresses of the others from it.</summary>
-    private static WorkerPlace ByGossip(LaunchedTask task, DpwaNode first, DpwaOptions options, LaunchEnvironment here)
+    private static WorkerInfo ByGossip(LaunchedTask task, WorkerAddress first, DpwaOptions options, LaunchEnvironment here)
     {
         string name = Places.NameOf(task.Index);
         options = options with
         {
-            Nodes = task.Index == 0 ? [first with { Listen = LaunchEnvironment.AllAddresses }] : [first, here.OwnNode(name)],
-            Members = new() { Gossip = task.Count },
+            Workers = task.Index == 0 ? [first with { Listen = LaunchEnvironment.AllAddresses }] : [first, here.OwnNode(name)],
+            Discovery = new() { Gossip = task.Count },
         };
         string description = $"{task.By}: worker {name}, {task.Index + 1} of {task.Count}; the workers meet at {first.Address}";
-        return new(name, options, new(task.Index, task.Count), description) { RunFile = task.LocalIndex == 0 ? task.RunFile : null };
+        return new(name, options, new(task.Index, task.Count), description) { RunFile = task.LocalRank == 0 ? task.RunFile : null };
     }
 
-    private static WorkerPlace Launched(LaunchedTask task, string? file, LaunchEnvironment here)
+    private static WorkerInfo Launched(LaunchedTask task, string? file, LaunchEnvironment here)
     {
-        bool mayUseList = task.Nodes is null && !task.IsOnOneMachine;
+        bool mayUseList = task.Workers is null && !task.IsOnOneMachine;
         DpwaOptions options = file is null ? GossipMethods.Options("ad-psgd") : ConfigurationReader.Load(file, nodes: [], mayUseList);
         options = options with { Cluster = options.Cluster.Length > 0 ? options.Cluster : task.Run };
-        WorkerPlace place =
-            task.Nodes is null && ListsWorkers(options, task) ? Numbered((new(task.Index, task.Count), task.By), file, here)
-            : task.First is { } first && options.Members is null && task.Count <= Places.MaxWorkers ? ByGossip(task, first, options, here)
+        WorkerInfo place =
+            task.Workers is null && ListsWorkers(options, task) ? Numbered((new(task.Index, task.Count), task.By), file, here)
+            : task.First is { } first && options.Discovery is null && task.Count <= Places.MaxWorkers ? ByGossip(task, first, options, here)
             : ByLauncher(task, options, here);
-        (place.LocalIndex, place.LocalCount) = (task.LocalIndex, task.LocalCount);
+        (place.LocalRank, place.LocalCount) = (task.LocalRank, task.LocalCount);
         return place;
     }
 
-    private static WorkerPlace ByLauncher(LaunchedTask task, DpwaOptions options, LaunchEnvironment here)
+    private static WorkerInfo ByLauncher(LaunchedTask task, DpwaOptions options, LaunchEnvironment here)
     {
         // If the launcher provides a list of workers, it is complete. Otherwise, the workers find each other at run
         // time.
-        IReadOnlyList<DpwaNode> nodes = task.Nodes ?? [here.OwnNode(task.Name)];
+        IReadOnlyList<WorkerAddress> nodes = task.Workers ?? [here.OwnNode(task.Name)];
         options = options with
         {
-            Nodes = task.IsOnOneMachine && options.Members is null ? [new(task.Name, "127.0.0.1", 0)] : nodes,
-            Members = task.Nodes is not null
+            Workers = task.IsOnOneMachine && options.Discovery is null ? [new(task.Name, "127.0.0.1", 0)] : nodes,
+            Discovery = task.Workers is not null
                 ? null
-                : (options.Members ?? new MembersOptions { Folder = task.Folder }) with { Workers = task.Count },
+                : (options.Discovery ?? new DiscoveryOptions { Folder = task.Folder }) with { Workers = task.Count },
         };
-        string others = options.Members is null ? "" : $"; the others are found by {options.Members}";
+        string others = options.Discovery is null ? "" : $"; the others are found by {options.Discovery}";
         string description = $"{task.By}: worker {task.Name}, {task.Index + 1} of {task.Count}{others}";
         return new(task.Name, options, new(task.Index, task.Count), description)
         {
-            RunFile = task.Index == 0 || task.Nodes is null ? task.RunFile : null,
+            RunFile = task.Index == 0 || task.Workers is null ? task.RunFile : null,
         };
     }
 
-    private static WorkerPlace Member(string name, DataShard? shard, DpwaOptions options, string file, LaunchEnvironment here)
+    private static WorkerInfo Member(string name, DataShard? shard, DpwaOptions options, string file, LaunchEnvironment here)
     {
-        DpwaNode own = options.Members! switch
+        WorkerAddress own = options.Discovery! switch
         {
-            { Dns: not null } => here.OwnNode(options.Members!.Port),
+            { Dns: not null } => here.OwnNode(options.Discovery!.Port),
             { Command: { } command } => MemberCommand.Find(command, name) ?? here.OwnNode(name),
             _ => here.OwnNode(name),
         };
-        options = options with { Nodes = [own, .. options.Nodes], Members = options.Members! with { Workers = shard?.Workers ?? 0 } };
-        string description = $"worker {own.Name} in {file}; the others are found by {options.Members}";
+        options =
+            options with { Workers = [own, .. options.Workers], Discovery = options.Discovery! with { Workers = shard?.WorldSize ?? 0 } };
+        string description = $"worker {own.Name} in {file}; the others are found by {options.Discovery}";
         return new(own.Name, options, shard ?? DataShard.OfAll(own.Name), description);
     }
 
-    private static WorkerPlace InFile(string name, DpwaOptions options, string file)
+    private static WorkerInfo InFile(string name, DpwaOptions options, string file)
     {
         var shard = DataShard.Of(options, name);
-        return new(name, options, shard, $"worker {name}, {shard.Worker + 1} of {shard.Workers} in {file}");
+        return new(name, options, shard, $"worker {name}, {shard.Rank + 1} of {shard.WorldSize} in {file}");
     }
 
-    private static WorkerPlace AloneByCount() => Alone($"training alone: {LaunchEnvironment.CountVariable} is 1");
+    private static WorkerInfo AloneByCount() => Alone($"training alone: {LaunchEnvironment.CountVariable} is 1");
 
-    private static WorkerPlace Alone(string description) =>
-        new("w1", GossipMethods.Options("ad-psgd") with { Nodes = [new("w1", "127.0.0.1", 0)] }, new(0, 1), description);
+    private static WorkerInfo Alone(string description) =>
+        new("w1", GossipMethods.Options("ad-psgd") with { Workers = [new("w1", "127.0.0.1", 0)] }, new(0, 1), description);
 
     private static DataShard? ShardOf(Rank? rank) => rank is { } known ? new(known.Index, known.Count) : null;
 }

@@ -9,7 +9,7 @@ namespace Dpwa;
 /// The status of a worker, as <c>dpwa status</c>, <c>dpwa top</c> and the dashboard show it.
 /// <see cref="DpwaConnection.Status"/> returns it for this worker.
 /// </summary>
-public sealed record NodeStatus
+public sealed record WorkerStatus
 {
     /// <summary>The maximum number of peers in a status.</summary>
     internal const int MaxPeers = 65_536;
@@ -132,7 +132,7 @@ public sealed record NodeStatus
     internal static long MaxBytes(int nodes) => 2 * 1024 * 1024 + 4 * 1024L * Math.Min(nodes, MaxPeers);
 
     /// <summary>Returns the status as JSON in UTF-8.</summary>
-    internal byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, StatusJson.Default.NodeStatus);
+    internal byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, StatusJson.Default.WorkerStatus);
 
     /// <summary>
     /// Reads the status of another worker, which is untrusted. Returns null if it is invalid, if a number is not
@@ -142,11 +142,11 @@ public sealed record NodeStatus
     /// <see cref="UpdateOutcome.Skipped"/>, states as <see cref="PeerState.Available"/> and failures as
     /// <see cref="FailureKind.Protocol"/>.
     /// </summary>
-    internal static NodeStatus? TryDecode(ReadOnlySpan<byte> json)
+    internal static WorkerStatus? TryDecode(ReadOnlySpan<byte> json)
     {
         try
         {
-            return JsonSerializer.Deserialize(json, StatusJson.Default.NodeStatus)?.Cleaned() is { } status && StatusLimits.Admit(status)
+            return JsonSerializer.Deserialize(json, StatusJson.Default.WorkerStatus)?.Cleaned() is { } status && StatusLimits.Admit(status)
                 ? status
                 : null;
         }
@@ -156,7 +156,7 @@ public sealed record NodeStatus
         }
     }
 
-    private NodeStatus Cleaned() => this with
+    private WorkerStatus Cleaned() => this with
     {
         Name = Clean(Name) ?? "",
         Version = Clean(Version) ?? "",
@@ -211,5 +211,5 @@ public readonly record struct ExchangeRecord(
     [
         typeof(OutcomeNamesJson), typeof(PeerStateNamesJson), typeof(PhaseNamesJson), typeof(FailureNamesJson), typeof(LimitNamesJson),
     ])]
-[JsonSerializable(typeof(NodeStatus))]
+[JsonSerializable(typeof(WorkerStatus))]
 internal sealed partial class StatusJson : JsonSerializerContext;

@@ -4,7 +4,7 @@ namespace Dpwa;
 /// How workers find each other at run time (<c>members</c>). Exactly one of <see cref="Folder"/>, <see cref="Dns"/>,
 /// <see cref="Command"/> and <see cref="Gossip"/> is set.
 /// </summary>
-public sealed record MembersOptions
+public sealed record DiscoveryOptions
 {
     /// <summary>
     /// A folder that all workers can read and write. Each worker keeps a file with its address there.
@@ -24,7 +24,7 @@ public sealed record MembersOptions
 
     /// <summary>
     /// The number of workers, from 1 to 4096, if they learn each other's addresses from their peers. They are named w1, w2 and so on.
-    /// <see cref="DpwaOptions.Nodes"/> then needs only this worker and one that it can reach.
+    /// <see cref="DpwaOptions.Workers"/> then needs only this worker and one that it can reach.
     /// </summary>
     public int? Gossip { get; init; }
 

@@ -4,7 +4,7 @@ using Dpwa.Tests.Support;
 namespace Dpwa.Tests.Launchers;
 
 /// <summary>Tests how the launcher's environment and the configuration file are combined.</summary>
-public sealed class WorkerPlaceTests : IDisposable
+public sealed class WorkerInfoTests : IDisposable
 {
     private const string TwoWorkers =
         "nodes: [{name: w1, host: 10.0.0.1, port: 1}, {name: w2, host: 10.0.0.2, port: 1}]\ncodec: difference\n";
@@ -16,11 +16,11 @@ public sealed class WorkerPlaceTests : IDisposable
     [Fact]
     public void The_settings_of_the_file_apply_but_the_launcher_names_the_workers()
     {
-        WorkerPlace place = Find(
+        WorkerInfo place = Find(
             "SLURM_NODEID=1 SLURM_LOCALID=0 SLURM_STEP_NUM_TASKS=2 SLURM_STEP_NODELIST=a[1-2] SLURM_STEP_TASKS_PER_NODE=1(x2) "
                 + "SLURM_JOB_ID=2 SLURM_STEP_ID=0",
             TwoWorkers);
-        Assert.Equal(["a1-0", "a2-0"], place.Options.Nodes.Select(node => node.Name));
+        Assert.Equal(["a1-0", "a2-0"], place.Options.Workers.Select(node => node.Name));
         Assert.Equal(PayloadCodec.Difference, place.Options.Codec);
     }
 
@@ -30,11 +30,11 @@ public sealed class WorkerPlaceTests : IDisposable
     [InlineData("127.0.0.", "10.0.0.7:0")]
     public void Torchrun_on_several_machines_uses_the_workers_in_the_file(string network, string address)
     {
-        WorkerPlace place = Find(
+        WorkerInfo place = Find(
             "RANK=1 WORLD_SIZE=2 LOCAL_RANK=0 LOCAL_WORLD_SIZE=1 MASTER_ADDR=node01 MASTER_PORT=29500 TORCHELASTIC_RUN_ID=7",
             TwoWorkers.Replace("10.0.0.", network, StringComparison.Ordinal));
 
-        Assert.Equal((address, new DataShard(1, 2)), (place.Options.Nodes.Single(node => node.Name == place.Name).Address, place.Shard));
+        Assert.Equal((address, new DataShard(1, 2)), (place.Options.Workers.Single(node => node.Name == place.Name).Address, place.Shard));
         Assert.Equal(PayloadCodec.Difference, place.Options.Codec);
     }
 
@@ -48,10 +48,10 @@ public sealed class WorkerPlaceTests : IDisposable
     public void Only_workers_on_several_machines_can_be_reached_from_outside(int local, string host)
     {
         Assert.Equal(
-            host, Find($"RANK=0 WORLD_SIZE=2 LOCAL_WORLD_SIZE={local} TORCHELASTIC_RUN_ID=none", TwoWorkers).Options.Nodes[0].Host);
+            host, Find($"RANK=0 WORLD_SIZE=2 LOCAL_WORLD_SIZE={local} TORCHELASTIC_RUN_ID=none", TwoWorkers).Options.Workers[0].Host);
         Assert.Equal(
             host,
-            Find($"OMPI_COMM_WORLD_RANK=0 OMPI_COMM_WORLD_SIZE=2 OMPI_COMM_WORLD_LOCAL_SIZE={local}", TwoWorkers).Options.Nodes[0].Host);
+            Find($"OMPI_COMM_WORLD_RANK=0 OMPI_COMM_WORLD_SIZE=2 OMPI_COMM_WORLD_LOCAL_SIZE={local}", TwoWorkers).Options.Workers[0].Host);
     }
 
     [Fact]
@@ -67,8 +67,8 @@ public sealed class WorkerPlaceTests : IDisposable
     [Fact]
     public void Workers_that_a_launcher_has_only_numbered_find_each_other_by_the_file()
     {
-        WorkerPlace place = Find("RANK=1 WORLD_SIZE=2 LOCAL_RANK=1", TwoWorkers);
-        Assert.Equal(("w2", 1), (place.Name, place.LocalIndex));
+        WorkerInfo place = Find("RANK=1 WORLD_SIZE=2 LOCAL_RANK=1", TwoWorkers);
+        Assert.Equal(("w2", 1), (place.Name, place.LocalRank));
         Assert.Equal(new DataShard(1, 4), Find("RANK=1 WORLD_SIZE=4", "members: {folder: /shared/run}").Shard);
     }
 
@@ -85,7 +85,7 @@ public sealed class WorkerPlaceTests : IDisposable
 
     [Fact]
     public void Workers_meet_in_a_folder_beside_the_file_wherever_they_are_started() =>
-        Assert.Equal(Path.Combine(_directory.FullName, "run"), Find("", "members: {folder: run}").Options.Members!.Folder);
+        Assert.Equal(Path.Combine(_directory.FullName, "run"), Find("", "members: {folder: run}").Options.Discovery!.Folder);
 
     [Fact]
     public void With_several_workers_and_no_name_the_message_says_what_to_do_and_shows_no_stack_trace()
@@ -102,9 +102,9 @@ public sealed class WorkerPlaceTests : IDisposable
     [Fact]
     public void A_worker_among_members_needs_no_name_and_trains_on_all_data_in_an_order_of_its_own()
     {
-        WorkerPlace place = Find("", "members: {folder: /shared/run}");
+        WorkerInfo place = Find("", "members: {folder: /shared/run}");
         Assert.Equal("box-12", place.Name);
-        Assert.Equal(["box-12 at 10.0.0.7:0"], place.Options.Nodes.Select(node => node.ToString()));
+        Assert.Equal(["box-12 at 10.0.0.7:0"], place.Options.Workers.Select(node => node.ToString()));
         int[] own = ShardedSampler.ByIndex(place.Shard, 100).Epoch(0);
         Assert.Equal(Enumerable.Range(0, 100), own.Order());
         Assert.NotEqual(ShardedSampler.ByIndex(new DataShard(0, 1), 100).Epoch(0), own);
@@ -116,7 +116,7 @@ public sealed class WorkerPlaceTests : IDisposable
 
     [Fact]
     public void Members_behind_a_host_name_are_called_by_their_addresses() =>
-        Assert.Equal("10.0.0.7 at 10.0.0.7:4000", Find("", "members: {dns: train.default.svc, port: 4000}").Options.Nodes[0].ToString());
+        Assert.Equal("10.0.0.7 at 10.0.0.7:4000", Find("", "members: {dns: train.default.svc, port: 4000}").Options.Workers[0].ToString());
 
     [Theory]
     [InlineData("members: {}", "members needs exactly one of gossip, folder, dns and command")]
@@ -129,7 +129,7 @@ public sealed class WorkerPlaceTests : IDisposable
     private string Error(string environment, string yaml) =>
         Assert.Throws<DpwaConfigurationException>(() => Find(environment, yaml)).Message;
 
-    private WorkerPlace Find(string environment, string yaml)
+    private WorkerInfo Find(string environment, string yaml)
     {
         File.WriteAllText(Path.Combine(_directory.FullName, "dpwa.yaml"), yaml);
         return LaunchedTaskTests.Find(environment, _directory.FullName);

@@ -5,7 +5,7 @@ namespace Dpwa;
 /// <param name="Host">The host name or address at which peers reach the worker.</param>
 /// <param name="Port">The TCP port. With 0, the worker listens on any free port, and you tell the peers with
 /// <see cref="DpwaConnection.AddPeer"/>.</param>
-public sealed record DpwaNode(string Name, string Host, int Port)
+public sealed record WorkerAddress(string Name, string Host, int Port)
 {
     /// <summary>
     /// The name that <c>dpwa check</c> and other tools use when they query workers. With <c>tls</c> or
@@ -41,7 +41,7 @@ public sealed record DpwaNode(string Name, string Host, int Port)
     internal string Address => !HasAddress ? "" : $"{(Host.Contains(':', StringComparison.Ordinal) ? $"[{Host}]" : Host)}:{Port}";
 
     /// <summary>Returns true if the names and all addresses are equal; otherwise, false. <see cref="Source"/> is ignored.</summary>
-    public bool Equals(DpwaNode? other) =>
+    public bool Equals(WorkerAddress? other) =>
         other is not null && (Name, Host, Port, Listen, ListenPort) == (other.Name, other.Host, other.Port, other.Listen, other.ListenPort);
 
     /// <inheritdoc/>
