@@ -23,7 +23,7 @@ def build():
     project = ROOT / "artifacts" / "unequal"
     shutil.copytree(ROOT / "examples" / "GettingStarted", project, ignore=shutil.ignore_patterns("bin", "obj"), dirs_exist_ok=True)
     program = (project / "Program.cs").read_text().replace("steps: 3000", f"steps: {STEPS}")
-    pause = f'Thread.Sleep({round(1000 * PAUSE)} * (dpwa.Shard.Worker == 2 ? int.Parse(args[0]) : 1));\n    Console.WriteLine("step");'
+    pause = f'Thread.Sleep({round(1000 * PAUSE)} * (dpwa.Shard.Rank == 2 ? int.Parse(args[0]) : 1));\n    Console.WriteLine("step");'
     program = program.replace("optimizer.step();", f"optimizer.step();\n    {pause}")
     (project / "Program.cs").write_text(program + 'Console.WriteLine($"model {net.parameters().First().sum().item<float>():R}");\n')
     subprocess.run(["dotnet", "build", "-c", "Release", "-v", "quiet", "-p:RunAnalyzers=false", project], check=True, stdout=sys.stderr)
@@ -42,7 +42,7 @@ def work(slowdown):
             optimizer.zero_grad()
             torch.nn.functional.cross_entropy(net(points[batch]), points[batch].sum(1).gt(0).long()).backward()
             optimizer.step()
-            time.sleep(PAUSE * (slowdown if dpwa.shard.worker == 2 else 1))
+            time.sleep(PAUSE * (slowdown if dpwa.rank == 2 else 1))
             print("step", flush=True)
             dpwa.step()
         dpwa.final_merge()

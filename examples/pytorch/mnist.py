@@ -25,7 +25,7 @@ with DpwaPyTorchAdapter(net, optimizer=optimizer) as dpwa:  # joins the cluster;
         dpwa.step(loss)                                     # averages with a random peer
     result = dpwa.final_merge()                             # all end with the mean of their models, and one saves it
     result.save("mnist.pt", lambda path: torch.save(net.state_dict(), path))
-    worker, workers = dpwa.shard
+    worker, workers = dpwa.rank, dpwa.world_size
 
 net.eval()
 with torch.no_grad():

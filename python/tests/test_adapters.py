@@ -147,7 +147,7 @@ class Averaging(unittest.TestCase):
             optimizer = torch.optim.SGD(net.parameters(), 0.1)
             for _ in range(20):
                 optimizer.zero_grad()
-                loss = (net(torch.rand(8, 1, 4, 4).to(net[0].weight)) - worker.shard.worker).square().mean()
+                loss = (net(torch.rand(8, 1, 4, 4).to(net[0].weight)) - worker.rank).square().mean()
                 loss.backward()
                 optimizer.step()
                 worker.step(loss)
@@ -761,7 +761,7 @@ class WrongUse(unittest.TestCase):
         with socket.create_server(("127.0.0.1", 0)) as taken, self.assertRaises(OSError):
             DpwaPyTorchAdapter(net, "w1", cluster(settings="timeout_ms: 100\n", ports=[taken.getsockname()[1]]))
         with self.assertLogs("dpwa", "WARNING") as logs, DpwaPyTorchAdapter(net) as alone:
-            self.assertEqual((0, 1), alone.shard)
+            self.assertEqual((0, 1), (alone.rank, alone.world_size))
         self.assertIn("training alone", logs.output[0])
 
     def test_no_message_names_a_method_of_dotnet(self):

@@ -1,4 +1,4 @@
-"""One progress and one end, the place of a worker, and the plain loop. tests/python.sh runs it."""
+"""One progress and one end, the rank of a worker, and the plain loop. tests/python.sh runs it."""
 import copy
 import operator
 import os
@@ -78,13 +78,12 @@ class Process(unittest.TestCase):
         self.assertEqual("500.0", run(program).splitlines()[-1])
 
 
-class Place(unittest.TestCase):
+class WorkerInfo(unittest.TestCase):
     def test_it_is_known_without_a_model(self):
-        self.assertEqual((1, 3, 0), dpwa.place("w2", cluster(3)))
-        self.assertEqual(os.path.join("out", "worker1"), dpwa.place("w2", cluster(3)).folder("out"))
+        self.assertEqual((1, 3, 0), dpwa.worker_info("w2", cluster(3)))
         with mock.patch.dict(os.environ, RANK="5", WORLD_SIZE="2"), self.assertRaisesRegex(dpwa.ConfigurationError, "RANK is 5"):
-            dpwa.place()
-        self.assertEqual(((0, 1, 0), "out"), (dpwa.place(), dpwa.place().folder("out")))
+            dpwa.worker_info()
+        self.assertEqual((0, 1, 0), dpwa.worker_info())
 
     def test_init_hides_the_launcher_from_frameworks_but_not_from_the_engine_and_keeps_a_chosen_seed(self):
         program = """

@@ -9,14 +9,14 @@ namespace Dpwa.Native;
 // The functions for the plan of a run: the rank of a worker, the progress of all, and the samples to read next.
 internal static unsafe partial class Exports
 {
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_place")]
-    public static Status Place(NativeOptions* options, int* index, int* workers, int* localIndex) => Call(() =>
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_worker_info")]
+    public static Status GetWorkerInfo(NativeOptions* options, int* rank, int* worldSize, int* localRank) => Call(() =>
     {
-        ArgumentNullException.ThrowIfNull(index);
-        ArgumentNullException.ThrowIfNull(workers);
-        ArgumentNullException.ThrowIfNull(localIndex);
-        (DataShard shard, *localIndex) = CallerPlace.Find(NativeOptions.Checked(options));
-        (*index, *workers) = (shard.Rank, shard.WorldSize);
+        ArgumentNullException.ThrowIfNull(rank);
+        ArgumentNullException.ThrowIfNull(worldSize);
+        ArgumentNullException.ThrowIfNull(localRank);
+        (DataShard shard, *localRank) = CallerWorker.Find(NativeOptions.Checked(options));
+        (*rank, *worldSize) = (shard.Rank, shard.WorldSize);
         return Status.Ok;
     });
 

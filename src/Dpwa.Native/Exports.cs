@@ -10,7 +10,7 @@ namespace Dpwa.Native;
 /// <summary>Implements the functions of <c>dpwa.h</c>. Exceptions never reach the caller.</summary>
 internal static unsafe partial class Exports
 {
-    private const int Version = 7;
+    private const int Version = 8;
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_abi")]
     public static int Abi() => Version;
@@ -169,13 +169,13 @@ internal static unsafe partial class Exports
         return Status.Ok;
     });
 
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_shard")]
-    public static Status Shard(long worker, int* index, int* workers) => Call(() =>
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_rank")]
+    public static Status GetRank(long worker, int* rank, int* worldSize) => Call(() =>
     {
-        ArgumentNullException.ThrowIfNull(index);
-        ArgumentNullException.ThrowIfNull(workers);
+        ArgumentNullException.ThrowIfNull(rank);
+        ArgumentNullException.ThrowIfNull(worldSize);
         DataShard shard = NativeWorker.Of(worker).Connection.Shard;
-        (*index, *workers) = (shard.Rank, shard.WorldSize);
+        (*rank, *worldSize) = (shard.Rank, shard.WorldSize);
         return Status.Ok;
     });
 

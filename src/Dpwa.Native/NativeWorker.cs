@@ -52,7 +52,7 @@ internal sealed unsafe class NativeWorker : IDisposable
         var memory = new CallerMemory(selection.Tensors);
         var worker = new NativeWorker
         {
-            Connection = CallerPlace.Join(options, memory),
+            Connection = CallerWorker.Join(options, memory),
             Memory = memory,
             Filter = filter,
             State = [.. selection.State.Select(state => (indices[state.Parameter], state.State))],

@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 7
+#define DPWA_ABI 8
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -218,7 +218,7 @@ int32_t dpwa_sockets(uint8_t **table, int32_t *count);
 
 /* Returns the position of this worker from 0, the number of workers, and its position on this machine, without joining.
  * It reads only name, config and environment of the options. */
-int32_t dpwa_place(const dpwa_options *options, int32_t *index, int32_t *workers, int32_t *local_index);
+int32_t dpwa_worker_info(const dpwa_options *options, int32_t *rank, int32_t *world_size, int32_t *local_rank);
 
 /* Joins the cluster. uses[i] becomes the dpwa_use of each tensor. Pass to the functions below exactly the exchanged
  * ones, in order, followed by those of dpwa_optimizer_state. */
@@ -351,7 +351,7 @@ int32_t dpwa_save(int64_t worker, void *buffer, int64_t *length);
 int32_t dpwa_load(int64_t worker, const void *buffer, int64_t length);
 
 /* Returns the position of this worker, from 0, and the number of workers. */
-int32_t dpwa_shard(int64_t worker, int32_t *index, int32_t *workers);
+int32_t dpwa_rank(int64_t worker, int32_t *rank, int32_t *world_size);
 
 /* Writes the indices of this worker's samples in an epoch, equal to those in .NET. Set *length to the size of the buffer;
  * it becomes their number. Pass a NULL buffer to get only the number. */

@@ -3,15 +3,15 @@ from importlib import import_module, metadata
 from typing import TYPE_CHECKING, Any
 
 from ._native.engine import ConfigurationError
-from .launch import Place, init, is_main_process, main_process_first, place
+from .launch import WorkerInfo, init, is_main_process, main_process_first, worker_info
 from .result import MergeResult, RunSummary, WorkerShare
-from .worker import Shard, UpdateResult, Worker
+from .worker import UpdateResult, Worker
 
 if TYPE_CHECKING:
     from .training import Training, join
 
-__all__ = ["ConfigurationError", "MergeResult", "Place", "RunSummary", "Shard", "Training", "UpdateResult", "Worker", "WorkerShare", "init",
-           "is_main_process", "join", "main_process_first", "place"]
+__all__ = ["ConfigurationError", "MergeResult", "RunSummary", "Training", "UpdateResult", "Worker", "WorkerInfo", "WorkerShare", "init",
+           "is_main_process", "join", "main_process_first", "worker_info"]
 
 
 def __getattr__(name: str) -> Any:

@@ -15,7 +15,7 @@ from torch.utils.data import BatchSampler, IterableDataset, RandomSampler, get_w
 from ._checks import hash_of
 from ._island import Island
 from ._randomness import Generators
-from .launch import Place
+from .launch import WorkerInfo
 
 if TYPE_CHECKING:
     from .worker import Drawn
@@ -52,12 +52,12 @@ class Share(Part):
     In an island, all ranks look up the same samples, as many as they need together, and each keeps its part of them.
     """
 
-    def __init__(self, whole: Any, place: Place, island: Island, seed: int, is_own: bool) -> None:
+    def __init__(self, whole: Any, info: WorkerInfo, island: Island, seed: int, is_own: bool) -> None:
         self.whole, self.seed, self.is_own = whole, seed, is_own
         self.epoch = 0  #: the epoch of the next fixed share
         #: draws the batches of the next pass, and returns None once the training has ended
         self.next_pass: Callable[[int], Drawn | None] | None = None
-        self._rank, self._parts = place.rank, 1 if is_own else place.world_size
+        self._rank, self._parts = info.rank, 1 if is_own else info.world_size
         self._rank_in_island, self._ranks = island.rank, island.size
         self._by_samples = type(whole) is BatchSampler and type(whole.sampler).__name__ in UNGROUPED
         self._source = whole.sampler if self._by_samples else whole
@@ -147,9 +147,9 @@ class StreamShare(Part, IterableDataset):
     Each worker reads the whole stream. While it does, all workers draw the same random numbers, so a stream may shuffle.
     """
 
-    def __init__(self, whole: Iterable[Any], place: Place, seed: int) -> None:
+    def __init__(self, whole: Iterable[Any], info: WorkerInfo, seed: int) -> None:
         # A process of the loader may read the first item, so its hash is in shared memory.
-        vars(self).update(whole=whole, _place=place, _seed=seed, _first=torch.zeros((), dtype=torch.int64, device="cpu").share_memory_())
+        vars(self).update(whole=whole, _info=info, _seed=seed, _first=torch.zeros((), dtype=torch.int64, device="cpu").share_memory_())
 
     def __setattr__(self, name: str, value: Any) -> None:
         setattr(self.whole, name, value)  # as a worker_init_fn does, to divide the stream among a loader's processes
@@ -171,7 +171,7 @@ class StreamShare(Part, IterableDataset):
             first = list(itertools.islice(items, 1))
         if not self._first and not (process and process.id):
             self._first.fill_(hash_of(first))
-        own = itertools.islice(itertools.chain(first, items), self._place.rank, None, self._place.world_size)
+        own = itertools.islice(itertools.chain(first, items), self._info.rank, None, self._info.world_size)
         while True:
             with common.active():
                 item = next(own, end)
@@ -182,7 +182,7 @@ class StreamShare(Part, IterableDataset):
 
 class SizedStreamShare(StreamShare):
     def __len__(self) -> int:
-        return len(range(self._place.rank, len(self.whole), self._place.world_size))
+        return len(range(self._info.rank, len(self.whole), self._info.world_size))
 
 
 def layers_of(sampler: Any) -> Iterator[Any]:

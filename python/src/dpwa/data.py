@@ -16,14 +16,14 @@ from ._native.engine import LOGGER
 from ._native.library import COUNTED, DIVIDED, EPOCHS, OWN_DATA, STEPS, Plan
 from ._rank_samplers import replace, sizes_of, undivided
 from ._samplers import INSPECTED, Part, Share, SizedStreamShare, StreamShare
-from .launch import Place
+from .launch import WorkerInfo
 from .worker import Drawn, Worker
 
 # Where the wrappers of accelerate and timm keep their DataLoader.
 INNER = ("base_dataloader", "loader")
 
 
-def divide(loader: Any, place: Place, *, divide_data: bool | None = None, seed: int = 0) -> Any:
+def divide(loader: Any, info: WorkerInfo, *, divide_data: bool | None = None, seed: int = 0) -> Any:
     """Returns a shallow copy of a loader that yields this worker's share. The loader itself stays as it is.
 
     :param divide_data: see :class:`dpwa.Training`
@@ -35,7 +35,7 @@ def divide(loader: Any, place: Place, *, divide_data: bool | None = None, seed: 
         return loader  # the program divides the worker's own data among its ranks
     copy = object.__new__(type(loader)) if isinstance(_innermost(loader), DataLoader) else None
     if copy is None:
-        if place.world_size > 1 and divide_data is not False:
+        if info.world_size > 1 and divide_data is not False:
             raise TypeError(f"Cannot divide a {type(loader).__name__} among the workers. Use a DataLoader, or divide the data yourself, by "
                             "the rank and the world size of dpwa.init(), and pass divide_data=False.")
         return loader
@@ -46,7 +46,7 @@ def divide(loader: Any, place: Place, *, divide_data: bool | None = None, seed: 
     if island.size > 1 and type(loader).__name__ == "DataLoaderDispatcher" and not isinstance(loader.dataset, IterableDataset):
         raise TypeError("In an island, every rank must read its own batches. Turn off dispatch_batches in accelerate's configuration.")
     if key := next((key for key in INNER if key in parts), None):
-        parts[key] = divide(parts[key], place, divide_data=divide_data, seed=seed)
+        parts[key] = divide(parts[key], info, divide_data=divide_data, seed=seed)
         return copy
 
     parts["_iterator"] = None  # that of persistent workers keeps its sampler
@@ -60,11 +60,11 @@ def divide(loader: Any, place: Place, *, divide_data: bool | None = None, seed: 
         whole = undivided(whole, island.size)
     is_own = bool(sizes_of(whole) - {island.size}) if divide_data is None else not divide_data
     if is_indexed:
-        parts[key] = Share(whole, place, island, seed, is_own)
-    elif place.world_size > 1 and not is_own:
+        parts[key] = Share(whole, info, island, seed, is_own)
+    elif info.world_size > 1 and not is_own:
         # A stream that samples at random differs between the ranks of an island by their seeds.
         seeds = island.gather("divide a stream", torch.initial_seed() % 2 ** 32)
-        parts[key] = _divide_stream(whole, place, seed + 10_007 * (seeds[island.rank] - seeds[0]))
+        parts[key] = _divide_stream(whole, info, seed + 10_007 * (seeds[island.rank] - seeds[0]))
     return copy
 
 
@@ -197,11 +197,11 @@ def _part_of(loader: Any) -> Part | None:
     return next((part for part in (*parts.values(), inside_shard) if isinstance(part, Part)), None)
 
 
-def _divide_stream(whole: Any, place: Place, seed: int) -> Any:
+def _divide_stream(whole: Any, info: WorkerInfo, seed: int) -> Any:
     # Islands may differ in size, so the workers divide the stream before accelerate divides it among the ranks.
     if type(whole).__name__ == "IterableDatasetShard":
-        return replace(whole, dataset=_divide_stream(getattr(whole.dataset, "whole", whole.dataset), place, seed))
-    return (StreamShare if length_of(whole) is None else SizedStreamShare)(whole, place, seed)
+        return replace(whole, dataset=_divide_stream(getattr(whole.dataset, "whole", whole.dataset), info, seed))
+    return (StreamShare if length_of(whole) is None else SizedStreamShare)(whole, info, seed)
 
 
 def _batch_size(loader: Any) -> int:

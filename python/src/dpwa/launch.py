@@ -30,32 +30,28 @@ _training: Training | None = None
 _is_island: bool | None = None  #: the program's choice
 
 
-class Place(NamedTuple):
+class WorkerInfo(NamedTuple):
     """The position of a worker."""
 
     rank: int  #: among all workers, from 0
     world_size: int  #: the number of workers
     local_rank: int  #: among the workers of this machine, from 0; always 0 with ``dpwa run``, which gives each worker one GPU
 
-    def folder(self, path: str | os.PathLike[str]) -> str:
-        """Returns a folder for files that each worker has for itself: ``path/worker0``, or ``path`` if it is the only worker."""
-        return os.path.join(path, f"worker{self.rank}") if self.world_size > 1 else os.fspath(path)
 
-
-def place(name: str | None = None, config_file: str | os.PathLike[str] | None = None) -> Place:
+def worker_info(name: str | None = None, config_file: str | os.PathLike[str] | None = None) -> WorkerInfo:
     """Returns the place that a training or an adapter with the same arguments will have. It does not join the cluster.
 
     :raises ConfigurationError: the configuration is invalid, or the launcher's variables contradict each other
     """
     if is_island():
         engine.withhold(TORCHRUN)
-    numbers = [ctypes.c_int32() for _ in Place._fields]
-    engine.check(engine.load().dpwa_place(library.options(name, config_file, engine.environment()), *numbers))
-    return Place(*(number.value for number in numbers))
+    numbers = [ctypes.c_int32() for _ in WorkerInfo._fields]
+    engine.check(engine.load().dpwa_worker_info(library.options(name, config_file, engine.environment()), *numbers))
+    return WorkerInfo(*(number.value for number in numbers))
 
 
 def init(token: str | None = None, *, invite: int | None = None, address: str | None = None, wait: float = 300,
-         island: bool | None = None) -> Place:
+         island: bool | None = None) -> WorkerInfo:
     """Prepares this process to be a worker, and returns its place. Use it instead of ``init_process_group``.
 
     Call it after your imports, and before you create a model, ``TrainingArguments`` or an ``Accelerator``. It hides the variables of
@@ -87,7 +83,7 @@ def init(token: str | None = None, *, invite: int | None = None, address: str | 
         _notebook.enter(token, invite, address, wait)
     elif island is not None:
         _choose_island(island)
-    found = place()
+    found = worker_info()
     if not is_island():
         if found.world_size > 1 and _shares_gpus():
             _choose_gpu(found.local_rank)
@@ -110,7 +106,7 @@ def is_main_process() -> bool:
 
 def is_main_worker() -> bool:
     """Returns the same as :func:`is_main_process`, but True in all ranks of that process's island."""
-    return _training.is_main_worker if _training else place().rank == 0
+    return _training.is_main_worker if _training else worker_info().rank == 0
 
 
 def is_island() -> bool:

@@ -105,9 +105,9 @@ class Training:
         if (steps is None) == (epochs is None) or (epochs is not None and loader is None):
             raise TypeError("Pass either steps, or a loader and epochs.")
         schedulers = [_checked(one) for one in _listed(scheduler)]
-        place = launch.place(name, config_file)
-        self.rank: int = place.rank  #: the position of this worker, from 0
-        self.world_size: int = place.world_size  #: the number of workers
+        info = launch.worker_info(name, config_file)
+        self.rank: int = info.rank  #: the position of this worker, from 0
+        self.world_size: int = info.world_size  #: the number of workers
         self.steps_taken = 0  #: by this worker, since it has started
         self.loss: Any = None  #: set it before a step, so that ``dpwa status`` and the dashboard show it
 
@@ -116,7 +116,7 @@ class Training:
         self._loader: Loader | None = None
         stretch = 1.0
         if whole is not None and not isinstance(whole, Feed):
-            self.feed = Feed(divide(whole, place, divide_data=divide_data, seed=seed), epochs=epochs, accumulation=accumulation,
+            self.feed = Feed(divide(whole, info, divide_data=divide_data, seed=seed), epochs=epochs, accumulation=accumulation,
                              is_own=divide_data is False, steps_after_pass=hasattr(whole, "base_dataloader"))
             if epochs is not None:
                 steps = epochs * _steps_per_epoch(self.feed.loader, accumulation)

@@ -53,13 +53,6 @@ class Drawn(NamedTuple):
     samples: int = 0  #: the samples in an epoch
 
 
-class Shard(NamedTuple):
-    """The position of a worker, which decides its share of the data."""
-
-    worker: int  #: the position of the worker, from 0
-    workers: int  #: the number of workers
-
-
 class ModelTensor(NamedTuple):
     """A tensor of a model."""
 
@@ -238,7 +231,7 @@ class Worker:
         """Counts training samples, such as the batch size at each step, so that ``dpwa status`` and the dashboard show their rate."""
         check(self._engine.dpwa_add_samples(self._number, count))
 
-    def final_merge(self, loss: Any = 0.0, wait: float | None = None, *, leaving: bool = False) -> MergeResult:
+    def final_merge(self, *, loss: Any = 0.0, wait: float | None = None, leaving: bool = False) -> MergeResult:
         """Replaces the model with the mean of all workers' models. Call it in every worker, after the last batch.
 
         It waits for workers that still train, and averages with them meanwhile, so finishing early does not end the run. It does not
@@ -266,11 +259,14 @@ class Worker:
         return self._call(self._engine.dpwa_bootstrap, PIECE_MS, self._result, read=self._read_result)
 
     @property
-    def shard(self) -> Shard:
-        """The position of this worker among all workers."""
-        worker, workers = ctypes.c_int32(), ctypes.c_int32()
-        check(self._engine.dpwa_shard(self._number, worker, workers))
-        return Shard(worker.value, workers.value)
+    def rank(self) -> int:
+        """The rank of this worker, from 0 to ``world_size - 1``."""
+        return self._rank_and_world_size()[0]
+
+    @property
+    def world_size(self) -> int:
+        """The number of workers in the run."""
+        return self._rank_and_world_size()[1]
 
     def samples(self, count: int, epoch: int = 0, seed: int = 0) -> list[int]:
         """Returns the indices of this worker's samples in an epoch, shuffled.
@@ -346,6 +342,11 @@ class Worker:
         while name := check(self._engine.dpwa_optimizer_state(self._number, len(keys), parameter, key, is_number), lambda: key.value):
             keys.append(StateKey(tensors[parameter.value].name, name.decode(), bool(is_number.value)))
         return keys
+
+    def _rank_and_world_size(self) -> tuple[int, int]:
+        rank, world_size = ctypes.c_int32(), ctypes.c_int32()
+        check(self._engine.dpwa_rank(self._number, rank, world_size))
+        return rank.value, world_size.value
 
     def _position(self) -> library.Position:
         position = library.Position(ctypes.sizeof(library.Position))

@@ -6,7 +6,7 @@ import os
 import sys
 from ctypes import POINTER, c_char_p, c_double, c_int32, c_int64, c_uint8, c_uint32, c_void_p
 
-ABI = 7
+ABI = 8
 OK, PENDING, CONFIGURATION, ADDRESS, ARGUMENT, STATE = 0, 1, 3, 4, 5, 6
 PARAMETER, STATISTIC, FOREIGN, BUFFER = range(1, 5)
 OWN, EXCHANGED, FROZEN = range(3)
@@ -89,7 +89,7 @@ def load() -> ctypes.CDLL:
     worker, merge, tensors = c_int64, c_int64, (POINTER(Memory), c_int32)
     for name, arguments in {
         "dpwa_sockets": (POINTER(c_void_p), POINTER(c_int32)),
-        "dpwa_place": (POINTER(Options), POINTER(c_int32), POINTER(c_int32), POINTER(c_int32)),
+        "dpwa_worker_info": (POINTER(Options), POINTER(c_int32), POINTER(c_int32), POINTER(c_int32)),
         "dpwa_open": (POINTER(Options), POINTER(Tensor), c_int32, POINTER(c_uint8), POINTER(c_int64)),
         "dpwa_optimizer_state": (worker, c_int32, POINTER(c_int32), POINTER(c_char_p), POINTER(c_int32)),
         "dpwa_accepts": (worker, c_char_p, POINTER(c_int32)),
@@ -121,7 +121,7 @@ def load() -> ctypes.CDLL:
         "dpwa_bootstrap": (worker, *tensors, c_int32, POINTER(Result)),
         "dpwa_save": (worker, c_void_p, POINTER(c_int64)),
         "dpwa_load": (worker, c_char_p, c_int64),
-        "dpwa_shard": (worker, POINTER(c_int32), POINTER(c_int32)),
+        "dpwa_rank": (worker, POINTER(c_int32), POINTER(c_int32)),
         "dpwa_samples": (worker, c_int32, c_int64, c_int32, POINTER(c_int32), POINTER(c_int32)),
         "dpwa_status": (worker, POINTER(c_char_p)),
         "dpwa_log": (POINTER(c_int32), POINTER(c_int32)),

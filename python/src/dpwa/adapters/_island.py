@@ -72,12 +72,12 @@ class IslandWorker(Worker):
         if self._island.rank == 0:
             super().end_training(reason)
 
-    def final_merge(self, loss: Any = 0.0, wait: float | None = None, *, leaving: bool = False) -> MergeResult:
+    def final_merge(self, *, loss: Any = 0.0, wait: float | None = None, leaving: bool = False) -> MergeResult:
         own = None
 
         def merge() -> dict[str, Any]:
             nonlocal own
-            own = Worker.final_merge(self, loss, wait, leaving=leaving or self.is_terminated)._merge
+            own = Worker.final_merge(self, loss=loss, wait=wait, leaving=leaving or self.is_terminated)._merge
             return own.read()
 
         description = self._exchange("merge the models", merge)
@@ -149,11 +149,11 @@ class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
         self._reshard()
         super().__init__(net, *arguments, ema=ema, **options)
 
-    def final_merge(self, loss: Any = 0.0, wait: float | None = None, *, leaving: bool = False) -> MergeResult:
+    def final_merge(self, *, loss: Any = 0.0, wait: float | None = None, leaving: bool = False) -> MergeResult:
         # A program may stop during its validation, but a DTensor cannot be detached in inference mode.
         with torch.inference_mode(False):
             self._reshard()
-            return super().final_merge(loss, wait, leaving=leaving)
+            return super().final_merge(loss=loss, wait=wait, leaving=leaving)
 
     def _step(self, loss: Any, consumed: int, counted: int) -> Step:
         self._reshard()

@@ -70,7 +70,7 @@ class DpwaPyTorchAdapter(Worker):
         foreign = [ModelTensor("", FOREIGN, "float32", [t.numel()], [1], 0) for t in self._optimizers.foreign]
         super().__init__(listed + foreign, name, config_file, include, exclude, include_frozen, same_start)
         if not self._is_island:
-            _warn_of_all_reduce(net, self.shard.workers)
+            _warn_of_all_reduce(net, self.world_size)
         self._known = set(tensors)
         self._indices = {name: index for index, name in enumerate(self._names)}
         self._paths = [name.split(".") for name in self._names]
@@ -92,11 +92,11 @@ class DpwaPyTorchAdapter(Worker):
         super().update_send(loss)
         self._warn_of_frozen(self._frozen.step())
 
-    def final_merge(self, loss: Any = 0.0, wait: float | None = None, *, leaving: bool = False) -> MergeResult:
+    def final_merge(self, *, loss: Any = 0.0, wait: float | None = None, leaving: bool = False) -> MergeResult:
         self._report_load()
         self._search()
         self._warn_of_frozen(self._frozen.changed())
-        return super().final_merge(loss, wait, leaving=leaving)
+        return super().final_merge(loss=loss, wait=wait, leaving=leaving)
 
     def weights_loaded(self) -> None:
         self._hooks.take()

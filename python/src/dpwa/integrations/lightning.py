@@ -60,12 +60,12 @@ class DpwaStrategy:
         vars(self).update(vars(base))
         self.training: Any = None  #: the :class:`dpwa.Training`, once it has begun
         self._base: Any = super()
-        self._place, self._divide_data, self._seed = launch.place(name, config_file), divide_data, seed
+        self._info, self._divide_data, self._seed = launch.worker_info(name, config_file), divide_data, seed
         self._options: dict[str, Any] = dict(divide_data=divide_data, scale_lr=scale_lr, ema=ema, include=include, exclude=exclude,
                                              include_frozen=include_frozen, name=name, config_file=config_file)
         self._rank_zero_only = importlib.import_module(f"{_package()}.utilities").rank_zero_only
         self._set_ranks()
-        self._launcher = _Launcher(self._place.world_size, self._begin_pass, self._prepare_data)
+        self._launcher = _Launcher(self._info.world_size, self._begin_pass, self._prepare_data)
         self._state: dict[str, str] | None = None
         self._steps, self._steps_per_epoch, self._limits = math.inf, math.inf, (-1, -1)
         self._is_batch_new = self._is_own = self._has_ended = self._is_in_step = False
@@ -77,7 +77,7 @@ class DpwaStrategy:
     @property
     def is_global_zero(self) -> bool:
         """Whether this process writes checkpoints; see :attr:`dpwa.Training.is_main`."""
-        return self._place.rank == self.global_rank == 0 if self.training is None else self.training.is_main
+        return self._info.rank == self.global_rank == 0 if self.training is None else self.training.is_main
 
     def process_dataloader(self, dataloader: Any) -> Any:
         trainer = self.lightning_module.trainer
@@ -88,7 +88,7 @@ class DpwaStrategy:
         if isinstance(self, AllRanks) and (is_stream or isinstance(getattr(dataloader, "sampler", None), DistributedSampler)):
             is_left_alone = False  # the Trainer's rank and world size are those in the island, so the program has not divided among workers
         divide_data = False if self._divide_data is None and is_left_alone else self._divide_data
-        loader, self._is_own = divide(dataloader, self._place, divide_data=divide_data, seed=self._seed), divide_data is False
+        loader, self._is_own = divide(dataloader, self._info, divide_data=divide_data, seed=self._seed), divide_data is False
         if (share := share_of(loader)) is not None:
             share.epoch = trainer.current_epoch
         return loader
@@ -102,7 +102,7 @@ class DpwaStrategy:
         self._state = last.state_dict() if last and not last.done else None
         if last is None:
             self._epochs_before = self._steps_before = 0
-        elif last.done and self._place.world_size == 1:
+        elif last.done and self._info.world_size == 1:
             self._epochs_before, self._steps_before = trainer.current_epoch, trainer.global_step
         elif last.done:
             self._epochs_before += math.ceil(last.clock / self._steps_per_epoch - 1e-6)
@@ -161,7 +161,7 @@ class DpwaStrategy:
         was_saver = self.training.done and self.training.is_main_worker
         result = self.training.stop("its Trainer stopped early") if trainer.should_stop else self.training.merge()
         save = functools.partial(_save_last, trainer, was_saver)
-        if self._place.world_size > 1 and trainer.checkpoint_callbacks and not result.save_with(save, all_ranks=True):
+        if self._info.world_size > 1 and trainer.checkpoint_callbacks and not result.save_with(save, all_ranks=True):
             _adopt_checkpoints(trainer, result.summary.saved_to)
         self._has_ended = True
 
@@ -174,7 +174,7 @@ class DpwaStrategy:
             for state in filter(None, checkpoint.get("optimizer_states", [])[-1:]):
                 state["param_groups"][0]["dpwa"] = self.training.state_dict()["run"]
             self.training.merge().save_in_place(filepath, write, all_ranks=True)
-        elif self.training.is_main_worker if self.training else self._place.rank == 0:
+        elif self.training.is_main_worker if self.training else self._info.rank == 0:
             write(filepath)
 
     def on_exception(self, exception: BaseException) -> None:

@@ -16,7 +16,7 @@ class OneProcess:
     strategy_name = "dpwa"
     parallel_devices: list[torch.device] | None = None  # the Trainer sets them
 
-    _place: launch.Place
+    _info: launch.WorkerInfo
     _rank_zero_only: Any
     _root_device: torch.device
     _is_in_step: bool
@@ -45,7 +45,7 @@ class OneProcess:
         return obj
 
     def _set_ranks(self) -> None:
-        self.global_rank, self.world_size = self._place.rank, self._place.world_size
+        self.global_rank, self.world_size = self._info.rank, self._info.world_size
         self._rank_zero_only.rank = self.global_rank
 
     def _prepare_data(self, prepare: Callable[[], object]) -> None:
@@ -63,7 +63,7 @@ class OneProcess:
 class AllRanks:
     """Leaves the user's parallel strategy its ranks and its collectives, which are those of the island."""
 
-    _place: launch.Place
+    _info: launch.WorkerInfo
     _rank_zero_only: Any
     _launcher: Any
     _state: dict[str, str] | None
@@ -97,7 +97,7 @@ class AllRanks:
 
     def _set_ranks(self) -> None:
         # Only one process of the run logs.
-        self._rank_zero_only.rank = self._place.rank * self.world_size + self.global_rank
+        self._rank_zero_only.rank = self._info.rank * self.world_size + self.global_rank
 
     def _prepare_data(self, prepare: Callable[[], object]) -> None:
         # It has a barrier, so the islands of a machine take turns, and not their ranks.

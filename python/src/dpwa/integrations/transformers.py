@@ -40,8 +40,8 @@ def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bo
     :raises ValueError: the Trainer has an argument that workers cannot follow
     """
     launch.require_no_group_of_workers()
-    place = launch.place(name, config_file)
-    if place.world_size > 1:
+    info = launch.worker_info(name, config_file)
+    if info.world_size > 1:
         main_process.patch_frameworks()
         if trainer.args.save_on_each_node:
             raise ValueError("Dpwa cannot follow save_on_each_node. Remove it: a worker without a checkpoint copies the model of a peer.")
@@ -52,7 +52,7 @@ def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bo
         trainer.add_callback(_Callback(trainer))
     options = dict(divide_data=divide_data, scale_lr=scale_lr, ema=ema, include=include, exclude=exclude, include_frozen=include_frozen,
                    name=name, config_file=config_file)
-    trainer._become_worker(place, options)
+    trainer._become_worker(info, options)
     return trainer
 
 
@@ -63,24 +63,24 @@ class _Worker(Trainer):
     _loader: Any = None
     _is_setting_up = _is_after_epoch = _has_final_checkpoint = _has_written_last = False
 
-    def _become_worker(self, place: launch.Place, options: dict[str, Any]) -> None:
-        self._place, self._options, self._island = place, options, _island.current()
+    def _become_worker(self, info: launch.WorkerInfo, options: dict[str, Any]) -> None:
+        self._info, self._options, self._island = info, options, _island.current()
         self._earlier = EarlierRun()
-        self.state.is_world_process_zero = place.rank == self._island.rank == 0
+        self.state.is_world_process_zero = info.rank == self._island.rank == 0
         callbacks = self.callback_handler.callbacks if self._island.rank == 0 else []
         callbacks[:] = [_ProgressInEveryWorker(one.max_str_len) if type(one) is ProgressCallback else one for one in callbacks]
 
     def is_world_process_zero(self) -> bool:
-        return self._place.rank == self._island.rank == 0 if self.dpwa is None else self.dpwa.is_main
+        return self._info.rank == self._island.rank == 0 if self.dpwa is None else self.dpwa.is_main
 
     def train(self, resume_from_checkpoint: Any = None, *args: Any, **kwargs: Any) -> Any:
         # Another worker may be writing to the folder, so the ranks of an island would not find the same in it.
         folder = str(self.args.output_dir)
         checkpoint = self._island.lead("choose a checkpoint", lambda: choose_checkpoint(resume_from_checkpoint, folder))
-        found = [path.resolve() for path in list_checkpoints(folder)] if self._place.world_size > 1 else []
+        found = [path.resolve() for path in list_checkpoints(folder)] if self._info.world_size > 1 else []
         resumed = Path(checkpoint).resolve() if checkpoint else None
         self._earlier = EarlierRun(found[found.index(resumed) + 1:] if resumed in found else found)
-        self._has_written_last = self._place.world_size == 1
+        self._has_written_last = self._info.world_size == 1
         try:
             output = super().train(checkpoint, *args, **kwargs)
         except BaseException:
@@ -91,7 +91,7 @@ class _Worker(Trainer):
         return output
 
     def hyperparameter_search(self, *args: Any, **kwargs: Any) -> Any:
-        if self._place.world_size > 1:
+        if self._info.world_size > 1:
             raise RuntimeError("Each worker would choose other hyperparameters, and average its trial with those of the others. Start one "
                                "run for each trial instead, or search with a single worker.")
         return super().hyperparameter_search(*args, **kwargs)
@@ -103,7 +103,7 @@ class _Worker(Trainer):
         if not is_for_training:
             return loader
         seed = self.args.seed if self.args.data_seed is None else self.args.data_seed
-        self._loader = divide(loader, self._place, divide_data=self._options["divide_data"], seed=seed)
+        self._loader = divide(loader, self._info, divide_data=self._options["divide_data"], seed=seed)
         return self._loader
 
     def set_initial_training_values(self, *args: Any, **kwargs: Any) -> Any:
@@ -126,7 +126,7 @@ class _Worker(Trainer):
             save(output_dir)
 
     def _is_main_worker(self) -> bool:
-        return self._place.rank == 0 if self.dpwa is None else self.dpwa.is_main_worker
+        return self._info.rank == 0 if self.dpwa is None else self.dpwa.is_main_worker
 
     def _inner_training_loop(self, *args: Any, **kwargs: Any) -> Any:
         if self.dpwa:
@@ -136,7 +136,7 @@ class _Worker(Trainer):
 
     def _load_rng_state(self, checkpoint: str | None) -> None:
         # It would give all workers the random numbers of the one that has written it.
-        if self._place.world_size == 1:
+        if self._info.world_size == 1:
             super()._load_rng_state(checkpoint)
 
     def _save_optimizer_and_scheduler(self, output_dir: str) -> None:
@@ -164,7 +164,7 @@ class _Worker(Trainer):
         self._take_over_folder()
         if self._is_main_worker() and not self._has_final_checkpoint:
             self._island.lead("write a checkpoint", lambda: move_aside(self._earlier.checkpoints))
-            self._has_final_checkpoint = self.dpwa.done and self._place.world_size > 1
+            self._has_final_checkpoint = self.dpwa.done and self._info.world_size > 1
             with self._common_step():
                 super()._save_checkpoint(model, trial, *args, **kwargs)
 
@@ -183,7 +183,7 @@ class _Worker(Trainer):
     def _common_step(self) -> Iterator[None]:
         """Names checkpoints by the common step, so that the newest has the highest number, whichever worker has written it."""
         own = self.state.global_step, self.state.max_steps
-        if self._place.world_size > 1:
+        if self._info.world_size > 1:
             folder, clock = str(self.args.output_dir), round(self.dpwa.clock)
             step = self._island.lead("number a checkpoint", lambda: next_step(folder, self._earlier.checkpoints, clock))
             self.state.global_step, self.state.max_steps = step, self.dpwa.steps
@@ -197,10 +197,10 @@ class _Worker(Trainer):
         result = self.dpwa.stop("its Trainer stopped early")
 
         def save() -> None:
-            if self.args.save_strategy in ("steps", "epoch") and self._place.world_size > 1:
+            if self.args.save_strategy in ("steps", "epoch") and self._info.world_size > 1:
                 self._save_checkpoint(self.model, None)
 
-        if not self.args.load_best_model_at_end or self._place.world_size == 1:
+        if not self.args.load_best_model_at_end or self._info.world_size == 1:
             save()
         elif not result.save_with(save, all_ranks=True):
             self._adopt_best()

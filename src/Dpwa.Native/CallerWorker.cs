@@ -4,7 +4,7 @@ using Dpwa.Launchers;
 namespace Dpwa.Native;
 
 /// <summary>Finds the caller's worker by its options and its environment.</summary>
-internal static unsafe class CallerPlace
+internal static unsafe class CallerWorker
 {
     /// <summary>Returns the worker's share of the data, and its position on this machine.</summary>
     public static (DataShard Shard, int LocalRank) Find(in NativeOptions options)
@@ -12,8 +12,8 @@ internal static unsafe class CallerPlace
         UseEnvironment(options.Environment);
         if (Inline(options) is var (name, parsed))
             return (DataShard.Of(parsed, name), 0);
-        WorkerInfo place = Launched(options);
-        return (place.Shard, place.LocalRank);
+        WorkerInfo info = Launched(options);
+        return (info.Shard, info.LocalRank);
     }
 
     /// <summary>Joins the cluster.</summary>
@@ -22,8 +22,8 @@ internal static unsafe class CallerPlace
         UseEnvironment(options.Environment);
         if (Inline(options) is var (name, parsed))
             return new(name, Adjusted(parsed, options), memory);
-        WorkerInfo place = Launched(options);
-        return new(place.With(Adjusted(place.Options, options)), memory);
+        WorkerInfo info = Launched(options);
+        return new(info.With(Adjusted(info.Options, options)), memory);
     }
 
     private static DpwaOptions Adjusted(DpwaOptions configured, in NativeOptions options) => configured with
