@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the README's program with three workers whose steps are paced by sleeping: equal ones, and with one five times slower.
+"""Runs the .NET quick start with three workers whose steps are paced by sleeping: equal ones, and with one five times slower.
 
 It does the same with that program in Python. The mean speed of the workers allows 1.36 times the time of equal ones.
 Needs the .NET SDK, PyTorch and the package dpwa.
@@ -19,7 +19,7 @@ STEPS, PAUSE = 300, 0.05
 
 
 def build():
-    """Builds the README's program with a pause in each step, and returns its command."""
+    """Builds the .NET quick start with a pause in each step, and returns its command."""
     project = ROOT / "artifacts" / "unequal"
     shutil.copytree(ROOT / "examples" / "GettingStarted", project, ignore=shutil.ignore_patterns("bin", "obj"), dirs_exist_ok=True)
     program = (project / "Program.cs").read_text().replace("steps: 3000", f"steps: {STEPS}")

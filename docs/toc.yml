@@ -1,6 +1,7 @@
 # The navigation of the documentation's site. An entry without href is a heading.
 - name: Getting started
 - { name: Overview, href: ../README.md }
+- { name: Quick start for .NET, href: quickstart-dotnet.md }
 - { name: Your own model, href: getting-started.md }
 - { name: Examples, href: ../examples/README.md }
 

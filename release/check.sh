@@ -2,7 +2,7 @@
 # Trains with what release/build.sh has built, as a new user would: two workers, in an empty folder.
 #
 #   bash release/check.sh wheel       installs the wheel, and runs it without .NET on the PATH. PYTHON must have PyTorch and pip.
-#   bash release/check.sh packages    builds the README's C# program in a new project, from the packages
+#   bash release/check.sh packages    builds the program of docs/quickstart-dotnet.md in a new project, from the packages
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 out=$root/artifacts/release
@@ -39,7 +39,7 @@ PROGRAM
 
 packages() {
   export NUGET_PACKAGES=$work/cache
-  local libtorch; libtorch=$(grep -m1 -oE 'libtorch-cpu-linux-x64 --version [0-9.]+' "$root/README.md")
+  local libtorch; libtorch=$(grep -m1 -oE 'libtorch-cpu-linux-x64 --version [0-9.]+' "$root/docs/quickstart-dotnet.md")
   dotnet new console --name MyTraining --output .
   dotnet new nugetconfig
   dotnet nuget add source "$out/nuget" --name dpwa --configfile nuget.config
@@ -47,7 +47,7 @@ packages() {
   # shellcheck disable=SC2086
   dotnet add package $libtorch
   dotnet tool install Dpwa.Cli --prerelease --tool-path tools
-  bash "$root/tests/block.sh" README.md csharp DpwaTorchAdapter > Program.cs
+  bash "$root/tests/block.sh" docs/quickstart-dotnet.md csharp DpwaTorchAdapter > Program.cs
   dotnet build -c Release -o out -v quiet
   tools/dpwa run --workers 2 -- dotnet out/MyTraining.dll
   test -s model.dat

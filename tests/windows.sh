@@ -84,9 +84,9 @@ saved || fail "the workers have not saved after Ctrl-C" console.log
 
 echo "== TorchSharp: three workers"
 run torch.log "$dpwa" run --no-pin -- "$work/torch/GettingStarted.exe"
-grep 'of the points are right' torch.log
+grep 'accuracy: ' torch.log
 # All three end with the same model.
-grep -oE '[0-9.]+ % of the points' torch.log | sort | uniq -c | awk '$1 == 3 && $2 > 94 { good = 1 } END { exit !good }' ||
+grep -oE 'accuracy: [0-9.]+ %' torch.log | sort | uniq -c | awk '$1 == 3 && $3 > 94 { good = 1 } END { exit !good }' ||
   fail "the workers have not learned together" torch.log
 
 echo "== TorchSharp: a checkpoint"

@@ -57,8 +57,8 @@ internal sealed class DemoScreen(bool quiet)
                 + $"[bold]{Percent(together.Values.Average(w => w.Accuracy))}[/],");
         _console.MarkupLine("although nobody's images ever left its process.");
         _console.MarkupLine(
-            $"[grey]{together.Values.Sum(w => w.Exchanges):N0} exchanges, {elapsed.TotalSeconds:0} s in all. Next: \"Add it to your "
-                + "training\" in README.md.[/]");
+            $"[grey]{together.Values.Sum(w => w.Exchanges):N0} exchanges, {elapsed.TotalSeconds:0} s in total. "
+                + "Next: docs/quickstart-dotnet.md[/]");
     }
 
     private static string Classes(string name) => string.Join(' ', Shares.Of(name));

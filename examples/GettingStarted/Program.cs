@@ -2,25 +2,39 @@ using Dpwa.TorchSharp;
 using TorchSharp;
 using static TorchSharp.torch;
 
-set_num_threads(1);                                             // small models are faster with one thread
-random.manual_seed(1);                                          // every worker starts from the same weights
-using var net = nn.Sequential(nn.Linear(200, 64), nn.ReLU(), nn.Linear(64, 2));
-using var optimizer = optim.SGD(net.parameters(), 0.1);
-Tensor points = randn(60000, 200), labels = points.sum(1).gt(0).to(int64);     // your data: is the sum of 200 numbers positive?
+set_num_threads(1);         // a model this small trains faster on one thread
+random.manual_seed(1);      // every worker must start from the same weights
 
-using var dpwa = new DpwaTorchAdapter(net, optimizer);          // joins the cluster; trains alone if there is none
-double loss = 0;
-foreach (int[] batch in dpwa.Batches(60000, 4, steps: 3000))    // this worker's batches, until all together are done
+using var net = nn.Sequential(nn.Linear(200, 64), nn.ReLU(), nn.Linear(64, 2));
+using var optimizer = optim.SGD(net.parameters(), learningRate: 0.1);
+
+// A toy dataset: is the sum of 200 random numbers positive?
+const int samples = 60000;
+Tensor inputs = randn(samples, 200);
+Tensor labels = inputs.sum(1).gt(0).to(int64);
+
+// Connects to the other workers. If there are none, the program trains alone.
+using var dpwa = new DpwaTorchAdapter(net, optimizer);
+
+double lastLoss = 0;
+foreach (int[] batch in dpwa.Batches(samples, batchSize: 4, steps: 3000))
 {
     using var scope = NewDisposeScope();
-    dpwa.UpdateSend(loss);                                      // start an exchange in the background
-    Tensor rows = tensor(batch, int64);
-    Tensor error = nn.functional.cross_entropy(net.forward(points[rows]), labels[rows]);
+    dpwa.UpdateSend(lastLoss);      // starts an exchange with a peer in the background
+
+    Tensor indices = tensor(batch, int64);
+    Tensor loss = nn.functional.cross_entropy(net.forward(inputs[indices]), labels[indices]);
     optimizer.zero_grad();
-    error.backward();
+    loss.backward();
     optimizer.step();
-    loss = error.item<float>();
-    dpwa.UpdateWait(loss);                                      // share progress with the peers
+
+    lastLoss = loss.item<float>();
+    dpwa.UpdateWait(lastLoss);      // shares this step and applies finished exchanges
 }
-dpwa.FinalMerge().Save("model.dat", path => net.save(path));    // all end with the mean of their models, and one saves it
-Console.WriteLine($"{net.forward(points).argmax(1).eq(labels).to(float32).mean().item<float>():0.0 %} of the points are right");
+
+// Averages the models of all workers. One of the workers saves the result.
+dpwa.FinalMerge().Save("model.dat", path => net.save(path));
+
+Tensor predictions = net.forward(inputs).argmax(1);
+float accuracy = predictions.eq(labels).to(float32).mean().item<float>();
+Console.WriteLine($"accuracy: {accuracy:0.0 %}");

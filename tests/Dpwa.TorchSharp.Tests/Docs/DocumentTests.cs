@@ -4,7 +4,7 @@ namespace Dpwa.TorchSharp.Tests.Docs;
 
 /// <summary>
 /// Checks that the code in the documentation compiles: each C# block must appear, line by line, in the Snippets.cs of a
-/// test project. The program in the README is an example project.
+/// test project. The program in docs/quickstart-dotnet.md is an example project.
 /// </summary>
 public class DocumentTests
 {

@@ -6,7 +6,7 @@ using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Tests.Docs;
 
-/// <summary>The training of the README's program, in virtual time. Does not run in parallel, because it seeds torch.</summary>
+/// <summary>Runs the training of the .NET quick start in virtual time. Not in parallel, because it seeds torch.</summary>
 [Collection(nameof(RandomStateTests))]
 public sealed class GettingStartedLearningTests
 {
@@ -36,7 +36,7 @@ public sealed class GettingStartedLearningTests
             cluster.Events.At(cluster.Now, EventPhase.Network, () => Assert.Equal(2, worker.Dpwa.FinalMerge(0).Merged));
         cluster.Run(TimeSpan.FromSeconds(1));
 
-        // One worker alone gets less than 94 % right (GettingStartedTests).
+        // One worker alone stays below 94 % accuracy (GettingStartedTests).
         float[] right = [.. workers.Select(w => w.Net.forward(points).argmax(1).eq(labels).to(float32).mean().item<float>())];
         Assert.InRange(Assert.Single(right.Distinct()), 0.945, 1);
         Array.ForEach(workers, worker => worker.Dpwa.Dispose());

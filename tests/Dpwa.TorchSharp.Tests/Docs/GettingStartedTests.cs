@@ -5,7 +5,7 @@ using Dpwa.Examples;
 
 namespace Dpwa.TorchSharp.Tests.Docs;
 
-/// <summary>Runs the program in the README without changes.</summary>
+/// <summary>Runs the program in docs/quickstart-dotnet.md without changes.</summary>
 public sealed partial class GettingStartedTests : IDisposable
 {
     private readonly TemporaryDirectory _directory = new();
@@ -21,7 +21,7 @@ public sealed partial class GettingStartedTests : IDisposable
     }
 
     [Fact(Timeout = 120_000)]
-    public async Task Three_processes_find_their_places_and_learn()
+    public async Task Three_processes_find_their_ranks_and_learn()
     {
         LocalWorkers.WriteConfiguration(_directory.File("dpwa.yaml"), ["w1", "w2", "w3"]);
         (double Accuracy, string Errors)[] workers = await Task.WhenAll(Run("w1"), Run("w2"), Run("w3"));
@@ -50,6 +50,6 @@ public sealed partial class GettingStartedTests : IDisposable
         return (double.Parse(accuracy.Groups["percent"].Value, CultureInfo.InvariantCulture), await errors);
     }
 
-    [GeneratedRegex(@"(?<percent>[\d.]+) % of the points", RegexOptions.ExplicitCapture)]
+    [GeneratedRegex(@"accuracy: (?<percent>[\d.]+) %", RegexOptions.ExplicitCapture)]
     private static partial Regex Accuracy();
 }
