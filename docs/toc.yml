@@ -2,7 +2,6 @@
 - name: Getting started
 - { name: Overview, href: ../README.md }
 - { name: Quick start for .NET, href: quickstart-dotnet.md }
-- { name: Your own model, href: getting-started.md }
 - { name: Examples, href: ../examples/README.md }
 
 - name: How-to

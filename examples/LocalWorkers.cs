@@ -25,12 +25,12 @@ internal sealed class LocalWorkers(
     /// <summary>Writes a configuration for these workers, on free ports of this machine.</summary>
     public static void WriteConfiguration(string path, IReadOnlyList<string> names, params IEnumerable<string> settings)
     {
-        // Systems use higher ports for outgoing connections.
+        // Stay below the ephemeral port range, which the system uses for outgoing connections.
         IEnumerable<int> used = IPGlobalProperties.GetIPGlobalProperties().GetActiveTcpListeners().Select(listener => listener.Port);
         int[] ports = [.. Enumerable.Range(20_000, 12_000).Except(used)];
         new Random().Shuffle(ports);
-        IEnumerable<string> nodes = names.Select((name, i) => $"  - {{ name: {name}, host: 127.0.0.1, port: {ports[i]} }}");
-        File.WriteAllLines(path, ["nodes:", .. nodes, .. settings]);
+        IEnumerable<string> workers = names.Select((name, i) => $"  - {{ name: {name}, host: 127.0.0.1, port: {ports[i]} }}");
+        File.WriteAllLines(path, ["nodes:", .. workers, .. settings]);
     }
 
     /// <summary>

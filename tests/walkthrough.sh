@@ -129,7 +129,7 @@ train() {
   for run in "${runs[@]}"; do wait "$run"; done
 }
 
-invite=$(block $page sh 'dpwa run --invite')
+invite=$(block $page sh 'dpwa run --invite' | sed 's|python train.py|dotnet out/MyTraining.dll|')
 export invite
 export -f card connect start train
 # In a network of its own, so that the addresses of this machine do not matter.

@@ -1,6 +1,6 @@
 - name: Documentation
   href: ../
-  topicHref: ../getting-started.md
+  topicHref: ../quickstart-pytorch.md
 - name: API
   href: ../../artifacts/api/
   topicUid: Dpwa

@@ -16,10 +16,10 @@ internal static class CommandLine
             Description = "Number of worker processes to start on this machine",
             DefaultValueFactory = _ => 4,
         };
-        Option<string> method = new("--method") { Description = "The method of the workers", DefaultValueFactory = _ => "ad-psgd" };
+        Option<string> method = new("--method") { Description = "The gossip averaging method", DefaultValueFactory = _ => "ad-psgd" };
         Option<int?> exchangeEvery = new("--exchange-every")
         {
-            Description = "Exchange in every Nth step [default: depends on the method]",
+            Description = "Exchange every N steps [default: depends on the method]",
         };
         Option<string?> name = new("--name")
         {
@@ -27,9 +27,9 @@ internal static class CommandLine
         };
         Option<string?> config = new("--config-file", "--config") { Description = "The configuration for --name [default: $DPWA_CONFIG]" };
         Option<string?> data = new("--data") { Description = "A text file [default: the documentation of this repository]" };
-        Option<int> steps = new("--steps") { Description = "Number of batches per worker", DefaultValueFactory = _ => 1000 };
-        Option<int> batchSize = new("--batch-size") { Description = "Windows of text per batch", DefaultValueFactory = _ => 16 };
-        Option<int> context = new("--context") { Description = "Characters per window", DefaultValueFactory = _ => 64 };
+        Option<int> steps = new("--steps") { Description = "Training steps per worker", DefaultValueFactory = _ => 1000 };
+        Option<int> batchSize = new("--batch-size") { Description = "Sequences per batch", DefaultValueFactory = _ => 16 };
+        Option<int> context = new("--context") { Description = "Context length in characters", DefaultValueFactory = _ => 64 };
         Option<int> layers = new("--layers") { Description = "Number of transformer blocks", DefaultValueFactory = _ => 2 };
         Option<int> heads = new("--heads") { Description = "Attention heads per block", DefaultValueFactory = _ => 4 };
         Option<int> embed = new("--embed")
@@ -40,13 +40,13 @@ internal static class CommandLine
         Option<double> rate = new("--lr") { Description = "Learning rate after the warm-up", DefaultValueFactory = _ => 5e-3 };
         Option<Schedule> schedule = new("--schedule")
         {
-            Description = "The learning rate after the warm-up",
+            Description = "Learning rate schedule after the warm-up",
             DefaultValueFactory = _ => Schedule.Cosine,
         };
-        Option<int> warmUp = new("--warm-up") { Description = "Steps in which the learning rate increases", DefaultValueFactory = _ => 50 };
+        Option<int> warmUp = new("--warm-up") { Description = "Number of warm-up steps", DefaultValueFactory = _ => 50 };
         Option<int> seed = new("--seed")
         {
-            Description = "Seed of the model, the batches and the sample; the same for all workers",
+            Description = "Seed for the model, the batches and sampling; use the same in all workers",
             DefaultValueFactory = _ => 1,
         };
         Option<int> sample = new("--sample") { Description = "Generate N characters with the final model" };
@@ -55,7 +55,7 @@ internal static class CommandLine
         method.AcceptOnlyFromAmong([.. GossipMethods.Names]);
 
         var root = new RootCommand(
-            "Trains a small character-level GPT with several workers that average with each other, and one worker alone, and compares.")
+            "Trains a small character-level GPT on several workers, and compares the result with that of a single worker.")
         {
             workers,
             method,
@@ -85,13 +85,13 @@ internal static class CommandLine
                         worker = parsed.GetValue(name) ?? FromEnvironment("DPWA_NAME");
                     if (configFile is null != worker is null)
                         throw new CharGptException(
-                            "A worker of a cluster needs both --name and --config, or DPWA_NAME and DPWA_CONFIG. Without them the program "
-                                + "starts a cluster of its own.");
+                            "Pass both --name and --config (or set DPWA_NAME and DPWA_CONFIG) to run as one worker. Omit both to "
+                                + "start all workers on this machine.");
                     if (configFile is not null
                         && new Option[] { workers, method, exchangeEvery }.FirstOrDefault(o => parsed.GetResult(o) is { Implicit: false })
                             is { } own)
                         throw new CharGptException(
-                            $"{own.Name} is for a cluster that this program starts; of this one {configFile} says it.");
+                            $"{own.Name} cannot be combined with a configuration file. Set it in {configFile} instead.");
                     var settings = new Settings
                     {
                         Name = worker,

@@ -82,11 +82,11 @@ internal sealed class Display : IDisposable
         AddRow($"{result.Alone.Name} alone", result.Alone);
         _console.Write(table);
         Say(
-            "Train and validation: the loss in nats a character. Mean: the mean of the workers' models. Failed: steps whose "
+            "Losses are in nats per character. 'mean' is the average of all workers' models. 'failed' counts steps whose "
                 + "exchange failed.");
         Say(
-            $"{result.Method}, an exchange at every {(result.ExchangeEvery == 1 ? "step" : $"{result.ExchangeEvery} steps")}; "
-                + $"{result.Seconds:F0} s in all.");
+            $"{result.Method}, one exchange every {(result.ExchangeEvery == 1 ? "step" : $"{result.ExchangeEvery} steps")}; "
+                + $"{result.Seconds:F0} s in total.");
 
         void AddRow(string name, WorkerSummary w) =>
             table.AddRow(

@@ -4,7 +4,7 @@
 // Four workers on this machine (expect validation losses of about 1.6 nats per character together and 1.9 alone):
 //   dotnet run -c Release --project examples/CharGpt
 //
-// With an exchange in every 10th step only, and a sample of generated text:
+// With one exchange every 10 steps, and a sample of generated text:
 //   dotnet run -c Release --project examples/CharGpt -- --exchange-every 10 --sample 400
 //
 // The workers of dpwa.yaml, each on its own CPUs:

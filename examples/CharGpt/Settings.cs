@@ -6,10 +6,10 @@ namespace Dpwa.Examples.CharGpt;
 /// <summary>Specifies the learning rate after the warm-up.</summary>
 internal enum Schedule
 {
-    /// <summary>It decreases to a tenth along half a cosine.</summary>
+    /// <summary>Cosine decay to a tenth of the peak rate.</summary>
     Cosine,
 
-    /// <summary>It stays constant.</summary>
+    /// <summary>A constant learning rate.</summary>
     Constant,
 }
 
@@ -50,7 +50,7 @@ internal sealed record Settings
     {
         (bool Right, string Message)[] rules =
         [
-            (Workers >= 2, "--workers must be at least 2: the comparison with one alone is made in any case."),
+            (Workers >= 2, "--workers must be at least 2. The single-worker baseline always runs afterwards."),
             (ExchangeEvery is null or >= 1, "--exchange-every must be at least 1."),
             (Steps >= 1, "--steps must be at least 1."),
             (BatchSize >= 1, "--batch-size must be at least 1."),

@@ -38,7 +38,7 @@ internal static class CommandLine
         Option<bool> resume = new("--resume") { Description = "Continue from this worker's checkpoint, if there is one" };
         Option<int> seed = new("--seed")
         {
-            Description = "Seed of the model, the order and the augmentation; the same for all workers",
+            Description = "Seed for the model, shuffling and augmentation; use the same in all workers",
             DefaultValueFactory = _ => 0,
         };
         Option<int?> threads = new("--threads") { Description = "Number of threads [default: $OMP_NUM_THREADS, or one per core]" };
@@ -57,7 +57,7 @@ internal static class CommandLine
             Description = "Alternate between N seconds with exchanges and N seconds without, to compare their speed",
         };
 
-        var root = new RootCommand("Trains an image classifier, averaging with random peers as it goes.")
+        var root = new RootCommand("Trains an image classifier on one or more workers.")
         {
             name,
             config,
@@ -85,7 +85,7 @@ internal static class CommandLine
                 string? configFile = parsed.GetValue(config) ?? FromEnvironment("DPWA_CONFIG"),
                     worker = parsed.GetValue(name) ?? FromEnvironment("DPWA_NAME");
                 if (configFile is not null && worker is null)
-                    throw new VisionException("A worker of a cluster needs its name: give --name, or set DPWA_NAME.");
+                    throw new VisionException("--config requires a worker name. Pass --name or set DPWA_NAME.");
                 ModelInfo chosen = ModelCatalog.Find(parsed.GetRequiredValue(model));
                 var settings = new Settings
                 {

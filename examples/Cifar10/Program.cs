@@ -1,4 +1,4 @@
-// Trains an image classifier that averages with its peers, like the example of the original dpwa.
+// Trains an image classifier on one or more workers, like the example of the original Python library dpwa.
 //
 // One worker, alone:
 //   dotnet run -c Release --project examples/Cifar10
@@ -11,7 +11,7 @@
 //
 // Expected results with LeNet and default settings (a step of 128 images takes about 25 ms on one thread):
 //   alone, synthetic images            loss 1.8, 0.6, 0.3 after epochs 1, 2, 3; test accuracy 85 to 97 % from epoch 2
-//   four workers, apply: delta         test accuracy 91 to 95 % after 10 epochs, with a quarter of the images each
+//   four workers                       test accuracy 91 to 95 % after 10 epochs, with a quarter of the images each
 //   alone, 10,000 images of CIFAR-10   loss 1.6 and test accuracy about 43 % after 5 epochs
 //   alone, MNIST                       loss 0.33, then 0.10; test accuracy 98 %
 //
@@ -37,7 +37,7 @@ static int Train(Settings settings, Display display)
     DataSet data = settings.LoadData();
     Device device = settings.UseDevice();
 
-    // Each worker trains on its own share of the images.
+    // Each worker trains on its own shard of the images.
     DataShard shard = cluster is null ? new DataShard(rank: 0, worldSize: 1) : DataShard.Of(cluster, settings.Name);
     ShardedSampler own = settings.Sampler(shard, data.Train);
     ImageBatches train = settings.TrainingBatches(data, shard, device);
@@ -45,7 +45,7 @@ static int Train(Settings settings, Display display)
     using Module<Tensor, Tensor> net = ModelCatalog.Create(settings.Model, data.Shape, data.ClassNames.Count, settings.Seed).to(device);
     using SGD optimizer = optim.SGD(net.parameters(), settings.LearningRate, momentum: 0.9, weight_decay: 5e-4);
 
-    // [dpwa 1 of 3] Join the cluster. Without a configuration, this worker trains alone.
+    // [dpwa 1 of 3] Connect to the other workers. Without a configuration, this worker trains alone.
     using DpwaTorchAdapter? joined =
         cluster is null ? null : new DpwaTorchAdapter(net, settings.Name, cluster, new() { Optimizer = optimizer });
 
@@ -55,19 +55,19 @@ static int Train(Settings settings, Display display)
         ? Checkpoint.Load(settings.CheckpointFile, settings.Model, data.Shape.ToString(), net, optimizer, joined)
         : null;
     if (settings.Resume && resumed is null)
-        display.Say($"{settings.Name}: there is no {settings.CheckpointFile} yet, so this starts from the beginning");
+        display.Say($"{settings.Name}: no checkpoint found at {settings.CheckpointFile}, starting from scratch");
     display.Say(
         $"{settings.Name}: {settings.Model} on {data.Description}, "
             + $"{(joined is null ? "alone" : $"worker {shard.Rank + 1} of {shard.WorldSize}")}, "
-            + $"{own.Count:N0} of {data.Train.Count:N0} images an epoch");
+            + $"{own.Count:N0} of {data.Train.Count:N0} images per epoch");
 
-    // Peers get a moving average of the loss. It starts with the loss of a model that guesses.
+    // Report a moving average of the loss to the peers, starting from the loss of random guessing.
     var loss = new MovingAverage(initial: resumed?.Loss ?? Math.Log(data.ClassNames.Count));
     var summary = new Summary(settings.Name, resumed);
     var steps = new StepTrace(settings);
     int stepsPerEpoch = train.Batches(data.Train.Count / shard.WorldSize);
 
-    // The plan counts the steps of all workers, so a fast one takes more of them, and survivors take those of a dead one.
+    // Steps counts the steps of all workers, so fast workers take over the steps of slow or failed ones.
     using IEnumerator<long>? plan = joined?.Steps((long)settings.Epochs * stepsPerEpoch).GetEnumerator();
     bool hasStep = plan?.MoveNext() ?? false;
     for (int epoch = summary.FirstEpoch; epoch <= settings.Epochs && !StopSignal.Token.IsCancellationRequested; epoch++)
@@ -91,7 +91,7 @@ static int Train(Settings settings, Display display)
                 loss.Add(batchLoss.item<float>());
                 steps.FillStepTime();
 
-                // [dpwa 3 of 3] Share what the model has learned, and apply the results of exchanges.
+                // [dpwa 3 of 3] Share this step with the peers, and apply finished exchanges.
                 UpdateResult? exchange = dpwa?.UpdateWait(loss.Value);
 
                 steps.End(exchange, batch.Count, net);
@@ -106,7 +106,7 @@ static int Train(Settings settings, Display display)
         if (StopSignal.Token.IsCancellationRequested)
             break;
 
-        // The others had finished this epoch already.
+        // The other workers have already completed this epoch.
         if (meter.Batches == 0)
             continue;
         double seconds = meter.Seconds, accuracy = Evaluation.Accuracy(net, test);
@@ -117,12 +117,12 @@ static int Train(Settings settings, Display display)
                 settings.CheckpointFile, new(settings.Model, data.Shape.ToString(), epoch, accuracy, loss.Value), net, optimizer, joined);
     }
 
-    // All workers end with the mean of their models, and one saves it.
+    // Final merge: average the models of all workers. One of them saves the result.
     if (joined is not null && !StopSignal.Token.IsCancellationRequested)
     {
         string file = Path.Combine(Path.GetDirectoryName(settings.CheckpointFile)!, "merged.dat");
         if (joined.FinalMerge().Save(file, temporary => net.save(temporary)) is { } path)
-            display.Say($"{settings.Name}: the merged model gets {Evaluation.Accuracy(net, test):P1} right, and is saved as {path}");
+            display.Say($"{settings.Name}: saved the merged model to {path} (test accuracy {Evaluation.Accuracy(net, test):P1})");
     }
 
     // Leave before the last evaluation, so that peers do not average with a worker that no longer trains.
@@ -132,7 +132,7 @@ static int Train(Settings settings, Display display)
     display.Show(summary);
     return StopSignal.Token.IsCancellationRequested ? 130 : 0;
 
-    // In a cluster, an epoch ends when the workers together have taken its steps. A fast one reads its share again meanwhile.
+    // With several workers, an epoch ends when their combined steps cover it. Until then, a fast worker repeats its shard.
     IEnumerable<ImageBatch> BatchesOf(int epoch)
     {
         IEnumerable<ImageBatch> share = train.Augmented(own.Epoch(epoch), epoch);

@@ -67,7 +67,7 @@ internal sealed partial record Settings
     }
 
     /// <summary>
-    /// Selects this worker's images: a new share in each epoch, or with --by-label always those of a few classes.
+    /// Selects this worker's images: a new shard in each epoch, or with --by-label always those of a few classes.
     /// </summary>
     public ShardedSampler Sampler(DataShard shard, ImageSet images) => ByLabel
         ? ShardedSampler.ByLabel(shard, [.. images.Labels.Select(label => (int)label)], Seed)
@@ -89,7 +89,7 @@ internal sealed partial record Settings
             torch.set_num_threads(threads);
         if (Device.StartsWith("cuda", StringComparison.Ordinal) && !torch.cuda.is_available())
             throw new VisionException(
-                $"--device {Device} needs a GPU and the CUDA build of libtorch; this program was built with the one for CPUs.");
+                $"--device {Device} requires a GPU and the CUDA build of libtorch, but CUDA is not available.");
         return torch.device(Device);
     }
 

@@ -7,11 +7,11 @@ internal sealed record DemoOptions
 {
     public const string Help =
         """
-        Trains one LeNet with four workers by pair-wise averaging, then each worker alone, and compares.
+        Trains a LeNet on four workers, first with gossip averaging and then without, and compares the accuracies.
 
-          --steps N   batches a worker trains in each of the two runs (800)
-          --json      print the result as one JSON object, nothing else on standard output
-          --help      this text
+          --steps N   Training steps per worker in each of the two runs [default: 800]
+          --json      Print only the result, as one JSON object
+          --help      Show this help
         """;
 
     public int Steps { get; init; } = 800;
@@ -39,11 +39,11 @@ internal sealed record DemoOptions
                 {
                     Steps = steps,
                 },
-                "--steps" => throw new ArgumentException($"--steps takes a number of batches above 0, not '{args[i]}'."),
+                "--steps" => throw new ArgumentException($"--steps must be a positive integer, but got '{args[i]}'."),
                 "--worker" => options with { Worker = Value(ref i) },
                 "--config" => options with { Config = Value(ref i) },
                 string other => throw new ArgumentException(
-                    $"The demo does not know '{other}'.{Environment.NewLine}{Environment.NewLine}{Help}"),
+                    $"Unknown option '{other}'.{Environment.NewLine}{Environment.NewLine}{Help}"),
             };
         }
 

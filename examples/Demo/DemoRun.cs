@@ -18,9 +18,9 @@ internal sealed class DemoRun(DemoOptions options)
             string config = Path.Combine(directory.FullName, "dpwa.yaml");
             LocalWorkers.WriteConfiguration(config, Shares.Workers);
             IReadOnlyDictionary<string, Progress> together = await RunWorkersAsync(
-                "Together: after each batch, half of a random peer's model is mixed in", config, StopSignal.Token);
+                "Together: each worker averages its model with random peers", config, StopSignal.Token);
             IReadOnlyDictionary<string, Progress> alone = await RunWorkersAsync(
-                "Alone: the same workers, the same batches, no exchanges", config: null, StopSignal.Token);
+                "Alone: the same workers and batches, without averaging", config: null, StopSignal.Token);
             TimeSpan elapsed = Stopwatch.GetElapsedTime(start);
             if (options.Json)
                 WriteJson(together, alone, elapsed);
@@ -30,7 +30,7 @@ internal sealed class DemoRun(DemoOptions options)
         }
         catch (OperationCanceledException)
         {
-            Console.Error.WriteLine("Stopped; no worker is left.");
+            Console.Error.WriteLine("Interrupted. All workers have been stopped.");
             return 130;
         }
         finally

@@ -20,7 +20,8 @@ internal sealed class DemoScreen(bool quiet)
         _console.WriteLine();
         _console.MarkupLine("[bold]Dpwa: four workers, one model, no server[/]");
         _console.MarkupLine(
-            $"[grey]LeNet on synthetic images of ten classes; each worker sees only\ntwo or three of them, in {steps} batches of 32.[/]");
+            $"[grey]Training LeNet on synthetic images for {steps} steps (batch size 32).\nEach worker sees only two or three of the ten "
+                + "classes.[/]");
     }
 
     public Table Begin(string title)
@@ -33,7 +34,7 @@ internal sealed class DemoScreen(bool quiet)
     public void Compare(IReadOnlyDictionary<string, Progress> together, IReadOnlyDictionary<string, Progress> alone, TimeSpan elapsed)
     {
         Spectre.Console.Table table = new Spectre.Console.Table().Border(TableBorder.Rounded)
-            .Title("[bold]What each worker knows of the ten classes[/]")
+            .Title("[bold]Test accuracy per class and overall[/]")
             .AddColumn("worker").AddColumn("classes").AddColumn("alone").AddColumn("together");
         foreach (string name in Shares.Workers)
         {
@@ -48,14 +49,14 @@ internal sealed class DemoScreen(bool quiet)
         _console.WriteLine();
         _console.Write(table);
         _console.MarkupLine(
-            "[grey]One cell a class, 0 to 9: [/][green]██[/][grey] knows it  [/][yellow]▓▓[/][grey] partly  [/][red]░░[/][grey] does "
-                + "not.[/]");
+            "[grey]Accuracy for classes 0 to 9: [/][green]██[/][grey] 70 % or more  [/][yellow]▓▓[/][grey] 30 to 70 %  [/]"
+                + "[red]░░[/][grey] below 30 %[/]");
         _console.MarkupLine($"[grey]Classes: {string.Join(", ", SyntheticImages.ClassNames.Select((name, i) => $"{i} {name}"))}.[/]");
         _console.WriteLine();
         _console.MarkupLine(
-            $"Alone, the workers recognize {Percent(alone.Values.Average(w => w.Accuracy))} of all images. Together, they recognize "
-                + $"[bold]{Percent(together.Values.Average(w => w.Accuracy))}[/],");
-        _console.MarkupLine("although nobody's images ever left its process.");
+            $"Mean test accuracy: {Percent(alone.Values.Average(w => w.Accuracy))} alone, "
+                + $"[bold]{Percent(together.Values.Average(w => w.Accuracy))}[/] together.");
+        _console.MarkupLine("The workers exchanged models, but never their training images.");
         _console.MarkupLine(
             $"[grey]{together.Values.Sum(w => w.Exchanges):N0} exchanges, {elapsed.TotalSeconds:0} s in total. "
                 + "Next: docs/quickstart-dotnet.md[/]");

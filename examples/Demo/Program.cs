@@ -1,6 +1,6 @@
-// Shows dpwa with one command. Four workers on this machine train LeNet together, although each one sees only some of
-// the ten classes. Then they train for the same number of steps without exchanges. Worker.cs contains the worker, which
-// looks like one of yours.
+// Demonstrates Dpwa with one command. Four workers on this machine train LeNet together, although each one sees only
+// some of the ten classes. For comparison, they then train for the same number of steps without averaging. The training
+// loop is in Worker.cs.
 //
 // Expect an accuracy of about 90 % together and 25 % alone, in less than two minutes:
 //   dotnet run -c Release --project examples/Demo

@@ -33,7 +33,7 @@ internal static class Worker
         using nn.Module<Tensor, Tensor> net = ModelCatalog.Create("lenet", data.Shape, SyntheticImages.Classes, seed: 1);
         using SGD optimizer = optim.SGD(net.parameters(), LearningRate, momentum: 0.9);
 
-        // Reduce the learning rate towards the end: smaller steps make a worker forget less of the others' classes
+        // Decay the learning rate, because with smaller steps a worker forgets less about the other workers' classes
         // between exchanges.
         optim.lr_scheduler.LRScheduler decay = optim.lr_scheduler.LinearLR(
             optimizer, start_factor: 1, end_factor: 0.02, total_iters: options.Steps);
@@ -43,7 +43,7 @@ internal static class Worker
         var progress = new Progress { Worker = name, Steps = options.Steps };
         double loss = Math.Log(SyntheticImages.Classes);
 
-        // The input closes when all workers have finished, or if the demo is killed.
+        // Standard input closes when all workers have finished, or if the demo is killed.
         Task isOver = Task.Run(Console.In.ReadToEnd);
         foreach (ImageBatch batch in Endless(batches).Take(options.Steps).TakeWhile(_ => !isOver.IsCompleted))
         {
@@ -54,7 +54,7 @@ internal static class Worker
 
             progress = progress.After(loss, mixed, dpwa?.Clock ?? 0);
 
-            // Test directly after averaging, as for all accuracies in this demo.
+            // Like all accuracies in this demo, this one is measured right after averaging.
             if (progress.Step % TestEvery == 0)
                 progress = progress with { Accuracy = Evaluation.Accuracy(net, quickTest) };
             if (progress.Step % ReportEvery == 0)
@@ -64,7 +64,7 @@ internal static class Worker
         double[] byClass = AccuracyByClass(net, data.Test);
         (progress with { Finished = true, Accuracy = byClass.Average(), ByClass = byClass }).Write();
 
-        // Stay in the cluster until all have finished, because other workers may still need this model.
+        // Keep running until all workers have finished, because the others may still average with this model.
         isOver.Wait();
         return 0;
     }

@@ -17,8 +17,8 @@ internal sealed record Settings(
     bool Json)
 {
     /// <summary>
-    /// Returns the learning rate of a step, counted from 0. It follows half a cosine down to 0, so that a slow worker
-    /// does not move away from the others after they have left.
+    /// Returns the learning rate of a step, counted from 0. It follows a cosine decay to 0, so that a straggler
+    /// does not drift away from the others after they have finished.
     /// </summary>
     public float RateAt(long step) => (float)(LearningRate * 0.5 * (1 + Math.Cos(Math.PI * step / Steps)));
 }
@@ -33,12 +33,12 @@ internal static class CommandLine
     {
         Option<string?> data = new("--data")
         {
-            Description = "A CSV file of digits: in each line 64 pixels from 0 to 16, and the label [default: synthetic images]",
+            Description = "A CSV file with one image per line: 64 pixels from 0 to 16, then the label [default: synthetic images]",
         };
         Option<bool> nonIid = new("--non-iid") { Description = "Give each worker images of only a few digits" };
-        Option<int> steps = new("--steps") { Description = "The number of batches to train", DefaultValueFactory = _ => 2000 };
+        Option<int> steps = new("--steps") { Description = "Number of training steps", DefaultValueFactory = _ => 2000 };
         Option<int> batchSize = new("--batch-size") { Description = "Images per batch", DefaultValueFactory = _ => 16 };
-        Option<double> rate = new("--lr") { Description = "Initial learning rate; it decreases to 0", DefaultValueFactory = _ => 0.1 };
+        Option<double> rate = new("--lr") { Description = "Initial learning rate; it decays to 0", DefaultValueFactory = _ => 0.1 };
         Option<int> pause = new("--pause")
         {
             Description = "Milliseconds to wait in each step, to simulate a larger model",
@@ -46,7 +46,7 @@ internal static class CommandLine
         };
         Option<int> seed = new("--seed")
         {
-            Description = "Seed of the model, the shares and the batches; the same for all workers",
+            Description = "Seed for the model, the shards and the batches; use the same in all workers",
             DefaultValueFactory = _ => 1,
         };
         Option<string?> save = new("--save") { Description = "Write the parameters to this file, one number per line" };
@@ -63,7 +63,7 @@ internal static class CommandLine
                 result.AddError("--lr must be above 0.");
         });
 
-        var root = new RootCommand("Trains a small net on handwritten digits, alone or averaging with its peers.")
+        var root = new RootCommand("Trains a small network on handwritten digits, on one or more workers.")
         {
             data,
             nonIid,

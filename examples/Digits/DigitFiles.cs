@@ -42,7 +42,7 @@ internal static class DigitFiles
             if (numbers.Length != DigitSet.Pixels + 1
                 || !numbers[..^1].All(n => n is >= 0 and <= White)
                 || !(numbers[^1] is >= 0 and < Perceptron.Classes && float.IsInteger(numbers[^1])))
-                throw new DigitsException($"{path}({i + 1}): a line is 64 numbers from 0 to 16 and then the digit, with commas between.");
+                throw new DigitsException($"{path}({i + 1}): expected 64 comma-separated pixels from 0 to 16, followed by the label.");
             values.AddRange(numbers[..^1].Select(n => n / White));
             labels.Add((int)numbers[^1]);
         }

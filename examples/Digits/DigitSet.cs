@@ -18,7 +18,7 @@ internal sealed record DigitSet(float[] Values, int[] Labels)
     public ReadOnlySpan<float> Image(int index) => Values.AsSpan(index * Pixels, Pixels);
 
     /// <summary>
-    /// Splits the images into four fifths for training and one fifth for testing, equally in every process.
+    /// Splits the images into four fifths for training and one fifth for testing, the same way in every process.
     /// </summary>
     public (DigitSet Train, DigitSet Test) Split()
     {

@@ -1,6 +1,6 @@
-// Classifies handwritten digits with a small network of its own. This shows averaging without TorchSharp, with all
-// parameters in one float32 vector. The lines that distribute the training are marked [dpwa 1 of 3] to [dpwa 3 of 3].
-// The program needs neither a name nor a list of workers, because it gets both from its launcher.
+// Classifies handwritten digits with a small hand-written network. This shows how to use Dpwa without TorchSharp, with
+// all parameters in one float32 array. The lines that distribute the training are marked [dpwa 1 of 3] to [dpwa 3 of 3].
+// The worker gets its rank and the addresses of its peers from the launcher.
 //
 // One worker, alone, with all images:
 //   dotnet run -c Release --project examples/Digits
@@ -23,12 +23,12 @@ return CommandLine.Run(args, settings =>
 {
     (DigitSet train, DigitSet test) = DigitFiles.Load(settings.Data).Split();
 
-    // [dpwa 1 of 3] Join the cluster, or train alone if there is none.
-    var place = WorkerInfo.Find();
-    using var dpwa = new DpwaConnection(place);
+    // [dpwa 1 of 3] Connect to the other workers. If there are none, train alone.
+    var worker = WorkerInfo.Find();
+    using var dpwa = new DpwaConnection(worker);
 
-    // Use the share of the first epoch throughout, so that no worker ever sees another worker's images.
-    DataShard shard = place.Shard;
+    // Use the shard of the first epoch throughout, so that no worker ever sees another worker's images.
+    DataShard shard = worker.Shard;
     int[] mine = (
         settings.NonIid
             ? ShardedSampler.ByLabel(shard, train.Labels, settings.Seed)
@@ -46,7 +46,7 @@ return CommandLine.Run(args, settings =>
     // A worker that starts late copies a peer's model and continues with the learning rate of the others.
     dpwa.Bootstrap(net.Parameters);
 
-    // The loop ends when the workers together are done, so a fast worker takes more steps.
+    // The loop counts the steps of all workers, so a fast worker takes more steps than a slow one.
     long tested = (long)dpwa.Clock;
     foreach (long step in dpwa.Steps(settings.Steps).TakeWhile(_ => !StopSignal.Token.IsCancellationRequested))
     {
@@ -60,7 +60,7 @@ return CommandLine.Run(args, settings =>
         Thread.Sleep(settings.Pause);
         dpwa.AddSamples(batch.Length); // for 'dpwa top', which shows samples per second
 
-        // [dpwa 3 of 3] Share what the model has learned, and apply the results of exchanges.
+        // [dpwa 3 of 3] Share this step with the peers, and apply finished exchanges.
         UpdateResult exchange = dpwa.UpdateWait(net.Parameters, loss);
 
         if (exchange.Outcome == UpdateOutcome.Averaged)
@@ -68,14 +68,14 @@ return CommandLine.Run(args, settings =>
         else if (exchange.HasFailed)
             without++;
 
-        // The common step may skip a step, or repeat one.
+        // The step number follows the progress of all workers, so it can skip or repeat a value.
         long due = settings.TestEvery > 0 ? (step + 1) / settings.TestEvery * settings.TestEvery : 0;
         if (due > tested)
-            CommandLine.Print(new Progress(place.Name, tested = due, net.Test(test)), settings.Json);
+            CommandLine.Print(new Progress(worker.Name, tested = due, net.Test(test)), settings.Json);
     }
 
-    // Replace the model with the mean of all workers' models. Runs without exchanges are for comparison and skip this.
-    if (place.Options.FetchProbability > 0)
+    // Final merge: average the models of all workers. Baseline runs without exchanges skip it.
+    if (worker.Options.FetchProbability > 0)
         dpwa.FinalMerge(net.Parameters, loss);
     IReadOnlyList<PeerStatus> peers = dpwa.Peers;
 
@@ -83,7 +83,7 @@ return CommandLine.Run(args, settings =>
     if (settings.Save is { } path)
         File.WriteAllLines(path, net.ParametersAsText());
     return new WorkerResult(
-        place.Name,
+        worker.Name,
         mine.Length,
         mine.Select(i => train.Labels[i]).Distinct().Count(),
         (long)Math.Round(dpwa.Clock),

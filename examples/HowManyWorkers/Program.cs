@@ -1,5 +1,5 @@
-// How many workers speed up this training, and with which method? The program simulates all of them in one process and
-// in virtual time. One worker is five times slower than the others.
+// Estimates the speedup from additional workers, with all-reduce and with gossip averaging (ad-psgd). All workers
+// are simulated in one process, in virtual time. One of them is a straggler, five times slower than the others.
 //
 // Up to 8 workers and synthetic images:
 //   dotnet run -c Release --project examples/HowManyWorkers
@@ -30,8 +30,8 @@ for (int workers = 1; workers <= most; workers *= 2)
         var simulation = new TrainingSimulation(settings, [.. nets.Select((net, i) => Trainer(net, new DataShard(i, workers)))]);
         int? steps = simulation.StepsUntil(() => Evaluation.Accuracy(nets[^1], test) >= 0.9, every: 10, maxSteps: 500);
         Console.WriteLine(
-            $"{workers} workers, {method,-10}: {(steps is null ? "not 90 %" : "90 %")} after {simulation.Steps} steps, "
-                + $"{simulation.Time.TotalSeconds:0} s");
+            $"{workers} workers, {method,-10}: {(steps is null ? "did not reach" : "reached")} 90 % accuracy "
+                + $"after {simulation.Steps} steps, {simulation.Time.TotalSeconds:0} s");
     }
 }
 

@@ -1,4 +1,4 @@
-# Four workers on this machine. dpwa.yaml contains their names, and examples/kubernetes builds the image.
+# Runs four workers on this machine. dpwa.yaml lists them, and docs/kubernetes.md shows how to build the image.
 #
 #   docker compose up
 x-worker: &worker

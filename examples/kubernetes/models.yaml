@@ -1,9 +1,9 @@
-# A pod with access to the models in the job's volume, even after the job has ended.
+# Mounts the Job's volume, so that you can copy the model with 'kubectl cp' after the Job has completed.
 apiVersion: v1
 kind: Pod
 metadata: { name: models }
 spec:
-  terminationGracePeriodSeconds: 0      # 'sleep' would ignore the request to end
+  terminationGracePeriodSeconds: 0      # 'sleep' ignores SIGTERM, so do not wait for it
   containers:
     - name: models
       image: busybox:1

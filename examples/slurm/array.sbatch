@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Trains with four jobs of one worker each. Slurm can preempt and restart each job separately; the others continue.
+# Starts four workers as a job array. Slurm can preempt and requeue each one separately while the others keep training.
 #
-#   sbatch array.sbatch out/MyTraining.dll
+#   sbatch array.sbatch python train.py
+#   sbatch array.sbatch dotnet out/MyTraining.dll
 #
 #SBATCH --array=0-3 --requeue
 #SBATCH --output=worker-%a.log --open-mode=append
-# The program has a minute to save a checkpoint before the time limit.
+# Send SIGTERM one minute before the time limit, so that the program can save a checkpoint.
 #SBATCH --signal=B:TERM@60
-# The tasks of this array are one training, not a sweep over settings.
+# Make the tasks train one model together. Without this, Dpwa treats an array as a sweep of independent runs.
 export DPWA_WORKER_COUNT=$SLURM_ARRAY_TASK_COUNT
-exec dpwa run -- dotnet "$@"
+exec dpwa run -- "$@"

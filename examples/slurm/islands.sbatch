@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Each of four nodes is one worker: DDP or FSDP among its four GPUs, and gossip between the nodes.
+# Makes each of four nodes one worker (an island): DDP or FSDP across its four GPUs, and gossip averaging between the nodes.
 #
 #   sbatch islands.sbatch train.py
 #

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Trains on four nodes. If one of them fails, the others continue.
+# Starts one worker on each of four nodes. With --no-kill, the others keep training if a node fails.
 #
-#   sbatch train.sbatch out/MyTraining.dll
+#   sbatch train.sbatch python train.py
+#   sbatch train.sbatch dotnet out/MyTraining.dll
 #
 #SBATCH --nodes=4 --ntasks-per-node=1 --no-kill
 #SBATCH --output=train.log
-# The program has a minute to save a checkpoint before the time limit.
+# Send SIGTERM one minute before the time limit, so that the program can save a checkpoint.
 #SBATCH --signal=TERM@60
-exec srun --no-kill dpwa run -- dotnet "$@"
+exec srun --no-kill dpwa run -- "$@"

@@ -73,7 +73,7 @@ least=$((20 + $(accuracies alone.log)))
 "$slurm" run srun -n 4 dotnet out/Digits.dll "${options[@]}" > srun.log 2>&1
 expect 4 "srun: four nodes" srun.log
 
-"$slurm" run sbatch array.sbatch out/Digits.dll "${options[@]}" --steps 12000 > /dev/null
+"$slurm" run sbatch array.sbatch dotnet out/Digits.dll "${options[@]}" --steps 12000 > /dev/null
 eventually grep '"step":1000' worker-0.log
 eventually watch_finds 4
 "$slurm" run srun --partition urgent true 2> /dev/null
@@ -86,7 +86,7 @@ eventually is_idle
 grep -q PREEMPTION worker-?.log
 expect 4 "sbatch array.sbatch: one is pre-empted and returns" worker-?.log
 
-"$slurm" run sbatch train.sbatch out/Digits.dll "${options[@]}" --steps 10000 > /dev/null
+"$slurm" run sbatch train.sbatch dotnet out/Digits.dll "${options[@]}" --steps 10000 > /dev/null
 eventually grep '"step":1000' train.log
 eventually watch_finds 4
 "$slurm" kill node03

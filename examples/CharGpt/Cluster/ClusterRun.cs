@@ -29,11 +29,11 @@ internal sealed class ClusterRun(Settings settings, Display display, Corpus corp
             using Gpt mean = settings.CreateModel(corpus.Tokenizer.Count);
             long parameters = mean.parameters().Sum(p => p.numel());
             display.Say(
-                $"A GPT of {parameters:N0} parameters on {corpus.Description}: {corpus.Length:N0} characters, {corpus.Tokenizer.Count} "
-                    + "different ones, of which each worker has a piece.");
+                $"Training a GPT with {parameters:N0} parameters on {corpus.Description} ({corpus.Length:N0} characters, "
+                    + $"vocabulary size {corpus.Tokenizer.Count}). Each worker gets one shard of the text.");
 
             display.Say(
-                $"Together: {settings.Workers} workers, {settings.Method}, an exchange at every "
+                $"Together: {settings.Workers} workers, {settings.Method}, one exchange every "
                     + $"{(cluster.ExchangeEvery == 1 ? "step" : $"{cluster.ExchangeEvery} steps")}");
             string modelFile = Path.Combine(directory.FullName, "mean.model");
             IReadOnlyList<WorkerSummary> workers = await TrainAsync(config, modelFile, interrupted);
@@ -41,7 +41,7 @@ internal sealed class ClusterRun(Settings settings, Display display, Corpus corp
             mean.load(modelFile);
             double meanLoss = Evaluation.Loss(mean, corpus.Validation);
 
-            display.Say($"Alone: {first} once more, the same batches, no exchanges");
+            display.Say($"Alone: {first} again, with the same batches but without averaging");
             using Gpt net = settings.CreateModel(corpus.Tokenizer.Count);
             WorkerSummary alone = new Trainer(settings, corpus, new DataShard(0, settings.Workers)).Run(
                 first, net, cluster: null, display.Say, interrupted);

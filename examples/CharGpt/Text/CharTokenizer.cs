@@ -30,7 +30,7 @@ public sealed class CharTokenizer
         ArgumentNullException.ThrowIfNull(text);
         return [.. text.EnumerateRunes().Select(c => _tokens.TryGetValue(c, out int token)
             ? token
-            : throw new CharGptException($"The character '{c}' (U+{c.Value:X4}) does not occur in the text that the model was made for."))];
+            : throw new CharGptException($"The character '{c}' (U+{c.Value:X4}) is not in the model's vocabulary."))];
     }
 
     /// <summary>Returns the text of some tokens.</summary>

@@ -18,7 +18,7 @@ public sealed class Windows(ReadOnlyMemory<long> tokens, int context, int batchS
         tokens.Length > context
             ? tokens.Length - context
             : throw new CharGptException(
-                $"A part of {tokens.Length} characters is too short for a context of {context}: take a longer text, fewer workers or a "
+                $"A shard of {tokens.Length} characters is too short for a context of {context}. Use a longer text, fewer workers or a "
                     + "smaller --context.");
 
     /// <summary>Returns a batch of windows at random positions.</summary>

@@ -18,7 +18,7 @@ internal sealed class Trainer(Settings settings, Corpus corpus, DataShard shard)
 
     /// <summary>
     /// Trains and validates <paramref name="net"/>, as a worker of <paramref name="cluster"/>, or alone if that is
-    /// null. A worker ends with the mean of all models, and reports the loss of its own before that. One worker saves the mean.
+    /// null. Each worker reports the loss of its own model before the final merge, and one worker saves the merged model.
     /// </summary>
     public WorkerSummary Run(string name, Gpt net, DpwaOptions? cluster, Action<string> say, CancellationToken interrupted)
     {
@@ -27,18 +27,18 @@ internal sealed class Trainer(Settings settings, Corpus corpus, DataShard shard)
         using AdamW optimizer = Optimizer(net);
         optim.lr_scheduler.LRScheduler rate = optim.lr_scheduler.LambdaLR(optimizer, settings.RateFactor);
 
-        // [dpwa 1 of 3] Join the cluster, unless this worker trains alone.
+        // [dpwa 1 of 3] Connect to the other workers, unless this worker trains alone.
         using DpwaTorchAdapter? dpwa = cluster is null ? null : new DpwaTorchAdapter(net, name, cluster, new() { Optimizer = optimizer });
         dpwa?.Follow(rate);
 
-        // Peers get a moving average of the loss. It starts with the loss of a model that guesses.
+        // Report a moving average of the loss to the peers, starting from the loss of random guessing.
         var loss = new MovingAverage(initial: Math.Log(corpus.Tokenizer.Count));
         int taken = 0, failed = 0;
 
         // Each worker draws its own windows, and the same ones in every run.
         var random = new Random(unchecked((int)settings.Seed * 1_000_003 + shard.Rank));
 
-        // In a cluster, the loop ends when the workers together are done, so a fast worker takes more steps.
+        // With several workers, the loop counts the steps of all of them, so a fast worker takes more steps.
         foreach (long step in dpwa?.Steps(settings.Steps) ?? Enumerable.Range(0, settings.Steps).Select(step => (long)step))
         {
             interrupted.ThrowIfCancellationRequested();
@@ -58,7 +58,7 @@ internal sealed class Trainer(Settings settings, Corpus corpus, DataShard shard)
                 rate.step();
             loss.Add(batchLoss.ToDouble());
 
-            // [dpwa 3 of 3] Share what the model has learned, and apply the results of exchanges.
+            // [dpwa 3 of 3] Share this step with the peers, and apply finished exchanges.
             UpdateResult? exchange = dpwa?.UpdateWait(loss.Value);
 
             if (exchange?.HasFailed == true)

@@ -12,6 +12,6 @@ namespace Dpwa.Examples.CharGpt.Training;
 internal sealed record WorkerSummary(
     string Name, int Steps, double TrainLoss, double ValidationLoss, long Exchanges, int Failed, long BytesReceived)
 {
-    /// <summary>The perplexity: the number of characters between which the model is undecided on average.</summary>
+    /// <summary>The perplexity, which is the exponential of the validation loss.</summary>
     public double Perplexity => Math.Exp(ValidationLoss);
 }

@@ -49,7 +49,7 @@ public static class Cifar10Files
             {
                 if (content[start] >= ClassNames.Length)
                     throw new VisionException(
-                        $"'{file}' is damaged: the label of image {start / record} is {content[start]}, and labels are 0 to 9.");
+                        $"'{file}' is damaged: the label of image {start / record} is {content[start]}, but must be 0 to 9.");
                 labels[image] = content[start];
                 content.AsSpan(start + 1, Shape.Size).CopyTo(pixels.AsSpan(image * Shape.Size));
             }
@@ -63,7 +63,7 @@ public static class Cifar10Files
         byte[] content = File.ReadAllBytes(file);
         if (content.Length == 0 || content.Length % record != 0)
             throw new VisionException(
-                $"'{file}' is damaged or cut short: {content.Length} bytes are no whole number of records of {record} bytes.");
+                $"'{file}' is damaged or truncated: its size of {content.Length} bytes is not a multiple of {record}.");
         return content;
     }
 }

@@ -37,7 +37,7 @@ internal static class IdxFile
             int magic = ReadInt32(stream), expected = UnsignedByte << 8 | rank;
             if (magic != expected)
                 throw new VisionException(
-                    $"'{path}' is no IDX file of {rank} dimensions of bytes: it starts with 0x{magic:X8} instead of 0x{expected:X8}.");
+                    $"'{path}' is not an IDX file of bytes with {rank} dimensions: it starts with 0x{magic:X8}, not 0x{expected:X8}.");
             int[] dimensions = new int[rank];
             long values = 1;
             for (int d = 0; d < rank; d++)
@@ -50,12 +50,12 @@ internal static class IdxFile
             byte[] content = new byte[values];
             stream.ReadExactly(content);
             if (stream.ReadByte() >= 0)
-                throw new VisionException($"'{path}' is damaged: it has more than the {values} values that its header says.");
+                throw new VisionException($"'{path}' is damaged: it has more than the {values} values that its header declares.");
             return (dimensions, content);
         }
         catch (EndOfStreamException e)
         {
-            throw new VisionException($"'{path}' is cut short.", e);
+            throw new VisionException($"'{path}' is truncated.", e);
         }
         catch (InvalidDataException e)
         {

@@ -24,7 +24,7 @@ public sealed class ImageSet
                 $"{labels.Length} images of {shape} are {(long)labels.Length * shape.Size} bytes, not {pixels.LongLength}.",
                 nameof(pixels));
         if (mean.Length != shape.Channels || deviation.Length != shape.Channels)
-            throw new ArgumentException($"There are {shape.Channels} channels to normalise.", nameof(mean));
+            throw new ArgumentException($"Expected {shape.Channels} values, one per channel.", nameof(mean));
         (Shape, Pixels, Labels, Mean, Deviation) = (shape, pixels, labels, mean, deviation);
     }
 

@@ -38,7 +38,7 @@ public static class MnistFiles
             throw new VisionException($"'{imageFile}' has {images[0]} images and '{labelFile}' has {count[0]} labels.");
         int wrong = labels.AsSpan().IndexOfAnyExceptInRange((byte)0, (byte)(Classes - 1));
         if (wrong >= 0)
-            throw new VisionException($"'{labelFile}' is damaged: label {wrong} is {labels[wrong]}, and labels are 0 to 9.");
+            throw new VisionException($"'{labelFile}' is damaged: label {wrong} is {labels[wrong]}, but must be 0 to 9.");
         return new ImageSet(new ImageShape(1, images[1], images[2]), pixels, labels, Mean, Deviation);
     }
 

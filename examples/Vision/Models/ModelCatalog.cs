@@ -29,7 +29,7 @@ public static class ModelCatalog
     /// <exception cref="VisionException">There is no such model.</exception>
     public static ModelInfo Find(string name) =>
         All.FirstOrDefault(m => m.Name.Equals(name, StringComparison.OrdinalIgnoreCase))
-        ?? throw new VisionException($"There is no model '{name}'. The models are {string.Join(", ", All.Select(m => m.Name))}.");
+        ?? throw new VisionException($"Unknown model '{name}'. Available models: {string.Join(", ", All.Select(m => m.Name))}.");
 
     /// <summary>
     /// Creates a model whose initial parameters depend only on <paramref name="seed"/>. Workers should start from equal

@@ -45,7 +45,7 @@ public static class Checkpoint
         if (!notes.TryGetValue("model", out string? ofModel) || !notes.TryGetValue("images", out string? ofImages))
             throw new VisionException($"'{path}' is not a checkpoint of this program.");
         if (ofModel != model || ofImages != images)
-            throw new VisionException($"The checkpoint '{path}' is of {ofModel} for images of {ofImages}, not of {model} for {images}.");
+            throw new VisionException($"The checkpoint '{path}' is for {ofModel} with {ofImages} images, not {model} with {images}.");
         return new(
             model,
             images,

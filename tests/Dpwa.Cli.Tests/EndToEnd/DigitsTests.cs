@@ -46,7 +46,7 @@ public sealed class DigitsTests : CommandTest
 
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData("--lr must be above 0", "--lr", "NaN")]
-    [InlineData("some.csv(2): a line is 64 numbers", "--data", "some.csv")]
+    [InlineData("some.csv(2): expected 64 comma-separated pixels", "--data", "some.csv")]
     [InlineData("Cannot read none.csv", "--data", "none.csv")]
     public async Task What_cannot_be_used_is_said_in_words(string words, params string[] arguments)
     {

@@ -34,10 +34,12 @@ public sealed partial class SecurityDocumentTests
         ];
         Assert.Collection(
             prose,
+            paragraph => Assert.StartsWith("This page describes Dpwa's threat model", paragraph, StringComparison.Ordinal),
             paragraph => Assert.StartsWith("**Report a vulnerability**", paragraph, StringComparison.Ordinal),
-            paragraph =>
-                Assert.Equal("Set [`cluster_key` or `tls`](docs/encryption.md) on every network that you do not trust.", paragraph),
-            paragraph => Assert.Equal("Every statement on this page is tested. The comments in its source name the tests.", paragraph));
+            paragraph => Assert.Equal(
+                "Enable [encryption](docs/encryption.md) with `cluster_key` or `tls` unless you trust everyone on the network.", paragraph),
+            paragraph => Assert.Equal(
+                "Every item on this page is covered by a test, which is named in a comment in the Markdown source.", paragraph));
     }
 
     public static TheoryData<string> Names => [.. Statements().SelectMany(statement => statement.Tests).Distinct()];

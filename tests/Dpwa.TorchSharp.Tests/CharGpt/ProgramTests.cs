@@ -77,7 +77,7 @@ public sealed class ProgramTests : IDisposable
     [Theory(Timeout = TimeLimit)]
     [InlineData("--embed must be a multiple", "--embed", "10", "--heads", "4")]
     [InlineData("DPWA_CONFIG", "--name", "w1")]
-    [InlineData("--workers is for a cluster", "--name", "w1", "--config", "some.yaml", "--workers", "3")]
+    [InlineData("--workers cannot be combined", "--name", "w1", "--config", "some.yaml", "--workers", "3")]
     [InlineData("too short for a context", "--context", "1000000")]
     [InlineData("gosgd", "--method", "unknown")]
     public async Task What_cannot_be_used_is_said_in_words(string words, params string[] arguments)

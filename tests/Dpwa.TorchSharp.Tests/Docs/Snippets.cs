@@ -14,20 +14,20 @@ internal static class Snippets
 {
     private static double Train(Tensor batch) => batch.sum().item<float>();
 
-    private static void GettingStartedLoop(nn.Module net, OptimizerHelper optimizer, IEnumerable<Tensor> batches, double loss)
+    private static void TorchSharpLoop(nn.Module net, OptimizerHelper optimizer, IEnumerable<Tensor> batches, double loss)
     {
         using var dpwa = new DpwaTorchAdapter(net, optimizer);
         foreach (var batch in batches)
         {
-            dpwa.UpdateSend(loss);      // start an exchange in the background
+            dpwa.UpdateSend(loss);      // starts an exchange with a peer in the background
             loss = Train(batch);        // forward, backward, optimizer.step()
-            dpwa.UpdateWait(loss);      // share progress with the peers
+            dpwa.UpdateWait(loss);      // shares this step and applies finished exchanges
         }
     }
 
-    private static Tensor[] GettingStartedMnist()
+    private static Tensor[] TorchSharpMnist()
     {
-        Tensor points = Images("train-images-idx3-ubyte.gz"), labels = Labels("train-labels-idx1-ubyte.gz");
+        Tensor inputs = Images("train-images-idx3-ubyte.gz"), labels = Labels("train-labels-idx1-ubyte.gz");
         Tensor testImages = Images("t10k-images-idx3-ubyte.gz"), testLabels = Labels("t10k-labels-idx1-ubyte.gz");
 
         static Tensor Images(string path) => Idx(path, 16).view(-1, 784).to(float32) / 255;
@@ -41,10 +41,10 @@ internal static class Snippets
             return tensor(bytes.ToArray()[header..]);
         }
 
-        return [points, labels, testImages, testLabels];
+        return [inputs, labels, testImages, testLabels];
     }
 
-    private static void GettingStartedData(DpwaTorchAdapter dpwa, int count, Action<int[]> Step)
+    private static void TorchSharpData(DpwaTorchAdapter dpwa, int count, Action<int[]> Step)
     {
         foreach (int[] batch in dpwa.Batches(count, batchSize: 32, epochs: 10))
             Step(batch);
@@ -71,7 +71,7 @@ internal static class Snippets
         return optimizer;
     }
 
-    private static void GettingStartedClock(DpwaTorchAdapter dpwa, optim.Optimizer optimizer, Func<Tensor> NextBatch)
+    private static void TorchSharpClock(DpwaTorchAdapter dpwa, optim.Optimizer optimizer, Func<Tensor> NextBatch)
     {
         dpwa.Follow(optim.lr_scheduler.CosineAnnealingLR(optimizer, T_max: 20_000));
         foreach (long step in dpwa.Steps(20_000))
@@ -84,12 +84,14 @@ internal static class Snippets
         return options;
     }
 
-    private static void GettingStartedTest(nn.Module<Tensor, Tensor> net, Tensor testImages, Tensor testLabels)
+    private static void TorchSharpTest(nn.Module<Tensor, Tensor> net, Tensor testImages, Tensor testLabels)
     {
         net.eval();
         using (no_grad())
-            Console.WriteLine(
-                $"{net.forward(testImages).argmax(1).eq(testLabels).to(float32).mean().item<float>():0.0 %} of the test images are right");
+        {
+            Tensor correct = net.forward(testImages).argmax(1).eq(testLabels);
+            Console.WriteLine($"test accuracy: {correct.to(float32).mean().item<float>():0.0 %}");
+        }
     }
 
     private static void TorchSharpOneCall(DpwaTorchAdapter dpwa, IEnumerable<Tensor> batches)
@@ -103,7 +105,7 @@ internal static class Snippets
         foreach (var batch in batches)
         {
             if (StopSignal.Token.IsCancellationRequested)
-                break;                              // then end the loop over the epochs too, and save
+                break;                              // leave the loop over epochs too, then save
             dpwa.Step(() => Train(batch));
         }
     }
@@ -111,13 +113,13 @@ internal static class Snippets
     private static void MonitoringLogs(nn.Module net)
     {
         using ILoggerFactory loggers = LoggerFactory.Create(b => b.AddJsonConsole());
-        WorkerInfo place = WorkerInfo.Find(options => options with { LoggerFactory = loggers });
-        using var dpwa = new DpwaTorchAdapter(net, place);
+        WorkerInfo worker = WorkerInfo.Find(options => options with { LoggerFactory = loggers });
+        using var dpwa = new DpwaTorchAdapter(net, worker);
     }
 
     private static void SlurmCheckpoint(DpwaTorchAdapter dpwa, nn.Module net, OptimizerHelper optimizer, string checkpoint)
     {
-        if (File.Exists(checkpoint))                // such as $"worker{dpwa.Shard.Rank}.safetensors"
+        if (File.Exists(checkpoint))                // one file per worker
             TorchCheckpoint.Load(checkpoint, net, optimizer, dpwa);
     }
 
@@ -125,13 +127,13 @@ internal static class Snippets
     {
         using var optimizer = optim.Adam(net.parameters());
         using var dpwa = new DpwaTorchAdapter(net, optimizer);
-        string checkpoint = $"worker{dpwa.Shard.Rank}.safetensors";       // each worker has its own
+        string checkpoint = $"w{dpwa.Shard.Rank + 1}.safetensors";      // w1, w2, ...: one file per worker
         int first = 0;
         if (File.Exists(checkpoint))
             first = int.Parse(TorchCheckpoint.Load(checkpoint, net, optimizer, dpwa)["epoch"]) + 1;
         for (int epoch = first; epoch < epochs; epoch++)
         {
-            TrainEpoch(epoch);          // UpdateSend, the batch, UpdateWait
+            TrainEpoch(epoch);          // calls UpdateSend and UpdateWait for each batch
             TorchCheckpoint.Save(checkpoint, net, optimizer, dpwa, new Dictionary<string, string> { ["epoch"] = $"{epoch}" });
         }
     }
@@ -150,8 +152,8 @@ internal static class Snippets
 
     private static void TorchSharpOptions(nn.Module net, OptimizerHelper optimizer)
     {
-        WorkerInfo place = WorkerInfo.Find(options => options with { ExchangeEvery = 2 });
-        using var dpwa = new DpwaTorchAdapter(net, place, new DpwaTorchOptions { Optimizer = optimizer });
+        WorkerInfo worker = WorkerInfo.Find(options => options with { ExchangeEvery = 2 });
+        using var dpwa = new DpwaTorchAdapter(net, worker, new DpwaTorchOptions { Optimizer = optimizer });
     }
 
     private static void Gpus(nn.Module net)
@@ -168,13 +170,13 @@ internal static class Snippets
         const double rate = 0.1;
         using var optimizer = optim.SGD(net.parameters(), rate, momentum: 0.9);
         using var dpwa = new DpwaTorchAdapter(net, optimizer);
-        string checkpoint = $"worker{dpwa.Shard.Rank}.safetensors";       // each worker has its own
+        string checkpoint = $"w{dpwa.Shard.Rank + 1}.safetensors";      // w1, w2, ...: one file per worker
         if (File.Exists(checkpoint))
             TorchCheckpoint.Load(checkpoint, net, optimizer, dpwa);
         foreach (long step in dpwa.Steps(steps).TakeWhile(_ => !StopSignal.Token.IsCancellationRequested))
         {
             foreach (var group in optimizer.ParamGroups)
-                group.LearningRate = rate * (1 - (double)step / steps);         // ends at 0
+                group.LearningRate = rate * (1 - (double)step / steps);         // linear decay to 0
             dpwa.Step(() => Train(NextBatch()));
         }
 
@@ -190,7 +192,7 @@ internal static class Snippets
 
     private static int BatchSize(DpwaTorchAdapter dpwa)
     {
-        int size = dpwa.BatchSize(32);      // 32, or less in a slow worker whose data differ
+        int size = dpwa.BatchSize(32);      // 32, or less in a straggler with non-IID data
         return size;
     }
 

@@ -44,7 +44,7 @@ public sealed class DataSetTests : IDisposable
     [Theory]
     [InlineData("train-images-idx3-ubyte", "00000801 00000003", "0x00000801")]
     [InlineData("train-images-idx3-ubyte", "00000803 7FFFFFFF 00010000 00010000", "damaged")]
-    [InlineData("t10k-images-idx3-ubyte", "00000803 00000002 0000001C 0000001C 00", "cut short")]
+    [InlineData("t10k-images-idx3-ubyte", "00000803 00000002 0000001C 0000001C 00", "truncated")]
     [InlineData("train-labels-idx1-ubyte", "00000801 00000002 0001", "2 labels")]
     [InlineData("t10k-labels-idx1-ubyte", "00000801 00000002 044D", "label 1 is 77")]
     public void A_damaged_file_of_Mnist_is_refused(string file, string content, string why)

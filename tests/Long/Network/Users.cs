@@ -4,8 +4,8 @@ using Dpwa.Cli.Tests.Support;
 namespace Dpwa.Long.Tests.Network;
 
 /// <summary>
-/// The users of some machines, who type the commands of a page of the documentation. Each has a home folder of its own. Their program
-/// out/MyTraining.dll is the test worker.
+/// The users of some machines, who type the commands of a page of the documentation. Each has a home folder of its own. Their command
+/// <c>python train.py</c> starts the test worker.
 /// </summary>
 internal sealed partial class Users : IAsyncDisposable
 {
@@ -19,10 +19,7 @@ internal sealed partial class Users : IAsyncDisposable
         (_machines, _page) = (machines, File.ReadAllText(Path.Combine(Fuzz.FuzzTarget.Tests, "..", "docs", page)));
         Directory.CreateDirectory(_folder["bin"]);
         AddProgram("dpwa", $"exec dotnet {DpwaProcess.PathOf("Dpwa.Cli.dll")} \"$@\"");
-        AddProgram("dotnet", $"""
-            [ "$1" != out/MyTraining.dll ] || set -- {DpwaProcess.Worker} member {_folder["end"]}
-            exec {Cli.Run.Processes.Programs.Find("dotnet")} "$@"
-            """);
+        AddProgram("python", $"exec dotnet {DpwaProcess.Worker} member {_folder["end"]}");
     }
 
     /// <summary>The text of all files that the commands have written to log folders.</summary>
