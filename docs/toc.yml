@@ -26,6 +26,7 @@
 - { name: Reliability, href: reliability.md }
 - { name: Security, href: ../SECURITY.md }
 - { name: Architecture, href: architecture.md }
+- { name: Adding a policy, href: adding-a-policy.md }
 
 - name: Reference
 - { name: Configuration, href: configuration.md }
