@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Compares an exchange of gossip averaging in the working tree with that of an earlier commit, in pairs.
+"""Compares the speed of an exchange in the working tree with that in an earlier commit.
 
-Two processes, each on its own core, swap a model over TCP, TLS and shared memory (swap/Program.cs). The table has the median of the
-ratios new / old, and the medians of both in milliseconds. The versions take turns every few steps, because the speed of a
-machine drifts, and are started anew for each run. A worker may decide to send differences, which is other work: see the last column.
-Needs Linux and two idle cores.
+Two processes, each pinned to a core, exchange a model over TCP, TLS and shared memory (swap/Program.cs). The table shows the median
+ratio new / old, followed by both medians in milliseconds. The two versions alternate every few steps, because a machine's speed
+drifts, and are restarted for each run. A worker may switch to quantized differences, which makes the times incomparable, so the last
+column counts the measurements in which whole models were sent. Requires Linux and two idle cores.
 
     python3 benchmarks/against.py HEAD~1
 """
@@ -39,8 +39,9 @@ def start(stack, program, port, transport, size):
     """Starts two workers, and returns the one that measures."""
     configuration = stack.enter_context(tempfile.NamedTemporaryFile("w", suffix=".yaml"))
     nodes = ", ".join(f"{{name: w{i}, host: 127.0.0.1, port: {port + i}}}" for i in (1, 2))
-    # The figures are those of whole models. An earlier commit may not know the switch.
+    # Measure whole models. An earlier commit may not know this switch.
     whole = "policies: {fragments: off}" if "fragments".encode("utf-16-le") in program.with_name("Dpwa.dll").read_bytes() else ""
+    # Earlier commits know the list of workers only as 'nodes'.
     print(f"nodes: [{nodes}]\nmethod: ad-psgd\n{TRANSPORTS[transport]}\n{whole}", file=configuration, flush=True)
     peer = []
     for name, core in zip(("w2", "w1"), os.sched_getaffinity(0)):
@@ -56,7 +57,7 @@ def read(worker):
 
 
 def compare(old, new, transport, size):
-    """Returns the cells for duration, CPU time, blocked time, allocated bytes, and how often whole models crossed."""
+    """Returns the cells for duration, CPU time, blocked time, allocated bytes, and how often whole models were sent."""
     runs = {old: [], new: []}
     for run in range(options.runs):
         with ExitStack() as stack:
@@ -74,7 +75,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("commit")
     parser.add_argument("--runs", type=int, default=4)
-    parser.add_argument("--pairs", type=int, default=10, help="in each run")
+    parser.add_argument("--pairs", type=int, default=10, help="pairs of measurements per run")
     parser.add_argument("--megabytes", type=int, nargs="+", default=[45, 1])
     parser.add_argument("--transports", nargs="+", choices=TRANSPORTS, default=TRANSPORTS)
     options = parser.parse_args()

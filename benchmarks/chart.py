@@ -1,8 +1,8 @@
-"""Line charts as SVG, for pages with light and dark backgrounds. Needs nothing but Python."""
+"""Draws SVG line charts that work on light and dark backgrounds, using only the standard library."""
 import math
 from xml.sax.saxutils import escape
 
-# The colors of the dashboard (src/Dpwa.Dashboard/wwwroot/style.css): light, dark.
+# The colors of the dashboard (src/Dpwa.Cli/Dashboard/wwwroot/style.css): light, dark.
 COLOURS = {
     "page": ("#ffffff", "#0d1117"), "text": ("#17202b", "#e8edf3"), "soft": ("#5a6675", "#98a5b5"), "grid": ("#e9edf2", "#232c38"),
     "blue": ("#0b6bb0", "#63b3f0"), "orange": ("#d98c00", "#f0b040"), "red": ("#c2271a", "#ff6f5e"),

@@ -1,15 +1,14 @@
 #!/usr/bin/env bash
-# Compares `dpwa bench` with the all-reduce of OpenMPI and of gloo, and with a C loop. They take turns within
-# one run, so a change in the machine's speed affects all of them. Writes a table in Markdown, and whether each target
-# is met.
+# Compares `dpwa bench` with the all-reduce of OpenMPI and gloo, and with a loop in C. The candidates alternate within one run, so
+# variations in the machine's speed affect them equally. Prints a Markdown table, and whether each performance target is met.
 #
-#   bash benchmarks/compare.sh              1, 10, 45 and 200 MB, 2 and 4 workers: 15 minutes on a quiet machine
-#   bash benchmarks/compare.sh --quick      1 and 10 MB, 2 workers: a minute
+#   bash benchmarks/compare.sh              1, 10, 45 and 200 MB with 2 and 4 workers; 15 minutes on an idle machine
+#   bash benchmarks/compare.sh --quick      1 and 10 MB with 2 workers; one minute
 #   bash benchmarks/compare.sh --sizes 45 --workers 2 --rounds 5 --out artifacts/compare
-#   bash benchmarks/compare.sh --help       all options
+#   bash benchmarks/compare.sh --help       lists all options
 #
-# Needs gcc and Debian's openmpi-bin, python3-mpi4py, python3-torch and python3-numpy. Installs missing packages if it
-# runs as root. For another version of PyTorch, set TORCH_PYTHON to a Python that has it.
+# Requires gcc and Debian's openmpi-bin, python3-mpi4py, python3-torch and python3-numpy, and installs missing packages when run as
+# root. To use another version of PyTorch, set TORCH_PYTHON to an interpreter that has it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . benchmarks/peers/prepare.sh

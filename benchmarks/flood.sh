@@ -1,22 +1,22 @@
 #!/usr/bin/env bash
-# Measures what a flood of connections costs. Two workers exchange without a pause over TCP, while another process holds
-# 1,000 connections open to each of them:
+# Measures the cost of a connection flood. Two workers exchange continuously over TCP while another process holds 1,000 connections
+# open to each of them, in three modes:
 #   silent    sends nothing
 #   drip      sends one byte per second
 #   renewed   sends nothing, but opens as many connections per second as one core can
-# Connections that a worker closes or rejects are reopened within a second, or within --renew-ms (50) for renewed.
-# Prints a table in Markdown. Fails if a flood
-#   - makes an exchange longer by more than --slower percent (20), or --renewed-slower (100) for renewed. Each flooded
-#     phase is compared with the quiet phase right before it, and the median counts.
-#   - makes more steps fail than in the quiet phases.
-#   - increases a worker's memory by more than --memory-mb (50) since before the first flood, for any number of
-#     connections.
+# A connection that a worker closes or rejects is reopened within a second, or within --renew-ms (50) in the mode renewed.
 #
-#   bash benchmarks/flood.sh                                             5 rounds, models of 1 and 45 MB: ten minutes
+# Prints a Markdown table. Fails if a flood
+#   - slows exchanges by more than --slower percent (20), or --renewed-slower percent (100) in the mode renewed. Each flood is
+#     compared with the quiet phase just before it, and the median of these ratios counts.
+#   - causes more failed steps than occur in the quiet phases.
+#   - increases a worker's memory by more than --memory-mb (50) over its value before the first flood.
+#
+#   bash benchmarks/flood.sh                                             5 rounds with models of 1 and 45 MB; ten minutes
 #   bash benchmarks/flood.sh --rounds 1 --seconds 6 --parameters 250000  less than a minute
 #
-# The flooding process runs on the same machine, at the lowest priority. Its CPU time still counts against the workers,
-# because a machine with two cores has none to spare.
+# The flooding process runs on the same machine at the lowest priority. On a machine with two cores, it still takes CPU time from
+# the workers.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 rounds=5 seconds=10 connections=1000 parameters="250000 11250000" slower=20 renewed_slower=100 memory_mb=50 max_connections="" renew_ms=50 pause=0 port=26400 out=artifacts/flood
@@ -46,7 +46,7 @@ trap 'kill "${pids[@]}" 2> /dev/null || true; wait' EXIT
 # Each connection takes a file descriptor on both sides.
 ulimit -n "$(ulimit -Hn)"
 
-{ printf 'nodes:\n'; for i in 1 2; do echo "  - {name: w$i, host: 127.0.0.1, port: $((port + i))}"; done
+{ printf 'workers:\n'; for i in 1 2; do echo "  - {name: w$i, host: 127.0.0.1, port: $((port + i))}"; done
   echo "transport: tcp"; [ -z "$max_connections" ] || echo "max_connections: $max_connections"; } > "$out/dpwa.yaml"
 
 # phase NAME: runs one phase and appends "size name from to" to $out/phases.
@@ -79,7 +79,7 @@ out, slower, renewed_slower, bound_mb, connections = sys.argv[1], *map(float, sy
 phases = [(int(size), name, int(first), int(last)) for size, name, first, last in (line.split() for line in open(f"{out}/phases"))]
 
 def samples(size, first, last):
-    """Of both workers: the lines of these seconds, as maps from names to values."""
+    """Yields both workers' log lines in this time range, as dictionaries."""
     for w in (1, 2):
         for line in open(f"{out}/w{w}-{size}.log"):
             words = line.split()
@@ -90,13 +90,13 @@ def figures(phase):
     lines = list(samples(phase[0], *phase[2:]))
     took = [l["median_ms"] for l in lines if l["averaged"]]
     if not took:
-        sys.exit(f"no exchange in a whole phase: {phase}")
+        sys.exit(f"No exchange succeeded during the phase {phase}.")
     total = lambda name: sum(l[name] for l in lines)
     return dict(ms=st.median(took), worst=max(l["worst_ms"] for l in lines), averaged=total("averaged"), failed=total("failed"),
                 rss=max(l["rss_kb"] for l in lines), heap=max(l["heap_kb"] for l in lines), threads=max(l["threads"] for l in lines))
 
 failures = []
-print(f"| model, MB | connections | exchange, ms | longest, ms | longer than in quiet, % | steps that averaged | failed | memory of a worker (VmRSS), MB | managed heap, MB | threads | opened in the last phase |")
+print(f"| model, MB | connections | exchange, ms | longest, ms | slowdown, % | steps that averaged | failed | memory of a worker (VmRSS), MB | managed heap, MB | threads | connections opened in the last phase |")
 print("|---|---|---|---|---|---|---|---|---|---|---|")
 for size in dict.fromkeys(p[0] for p in phases):
     mine = [(p[1], figures(p)) for p in phases if p[0] == size]
@@ -112,14 +112,15 @@ for size in dict.fromkeys(p[0] for p in phases):
             failed = sum(f["failed"] for f in these) / len(these) - sum(f["failed"] for f in quiet) / len(quiet)
             grown = max(f["rss"] for f in these) - max(f["rss"] for f in quiet[:1])
             allowed = renewed_slower if name == "renewed" else slower
-            if longer > allowed: failures.append(f"{row[0]} MB, {row[1]}: an exchange takes {longer:.0f} % longer; the bound is {allowed:g} %")
-            if failed > 0: failures.append(f"{row[0]} MB, {row[1]}: {failed:.1f} more steps fail in a phase than in quiet")
-            if grown > 1e3 * bound_mb: failures.append(f"{row[0]} MB, {row[1]}: a worker takes {grown / 1e3:.0f} MB more; the bound is {bound_mb:g} MB")
+            if longer > allowed: failures.append(f"{row[0]} MB, {row[1]}: an exchange takes {longer:.0f} % longer; the limit is {allowed:g} %")
+            if failed > 0: failures.append(f"{row[0]} MB, {row[1]}: {failed:.1f} more steps fail per phase than without a flood")
+            if grown > 1e3 * bound_mb: failures.append(f"{row[0]} MB, {row[1]}: a worker uses {grown / 1e3:.0f} MB more memory; the limit is {bound_mb:g} MB")
             longer = f"{longer:+.1f}"
         print("| " + " | ".join([*row, longer, f"{sum(f['averaged'] for f in these):.0f}", f"{sum(f['failed'] for f in these):.0f}", f"{max(f['rss'] for f in these) / 1e3:.0f}",
                                  f"{max(f['heap'] for f in these) / 1e3:.0f}", f"{max(f['threads'] for f in these):.0f}", f"{opened}"]) + " |")
 print()
 if failures:
     sys.exit("\n".join(failures))
-print(f"No exchange is more than {slower:g} % longer ({renewed_slower:g} % where they are renewed at once), no step more fails, and no worker takes more than {bound_mb:g} MB more.")
+print(f"Passed: exchanges slowed down by at most {slower:g} % ({renewed_slower:g} % in the mode renewed), no additional steps failed,",
+      f"and no worker's memory grew by more than {bound_mb:g} MB.")
 PYTHON

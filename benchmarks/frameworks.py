@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Compares the integrations of Trainer, Lightning, accelerate and a plain loop with DistributedDataParallel at the same settings.
+"""Compares Dpwa with DistributedDataParallel in Trainer, Lightning, accelerate and a plain loop, using the same settings.
 
-Two real workers train the tiny Llama of python/tests/programs.py on a text. The table has the test loss after as many steps, as the
-median of the seeds, and the seconds of training when each step also sleeps, and one worker sleeps five times as long.
-Needs the package dpwa, transformers, accelerate and lightning.
+Two workers train the tiny Llama model from python/tests/programs.py on a text file. The table shows the test loss after the same
+number of steps (median over the seeds), and the training time when every step sleeps and one worker sleeps five times as long.
+Requires the packages dpwa, transformers, accelerate and lightning.
 
     python3 benchmarks/frameworks.py TEXT
 """
@@ -15,7 +15,7 @@ import tempfile
 from pathlib import Path
 from statistics import median
 
-PROGRAMS = Path(__file__).resolve().parent.parent / "tests" / "python" / "programs.py"
+PROGRAMS = Path(__file__).resolve().parent.parent / "python" / "tests" / "programs.py"
 FRAMEWORKS = ("trainer", "lightning", "accelerate", "loop")
 BATCH = 8
 

@@ -1,6 +1,5 @@
-# Sourced by the scripts that kill workers. Runs `dpwa run --restart on-failure` in the background, and kills random
-# workers of it with kill -9.
-# $out is the directory for the results. It contains the configuration, dpwa.yaml.
+# Helper functions for the benchmarks that kill workers. They run `dpwa run --restart on-failure` in the background and kill random
+# workers with SIGKILL. The sourcing script must set $out to the results directory, which contains dpwa.yaml.
 dpwa() { dotnet src/Dpwa.Cli/bin/Release/net10.0/Dpwa.Cli.dll "$@"; }
 
 # start RUN COMMAND...: starts the workers. Their logs go to $out/RUN, and the events of `dpwa run` to $out/RUN.events.

@@ -14,8 +14,8 @@ TICKS = [10, 20, 60, 120, 300, 600, 1200, 3600, 7200, 18000, 36000, 86400]
 FAINT = "2 6"
 METHODS = [("local SGD", "soft", ""), ("SparseLoCo", "red", ""), ("Streaming DiLoCo", "orange", ""), ("ad-psgd", "blue", "")]
 PANELS = [      # title, width, and the label, workers, link and slowdown of each cell
-    ("4 workers, by the steps that the model needs", 400, [(str(link), 4, link, 1) for link in (8, 32, 128, 512)]),
-    ("128 steps, by workers", 270, [(str(workers), workers, 128, 1) for workers in (2, 4, 8)]),
+    ("4 workers, by steps needed to send the model", 400, [(str(link), 4, link, 1) for link in (8, 32, 128, 512)]),
+    ("128 steps, by number of workers", 270, [(str(workers), workers, 128, 1) for workers in (2, 4, 8)]),
     ("one 5 × slower", 150, [("4 workers, 128 steps", 4, 128, 5)])]
 
 
@@ -26,7 +26,7 @@ def clock(seconds):
 
 
 def seconds(trials, workers, method, slowdown="1"):
-    """The seconds until the merged model knew MNIST, one for each seed. Empty if a seed did not reach the target."""
+    """Returns the seconds to the target accuracy on MNIST for each seed, or an empty list if a seed did not reach it."""
     wanted = {
         "problem": "mnist", "optimizer": "sgd", "learning rate": "0.01", "split": "fair", "workers": workers, "method": method,
         "slowdown": slowdown, "step ms": "100", "Mbit/s": "1000", "model MB": "0"}
@@ -118,11 +118,11 @@ def main():
     trials = read("results.csv")
     alone, workers = seconds(trials, "1", "all-reduce"), ["2", "4", "8", "16"]
     labels = ["1 worker", *(f"{n} workers" for n in workers)]
-    draw("learning.svg", "Time to 96.5 % on MNIST", "Steps of 100 ms; a slow worker needs a second", labels, [
+    draw("learning.svg", "Time to 96.5 % on MNIST", "A step takes 100 ms, or 1 s on the straggler", labels, [
         (words, colour, dashes, [alone, *(seconds(trials, n, method, slowdown) for n in workers)])
         for words, colour, dashes, method, slowdown in (
-            ("all-reduce", "orange", FAINT, "all-reduce", "1"), ("all-reduce, one is slow", "orange", "", "all-reduce", "10"),
-            ("Dpwa", "blue", FAINT, "ad-psgd", "1"), ("Dpwa, one is slow", "blue", "", "ad-psgd", "10"))])
+            ("all-reduce", "orange", FAINT, "all-reduce", "1"), ("all-reduce, one straggler", "orange", "", "all-reduce", "10"),
+            ("Dpwa", "blue", FAINT, "ad-psgd", "1"), ("Dpwa, one straggler", "blue", "", "ad-psgd", "10"))])
 
 
 main()

@@ -1,12 +1,12 @@
-"""PyTorch workers with a large model, each on a machine of its own (a network namespace) with a slow link.
+"""Trains a large model over slow links, with each PyTorch worker in its own network namespace.
 
     python3 benchmarks/link.py [--megabytes 250] [--mbit 100] [--round-trip 40] [--steps 160] [--workers 2] [--cut 5]
 
-The model has bfloat16 weights and AdamW, and a step sleeps for half a second, as it would wait for a GPU. The other workers join late,
-and the links are cut for some seconds during the final merge. Prints how busy the links are in the second half of the training, and how
-long other traffic waits on them. Exits with 1 unless all have averaged, and end with the same model.
+The model has bfloat16 weights and uses AdamW. Each step sleeps for half a second, in place of waiting for a GPU. All workers except the
+first join late, and the links are cut for a few seconds during the final merge. Prints the link utilization in the second half of
+training, and the latency that other traffic sees. Exits with 1 unless all workers have averaged and end with the same model.
 
-Needs Linux, root, iproute2, PyTorch and the package dpwa. Changes nothing outside of these networks.
+Requires Linux, root, iproute2, PyTorch and the package dpwa. The host's own network is not affected.
 """
 import argparse
 import contextlib
@@ -51,8 +51,8 @@ def train(name, workers, megabytes, steps):
     learn(net)
     torch.manual_seed(int(name[1:]))
     before, lost, averaged, clock, has_told = memory(), [], 0, 0, False
-    nodes = ", ".join(f"{{name: w{i}, host: 10.0.0.{i}, port: 23700}}" for i in range(1, workers + 1))
-    with DpwaPyTorchAdapter(net, name, f"nodes: [{nodes}]\n", optimizer=optimizer) as dpwa:
+    addresses = ", ".join(f"{{name: w{i}, host: 10.0.0.{i}, port: 23700}}" for i in range(1, workers + 1))
+    with DpwaPyTorchAdapter(net, name, f"workers: [{addresses}]\n", optimizer=optimizer) as dpwa:
         dpwa.update_send()
         tell(event="training")
         while clock < steps:
@@ -169,13 +169,13 @@ def main(options):
             time.sleep(pause)
         results = [json.loads(worker.stdout.readline() or sys.exit("A worker has failed.")) for worker in workers]
     for r in results:
-        print(f"{r['name']}: averaged in {r['averaged']} of {r['steps']} steps, the whole model once in {r['every']:.0f}, "
-              f"gain {r['gain']:.1f}. "
-              f"A step loses {1000 * r['median']:.0f} ms (mean {1000 * r['mean']:.0f}). The merge took {r['merge']:.0f} s.\n"
-              "    Copies of the model in training, after the merge and after close: {:.1f}, {:.1f}, {:.1f}.".format(*r["memory"]),
-              f"Model {r['model']}")
-    print(f"The links are {utilization:.0%} busy. Other traffic has a round trip of {1000 * statistics.median(waits):.0f} ms",
-          f"(at most {1000 * waits[-1]:.0f}). The merge has sent {(link.delivered - before) / options.megabytes / 1e6:.1f} models.")
+        print(f"{r['name']}: averaged in {r['averaged']} of {r['steps']} steps, the whole model every {r['every']:.0f} steps, "
+              f"outer gain {r['gain']:.1f}. "
+              f"Overhead per step: {1000 * r['median']:.0f} ms (mean {1000 * r['mean']:.0f}). The merge took {r['merge']:.0f} s.\n"
+              "    Model copies in memory during training, after the merge and after close: {:.1f}, {:.1f}, {:.1f}.".format(*r["memory"]),
+              f"Model hash: {r['model']}")
+    print(f"Link utilization: {utilization:.0%}. Round-trip time of other traffic: {1000 * statistics.median(waits):.0f} ms",
+          f"(at most {1000 * waits[-1]:.0f}). The merge sent {(link.delivered - before) / options.megabytes / 1e6:.1f} models.")
     return len({r["model"] for r in results}) == 1 and all(r["averaged"] and not r["missing"] for r in results)
 
 

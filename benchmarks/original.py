@@ -1,8 +1,8 @@
-"""Compares exchanges with those of the original dpwa: two PyTorch workers with a model of 45 MB, and the same configuration.
+"""Compares the speed of exchanges with the original dpwa library, using two PyTorch workers, a 45 MB model and the same configuration.
 
   python3 benchmarks/original.py DIRECTORY [--rounds 3]
 
-DIRECTORY is a clone of https://github.com/loudinthecloud/dpwa. Needs PyTorch, PyYAML and the Python package of this project.
+DIRECTORY is a clone of https://github.com/loudinthecloud/dpwa. Requires PyTorch, PyYAML and this project's Python package.
 """
 import argparse
 import logging
@@ -82,7 +82,7 @@ def race(contender, original):
         for _ in range(2):
             for worker in workers:
                 if worker.stdout.readline() != "ready\n":
-                    sys.exit(f"{contender}: a worker failed, see above")
+                    sys.exit(f"{contender}: a worker failed. See its error above.")
             for worker in workers:
                 print(file=worker.stdin, flush=True)
             figures = [[float(figure) for figure in worker.stdout.readline().split()] for worker in workers]
@@ -101,7 +101,7 @@ def main():
     for _ in range(chosen.rounds):
         for contender, rounds in results.items():
             rounds.append(race(contender, os.path.abspath(chosen.original)))
-    print("| | exchange without training, ms | its CPU time, ms | waiting if a step trains for 200 ms, ms |\n|---|---|---|---|")
+    print("| | exchange without training, ms | its CPU time, ms | time blocked per 200 ms step, ms |\n|---|---|---|---|")
     for contender, rounds in results.items():
         figures = [(without[0], without[2], with_training[1]) for without, with_training in rounds]
         print(f"| {contender} |", " | ".join(f"{statistics.median(column):.0f} ({min(column):.0f}–{max(column):.0f})" for column in zip(*figures)), "|")

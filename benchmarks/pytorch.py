@@ -1,9 +1,10 @@
-"""Four PyTorch workers train LeNet on MNIST, and one of them is ten times slower. Prints the seconds until 96.5 % of the test images are right.
+"""Measures the time to 96.5 % test accuracy when four PyTorch workers train LeNet on MNIST and one of them is ten times slower.
 
   torchrun --nproc_per_node 4 benchmarks/pytorch.py --data DIRECTORY ddp      with DistributedDataParallel and gloo
   torchrun --nproc_per_node 4 benchmarks/pytorch.py --data DIRECTORY dpwa     with Dpwa
 
-The directory has MNIST's four files (*.gz). Workers keep copies of their models and test them after the training, so no test slows it down.
+DIRECTORY contains the four MNIST files (*.gz). The workers keep copies of their models and evaluate them after training, so
+evaluation does not affect the times.
 """
 import argparse
 import functools
@@ -86,4 +87,4 @@ for view, name in ((1, "mean of the workers"), (2, "slow worker")):
     if rank == 1:
         print(f"{chosen.method}, {name}: {test(low)[0]:.1f} s" if test(low)[view] >= TARGET else f"{chosen.method}, {name}: not reached", flush=True)
 if rank < 2:
-    print(f"{chosen.method}, worker {rank}: {1000 * now / steps:.0f} ms per step", flush=True)
+    print(f"{chosen.method}, rank {rank}: {1000 * now / steps:.0f} ms per step", flush=True)

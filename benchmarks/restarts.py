@@ -1,4 +1,4 @@
-"""Table and chart of benchmarks/restarts.sh, from what `dpwa run --json` has written."""
+"""Creates the table and the chart of benchmarks/restarts.sh from the output of `dpwa run --json`."""
 import argparse
 import datetime
 import json
@@ -110,7 +110,7 @@ def main():
     if min(killed.finished, control.finished) < WORKERS:
         sys.exit("Not every worker finished.")
     if loss > chosen.factor * control.final:
-        sys.exit(f"The bound is {chosen.factor:g} times.")
+        sys.exit(f"The loss ratio exceeds the limit of {chosen.factor:g}.")
 
 
 main()

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Trains while workers die. Eight workers of examples/Digits train for a minute, and every 5 seconds, a random one is
-# killed with kill -9. `dpwa run` restarts it, and it continues from the model of a peer. The same
-# run without kills comes first. Draws the loss of every worker over time and prints a table in Markdown. Fails if a
-# worker does not finish, or if the mean loss is more than --factor times that of the run without kills, at the time
-# when that run ends.
+# Measures how worker failures affect training. Eight workers train examples/Digits for a minute, and a random one is killed with
+# SIGKILL every 5 seconds. `dpwa run` restarts it, and it copies the current model from a peer. A control run without kills comes first.
 #
-#   bash benchmarks/restarts.sh                                          two and a half minutes
-#   bash benchmarks/restarts.sh --steps 400                              a minute
+# Plots each worker's loss over time and prints a Markdown table. Fails if a worker does not finish, or if the mean loss at the time
+# when the control run ended is more than --factor times the control run's.
 #
-# A step takes 50 ms and is idle for nearly all of it, so any machine will do.
+#   bash benchmarks/restarts.sh                  two and a half minutes
+#   bash benchmarks/restarts.sh --steps 400      one minute
+#
+# Each step takes 50 ms and mostly sleeps, so the result does not depend on the speed of the machine.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . benchmarks/killing.sh
@@ -31,7 +31,7 @@ done
 mkdir -p "$out"
 dotnet build -c Release -v quiet --nologo src/Dpwa.Cli >&2
 dotnet build -c Release -v quiet --nologo examples/Digits >&2
-{ echo "nodes:"; for i in $(seq 8); do echo "  - {name: w$i, host: 127.0.0.1, port: $((port + i))}"; done; echo "method: ad-psgd"; } > "$out/dpwa.yaml"
+{ echo "workers:"; for i in $(seq 8); do echo "  - {name: w$i, host: 127.0.0.1, port: $((port + i))}"; done; echo "method: ad-psgd"; } > "$out/dpwa.yaml"
 worker=(dotnet examples/Digits/bin/Release/net10.0/Digits.dll --steps "$steps" --pause 50 --lr "$lr" --seed "$seed" --test-every 10 --json)
 
 start control "${worker[@]}"

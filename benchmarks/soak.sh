@@ -1,24 +1,25 @@
 #!/usr/bin/env bash
-# A long run in which workers die. 8 workers run under `dpwa run --restart on-failure`, and every 5 seconds, a random
-# one is killed with kill -9. A ninth one, w9, is never killed, so its memory shows what the deaths of the others leave
-# behind. The same run without kills comes first. Each worker pulls its parameters toward its own values, so they never
-# agree: the consensus distance is a balance between exchanges and training. Prints a table in Markdown. Fails unless
-#   - at the end, all workers are alive, and each has averaged with every other one within the last --settle seconds
-#     (30), in which no worker is killed.
-#   - no parameter was ever torn, not finite, or outside the range that averaging can reach, and no step was blocked for
-#     longer than the exchange deadline (25 s).
-#   - w9's own memory (RssAnon, which excludes the snapshots that its peers share with it) grows by less than --growth
-#     percent (10) from the second quarter of the run to the last.
-#   - the memory of all workers together also grows by less than --growth percent, from a fifth of the run (minute 2) to
-#     its end. Both values are means over half a minute, of the processes that run at that time.
-#   - the consensus distance in the last seconds is within a factor of --factor (1.5) of that without kills.
+# A soak test with worker failures. Eight workers run under `dpwa run --restart on-failure`, and a random one is killed with SIGKILL
+# every 5 seconds. A ninth worker, w9, is never killed, so its memory reveals any leak caused by failing peers. A control run without
+# kills comes first. Each worker pulls its parameters toward a different target, so the consensus distance settles at an equilibrium
+# between averaging and training.
 #
-#   bash benchmarks/soak.sh [SECONDS]      default: 600 s with kills, 120 s without; 13 minutes in all
+# Prints a Markdown table. The test passes if
+#   - all workers are alive at the end, and every pair has averaged within the last --settle seconds (30), which have no kills.
+#   - no parameter vector was ever partially updated, non-finite, or outside the range that averaging can produce, and no step was
+#     blocked for longer than the exchange deadline (25 s).
+#   - w9's private memory (RssAnon, which excludes its peers' shared snapshots) grows by less than --growth percent (10) from the
+#     second quarter of the run to the last.
+#   - the total memory of all workers also grows by less than --growth percent, from one fifth of the run (minute 2) to the end.
+#     Both values are 30-second means over the processes that are running at that time.
+#   - the final consensus distance is at most --factor (1.5) times that of the control run.
+#
+#   bash benchmarks/soak.sh [SECONDS]      default: 600 s with kills and 120 s without; 13 minutes in total
 #   bash benchmarks/soak.sh 40 --control 20 --settle 12 --growth 30
-#       90 seconds; --growth is higher because young processes still grow
+#       90 seconds; --growth is higher because new processes are still warming up
 #
-# A worker that is killed again soon waits longer for its restart (1, 2, 4 ... 30 s: see docs/cli.md). This does not
-# measure speed, so any machine will do.
+# A worker that is killed repeatedly is restarted with exponential backoff (1, 2, 4 ... 30 s; see docs/cli.md). The result does not
+# depend on the speed of the machine.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . benchmarks/killing.sh
@@ -45,7 +46,7 @@ workers=9
 mkdir -p "$out"
 dotnet build -c Release -v quiet --nologo src/Dpwa.Cli >&2
 dotnet build -c Release -v quiet --nologo tests/Dpwa.TestWorker >&2
-{ echo "nodes:"; for i in $(seq $workers); do echo "  - {name: w$i, host: 127.0.0.1, port: $((port + i))}"; done; echo "transport: $transport"; echo "seed: $seed"; } > "$out/dpwa.yaml"
+{ echo "workers:"; for i in $(seq $workers); do echo "  - {name: w$i, host: 127.0.0.1, port: $((port + i))}"; done; echo "transport: $transport"; echo "seed: $seed"; } > "$out/dpwa.yaml"
 
 # A worker allocates so little that garbage collections are minutes apart, and until then, up to 18 MB of garbage add to
 # its memory. A smaller generation 0 (4 MB, in hexadecimal) shows what is really in use.
@@ -87,7 +88,7 @@ names = [f"w{i}" for i in range(1, int(workers) + 1)]
 failures = []
 
 def read(run):
-    """What each worker said of itself: name -> second -> (lowest, highest, figures, peers)."""
+    """Parses the workers' logs: name -> second -> (lowest, highest, figures, peers)."""
     said = {name: {} for name in names}
     for name in names:
         for line in open(f"{out}/{run}/{name}.log", errors="replace"):
@@ -151,26 +152,27 @@ print("|---|---|---|")
 print(f"| kill -9 | {kills:.0f} | 0 |")
 print(f"| workers alive at the end | {alive:.0f} of {workers:.0f} | |")
 print(f"| pairs that averaged in the last {settle:g} s, each direction | {workers * (workers - 1) - len(missing):.0f} of {workers * (workers - 1):.0f} | |")
-print(f"| steps that averaged, and that did not | {total['averaged']:.0f}, {total['failed']:.0f} | |")
-print(f"| longest that a step was held, ms | {held:.0f} | |")
+print(f"| steps that averaged, steps that failed | {total['averaged']:.0f}, {total['failed']:.0f} | |")
+print(f"| longest blocked step, ms | {held:.0f} | |")
 print(f"| consensus distance V at the end | {v_end:.3g} | {v_control:.3g} |")
-print(f"| V while they are killed | {v_during:.3g} | |")
+print(f"| V during the kills | {v_during:.3g} | |")
 print(f"| memory of w9 (RssAnon), MB, second and last quarter | {rss[0]:.1f}, {rss[1]:.1f} ({grown:+.1f} %) | |")
-print(f"| its managed heap, MB | {heap[0]:.1f}, {heap[1]:.1f} | |")
-print(f"| its threads at most | {threads:.0f} | |")
+print(f"| managed heap of w9, MB | {heap[0]:.1f}, {heap[1]:.1f} | |")
+print(f"| peak threads of w9 | {threads:.0f} | |")
 print()
 print(f"| RssAnon, MB | {' | '.join(names)} | all, change |")
 print("|---|" + "---|" * (len(names) + 1))
 for when, index in ((f"after {seconds / 5:g} s", 0), ("at the end", 1)):
     print(f"| {when} | " + " | ".join("–" if pair[index] is None else f"{pair[index]:.1f}" for pair in each.values()) + (" | |" if index == 0 else f" | {together:+.1f} % |"))
 print()
-if together > growth: failures.append(f"the memory of all has grown by {together:.1f} %; the bound is {growth:g} %")
-if alive != workers: failures.append(f"only {alive:.0f} of {workers:.0f} are alive")
-if missing: failures.append(f"did not average in the last {settle:g} s: {', '.join(missing)}")
-if held > 25_000: failures.append(f"a step was held for {held:.0f} ms")
-if grown > growth: failures.append(f"w9's memory has grown by {grown:.1f} %; the bound is {growth:g} %")
-if v_end > factor * v_control: failures.append(f"the consensus distance is {v_end / v_control:.2f} times what it is without kills; the bound is {factor:g}")
-if kills == 0: failures.append("nobody was killed")
+if together > growth: failures.append(f"the total memory has grown by {together:.1f} %; the limit is {growth:g} %")
+if alive != workers: failures.append(f"only {alive:.0f} of {workers:.0f} workers are alive")
+if missing: failures.append(f"these pairs did not average in the last {settle:g} s: {', '.join(missing)}")
+if held > 25_000: failures.append(f"a step was blocked for {held:.0f} ms")
+if grown > growth: failures.append(f"w9's memory has grown by {grown:.1f} %; the limit is {growth:g} %")
+if v_end > factor * v_control: failures.append(f"the consensus distance is {v_end / v_control:.2f} times that without kills; the limit is {factor:g}")
+if kills == 0: failures.append("no worker was killed")
 if failures: sys.exit("\n".join(failures))
-print(f"All alive and exchanging, parameters whole, memory flat, and the consensus distance {v_end / v_control:.2f} times what it is without kills.")
+print("Passed: all workers are alive and exchanging, their parameters are intact, and their memory is stable.",
+      f"The consensus distance is {v_end / v_control:.2f} times that without kills.")
 PYTHON

@@ -1,12 +1,13 @@
-"""What staging costs a step on a GPU, and how often it averages the model: two workers with GPT-2's 498 MB, over shared memory.
+"""Measures the cost of GPU staging per step, and how often the model is averaged, for two workers with GPT-2's 498 MB of weights.
 
     python3 benchmarks/staging.py [--device simulated | cuda] [--milliseconds 80 600] [--seconds 20]
 
-A step is one kernel that only takes time, and changes a sixteenth of the weights. The loop either reads its loss after each step, as
-most do, or never waits for the GPU. The figures are those of the worse worker in the second half of the training.
+The workers exchange through shared memory. Each step runs one kernel that only consumes time, and updates 1/16 of the weights. The
+loop either reads its loss after every step, as most loops do, or never synchronizes with the GPU. The table shows the worse of the
+two workers, measured in the second half of training.
 
-The simulated GPU (python/tests/simulated_gpu) copies with the CPU, on the training thread. That time is not counted as Dpwa's, but
-it takes a core from the engine's threads, so run this on an idle machine. Needs Linux, PyTorch and the package dpwa.
+The simulated GPU (python/tests/simulated_gpu) copies with the CPU on the training thread. That time is not attributed to Dpwa, but
+it takes a core away from the engine's threads, so use an idle machine. Requires Linux, PyTorch and the package dpwa.
 """
 import argparse
 import logging
@@ -106,10 +107,10 @@ def train(index, device, configuration, seconds, steps, reads_loss, barrier, res
 def measure(device, settings, seconds, steps, reads_loss):
     with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as other:
         ports = [probe.getsockname()[1] for probe in (one, other)]
-    nodes = "nodes:\n" + "".join(f"- {{name: w{i + 1}, host: 127.0.0.1, port: {port}}}\n" for i, port in enumerate(ports))
+    addresses = "workers:\n" + "".join(f"- {{name: w{i + 1}, host: 127.0.0.1, port: {port}}}\n" for i, port in enumerate(ports))
     spawn = multiprocessing.get_context("spawn")
     barrier, results = spawn.Barrier(2), spawn.SimpleQueue()
-    arguments = device, nodes + settings, seconds, steps, reads_loss, barrier, results
+    arguments = device, addresses + settings, seconds, steps, reads_loss, barrier, results
     workers = [spawn.Process(target=train, args=(index, *arguments), daemon=True) for index in range(2)]
     for worker in workers:
         worker.start()
@@ -126,15 +127,15 @@ def measure(device, settings, seconds, steps, reads_loss):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--device", choices=["simulated", "cuda"], default="simulated")
-    parser.add_argument("--milliseconds", type=float, nargs="+", default=[80, 600], help="the durations of a step")
-    parser.add_argument("--seconds", type=float, default=20, help="the duration of each training")
+    parser.add_argument("--milliseconds", type=float, nargs="+", default=[80, 600], help="the step durations to measure")
+    parser.add_argument("--seconds", type=float, default=20, help="the duration of each run")
     options = parser.parse_args()
 
     def show(value, scale, pattern):
         return "–" if value is None else pattern.format(value * scale)
 
     print("| kernel | staging | loop | step | waits per step | training thread | GPU idle | GPU memory | host memory (page-locked) "
-          "| averaged once in |\n" + "|---" * 10 + "|")
+          "| whole model averaged every |\n" + "|---" * 10 + "|")
     for milliseconds in options.milliseconds:
         for staging, reads_loss, settings in WAYS:
             seconds = milliseconds / 1000

@@ -1,4 +1,4 @@
-"""Table and chart of benchmarks/straggler.sh, from the traces of its runs."""
+"""Creates the table and the chart of benchmarks/straggler.sh from the traces of its runs."""
 import argparse
 import csv
 import glob
@@ -92,7 +92,7 @@ def main():
     chosen = arguments.parse_args()
     dpwa, gloo = load(os.path.join(chosen.traces, "dpwa")), load(os.path.join(chosen.traces, "gloo"))
 
-    print(f"| | seconds to {100 * TARGET:.1f} % | a step of a fast worker, ms | of it in exchanges, ms |")
+    print(f"| | seconds to {100 * TARGET:.1f} % | step time of a fast worker, ms | time in exchanges per step, ms |")
     print("|---|---|---|---|")
     for title, runs in (("Dpwa", dpwa), ("PyTorch with gloo's all-reduce", gloo)):
         print(f"| {title} | {spread([run.reached for run in runs], 1)} | {spread([run.step for run in runs], 0)} | {spread([run.exchange for run in runs], 1)} |")
@@ -104,7 +104,7 @@ def main():
     draw(*rounds[len(rounds) // 2], chosen.plot)
     print(f"\nDpwa is {spread(ratios, 1)} times as fast to {100 * TARGET:.1f} %.")
     if statistics.median(ratios) < chosen.least:
-        sys.exit(f"The bound is {chosen.least:g} times.")
+        sys.exit(f"The speedup is below the required {chosen.least:g}.")
 
 
 main()

@@ -1,19 +1,18 @@
 #!/usr/bin/env bash
-# A race with a slow worker: four workers train LeNet on MNIST, and one of them is ten times slower than the others.
-# Compares Dpwa (examples/Cifar10) with PyTorch and gloo's all-reduce, for the same model, batches, optimizer, learning
-# rate and straggler. Prints a table in Markdown and draws the accuracy over time. Fails if Dpwa is less than --least
-# times as fast to 96.5 % of the test images.
+# Measures the time to 96.5 % test accuracy when four workers train LeNet on MNIST and one of them is ten times slower. Compares Dpwa
+# (examples/Cifar10) with PyTorch's gloo all-reduce, using the same model, batches, optimizer and learning rate. Prints a Markdown
+# table and plots accuracy over time. Fails if Dpwa's speedup is less than --least (4).
 #
-#   bash benchmarks/straggler.sh               3 rounds: 15 minutes
+#   bash benchmarks/straggler.sh               3 rounds; 15 minutes
 #   bash benchmarks/straggler.sh --rounds 1    5 minutes
-#   bash benchmarks/straggler.sh --rounds 0    only the table and the plot, from the traces in --out
+#   bash benchmarks/straggler.sh --rounds 0    only recreates the table and the plot from the traces in --out
 #
-# Every step takes at least 40 ms, and 400 ms on the straggler: a worker that finishes its computation earlier waits.
-# LeNet needs a few milliseconds of one core, so four workers fit on two cores, and neither the number of cores nor the
-# speed of the two builds of libtorch decides the race.
-# Times are wall-clock times since the first worker's first step. Workers keep copies of their models and test them
-# after the training, so the tests delay nobody.
-# Needs Debian's python3-torch and python3-numpy, and installs them if it runs as root.
+# Each step is padded with sleep to 40 ms, or 400 ms on the straggler. LeNet needs only a few milliseconds of one core, so four workers
+# fit on two cores, and the result depends neither on the number of cores nor on the speed of the two libtorch builds.
+# Times are wall-clock times since the first step of any worker. The workers keep copies of their models and evaluate them after
+# training, so evaluation does not affect the times.
+#
+# Requires Debian's python3-torch and python3-numpy, and installs them when run as root.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . benchmarks/peers/prepare.sh
@@ -40,9 +39,9 @@ export OMP_NUM_THREADS=1 step_times="40 40 40 400"
 dpwa() { dotnet src/Dpwa.Cli/bin/Release/net10.0/Dpwa.Cli.dll "$@"; }
 
 race_dpwa() {
-  { echo "nodes:"; for i in 1 2 3 4; do echo "  - {name: w$i, host: 127.0.0.1, port: $((port + i))}"; done; echo "method: ad-psgd"; } > "$out/dpwa.yaml"
+  { echo "workers:"; for i in 1 2 3 4; do echo "  - {name: w$i, host: 127.0.0.1, port: $((port + i))}"; done; echo "method: ad-psgd"; } > "$out/dpwa.yaml"
   # Each worker picks its own step time, and keeps a copy of its model once a second.
-  dpwa run --config "$out/dpwa.yaml" --logs "$out/logs" --no-pin --grace 600 -- bash -c 'times=($step_times); time=${times[$DPWA_WORKER_INDEX]}; exec "$@" --step-time "$time" --test-every $((1000 / time))' worker \
+  dpwa run --config "$out/dpwa.yaml" --logs "$out/logs" --no-pin --grace 600 -- bash -c 'times=($step_times); time=${times[$DPWA_RANK]}; exec "$@" --step-time "$time" --test-every $((1000 / time))' worker \
     dotnet examples/Cifar10/bin/Release/net10.0/Cifar10.dll --data "$data" --model lenet --lr 0.01 --batch-size 32 --threads 1 --epochs 1000 --seed "$1" --trace "$2" --checkpoint-dir "$out/checkpoints" > "$out/log" 2>&1 &
   sleep "$seconds"
   dpwa stop --logs "$out/logs" >> "$out/log"

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Runs the .NET quick start with three workers whose steps are paced by sleeping: equal ones, and with one five times slower.
+"""Measures how much a straggler prolongs a run of three workers, with examples/GettingStarted and an equivalent Python program.
 
-It does the same with that program in Python. The mean speed of the workers allows 1.36 times the time of equal ones.
-Needs the .NET SDK, PyTorch and the package dpwa.
+Steps are paced by sleeping. The first run has equal workers, and in the second, one worker is five times slower. With perfect load
+balancing, the second run takes 1.36 times as long. Requires the .NET SDK, PyTorch and the package dpwa.
 
     python3 benchmarks/unequal.py
 """
@@ -71,7 +71,7 @@ def duration(steps):
 if __name__ == "__main__":
     if len(sys.argv) > 1:
         sys.exit(work(int(sys.argv[1])))
-    print("| | equal workers | one five times slower | ratio | their steps | last steps apart | final models |\n" + "|---" * 7 + "|")
+    print("| | equal workers | one five times slower | ratio | steps per worker | spread of finish times | distinct final models |\n" + "|---" * 7 + "|")
     for language, command in (("C#", build()), ("Python", [sys.executable, Path(__file__).resolve()])):
         (equal, _), (unequal, models) = measure(command, 1), measure(command, 5)
         ends = [times[-1] for times in unequal]

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Fuzzes all code that reads untrusted data: sessions, configuration files, checkpoints, tokens, lists of members.
-#   bash tests/fuzz.sh [SECONDS] [SEED] [TARGET...]    60 s in all, seed 1, all targets
-# SharpFuzz instruments a copy of the library, so that the fuzzer can build on inputs that reach new branches. The run
-# depends only on the seed, and on where the time limit ends it.
-# Findings are shrunk and saved in tests/corpus, where a test replays them.
+# Fuzzes the code that reads untrusted input: network sessions, configuration files, checkpoints, tokens and worker lists.
+#
+#   bash tests/fuzz.sh [SECONDS] [SEED] [TARGET...]    default: 60 seconds in total, seed 1, all targets
+#
+# The fuzzer is coverage-guided, using a copy of the library that SharpFuzz instruments. The sequence of inputs depends only on the seed.
+# Failing inputs are minimized and saved in tests/corpus, where FuzzTests replays them.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 project=tests/Dpwa.Fuzz
@@ -26,6 +27,6 @@ for last in "$copy"/tmp/dpwa-fuzz-last-*; do
   name=${last##*/dpwa-fuzz-last-}
   mkdir -p "tests/corpus/${name%.*}"
   cp "$last" "tests/corpus/${name%.*}/ended-the-process-$(sha256sum < "$last" | cut -c1-8).${name##*.}"
-  echo "FOUND: an input that ended the process; it is kept in tests/corpus/${name%.*}"
+  echo "FOUND: an input crashed or hung the process. It was saved in tests/corpus/${name%.*}"
 done
 exit "$status"

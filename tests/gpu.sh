@@ -1,18 +1,19 @@
 #!/usr/bin/env bash
-# Checks the Python package on the GPUs of this machine: the adapter, nine ways to train, the frameworks that are installed, islands if
-# there are two GPUs, and what staging costs. Prints a report in Markdown for a bug report, and fails if a check does or there is no GPU.
+# Tests the Python package on this machine's GPUs: the adapter, nine training setups, the installed frameworks, islands (with two or
+# more GPUs) and the cost of staging. Prints a Markdown report that you can paste into an issue. Fails if a check fails or there is no GPU.
 #
-#   bash tests/gpu.sh [WHEEL] | tee report.md       by default, the wheel in artifacts/wheels, or a new one
-#   DPWA_TEST_DEVICE=simulated bash tests/gpu.sh    on two simulated GPUs; needs a C++ compiler and a CPU build of PyTorch 2.13
+#   bash tests/gpu.sh [WHEEL] | tee report.md       without WHEEL, builds the package from ./python
+#   DPWA_TEST_DEVICE=simulated bash tests/gpu.sh    uses two simulated GPUs; requires a C++ compiler and a CPU build of PyTorch 2.13
 #
-# Needs Linux, NumPy and PyTorch 2.6 or newer, and neither .NET nor a network if you bring the wheel. PYTHON names the interpreter.
+# Requires Linux, NumPy and PyTorch 2.6 or later. With a wheel, it needs neither .NET nor network access.
+# Set PYTHON to choose the interpreter.
 set -euo pipefail
 wheel=${1:+$(realpath "$1")}
 cd "$(dirname "$0")/.."
 export DPWA_TEST_DEVICE=${DPWA_TEST_DEVICE:-cuda}
 python=${PYTHON:-python3}
 if ! (cd python/tests && "$python" -B -c 'import devices, numpy, sys, torch; sys.exit(devices.NAME == "cpu" or not torch.cuda.is_available())'); then
-  echo "$python has no PyTorch that finds a GPU. Name another interpreter in PYTHON, or set DPWA_TEST_DEVICE=simulated." >&2
+  echo "$python cannot import PyTorch or finds no GPU. Set PYTHON to another interpreter, or set DPWA_TEST_DEVICE=simulated." >&2
   exit 2
 fi
 

@@ -1,14 +1,13 @@
 #!/usr/bin/env bash
-# Installs Debian packages for tests (as root or with sudo), but starts none of their services.
+# Installs Debian packages for the tests (as root or with sudo), without starting their services.
 #
 #   bash tests/install.sh PACKAGE...
 set -euo pipefail
-# One at a time: Debian's own lock would make the second one fail, and both use the same policy.
+# Serialize concurrent calls: apt's own lock would make the second one fail, and both use the same policy file.
 exec 9> "${TMPDIR:-/tmp}/dpwa-install.lock"
 flock 9
 as_root() { if [ "$(id -u)" -eq 0 ]; then "$@"; else sudo "$@"; fi; }
-# If this file says so, Debian does not start the services of new packages. An existing file is not ours, so it stays
-# unchanged.
+# This file stops Debian from starting the services of new packages. If one already exists, it is not ours to change.
 policy=/usr/sbin/policy-rc.d
 if [ ! -e "$policy" ]; then
   trap 'as_root rm -f "$policy"' EXIT

@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
-# Trains with examples/Digits and real launchers, while workers start late, fail, are preempted and return. Each worker
-# has images of only three or four digits, so a good model shows that they have learned together. Takes four minutes.
-# Afterwards, only the Debian packages that it installed remain. Kubernetes comes from conda-forge and needs micromamba.
+# Trains examples/Digits under real launchers (Slurm, MPI, containers and Kubernetes) while workers start late, fail, are preempted
+# and restart. Each worker sees only three or four of the ten digits, so high accuracy proves that the workers have averaged.
 #
 #   bash tests/launchers.sh
+#
+# Takes about four minutes. Leaves nothing behind except the Debian packages that it installs. The Kubernetes tests require
+# micromamba, which installs Kubernetes from conda-forge.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 if ! command -v apt-get > /dev/null || ! unshare --net --mount --pid --fork mount -t tmpfs none /run 2> /dev/null; then
-  echo "Skipped: this test needs Debian, root, and the right to create namespaces."
+  echo "Skipped: this test requires Debian, root, and permission to create namespaces."
   exit
 fi
 

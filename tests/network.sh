@@ -1,13 +1,12 @@
 #!/usr/bin/env bash
-# Tests real faults. Workers run in their own network namespaces, whose links are cut (fully or in one direction),
-# slowed down and restored. Firewalls drop or refuse connections, machines are lost, and workers are killed or suspended
-# in the middle of a transfer. Takes some minutes for each of the ROUNDS.
+# Tests real network faults. Workers run in separate network namespaces, whose links are cut (in one or both directions), throttled
+# and restored. Firewalls drop or reject connections, machines disappear, and workers are killed or suspended during a transfer.
 #
-#   bash tests/network.sh [ROUNDS]
+#   bash tests/network.sh [ROUNDS]        default: one round, which takes a few minutes
 #
-# Needs Linux and root (CAP_SYS_ADMIN and CAP_NET_ADMIN); in a container: docker run --privileged. Does not touch the
-# machine's own network. Installs iproute2, nftables and OpenSSH if apt-get is available. Without this script, these tests are
-# skipped if something is missing; here, that is a failure.
+# Requires Linux and root (CAP_SYS_ADMIN and CAP_NET_ADMIN; in a container, use docker run --privileged). The host's own network is
+# not affected. Installs iproute2, nftables and OpenSSH with apt-get if they are missing.
+# `dotnet test` skips these tests if a requirement is missing; this script treats a skipped test as a failure.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 rounds=${1:-1}

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Trains the original library's own example with this project's wheel: examples/pytorch-cifar/main.py, one worker for each
-# CPU, started by the scripts that come with it. Changes only what today's PyTorch needs, and the number of epochs.
+# Checks compatibility with the original library by running its example, examples/pytorch-cifar/main.py, with our Python package.
+# The example's own scripts start one worker per CPU. It is patched only to run on current PyTorch and to train for fewer epochs.
 #
 #   git clone https://github.com/loudinthecloud/dpwa
 #   bash tests/original.sh dpwa DATA [EPOCHS]
 #
-# DATA has data_batch_1.bin and test_batch.bin of CIFAR-10. Needs what tests/python.sh needs. Ten minutes on two CPUs.
-# DPWA_WHEEL may name a wheel, so that none is built.
+# DATA is a directory with data_batch_1.bin and test_batch.bin from CIFAR-10. The requirements are those of tests/python.sh.
+# Takes about ten minutes on two CPUs. Set DPWA_WHEEL to use an existing wheel instead of building one.
 set -euo pipefail
 [ $# -ge 2 ] || { sed -n '2,/^set/p' "$0" | sed '$d' >&2; exit 2; }
 original=$(realpath "$1") data=$(realpath "$2") epochs=${3:-1}
@@ -16,7 +16,7 @@ trap 'rm -rf "$work"' EXIT
 python=/usr/bin/python3
 "$python" -c 'import torch, torchvision, yaml' 2> /dev/null || bash tests/install.sh python3-torch python3-torchvision python3-yaml
 
-# Only the example, so that it cannot find the original library.
+# Extract only the example, so that it cannot import the original library.
 git -C "$original" archive HEAD examples/pytorch-cifar | tar x -C "$work"
 "$python" -m pip install --quiet --target "$work/site" "${DPWA_WHEEL:-./python}"
 cd "$work/examples/pytorch-cifar"
@@ -25,7 +25,7 @@ sed -i 's/loss\.data\[0\]/loss.item()/; s/, volatile=True//' main.py
 sed -i "s/start_epoch+200/start_epoch+$epochs/" main.py
 diff original.py main.py || true
 
-# torchvision would download all of CIFAR-10. This gives it the images that are here.
+# torchvision would download all of CIFAR-10. This replacement reads the local files instead.
 cat > "$work/site/sitecustomize.py" << PYTHON
 import sys
 if sys.argv[0:1] != ["prepare.py"]:
@@ -56,7 +56,7 @@ status=0
 for log in logs/*.log; do
   last=$(grep -E '\] E[0-9]+ \| B' "$log" | tail -1 | sed 's/.*__main__\] *//')
   echo "$last"
-  # The last line is of the test, with all its images. Better than one of ten by chance.
+  # The last line has the accuracy on the whole test set. Require 20 %, twice as much as guessing.
   [[ $last =~ Acc:\ ([0-9]+)\..*\(([0-9]+)/([0-9]+)\) ]] && [ "${BASH_REMATCH[1]}" -ge 20 ] || status=1
 done
 [ $status = 0 ] || tail -30 output.txt

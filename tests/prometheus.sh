@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Tests the metrics with a real Prometheus. It scrapes workers that exchange, and must answer every query of the Grafana
-# dashboard. Takes half a minute.
+# Tests the metrics with a real Prometheus server, which scrapes running workers and must return data for every query of the
+# Grafana dashboard. Takes about 30 seconds.
 #
 #   bash tests/prometheus.sh
 #
-# Needs prometheus and promtool. Installs Debian's package with apt-get (as root or with sudo), but does not start its
-# services. `dotnet test` skips these tests if the programs are missing; here, that is a failure.
+# Requires prometheus and promtool. If they are missing, installs Debian's package with apt-get (as root or with sudo).
+# `dotnet test` skips these tests if the programs are missing; this script treats a skipped test as a failure.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 command -v prometheus > /dev/null && command -v promtool > /dev/null || bash tests/install.sh prometheus

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Simulates whole runs of real workers in virtual time: unequal speeds and batch sizes, routers, broken connections, and workers that
-# crash, sleep, leave and resume, also during the end. Checks the saved weights against the ledger, prints a line of figures for each
-# scenario, and checks that known bugs are found.
+# Simulates complete runs in virtual time, with unequal speeds and batch sizes, NAT routers, broken connections, and workers that
+# crash, are suspended, leave and resume, including during the final merge. Checks the saved weights against the ledger, prints
+# statistics for each scenario, and verifies that the checks detect known bugs.
 #
-#   bash tests/runs.sh [SEEDS]        SEEDS of each simple scenario, and fewer of costly ones. The default makes over 4,000 runs.
+#   bash tests/runs.sh [SEEDS]        seeds per scenario (expensive ones use fewer); the default of 300 gives over 4,000 runs
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export DPWA_RUN_SEEDS=${1:-300}

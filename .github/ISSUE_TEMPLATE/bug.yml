@@ -1,10 +1,12 @@
 name: Bug report
-description: Something fails, hangs, or gives a wrong model.
+description: Report a crash, a hang, or an incorrect training result.
 labels: [bug]
 body:
   - type: markdown
     attributes:
-      value: Remove join tokens (`dpwa1-…`) and cluster keys from what you paste. For a vulnerability, follow SECURITY.md instead.
+      value: >-
+        Remove tokens (`dpwa1-…`) and cluster keys from anything that you paste.
+        To report a security vulnerability, follow SECURITY.md instead of opening an issue.
   - type: textarea
     id: problem
     attributes:
@@ -15,21 +17,23 @@ body:
     id: reproduction
     attributes:
       label: How can we reproduce it?
-      description: The commands that start the workers, the configuration if you have one, and the smallest program that shows the problem.
+      description: Include a minimal program, the commands that start the workers, and your `dpwa.yaml` if you use one.
     validations:
       required: true
   - type: textarea
     id: logs
     attributes:
       label: Logs
-      description: The end of each worker's log in `dpwa-logs`, with the summary of the run. If the workers still run, add `dpwa status`.
+      description: >-
+        Paste the end of each worker's log from `dpwa-logs`, including the run summary.
+        If the workers are still running, add the output of `dpwa status`.
       render: text
   - type: textarea
     id: environment
     attributes:
       label: Environment
       description: >-
-        The output of `dpwa --version`, your operating system, and the versions of PyTorch or TorchSharp and of your framework.
-        For a problem on GPUs, add the report of `bash tests/gpu.sh`.
+        Include the output of `dpwa --version`, your operating system, and the versions of PyTorch or TorchSharp and of your framework.
+        For a GPU problem, add the report from `bash tests/gpu.sh`.
     validations:
       required: true
