@@ -30,7 +30,7 @@ internal sealed class LocalWorkers(
         int[] ports = [.. Enumerable.Range(20_000, 12_000).Except(used)];
         new Random().Shuffle(ports);
         IEnumerable<string> workers = names.Select((name, i) => $"  - {{ name: {name}, host: 127.0.0.1, port: {ports[i]} }}");
-        File.WriteAllLines(path, ["nodes:", .. workers, .. settings]);
+        File.WriteAllLines(path, ["workers:", .. workers, .. settings]);
     }
 
     /// <summary>

@@ -1,8 +1,8 @@
 # Four workers on this machine. Every worker reads the same file and is told its own name.
-# Only `nodes` is required; each other key is shown with its default value.
+# Only `workers` is required; each other key is shown with its default value.
 # All keys are explained in docs/configuration.md.
 
-nodes:
+workers:
   - {name: w1, host: localhost, port: 23700}
   - {name: w2, host: localhost, port: 23701}
   - {name: w3, host: localhost, port: 23702}

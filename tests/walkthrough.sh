@@ -65,7 +65,7 @@ static class News
 NEWS
 on first 'cd ../dpwa && dotnet pack -c Release src && cd ../MyTraining'
 on first "$(block docs/quickstart-dotnet.md sh 'dotnet tool update')"
-on first 'DPWA_WORKER_COUNT=1 dotnet out/MyTraining.dll' | tee "$work/output"
+on first 'DPWA_WORLD_SIZE=1 dotnet out/MyTraining.dll' | tee "$work/output"
 grep -q 'The new library runs.' "$work/output"
 
 echo "== docs/several-machines.md"

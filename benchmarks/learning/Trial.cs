@@ -185,7 +185,7 @@ internal sealed record Trial(string Problem, int Workers)
     {
         DpwaOptions? options = Method == AllReduce ? null : GossipMethods.Options(Gossip);
         if (Without is not null)
-            options = DpwaOptions.Parse($"members: {{folder: .}}\npolicies: {{{Without}: off}}") with { Discovery = null };
+            options = DpwaOptions.Parse($"discovery: {{folder: .}}\npolicies: {{{Without}: off}}") with { Discovery = null };
         double scale = 1;
         if (ModelSize > 0)
         {

@@ -32,7 +32,7 @@ spec:
         - name: worker
           image: my-training:1
           env:
-            - { name: DPWA_WORKER_COUNT, value: "4" }       # must equal completions
+            - { name: DPWA_WORLD_SIZE, value: "4" }         # must equal completions
             - { name: DPWA_CLUSTER_KEY, valueFrom: { secretKeyRef: { name: training, key: cluster.key } } }
           volumeMounts: [{ name: models, mountPath: /models }]
       volumes: [{ name: models, persistentVolumeClaim: { claimName: training } }]

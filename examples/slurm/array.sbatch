@@ -9,5 +9,5 @@
 # Send SIGTERM one minute before the time limit, so that the program can save a checkpoint.
 #SBATCH --signal=B:TERM@60
 # Make the tasks train one model together. Without this, Dpwa treats an array as a sweep of independent runs.
-export DPWA_WORKER_COUNT=$SLURM_ARRAY_TASK_COUNT
+export DPWA_WORLD_SIZE=$SLURM_ARRAY_TASK_COUNT
 exec dpwa run -- "$@"

@@ -33,7 +33,7 @@ static void copy(dpwa_staging *staging) {
 int main(int argc, char **argv) {
   EXPECT(argc == 3 && dpwa_abi() == DPWA_ABI);
   char config[500];
-  snprintf(config, sizeof config, "method: dpwa\nconstant: {value: 0.25}\ndivergence_threshold: 0\nfetch_probability: 1\nnodes:\n"
+  snprintf(config, sizeof config, "method: dpwa\nconstant: {value: 0.25}\ndivergence_threshold: 0\nfetch_probability: 1\nworkers:\n"
     "  - {name: w1, host: 127.0.0.1, port: %s}\n  - {name: w2, host: 127.0.0.1, port: %s}\n", argv[1], argv[2]);
 
   float values[2][2][6] = {{{0}}};
@@ -108,7 +108,7 @@ int main(int argc, char **argv) {
   const char *path;
   uint8_t use;
   dpwa_tensor only = tensor("a", "float32", values[0][0]);
-  snprintf(config, sizeof config, "nodes:\n  - {name: w1, host: 127.0.0.1, port: %s}\n", argv[1]);
+  snprintf(config, sizeof config, "workers:\n  - {name: w1, host: 127.0.0.1, port: %s}\n", argv[1]);
   dpwa_options alone = {.size = sizeof alone, .name = "w1", .config = config};
   dpwa_plan plan = {.size = sizeof plan, .data = DPWA_DIVIDED, .unit = DPWA_EPOCHS, .samples = 10, .length = 1, .seed = 7};
   dpwa_batch batch = {.size = sizeof batch, .positions = positions};

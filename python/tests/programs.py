@@ -18,8 +18,8 @@ from transformers import LlamaConfig, LlamaForCausalLM
 import dpwa
 
 LENGTH = 32
-ME = int(os.environ.get("DPWA_WORKER_INDEX") or os.environ.get("RANK") or 0)
-WORKERS = int(os.environ.get("DPWA_WORKER_COUNT") or os.environ.get("WORLD_SIZE") or 1)
+ME = int(os.environ.get("DPWA_RANK") or os.environ.get("RANK") or 0)
+WORKERS = int(os.environ.get("DPWA_WORLD_SIZE") or os.environ.get("WORLD_SIZE") or 1)
 
 
 def with_trainer():

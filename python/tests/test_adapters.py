@@ -51,7 +51,7 @@ def free_ports(count):
 
 def cluster(workers=2, settings=PULL, ports=None):
     nodes = "".join(f"  - {{name: w{i + 1}, host: 127.0.0.1, port: {port}}}\n" for i, port in enumerate(ports or free_ports(workers)))
-    return f"nodes:\n{nodes}{settings}"
+    return f"workers:\n{nodes}{settings}"
 
 
 def convolutional(seed=1, **options):

@@ -33,7 +33,7 @@ internal static class RunningCluster
         if (members.Gossip is not null) return options with { Workers = [.. options.Workers.Select(FromHere)] };
         try
         {
-            IReadOnlyList<WorkerAddress> workers = await IMemberList.Of(members).ReadAsync(ct);
+            IReadOnlyList<WorkerAddress> workers = await IDiscovery.Of(members).ReadAsync(ct);
             return workers.Count > 0 || mayBeEmpty
                 ? options with { Workers = workers }
                 : throw new LaunchException($"{path}: no worker is running by {members}.");

@@ -5,7 +5,7 @@ using Dpwa.Rpc;
 namespace Dpwa.Simulation;
 
 /// <summary>The machine of a virtual worker, as the worker sees it: its clock, its timers and its connections.</summary>
-internal sealed class VirtualHost(VirtualCluster cluster, int index, WorkerAddress node, ulong incarnation) : TimeProvider, INetwork
+internal sealed class VirtualHost(VirtualCluster cluster, int index, WorkerAddress worker, ulong incarnation) : TimeProvider, INetwork
 {
     private readonly Queue<Action> _waiting = new();
     private readonly List<VirtualDuplex> _connections = [];
@@ -15,7 +15,7 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, WorkerAddre
     public int Index => index;
 
     /// <summary>The worker's name and address, as its peers describe it.</summary>
-    public string Description { get; } = node.ToString();
+    public string Description { get; } = worker.ToString();
 
     /// <summary>Serves connections; null if nobody can connect to this worker.</summary>
     public Func<IDuplex, ValueTask>? Accept { get; set; }

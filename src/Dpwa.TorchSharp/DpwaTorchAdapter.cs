@@ -78,13 +78,13 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// </summary>
     /// <param name="net">The model, in its final types and shapes. The caller owns it and must keep it until the
     /// adapter is disposed.</param>
-    /// <param name="place">The worker's place, from <see cref="WorkerInfo.Find"/>.</param>
+    /// <param name="worker">The worker's place, from <see cref="WorkerInfo.Find"/>.</param>
     /// <param name="torchOptions">Selects the tensors to exchange; null for the defaults.</param>
     /// <exception cref="DpwaConfigurationException">The configuration or a filter is invalid.</exception>
     /// <exception cref="DpwaBindException">The worker cannot listen on its address.</exception>
     /// <exception cref="ArgumentException">A tensor cannot be exchanged.</exception>
-    public DpwaTorchAdapter(nn.Module net, WorkerInfo place, DpwaTorchOptions? torchOptions = null)
-        : this(net, [], torchOptions, parameters => new DpwaConnection(place, parameters))
+    public DpwaTorchAdapter(nn.Module net, WorkerInfo worker, DpwaTorchOptions? torchOptions = null)
+        : this(net, [], torchOptions, parameters => new DpwaConnection(worker, parameters))
     {
     }
 
@@ -156,6 +156,12 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
 
     /// <summary>The worker's share of the training data, for <see cref="ShardedSampler"/>.</summary>
     public DataShard Shard => Connection.Shard;
+
+    /// <summary>The rank of this worker, from 0 to <see cref="WorldSize"/> - 1.</summary>
+    public int Rank => Shard.Rank;
+
+    /// <summary>The number of workers in the run, on all machines.</summary>
+    public int WorldSize => Shard.WorldSize;
 
     /// <summary>The names, shapes and types of the exchanged tensors.</summary>
     public ParameterLayout Layout => _parameters.Layout;

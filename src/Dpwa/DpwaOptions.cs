@@ -43,7 +43,6 @@ public sealed record DpwaOptions
     /// <summary>The maximum of <see cref="Ranks"/>.</summary>
     internal const int MaxRanks = 1 << 20;
 
-    private readonly Configuration.Overridable<ExchangeKind> _exchange = new(ExchangeKind.Swap);
     private readonly Configuration.Overridable<double> _fetchProbability = new(1);
 
     /// <summary>The workers, in the same order on all machines (<c>nodes</c>). The list is copied.</summary>
@@ -96,7 +95,7 @@ public sealed record DpwaOptions
 
     /// <summary>
     /// One of <see cref="GossipMethods.Names"/> (<c>method</c>, default <c>ad-psgd</c>). It determines <see cref="Exchange"/>
-    /// and <see cref="FetchProbability"/>, unless you set them.
+    /// and the default of <see cref="FetchProbability"/>.
     /// </summary>
     public string Method
     {
@@ -104,13 +103,12 @@ public sealed record DpwaOptions
         init
         {
             field = value;
-            (ExchangeKind exchange, double fetchProbability) = GossipMethods.SettingsOf(value);
-            (_exchange, _fetchProbability) = (_exchange.OrDefault(exchange), _fetchProbability.OrDefault(fetchProbability));
+            _fetchProbability = _fetchProbability.OrDefault(GossipMethods.SettingsOf(value).FetchProbability);
         }
     } = "ad-psgd";
 
-    /// <summary>The kind of exchange (<c>exchange</c>). The default is that of the <see cref="Method"/>.</summary>
-    public ExchangeKind Exchange { get => _exchange.Value; init => _exchange = new(value, IsExplicit: true); }
+    /// <summary>The kind of exchange that the <see cref="Method"/> uses.</summary>
+    public ExchangeKind Exchange => GossipMethods.SettingsOf(Method).Exchange;
 
     /// <summary>The peers that a worker exchanges with (<c>topology</c>, default random).</summary>
     public Topology Topology { get; init; }
@@ -230,7 +228,7 @@ public sealed record DpwaOptions
 
     /// <summary>Returns the worker with this name.</summary>
     /// <exception cref="DpwaConfigurationException">No worker has this name. The message lists the names.</exception>
-    public WorkerAddress Worker(string name) => Configuration.OptionsValidator.FindNode(this, name);
+    public WorkerAddress Worker(string name) => Configuration.OptionsValidator.FindWorker(this, name);
 
     /// <summary>Returns a path of these options, which is relative to the folder of the configuration file.</summary>
     internal string Locate(string path) =>
@@ -240,7 +238,7 @@ public sealed record DpwaOptions
     /// <exception cref="DpwaConfigurationException">No worker has this name.</exception>
     internal int IndexOf(string name)
     {
-        WorkerAddress node = Worker(name);
-        return Workers.TakeWhile(other => other.Name != node.Name).Count();
+        WorkerAddress worker = Worker(name);
+        return Workers.TakeWhile(other => other.Name != worker.Name).Count();
     }
 }

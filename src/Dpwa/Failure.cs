@@ -120,7 +120,7 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.OtherCluster =>
             "give all workers of one cluster the same 'cluster', and workers of different clusters different ports",
         FailureKind.NotAPeer =>
-            "add this worker under 'nodes' in the peer's configuration, or with AddPeer; if it was removed on purpose, stop it",
+            "add this worker under 'workers' in the peer's configuration, or with AddPeer; if it was removed on purpose, stop it",
         FailureKind.WrongWorker => "use the same configuration for all workers, and check which one was started there",
         FailureKind.NotReady =>
             "this is normal if it has just started: it publishes with its first UpdateSend; otherwise, check whether its parameters "

@@ -31,6 +31,12 @@ public sealed class WorkerInfo
     /// <summary>The worker's share of the data.</summary>
     public DataShard Shard { get; }
 
+    /// <summary>The rank of this worker, from 0 to <see cref="WorldSize"/> - 1.</summary>
+    public int Rank => Shard.Rank;
+
+    /// <summary>The number of workers in the run, on all machines.</summary>
+    public int WorldSize => Shard.WorldSize;
+
     /// <summary>
     /// The worker's position among those that the launcher has started on this machine, from 0. Use it to choose a GPU.
     /// With <c>dpwa run</c>, it is 0, because each worker sees only its own GPU.
@@ -51,10 +57,10 @@ public sealed class WorkerInfo
 
     /// <summary>
     /// Determines this worker's identity from the environment variables and the working directory. The first one found
-    /// applies: <c>DPWA_NAME</c>, <c>DPWA_WORKER_INDEX</c>, the launcher's variables, the configuration file. A
+    /// applies: <c>DPWA_NAME</c>, <c>DPWA_RANK</c>, the launcher's variables, the configuration file. A
     /// launcher's list of workers replaces <c>nodes</c> in the file; all other settings in the file apply. <c>torchrun</c> has
     /// no such list, and uses <c>nodes</c> on several machines. With
-    /// <c>DPWA_WORKER_COUNT=1</c>, the worker always trains alone.
+    /// <c>DPWA_WORLD_SIZE=1</c>, the worker always trains alone.
     /// </summary>
     /// <param name="configure">Changes the options, for example to set a logger:
     /// <c>options => options with { LoggerFactory = loggers }</c>. Null for no changes.</param>
@@ -64,8 +70,8 @@ public sealed class WorkerInfo
     /// or they do not identify this worker among several.</exception>
     public static WorkerInfo Find(Func<DpwaOptions, DpwaOptions>? configure = null)
     {
-        WorkerInfo place = FindIn(new LaunchEnvironment());
-        return configure is null ? place : place.With(configure(place.Options));
+        WorkerInfo info = FindIn(new LaunchEnvironment());
+        return configure is null ? info : info.With(configure(info.Options));
     }
 
     /// <summary>Replaces the options and returns this object.</summary>
@@ -86,7 +92,7 @@ public sealed class WorkerInfo
         if (here.Text("SLURM_ARRAY_TASK_ID") is not null)
         {
             return Alone("training alone: the tasks of a Slurm array are separate runs, "
-                + $"unless {LaunchEnvironment.CountVariable} is $SLURM_ARRAY_TASK_COUNT");
+                + $"unless {LaunchEnvironment.WorldSizeVariable} is $SLURM_ARRAY_TASK_COUNT");
         }
 
         if (file is null)
@@ -94,11 +100,11 @@ public sealed class WorkerInfo
         var options = DpwaOptions.Load(file);
         return options switch
         {
-            { Discovery: { Gossip: null } } => Member($"{here.HostName}-{here.Id}", shard: null, options, file, here),
+            { Discovery: { Gossip: null } } => Discovered($"{here.HostName}-{here.Id}", shard: null, options, file, here),
             { Discovery: null, Workers: [var only] } => InFile(only.Name, options, file),
             _ => throw ErrorList.Fatal(
                 new(file, 0, 0),
-                $"the file has {Places.AllNodes(options).Count} workers, and nothing says which one this is; "
+                $"the file has {WorkerNames.AllWorkers(options).Count} workers, and nothing says which one this is; "
                 + $"start them with 'dpwa run -- COMMAND', or {LaunchEnvironment.ToTrainAlone}"),
         };
     }
@@ -112,15 +118,15 @@ public sealed class WorkerInfo
         if (here.IsAlone)
             return AloneByCount();
         string? file = FindFile(here);
-        if (here.Rank(LaunchEnvironment.IndexVariable, LaunchEnvironment.CountVariable) is { } own)
-            return Numbered((own, LaunchEnvironment.IndexVariable), file, here);
+        if (here.Rank(LaunchEnvironment.RankVariable, LaunchEnvironment.WorldSizeVariable) is { } own)
+            return Numbered((own, here.NameOf(LaunchEnvironment.RankVariable)), file, here);
         if (LaunchedTask.Find(here) is { Count: > 1 } task)
             return Launched(task, file, here);
         if (LaunchedTask.FindNumber(here) is not { } number)
             return null;
-        WorkerInfo place = Numbered(number, file, here);
-        place.LocalRank = here.Number("LOCAL_RANK") ?? 0;
-        return place;
+        WorkerInfo info = Numbered(number, file, here);
+        info.LocalRank = here.Number("LOCAL_RANK") ?? 0;
+        return info;
     }
 
     /// <summary>Returns the path of the configuration, which stays valid if the program moves to another folder.</summary>
@@ -139,12 +145,14 @@ public sealed class WorkerInfo
             throw ErrorList.Fatal(default, $"{NameVariable} is {Words.Quote(name)}, but there is no {DefaultFile} in {here.Directory}; "
                 + $"set {FileVariable} to the path of the configuration, or write one with 'dpwa init'");
         var options = DpwaOptions.Load(file);
-        bool isListed = options.Discovery is null || options.Workers.Any(node => node.Name == name);
+        bool isListed = options.Discovery is null || options.Workers.Any(worker => worker.Name == name);
         if (here.IsAlone)
-            return InFile(name, options with { Workers = [isListed ? options.Worker(name) : here.OwnNode(name)], Discovery = null }, file);
+            return InFile(
+                name, options with { Workers = [isListed ? options.Worker(name) : here.OwnWorker(name)], Discovery = null }, file);
         return isListed
             ? InFile(name, options, file)
-            : Member(name, ShardOf(here.Rank(LaunchEnvironment.IndexVariable, LaunchEnvironment.CountVariable)), options, file, here);
+            : Discovered(
+                name, ShardOf(here.Rank(LaunchEnvironment.RankVariable, LaunchEnvironment.WorldSizeVariable)), options, file, here);
     }
 
     /// <summary>Finds a worker by its position and the variable that tells it.</summary>
@@ -155,25 +163,25 @@ public sealed class WorkerInfo
         if (file is null)
         {
             throw ErrorList.Fatal(default, $"{called}, but nothing says where the others are; "
-                + $"write {DefaultFile} with 'nodes' or 'members', start them with 'dpwa run' or torchrun, "
+                + $"write {DefaultFile} with 'workers' or 'discovery', start them with 'dpwa run' or torchrun, "
                 + $"or {LaunchEnvironment.ToTrainAlone}");
         }
 
         var options = DpwaOptions.Load(file);
         if (options.Discovery is { Gossip: null })
-            return Member(Places.NameOf(rank.Index), ShardOf(rank), options, file, here);
-        IReadOnlyList<WorkerAddress> nodes = Places.AllNodes(options);
-        if (nodes.Count != rank.Count)
-            throw ErrorList.Fatal(new(file, 0, 0), $"the file has {nodes.Count} workers, but {called}");
-        WorkerAddress own = nodes[rank.Index];
-        return own.HasAddress ? InFile(own.Name, options, file) : Member(own.Name, ShardOf(rank), options, file, here);
+            return Discovered(WorkerNames.NameOf(rank.Index), ShardOf(rank), options, file, here);
+        IReadOnlyList<WorkerAddress> workers = WorkerNames.AllWorkers(options);
+        if (workers.Count != rank.Count)
+            throw ErrorList.Fatal(new(file, 0, 0), $"the file has {workers.Count} workers, but {called}");
+        WorkerAddress own = workers[rank.Index];
+        return own.HasAddress ? InFile(own.Name, options, file) : Discovered(own.Name, ShardOf(rank), options, file, here);
     }
 
     /// <summary>Returns true if a launcher without a list of addresses should use the workers in the file; otherwise, false.</summary>
     private static bool ListsWorkers(DpwaOptions options, LaunchedTask task)
     {
         // 'dpwa init' writes workers for one machine, and they would never meet on several.
-        bool isLocal = options.Workers.All(node => OwnAddress.IsLoopback(node.Host));
+        bool isLocal = options.Workers.All(worker => OwnAddress.IsLoopback(worker.Host));
         bool canMeet = task.First is { } first && (!isLocal || OwnAddress.IsLoopback(first.Host));
         return options.Discovery is { Gossip: not null } || (options is { Discovery: null, Workers.Count: > 0 } && canMeet);
     }
@@ -181,10 +189,10 @@ public sealed class WorkerInfo
     /// <summary>Returns the place of a worker that knows the first one, and learns the addresses of the others from it.</summary>
     private static WorkerInfo ByGossip(LaunchedTask task, WorkerAddress first, DpwaOptions options, LaunchEnvironment here)
     {
-        string name = Places.NameOf(task.Index);
+        string name = WorkerNames.NameOf(task.Index);
         options = options with
         {
-            Workers = task.Index == 0 ? [first with { Listen = LaunchEnvironment.AllAddresses }] : [first, here.OwnNode(name)],
+            Workers = task.Index == 0 ? [first with { Listen = LaunchEnvironment.AllAddresses }] : [first, here.OwnWorker(name)],
             Discovery = new() { Gossip = task.Count },
         };
         string description = $"{task.By}: worker {name}, {task.Index + 1} of {task.Count}; the workers meet at {first.Address}";
@@ -194,24 +202,25 @@ public sealed class WorkerInfo
     private static WorkerInfo Launched(LaunchedTask task, string? file, LaunchEnvironment here)
     {
         bool mayUseList = task.Workers is null && !task.IsOnOneMachine;
-        DpwaOptions options = file is null ? GossipMethods.Options("ad-psgd") : ConfigurationReader.Load(file, nodes: [], mayUseList);
+        DpwaOptions options = file is null ? GossipMethods.Options("ad-psgd") : ConfigurationReader.Load(file, workers: [], mayUseList);
         options = options with { Cluster = options.Cluster.Length > 0 ? options.Cluster : task.Run };
-        WorkerInfo place =
+        WorkerInfo info =
             task.Workers is null && ListsWorkers(options, task) ? Numbered((new(task.Index, task.Count), task.By), file, here)
-            : task.First is { } first && options.Discovery is null && task.Count <= Places.MaxWorkers ? ByGossip(task, first, options, here)
+            : task.First is { } first && options.Discovery is null && task.Count <= WorkerNames.MaxWorkers
+                ? ByGossip(task, first, options, here)
             : ByLauncher(task, options, here);
-        (place.LocalRank, place.LocalCount) = (task.LocalRank, task.LocalCount);
-        return place;
+        (info.LocalRank, info.LocalCount) = (task.LocalRank, task.LocalCount);
+        return info;
     }
 
     private static WorkerInfo ByLauncher(LaunchedTask task, DpwaOptions options, LaunchEnvironment here)
     {
         // If the launcher provides a list of workers, it is complete. Otherwise, the workers find each other at run
         // time.
-        IReadOnlyList<WorkerAddress> nodes = task.Workers ?? [here.OwnNode(task.Name)];
+        IReadOnlyList<WorkerAddress> workers = task.Workers ?? [here.OwnWorker(task.Name)];
         options = options with
         {
-            Workers = task.IsOnOneMachine && options.Discovery is null ? [new(task.Name, "127.0.0.1", 0)] : nodes,
+            Workers = task.IsOnOneMachine && options.Discovery is null ? [new(task.Name, "127.0.0.1", 0)] : workers,
             Discovery = task.Workers is not null
                 ? null
                 : (options.Discovery ?? new DiscoveryOptions { Folder = task.Folder }) with { Workers = task.Count },
@@ -224,13 +233,13 @@ public sealed class WorkerInfo
         };
     }
 
-    private static WorkerInfo Member(string name, DataShard? shard, DpwaOptions options, string file, LaunchEnvironment here)
+    private static WorkerInfo Discovered(string name, DataShard? shard, DpwaOptions options, string file, LaunchEnvironment here)
     {
         WorkerAddress own = options.Discovery! switch
         {
-            { Dns: not null } => here.OwnNode(options.Discovery!.Port),
-            { Command: { } command } => MemberCommand.Find(command, name) ?? here.OwnNode(name),
-            _ => here.OwnNode(name),
+            { Dns: not null } => here.OwnWorker(options.Discovery!.Port),
+            { Command: { } command } => CommandDiscovery.Find(command, name) ?? here.OwnWorker(name),
+            _ => here.OwnWorker(name),
         };
         options =
             options with { Workers = [own, .. options.Workers], Discovery = options.Discovery! with { Workers = shard?.WorldSize ?? 0 } };
@@ -244,7 +253,7 @@ public sealed class WorkerInfo
         return new(name, options, shard, $"worker {name}, {shard.Rank + 1} of {shard.WorldSize} in {file}");
     }
 
-    private static WorkerInfo AloneByCount() => Alone($"training alone: {LaunchEnvironment.CountVariable} is 1");
+    private static WorkerInfo AloneByCount() => Alone($"training alone: {LaunchEnvironment.WorldSizeVariable} is 1");
 
     private static WorkerInfo Alone(string description) =>
         new("w1", GossipMethods.Options("ad-psgd") with { Workers = [new("w1", "127.0.0.1", 0)] }, new(0, 1), description);

@@ -128,8 +128,8 @@ public sealed record WorkerStatus
     /// Returns the maximum length of a status that is accepted from a worker, in bytes of JSON: 2 MiB, and 4 KiB for
     /// each worker of the cluster.
     /// </summary>
-    /// <param name="nodes">The number of workers in the cluster.</param>
-    internal static long MaxBytes(int nodes) => 2 * 1024 * 1024 + 4 * 1024L * Math.Min(nodes, MaxPeers);
+    /// <param name="workers">The number of workers in the cluster.</param>
+    internal static long MaxBytes(int workers) => 2 * 1024 * 1024 + 4 * 1024L * Math.Min(workers, MaxPeers);
 
     /// <summary>Returns the status as JSON in UTF-8.</summary>
     internal byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, StatusJson.Default.WorkerStatus);

@@ -34,7 +34,7 @@ internal static class ClusterScript
         this VirtualCluster cluster, int index, TimeSpan wait, Action<BootstrapResult> then, bool isOptional = false)
     {
         cluster.Events.Enter();
-        VirtualNode node = cluster.Node(index);
+        VirtualWorker node = cluster[index];
         cluster.Events.Watch(RunAsync());
 
         async ValueTask RunAsync() =>
@@ -45,7 +45,7 @@ internal static class ClusterScript
     public static void FinalMerge(this VirtualCluster cluster, int index, TimeSpan wait, Action<MergeResult> then)
     {
         cluster.Events.Enter();
-        VirtualNode node = cluster.Node(index);
+        VirtualWorker node = cluster[index];
         cluster.Events.Watch(RunAsync());
 
         async ValueTask RunAsync() => then((await node.Steps.MergeAsync(new(wait), node.Wait, Forever).ConfigureAwait(false))!);
@@ -54,7 +54,7 @@ internal static class ClusterScript
     /// <summary>Shuts a worker down. It tells its peers.</summary>
     public static void Leave(this VirtualCluster cluster, int index)
     {
-        cluster.Node(index).Worker.Close();
+        cluster[index].Worker.Close();
         cluster.Kill(index);
     }
 

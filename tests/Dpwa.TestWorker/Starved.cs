@@ -35,7 +35,7 @@ internal static class Starved
     {
         using var silent = new TcpListener(IPAddress.Loopback, 0);
         silent.Start();
-        string members = $"members: {{command: 'echo silent localhost {((IPEndPoint)silent.LocalEndpoint).Port}'}}";
+        string members = $"discovery: {{command: 'echo silent localhost {((IPEndPoint)silent.LocalEndpoint).Port}'}}";
         using DpwaConnection worker = Join("w1", DpwaOptions.Parse($"{settings}\n{members}\nmethod: dpwa\ntimeout_ms: 100"));
         while (Step(worker, [1]) != UpdateOutcome.TimedOut)
             Thread.Yield();

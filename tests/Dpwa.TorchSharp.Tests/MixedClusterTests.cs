@@ -25,7 +25,7 @@ public sealed class MixedClusterTests
         int port = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
         await File.WriteAllTextAsync(
             config,
-            $"nodes:\n  - {{name: python, host: 127.0.0.1, port: {port}}}\n  - {{name: net, host: 127.0.0.1, port: {port + 1}}}\n"
+            $"workers:\n  - {{name: python, host: 127.0.0.1, port: {port}}}\n  - {{name: net, host: 127.0.0.1, port: {port + 1}}}\n"
                 + "timeout_ms: 60000\n",
             TestContext.Current.CancellationToken);
 

@@ -63,7 +63,7 @@ dpwa cert --cluster-key cluster.key > /dev/null
 "$slurm" start
 
 {
-  printf '%s\n' 'fetch_probability: 0' 'nodes:'
+  printf '%s\n' 'fetch_probability: 0' 'workers:'
   printf '  - { name: w%s, host: localhost, port: 2370%s }\n' 1 1 2 2 3 3 4 4
 } > alone.yaml
 DPWA_CONFIG=alone.yaml DPWA_NAME=w1 dotnet out/Digits.dll "${options[@]}" > alone.log 2>&1
@@ -113,9 +113,9 @@ podman-compose up > compose.log 2>&1
 expect 4 "Compose: four containers" compose.log
 
 # Containers that know only a single name, which resolves to the addresses of all of them.
-echo 'members: { dns: workers }' > members.yaml
+echo 'discovery: { dns: workers }' > members.yaml
 for i in 0 1 2 3; do
-  podman run --rm --network compose_default --network-alias workers --env "DPWA_WORKER_INDEX=$i" --env DPWA_WORKER_COUNT=4 \
+  podman run --rm --network compose_default --network-alias workers --env "DPWA_RANK=$i" --env DPWA_WORLD_SIZE=4 \
     --env DPWA_CONFIG=/members.yaml --volume "$PWD/members.yaml:/members.yaml:ro" --entrypoint dotnet \
     my-training:1 Digits.dll "${options[@]}" --steps 10000 > "dns-$i.log" 2>&1 &
 done

@@ -4,7 +4,7 @@ import os
 import socket
 import sys
 
-VARIABLES = ("DPWA_NAME", "DPWA_CONFIG", "DPWA_WORKER_INDEX", "DPWA_WORKER_COUNT", "DPWA_RESTART_COUNT", "CUDA_VISIBLE_DEVICES")
+VARIABLES = ("DPWA_NAME", "DPWA_CONFIG", "DPWA_RANK", "DPWA_WORLD_SIZE", "DPWA_RESTART_COUNT", "CUDA_VISIBLE_DEVICES")
 
 if __name__ == "__main__":
     port, secret = os.environ["DPWA_KERNEL"].split()

@@ -26,7 +26,7 @@ internal enum NodeState
 internal sealed record NodeReport(
     WorkerAddress Node, NodeState State, IReadOnlyList<IPAddress> Addresses, bool IsLocal, IReadOnlyList<string> Advice)
 {
-    public NodeGreeting? Greeting { get; init; }
+    public WorkerGreeting? Greeting { get; init; }
 
     /// <summary>true if something is wrong. A worker that has not been started is not a problem.</summary>
     public bool IsProblem => State is not (NodeState.Running or NodeState.NotRunning or NodeState.NoPort);
@@ -221,7 +221,7 @@ internal enum ProbeOutcome
 
 /// <param name="Greeting">The worker's answer; null unless it is running.</param>
 /// <param name="Failure">The failure; null if there was none or the outcome is sufficient.</param>
-internal sealed record ProbeResult(ProbeOutcome Outcome, NodeGreeting? Greeting = null, Failure? Failure = null);
+internal sealed record ProbeResult(ProbeOutcome Outcome, WorkerGreeting? Greeting = null, Failure? Failure = null);
 
 /// <summary>Tests addresses with the workers' own protocol, so the answer tells which worker it is.</summary>
 /// <param name="timeout">The time that a worker has to answer, including the connection.</param>
@@ -235,7 +235,7 @@ internal sealed class NodeProbe(Operator me, DpwaOptions options, TimeSpan timeo
         try
         {
             WorkerAddress there = node with { Host = endpoint.Address.ToString(), Port = endpoint.Port };
-            using NodeQuery query = me.Query(there, options);
+            using WorkerQuery query = me.Query(there, options);
             return new(ProbeOutcome.Running, await query.GreetAsync(either.Token).WaitAsync(ct));
         }
         catch (TransportException e)

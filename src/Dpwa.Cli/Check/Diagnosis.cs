@@ -82,7 +82,7 @@ internal static class Diagnosis
         try
         {
             // Certificates that are derived from a cluster key do not expire: each process creates its own.
-            if (NodeIdentity.Load(options, name) is not { } identity || options.Tls is null) return [];
+            if (WorkerIdentity.Load(options, name) is not { } identity || options.Tls is null) return [];
             if (identity.ValidUntil - options.TimeProvider.GetUtcNow() > ExpiresSoon) return [];
             return
             [

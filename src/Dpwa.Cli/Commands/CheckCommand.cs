@@ -182,7 +182,7 @@ internal sealed class CheckCommand : DpwaCommand
     }
 
     // Workers can average only if these are equal. A worker may not know its model before its first step.
-    private static string? Model(NodeGreeting greeting) =>
+    private static string? Model(WorkerGreeting greeting) =>
         greeting.Fingerprint == 0 ? null : greeting.Fingerprint.ToString("x16", CultureInfo.InvariantCulture);
 
     private static string Describe(NodeState state) => state switch

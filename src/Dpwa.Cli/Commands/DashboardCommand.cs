@@ -68,7 +68,7 @@ internal sealed class DashboardCommand : DpwaCommand
         var settings = new DashboardOptions
         {
             Title = path,
-            Workers = [.. Places.AllNodes(options).Select(node => node.Name)],
+            Workers = [.. WorkerNames.AllWorkers(options).Select(node => node.Name)],
             Data = data,
             Listen = Address(arguments.GetRequiredValue(_listen)),
             Port = arguments.GetValue(_port),

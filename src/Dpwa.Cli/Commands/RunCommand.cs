@@ -20,7 +20,7 @@ internal sealed class RunCommand : DpwaCommand
     private readonly Argument<string[]> _command = new("COMMAND")
     {
         Description = "The program and its arguments, after '--'. {name}, {config} and {index} in them are replaced for each "
-            + "worker. The variables DPWA_NAME, DPWA_CONFIG, DPWA_WORKER_INDEX and DPWA_WORKER_COUNT have the same.",
+            + "worker. The variables DPWA_NAME, DPWA_CONFIG, DPWA_RANK and DPWA_WORLD_SIZE have the same.",
         Arity = ArgumentArity.OneOrMore,
     };
     private readonly Option<string?> _config = new("--config", "-c")

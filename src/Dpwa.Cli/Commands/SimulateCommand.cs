@@ -17,7 +17,7 @@ internal sealed class SimulateCommand : DpwaCommand
         "--dim", "N",
         "The number of parameters; for logistic without --data, the number of features. [default: 1; logistic: 16]")
         .AtLeast(1).AtMost(10_000_000);
-    private readonly Option<int> _nodes = Value("--nodes", "N", "The number of workers.", 16).AtLeast(1).AtMost(SimulationPlan.MaxNodes);
+    private readonly Option<int> _nodes = Value("--nodes", "N", "The number of workers.", 16).AtLeast(1).AtMost(SimulationPlan.MaxWorkers);
     private readonly Option<string[]> _method = Value<string[]>(
         "--method", "NAME,NAME",
         $"Gossip methods to compare: {string.Join(", ", GossipMethods.Names)}; and all-reduce, the synchronous baseline. "
@@ -50,7 +50,7 @@ internal sealed class SimulateCommand : DpwaCommand
     private readonly Option<int> _perHost = Value(
         "--per-host", "N",
         "The number of workers on each machine. They share its --bandwidth, and exchange on the machine without it.",
-        1).AtLeast(1).AtMost(SimulationPlan.MaxNodes);
+        1).AtLeast(1).AtMost(SimulationPlan.MaxWorkers);
     private readonly Option<Stragglers?> _stragglers = SimulateValues.Parsed(
         "--stragglers", "KxF", "1x10, for one worker that needs ten times as long",
         "K workers need F times as long for a step, for example 1x10.",

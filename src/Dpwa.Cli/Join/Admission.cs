@@ -22,7 +22,7 @@ internal static class Admission
     /// <exception cref="LaunchException">Nobody answers, another training does, or all places are taken.</exception>
     public static async Task<string> AskAsync(DpwaOptions options, WorkerAddress inviter, int needed, TimeSpan wait, Action<string> say)
     {
-        using NodeQuery query = Operator.Of(options, options.Timeout).Query(inviter, options);
+        using WorkerQuery query = Operator.Of(options, options.Timeout).Query(inviter, options);
         (long start, ulong number) = (TimeProvider.System.GetTimestamp(), BitConverter.ToUInt64(Guid.NewGuid().ToByteArray()));
         int workers = options.Discovery!.Gossip!.Value;
         TimeSpan timeout = wait < MaxTimeout ? wait : MaxTimeout;
@@ -30,8 +30,8 @@ internal static class Admission
         {
             try
             {
-                uint place = await query.AskForPlaceAsync(number, needed);
-                return place > 0 && place <= workers ? Places.NameOf((int)place - 1) : throw Full(workers, needed);
+                uint place = await query.AskForRankAsync(number, needed);
+                return place > 0 && place <= workers ? WorkerNames.NameOf((int)place - 1) : throw Full(workers, needed);
             }
             catch (TransportException e)
             {
@@ -46,7 +46,7 @@ internal static class Admission
     /// <summary>Returns true if a worker of the training answers now; otherwise, false.</summary>
     public static async Task<bool> AnswersAsync(DpwaOptions options, WorkerAddress worker)
     {
-        using NodeQuery query = Operator.Of(options, options.Timeout).Query(worker, options);
+        using WorkerQuery query = Operator.Of(options, options.Timeout).Query(worker, options);
         try
         {
             await query.AskAsync(withSketch: false, CancellationToken.None);

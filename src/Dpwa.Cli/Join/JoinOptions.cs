@@ -90,9 +90,9 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
 
         int count = token?.Workers ?? arguments.GetValue(workers)!.Value;
         (int? local, IReadOnlyList<string> chosen) = (arguments.GetValue(_local), [.. arguments.GetList(names).Distinct()]);
-        if (count > Places.MaxWorkers) throw new LaunchException($"--invite supports at most {Places.MaxWorkers} workers.");
+        if (count > WorkerNames.MaxWorkers) throw new LaunchException($"--invite supports at most {WorkerNames.MaxWorkers} workers.");
         if (local > count) throw new LaunchException($"--local is {local}, but the whole training has only {count} workers.");
-        if (chosen.FirstOrDefault(name => Places.IndexOf(name, count) is null) is { } unknown)
+        if (chosen.FirstOrDefault(name => WorkerNames.IndexOf(name, count) is null) is { } unknown)
             throw new LaunchException($"The workers of this training are named w1 to w{count}, not {Words.Quote(unknown)}.");
         return new(token, count, local, chosen, TimeSpan.FromSeconds(arguments.GetValue(_wait) ?? UsualWait))
         {

@@ -67,7 +67,7 @@ internal sealed class JoinedTraining : IDisposable
             return _settings with
             {
                 Workers = [.. all.DistinctBy(node => node.Name).DistinctBy(node => node.Address, StringComparer.OrdinalIgnoreCase)
-                    .OrderBy(node => Places.IndexOf(node.Name, _request.Workers))],
+                    .OrderBy(node => WorkerNames.IndexOf(node.Name, _request.Workers))],
             };
         }
     }
@@ -83,7 +83,7 @@ internal sealed class JoinedTraining : IDisposable
         JoinRequest request, IReadOnlyList<string> command, string? file, RunDirectory directory)
     {
         file ??= File.Exists(RunPlan.DefaultConfig) ? RunPlan.DefaultConfig : null;
-        DpwaOptions settings = file is null ? new() : ConfigurationReader.Load(file, nodes: []);
+        DpwaOptions settings = file is null ? new() : ConfigurationReader.Load(file, workers: []);
         (SavedPlace place, string? note) = PlaceChoice.Make(request, command, directory.Record.Logs!);
         var training = new JoinedTraining(request, place, settings, directory);
         if (note is not null) training.Notes.Add(note);
@@ -118,7 +118,7 @@ internal sealed class JoinedTraining : IDisposable
     public async Task RememberAsync(CancellationToken ct)
     {
         DpwaOptions options = Options;
-        using NodeQuery query = Operator.Of(options, options.Timeout).Query(RunningCluster.FromHere(_own[0]), options);
+        using WorkerQuery query = Operator.Of(options, options.Timeout).Query(RunningCluster.FromHere(_own[0]), options);
         while (!ct.IsCancellationRequested)
         {
             await Task.Delay(RememberEvery, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -175,7 +175,7 @@ internal sealed class JoinedTraining : IDisposable
         {
             names = [.. names, Inviter is { } inviter
                 ? await Admission.AskAsync(_settings, inviter, needed: count - names.Length, _request.Wait, Console.Error.WriteLine)
-                : Enumerable.Range(0, count).Select(Places.NameOf).Except(names).First()];
+                : Enumerable.Range(0, count).Select(WorkerNames.NameOf).Except(names).First()];
 
             // The place is taken now, whatever becomes of the next one.
             _place.Save(place => place with { Names = names });

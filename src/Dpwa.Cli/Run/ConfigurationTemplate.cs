@@ -34,7 +34,7 @@ internal sealed record ConfigurationTemplate(int Workers, string Host, int First
             # host and port: where peers reach the worker. For several machines, give each worker the name or the address of its machine,
             # copy the file to all of them and start 'dpwa run' on each: it starts the workers whose host is that machine.
             # If a machine does not have that address itself (behind NAT, in a container), add listen: 0.0.0.0 to its workers.
-            nodes:
+            workers:
             {{string.Concat(nodes)}}
             # Without encryption, anyone who can reach a worker's port can read the model and join the cluster. Where others can reach
             # the ports, let all workers share a secret ('dpwa cert --cluster-key cluster.key' makes one), or give them certificates (tls).

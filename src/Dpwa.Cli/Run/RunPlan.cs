@@ -61,7 +61,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         // If some workers failed at once, the others would train alone, on a part of the data.
         IReadOnlyList<string> problems = new PortCheck(new SocketHost(options, identity: null), options).FindProblems(chosen);
         if (problems.Count > 0) throw new LaunchException(string.Join(Environment.NewLine, problems));
-        foreach (WorkerAddress node in chosen) NodeIdentity.Load(options, node.Name)?.Certificate.TargetCertificate.Dispose();
+        foreach (WorkerAddress node in chosen) WorkerIdentity.Load(options, node.Name)?.Certificate.TargetCertificate.Dispose();
 
         // Workers that join others get the share that they would have had among them.
         WorkerAddress[] beside = directory.JoinedConfig is null
@@ -71,7 +71,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         var gpus = GpuList.Own();
         gpus.Check(beside.Length, request.GpusPerWorker, request.Command);
         if (gpus.Describe(beside.Length, request.GpusPerWorker) is { } shared) notes.Add(shared);
-        string[] names = [.. Places.AllNodes(options).Select(node => node.Name)];
+        string[] names = [.. WorkerNames.AllWorkers(options).Select(node => node.Name)];
         IReadOnlyList<string> logs = directory.WorkerLogs(names);
         return new(config, [.. chosen.Select(Place)], notes);
 
@@ -141,8 +141,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         {
             [WorkerInfo.NameVariable] = name,
             [WorkerInfo.FileVariable] = config,
-            ["DPWA_WORKER_INDEX"] = $"{index}",
-            ["DPWA_WORKER_COUNT"] = $"{count}",
+            ["DPWA_RANK"] = $"{index}",
+            ["DPWA_WORLD_SIZE"] = $"{count}",
         };
         if (request.JsonLogs) environment["DPWA_LOG_FORMAT"] = "json";
         if (gpu is not null) environment[GpuList.Variable] = gpu;
@@ -190,8 +190,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
 
         if (options.Workers.Count == 0)
         {
-            throw new LaunchException($"{config} has 'members' but no list of workers to start. Start each worker yourself, with its "
-                + "position in DPWA_WORKER_INDEX and the number of workers in DPWA_WORKER_COUNT, or use Slurm, mpirun or Kubernetes.");
+            throw new LaunchException($"{config} has 'discovery' but no list of workers to start. Start each worker yourself, with its "
+                + "position in DPWA_RANK and the number of workers in DPWA_WORLD_SIZE, or use Slurm, mpirun or Kubernetes.");
         }
 
         var machine = new OwnNodes(new SystemHostLookup(), TimeProvider.System, Console.Error.WriteLine);
@@ -213,6 +213,6 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         int count = request.Workers ?? local.Count;
         if (count <= local.Count) return [.. local.Take(count)];
         throw new LaunchException($"{config} has {Screen.Plural(local.Count, "worker")} on this machine, but --workers asks for {count}: "
-            + "add some to 'nodes', or leave --workers out.");
+            + "add some to 'workers', or leave --workers out.");
     }
 }

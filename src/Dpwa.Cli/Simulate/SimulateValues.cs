@@ -39,7 +39,8 @@ internal static partial class SimulateValues
     /// <summary><c>1x10</c>: one worker needs ten times as long.</summary>
     public static Stragglers? Slow(string text) => text.Split('x') switch
     {
-        [var count, var slowdown] when Whole(count, 0, SimulationPlan.MaxNodes) is { } k && Number(slowdown, 1, 1e6) is { } f => new(k, f),
+        [var count, var slowdown] when Whole(count, 0, SimulationPlan.MaxWorkers) is { } k && Number(slowdown, 1, 1e6) is { } f =>
+            new(k, f),
         _ => null,
     };
 

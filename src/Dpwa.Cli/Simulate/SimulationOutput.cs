@@ -26,7 +26,7 @@ internal static class SimulationOutput
                 Console.Out.WriteLine(string.Create(
                     CultureInfo.InvariantCulture,
                     $"{plan.Method},{plan.Topology},{figures.Round},{figures.Time:R},{figures.ConsensusDistance:R},"
-                    + $"{figures.BytesPerNode:R},{figures.Loss:R},{figures.WorkerLoss:R}"));
+                    + $"{figures.BytesPerWorker:R},{figures.Loss:R},{figures.WorkerLoss:R}"));
             }
         }
     }
@@ -63,7 +63,7 @@ internal static class SimulationOutput
         ["round"] = figures.Round,
         ["time_s"] = figures.Time,
         ["consensus_distance"] = Finite(figures.ConsensusDistance),
-        ["bytes_per_node"] = figures.BytesPerNode,
+        ["bytes_per_node"] = figures.BytesPerWorker,
         ["loss"] = Finite(figures.Loss),
         ["worker_loss"] = Finite(figures.WorkerLoss),
     };
@@ -84,7 +84,7 @@ internal static class SimulationOutput
                 $"{figures.Round}",
                 $"{Numbers.Show(figures.Time)} s",
                 Short(figures.ConsensusDistance),
-                Numbers.Bytes(figures.BytesPerNode),
+                Numbers.Bytes(figures.BytesPerWorker),
                 Short(figures.Loss),
                 Short(figures.WorkerLoss));
         }
@@ -109,7 +109,7 @@ internal static class SimulationOutput
                 report.Plan.Topology,
                 Numbers.Show(report.Result.StepsPerSecond),
                 Short(last.Loss),
-                Numbers.Bytes(last.BytesPerNode),
+                Numbers.Bytes(last.BytesPerWorker),
                 $"{Numbers.Show(report.Seconds)} s",
                 agreement is { } round ? $"round {round}" : "not yet",
             ];

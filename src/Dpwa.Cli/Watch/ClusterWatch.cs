@@ -17,7 +17,7 @@ internal sealed class ClusterWatch : IDisposable
 
     /// <param name="timeout">The time that a worker has to answer, including the connection. No update takes
     /// longer.</param>
-    public ClusterWatch(IReadOnlyList<WorkerAddress> nodes, Func<WorkerAddress, INodeQuery> query, TimeSpan timeout, TimeProvider time)
+    public ClusterWatch(IReadOnlyList<WorkerAddress> nodes, Func<WorkerAddress, IWorkerQuery> query, TimeSpan timeout, TimeProvider time)
     {
         _nodes = [.. nodes.Select(node => new WatchedNode(node, query(node), time))];
         (_timeout, _time) = (timeout, time);
@@ -27,14 +27,14 @@ internal sealed class ClusterWatch : IDisposable
     public bool WithSketches { get; init; } = true;
 
     /// <summary>Returns a query that lets one worker fetch the status of another; null if the workers do not do that.</summary>
-    public Func<WorkerAddress, WorkerAddress, INodeQuery>? QueryThrough { get; init; }
+    public Func<WorkerAddress, WorkerAddress, IWorkerQuery>? QueryThrough { get; init; }
 
     /// <summary>Creates a watch for all workers of a configuration.</summary>
     /// <exception cref="DpwaConfigurationException">A certificate or key is missing or invalid.</exception>
     public static ClusterWatch Open(DpwaOptions options, TimeSpan timeout, bool withSketches = true)
     {
         var me = Operator.Of(options, timeout);
-        return new(Places.AllNodes(options), node => me.Query(node, options), timeout, TimeProvider.System)
+        return new(WorkerNames.AllWorkers(options), node => me.Query(node, options), timeout, TimeProvider.System)
         {
             WithSketches = withSketches,
             QueryThrough = options.Discovery?.Gossip is null ? null : (peer, subject) => me.Query(peer, options, subject),

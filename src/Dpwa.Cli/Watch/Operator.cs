@@ -16,13 +16,13 @@ internal sealed record Operator(IHost Host, string Name, TimeSpan Timeout)
     /// <exception cref="DpwaConfigurationException">A certificate or key is missing or invalid.</exception>
     public static Operator Of(DpwaOptions options, TimeSpan timeout)
     {
-        var identity = NodeIdentity.LoadOperator(options);
+        var identity = WorkerIdentity.LoadOperator(options);
         return new(new SocketHost(options with { Timeout = timeout }, identity), identity?.Name ?? "", timeout);
     }
 
     /// <param name="node">The worker to ask.</param>
     /// <param name="options">The cluster.</param>
     /// <param name="subject">The peer whose status the worker should fetch; null for its own.</param>
-    public NodeQuery Query(WorkerAddress node, DpwaOptions options, WorkerAddress? subject = null) =>
+    public WorkerQuery Query(WorkerAddress node, DpwaOptions options, WorkerAddress? subject = null) =>
         new(Host, Name, node, options with { Timeout = Timeout }) { Subject = subject?.Name };
 }

@@ -5,7 +5,7 @@ using Dpwa.Runtime;
 namespace Dpwa.Cli.Watch;
 
 /// <summary>Queries one worker repeatedly and keeps its last answer.</summary>
-internal sealed class WatchedNode(WorkerAddress node, INodeQuery query, TimeProvider time) : IDisposable
+internal sealed class WatchedNode(WorkerAddress node, IWorkerQuery query, TimeProvider time) : IDisposable
 {
     private readonly Rates _rates = new();
     private readonly long _start = time.GetTimestamp();
@@ -13,7 +13,7 @@ internal sealed class WatchedNode(WorkerAddress node, INodeQuery query, TimeProv
     private NodeView? _last;
 
     /// <summary>The peer through which the worker has answered last; null if it is asked directly.</summary>
-    private (string Peer, INodeQuery Query)? _route;
+    private (string Peer, IWorkerQuery Query)? _route;
 
     /// <summary>Queries the worker once. Network failures are part of the returned view.</summary>
     public async Task<NodeView> AskAsync(bool withSketch, TimeSpan timeout, CancellationToken ct)
@@ -49,7 +49,7 @@ internal sealed class WatchedNode(WorkerAddress node, INodeQuery query, TimeProv
     }
 
     /// <summary>Asks the worker through a peer from now on, if that works. Returns whether it does.</summary>
-    public async Task<bool> TryRouteAsync(string peer, Func<INodeQuery> through, TimeSpan timeout, CancellationToken ct)
+    public async Task<bool> TryRouteAsync(string peer, Func<IWorkerQuery> through, TimeSpan timeout, CancellationToken ct)
     {
         // A query returns each exchange only once, so the test needs one of its own.
         using var test = new WatchedNode(node, through(), time);
@@ -73,7 +73,7 @@ internal sealed class WatchedNode(WorkerAddress node, INodeQuery query, TimeProv
         Route(null);
     }
 
-    private void Route((string, INodeQuery)? route)
+    private void Route((string, IWorkerQuery)? route)
     {
         _route?.Query.Dispose();
         _route = route;

@@ -9,17 +9,17 @@ internal static class AllReduceTime
     public static double Bytes(int hosts, long parameters) => 2.0 * (hosts - 1) / hosts * parameters;
 
     /// <summary>Returns the number of machines. The workers of a machine first average among themselves.</summary>
-    public static int Hosts(VirtualNetworkSettings network, int nodes) => (nodes + network.WorkersPerHost - 1) / network.WorkersPerHost;
+    public static int Hosts(VirtualNetworkSettings network, int workers) => (workers + network.WorkersPerHost - 1) / network.WorkersPerHost;
 
     /// <summary>
     /// Returns the minimum duration. Every link carries its share at the speed of the slowest one, and messages pass a tree up and down.
     /// </summary>
-    public static TimeSpan Of(VirtualNetworkSettings network, int nodes, long parameters, int seed)
+    public static TimeSpan Of(VirtualNetworkSettings network, int workers, long parameters, int seed)
     {
-        int hosts = Hosts(network, nodes);
+        int hosts = Hosts(network, workers);
         TimeSpan carrying = network.BytesPerSecond is { } rates
             ? TimeSpan.FromSeconds(Bytes(hosts, parameters) / VirtualNetwork.Rates(rates, hosts, seed).Min())
             : TimeSpan.Zero;
-        return carrying + 2 * BitOperations.Log2((uint)(2 * nodes - 1)) * TimeSpan.FromSeconds(network.Latency.Mean);
+        return carrying + 2 * BitOperations.Log2((uint)(2 * workers - 1)) * TimeSpan.FromSeconds(network.Latency.Mean);
     }
 }

@@ -12,5 +12,5 @@ public sealed record NetworkPartition(int First, int Last, TimeSpan From, TimeSp
 {
     internal bool Separates(int a, int b, TimeSpan now) => now >= From && now < To && IsWithin(a) != IsWithin(b);
 
-    private bool IsWithin(int node) => node >= First && node <= Last;
+    private bool IsWithin(int worker) => worker >= First && worker <= Last;
 }

@@ -4,11 +4,11 @@ namespace Dpwa.Simulation.Network;
 /// Calculates when messages arrive, and which are lost. Everything random depends on the seed; which pairs fail in a round depends on
 /// nothing else.
 /// </summary>
-internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int nodes, int seed)
+internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int workers, int seed)
 {
-    private readonly TimeSpan[] _uplinkFree = new TimeSpan[nodes];
-    private readonly TimeSpan[] _downlinkFree = new TimeSpan[nodes];
-    private readonly double[]? _rates = settings.BytesPerSecond is { } speeds ? Rates(speeds, nodes, seed) : null;
+    private readonly TimeSpan[] _uplinkFree = new TimeSpan[workers];
+    private readonly TimeSpan[] _downlinkFree = new TimeSpan[workers];
+    private readonly double[]? _rates = settings.BytesPerSecond is { } speeds ? Rates(speeds, workers, seed) : null;
     private NormalStream _random = new(seed, -1);
 
     /// <summary>
@@ -16,7 +16,7 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int nodes,
     /// such as those of a small model that stands for a large one, it is the bytes of a tenth of a second.
     /// </summary>
     public int MaxPacket { get; } = settings.BytesPerSecond is { } rates
-        ? (int)Math.Clamp(0.1 * Rates(rates, nodes, seed).Min(), 256, 64 * 1024)
+        ? (int)Math.Clamp(0.1 * Rates(rates, workers, seed).Min(), 256, 64 * 1024)
         : int.MaxValue;
 
     /// <inheritdoc cref="VirtualNetworkSettings.CountsHeaders"/>
@@ -112,7 +112,7 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int nodes,
         stream.LastArrival = Later(Later(left + Later(up, down), _downlinkFree[target]) + stream.Latency, stream.LastArrival);
     }
 
-    private TimeSpan Takes(int node, long bytes) => _rates is null ? TimeSpan.Zero : TimeSpan.FromSeconds(bytes / _rates[node]);
+    private TimeSpan Takes(int worker, long bytes) => _rates is null ? TimeSpan.Zero : TimeSpan.FromSeconds(bytes / _rates[worker]);
 
     private static TimeSpan Later(TimeSpan a, TimeSpan b) => a > b ? a : b;
 }

@@ -11,29 +11,29 @@ internal sealed class ConsensusProblem : IProblem
     private readonly int _seed;
     private readonly double[] _target;
 
-    public ConsensusProblem(int nodes, int dimension, int seed)
+    public ConsensusProblem(int workers, int dimension, int seed)
     {
         _seed = seed;
         _target = new double[dimension];
         float[] x = new float[dimension];
-        for (int node = 0; node < nodes; node++)
+        for (int worker = 0; worker < workers; worker++)
         {
-            Start(node, x);
+            Start(worker, x);
             for (int i = 0; i < x.Length; i++)
-                _target[i] += (double)x[i] / nodes;
+                _target[i] += (double)x[i] / workers;
         }
     }
 
     public int Dimension => _target.Length;
 
-    public void Start(int node, Span<float> x)
+    public void Start(int worker, Span<float> x)
     {
-        var random = new NormalStream(_seed, node);
+        var random = new NormalStream(_seed, worker);
         foreach (ref float value in x)
             value = (float)random.NextNormal();
     }
 
-    public double Step(int node, Span<float> x) => Loss<float>(x);
+    public double Step(int worker, Span<float> x) => Loss<float>(x);
 
     public double Loss(ReadOnlySpan<double> x) => Loss<double>(x);
 

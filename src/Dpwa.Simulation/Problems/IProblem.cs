@@ -7,11 +7,11 @@ internal interface IProblem
     int Dimension { get; }
 
     /// <summary>Initializes the model of a worker.</summary>
-    void Start(int node, Span<float> x);
+    void Start(int worker, Span<float> x);
 
     /// <summary>Runs a training step of a worker in place: <c>x ← x − η·g</c>.</summary>
     /// <returns>The worker's loss before the step.</returns>
-    double Step(int node, Span<float> x);
+    double Step(int worker, Span<float> x);
 
     /// <summary>Returns the loss of a model on all data.</summary>
     double Loss(ReadOnlySpan<double> x);

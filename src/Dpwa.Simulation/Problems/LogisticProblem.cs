@@ -19,17 +19,17 @@ internal sealed class LogisticProblem : IProblem
     private readonly double[] _scores;
     private readonly float[] _gradient;
 
-    public LogisticProblem(ProblemSettings settings, int nodes, int seed)
+    public LogisticProblem(ProblemSettings settings, int workers, int seed)
     {
-        _data = settings.Data ?? LabelledData.Synthetic(settings.Dimension ?? SyntheticFeatures, SyntheticSamplesFor(nodes), seed);
+        _data = settings.Data ?? LabelledData.Synthetic(settings.Dimension ?? SyntheticFeatures, SyntheticSamplesFor(workers), seed);
         int[] labels = [.. _data.Labels];
-        if (labels.Length < nodes)
-            throw new SimulationException($"There are only {labels.Length} samples for {nodes} workers. Each worker needs at least one.");
+        if (labels.Length < workers)
+            throw new SimulationException($"There are only {labels.Length} samples for {workers} workers. Each worker needs at least one.");
         (_rate, _batchSize) = (settings.LearningRate ?? 0.5, settings.BatchSize);
         int[] all = [.. Enumerable.Range(0, labels.Length)];
-        int[] ShareOf(int node) => settings.NonIid ? ShardedSampler.ByLabel(new(node, nodes), labels, seed).Epoch(0) : all;
-        _shares = [.. Enumerable.Range(0, nodes).Select(ShareOf)];
-        _random = [.. Enumerable.Range(0, nodes).Select(node => new NormalStream(seed, node))];
+        int[] ShareOf(int worker) => settings.NonIid ? ShardedSampler.ByLabel(new(worker, workers), labels, seed).Epoch(0) : all;
+        _shares = [.. Enumerable.Range(0, workers).Select(ShareOf)];
+        _random = [.. Enumerable.Range(0, workers).Select(worker => new NormalStream(seed, worker))];
         _scores = new double[_data.Classes];
         _gradient = new float[Dimension];
     }
@@ -37,24 +37,24 @@ internal sealed class LogisticProblem : IProblem
     public int Dimension => _data.Classes * (_data.FeatureCount + 1);
 
     /// <inheritdoc cref="ProblemSettings.Sizes"/>
-    public static (long Parameters, long Data) Sizes(ProblemSettings settings, int nodes)
+    public static (long Parameters, long Data) Sizes(ProblemSettings settings, int workers)
     {
         if (settings.Data is { } data)
             return (data.Classes * (data.FeatureCount + 1L), 0);
         long features = settings.Dimension ?? SyntheticFeatures;
-        return (LabelledData.SyntheticClasses * (features + 1), features * SyntheticSamplesFor(nodes));
+        return (LabelledData.SyntheticClasses * (features + 1), features * SyntheticSamplesFor(workers));
     }
 
-    public void Start(int node, Span<float> x) => x.Clear();
+    public void Start(int worker, Span<float> x) => x.Clear();
 
-    public double Step(int node, Span<float> x)
+    public double Step(int worker, Span<float> x)
     {
         _gradient.AsSpan().Clear();
-        int[] share = _shares[node];
+        int[] share = _shares[worker];
         double loss = 0;
         for (int i = 0; i < _batchSize; i++)
         {
-            int sample = share[(int)(_random[node].NextUniform() * share.Length)];
+            int sample = share[(int)(_random[worker].NextUniform() * share.Length)];
             ReadOnlySpan<float> features = _data.Features(sample);
             loss += Scores<float>(x, features, _data.Labels[sample]);
             for (int label = 0; label < _scores.Length; label++)
@@ -81,7 +81,7 @@ internal sealed class LogisticProblem : IProblem
         return loss / _data.Labels.Count;
     }
 
-    private static int SyntheticSamplesFor(int nodes) => Math.Max(SyntheticSamples, 4 * nodes);
+    private static int SyntheticSamplesFor(int workers) => Math.Max(SyntheticSamples, 4 * workers);
 
     /// <summary>
     /// Calculates the probability of each label in <see cref="_scores"/>. Returns the cross entropy for the correct label.

@@ -49,14 +49,14 @@ internal sealed record ProblemSettings
     public bool NonIid { get; init; }
 
     /// <exception cref="SimulationException">There are fewer samples than workers.</exception>
-    public IProblem Create(int nodes, int seed) => Kind switch
+    public IProblem Create(int workers, int seed) => Kind switch
     {
-        ProblemKind.Consensus => new ConsensusProblem(nodes, Dimension ?? 1, seed),
-        ProblemKind.Quadratic => new QuadraticProblem(this, nodes, seed),
-        _ => new LogisticProblem(this, nodes, seed),
+        ProblemKind.Consensus => new ConsensusProblem(workers, Dimension ?? 1, seed),
+        ProblemKind.Quadratic => new QuadraticProblem(this, workers, seed),
+        _ => new LogisticProblem(this, workers, seed),
     };
 
     /// <summary>Returns the number of parameters of a model, and of the values that <see cref="Create"/> generates as data.</summary>
-    public (long Parameters, long Data) Sizes(int nodes) =>
-        Kind == ProblemKind.Logistic ? LogisticProblem.Sizes(this, nodes) : (Dimension ?? 1, 0);
+    public (long Parameters, long Data) Sizes(int workers) =>
+        Kind == ProblemKind.Logistic ? LogisticProblem.Sizes(this, workers) : (Dimension ?? 1, 0);
 }

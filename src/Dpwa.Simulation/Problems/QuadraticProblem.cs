@@ -13,29 +13,29 @@ internal sealed class QuadraticProblem : IProblem
     private readonly float[]? _optima;
     private readonly double[] _optimum;
 
-    public QuadraticProblem(ProblemSettings settings, int nodes, int seed)
+    public QuadraticProblem(ProblemSettings settings, int workers, int seed)
     {
         (_rate, _noise, _curvature) = (settings.LearningRate ?? 0.1, settings.Noise, settings.Curvature);
-        _random = [.. Enumerable.Range(0, nodes).Select(node => new NormalStream(seed, node))];
+        _random = [.. Enumerable.Range(0, workers).Select(worker => new NormalStream(seed, worker))];
         _optimum = new double[settings.Dimension ?? 1];
         if (!settings.NonIid)
             return;
-        _optima = new float[nodes * Dimension];
+        _optima = new float[workers * Dimension];
         for (int i = 0; i < _optima.Length; i++)
         {
             _optima[i] = (float)_random[i / Dimension].NextNormal();
-            _optimum[i % Dimension] += (double)_optima[i] / nodes;
+            _optimum[i % Dimension] += (double)_optima[i] / workers;
         }
     }
 
     public int Dimension => _optimum.Length;
 
-    public void Start(int node, Span<float> x) => x.Fill(1);
+    public void Start(int worker, Span<float> x) => x.Fill(1);
 
-    public double Step(int node, Span<float> x)
+    public double Step(int worker, Span<float> x)
     {
-        ReadOnlySpan<float> optimum = _optima is null ? default : _optima.AsSpan(node * Dimension, Dimension);
-        ref NormalStream random = ref _random[node];
+        ReadOnlySpan<float> optimum = _optima is null ? default : _optima.AsSpan(worker * Dimension, Dimension);
+        ref NormalStream random = ref _random[worker];
         double loss = 0;
         for (int i = 0; i < x.Length; i++)
         {

@@ -13,24 +13,24 @@ internal sealed class AllReduceRun(SimulationSettings settings, int seed)
 
     public SimulationRun Run(CancellationToken ct)
     {
-        int nodes = settings.Options.Workers.Count;
-        int[] all = [.. Enumerable.Range(0, nodes)];
-        float[] models = new float[nodes * _problem.Dimension];
+        int workers = settings.Options.Workers.Count;
+        int[] all = [.. Enumerable.Range(0, workers)];
+        float[] models = new float[workers * _problem.Dimension];
         var ensemble = new Ensemble(_problem);
         var rounds = new List<RoundFigures>();
-        foreach (int node in all)
-            _problem.Start(node, Model(node));
-        double[] losses = ensemble.Losses(Model, nodes);
+        foreach (int worker in all)
+            _problem.Start(worker, Model(worker));
+        double[] losses = ensemble.Losses(Model, workers);
         rounds.Add(ensemble.Look(Model, all, losses, default));
 
         long parameters = ParameterLayout.Flat(_problem.Dimension).PayloadLength;
-        double bytes = AllReduceTime.Bytes(AllReduceTime.Hosts(settings.Network, nodes), parameters) / settings.Network.WorkersPerHost;
-        TimeSpan step = all.Max(settings.StepTimeOf) + AllReduceTime.Of(settings.Network, nodes, parameters, seed);
+        double bytes = AllReduceTime.Bytes(AllReduceTime.Hosts(settings.Network, workers), parameters) / settings.Network.WorkersPerHost;
+        TimeSpan step = all.Max(settings.StepTimeOf) + AllReduceTime.Of(settings.Network, workers, parameters, seed);
         for (int round = 1; round <= settings.Rounds; round++)
         {
             ct.ThrowIfCancellationRequested();
-            foreach (int node in all)
-                losses[node] = _problem.Step(node, Model(node));
+            foreach (int worker in all)
+                losses[worker] = _problem.Step(worker, Model(worker));
             ensemble.Average(Model, all);
             for (int i = 0; i < models.Length; i++)
                 models[i] = (float)ensemble.Mean[i % _problem.Dimension];
@@ -39,7 +39,10 @@ internal sealed class AllReduceRun(SimulationSettings settings, int seed)
                     Model,
                     all,
                     losses,
-                    new() { Round = round, Time = step.TotalSeconds * round, BytesPerNode = bytes * round, Steps = (double)nodes * round })
+                    new()
+                    {
+                        Round = round, Time = step.TotalSeconds * round, BytesPerWorker = bytes * round, Steps = (double)workers * round,
+                    })
             );
         }
 
@@ -48,6 +51,6 @@ internal sealed class AllReduceRun(SimulationSettings settings, int seed)
             trace = NormalStream.Key((long)trace, BitConverter.SingleToInt32Bits(value));
         return new(trace, rounds);
 
-        Span<float> Model(int node) => models.AsSpan(node * _problem.Dimension, _problem.Dimension);
+        Span<float> Model(int worker) => models.AsSpan(worker * _problem.Dimension, _problem.Dimension);
     }
 }

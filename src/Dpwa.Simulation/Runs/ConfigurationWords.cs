@@ -6,13 +6,13 @@ namespace Dpwa.Simulation.Runs;
 /// Creates a configuration from the words of a command line. They are parsed as a configuration file, so that keys mean the same and errors
 /// look the same.
 /// </summary>
-internal sealed class ConfigurationWords(IReadOnlyList<WorkerAddress> nodes)
+internal sealed class ConfigurationWords(IReadOnlyList<WorkerAddress> workers)
 {
     // Keys that only their own options may set, and keys that must not be set twice.
-    private static readonly string[] OnlyByOption = ["seed", "nodes"], ByOptionToo = ["method", "topology"];
+    private static readonly string[] OnlyByOption = ["seed", "workers"], ByOptionToo = ["method", "topology"];
 
     // Simulated workers know each other, and their network is simulated too.
-    private static readonly string[] WithoutEffect = ["members", "transport", "cluster_key", "tls", "cluster"];
+    private static readonly string[] WithoutEffect = ["discovery", "transport", "cluster_key", "tls", "cluster"];
 
     private readonly List<(string Word, string Key, string Value)> _lines = [];
 
@@ -26,14 +26,16 @@ internal sealed class ConfigurationWords(IReadOnlyList<WorkerAddress> nodes)
         if (equals <= 0 || pair.AsSpan().ContainsAny('\n', '\r'))
             throw Wrong(word, "use a key of the configuration and a value, such as fetch_probability=0.5");
         string key = pair[..equals].Trim();
-        if (OnlyByOption.Contains(key))
-            throw Wrong(word, $"use the option --{key}, which applies to all simulations");
-        if (WithoutEffect.Contains(key))
+        if (OnlyByOption.FirstOrDefault(IsKey) is { } option)
+            throw Wrong(word, $"use the option --{option}, which applies to all simulations");
+        if (WithoutEffect.Any(IsKey))
             throw Wrong(word, $"{key} has no effect in a simulation; leave it out");
         if (ByOptionToo.Contains(key)
             && _lines.Exists(line => line.Key == key && line.Word.StartsWith($"--{key} ", StringComparison.Ordinal)))
             throw Wrong(word, $"both this and --{key} set the {key}; remove one of them");
         Add(word, key, pair[(equals + 1)..].Trim());
+
+        bool IsKey(string name) => key == name || key == FormerNames.Of(name);
     }
 
     /// <summary>Returns true if a key has this value.</summary>
@@ -45,7 +47,7 @@ internal sealed class ConfigurationWords(IReadOnlyList<WorkerAddress> nodes)
         string yaml = _lines.Count == 0 ? "{}" : string.Join('\n', _lines.Select(line => $"{line.Key}: {line.Value}"));
         try
         {
-            return ConfigurationReader.Parse(yaml, file: null, nodes);
+            return ConfigurationReader.Parse(yaml, file: null, workers);
         }
         catch (DpwaConfigurationException e)
         {

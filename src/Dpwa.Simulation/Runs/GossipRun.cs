@@ -19,25 +19,25 @@ internal sealed class GossipRun
 
     public GossipRun(SimulationSettings settings, int seed)
     {
-        int nodes = settings.Options.Workers.Count;
-        (_settings, _seed, _downUntil) = (settings, seed, new int?[nodes]);
-        _problem = settings.Problem.Create(nodes, seed);
+        int workers = settings.Options.Workers.Count;
+        (_settings, _seed, _downUntil) = (settings, seed, new int?[workers]);
+        _problem = settings.Problem.Create(workers, seed);
         _cluster = new VirtualCluster(
             settings.Options with { Seed = seed },
             ParameterLayout.Flat(_problem.Dimension),
             seed,
             settings.Network with { Round = settings.StepTime });
         _ensemble = new Ensemble(_problem);
-        for (int node = 0; node < nodes; node++)
-            _problem.Start(node, Model(node));
-        _losses = _ensemble.Losses(Model, nodes);
+        for (int worker = 0; worker < workers; worker++)
+            _problem.Start(worker, Model(worker));
+        _losses = _ensemble.Losses(Model, workers);
     }
 
     public SimulationRun Run(CancellationToken ct)
     {
         Measure();
-        for (int node = 0; node < _losses.Length; node++)
-            Start(node);
+        for (int worker = 0; worker < _losses.Length; worker++)
+            Start(worker);
         _cluster.Events.Watch(MeasureRoundsAsync());
         for (long events = 0; _rounds.Count <= _settings.Rounds && _cluster.RunNext(); events++)
         {
@@ -48,41 +48,41 @@ internal sealed class GossipRun
         return new(_cluster.TraceHash, _rounds);
     }
 
-    private Span<float> Model(int node) => _cluster.Model(node).Values();
+    private Span<float> Model(int worker) => _cluster.Model(worker).Values();
 
-    private void Start(int node) => _cluster.Events.Watch(TrainAsync(node, _cluster.Node(node).Host));
+    private void Start(int worker) => _cluster.Events.Watch(TrainAsync(worker, _cluster[worker].Host));
 
     /// <summary>The training loop of a worker: publish, train, wait, repeat, until its process ends.</summary>
-    private async ValueTask TrainAsync(int node, VirtualHost process)
+    private async ValueTask TrainAsync(int worker, VirtualHost process)
     {
-        TimeSpan stepTime = _settings.StepTimeOf(node);
+        TimeSpan stepTime = _settings.StepTimeOf(worker);
         while (true)
         {
             await _cluster.Events.Until(_cluster.Now, EventPhase.Send);
             if (process.IsDown)
                 return;
             if (_settings.StepsBeforeSend)
-                Train(node);
-            _cluster.UpdateSend(node, _losses[node]);
+                Train(worker);
+            _cluster.UpdateSend(worker, _losses[worker]);
 
             await _cluster.Events.Until(_cluster.Now + stepTime, EventPhase.Wait);
             if (process.IsDown)
                 return;
             if (!_settings.StepsBeforeSend)
-                Train(node);
-            await _cluster.UpdateWaitAsync(node, _losses[node]).ConfigureAwait(false);
+                Train(worker);
+            await _cluster.UpdateWaitAsync(worker, _losses[worker]).ConfigureAwait(false);
             _steps++;
         }
     }
 
     /// <exception cref="SimulationDivergedException">The method needs the loss, which is no longer finite.</exception>
-    private void Train(int node)
+    private void Train(int worker)
     {
-        double loss = _losses[node] = _problem.Step(node, Model(node));
+        double loss = _losses[worker] = _problem.Step(worker, Model(worker));
         if (!double.IsFinite(loss) && (_settings.Options.Interpolation == "loss" || _settings.Options.DivergenceThreshold > 0))
             throw new SimulationDivergedException(
-                $"The loss of {_settings.Options.Workers[node].Name} became {loss} in round {_rounds.Count}, and the mixing factor depends "
-                    + "on it. Try a smaller learning rate.");
+                $"The loss of {_settings.Options.Workers[worker].Name} became {loss} in round {_rounds.Count}, and the mixing factor "
+                    + "depends on it. Try a smaller learning rate.");
     }
 
     private async ValueTask MeasureRoundsAsync()
@@ -97,13 +97,13 @@ internal sealed class GossipRun
 
     private void Measure()
     {
-        int[] up = [.. Enumerable.Range(0, _losses.Length).Where(node => _downUntil[node] is null)];
+        int[] up = [.. Enumerable.Range(0, _losses.Length).Where(worker => _downUntil[worker] is null)];
         long bytes = _settings.Network.WorkersPerHost > 1 ? _cluster.Network.BytesBetweenHosts : _cluster.BytesSent;
         var figures = new RoundFigures
         {
             Round = _rounds.Count,
             Time = _cluster.Now.TotalSeconds,
-            BytesPerNode = (double)bytes / _losses.Length,
+            BytesPerWorker = (double)bytes / _losses.Length,
             Steps = _steps,
         };
         _rounds.Add(
@@ -114,18 +114,18 @@ internal sealed class GossipRun
     {
         if (_settings.Churn is not { } churn)
             return;
-        for (int node = 0; node < _downUntil.Length; node++)
+        for (int worker = 0; worker < _downUntil.Length; worker++)
         {
-            if (_downUntil[node] is null && NormalStream.Uniform(_seed, -4, round, node) < churn.Rate)
+            if (_downUntil[worker] is null && NormalStream.Uniform(_seed, -4, round, worker) < churn.Rate)
             {
-                _cluster.Kill(node);
-                _downUntil[node] = round + churn.DownRounds;
+                _cluster.Kill(worker);
+                _downUntil[worker] = round + churn.DownRounds;
             }
-            else if (_downUntil[node] <= round)
+            else if (_downUntil[worker] <= round)
             {
-                _cluster.Restart(node);
-                _downUntil[node] = null;
-                Start(node);
+                _cluster.Restart(worker);
+                _downUntil[worker] = null;
+                Start(worker);
             }
         }
     }

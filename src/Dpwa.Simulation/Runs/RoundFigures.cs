@@ -4,7 +4,7 @@ namespace Dpwa.Simulation.Runs;
 /// <param name="Round">The number of completed rounds; 0 is the start.</param>
 /// <param name="Time">The virtual time in seconds.</param>
 /// <param name="ConsensusDistance">V = Σ‖x_i − x̄‖² over the running workers.</param>
-/// <param name="BytesPerNode">The mean number of bytes that a worker has sent. With several workers on a machine, only what has left the
+/// <param name="BytesPerWorker">The mean number of bytes that a worker has sent. With several workers on a machine, only what has left the
 /// machines counts.</param>
 /// <param name="Loss">The loss of the average model on all data.</param>
 /// <param name="WorkerLoss">The mean of the workers' own losses in their last steps. Before the first step, it is the loss of the initial
@@ -13,10 +13,10 @@ namespace Dpwa.Simulation.Runs;
 /// last round with running workers.</param>
 /// <param name="Steps">The number of steps that all workers have completed together.</param>
 internal readonly record struct RoundFigures(
-    int Round, double Time, double ConsensusDistance, double BytesPerNode, double Loss, double WorkerLoss, double Up, double Steps)
+    int Round, double Time, double ConsensusDistance, double BytesPerWorker, double Loss, double WorkerLoss, double Up, double Steps)
 {
     /// <summary>Returns the means of a round over several repetitions.</summary>
     public static RoundFigures Mean(IReadOnlyList<RoundFigures> runs) => new(
-        runs[0].Round, runs.Average(f => f.Time), runs.Average(f => f.ConsensusDistance), runs.Average(f => f.BytesPerNode),
+        runs[0].Round, runs.Average(f => f.Time), runs.Average(f => f.ConsensusDistance), runs.Average(f => f.BytesPerWorker),
         runs.Average(f => f.Loss), runs.Average(f => f.WorkerLoss), runs.Average(f => f.Up), runs.Average(f => f.Steps));
 }

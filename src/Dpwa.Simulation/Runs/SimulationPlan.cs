@@ -22,27 +22,27 @@ internal static class SimulationPlan
     public const string AllReduce = "all-reduce";
 
     /// <summary>The maximum number of workers.</summary>
-    public const int MaxNodes = 20_000;
+    public const int MaxWorkers = 20_000;
 
     /// <summary>
     /// Returns a simulation for each combination of method and topology. Without a method or topology, it is that of the keys, or the
     /// default.
     /// </summary>
-    /// <param name="nodes">The number of workers, from 1 to <see cref="MaxNodes"/>. Their names are w1, w2 and so on.</param>
+    /// <param name="count">The number of workers, from 1 to <see cref="MaxWorkers"/>. Their names are w1, w2 and so on.</param>
     /// <param name="methods">The gossip methods, or <see cref="AllReduce"/>.</param>
     /// <param name="topologies">The topologies.</param>
     /// <param name="keys">Further keys of the configuration as <c>key=value</c>, in YAML. The baseline ignores them.</param>
     /// <param name="settings">All other settings. The options in them are replaced.</param>
     /// <exception cref="DpwaConfigurationException">The configuration is invalid. Each error refers to the word that caused it.</exception>
     public static IReadOnlyList<PlannedSimulation> Of(
-        int nodes,
+        int count,
         IReadOnlyList<string> methods,
         IReadOnlyList<string> topologies,
         IReadOnlyList<string> keys,
         SimulationSettings settings)
     {
         int perHost = settings.Network.WorkersPerHost;
-        WorkerAddress[] workers = [.. Enumerable.Range(0, nodes).Select(i => new WorkerAddress($"w{i + 1}", $"v{i / perHost}", i + 1))];
+        WorkerAddress[] workers = [.. Enumerable.Range(0, count).Select(i => new WorkerAddress($"w{i + 1}", $"v{i / perHost}", i + 1))];
         var plans = new List<PlannedSimulation>();
         foreach (string? method in methods.DefaultIfEmpty(null))
         {

@@ -56,5 +56,5 @@ internal sealed record SimulationSettings
     /// <summary>Random crashes of workers. The default is none.</summary>
     public Churn? Churn { get; init; }
 
-    internal TimeSpan StepTimeOf(int node) => Stragglers is { } slow && node < slow.Count ? StepTime * slow.Slowdown : StepTime;
+    internal TimeSpan StepTimeOf(int worker) => Stragglers is { } slow && worker < slow.Count ? StepTime * slow.Slowdown : StepTime;
 }

@@ -33,30 +33,30 @@ internal static class Simulator
     public static void Check(SimulationSettings settings)
     {
         settings.Options.Validate();
-        int nodes = settings.Options.Workers.Count;
-        CheckMemory(nodes, settings.Problem);
-        if (settings.Stragglers is { } slow && slow.Count > nodes)
-            throw new SimulationException($"{slow.Count} stragglers are not possible with {nodes} workers.");
+        int workers = settings.Options.Workers.Count;
+        CheckMemory(workers, settings.Problem);
+        if (settings.Stragglers is { } slow && slow.Count > workers)
+            throw new SimulationException($"{slow.Count} stragglers are not possible with {workers} workers.");
         NetworkPartition? wrong =
-            settings.Network.Partitions.FirstOrDefault(p => p.First < 0 || p.Last < p.First || p.Last >= nodes || p.To <= p.From);
+            settings.Network.Partitions.FirstOrDefault(p => p.First < 0 || p.Last < p.First || p.Last >= workers || p.To <= p.From);
         if (wrong is not null)
             throw new SimulationException(
-                $"A partition cannot cut off workers {wrong.First + 1} to {wrong.Last + 1} of {nodes} (the first is 1) from "
+                $"A partition cannot cut off workers {wrong.First + 1} to {wrong.Last + 1} of {workers} (the first is 1) from "
                     + $"{wrong.From.TotalSeconds} s to {wrong.To.TotalSeconds} s.");
     }
 
-    private static void CheckMemory(int nodes, ProblemSettings problem)
+    private static void CheckMemory(int workers, ProblemSettings problem)
     {
-        (long parameters, long data) = problem.Sizes(nodes);
-        long bytes = checked((nodes * parameters * CopiesOfModel + data) * sizeof(float));
+        (long parameters, long data) = problem.Sizes(workers);
+        long bytes = checked((workers * parameters * CopiesOfModel + data) * sizeof(float));
         long there = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes;
-        if (bytes <= there && nodes * parameters <= Array.MaxLength && data <= Array.MaxLength)
+        if (bytes <= there && workers * parameters <= Array.MaxLength && data <= Array.MaxLength)
             return;
         string samples = data > 0 ? $" and {data} values of synthetic samples" : "";
         throw new SimulationException(
             string.Create(
                 CultureInfo.InvariantCulture,
-                $"{nodes} workers with {parameters} parameters each{samples} need {bytes / 1e9:0.#} GB of memory. This machine has "
+                $"{workers} workers with {parameters} parameters each{samples} need {bytes / 1e9:0.#} GB of memory. This machine has "
                     + $"{there / 1e9:0.#} GB, and the maximum is {Array.MaxLength} parameters or sample values in total."));
     }
 }

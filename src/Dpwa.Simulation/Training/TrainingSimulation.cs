@@ -90,7 +90,7 @@ public sealed class TrainingSimulation
     /// <param name="usual">The batch size of workers that are as fast as the others.</param>
     public int BatchSize(int worker, int usual)
     {
-        int size = _cluster?.Node(worker).Steps.BatchSize(usual) ?? usual;
+        int size = _cluster?[worker].Steps.BatchSize(usual) ?? usual;
         _parts[worker] = (double)size / usual;
         return size;
     }
@@ -187,9 +187,10 @@ public sealed class TrainingSimulation
             await _cluster.Events.Until(_cluster.Now, EventPhase.Send);
         }
 
-        VirtualNode node = _cluster!.Node(worker);
+        VirtualWorker simulated = _cluster![worker];
         trainer.Parameters.Load();
-        MergeResult? result = await node.Steps.MergeAsync(new(Wait: null), node.Wait, Timeout.InfiniteTimeSpan).ConfigureAwait(false);
+        MergeResult? result =
+            await simulated.Steps.MergeAsync(new(Wait: null), simulated.Wait, Timeout.InfiniteTimeSpan).ConfigureAwait(false);
         trainer.Parameters.Store();
         _merged[worker] = result!;
     }

@@ -9,26 +9,26 @@ internal static class ConfigurationReader
     private const int MaxLength = 1024 * 1024;
 
     /// <summary>A file with one of these keys is for the original's method, if it does not name another one.</summary>
-    private static readonly string[] KeysOfOriginal = ["exchange", "interpolation", "constant", "clock", "loss", "divergence_threshold"];
+    private static readonly string[] KeysOfOriginal = ["interpolation", "constant", "clock", "loss", "divergence_threshold"];
 
     /// <param name="path">The file.</param>
-    /// <param name="nodes">The workers from a launcher's list; null to use those in the file.</param>
+    /// <param name="workers">The workers from a launcher's list; null to use those in the file.</param>
     /// <param name="prefersFile">true to use that list only if the file has none.</param>
-    public static DpwaOptions Load(string path, IReadOnlyList<WorkerAddress>? nodes = null, bool prefersFile = false)
+    public static DpwaOptions Load(string path, IReadOnlyList<WorkerAddress>? workers = null, bool prefersFile = false)
     {
         ArgumentNullException.ThrowIfNull(path);
-        DpwaOptions options = Parse(Text(path), path, nodes, prefersFile);
+        DpwaOptions options = Parse(Text(path), path, workers, prefersFile);
 
         // All workers that read the file meet in the same folder, wherever they are started.
-        return options.Discovery is { Folder: { } folder } members
-            ? options with { Discovery = members with { Folder = Path.GetFullPath(options.Locate(folder)) } }
+        return options.Discovery is { Folder: { } folder } discovery
+            ? options with { Discovery = discovery with { Folder = Path.GetFullPath(options.Locate(folder)) } }
             : options;
     }
 
-    public static DpwaOptions Parse(string yaml, string? file, IReadOnlyList<WorkerAddress>? nodes = null, bool prefersFile = false)
+    public static DpwaOptions Parse(string yaml, string? file, IReadOnlyList<WorkerAddress>? workers = null, bool prefersFile = false)
     {
         ArgumentNullException.ThrowIfNull(yaml);
-        var start = new Place(file, 1, 1);
+        var start = new SourceLocation(file, 1, 1);
         if (yaml.Length > MaxLength)
             throw ErrorList.Fatal(start, $"the configuration is larger than {MaxLength / 1024} KiB; is this the right file?");
 
@@ -38,20 +38,23 @@ internal static class ConfigurationReader
 
         var errors = new ErrorList();
         YamlValue document = YamlReader.Read(file, yaml.TrimStart('\uFEFF'));
-        var map = new YamlMap(document.Place, Entries(document, errors));
-        if (nodes is not null && !prefersFile)
-            map.Entries.RemoveAll(entry => entry.Key == "nodes");
-        if (nodes is null && !map.Entries.Exists(entry => entry.Key is "nodes" or "members"))
-            errors.Add(map.Place, "nodes is missing: list every worker, for example 'nodes: [{name: w1, host: 10.0.0.1, port: 23700}]'");
+        var map = new YamlMap(document.Location, Entries(document, errors));
+        if (workers is not null && !prefersFile)
+            map.Entries.RemoveAll(entry => entry.Sets("workers"));
+        if (workers is null && !map.Entries.Exists(entry => entry.Sets("workers") || entry.Sets("discovery")))
+            errors.Add(map.Location, "workers is missing; list them as in 'workers: [{name: w1, host: 10.0.0.1, port: 23700}]'");
 
-        DpwaOptions options = GossipMethods.Options(Method(document, map)) with { Source = file, Workers = nodes ?? [] };
+        DpwaOptions options = GossipMethods.Options(Method(document, map)) with { Source = file, Workers = workers ?? [] };
         options = Settings.Table.Read(options, map, "", errors);
         errors.ThrowIfAny();
 
         foreach ((string key, string message) in OptionsValidator.Conflicts(options))
         {
-            YamlEntry? cause = map.Entries.Find(entry => entry.Key == key) ?? map.Entries.Find(entry => entry.Key == "method");
-            errors.Add(cause?.Place ?? map.Place, message);
+            YamlEntry? cause = map.Entries.Find(entry => entry.Sets(key));
+
+            // A message that starts with the key uses the spelling of the file.
+            string text = message.StartsWith(key, StringComparison.Ordinal) ? (cause?.Key ?? key) + message[key.Length..] : message;
+            errors.Add((cause ?? map.Entries.Find(entry => entry.Key == "method"))?.Location ?? map.Location, text);
         }
 
         errors.ThrowIfAny();
@@ -64,7 +67,7 @@ internal static class ConfigurationReader
         if (document is YamlMap map)
             return map.Entries;
         if (document is not YamlList list)
-            throw ErrorList.Fatal(document.Place, $"a configuration is a map such as 'nodes: …', but this is {document}");
+            throw ErrorList.Fatal(document.Location, $"a configuration is a map such as 'workers: …', but this is {document}");
 
         List<YamlEntry> entries = [];
         foreach (YamlValue item in list.Items)
@@ -73,7 +76,7 @@ internal static class ConfigurationReader
             if (item is YamlMap { Entries: [var entry] })
                 entries.Add(entry);
             else
-                errors.Add(item.Place, "an item of this list must be one key and its value; write '- ' before each key");
+                errors.Add(item.Location, "an item of this list must be one key and its value; write '- ' before each key");
         }
 
         return entries;
@@ -89,9 +92,9 @@ internal static class ConfigurationReader
 
     private static string Text(string path)
     {
-        var place = new Place(path, 0, 0);
+        var location = new SourceLocation(path, 0, 0);
         if (Directory.Exists(path))
-            throw ErrorList.Fatal(place, "this is a directory; name the configuration file in it");
+            throw ErrorList.Fatal(location, "this is a directory; name the configuration file in it");
         try
         {
             // A device or a pipe has no length to ask for.
@@ -101,15 +104,15 @@ internal static class ConfigurationReader
         }
         catch (DecoderFallbackException)
         {
-            throw ErrorList.Fatal(place, "this is not text: configuration files are UTF-8");
+            throw ErrorList.Fatal(location, "this is not text: configuration files are UTF-8");
         }
         catch (Exception e) when (e is FileNotFoundException or DirectoryNotFoundException)
         {
-            throw ErrorList.Fatal(place, $"there is no such file (the full path is {Words.Quote(Path.GetFullPath(path))})");
+            throw ErrorList.Fatal(location, $"there is no such file (the full path is {Words.Quote(Path.GetFullPath(path))})");
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or ArgumentException)
         {
-            throw ErrorList.Fatal(place, $"the file cannot be read: {e.Message}");
+            throw ErrorList.Fatal(location, $"the file cannot be read: {e.Message}");
         }
     }
 }

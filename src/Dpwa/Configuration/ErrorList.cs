@@ -4,7 +4,7 @@ namespace Dpwa.Configuration;
 /// <param name="File">The file, or null if the text does not come from one.</param>
 /// <param name="Line">The line, from 1; 0 if unknown.</param>
 /// <param name="Column">The column, from 1; 0 if unknown.</param>
-internal readonly record struct Place(string? File, int Line, int Column)
+internal readonly record struct SourceLocation(string? File, int Line, int Column)
 {
     public override string ToString() => File is null ? $"line {Line}, column {Column}" : $"{File}:{Line}:{Column}";
 }
@@ -18,10 +18,10 @@ internal sealed class ErrorList
     private readonly List<ConfigurationError> errors = [];
     private int dropped;
 
-    public void Add(Place place, string message)
+    public void Add(SourceLocation location, string message)
     {
         if (errors.Count < Max)
-            errors.Add(new(place.File, place.Line, place.Column, message));
+            errors.Add(new(location.File, location.Line, location.Column, message));
         else
             dropped++;
     }
@@ -39,6 +39,6 @@ internal sealed class ErrorList
     }
 
     /// <summary>Returns an exception for an error that stops the reading of the configuration.</summary>
-    public static DpwaConfigurationException Fatal(Place place, string message) =>
-        new([new(place.File, place.Line, place.Column, message)]);
+    public static DpwaConfigurationException Fatal(SourceLocation location, string message) =>
+        new([new(location.File, location.Line, location.Column, message)]);
 }

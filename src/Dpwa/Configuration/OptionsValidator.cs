@@ -13,7 +13,7 @@ internal static class OptionsValidator
             (nameof(options.Cluster), options.Cluster), (nameof(options.Method), options.Method),
             (nameof(options.Policies), options.Policies),
             (nameof(options.LoggerFactory), options.LoggerFactory), (nameof(options.TimeProvider), options.TimeProvider),
-            .. (options.Workers ?? []).Select(node => ("a worker", (object?)node)),
+            .. (options.Workers ?? []).Select(worker => ("a worker", (object?)worker)),
         ];
         foreach ((string name, _) in values.Where(v => v.Value is null))
             errors.Add(default, $"{name} must not be null");
@@ -43,26 +43,27 @@ internal static class OptionsValidator
             _ => null,
         };
         if (factor is not null && o.Exchange != ExchangeKind.Pull)
-            yield return (factor, $"{factor} applies only to the method dpwa; leave it out, or use 'method: dpwa' without 'exchange'");
+            yield return (factor, $"{factor} applies only to the method dpwa; remove it, or set 'method: dpwa'");
 
         if (o.Codec == PayloadCodec.Difference && o.Exchange != ExchangeKind.Swap)
             yield return ("codec", "the codec difference applies only to the method ad-psgd; use 'codec: auto'");
         if (o is { Transport: TransportChoice.SharedMemory, Exchange: ExchangeKind.PushSum })
             yield return ("transport", "shared_memory does not apply to push-sum; use 'transport: auto'");
-        if (o.Discovery is { } m && new object?[] { m.Gossip, m.Folder, m.Dns, m.Command }.Count(place => place is not null) != 1)
-            yield return ("members", "members needs exactly one of gossip, folder, dns and command");
-        if (o.Discovery?.Gossip is { } workers && o.Workers.FirstOrDefault(node => Places.IndexOf(node.Name, workers) is null) is { } other)
-            yield return ("nodes", $"with 'gossip: {workers}', the workers are named w1 to w{workers}, not {Words.Quote(other.Name)}");
+        if (o.Discovery is { } m && new object?[] { m.Gossip, m.Folder, m.Dns, m.Command }.Count(source => source is not null) != 1)
+            yield return ("discovery", "discovery needs exactly one of gossip, folder, dns and command");
+        if (o.Discovery?.Gossip is { } workers
+            && o.Workers.FirstOrDefault(worker => WorkerNames.IndexOf(worker.Name, workers) is null) is { } other)
+            yield return ("workers", $"with 'gossip: {workers}', the workers are named w1 to w{workers}, not {Words.Quote(other.Name)}");
         if (o.ClusterKey is { } key && key.File is null == key.Environment is null)
             yield return ("cluster_key", "cluster_key needs either a file or an environment variable");
         if (o is { Tls: not null, ClusterKey: not null })
             yield return ("cluster_key", "tls and cluster_key cannot be combined: give only one of them");
-        if (o is not { Tls: null, ClusterKey: null } && o.Workers.Any(node => node.Name == WorkerAddress.Operator))
-            yield return ("nodes",
+        if (o is not { Tls: null, ClusterKey: null } && o.Workers.Any(worker => worker.Name == WorkerAddress.Operator))
+            yield return ("workers",
                 $"with tls or cluster_key, no worker may be named '{WorkerAddress.Operator}': 'dpwa check' uses that name");
     }
 
-    public static WorkerAddress FindNode(DpwaOptions options, string name)
+    public static WorkerAddress FindWorker(DpwaOptions options, string name)
     {
         ArgumentNullException.ThrowIfNull(name);
         if (options.Workers.FirstOrDefault(n => n.Name == name) is { } found)

@@ -15,6 +15,7 @@ internal static partial class RemovedWords
     private static readonly Dictionary<string, string> Advice = new(StringComparer.Ordinal)
     {
         ["apply"] = "remove this line; gossip averaging always keeps the whole training step",
+        ["exchange"] = "set 'method' instead: ad-psgd for swap, dpwa for pull, gosgd for push_sum",
         ["graph"] = OwnRule,
         ["max_delta_norm"] = "remove this line; a peer whose model is suddenly far away is now always rejected",
         ["outer"] = "remove this line; the outer optimizer starts by itself on slow links, and 'outer_gain' sets its gain",
@@ -24,7 +25,6 @@ internal static partial class RemovedWords
         ["codec: bfloat16"] = SavesTraffic,
         ["codec: float16"] = SavesTraffic,
         ["codec: int8"] = SavesTraffic,
-        ["exchange: push"] = "use push_sum",
         ["method: elastic"] = LearnsFaster,
         ["method: gossip-push"] = "use gosgd",
         ["method: noloco"] = LearnsFaster,

@@ -23,6 +23,9 @@ internal abstract class Setting<T>(string key, string meaning)
 
     public bool IsRequired { get; init; }
 
+    /// <summary>true for a key without effect that is accepted only because files of the original Python library contain it.</summary>
+    public bool IsHidden { get; init; }
+
     /// <summary>Returns the options with a value from a file. Reports an invalid value, and leaves the options as they are.</summary>
     /// <param name="options">The record.</param>
     /// <param name="value">The value.</param>
@@ -46,7 +49,7 @@ internal abstract class ValueSetting<T>(string key, string meaning) : Setting<T>
         string? fault = text is null ? $"must be {Expected}, but is {value}" : RemovedValue(text) ?? Fault(text);
         if (fault is null)
             return Set(options, text!);
-        errors.Add(value.Place, $"{name} {fault}");
+        errors.Add(value.Location, $"{name} {fault}");
         return options;
     }
 
@@ -173,7 +176,7 @@ internal sealed class MapSetting<T, TPart>(
             return set(options, keys.Read(get(options) ?? empty, map, $"{name}.", errors));
         if (value is YamlScalar scalar && Short(options, scalar.Text) is { } result)
             return result;
-        errors.Add(value.Place, $"{name} must be {expected}{(IsSecret ? "" : $", but is {value}")}");
+        errors.Add(value.Location, $"{name} must be {expected}{(IsSecret ? "" : $", but is {value}")}");
         return options;
     }
 
@@ -191,6 +194,9 @@ internal sealed class SettingTable<T>(params ImmutableArray<Setting<T>> all)
 {
     public ImmutableArray<Setting<T>> All => all;
 
+    /// <summary>The keys that appear in the documentation and in suggestions.</summary>
+    public IEnumerable<Setting<T>> Documented => all.Where(setting => !setting.IsHidden);
+
     /// <summary>Returns the options with the values of a map. Reports unknown, repeated and missing keys, and invalid values.</summary>
     /// <param name="options">The record.</param>
     /// <param name="map">The map.</param>
@@ -201,19 +207,19 @@ internal sealed class SettingTable<T>(params ImmutableArray<Setting<T>> all)
         var given = new Dictionary<string, YamlEntry>(StringComparer.Ordinal);
         foreach (YamlEntry entry in map.Entries)
         {
-            if (!all.Any(setting => setting.Key == entry.Key))
-                errors.Add(entry.Place, Unknown(owner, entry.Key));
-            else if (!given.TryAdd(entry.Key, entry))
-                errors.Add(entry.Place, $"the key '{entry.Key}' is given a second time; the first is at {given[entry.Key].Place}");
+            if (all.FirstOrDefault(setting => entry.Sets(setting.Key)) is not { Key: var key })
+                errors.Add(entry.Location, Unknown(owner, entry.Key));
+            else if (!given.TryAdd(key, entry))
+                errors.Add(entry.Location, Duplicate(entry, given[key], key));
         }
 
         // In the order of the table: the values that are valid for 'constant' depend on 'interpolation'.
         foreach (Setting<T> setting in all)
         {
             if (given.TryGetValue(setting.Key, out YamlEntry? entry))
-                options = setting.Read(options, entry.Value, owner + setting.Key, errors);
+                options = setting.Read(options, entry.Value, owner + entry.Key, errors);
             else if (setting.IsRequired)
-                errors.Add(map.Place, $"{owner}{setting.Key} is missing");
+                errors.Add(map.Location, $"{owner}{setting.Key} is missing");
         }
 
         return options;
@@ -232,7 +238,11 @@ internal sealed class SettingTable<T>(params ImmutableArray<Setting<T>> all)
         where value is not null
         select $"{setting.Key}: {value}";
 
+    private static string Duplicate(YamlEntry entry, YamlEntry first, string key) => entry.Key == first.Key
+        ? $"duplicate key '{entry.Key}'; it is already set at {first.Location}"
+        : $"'{entry.Key}' and '{first.Key}' (at {first.Location}) are two names for the same key; keep only '{key}'";
+
     private string Unknown(string owner, string key) => RemovedWords.AdviceFor(owner + key) is { } advice
         ? $"the key '{key}' no longer exists: {advice}"
-        : $"unknown key {Words.Quote(key)}{Words.Suggest(key, [.. all.Select(setting => setting.Key)])}";
+        : $"unknown key {Words.Quote(key)}{Words.Suggest(key, [.. Documented.Select(setting => setting.Key)])}";
 }

@@ -10,11 +10,12 @@ internal static class Settings
     private const double DayInMs = 24 * 60 * 60 * 1000;
 
     public static SettingTable<DpwaOptions> Table { get; } = new(
-        new NodesSetting { Default = "required without `members`", More = "#nodes" },
+        new WorkersSetting { Default = "required without `discovery`", More = "#workers" },
         new MapSetting<DpwaOptions, DiscoveryOptions>(
-            "members", "{gossip: WORKERS}, {folder: PATH}, {dns: HOST} or {command: COMMAND}",
+            "discovery", "{gossip: WORKERS}, {folder: PATH}, {dns: HOST} or {command: COMMAND}",
             new(
-                new NumberSetting<DiscoveryOptions>("gossip", 1, Places.MaxWorkers, o => o.Gossip, (o, v) => o with { Gossip = (int)v })
+                new NumberSetting<DiscoveryOptions>(
+                    "gossip", 1, WorkerNames.MaxWorkers, o => o.Gossip, (o, v) => o with { Gossip = (int)v })
                 {
                     IsWhole = true,
                 },
@@ -24,7 +25,7 @@ internal static class Settings
                 new TextSetting<DiscoveryOptions>("command", o => o.Command, (o, v) => o with { Command = v }, TextRules.NotEmpty)),
             new(), o => o.Discovery, (o, v) => o with { Discovery = v },
             "Where workers find each other at run time, instead of a list.")
-        { Default = "none", More = "#members" },
+        { Default = "none", More = "#discovery" },
         new WordSetting("method", GossipMethods.Names, o => o.Method, (o, v) => o with { Method = v },
             "A published method. It sets other keys, unless the file does.")
         { Default = "`ad-psgd`", More = "methods.md" },
@@ -113,9 +114,6 @@ internal static class Settings
             "max_connections", 1, int.MaxValue, o => o.MaxConnections, (o, v) => o with { MaxConnections = (int)v },
             "How many incoming connections a worker keeps. The idlest is closed first.")
         { IsWhole = true },
-        new EnumSetting<ExchangeKind>("exchange", ["pull", "push_sum", "swap"], o => o.Exchange, (o, v) => o with { Exchange = v },
-            "What an exchange does.")
-        { Default = "by the method", More = "methods.md#exchanges" },
         new WordSetting("interpolation", ["constant", "clock", "loss"], o => o.Interpolation, (o, v) => o with { Interpolation = v },
             "How the mixing factor is computed.")
         { More = "methods.md#dpwa" },
@@ -150,9 +148,9 @@ internal static class Settings
         new(key, tls => get(tls) ?? "", set, TextRules.NotEmpty) { IsRequired = true };
 
     private static MapSetting<DpwaOptions, DpwaOptions> WithoutSettings(string key) =>
-        new(key, "empty", new(), new(), _ => null, (o, _) => o, "Has no effect. Files of the Python library have it.")
+        new(key, "empty", new(), new(), _ => null, (o, _) => o, meaning: "")
         {
-            Default = "none",
+            IsHidden = true,
             Short = (o, text) => text is null or "0" ? o : null,
         };
 

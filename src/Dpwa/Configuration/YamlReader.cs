@@ -5,26 +5,30 @@ using Comma = YamlDotNet.Core.Tokens.FlowEntry;
 namespace Dpwa.Configuration;
 
 /// <summary>A value of a YAML document. Its text describes it in messages.</summary>
-internal abstract record YamlValue(Place Place);
+internal abstract record YamlValue(SourceLocation Location);
 
-/// <param name="Place">Its position.</param>
+/// <param name="Location">Its position.</param>
 /// <param name="Text">The text without quotes; null for nothing, <c>null</c> or <c>~</c>.</param>
-internal sealed record YamlScalar(Place Place, string? Text) : YamlValue(Place)
+internal sealed record YamlScalar(SourceLocation Location, string? Text) : YamlValue(Location)
 {
     public override string ToString() => Text is null ? "empty" : Words.Quote(Text);
 }
 
-internal sealed record YamlList(Place Place, List<YamlValue> Items) : YamlValue(Place)
+internal sealed record YamlList(SourceLocation Location, List<YamlValue> Items) : YamlValue(Location)
 {
     public override string ToString() => "a list";
 }
 
-internal sealed record YamlMap(Place Place, List<YamlEntry> Entries) : YamlValue(Place)
+internal sealed record YamlMap(SourceLocation Location, List<YamlEntry> Entries) : YamlValue(Location)
 {
     public override string ToString() => "a map";
 }
 
-internal sealed record YamlEntry(Place Place, string Key, YamlValue Value);
+internal sealed record YamlEntry(SourceLocation Location, string Key, YamlValue Value)
+{
+    /// <summary>Returns true if the entry has this key, under its current or its former name.</summary>
+    public bool Sets(string key) => Key == key || Key == FormerNames.Of(key);
+}
 
 /// <summary>
 /// Makes a tree from the events of YamlDotNet's parser. The library's own tree stops at a repeated key, and a hostile key
@@ -94,19 +98,19 @@ internal sealed class YamlReader
 
         long before = values;
         NodeEvent start = parser.Consume<NodeEvent>();
-        Place place = At(start.Start);
-        Count(1, place);
+        SourceLocation location = At(start.Start);
+        Count(1, location);
         if (depth > MaxDepth)
-            throw ErrorList.Fatal(place, $"this is nested more than {MaxDepth} levels deep");
+            throw ErrorList.Fatal(location, $"this is nested more than {MaxDepth} levels deep");
         if (!start.Tag.IsEmpty)
-            throw ErrorList.Fatal(place, "a configuration has no tags; remove the word that begins with '!'");
+            throw ErrorList.Fatal(location, "a configuration has no tags; remove the word that begins with '!'");
 
         YamlValue value = start switch
         {
-            SequenceStart => new YamlList(place, Items(depth)),
-            MappingStart => new YamlMap(place, Entries(depth)),
-            Scalar { Style: ScalarStyle.Plain, Value: "" or "~" or "null" or "Null" or "NULL" } => new YamlScalar(place, null),
-            _ => new YamlScalar(place, ((Scalar)start).Value),
+            SequenceStart => new YamlList(location, Items(depth)),
+            MappingStart => new YamlMap(location, Entries(depth)),
+            Scalar { Style: ScalarStyle.Plain, Value: "" or "~" or "null" or "Null" or "NULL" } => new YamlScalar(location, null),
+            _ => new YamlScalar(location, ((Scalar)start).Value),
         };
         if (!start.Anchor.IsEmpty)
             anchors[start.Anchor] = (value, values - before);
@@ -115,11 +119,11 @@ internal sealed class YamlReader
 
     private YamlValue Aliased(AnchorAlias alias)
     {
-        Place place = At(alias.Start);
+        SourceLocation location = At(alias.Start);
         if (!anchors.TryGetValue(alias.Value, out (YamlValue Value, long Size) anchor))
-            throw ErrorList.Fatal(place, $"no value before this one has the anchor {Words.Quote("&" + alias.Value)}");
-        Count(anchor.Size, place);
-        return anchor.Value with { Place = place };
+            throw ErrorList.Fatal(location, $"no value before this one has the anchor {Words.Quote("&" + alias.Value)}");
+        Count(anchor.Size, location);
+        return anchor.Value with { Location = location };
     }
 
     private List<YamlValue> Items(int depth)
@@ -136,15 +140,15 @@ internal sealed class YamlReader
         List<YamlValue> merged = [];
         while (!parser.TryConsume<MappingEnd>(out _))
         {
-            Place place = At(parser.Current!.Start);
+            SourceLocation location = At(parser.Current!.Start);
             if (!parser.TryConsume<Scalar>(out Scalar? key))
-                throw ErrorList.Fatal(place, "a key must be a word; a text with brackets needs quotes");
+                throw ErrorList.Fatal(location, "a key must be a word; a text with brackets needs quotes");
             YamlValue value = Value(depth + 1);
             if (key.Value == "<<")
                 merged.AddRange(value is YamlList list ? list.Items : [value]);
             else
                 // The parser may place a missing value on another line.
-                entries.Add(new(place, key.Value, value is YamlScalar { Text: null } ? value with { Place = place } : value));
+                entries.Add(new(location, key.Value, value is YamlScalar { Text: null } ? value with { Location = location } : value));
         }
 
         // Merge keys ('<<: *defaults') are of YAML 1.1, which the Python library reads. A map's own keys take precedence.
@@ -152,21 +156,21 @@ internal sealed class YamlReader
         foreach (YamlValue value in merged)
         {
             if (value is not YamlMap map)
-                throw ErrorList.Fatal(value.Place, $"'<<' takes over the keys of a map, but this is {value}");
+                throw ErrorList.Fatal(value.Location, $"'<<' takes over the keys of a map, but this is {value}");
             entries.AddRange(map.Entries.Where(entry => known.Add(entry.Key)));
         }
 
         return entries;
     }
 
-    private void Count(long more, Place place)
+    private void Count(long more, SourceLocation location)
     {
         values += more;
         if (values > MaxValues)
-            throw ErrorList.Fatal(place, $"with its aliases, this file has more than {MaxValues} values");
+            throw ErrorList.Fatal(location, $"with its aliases, this file has more than {MaxValues} values");
     }
 
-    private Place At(Mark mark) => new(file, (int)mark.Line, (int)mark.Column);
+    private SourceLocation At(Mark mark) => new(file, (int)mark.Line, (int)mark.Column);
 
     /// <summary>
     /// Returns a comma until it is consumed. After a value with an anchor, YamlDotNet's parser asks for the next token twice,

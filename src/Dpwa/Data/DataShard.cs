@@ -41,7 +41,7 @@ public readonly record struct DataShard
         ArgumentNullException.ThrowIfNull(options);
         int index = options.IndexOf(name);
         return options.Discovery?.Gossip is { } workers
-            ? new(Places.IndexOf(name, workers) ?? 0, workers) : new(index, options.Workers.Count);
+            ? new(WorkerNames.IndexOf(name, workers) ?? 0, workers) : new(index, options.Workers.Count);
     }
 
     /// <summary>Returns all of the data, in an order that depends on the worker's name.</summary>

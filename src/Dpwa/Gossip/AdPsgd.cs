@@ -17,7 +17,7 @@ namespace Dpwa.Gossip;
 /// </summary>
 internal sealed class AdPsgd(
     RpcEndpoint endpoint, Replica replica, ReplicaClock clock, WorkerPolicies policies, ModelComparison comparison,
-    BackgroundTakeover takeover, ScaleAgreement scales, DecisionLog decisions, StepResults results) : IExchange
+    BackgroundTransfer takeover, ScaleAgreement scales, DecisionLog decisions, StepResults results) : IExchange
 {
     private readonly MemorySharing _sharing = new(endpoint);
     private readonly ActiveExchanges _active = new(endpoint, policies);

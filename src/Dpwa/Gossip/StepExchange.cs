@@ -19,7 +19,7 @@ internal sealed class StepExchange(
     RpcEndpoint endpoint, IExchange method, ReplicaClock clock, WorkerPolicies policies, StepResults results, Action ended)
 {
     private const string NoPeers =
-        "there are no peers: this worker is the only one in its configuration; add others under 'nodes' or with AddPeer";
+        "there are no peers: this worker is the only one in its configuration; add others under 'workers' or with AddPeer";
     private const string NoneConnected = "no peer is connected yet: connections are being opened in the background";
     private const string NoneAvailable = "no peer is available: all are down or waiting to be retried";
 

@@ -12,13 +12,13 @@ internal readonly record struct Rank(int Index, int Count);
 internal sealed record LaunchEnvironment
 {
     /// <summary>The environment variable with the worker's position, from 0.</summary>
-    public const string IndexVariable = "DPWA_WORKER_INDEX";
+    public const string RankVariable = "DPWA_RANK";
 
     /// <summary>The environment variable with the number of workers. 1 means that the worker trains alone.</summary>
-    public const string CountVariable = "DPWA_WORKER_COUNT";
+    public const string WorldSizeVariable = "DPWA_WORLD_SIZE";
 
     /// <summary>The end of messages about workers that cannot be found.</summary>
-    public const string ToTrainAlone = $"set {CountVariable}=1 to train alone";
+    public const string ToTrainAlone = $"set {WorldSizeVariable}=1 to train alone";
 
     /// <summary>The address to listen on for all network interfaces. "::" includes all IPv4 addresses.</summary>
     public static string AllAddresses { get; } = Socket.OSSupportsIPv6 ? "::" : "0.0.0.0";
@@ -53,9 +53,15 @@ internal sealed record LaunchEnvironment
     public Func<string> Address { get; init; } = OwnAddress.Find;
 
     /// <summary>The user wants this worker to train alone, whatever has started it.</summary>
-    public bool IsAlone => Number(CountVariable) == 1;
+    public bool IsAlone => Number(WorldSizeVariable) == 1;
 
-    public string? Text(string variable) => Variable(variable) is { Length: > 0 } value ? value : null;
+    /// <summary>Returns the name under which a variable is set: its former name if only that is set; otherwise, the given name.</summary>
+    public string NameOf(string variable) =>
+        string.IsNullOrEmpty(Variable(variable)) && FormerNames.Of(variable) is { } former && !string.IsNullOrEmpty(Variable(former))
+            ? former
+            : variable;
+
+    public string? Text(string variable) => Variable(NameOf(variable)) is { Length: > 0 } value ? value : null;
 
     /// <summary>Returns a whole number from 0, or null if the variable is not set.</summary>
     public int? Number(string variable)
@@ -88,28 +94,31 @@ internal sealed record LaunchEnvironment
         if (Number(index) is not { } worker)
             return null;
         int workers = Number(count, because: index);
-        return worker < workers ? new(worker, workers) : throw Wrong($"{index} is {worker} (counted from 0), but {count} is {workers}");
+        return worker < workers
+            ? new(worker, workers)
+            : throw Wrong($"{NameOf(index)} is {worker} (counted from 0), but {NameOf(count)} is {workers}");
     }
 
     /// <summary>
     /// Creates this worker for a cluster whose members find each other at run time. It listens on any free port.
     /// </summary>
-    public WorkerAddress OwnNode(string name) => new(name, Address(), 0) { Listen = AllAddresses };
+    public WorkerAddress OwnWorker(string name) => new(name, Address(), 0) { Listen = AllAddresses };
 
     /// <summary>
     /// Creates this worker for a cluster whose members find each other through DNS, which provides only addresses. So
     /// the worker is named after its address.
     /// </summary>
-    public WorkerAddress OwnNode(int port)
+    public WorkerAddress OwnWorker(int port)
     {
         string address = Address();
         return new(address, address, port) { Listen = AllAddresses };
     }
 
-    private static DpwaConfigurationException Missing(string variable, string because) => Wrong($"{because} is set, but {variable} is not");
+    private DpwaConfigurationException Missing(string variable, string because) =>
+        Wrong($"{NameOf(because)} is set, but {variable} is not");
 
-    private static DpwaConfigurationException NoNumber(string variable, string text) =>
-        Wrong($"{variable} must be a whole number from 0, but is {Words.Quote(text)}");
+    private DpwaConfigurationException NoNumber(string variable, string text) =>
+        Wrong($"{NameOf(variable)} must be a whole number from 0, but is {Words.Quote(text)}");
 
     public static DpwaConfigurationException Wrong(string message) => ErrorList.Fatal(default, message);
 

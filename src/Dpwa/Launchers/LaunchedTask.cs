@@ -79,10 +79,10 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     public static LaunchedTask? Find(LaunchEnvironment here)
     {
         LaunchedTask? task = TorchRun(here) ?? Numbered(here) ?? SlurmStep(here) ?? SlurmArray(here) ?? KubernetesJob(here);
-        if (task is { Count: > 1 } && here.Number(LaunchEnvironment.CountVariable) is { } workers && workers != task.Count)
+        if (task is { Count: > 1 } && here.Number(LaunchEnvironment.WorldSizeVariable) is { } workers && workers != task.Count)
         {
             throw LaunchEnvironment.Wrong(
-                $"{LaunchEnvironment.CountVariable} is {workers}, but {task.By} has started {task.Count} workers; "
+                $"{here.NameOf(LaunchEnvironment.WorldSizeVariable)} is {workers}, but {task.By} has started {task.Count} workers; "
                 + "leave the variable out, or set it to 1 to train alone");
         }
 
@@ -118,7 +118,8 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
                 + $"start them all with 'srun', or with 'dpwa run' if they are on one machine, or {LaunchEnvironment.ToTrainAlone}");
         }
 
-        foreach ((string index, string count) in OtherLaunchers.Prepend((LaunchEnvironment.IndexVariable, LaunchEnvironment.CountVariable)))
+        (string, string) own = (LaunchEnvironment.RankVariable, LaunchEnvironment.WorldSizeVariable);
+        foreach ((string index, string count) in OtherLaunchers.Prepend(own))
         {
             if (here.Number(count) is > 1 and var workers && here.Text(index) is null)
             {
@@ -130,7 +131,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         if (here.Text("PMIX_RANK") is { } rank && here.Text("SLURM_STEP_NUM_TASKS") is null && Find(here) is null)
         {
             throw LaunchEnvironment.Wrong($"PMIX_RANK is {rank}, but nothing says how many workers there are; "
-                + $"set {LaunchEnvironment.IndexVariable} and {LaunchEnvironment.CountVariable}, or {LaunchEnvironment.ToTrainAlone}");
+                + $"set {LaunchEnvironment.RankVariable} and {LaunchEnvironment.WorldSizeVariable}, or {LaunchEnvironment.ToTrainAlone}");
         }
     }
 
@@ -143,14 +144,14 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         // By default, torchrun's run id and port are the same for all runs. On one machine, its log folder distinguishes
         // the runs, and the attempts of a run: /tmp/torchelastic_x/none_y/attempt_0/0/error.json
         string[] logs = here.Text("TORCHELASTIC_ERROR_FILE")?.Split('/', '\\') ?? [];
-        string place = here.Number("LOCAL_WORLD_SIZE") == rank.Count && logs.Length > 3
+        string attempt = here.Number("LOCAL_WORLD_SIZE") == rank.Count && logs.Length > 3
             ? string.Join('-', logs[^4..^2])
             : $"{run}-{here.Text("MASTER_ADDR")}";
-        LaunchedTask task = FromRank(here, "torchrun", rank, "LOCAL_RANK", "LOCAL_WORLD_SIZE", $"{place}-{here.Text("MASTER_PORT")}");
+        LaunchedTask task = FromRank(here, "torchrun", rank, "LOCAL_RANK", "LOCAL_WORLD_SIZE", $"{attempt}-{here.Text("MASTER_PORT")}");
 
         // torchrun itself may use its port, but that tells the runs of a machine apart.
         return !task.IsOnOneMachine && here.Text("MASTER_ADDR") is { } host && here.Number("MASTER_PORT") is { } port
-            ? task with { First = new(Places.NameOf(0), host, FirstPort + port % (Runs * PortsOfARun)) }
+            ? task with { First = new(WorkerNames.NameOf(0), host, FirstPort + port % (Runs * PortsOfARun)) }
             : task;
     }
 
@@ -176,25 +177,25 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         const string because = "SLURM_STEP_NODELIST";
         ulong job = here.JobNumber("SLURM_JOB_ID", because);
         int step = here.Number("SLURM_STEP_ID", because);
-        int node = here.Number("SLURM_NODEID", because), local = here.Number("SLURM_LOCALID", because);
+        int worker = here.Number("SLURM_NODEID", because), local = here.Number("SLURM_LOCALID", because);
         string[] hosts = [.. SlurmLists.Hosts(list)];
         int[] tasks = [.. SlurmLists.Counts(here.Text("SLURM_STEP_TASKS_PER_NODE")
             ?? throw LaunchEnvironment.Wrong($"{because} is set, but SLURM_STEP_TASKS_PER_NODE is not"))];
         if (hosts.Length != tasks.Length)
             throw LaunchEnvironment.Wrong(
                 $"SLURM_STEP_NODELIST has {hosts.Length} machines, but SLURM_STEP_TASKS_PER_NODE has {tasks.Length}");
-        if (node >= hosts.Length || local >= tasks[node])
-            throw LaunchEnvironment.Wrong($"SLURM_NODEID is {node} and SLURM_LOCALID is {local}, "
+        if (worker >= hosts.Length || local >= tasks[worker])
+            throw LaunchEnvironment.Wrong($"SLURM_NODEID is {worker} and SLURM_LOCALID is {local}, "
                 + "but SLURM_STEP_TASKS_PER_NODE has no such task");
 
         // Slurm can be configured to reserve ports for each step, the same ones on all machines.
         int port = here.Text("SLURM_STEP_RESV_PORTS") is { } reserved
             ? SlurmLists.FirstPort(reserved)
             : FirstPort + (int)((job + (uint)step * 17UL) % Runs) * PortsOfARun;
-        return new($"Slurm job {job}", $"{hosts[node]}-{local}", tasks[..node].Sum() + local, tasks.Sum(), $"slurm-{job}-{step}")
+        return new($"Slurm job {job}", $"{hosts[worker]}-{local}", tasks[..worker].Sum() + local, tasks.Sum(), $"slurm-{job}-{step}")
         {
             LocalRank = local,
-            LocalCount = tasks[node],
+            LocalCount = tasks[worker],
             RunFile = FileOf(here.Text("SLURM_SUBMIT_DIR") ?? here.Directory, $"slurm-{job}-{step}"),
 
             // Not ordered by SLURM_PROCID, whose assignment to machines depends on --distribution.
@@ -205,11 +206,11 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
 
     /// <summary>
     /// Detects a Slurm array that is one training. Nearly all arrays are sweeps over settings, whose models must not
-    /// mix, so <c>DPWA_WORKER_COUNT</c> has to ask for it.
+    /// mix, so <c>DPWA_WORLD_SIZE</c> has to ask for it.
     /// </summary>
     private static LaunchedTask? SlurmArray(LaunchEnvironment here)
     {
-        if (here.Number("SLURM_ARRAY_TASK_ID") is not { } task || here.Number(LaunchEnvironment.CountVariable) is null)
+        if (here.Number("SLURM_ARRAY_TASK_ID") is not { } task || here.Number(LaunchEnvironment.WorldSizeVariable) is null)
             return null;
         const string because = "SLURM_ARRAY_TASK_ID";
         int first = here.Number("SLURM_ARRAY_TASK_MIN", because);
@@ -230,17 +231,17 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     {
         if (here.Number("JOB_COMPLETION_INDEX") is not { } index)
             return null;
-        int workers = here.Number(LaunchEnvironment.CountVariable)
+        int workers = here.Number(LaunchEnvironment.WorldSizeVariable)
             ?? throw LaunchEnvironment.Wrong("a Kubernetes Job does not tell its pods how many they are; "
-                + "set DPWA_WORKER_COUNT in the pod template to the Job's 'completions', or to 1 if each pod trains alone");
+                + "set DPWA_WORLD_SIZE in the pod template to the Job's 'completions', or to 1 if each pod trains alone");
         int jobs = here.Number("DPWA_JOB_COUNT") ?? 1, pods = workers / Math.Max(jobs, 1);
         if (pods * jobs != workers)
             throw LaunchEnvironment.Wrong(
-                $"DPWA_WORKER_COUNT is {workers}, which {jobs} jobs (DPWA_JOB_COUNT) cannot share out equally; set "
+                $"DPWA_WORLD_SIZE is {workers}, which {jobs} jobs (DPWA_JOB_COUNT) cannot share out equally; set "
                 + "it to the number of all pods of the JobSet");
         if (index >= pods)
             throw LaunchEnvironment.Wrong($"JOB_COMPLETION_INDEX is {index} (counted from 0), but "
-                + $"{(jobs == 1 ? "DPWA_WORKER_COUNT is" : "the pods of each job are")} {pods}");
+                + $"{(jobs == 1 ? "DPWA_WORLD_SIZE is" : "the pods of each job are")} {pods}");
 
         // The kubelet writes the pod's full name into /etc/hosts: digits-2.digits.default.svc.cluster.local.
         string own = FullName(here);

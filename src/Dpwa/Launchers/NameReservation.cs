@@ -111,7 +111,7 @@ internal sealed class NameReservation : IDisposable
         }
         catch (IOException e) when (!Locked.Contains(e.HResult))
         {
-            // Some network file systems have no locks. MemberFolder.Join still warns of two workers with one name.
+            // Some network file systems have no locks. FolderDiscovery.Join still warns of two workers with one name.
         }
     }
 
@@ -134,5 +134,5 @@ internal sealed class NameReservation : IDisposable
 
     private static DpwaConfigurationException Taken(string folder, string name, string owner) => LaunchEnvironment.Wrong(
         $"a worker named {Words.Quote(name)} is already running {owner}, and uses the members folder {folder}. Two experiments in one "
-        + "folder would average their models. Give each experiment its own folder in 'members', or stop the other worker");
+        + "folder would average their models. Give each experiment its own folder in 'discovery', or stop the other worker");
 }

@@ -47,9 +47,9 @@ internal sealed class RunFile : IDisposable
         File.WriteAllText(path, Settings.Write(options with
         {
             // A reader of the file gets the current workers from 'members'. With gossip, it asks those with a known port.
-            Workers = options.Discovery is null or { Gossip: not null } ? [.. options.Workers.Where(node => node.Port > 0)] : [],
-            Discovery = options.Discovery is { Folder: { } folder } members
-                ? members with { Folder = Path.GetFullPath(folder) }
+            Workers = options.Discovery is null or { Gossip: not null } ? [.. options.Workers.Where(worker => worker.Port > 0)] : [],
+            Discovery = options.Discovery is { Folder: { } folder } discovery
+                ? discovery with { Folder = Path.GetFullPath(folder) }
                 : options.Discovery,
             ClusterKey = options.ClusterKey is { File: { } file } ? new(FullPath(file)) : options.ClusterKey,
             Tls = options.Tls is { } tls ? new(FullPath(tls.Authority), FullPath(tls.Certificate), FullPath(tls.Key)) : null,
@@ -95,6 +95,7 @@ internal sealed class RunFile : IDisposable
         if (DpwaOptions.Load(run.FullName).Discovery is not { Folder: { } folder })
             return false;
         FileInfo[] workers = Directory.Exists(folder) ? new DirectoryInfo(folder).GetFiles() : [];
-        return workers.Append(run).Max(file => file.LastWriteTimeUtc) < TimeProvider.System.GetUtcNow().UtcDateTime - MemberFolder.Lifetime;
+        return workers.Append(run).Max(file => file.LastWriteTimeUtc)
+            < TimeProvider.System.GetUtcNow().UtcDateTime - FolderDiscovery.Lifetime;
     }
 }

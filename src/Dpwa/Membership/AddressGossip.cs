@@ -63,7 +63,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         get
         {
             lock (_lock)
-                return [.. _announced.Values.Select(node => node.Name)];
+                return [.. _announced.Values.Select(worker => worker.Name)];
         }
     }
 
@@ -78,16 +78,16 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     }
 
     /// <summary>Notes the addresses of workers, and passes them on from now on.</summary>
-    public void Announce(IReadOnlyList<WorkerAddress> nodes)
+    public void Announce(IReadOnlyList<WorkerAddress> addresses)
     {
-        if (nodes.Count == 0)
+        if (addresses.Count == 0)
             return;
         lock (_lock)
         {
             int before = _announced.Count;
-            foreach (WorkerAddress node in nodes)
-                _announced[MessageHeader.IdOf(node.Name)] = node;
-            endpoint.Peers.Learn(nodes);
+            foreach (WorkerAddress worker in addresses)
+                _announced[MessageHeader.IdOf(worker.Name)] = worker;
+            endpoint.Peers.Learn(addresses);
             (_list, _pause) = (AddressList.Encode(_announced.Values), _announced.Count > before ? MinPause : _pause);
         }
     }
@@ -110,14 +110,14 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     /// <summary>Answers a new worker with a free place.</summary>
     public ValueTask AdmitAsync(Link link)
     {
-        int place;
+        int number;
         lock (_lock)
         {
-            if (!_given.TryGetValue(link.Theirs.Sequence, out place) && (place = FreePlace(needed: link.Theirs.Flags)) != 0)
-                _given[link.Theirs.Sequence] = place;
+            if (!_given.TryGetValue(link.Theirs.Sequence, out number) && (number = FreeRank(needed: link.Theirs.Flags)) != 0)
+                _given[link.Theirs.Sequence] = number;
         }
 
-        link.Answer(endpoint.Message(MessageType.Place, link.Peer) with { Flags = (uint)place });
+        link.Answer(endpoint.Message(MessageType.Rank, link.Peer) with { Flags = (uint)number });
         return default;
     }
 
@@ -125,14 +125,14 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     /// Returns a free place from 1, or 0 if fewer are free than a machine needs. Each worker begins after its own, so that two that admit
     /// at the same moment rarely choose alike.
     /// </summary>
-    private int FreePlace(uint needed)
+    private int FreeRank(uint needed)
     {
-        IReadOnlyList<WorkerAddress> nodes = endpoint.Peers.Workers;
+        IReadOnlyList<WorkerAddress> addresses = endpoint.Peers.Workers;
         int[] free =
         [
-            .. Enumerable.Range(endpoint.Peers.Self, nodes.Count)
-                .Select(index => index % nodes.Count + 1)
-                .Where(place => !nodes[place - 1].HasAddress && !_given.ContainsValue(place)),
+            .. Enumerable.Range(endpoint.Peers.Self, addresses.Count)
+                .Select(index => index % addresses.Count + 1)
+                .Where(number => !addresses[number - 1].HasAddress && !_given.ContainsValue(number)),
         ];
         return free.Length >= needed ? free.FirstOrDefault() : 0;
     }
@@ -144,7 +144,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
             foreach (PeerRecord peer in ChoosePeers())
                 endpoint.Start(() => SwapAsync(peer));
             if (FailureToMeet is { } failure && endpoint.Now > LongSearch && endpoint.Peers.Count > 0)
-                endpoint.Log.Visible.Once("no members")?.MembersNotFound("gossip", $"{failure.Text}. This worker keeps trying");
+                endpoint.Log.Visible.Once("no members")?.DiscoveryFailed("gossip", $"{failure.Text}. This worker keeps trying");
             await endpoint.PauseAsync(NextPause()).ConfigureAwait(false);
         }
     }
@@ -153,7 +153,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     {
         lock (_lock)
         {
-            TimeSpan pause = _pause, longest = _announced.Count == endpoint.Peers.MemberCount ? MaxPause : PauseWhileFree;
+            TimeSpan pause = _pause, longest = _announced.Count == endpoint.Peers.WorkerCount ? MaxPause : PauseWhileFree;
             _pause = 2 * pause < longest ? 2 * pause : longest;
             return pause;
         }
@@ -233,10 +233,10 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         int workers = endpoint.Options.Discovery!.Gossip!.Value;
         int length = BitConverter.ToInt32(await ReceiveAsync(link, sizeof(int)).ConfigureAwait(false));
         if (length <= 0 || length > AddressList.MaxBytes(workers)
-            || AddressList.TryDecode(await ReceiveAsync(link, length).ConfigureAwait(false), workers) is not { } nodes)
+            || AddressList.TryDecode(await ReceiveAsync(link, length).ConfigureAwait(false), workers) is not { } addresses)
             throw Abort(link, new(FailureKind.Protocol, $"{link.PeerName} sent a list of addresses that does not fit {workers} workers"));
         lock (_lock)
-            Announce([.. nodes.Where(node => IsNews(node, from: link.Peer))]);
+            Announce([.. addresses.Where(worker => IsNews(worker, from: link.Peer))]);
     }
 
     private static async ValueTask<byte[]> ReceiveAsync(Link link, int length)
@@ -253,12 +253,12 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     }
 
     /// <summary>A worker knows its own address best. What others say of it replaces only an address that is missing or fails.</summary>
-    private bool IsNews(WorkerAddress node, ulong from)
+    private bool IsNews(WorkerAddress worker, ulong from)
     {
-        ulong id = MessageHeader.IdOf(node.Name);
+        ulong id = MessageHeader.IdOf(worker.Name);
         if (endpoint.Peers.Record(id) is not { } peer)
             return false;
         return !_announced.TryGetValue(id, out WorkerAddress? known)
-            || (known.Address != node.Address && (id == from || (peer.IsUnreachable && !endpoint.Connections.IsConnected(id))));
+            || (known.Address != worker.Address && (id == from || (peer.IsUnreachable && !endpoint.Connections.IsConnected(id))));
     }
 }

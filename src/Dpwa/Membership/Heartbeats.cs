@@ -70,7 +70,7 @@ internal sealed class Heartbeats
     }
 
     /// <summary>The number of live workers, including this one. Without heartbeats, all configured ones count.</summary>
-    public int LiveWorkers => Volatile.Read(ref _isStarted) ? View.Live.Length + 1 : _endpoint.Peers.MemberCount;
+    public int LiveWorkers => Volatile.Read(ref _isStarted) ? View.Live.Length + 1 : _endpoint.Peers.WorkerCount;
 
     /// <summary>The time from one tick to the next.</summary>
     public TimeSpan Interval => _endpoint.Options.Timeout / TicksPerTimeout;
@@ -85,7 +85,7 @@ internal sealed class Heartbeats
     /// <summary>Begins to gossip, unless the cluster is large.</summary>
     public void StartIfSmall()
     {
-        if (_endpoint.Peers.MemberCount <= ManyWorkers)
+        if (_endpoint.Peers.WorkerCount <= ManyWorkers)
             Start();
     }
 
@@ -349,13 +349,13 @@ internal sealed class Heartbeats
     /// <summary>A peer whose address comes later counts as alive at first, too. Otherwise, a short run would end without it.</summary>
     private void ExpectNewPeers()
     {
-        if (_isStarted && _endpoint.Peers.MemberCount != _expected)
+        if (_isStarted && _endpoint.Peers.WorkerCount != _expected)
             ExpectPeers();
     }
 
     private void ExpectPeers()
     {
-        _expected = _endpoint.Peers.MemberCount;
+        _expected = _endpoint.Peers.WorkerCount;
         foreach ((int rank, string name) in _endpoint.Peers.Names.Take(RecordFormat.MaxEntries).Index())
             _record.Expect(name, rank);
         _view = null;

@@ -82,10 +82,10 @@ internal static class RecordFormat
 
     public static Seal ReadSeal(ref WireReader reader)
     {
-        int members = (int)reader.Number(int.MaxValue);
-        Seal seal = members == 0
+        int workers = (int)reader.Number(int.MaxValue);
+        Seal seal = workers == 0
             ? default
-            : new(reader.Fixed<double>(), members, (int)reader.Number(int.MaxValue), reader.Fixed<uint>(), reader.Number(1) == 1);
+            : new(reader.Fixed<double>(), workers, (int)reader.Number(int.MaxValue), reader.Fixed<uint>(), reader.Number(1) == 1);
         return reader.Require(double.IsFinite(seal.Progress) && seal.Progress >= 0) ? seal : default;
     }
 

@@ -11,12 +11,12 @@ internal static class ConsensusDistance
     /// Returns the estimate for the workers with the most common model. A status without a sketch, or with one that is
     /// not finite, is ignored.
     /// </summary>
-    /// <param name="nodes">The status of each worker, with a sketch.</param>
+    /// <param name="workers">The status of each worker, with a sketch.</param>
     /// <returns>The estimate; null if fewer than two workers have the same model.</returns>
-    public static double? Estimate(IEnumerable<WorkerStatus> nodes)
+    public static double? Estimate(IEnumerable<WorkerStatus> workers)
     {
-        ArgumentNullException.ThrowIfNull(nodes);
-        IEnumerable<IGrouping<(ulong Fingerprint, int Count), IReadOnlyList<float>>> models = nodes
+        ArgumentNullException.ThrowIfNull(workers);
+        IEnumerable<IGrouping<(ulong Fingerprint, int Count), IReadOnlyList<float>>> models = workers
             .Where(n => n.Sketch.Count > 0 && n.Sketch.All(float.IsFinite))
             .GroupBy(n => (n.Fingerprint, n.Sketch.Count), n => n.Sketch);
         return models.MaxBy(model => model.Count()) is { } common ? Estimate([.. common]) : null;

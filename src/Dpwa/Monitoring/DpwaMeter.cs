@@ -83,9 +83,9 @@ internal static class DpwaMeter
         return observation;
     }
 
-    public static void Updated(string node, in UpdateResult result)
+    public static void Updated(string worker, in UpdateResult result)
     {
-        KeyValuePair<string, object?> of = Of(node);
+        KeyValuePair<string, object?> of = Of(worker);
         Wait.Record(result.Waited.TotalSeconds, of, new("dpwa.outcome", OutcomeNames.Of(result.Outcome)));
         if (result.HasFetched)
         {
@@ -99,13 +99,13 @@ internal static class DpwaMeter
             Staleness.Record(result.Age.TotalSeconds, of);
     }
 
-    public static void PublishSkipped(string node, string reason) => Count(Skipped, Of(node), new("dpwa.reason", reason));
+    public static void PublishSkipped(string worker, string reason) => Count(Skipped, Of(worker), new("dpwa.reason", reason));
 
-    public static void OneSidedSwap(string node) => Count(OneSided, Of(node));
+    public static void OneSidedSwap(string worker) => Count(OneSided, Of(worker));
 
-    public static void OutlierRejected(string node) => Count(Outliers, Of(node));
+    public static void OutlierRejected(string worker) => Count(Outliers, Of(worker));
 
-    public static void ClientRejected(string node, string kind) => Count(Rejected, Of(node), new("error.type", kind));
+    public static void ClientRejected(string worker, string kind) => Count(Rejected, Of(worker), new("error.type", kind));
 
     private static void Count(Counter<long> counter, params ReadOnlySpan<KeyValuePair<string, object?>> tags)
     {
@@ -125,7 +125,7 @@ internal static class DpwaMeter
         Size.Record(bytes, of);
     }
 
-    private static KeyValuePair<string, object?> Of(string node) => new("dpwa.node", node);
+    private static KeyValuePair<string, object?> Of(string worker) => new("dpwa.node", worker);
 
     private static IEnumerable<Measurement<double>> Measured(StatusMetric metric, WorkerStatus status) =>
         metric

@@ -16,13 +16,13 @@ internal static class DpwaTracing
     /// Creates the activity after the exchange has ended, so that it does not become the parent of the training's
     /// activities.
     /// </summary>
-    public static void Exchange(string node, in UpdateResult result, DateTimeOffset began, DateTimeOffset ended)
+    public static void Exchange(string worker, in UpdateResult result, DateTimeOffset began, DateTimeOffset ended)
     {
         using Activity? activity = Source.StartActivity(
             "dpwa.exchange", ActivityKind.Client, parentContext: default, tags: null, links: null, startTime: began);
         if (activity is null)
             return;
-        activity.SetTag("dpwa.node", node);
+        activity.SetTag("dpwa.node", worker);
         activity.SetTag("dpwa.outcome", OutcomeNames.Of(result.Outcome));
         activity.SetTag("dpwa.peer", result.Peer);
         activity.SetTag("dpwa.waited", result.Waited.TotalSeconds);

@@ -5,11 +5,11 @@ namespace Dpwa.Monitoring;
 /// <summary>All log messages of the library. Each has a unique event id.</summary>
 internal static partial class LogMessages
 {
-    [LoggerMessage(1, LogLevel.Information, "{Node} listens on {EndPoint}")]
-    public static partial void Listening(this ILogger logger, string node, string endPoint);
+    [LoggerMessage(1, LogLevel.Information, "{Worker} listens on {EndPoint}")]
+    public static partial void Listening(this ILogger logger, string worker, string endPoint);
 
-    [LoggerMessage(2, LogLevel.Information, "{Node} has shut down")]
-    public static partial void Closed(this ILogger logger, string node);
+    [LoggerMessage(2, LogLevel.Information, "{Worker} has shut down")]
+    public static partial void Closed(this ILogger logger, string worker);
 
     [LoggerMessage(3, LogLevel.Warning, "shared memory is not available ({Why}); workers on this host exchange over TCP instead")]
     public static partial void NotShared(this ILogger logger, string why);
@@ -84,7 +84,7 @@ internal static partial class LogMessages
     public static partial void UpdateWaitMissing(this ILogger logger, int count);
 
     [LoggerMessage(26, LogLevel.Information, "{Description}")]
-    public static partial void FoundPlace(this ILogger logger, string description);
+    public static partial void Identified(this ILogger logger, string description);
 
     [LoggerMessage(
         27,
@@ -138,8 +138,8 @@ internal static partial class LogMessages
     public static partial void FrozenParametersChange(this ILogger logger, string names);
 
     [LoggerMessage(
-        38, LogLevel.Warning, "the final merge is the mean of {Count} of {Workers} workers: the others were not found by {Place}")]
-    public static partial void MergeWithoutUnknown(this ILogger logger, int count, int workers, string place);
+        38, LogLevel.Warning, "the final merge is the mean of {Count} of {Workers} workers: the others were not found by {Source}")]
+    public static partial void MergeWithoutUnknown(this ILogger logger, int count, int workers, string source);
 
     [LoggerMessage(
         44,
@@ -164,8 +164,8 @@ internal static partial class LogMessages
     [LoggerMessage(30, LogLevel.Warning, "{Description}")]
     public static partial void TrainsAlone(this ILogger logger, string description);
 
-    [LoggerMessage(29, LogLevel.Warning, "Cannot find other workers by {Place}: {Why}")]
-    public static partial void MembersNotFound(this ILogger logger, string place, string why);
+    [LoggerMessage(29, LogLevel.Warning, "Cannot find other workers by {Source}: {Why}")]
+    public static partial void DiscoveryFailed(this ILogger logger, string source, string why);
 
     [LoggerMessage(90, LogLevel.Error, "an internal error ended a connection; please report it")]
     public static partial void InternalError(this ILogger logger, Exception exception);
@@ -320,7 +320,7 @@ internal static partial class LogMessages
         129,
         LogLevel.Warning,
         "Cannot copy the model of {Peer}, which is ahead: {Why}. This worker trains on, and tries again later")]
-    public static partial void TakeoverFailed(this ILogger logger, string peer, string why);
+    public static partial void StateTransferFailed(this ILogger logger, string peer, string why);
 
     [LoggerMessage(
         131,

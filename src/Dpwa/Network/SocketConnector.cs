@@ -11,25 +11,25 @@ internal static class SocketConnector
     private static readonly TimeSpan PerAddressTimeout = TimeSpan.FromMilliseconds(500);
 
     /// <exception cref="TransportException">The worker cannot be reached, or the attempt was cancelled.</exception>
-    public static NonBlockingSocket Connect(WorkerAddress node, CancellationToken cancellationToken)
+    public static NonBlockingSocket Connect(WorkerAddress worker, CancellationToken cancellationToken)
     {
         try
         {
-            IPAddress[] addresses = IPAddress.TryParse(node.Host, out IPAddress? literal)
+            IPAddress[] addresses = IPAddress.TryParse(worker.Host, out IPAddress? literal)
                 ? [literal]
-                : InOrder(LookUp(node.Host, cancellationToken));
+                : InOrder(LookUp(worker.Host, cancellationToken));
             foreach (IPAddress address in addresses[..^1])
             {
-                if (TryConnect(node, address, cancellationToken) is { } socket)
+                if (TryConnect(worker, address, cancellationToken) is { } socket)
                     return new(socket, isAccepted: false);
             }
 
-            return new(Connect(node, addresses[^1], cancellationToken), isAccepted: false);
+            return new(Connect(worker, addresses[^1], cancellationToken), isAccepted: false);
         }
         catch (Exception e) when (e is SocketException or OperationCanceledException)
         {
             string why = e is SocketException { SocketErrorCode: SocketError.ConnectionRefused } ? "nothing listens there" : e.Message;
-            throw new TransportException(new(FailureKind.Unreachable, $"{node} cannot be reached: {why}"), e);
+            throw new TransportException(new(FailureKind.Unreachable, $"{worker} cannot be reached: {why}"), e);
         }
     }
 
@@ -46,13 +46,13 @@ internal static class SocketConnector
         DedicatedThreads.RunAsync(() => Dns.GetHostAddresses(host)).WaitAsync(cancellationToken).GetAwaiter().GetResult();
 
     /// <summary>Tries one of several addresses, with a short timeout because the next one may work.</summary>
-    private static Socket? TryConnect(WorkerAddress node, IPAddress address, CancellationToken cancellationToken)
+    private static Socket? TryConnect(WorkerAddress worker, IPAddress address, CancellationToken cancellationToken)
     {
         using var soon = new CancellationTokenSource(PerAddressTimeout, DedicatedTimers.Instance);
         using CancellationTokenRegistration giveUp = cancellationToken.Register(soon.Cancel);
         try
         {
-            return Connect(node, address, soon.Token);
+            return Connect(worker, address, soon.Token);
         }
         catch (Exception e) when (e is SocketException || (e is OperationCanceledException && !cancellationToken.IsCancellationRequested))
         {
@@ -60,13 +60,13 @@ internal static class SocketConnector
         }
     }
 
-    private static Socket Connect(WorkerAddress node, IPAddress address, CancellationToken cancellationToken)
+    private static Socket Connect(WorkerAddress worker, IPAddress address, CancellationToken cancellationToken)
     {
         Socket socket = OpenSockets.Add(new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp));
         try
         {
             using (cancellationToken.Register(() => OpenSockets.Close(socket)))
-                socket.Connect(new IPEndPoint(address, node.Port));
+                socket.Connect(new IPEndPoint(address, worker.Port));
 
             // It may have been disposed just after it has connected.
             cancellationToken.ThrowIfCancellationRequested();

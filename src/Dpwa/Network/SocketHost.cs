@@ -6,7 +6,7 @@ using Dpwa.Threading;
 namespace Dpwa.Network;
 
 /// <summary>Runs a worker with sockets and threads. With an identity, all connections are encrypted.</summary>
-internal sealed class SocketHost(DpwaOptions options, NodeIdentity? identity) : INetwork
+internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) : INetwork
 {
     /// <summary>The timeout for connections to end when the worker shuts down.</summary>
     private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(2);
@@ -22,7 +22,7 @@ internal sealed class SocketHost(DpwaOptions options, NodeIdentity? identity) : 
 
     /// <exception cref="DpwaConfigurationException">The worker's certificate or key is invalid.</exception>
     public SocketHost(DpwaOptions options, string name)
-        : this(options, NodeIdentity.Load(options, name))
+        : this(options, WorkerIdentity.Load(options, name))
     {
     }
 

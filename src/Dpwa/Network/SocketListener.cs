@@ -39,29 +39,29 @@ internal sealed class SocketListener : IDisposable
     /// <summary>The addresses, with the actual port if the configured one was 0.</summary>
     public IReadOnlyList<EndPoint> EndPoints { get; private set; } = [];
 
-    /// <param name="node">The worker.</param>
+    /// <param name="worker">The worker.</param>
     /// <param name="accepted">Takes over the socket of a connection that a peer has opened, and returns when the next may be
     /// accepted.</param>
     /// <exception cref="DpwaBindException">An address is in use, or none belongs to this machine.</exception>
-    public static SocketListener Listen(WorkerAddress node, Action<Socket> accepted)
+    public static SocketListener Listen(WorkerAddress worker, Action<Socket> accepted)
     {
-        string host = node.Listen ?? node.Host;
-        IPAddress[] addresses = Resolve(node, host);
+        string host = worker.Listen ?? worker.Host;
+        IPAddress[] addresses = Resolve(worker, host);
         var listener = new SocketListener();
         DpwaBindException? problem = null;
         foreach (IPAddress address in addresses)
         {
             try
             {
-                listener._sockets.Add(Bind(address, node.Port));
+                listener._sockets.Add(Bind(address, worker.Port));
 
                 // The port that the system has chosen may be in use on the other addresses.
-                if (node.Port == 0)
+                if (worker.Port == 0)
                     break;
             }
             catch (SocketException e)
             {
-                problem = new DpwaBindException(Explain(node, host, address, e.SocketErrorCode), e);
+                problem = new DpwaBindException(Explain(worker, host, address, e.SocketErrorCode), e);
 
                 // Other errors mean that this machine does not have the address, or has no IPv6. Use the remaining
                 // addresses.
@@ -158,7 +158,7 @@ internal sealed class SocketListener : IDisposable
         }
     }
 
-    private static IPAddress[] Resolve(WorkerAddress node, string host)
+    private static IPAddress[] Resolve(WorkerAddress worker, string host)
     {
         if (IPAddress.TryParse(host, out IPAddress? literal))
             return [literal];
@@ -169,26 +169,26 @@ internal sealed class SocketListener : IDisposable
         catch (SocketException e)
         {
             throw new DpwaBindException(
-                $"{Place(node)}worker '{node.Name}': the host '{host}' cannot be resolved: {e.Message}; use an address, or add 'listen: "
+                $"{Location(worker)}worker '{worker.Name}': the host '{host}' cannot be resolved: {e.Message}; use an address, or add 'listen: "
                     + "0.0.0.0'",
                 e);
         }
     }
 
-    private static string Explain(WorkerAddress node, string host, IPAddress address, SocketError error) => Place(node) + error switch
+    private static string Explain(WorkerAddress worker, string host, IPAddress address, SocketError error) => Location(worker) + error switch
     {
         SocketError.AddressAlreadyInUse =>
-            $"worker '{node.Name}': port {node.Port} of {host} is in use; " + (node.Port < FirstOutgoingPort
+            $"worker '{worker.Name}': port {worker.Port} of {host} is in use; " + (worker.Port < FirstOutgoingPort
                 ? "stop the other program, or choose another port"
                 : $"choose one below {FirstOutgoingPort}, because systems use higher ones for outgoing connections"),
         SocketError.AddressNotAvailable =>
-                $"worker '{node.Name}': {host} ({address}) is not an address of this machine; add 'listen: 0.0.0.0' to the worker if peers "
+                $"worker '{worker.Name}': {host} ({address}) is not an address of this machine; add 'listen: 0.0.0.0' to the worker if peers "
                     + "reach it at that address",
         SocketError.AddressFamilyNotSupported =>
-            $"worker '{node.Name}': cannot listen on {address} because this machine has no IPv6; use 'listen: 0.0.0.0'",
-        SocketError.AccessDenied => $"worker '{node.Name}': this user may not listen on port {node.Port}; choose one above 1023",
-        _ => $"worker '{node.Name}': cannot listen on {host}:{node.Port}: {error}",
+            $"worker '{worker.Name}': cannot listen on {address} because this machine has no IPv6; use 'listen: 0.0.0.0'",
+        SocketError.AccessDenied => $"worker '{worker.Name}': this user may not listen on port {worker.Port}; choose one above 1023",
+        _ => $"worker '{worker.Name}': cannot listen on {host}:{worker.Port}: {error}",
     };
 
-    private static string Place(WorkerAddress node) => node.Source is null ? "" : $"{node.Source}: ";
+    private static string Location(WorkerAddress worker) => worker.Source is null ? "" : $"{worker.Source}: ";
 }

@@ -27,7 +27,7 @@ internal sealed class TlsDuplex : IDuplex
     private bool _isReading;
     private int _encrypted;
 
-    public TlsDuplex(NonBlockingSocket socket, string remote, NodeIdentity identity, TimeProvider time)
+    public TlsDuplex(NonBlockingSocket socket, string remote, WorkerIdentity identity, TimeProvider time)
     {
         (_socket, Remote, _isAccepting) = (socket, remote, socket.IsPending);
         _stream = new SocketStream(socket);

@@ -16,7 +16,7 @@ namespace Dpwa.Network;
 [SuppressMessage(
     "Security", "CA5359", Justification = "The callback stores the result of the validation, which is applied after the handshake.")]
 internal sealed class TlsHandshake(
-    NonBlockingSocket socket, SocketStream stream, SslStream tls, string remote, NodeIdentity identity, TimeProvider time)
+    NonBlockingSocket socket, SocketStream stream, SslStream tls, string remote, WorkerIdentity identity, TimeProvider time)
 {
     /// <summary>The first byte of a TLS connection: a handshake record (RFC 8446, 5.1).</summary>
     public const byte FirstByte = 22;

@@ -13,22 +13,22 @@ internal static class AddressList
     public static int MaxBytes(int workers) => workers * MaxLine;
 
     /// <summary>Returns the list of the workers whose address is known.</summary>
-    public static byte[] Encode(IEnumerable<WorkerAddress> nodes) => Encoding.UTF8.GetBytes(string.Concat(
-        from node in nodes
-        where node is { HasAddress: true, Port: > 0 }
-        select string.Create(CultureInfo.InvariantCulture, $"{node.Name} {node.Host} {node.Port}\n")));
+    public static byte[] Encode(IEnumerable<WorkerAddress> addresses) => Encoding.UTF8.GetBytes(string.Concat(
+        from worker in addresses
+        where worker is { HasAddress: true, Port: > 0 }
+        select string.Create(CultureInfo.InvariantCulture, $"{worker.Name} {worker.Host} {worker.Port}\n")));
 
     /// <summary>Reads an untrusted list. Returns null if a line is invalid, repeats a worker, or names one without a place.</summary>
     public static IReadOnlyList<WorkerAddress>? TryDecode(ReadOnlySpan<byte> bytes, int workers)
     {
-        var nodes = new Dictionary<string, WorkerAddress>(StringComparer.Ordinal);
+        var addresses = new Dictionary<string, WorkerAddress>(StringComparer.Ordinal);
         foreach (string line in Encoding.UTF8.GetString(bytes).Split('\n', StringSplitOptions.RemoveEmptyEntries))
         {
-            WorkerAddress? node = IMemberList.Parse(line.Split(' '));
-            if (node is null || Places.IndexOf(node.Name, workers) is null || !nodes.TryAdd(node.Name, node))
+            WorkerAddress? worker = IDiscovery.Parse(line.Split(' '));
+            if (worker is null || WorkerNames.IndexOf(worker.Name, workers) is null || !addresses.TryAdd(worker.Name, worker))
                 return null;
         }
 
-        return [.. nodes.Values];
+        return [.. addresses.Values];
     }
 }

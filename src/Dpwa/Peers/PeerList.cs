@@ -12,12 +12,12 @@ internal sealed class PeerList
 
     /// <summary>Creates a list of workers, in the order of the configuration.</summary>
     /// <exception cref="ArgumentException">Two workers have the same name.</exception>
-    public PeerList(IEnumerable<WorkerAddress> nodes)
+    public PeerList(IEnumerable<WorkerAddress> workers)
     {
-        Workers = [.. nodes];
+        Workers = [.. workers];
         Ids = [.. Workers.Select(n => MessageHeader.IdOf(n.Name))];
         _indexById = Ids.Select((id, index) => KeyValuePair.Create(id, index)).ToDictionary();
-        _names = new(() => [.. Workers.Select(node => node.Name)]);
+        _names = new(() => [.. Workers.Select(worker => worker.Name)]);
         _byHost = new(() => Enumerable.Range(0, Workers.Length).ToLookup(index => Workers[index].Host, StringComparer.Ordinal));
     }
 
@@ -42,9 +42,9 @@ internal sealed class PeerList
     public IEnumerable<int> OnMachineOf(int index) => _byHost.Value[Workers[index].Host];
 
     /// <summary>Returns the list with one more worker, or with a changed address.</summary>
-    public PeerList With(WorkerAddress node) => IndexOf(node.Name) is var index and >= 0
-        ? new(Workers.SetItem(index, node))
-        : new(Workers.Add(node));
+    public PeerList With(WorkerAddress worker) => IndexOf(worker.Name) is var index and >= 0
+        ? new(Workers.SetItem(index, worker))
+        : new(Workers.Add(worker));
 
     /// <summary>Returns the list without a worker.</summary>
     public PeerList Without(string name) => new(Workers.Where(n => n.Name != name));

@@ -199,14 +199,14 @@ internal sealed class PeerRecord(ulong id)
         }
     }
 
-    public PeerStatus StatusAs(WorkerAddress node, TimeSpan now)
+    public PeerStatus StatusAs(WorkerAddress worker, TimeSpan now)
     {
         lock (_lock)
         {
             PeerHealth health = Health;
             PeerState state = health.Left ? PeerState.Left : health.IsAvailable(now) ? PeerState.Available : PeerState.BackingOff;
             return new(
-                node.Name, node.Address, health.Score(now), state, health.LastFailure.Text, _bytesReceived, _bytesSent, _exchanges,
+                worker.Name, worker.Address, health.Score(now), state, health.LastFailure.Text, _bytesReceived, _bytesSent, _exchanges,
                 health.Failures)
             {
                 LastFailure = health.LastFailure.Kind,

@@ -19,14 +19,14 @@ internal sealed class PeerTable
     private readonly List<TimeSpan> _steps = [];
     private readonly ulong _self;
     private readonly PeerChoice _choice;
-    private PeerList _members;
+    private PeerList _workers;
     private TimeSpan _now;
     private ulong _exchange;
 
-    public PeerTable(PeerList members, ulong self, Random random)
+    public PeerTable(PeerList workers, ulong self, Random random)
     {
         (_self, Random, _choice) = (self, random, new PeerChoice(this));
-        Use(members);
+        Use(workers);
     }
 
     /// <summary>The worker's random numbers, for a rule while it chooses. All others use <see cref="NextRandom()"/>.</summary>
@@ -35,35 +35,35 @@ internal sealed class PeerTable
     /// <summary>The number of steps that this worker has started.</summary>
     public long Round { get; private set; }
 
-    public int Count => _members.Workers.Length - (Self >= 0 ? 1 : 0);
+    public int Count => _workers.Workers.Length - (Self >= 0 ? 1 : 0);
 
-    public int MemberCount => _members.Workers.Length;
+    public int WorkerCount => _workers.Workers.Length;
 
     /// <summary>The index of this worker among all workers, or −1 if it is not one of them.</summary>
     public int Self { get; private set; }
 
     /// <summary>All workers, with this one.</summary>
-    public IReadOnlyList<WorkerAddress> Workers => _members.Workers;
+    public IReadOnlyList<WorkerAddress> Workers => _workers.Workers;
 
     /// <summary>The names of all workers.</summary>
-    public IReadOnlyList<string> Names => _members.Names;
+    public IReadOnlyList<string> Names => _workers.Names;
 
     /// <summary>The names of the peers on this worker's machine.</summary>
     public IEnumerable<string> Neighbors =>
-        Self < 0 ? [] : _members.OnMachineOf(Self).Where(member => member != Self).Select(member => _members.Workers[member].Name);
+        Self < 0 ? [] : _workers.OnMachineOf(Self).Where(worker => worker != Self).Select(worker => _workers.Workers[worker].Name);
 
     /// <summary>Adds a worker, or gives a known one a new address. It then keeps its position, and begins a new record.</summary>
     /// <returns>true if a known worker has moved; otherwise, false.</returns>
-    public bool Add(WorkerAddress node)
+    public bool Add(WorkerAddress worker)
     {
         lock (_lock)
         {
-            ulong id = MessageHeader.IdOf(node.Name);
-            bool hasMoved = Find(id) is { } known && known != node;
+            ulong id = MessageHeader.IdOf(worker.Name);
+            bool hasMoved = Find(id) is { } known && known != worker;
             if (hasMoved)
                 _records.Remove(id);
             _configured.Remove(id);
-            Use(_members.With(node));
+            Use(_workers.With(worker));
             return hasMoved;
         }
     }
@@ -87,20 +87,20 @@ internal sealed class PeerTable
     {
         lock (_lock)
         {
-            WorkerAddress[] nodes = [.. _members.Workers];
-            foreach (WorkerAddress node in announced)
+            WorkerAddress[] workers = [.. _workers.Workers];
+            foreach (WorkerAddress worker in announced)
             {
-                ulong id = MessageHeader.IdOf(node.Name);
-                if (_members.IndexOf(id) < 0)
+                ulong id = MessageHeader.IdOf(worker.Name);
+                if (_workers.IndexOf(id) < 0)
                     continue;
-                ref WorkerAddress known = ref nodes[_members.IndexOf(id)];
+                ref WorkerAddress known = ref workers[_workers.IndexOf(id)];
                 _configured.TryAdd(id, known);
                 if (!known.HasAddress)
                     _records.GetValueOrDefault(id)?.ForgetFailures();
-                known = node;
+                known = worker;
             }
 
-            Use(new(nodes));
+            Use(new(workers));
         }
     }
 
@@ -123,16 +123,16 @@ internal sealed class PeerTable
         lock (_lock)
         {
             ulong id = MessageHeader.IdOf(name);
-            if (id == _self || _members.IndexOf(id) < 0)
+            if (id == _self || _workers.IndexOf(id) < 0)
                 return false;
-            Use(_members.Without(name));
+            Use(_workers.Without(name));
             _records.Remove(id);
             return true;
         }
     }
 
     /// <summary>Returns a worker, or null. This needs no lock, because the list is immutable.</summary>
-    public WorkerAddress? Find(ulong id) => _members.Find(id);
+    public WorkerAddress? Find(ulong id) => _workers.Find(id);
 
     /// <summary>Returns the record of a worker, creating it if needed; null if the worker is unknown.</summary>
     public PeerRecord? Record(ulong id)
@@ -141,7 +141,7 @@ internal sealed class PeerTable
         {
             if (_records.TryGetValue(id, out PeerRecord? record))
                 return record;
-            if (id == _self || _members.IndexOf(id) < 0)
+            if (id == _self || _workers.IndexOf(id) < 0)
                 return null;
             return _records[id] = new PeerRecord(id);
         }
@@ -196,7 +196,7 @@ internal sealed class PeerTable
     public bool IsAvailable(string name)
     {
         ulong id = MessageHeader.IdOf(name);
-        return _records.TryGetValue(id, out PeerRecord? record) ? IsEligible(record) : id != _self && _members.IndexOf(id) >= 0;
+        return _records.TryGetValue(id, out PeerRecord? record) ? IsEligible(record) : id != _self && _workers.IndexOf(id) >= 0;
     }
 
     /// <summary>
@@ -213,27 +213,27 @@ internal sealed class PeerTable
         double threshold = low + (high - low) * Math.Pow(Random.NextDouble(), 1.0 / Count);
         for (int tries = 0; tries < maxTries && Count > 0; tries++)
         {
-            int index = Random.Next(MemberCount);
+            int index = Random.Next(WorkerCount);
             if (ScoreOf(index) >= threshold)
-                return _members.Workers[index];
+                return _workers.Workers[index];
         }
 
         (double best, WorkerAddress? chosen) = (0, null);
-        for (int index = 0; index < MemberCount; index++)
+        for (int index = 0; index < WorkerCount; index++)
         {
             double? sum = ScoreOf(index) + (high - low) * Random.NextDouble();
             if (sum > best)
-                (best, chosen) = (sum.Value, _members.Workers[index]);
+                (best, chosen) = (sum.Value, _workers.Workers[index]);
         }
 
         return chosen;
     }
 
     /// <summary>The ids of all workers, with this one.</summary>
-    public IReadOnlyList<ulong> AllIds => _members.Ids;
+    public IReadOnlyList<ulong> AllIds => _workers.Ids;
 
     /// <summary>The ids of all peers.</summary>
-    public IEnumerable<ulong> Ids => _members.Ids.Where(id => id != _self);
+    public IEnumerable<ulong> Ids => _workers.Ids.Where(id => id != _self);
 
     /// <summary>Returns the median duration of the steps of the peers that are not gone; null if none is known.</summary>
     public TimeSpan? MedianStep(Func<ulong, bool> isGone)
@@ -275,11 +275,11 @@ internal sealed class PeerTable
     /// <summary>Returns the score of a worker; null if this exchange cannot ask it.</summary>
     private double? ScoreOf(int index) =>
         index == Self ? null
-        : !_records.TryGetValue(_members.Ids[index], out PeerRecord? peer) ? PeerHealth.MaxScore
+        : !_records.TryGetValue(_workers.Ids[index], out PeerRecord? peer) ? PeerHealth.MaxScore
         : peer.TriedIn != _exchange ? peer.ScoreIfAvailable(_now)
         : null;
 
     /// <summary>Sets the list of workers, and looks up this node's index once instead of in each conversion.</summary>
-    [MemberNotNull(nameof(_members))]
-    private void Use(PeerList members) => (_members, Self) = (members, members.IndexOf(_self));
+    [MemberNotNull(nameof(_workers))]
+    private void Use(PeerList workers) => (_workers, Self) = (workers, workers.IndexOf(_self));
 }

@@ -158,7 +158,7 @@ internal sealed class OutlierFilter
     /// <summary>
     /// Judges a model that is about to be taken over. It is far away by nature, and its norm may have grown with its steps.
     /// </summary>
-    public Verdict JudgeTakeover(in ModelDistance distance, in Encounter encounter) =>
+    public Verdict JudgeStateTransfer(in ModelDistance distance, in Encounter encounter) =>
         CanJudge && IsHuge(distance, encounter) ? Verdict.PeerIsOutlier : Verdict.Accept;
 
     /// <summary>

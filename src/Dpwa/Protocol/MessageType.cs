@@ -77,10 +77,10 @@ internal enum MessageType : byte
     /// Requests a free place in the training. The sequence is a random number, the same in each retry. The flags are the number of places
     /// that the machine still needs. No body.
     /// </summary>
-    PlaceRequest = 23,
+    RankRequest = 23,
 
-    /// <summary>Answers <see cref="PlaceRequest"/>. The flags are the place, from 1; 0 if too few are free. No body.</summary>
-    Place = 24,
+    /// <summary>Answers <see cref="RankRequest"/>. The flags are the place, from 1; 0 if too few are free. No body.</summary>
+    Rank = 24,
 }
 
 /// <summary>Extensions of <see cref="MessageType"/>.</summary>
@@ -97,7 +97,7 @@ internal static class MessageTypes
                 or MessageType.StatusRequest
                 or MessageType.SealRequest
                 or MessageType.AddressRequest
-                or MessageType.PlaceRequest;
+                or MessageType.RankRequest;
 
     /// <summary>Returns true if a message is a valid response to a request: a refusal, or the type with the next number.</summary>
     public static bool Answers(this MessageType type, MessageType request) =>

@@ -412,7 +412,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
         bool isJudged = policies.Outliers.CanJudge;
         ModelDistance distance = isJudged ? ModelDistance.Between(model, Newest!) : default;
-        CommitResult result = ResultOf(isJudged ? policies.Outliers.JudgeTakeover(distance, encounter) : Verdict.Accept, distance.Squared);
+        CommitResult result =
+            ResultOf(isJudged ? policies.Outliers.JudgeStateTransfer(distance, encounter) : Verdict.Accept, distance.Squared);
         return result.IsApplied ? Apply(plan, theirs, ledger, own, model, result) : result;
     }
 

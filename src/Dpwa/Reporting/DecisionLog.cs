@@ -18,7 +18,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
     private Toggle _nonIid, _waits, _optimizerState, _smallerBatches, _quantizes, _fragments, _outer, _staging;
     private bool _averagesOptimizerState, _isIsolated;
     private int _timesRejected;
-    private (string? Peer, long Round, double Steps) _takeover;
+    private (string? Peer, long Round, double Steps) _transfer;
 
     /// <summary>Whether this worker has loaded weights, and has not warned since that a peer has not.</summary>
     private bool _hasLoaded;
@@ -37,9 +37,9 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
             return new()
             {
                 RejectedPeers = [.. rejected.Order(StringComparer.Ordinal)],
-                TookOverFrom = _takeover.Peer,
-                TookOverAtRound = _takeover.Round,
-                DiscardedSteps = _takeover.Steps,
+                TookOverFrom = _transfer.Peer,
+                TookOverAtRound = _transfer.Round,
+                DiscardedSteps = _transfer.Steps,
                 IsNonIid = state.IsNonIid,
                 WaitsForExchanges = state.Waits,
                 AveragesOptimizerState = _averagesOptimizerState,
@@ -145,7 +145,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
     {
         string peer = endpoint.NameOf(theirs.Sender);
         lock (_lock)
-            _takeover = (peer, clock.Round, own.Clock);
+            _transfer = (peer, clock.Round, own.Clock);
         if (own.Lineage != 0 && own.Lineage == theirs.Lineage)
             Log.WeightsWereStale(endpoint.Name, peer, theirs.Work - own.Work);
         else if (own.Clock >= Staleness.FewSteps)

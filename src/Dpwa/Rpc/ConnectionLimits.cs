@@ -12,7 +12,7 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
     private readonly PendingEviction _eviction = new(endpoint);
 
     // Accepted connections, each list in LRU order: without a request yet, from tools and unknown workers, and from members.
-    private readonly LinkedList<Link> _pending = [], _guests = [], _members = [];
+    private readonly LinkedList<Link> _pending = [], _guests = [], _peers = [];
 
     // In the order in which this worker has opened them.
     private readonly LinkedList<Link> _outgoing = [];
@@ -20,7 +20,7 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
     // Evicted connections, until they have ended.
     private readonly LinkedList<Link> _evicted = [];
 
-    public Link[] All => [.. _outgoing, .. _members, .. _guests, .. _pending, .. _evicted];
+    public Link[] All => [.. _outgoing, .. _peers, .. _guests, .. _pending, .. _evicted];
 
     /// <summary>Whether this worker rarely meets the same peer again, because it draws from a large cluster.</summary>
     public bool RarelyMeetsAgain => endpoint.Peers.Count > ManyPeers && endpoint.Options is { Topology: Topology.Random, Rule: null };
@@ -34,7 +34,7 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
     /// <returns>The connection that must be closed, or null.</returns>
     public Link? Opened(Link link)
     {
-        Place(link, _outgoing);
+        MoveTo(link, _outgoing);
 
         // A connection that has just been opened is about to be used.
         Link oldest = _outgoing.First!.Value;
@@ -45,7 +45,7 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
     /// <returns>The connection that must be closed, or null.</returns>
     public Link? Accepted(Link link)
     {
-        Place(link, _pending);
+        MoveTo(link, _pending);
         return _pending.Count > endpoint.Options.MaxConnections ? Evict(_eviction.Choose(_pending)) : null;
     }
 
@@ -56,29 +56,29 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
     /// <returns>The connection that must be closed, or null.</returns>
     public Link? Used(Link link)
     {
-        if (link.IsMine || link.Place.List == _evicted)
+        if (link.IsMine || link.ListNode.List == _evicted)
             return null;
-        bool isMember = endpoint.Peers.Find(link.Peer) is not null, isNew = link.Place.List == _pending;
-        Place(link, isMember ? _members : _guests);
-        if (!isNew || _guests.Count + _members.Count <= endpoint.Options.MaxConnections)
+        bool isPeer = endpoint.Peers.Find(link.Peer) is not null, isNew = link.ListNode.List == _pending;
+        MoveTo(link, isPeer ? _peers : _guests);
+        if (!isNew || _guests.Count + _peers.Count <= endpoint.Options.MaxConnections)
             return null;
-        return Evict(OldestIdle(_guests) ?? (isMember ? OldestIdle(_members) : null) ?? link);
+        return Evict(OldestIdle(_guests) ?? (isPeer ? OldestIdle(_peers) : null) ?? link);
     }
 
-    public void Remove(Link link) => link.Place.List?.Remove(link.Place);
+    public void Remove(Link link) => link.ListNode.List?.Remove(link.ListNode);
 
     private static Link? OldestIdle(LinkedList<Link> links) => links.FirstOrDefault(link => link.IsFree);
 
     private Link Evict(Link link)
     {
-        Place(link, _evicted);
+        MoveTo(link, _evicted);
         return link;
     }
 
-    private void Place(Link link, LinkedList<Link> list)
+    private void MoveTo(Link link, LinkedList<Link> list)
     {
         Remove(link);
-        list.AddLast(link.Place);
+        list.AddLast(link.ListNode);
         link.LastUsed = endpoint.Now;
     }
 }

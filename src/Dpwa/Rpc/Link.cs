@@ -61,7 +61,7 @@ internal sealed class Link : IDisposable
     public Link(IDuplex duplex, RpcEndpoint endpoint, ulong peer = 0)
     {
         (Duplex, Endpoint, Peer, IsMine) = (duplex, endpoint, peer, peer != 0);
-        Place = new(this);
+        ListNode = new(this);
         Watchdog = new(duplex, endpoint, isAsking: IsMine);
     }
 
@@ -125,7 +125,7 @@ internal sealed class Link : IDisposable
     public PayloadTransfer Transfer => _transfer ??= PayloadTransfer.Begin(this);
 
     /// <summary>The place in a list of <see cref="ConnectionLimits"/>.</summary>
-    public LinkedListNode<Link> Place { get; }
+    public LinkedListNode<Link> ListNode { get; }
 
     public TimeSpan LastUsed { get; set; }
 

@@ -26,7 +26,7 @@ internal static class MessageChecks
             throw new TransportException(IdentityFailures.Found(from.Remote, IdentityFault.OtherSender, name));
         }
 
-        bool hasNoBody = header.Type is MessageType.Refusal or MessageType.Accepted or MessageType.Addresses or MessageType.Place;
+        bool hasNoBody = header.Type is MessageType.Refusal or MessageType.Accepted or MessageType.Addresses or MessageType.Rank;
         bool isNotice = header.Type is MessageType.Heartbeat or MessageType.Goodbye;
         if (header.AttachmentLength > (isNotice || HasLedger(header.Type) ? Attachment.MaxBytes : 0))
             throw Wrong(FailureKind.Protocol, $"sent an attachment of {header.AttachmentLength:N0} bytes, which is too long");

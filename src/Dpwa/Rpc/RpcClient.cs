@@ -53,7 +53,7 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
             return new(response.Failure) { Cause = response.Cause };
         Link link = response.Link!;
         MessageHeader header = link.Theirs;
-        if (header.Type == MessageType.Place)
+        if (header.Type == MessageType.Rank)
             return new(default, header);
         if (Check(request, header, link) is { Text: not null } fault)
         {
@@ -117,7 +117,7 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
             MessageType.Snapshot => RangeOf(request, response)!.Value.Length,
             MessageType.Layout => 4L * endpoint.Layout!.EncodedLength + 64 * 1024,
             MessageType.Status => WorkerStatus.MaxBytes(endpoint.Options.Discovery?.Gossip ?? endpoint.Options.Workers.Count),
-            MessageType.Seal => MaxText + 300L * Math.Max(endpoint.Peers.MemberCount, Configuration.Places.MaxWorkers),
+            MessageType.Seal => MaxText + 300L * Math.Max(endpoint.Peers.WorkerCount, Configuration.WorkerNames.MaxWorkers),
             _ => MaxText,
         };
         bool fits = response.Type == MessageType.Snapshot

@@ -16,14 +16,14 @@ internal sealed class RpcEndpoint
     private ulong _lastRequest;
 
     public RpcEndpoint(
-        WorkerAddress self, DpwaOptions options, PeerList members, Random random, ulong incarnation, IHost host, WorkerLog log)
+        WorkerAddress self, DpwaOptions options, PeerList workers, Random random, ulong incarnation, IHost host, WorkerLog log)
     {
         (Name, Id, Cluster, Incarnation) = (self.Name, MessageHeader.IdOf(self.Name), MessageHeader.IdOf(options.Cluster), incarnation);
         (Options, Host, Log) = (options, host, log);
         _start = host.Time.GetTimestamp();
 
         // A tool has no incarnation, but may have the certificate of a worker.
-        Peers = new(members, incarnation == 0 ? 0 : Id, random);
+        Peers = new(workers, incarnation == 0 ? 0 : Id, random);
         (Connections, Client) = (new(this), new(this));
     }
 
@@ -185,10 +185,10 @@ internal sealed class RpcEndpoint
     public string NameOf(ulong worker) => worker == Id ? Name : Peers.Find(worker)?.Name ?? "a removed peer";
 
     /// <summary>Adds a worker, or changes the address of a known one.</summary>
-    public void AddPeer(WorkerAddress node)
+    public void AddPeer(WorkerAddress address)
     {
-        if (Peers.Add(node))
-            Connections.Drop(MessageHeader.IdOf(node.Name));
+        if (Peers.Add(address))
+            Connections.Drop(MessageHeader.IdOf(address.Name));
     }
 
     /// <summary>Removes a worker. Returns whether it was known.</summary>

@@ -22,7 +22,7 @@ internal sealed class Collector(
     /// <summary>The downloads from a live peer that may fail before its model is left out; fewer if its address is silent.</summary>
     private const int MaxAttempts = 8, MaxSilentAttempts = 2;
 
-    private readonly List<string> _members = [endpoint.Name], _outliers = [], _stale = [];
+    private readonly List<string> _contributors = [endpoint.Name], _outliers = [], _stale = [];
 
     /// <summary>null unless a model has crossed as differences.</summary>
     private MeanRounding? _rounding;
@@ -55,8 +55,8 @@ internal sealed class Collector(
             return null;
         uint nonce = endpoint.Nonce(mean.Sequence);
         double progress = mean.Ledger.Plan.Exists ? mean.Ledger.Coverage : mean.Ledger.Work;
-        var seal = new Seal(progress, _members.Count, record.Self.Rank, nonce, mean.Ledger.IsFull);
-        return new(seal, _members, _outliers, _stale) { IsRounded = _rounding is not null };
+        var seal = new Seal(progress, _contributors.Count, record.Self.Rank, nonce, mean.Ledger.IsFull);
+        return new(seal, _contributors, _outliers, _stale) { IsRounded = _rounding is not null };
 
         bool IsReady(PeerRecord peer) => Array.Exists(record.Live, entry => entry.Id == peer.Id);
     }
@@ -99,25 +99,25 @@ internal sealed class Collector(
 
         // A jump speaks only against this worker's own model, not against a mean with others.
         Encounter encounter = comparison.EncounterWith(theirs, theirs.Sender);
-        bool isOwnModel = _members is [var only] && only == endpoint.Name;
-        encounter = encounter with { HasJumped = encounter.HasJumped && isOwnModel, Majority = 1 - _members.Count };
-        double factor = action == ExchangeAction.Adopt ? 1 : 1.0 / (_members.Count + 1);
+        bool isOwnModel = _contributors is [var only] && only == endpoint.Name;
+        encounter = encounter with { HasJumped = encounter.HasJumped && isOwnModel, Majority = 1 - _contributors.Count };
+        double factor = action == ExchangeAction.Adopt ? 1 : 1.0 / (_contributors.Count + 1);
         CommitResult result = transfer.Commit(model, new(ExchangeAction.Merge, model.Body!.Range) { Factor = factor }, encounter);
         Report(result, action, own, theirs, peer);
 
         if (result.IsApplied && (action == ExchangeAction.Adopt || result.Outcome == CommitOutcome.AppliedToOutlier))
         {
-            (result.Outcome == CommitOutcome.AppliedToOutlier ? _outliers : _stale).AddRange(_members);
-            _members.Clear();
+            (result.Outcome == CommitOutcome.AppliedToOutlier ? _outliers : _stale).AddRange(_contributors);
+            _contributors.Clear();
             _rounding?.Restart();
         }
         else if (result.IsApplied && _rounding is not null)
         {
             using Snapshot? next = replica.LeaseNewest();
-            _rounding.Added(mean, next ?? mean, _members.Count + 1);
+            _rounding.Added(mean, next ?? mean, _contributors.Count + 1);
         }
 
-        (result.IsApplied ? _members : _outliers).Add(peer);
+        (result.IsApplied ? _contributors : _outliers).Add(peer);
     }
 
     private void Report(in CommitResult result, ExchangeAction action, in MessageHeader own, in MessageHeader theirs, string peer)
@@ -128,7 +128,7 @@ internal sealed class Collector(
         if (result.Outcome == CommitOutcome.Rejected)
             log.MergeRejects(peer, DecisionLog.Times(result.TimesUsual));
         else if (result.Outcome == CommitOutcome.AppliedToOutlier)
-            log.MergeReplacesOutlier(string.Join(", ", _members), peer, DecisionLog.Times(result.TimesUsual));
+            log.MergeReplacesOutlier(string.Join(", ", _contributors), peer, DecisionLog.Times(result.TimesUsual));
         else if (result.IsApplied)
             decisions.Met(action, own, theirs);
     }

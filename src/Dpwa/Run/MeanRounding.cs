@@ -14,14 +14,14 @@ internal sealed class MeanRounding(ParameterLayout layout)
     private readonly float[] _distances = new float[QuantizedLayout.Of(layout).Count];
 
     /// <summary>Notes how far away a model was, from the mean before and after it has become one of so many members.</summary>
-    public void Added(Snapshot before, Snapshot after, int members)
+    public void Added(Snapshot before, Snapshot after, int workers)
     {
         Span<float> first = stackalloc float[Quantizer.Group], second = stackalloc float[Quantizer.Group];
         foreach ((int index, Piece group) in QuantizedLayout.GroupsIn(layout, _model).Index())
         {
             ReadOnlySpan<float> old = NarrowTypes.AsFloats(group.In(before), group.Tensor.Type, first);
             TensorPrimitives.Subtract(NarrowTypes.AsFloats(group.In(after), group.Tensor.Type, second), old, second);
-            _distances[index] = Math.Max(_distances[index], members * Math.Abs(TensorPrimitives.MaxMagnitude<float>(second[..old.Length])));
+            _distances[index] = Math.Max(_distances[index], workers * Math.Abs(TensorPrimitives.MaxMagnitude<float>(second[..old.Length])));
         }
     }
 

@@ -98,8 +98,8 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
         using var reader = new StreamReader(note, leaveOpen: true);
         double[] numbers =
             [.. reader.ReadToEnd().Split(' ').Select(word => double.TryParse(word, CultureInfo.InvariantCulture, out double x) ? x : 0)];
-        return numbers is [var id, var progress, var members, var collector, var nonce] && id == run
-            ? new(progress, (int)members, (int)collector, (uint)nonce, EndsRun: false)
+        return numbers is [var id, var progress, var workers, var collector, var nonce] && id == run
+            ? new(progress, (int)workers, (int)collector, (uint)nonce, EndsRun: false)
             : null;
     }
 

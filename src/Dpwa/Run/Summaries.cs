@@ -40,12 +40,12 @@ internal static class Summaries
     private static IEnumerable<WorkerShare> Shares(RecordView record, IEnumerable<string> names, SealedModel? final)
     {
         var entries = record.All.ToDictionary(entry => entry.Name, StringComparer.Ordinal);
-        HashSet<string> members = [.. final?.Contributors ?? []];
-        foreach (string name in record.All.Select(entry => entry.Name).Union(names).Union(members)
+        HashSet<string> contributors = [.. final?.Contributors ?? []];
+        foreach (string name in record.All.Select(entry => entry.Name).Union(names).Union(contributors)
             .OrderBy(name => entries.GetValueOrDefault(name)?.Rank ?? int.MaxValue).ThenBy(name => name, StringComparer.Ordinal))
         {
             WorkerEntry? entry = entries.GetValueOrDefault(name);
-            Contribution contribution = members.Contains(name) ? Contribution.Merged
+            Contribution contribution = contributors.Contains(name) ? Contribution.Merged
                 : final?.Outliers.Contains(name) is true ? Contribution.Outlier
                 : final?.Stale.Contains(name) is true ? Contribution.Stale
                 : entry is not { IsHeardOf: true } ? Contribution.Absent

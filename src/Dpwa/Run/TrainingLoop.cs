@@ -141,7 +141,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     /// <summary>A model that has come from a checkpoint or a peer may have no plan yet, or one of other terms.</summary>
     private void ReadLedger()
     {
-        clock.EnsurePlan(Request!, shard.Rank, HasNoRank ? endpoint.Peers.MemberCount : shard.WorldSize, endpoint.Options.ExchangeEvery);
+        clock.EnsurePlan(Request!, shard.Rank, HasNoRank ? endpoint.Peers.WorkerCount : shard.WorldSize, endpoint.Options.ExchangeEvery);
         clock.LiveLedger(_ledger);
     }
 

@@ -49,7 +49,7 @@ internal sealed class ModelParts
 
     public SnapshotServer Server { get; }
 
-    public BackgroundTakeover Takeover { get; }
+    public BackgroundTransfer Takeover { get; }
 
     public IExchange Method { get; }
 

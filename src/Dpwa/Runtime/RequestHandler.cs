@@ -46,7 +46,7 @@ internal sealed class RequestHandler(
             MessageType.Ping => AnswerPingAsync(link, model),
             MessageType.LayoutRequest => link.AnswerAsync(endpoint.Message(MessageType.Layout, link.Peer), model!.Replica.Layout.Encode()),
             MessageType.AddressRequest => addresses!.AnswerAsync(link),
-            MessageType.PlaceRequest => addresses!.AdmitAsync(link),
+            MessageType.RankRequest => addresses!.AdmitAsync(link),
             MessageType.StatusRequest when request.Subject != 0 =>
                 LazyInitializer.EnsureInitialized(ref _forwarding, () => new(endpoint)).AnswerAsync(link),
             MessageType.StatusRequest when Status is { } status =>
@@ -68,7 +68,7 @@ internal sealed class RequestHandler(
         bool isPeer = endpoint.Peers.Find(request.Sender) is not null;
         if (request.Type is MessageType.Ping or MessageType.StatusRequest)
             return null;
-        if (request.Type == MessageType.PlaceRequest)
+        if (request.Type == MessageType.RankRequest)
             return addresses is null || endpoint.Options.ClusterKey is null ? RefusalReason.Unsupported : null;
         if (request.Sender == Operator && !isPeer)
             return RefusalReason.Unsupported;

@@ -94,7 +94,7 @@ internal static class WorkerListener
         using var late = new CancellationTokenSource(options.Timeout, DedicatedTimers.For(options.TimeProvider));
         try
         {
-            using var query = new NodeQuery(host, identity: self.Name, self with { Host = self.Listen ?? self.Host }, options);
+            using var query = new WorkerQuery(host, identity: self.Name, self with { Host = self.Listen ?? self.Host }, options);
 
             // The answer comes on the thread pool, which the program may keep busy.
             query.GreetAsync(late.Token).WaitAsync(late.Token).GetAwaiter().GetResult();

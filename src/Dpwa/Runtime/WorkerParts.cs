@@ -20,7 +20,7 @@ internal sealed class WorkerParts
     {
         (Endpoint, Start, Waiter) = (endpoint, start, waiter);
         int counter = (int)((start.Shard.WorldSize > 1 ? (ulong)start.Shard.Rank : endpoint.Id) % Ledger.Counters);
-        Clock = new(endpoint.Incarnation, counter, weight: 1.0 / Math.Max(1, endpoint.Peers.MemberCount));
+        Clock = new(endpoint.Incarnation, counter, weight: 1.0 / Math.Max(1, endpoint.Peers.WorkerCount));
         Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning);
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint);
         Watch = new(endpoint, Heartbeats, start.EndedRuns);

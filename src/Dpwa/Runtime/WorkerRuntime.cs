@@ -29,7 +29,8 @@ internal sealed class WorkerRuntime
         (_self, _options, _network) = (self, options, network);
         _started = options.TimeProvider.GetUtcNow();
         Random random = options.Seed is { } seed ? new Random(HashSeed(seed, self.Name)) : new Random();
-        _endpoint = new(self, options, new(Places.AllNodes(options)), random, (ulong)_started.UtcTicks, network, WorkerLog.Of(options));
+        _endpoint = new(
+            self, options, new(WorkerNames.AllWorkers(options)), random, (ulong)_started.UtcTicks, network, WorkerLog.Of(options));
         Worker = new(_endpoint, start, waiter);
         _sketches = new SketchCache(options.TimeProvider);
         StepHistory = new StepHistory(options.TimeProvider);
@@ -172,8 +173,8 @@ internal sealed class WorkerRuntime
     /// <summary>Whether another worker runs on the same host, according to the configuration.</summary>
     private bool HasNeighbors() =>
         OwnAddress.IsLoopback(_self.Host)
-        || _options.Workers.Any(node =>
-            node.Name != _self.Name && string.Equals(node.Host, _self.Host, StringComparison.OrdinalIgnoreCase));
+        || _options.Workers.Any(worker =>
+            worker.Name != _self.Name && string.Equals(worker.Host, _self.Host, StringComparison.OrdinalIgnoreCase));
 
     private static int HashSeed(int seed, string name) =>
         unchecked((int)(MessageHeader.IdOf(name) ^ ((ulong)(uint)seed * 0x9E3779B97F4A7C15)));

@@ -28,7 +28,7 @@ internal static class Certificates
     /// <summary>
     /// Creates a worker's certificate with its key. It is valid for both sides of a connection and cannot sign others.
     /// </summary>
-    public static X509Certificate2 Node(X509Certificate2 authority, string name, ECDsa key, DateTimeOffset from, DateTimeOffset until)
+    public static X509Certificate2 Worker(X509Certificate2 authority, string name, ECDsa key, DateTimeOffset from, DateTimeOffset until)
     {
         CertificateRequest request = Request(name, key);
         request.CertificateExtensions.Add(

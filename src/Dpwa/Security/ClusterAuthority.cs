@@ -53,7 +53,7 @@ internal sealed class ClusterAuthority : IDisposable
         ArgumentException.ThrowIfNullOrEmpty(name);
         (DateTimeOffset first, DateTimeOffset last) = (new(Certificates.From(_certificate)), Until);
         using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
-        using X509Certificate2 certificate = Certificates.Node(
+        using X509Certificate2 certificate = Certificates.Worker(
             _certificate, name, key, from < first ? first : from, until > last ? last : until);
         return new(certificate.ExportCertificatePem(), key.ExportPkcs8PrivateKeyPem(), new(Certificates.Until(certificate)));
     }

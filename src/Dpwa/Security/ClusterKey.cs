@@ -70,7 +70,7 @@ internal sealed class ClusterKey
     }
 
     /// <summary>Creates a worker's certificate, signed by the authority that all workers derive.</summary>
-    public NodeIdentity Mint(string cluster, string name)
+    public WorkerIdentity Mint(string cluster, string name)
     {
         using var authorityKey = ECDsa.Create(new ECParameters { Curve = ECCurve.NamedCurves.nistP256, D = AuthorityKey(cluster) });
         using X509Certificate2 issuer = Certificates.Authority("Dpwa cluster key", authorityKey, Always, Forever);
@@ -78,7 +78,9 @@ internal sealed class ClusterKey
 
         // Keep only the authority's certificate, without its private key.
         return new(
-            name, Certificates.Node(issuer, name, key, Always, Forever), X509CertificateLoader.LoadCertificate(issuer.RawDataMemory.Span));
+            name,
+            Certificates.Worker(issuer, name, key, Always, Forever),
+            X509CertificateLoader.LoadCertificate(issuer.RawDataMemory.Span));
     }
 
     /// <summary>Returns the authority's private key: 32 bytes, big-endian.</summary>

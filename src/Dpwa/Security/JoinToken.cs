@@ -56,7 +56,7 @@ internal sealed class JoinToken(byte[] key, int workers, WorkerAddress inviter)
     public string Encode()
     {
         byte[] bytes = [.. key, .. new byte[HostOffset - KeyBytes], .. Encoding.UTF8.GetBytes(inviter.Host)];
-        int[] numbers = [workers, Places.IndexOf(inviter.Name, workers)!.Value, inviter.Port];
+        int[] numbers = [workers, WorkerNames.IndexOf(inviter.Name, workers)!.Value, inviter.Port];
         for (int i = 0; i < numbers.Length; i++)
             WriteUInt16LittleEndian(bytes.AsSpan(KeyBytes + i * sizeof(ushort)), (ushort)numbers[i]);
         return Prefix + Base64Url.EncodeToString([.. bytes, .. Crc32.Hash(bytes)]);
@@ -74,8 +74,8 @@ internal sealed class JoinToken(byte[] key, int workers, WorkerAddress inviter)
             return null;
         (int count, int index, int port) = (Number(0), Number(1), Number(2));
         string host = Encoding.UTF8.GetString(bytes.AsSpan(HostOffset));
-        return count <= Places.MaxWorkers && index < count && port > 0 && TextRules.Host(host) is null
-            ? new(bytes[..KeyBytes], count, new(Places.NameOf(index), host, port))
+        return count <= WorkerNames.MaxWorkers && index < count && port > 0 && TextRules.Host(host) is null
+            ? new(bytes[..KeyBytes], count, new(WorkerNames.NameOf(index), host, port))
             : null;
 
         int Number(int i) => ReadUInt16LittleEndian(bytes.AsSpan(KeyBytes + i * sizeof(ushort)));

@@ -42,11 +42,11 @@ internal sealed class DedicatedTimers : TimeProvider
     {
         lock (_monitor)
         {
-            timer.Place.List?.Remove(timer.Place);
+            timer.ListNode.List?.Remove(timer.ListNode);
             if (timer.IsDisposed || dueTime == Timeout.InfiniteTimeSpan)
                 return !timer.IsDisposed;
             (timer.Due, timer.Period) = (Now + dueTime, period);
-            _running.AddLast(timer.Place);
+            _running.AddLast(timer.ListNode);
             if (timer.Due < _nextLook)
             {
                 _nextLook = timer.Due;
@@ -98,11 +98,11 @@ internal sealed class DedicatedTimers : TimeProvider
     {
         private readonly DedicatedTimers _timers;
 
-        public Entry(DedicatedTimers timers, Action callback) => (_timers, Callback, Place) = (timers, callback, new(this));
+        public Entry(DedicatedTimers timers, Action callback) => (_timers, Callback, ListNode) = (timers, callback, new(this));
 
         public Action Callback { get; }
 
-        public LinkedListNode<Entry> Place { get; }
+        public LinkedListNode<Entry> ListNode { get; }
 
         public TimeSpan Due { get; set; }
 

@@ -95,7 +95,7 @@ public sealed class ClusterCheckTests
 
         Task<ProbeResult> Probe(WorkerAddress node, IPEndPoint at, CancellationToken ct) => Task.FromResult(new ProbeResult(
             found,
-            models.Length == 0 ? null : new NodeGreeting(node.Name, Clock: 1, Round: 1, (ulong)(models[node.Name[0] - 'a'] - '0'))));
+            models.Length == 0 ? null : new WorkerGreeting(node.Name, Clock: 1, Round: 1, (ulong)(models[node.Name[0] - 'a'] - '0'))));
     }
 
     private sealed class Hosts : IHostLookup

@@ -22,7 +22,7 @@ public sealed class DiagnosisTests
         foreach (string name in Names)
         {
             var node = new WorkerAddress(name, $"host-{name}", 45_000);
-            _reports[name] = new(node, NodeState.Running, [], IsLocal: false, []) { Greeting = new NodeGreeting(name, 1, 1, 7) };
+            _reports[name] = new(node, NodeState.Running, [], IsLocal: false, []) { Greeting = new WorkerGreeting(name, 1, 1, 7) };
             _nodes[name] = new(node, WatchState.Running, Time.GetUtcNow())
             {
                 Status = FakeNode.Fresh(name, Time) with { SnapshotBytes = 10_000_000 },

@@ -33,7 +33,7 @@ public sealed class KubernetesFilesTests
             new[] { job.Spec.Template.Spec, models.Spec }.Select(pod => Assert.Single(pod.Volumes).PersistentVolumeClaim.ClaimName));
         string workers = Assert
             .Single(job.Spec.Template.Spec.Containers)
-            .Env.Single(variable => variable.Name == "DPWA_WORKER_COUNT")
+            .Env.Single(variable => variable.Name == "DPWA_WORLD_SIZE")
             .Value;
         Assert.Equal((workers, workers), ($"{job.Spec.Completions}", $"{job.Spec.Parallelism}"));
 

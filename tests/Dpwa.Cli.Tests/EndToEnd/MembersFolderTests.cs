@@ -25,6 +25,6 @@ public sealed class MembersFolderTests : CommandTest
 
     private DpwaProcess Start() => DpwaProcess.StartCommand(
         Folder.Location,
-        new() { ["DPWA_CONFIG"] = "dpwa.yaml", ["DPWA_WORKER_INDEX"] = "0", ["DPWA_WORKER_COUNT"] = "2" },
+        new() { ["DPWA_CONFIG"] = "dpwa.yaml", ["DPWA_RANK"] = "0", ["DPWA_WORLD_SIZE"] = "2" },
         "dotnet", DpwaProcess.Worker, "member", "end");
 }

@@ -15,7 +15,7 @@ public sealed class RunTests : CommandTest
     {
         TestLimits.NeedsLinux();
         string config = WriteConfig(2);
-        const string script = "echo $0 $1 $2; echo $DPWA_NAME $DPWA_CONFIG $DPWA_WORKER_INDEX $DPWA_WORKER_COUNT; "
+        const string script = "echo $0 $1 $2; echo $DPWA_NAME $DPWA_CONFIG $DPWA_RANK $DPWA_WORLD_SIZE; "
             + "echo format=$DPWA_LOG_FORMAT.; read line || echo no input";
 
         Command dpwa = await RunAsync("--", "sh", "-c", script, "--name={name}", "{config}", "{index}");
@@ -68,7 +68,7 @@ public sealed class RunTests : CommandTest
         Folder.Write("exp1/dpwa.yaml", "nodes: []  # mine");
 
         Command dpwa = await RunAsync(
-            "--workers", "3", "--logs", "exp1", "--", "sh", "-c", "test -f $DPWA_CONFIG && echo $DPWA_WORKER_COUNT");
+            "--workers", "3", "--logs", "exp1", "--", "sh", "-c", "test -f $DPWA_CONFIG && echo $DPWA_WORLD_SIZE");
 
         Assert.Equal(0, dpwa.ExitCode);
         Assert.Contains("There is no dpwa.yaml here: made exp1/dpwa-run.yaml", dpwa.OutputText);
@@ -88,7 +88,7 @@ public sealed class RunTests : CommandTest
               - {"{"}name: also, host: 127.0.0.1, port: {port + 1}{"}"}
             """);
 
-        Command all = await RunAsync("--", "sh", "-c", "echo $DPWA_WORKER_INDEX of $DPWA_WORKER_COUNT");
+        Command all = await RunAsync("--", "sh", "-c", "echo $DPWA_RANK of $DPWA_WORLD_SIZE");
         Assert.Contains("1 of 3 workers belong to other machines, and are not started here: far.", all.OutputText);
         Assert.Equal(["1 of 3"], Of(all, "near"));
         Assert.Equal(["2 of 3"], Of(all, "also"));

@@ -30,7 +30,7 @@ internal sealed class FakeCluster : IDisposable
 }
 
 /// <summary>A worker that gives the answers that a test sets.</summary>
-internal sealed class FakeNode(string name, FakeTimeProvider time) : INodeQuery
+internal sealed class FakeNode(string name, FakeTimeProvider time) : IWorkerQuery
 {
     private long _exchanges, _told;
 

@@ -29,16 +29,16 @@ public class LateJoinTests
 
         int donor = result.Peer == "w0" ? 0 : 1;
         AssertHas(cluster, 2, donor);
-        Snapshot published = cluster.Node(donor).Worker.Model!.Replica.Newest!;
+        Snapshot published = cluster[donor].Worker.Model!.Replica.Newest!;
         Assert.Equal((published.Version.Clock, 4, published.Length), (result.Clock, result.Round, result.Bytes));
-        Assert.Equal((result.Clock, result.Round), (cluster.Node(2).Worker.Clock.Version.Clock, cluster.Node(2).Worker.Clock.Round));
+        Assert.Equal((result.Clock, result.Round), (cluster[2].Worker.Clock.Version.Clock, cluster[2].Worker.Clock.Round));
         AssertNothingIsHeld(cluster);
 
         // From now on, it exchanges like any other worker.
         cluster.UpdateSend(2, 1);
         cluster.Run(Timeout);
         Assert.Equal(UpdateOutcome.Averaged, cluster.UpdateWait(2, 1).Outcome);
-        Assert.Equal(5, cluster.Node(2).Worker.Clock.Round);
+        Assert.Equal(5, cluster[2].Worker.Clock.Round);
     }
 
     [Fact]
@@ -81,7 +81,7 @@ public class LateJoinTests
         Assert.Equal([1f, 2f, 3f], Enumerable.Range(0, 3).Select(i => cluster.Model(i).Values()[0]));
         Assert.All(
             Enumerable.Range(0, 3),
-            i => Assert.Equal((0.0, 0L), (cluster.Node(i).Worker.Clock.Version.Clock, cluster.Node(i).Worker.Clock.Round)));
+            i => Assert.Equal((0.0, 0L), (cluster[i].Worker.Clock.Version.Clock, cluster[i].Worker.Clock.Round)));
     }
 
     [Fact]
@@ -130,8 +130,8 @@ public class LateJoinTests
         int dead = -1;
         cluster.After(TimeSpan.FromMilliseconds(15), () =>
         {
-            dead = cluster.Node(0).Worker.Model!.Replica.Newest!.IsLeased ? 0 : 1;
-            Assert.True(cluster.Node(dead).Worker.Model!.Replica.Newest!.IsLeased);
+            dead = cluster[0].Worker.Model!.Replica.Newest!.IsLeased ? 0 : 1;
+            Assert.True(cluster[dead].Worker.Model!.Replica.Newest!.IsLeased);
             cluster.Kill(dead, silently);
         });
 
@@ -188,7 +188,7 @@ public class LateJoinTests
         cluster.Faults = _ => Slow;
         cluster.Bootstrap(1, Wait, _ => Assert.Fail("it was killed"));
         cluster.Run(TimeSpan.FromMilliseconds(15));
-        Assert.True(cluster.Node(0).Worker.Model!.Replica.Newest!.IsLeased);
+        Assert.True(cluster[0].Worker.Model!.Replica.Newest!.IsLeased);
         cluster.Kill(1, silently);
         cluster.Restart(1);
 
@@ -213,7 +213,7 @@ public class LateJoinTests
         Assert.False(result.HasModel);
         Assert.Contains("did not answer", result.Reason, StringComparison.Ordinal);
         Assert.Equal(3, (int)((cluster.Now - began) / cluster.PeerTimeout));
-        Assert.Equal(0, cluster.Node(1).Worker.Clock.Round);
+        Assert.Equal(0, cluster[1].Worker.Clock.Round);
     }
 
     /// <summary>A tunnel or a mapped port accepts a connection even if nothing is behind it.</summary>
@@ -244,7 +244,7 @@ public class LateJoinTests
     {
         VirtualCluster cluster = Cluster(2, Large);
         Train(cluster, [0], steps: 1);
-        MemoryMarshal.Cast<byte, float>(cluster.Model(0).Layout.Pieces[^1].In(cluster.Node(0).Worker.Model!.Replica.Newest!))[^1] =
+        MemoryMarshal.Cast<byte, float>(cluster.Model(0).Layout.Pieces[^1].In(cluster[0].Worker.Model!.Replica.Newest!))[^1] =
             float.NaN;
         cluster.Model(1).Values().Fill(5);
 
@@ -261,11 +261,11 @@ public class LateJoinTests
     {
         VirtualCluster cluster = Cluster(2, 3);
         Train(cluster, [0], steps: 1);
-        cluster.Node(0).Worker.Model!.Replica.Newest!.Round = ulong.MaxValue;
+        cluster[0].Worker.Model!.Replica.Newest!.Round = ulong.MaxValue;
 
         Assert.Contains("has the round", Join(cluster, 1).Reason, StringComparison.Ordinal);
 
-        Assert.Equal(0, cluster.Node(1).Worker.Clock.Round);
+        Assert.Equal(0, cluster[1].Worker.Clock.Round);
     }
 
     [Theory]
@@ -279,9 +279,9 @@ public class LateJoinTests
         cluster.After(TimeSpan.FromMilliseconds(15), () =>
         {
             if (what == "the donor is removed")
-                cluster.Node(1).Worker.Endpoint.RemovePeer("w0");
+                cluster[1].Worker.Endpoint.RemovePeer("w0");
             else
-                cluster.Node(1).Worker.Close();
+                cluster[1].Worker.Close();
         });
 
         TimeSpan start = cluster.Now;
@@ -330,7 +330,7 @@ public class LateJoinTests
 
     private static void AssertHas(VirtualCluster cluster, int node, int donor) => Assert.All(
         cluster.Model(node).Layout.Pieces,
-        piece => Assert.True(piece.In(cluster.Model(node)).SequenceEqual(piece.In(cluster.Node(donor).Worker.Model!.Replica.Newest!))));
+        piece => Assert.True(piece.In(cluster.Model(node)).SequenceEqual(piece.In(cluster[donor].Worker.Model!.Replica.Newest!))));
 
-    private static void AssertNothingIsHeld(VirtualCluster cluster) => Assert.False(cluster.Node(0).Worker.Model!.Replica.Newest!.IsLeased);
+    private static void AssertNothingIsHeld(VirtualCluster cluster) => Assert.False(cluster[0].Worker.Model!.Replica.Newest!.IsLeased);
 }

@@ -12,11 +12,11 @@ public class TakeoverTests
     private const float Trained = 100;
 
     [Theory]
-    [InlineData(ExchangeKind.Swap)]
-    [InlineData(ExchangeKind.Pull)]
-    public void Workers_without_a_checkpoint_take_over_the_model_of_those_that_have_one(ExchangeKind exchange)
+    [InlineData("ad-psgd")]
+    [InlineData("dpwa")]
+    public void Workers_without_a_checkpoint_take_over_the_model_of_those_that_have_one(string method)
     {
-        VirtualCluster cluster = Cluster(4, exchange);
+        VirtualCluster cluster = Cluster(4, method);
         Resume(cluster, worker: 0, clock: 600);
         Resume(cluster, worker: 1, clock: 610);
 
@@ -181,14 +181,14 @@ public class TakeoverTests
 
     private static VirtualCluster Cluster(
         int workers,
-        ExchangeKind exchange = ExchangeKind.Swap,
+        string method = "ad-psgd",
         Func<DpwaOptions, DpwaOptions>? change = null
-    ) => LateJoinTests.Cluster(workers, parameters: 3, change: o => (change?.Invoke(o) ?? o) with { Exchange = exchange });
+    ) => LateJoinTests.Cluster(workers, parameters: 3, change: o => (change?.Invoke(o) ?? o) with { Method = method });
 
     private static void Resume(VirtualCluster cluster, int worker, double clock)
     {
         cluster.Model(worker).Values().Fill(Trained);
-        cluster.Node(worker).Worker.Clock.Restore(new(clock, (long)clock, Weight: 1), lineage: 0, ledger: null);
+        cluster[worker].Worker.Clock.Restore(new(clock, (long)clock, Weight: 1), lineage: 0, ledger: null);
     }
 
     private static void Train(VirtualCluster cluster, int[] workers, int steps)

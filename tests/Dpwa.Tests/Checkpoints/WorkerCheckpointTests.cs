@@ -54,7 +54,7 @@ public sealed class WorkerCheckpointTests : IDisposable
     {
         DpwaOptions options = Alone with
         {
-            Exchange = ExchangeKind.PushSum,
+            Method = "gosgd",
             Workers = [new("w1", "127.0.0.1", 0), new("w2", "127.0.0.1", 0), new("w3", "127.0.0.1", 0), new("w4", "127.0.0.1", 0)],
         };
         await using var node = new DpwaConnection("w1", options);

@@ -39,7 +39,7 @@ internal static class Configs
         """;
 
     /// <summary>Line 1 of a file, for tests of a single key on line 2.</summary>
-    public const string OneNode = "nodes: [{name: w1, host: localhost, port: 45000}]\n";
+    public const string OneNode = "workers: [{name: w1, host: localhost, port: 45000}]\n";
 
     public static IReadOnlyList<ConfigurationError> ErrorsOf(string yaml) =>
         Assert.Throws<DpwaConfigurationException>(() => DpwaOptions.Parse(yaml)).Errors;

@@ -24,7 +24,7 @@ public sealed partial class DocumentationTests
     [Fact]
     public void The_table_has_every_key()
     {
-        string table = string.Concat(Settings.Table.All.Select(Row));
+        string table = string.Concat(Settings.Table.Documented.Select(Row));
         string[] parts = File.ReadAllText(Page).ReplaceLineEndings("\n").Split(Head);
         Assert.Equal(2, parts.Length);
         string rest = parts[1][parts[1].IndexOf("\n[Some", StringComparison.Ordinal)..];

@@ -10,10 +10,13 @@ public sealed class ErrorTests : IDisposable
     [Theory]
     [InlineData("fetchProbabilty: 1", 1, "unknown key 'fetchProbabilty'; did you mean 'fetch_probability'?")]
     [InlineData("timeout: 1", 1, "unknown key 'timeout'; did you mean 'timeout_ms'?")]
-    [InlineData("lsos:", 1, "unknown key 'lsos'; did you mean 'loss'?")]
+    [InlineData("sede:", 1, "unknown key 'sede'; did you mean 'seed'?")]
     [InlineData("constant: {factor: 1}", 12, "unknown key 'factor'; expected: value")]
     [InlineData("clock: {value: 1}", 9, "unknown key 'value'")]
-    [InlineData("nodes: []", 1, "the key 'nodes' is given a second time; the first is at line 1, column 1")]
+    [InlineData("workers: []", 1, "duplicate key 'workers'; it is already set at line 1, column 1")]
+    [InlineData("nodes: []", 1, "'nodes' and 'workers' (at line 1, column 1) are two names for the same key; keep only 'workers'")]
+    [InlineData("members: {port: 0}", 17, "members.port must be a whole number from 1 to 65535, but is '0'")]
+    [InlineData("members: {}", 1, "members needs exactly one of gossip, folder, dns and command")]
     [InlineData("port: {{ .Values.port }}", 8, "a key must be a word; a text with brackets needs quotes")]
     [InlineData("tls: {authority: a, certificate: b}", 6, "tls.key is missing")]
     public void Keys(string line, int column, string message) => Check(line, column, message);
@@ -72,27 +75,27 @@ public sealed class ErrorTests : IDisposable
     public void Workers(string node, int column, string message) =>
         Assert.Equal(
             $"line 3, column {column}: {message}",
-            Configs.ErrorOf($"nodes:\n  - {{name: w1, host: a, port: 45000}}\n  - {node}\n"));
+            Configs.ErrorOf($"workers:\n  - {{name: w1, host: a, port: 45000}}\n  - {node}\n"));
 
     [Theory]
     [InlineData(
         "seed: 1",
-        "line 1, column 1: nodes is missing: list every worker, for example 'nodes: [{name: w1, host: 10.0.0.1, port: 23700}]'")]
-    [InlineData("nodes: []", "line 1, column 8: nodes must be a list such as [{name: w1, host: 10.0.0.1, port: 23700}], but is empty")]
-    [InlineData("# only a comment\n", "line 1, column 1: a configuration is a map such as 'nodes: …', but this is empty")]
+        "line 1, column 1: workers is missing; list them as in 'workers: [{name: w1, host: 10.0.0.1, port: 23700}]'")]
+    [InlineData("workers: []", "line 1, column 10: workers must be a list such as [{name: w1, host: 10.0.0.1, port: 23700}], but is empty")]
+    [InlineData("# only a comment\n", "line 1, column 1: a configuration is a map such as 'workers: …', but this is empty")]
     [InlineData(
         "- {clock: 0, loss: 0}\n- nodes: [{name: a, host: a, port: 1}]",
         "line 1, column 3: an item of this list must be one key and its value; write '- ' before each key")]
     [InlineData(
-        "nodes: @x",
-        "line 1, column 8: this is not valid YAML: While scanning for the next token, found character that cannot start any token; "
+        "workers: @x",
+        "line 1, column 10: this is not valid YAML: While scanning for the next token, found character that cannot start any token; "
         + "check the indentation, brackets and quotes near here")]
-    [InlineData("nodes:\n  - a\nclock:\n\tb: 1", "line 4, column 1: YAML does not allow tabs in the indentation; use spaces")]
-    [InlineData("nodes:\n  - {name: a}\n\t\nseed: 1", "line 3, column 1: YAML does not allow tabs in the indentation; use spaces")]
-    [InlineData("nodes:\n  - a\n\t\nseed: 1", "line 3, column 1: YAML does not allow tabs in the indentation; use spaces")]
-    [InlineData("---\nnodes: []\n---\nnodes: []", "line 3, column 1: a second document starts here; a configuration has only one")]
-    [InlineData("nodes: &a [*a]", "line 1, column 12: no value before this one has the anchor '&a'")]
-    [InlineData("nodes: !include x", "line 1, column 8: a configuration has no tags; remove the word that begins with '!'")]
+    [InlineData("workers:\n  - a\nclock:\n\tb: 1", "line 4, column 1: YAML does not allow tabs in the indentation; use spaces")]
+    [InlineData("workers:\n  - {name: a}\n\t\nseed: 1", "line 3, column 1: YAML does not allow tabs in the indentation; use spaces")]
+    [InlineData("workers:\n  - a\n\t\nseed: 1", "line 3, column 1: YAML does not allow tabs in the indentation; use spaces")]
+    [InlineData("---\nworkers: []\n---\nworkers: []", "line 3, column 1: a second document starts here; a configuration has only one")]
+    [InlineData("workers: &a [*a]", "line 1, column 14: no value before this one has the anchor '&a'")]
+    [InlineData("workers: !include x", "line 1, column 10: a configuration has no tags; remove the word that begins with '!'")]
     [InlineData("<<: 1", "line 1, column 5: '<<' takes over the keys of a map, but this is '1'")]
     [InlineData("seed: 1\n\0timeout_ms: 0", "line 1, column 1: this is not text: it contains a NUL character")]
     public void Whole_files(string yaml, string error) => Assert.Equal(error, Configs.ErrorOf(yaml));
@@ -102,7 +105,7 @@ public sealed class ErrorTests : IDisposable
     {
         const string yaml = """
             seed: many
-            nodes:
+            workers:
               - {name: w1, host: a, port: 45000}
               - {name: w1, hots: b, port: 99999}
             interpolation: los
@@ -116,10 +119,9 @@ public sealed class ErrorTests : IDisposable
                 (4, 16, "unknown key 'hots'; did you mean 'host'?"),
                 (4, 31, "port must be a whole number from 1 to 65535, but is '99999'"),
                 (5, 16, "interpolation is 'los', which is unknown; did you mean 'loss'?"),
-                (6, 1, "unknown key 'colour'; expected: nodes, members, method, fetch_probability, "
+                (6, 1, "unknown key 'colour'; expected: workers, discovery, method, fetch_probability, "
                     + "exchange_every, timeout_ms, exchange_deadline_ms, transport, codec, bootstrap, policies, outer_gain, cluster_key, "
-                    + "tls, cluster, seed, topology, max_serves, max_connections, exchange, interpolation, constant, clock, loss, "
-                    + "divergence_threshold"),
+                    + "tls, cluster, seed, topology, max_serves, max_connections, interpolation, constant, divergence_threshold"),
             ],
             Configs.ErrorsOf(yaml).Select(e => (e.Line, e.Column, e.Message)));
     }

@@ -13,7 +13,7 @@ public class HostileTextTests
         + string.Concat(Enumerable.Range(1, 25).Select(i => $"x{i}: &a{i} [{string.Join(',', Enumerable.Repeat($"*a{i - 1}", 9))}]\n"));
 
     /// <summary>Workers that each merge a thousand maps.</summary>
-    private static readonly string Merges = $"x: &m [{Repeat("{a: 1},", 1000)}]\nnodes: [{Repeat("{<<: *m},", 10_000)}]";
+    private static readonly string Merges = $"x: &m [{Repeat("{a: 1},", 1000)}]\nworkers: [{Repeat("{<<: *m},", 10_000)}]";
 
     public static TheoryData<string, string> Texts => new()
     {
@@ -33,7 +33,7 @@ public class HostileTextTests
     [Fact(Timeout = MaxMilliseconds)]
     public async Task A_flood_of_errors_is_cut()
     {
-        IReadOnlyList<ConfigurationError> errors = await ErrorsOf($"nodes: [{Repeat("0,", 50_000)}]");
+        IReadOnlyList<ConfigurationError> errors = await ErrorsOf($"workers: [{Repeat("0,", 50_000)}]");
         Assert.Equal(101, errors.Count);
         Assert.Equal("49900 more errors are not shown", errors[^1].Message);
     }
@@ -48,7 +48,7 @@ public class HostileTextTests
     public async Task Ten_thousand_workers_load()
     {
         string nodes = string.Concat(Enumerable.Range(0, 10_000).Select(i => $"- {{name: w{i}, host: w{i}.example.org, port: 45000}}\n"));
-        DpwaOptions options = await Task.Run(() => DpwaOptions.Parse("nodes:\n" + nodes), TestContext.Current.CancellationToken);
+        DpwaOptions options = await Task.Run(() => DpwaOptions.Parse("workers:\n" + nodes), TestContext.Current.CancellationToken);
         Assert.Equal(10_000, options.Workers.Count);
     }
 

@@ -3,7 +3,7 @@ namespace Dpwa.Tests.Configuration;
 /// <summary>Tests that a method means the same in code as in a file.</summary>
 public class MethodTests
 {
-    private const string Workers = "nodes: [{name: w1, host: localhost, port: 1}]";
+    private const string Workers = "workers: [{name: w1, host: localhost, port: 1}]";
 
     [Fact]
     public void New_options_are_those_of_a_file_without_settings()

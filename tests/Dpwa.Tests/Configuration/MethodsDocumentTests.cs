@@ -5,20 +5,20 @@ namespace Dpwa.Tests.Configuration;
 /// <summary>Tests the presets and the table of combinations in docs/methods.md.</summary>
 public sealed partial class MethodsDocumentTests
 {
-    private const string Workers = "nodes: [{name: w1, host: localhost, port: 1}, {name: w2, host: localhost, port: 2}]\n";
+    private const string Workers = "workers: [{name: w1, host: localhost, port: 1}, {name: w2, host: localhost, port: 2}]\n";
 
     private static readonly string Page = File.ReadAllText(Configs.RepositoryFile("docs", "methods.md")).ReplaceLineEndings("\n");
 
-    private static readonly string[] Exchanges = ["pull", "push_sum", "swap"];
+    private static readonly string[] Columns = ["dpwa", "gosgd", "ad-psgd"];
 
     public static TheoryData<string> Methods => [.. GossipMethods.Names];
 
-    /// <summary>Settings, an exchange, and whether the table says that the two go together.</summary>
+    /// <summary>Settings, a method, and whether the table says that the two go together.</summary>
     public static TheoryData<string, string, bool> Combinations =>
         [.. from row in Rows().Concat(["`topology: hosts`|yes|yes|yes", "`exchange_every: 10`|yes|yes|yes"])
             let cells = row.Split('|', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries)
-            from i in Enumerable.Range(0, Exchanges.Length)
-            select (cells[0].Trim('`'), Exchanges[i], cells[i + 1] == "yes")];
+            from i in Enumerable.Range(0, Columns.Length)
+            select (cells[0].Trim('`'), Columns[i], cells[i + 1] == "yes")];
 
     [Theory]
     [MemberData(nameof(Methods))]
@@ -31,7 +31,7 @@ public sealed partial class MethodsDocumentTests
         var listed = DpwaOptions.Parse(Workers + Yaml().Match(section).Groups["text"].Value);
         Assert.Equal(
             DpwaOptions.Parse($"{Workers}method: {method}"),
-            listed with { Exchange = listed.Exchange, FetchProbability = listed.FetchProbability, Method = method });
+            listed with { FetchProbability = listed.FetchProbability });
     }
 
     [Fact]
@@ -40,9 +40,9 @@ public sealed partial class MethodsDocumentTests
 
     [Theory]
     [MemberData(nameof(Combinations))]
-    public void The_table_says_which_settings_go_with_an_exchange(string settings, string exchange, bool isValid)
+    public void The_table_says_which_settings_go_with_a_method(string settings, string method, bool isValid)
     {
-        string yaml = $"{Workers}exchange: {exchange}\n{settings}";
+        string yaml = $"{Workers}method: {method}\n{settings}";
         if (isValid)
             DpwaOptions.Parse(yaml).Validate();
         else

@@ -40,7 +40,7 @@ public sealed class ValidFileTests : IDisposable
     public void A_map_and_the_list_of_the_Python_library_give_equal_options()
     {
         var map = DpwaOptions.Parse("""
-            nodes:
+            workers:
               - name: w1
                 host: localhost
                 port: 45000
@@ -62,11 +62,17 @@ public sealed class ValidFileTests : IDisposable
         Assert.Equal(map.GetHashCode(), list.GetHashCode());
     }
 
+    [Theory]
+    [InlineData("workers", "nodes", "[{name: w1, host: localhost, port: 45000}]")]
+    [InlineData("discovery", "members", "{folder: run}")]
+    public void A_former_key_means_the_same(string key, string former, string value) =>
+        Assert.Equal(DpwaOptions.Parse($"{key}: {value}"), DpwaOptions.Parse($"{former}: {value}"));
+
     [Fact]
     public void Every_key_is_read()
     {
         var options = DpwaOptions.Parse("""
-            nodes: [{name: 1, host: a.example.org, port: 45000, listen: "::"}]
+            workers: [{name: 1, host: a.example.org, port: 45000, listen: "::"}]
             fetch_probability: 0.5
             timeout_ms: +.5e3
             exchange_deadline_ms: 3000.0
@@ -121,7 +127,7 @@ public sealed class ValidFileTests : IDisposable
     public void Anchors_aliases_and_merge_keys_work()
     {
         var options = DpwaOptions.Parse("""
-            nodes:
+            workers:
               - &first
                 name: w1
                 host: &here localhost
@@ -141,6 +147,6 @@ public sealed class ValidFileTests : IDisposable
     {
         string path = Path.Combine(folder.FullName, "dpwa.yaml");
         File.WriteAllText(path, Configs.OneNode);
-        Assert.Equal($"{path}:1:9", DpwaOptions.Load(path).Workers[0].Source);
+        Assert.Equal($"{path}:1:11", DpwaOptions.Load(path).Workers[0].Source);
     }
 }

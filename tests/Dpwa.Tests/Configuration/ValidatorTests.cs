@@ -29,12 +29,12 @@ public class ValidatorTests
         };
         Assert.Equal(
             [
-                "nodes[1].port must be a whole number from 1 to 65535, but is '-1'",
-                "nodes[2].name is empty",
-                "nodes[2].host 'x y' must be only a host name or an address, without a scheme, a port or brackets",
-                "nodes[2].listen is empty",
-                "nodes[4].name is empty",
-                "nodes[4].host is empty",
+                "workers[1].port must be a whole number from 1 to 65535, but is '-1'",
+                "workers[2].name is empty",
+                "workers[2].host 'x y' must be only a host name or an address, without a scheme, a port or brackets",
+                "workers[2].listen is empty",
+                "workers[4].name is empty",
+                "workers[4].host is empty",
                 "two workers are named 'w1'",
                 "'w4' has the same host and port as 'w1'",
                 "fetch_probability must be a number from 0 to 1, but is 'NaN'",
@@ -53,7 +53,7 @@ public class ValidatorTests
     [Fact]
     public void What_is_missing_is_named()
     {
-        Assert.Equal(["nodes is empty; list every worker"], ErrorsOf(new()));
+        Assert.Equal(["workers is empty; list every worker"], ErrorsOf(new()));
         Assert.Equal(
             ["Workers must not be null", "Cluster must not be null", "TimeProvider must not be null"],
             ErrorsOf(Valid with { Workers = null!, Cluster = null!, TimeProvider = null! }));

@@ -31,7 +31,7 @@ public class OuterOptimizerTests
     [InlineData(4, "policies: {outer_optimizer: off}", 0)]
     public void Steady_progress_is_multiplied_by_the_gain_and_running_statistics_are_not(int workers, string yaml, double gain)
     {
-        DpwaOptions options = DpwaOptions.Parse($"members: {{folder: .}}\ncodec: float32\n{yaml}") with { Discovery = null };
+        DpwaOptions options = DpwaOptions.Parse($"discovery: {{folder: .}}\ncodec: float32\n{yaml}") with { Discovery = null };
         using DeviceCluster cluster = Start(workers, Link(Layout.PayloadLength, steps: 24), options);
         cluster.Train(800);
         (double weights, double statistics) = (Mean(cluster, tensor: 0), Mean(cluster, tensor: 1));

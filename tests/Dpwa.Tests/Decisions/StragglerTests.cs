@@ -56,7 +56,7 @@ public class StragglerTests
 
         void Begin(int worker)
         {
-            int size = cluster.Node(worker).Steps.BatchSize(32);
+            int size = cluster[worker].Steps.BatchSize(32);
             cluster.UpdateSend(worker, 1);
             cluster.After(StepTime * (0.95 + 0.1 * random.NextDouble()) * size / 32 * (worker == 0 ? slowdown : 1), () =>
             {

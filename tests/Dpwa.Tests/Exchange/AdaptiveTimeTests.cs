@@ -144,7 +144,7 @@ public class AdaptiveTimeTests
         cluster.Run(TimeSpan.FromMinutes(10));
         Assert.InRange(steps, 200, 100_000);
         Assert.InRange(
-            Enumerable.Range(0, asking).Sum(i => cluster.Node(i).Worker.Endpoint.Peers.Statuses(cluster.Now).Sum(p => p.Failures)),
+            Enumerable.Range(0, asking).Sum(i => cluster[i].Worker.Endpoint.Peers.Statuses(cluster.Now).Sum(p => p.Failures)),
             0,
             failing * steps);
 

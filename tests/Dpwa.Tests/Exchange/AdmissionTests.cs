@@ -103,7 +103,7 @@ public class AdmissionTests
     private Client? Connect(int ms)
     {
         RunUntil(ms);
-        VirtualHost from = _cluster.Node(9).Host, to = _cluster.Node(0).Host;
+        VirtualHost from = _cluster[9].Host, to = _cluster[0].Host;
         (VirtualDuplex mine, VirtualDuplex theirs) = VirtualDuplex.Pair(from, to);
         var client = new Client(mine, _closed);
         _cluster.Events.Enter();

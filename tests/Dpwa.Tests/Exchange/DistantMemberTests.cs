@@ -62,7 +62,7 @@ public class DistantMemberTests
     {
         (VirtualDuplex client, Handshaking server) = Connect(MemberSource);
         _cluster.After(Milliseconds(50), () => server.Stage = HandshakeStage.Answered);
-        _cluster.After(Milliseconds(150), () => _cluster.Node(1).Host.Run(async () =>
+        _cluster.After(Milliseconds(150), () => _cluster[1].Host.Run(async () =>
         {
             client.Post(Frames.Of(Frames.Request(MessageType.Ping, "w1")));
             if (await client.MoveAsync(default, new byte[1]) is { Received: 1 })
@@ -72,8 +72,8 @@ public class DistantMemberTests
 
     private (VirtualDuplex Client, Handshaking Server) Connect(ulong source)
     {
-        VirtualHost worker = _cluster.Node(0).Host;
-        (VirtualDuplex client, VirtualDuplex accepted) = VirtualDuplex.Pair(_cluster.Node(1).Host, worker);
+        VirtualHost worker = _cluster[0].Host;
+        (VirtualDuplex client, VirtualDuplex accepted) = VirtualDuplex.Pair(_cluster[1].Host, worker);
         var server = new Handshaking(accepted, source);
         worker.Run(() => worker.Accept!(server));
         return (client, server);

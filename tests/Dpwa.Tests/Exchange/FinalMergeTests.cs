@@ -46,7 +46,7 @@ public class FinalMergeTests
             for (int i = 0; i < nodes; i++)
             {
                 int node = i;
-                cluster.Node(i).Worker.Model!.Replica.Published = _ => fetches[node]++;
+                cluster[i].Worker.Model!.Replica.Published = _ => fetches[node]++;
                 cluster.After(TimeSpan.FromMilliseconds(random.Next(300)), () =>
                     cluster.FinalMerge(node, TimeSpan.FromSeconds(10), r => results[node] = r));
             }

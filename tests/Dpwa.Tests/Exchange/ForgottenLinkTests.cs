@@ -37,11 +37,11 @@ public class ForgottenLinkTests
         }
 
         // One failure is normal, because no worker has published when the first one sends its request.
-        Assert.All(Enumerable.Range(0, Workers).SelectMany(i => cluster.Node(i).Worker.Endpoint.Peers.Statuses(cluster.Now)), peer =>
+        Assert.All(Enumerable.Range(0, Workers).SelectMany(i => cluster[i].Worker.Endpoint.Peers.Statuses(cluster.Now)), peer =>
             Assert.True(peer.LastFailure is Dpwa.FailureKind.None && peer.Failures <= 1, $"{peer.Failures}: {peer.LastError}"));
         Assert.InRange(averaged, Workers * steps / 2, Workers * steps);
         if (options.Exchange == ExchangeKind.PushSum)
-            Assert.Equal(1, Enumerable.Range(0, Workers).Sum(i => cluster.Node(i).Worker.Clock.Weight), 12);
+            Assert.Equal(1, Enumerable.Range(0, Workers).Sum(i => cluster[i].Worker.Clock.Weight), 12);
     }
 
     [Fact]

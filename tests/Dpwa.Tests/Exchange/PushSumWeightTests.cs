@@ -55,7 +55,7 @@ public class PushSumWeightTests
                 }
             }
 
-            least = Math.Min(least, Enumerable.Range(1, Workers - 1).Min(i => cluster.Node(i).Worker.Clock.Weight));
+            least = Math.Min(least, Enumerable.Range(1, Workers - 1).Min(i => cluster[i].Worker.Clock.Weight));
         }
 
         Assert.InRange(most, 0.1, 0.8 + 1e-9);

@@ -104,7 +104,7 @@ public class SentenceTests
             UpdateOutcome.NoPeer,
             "there are no peers",
             "this worker is the only one in its configuration",
-            "add others under 'nodes'");
+            "add others under 'workers'");
     }
 
     [Fact]

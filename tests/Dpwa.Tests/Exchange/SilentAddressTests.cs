@@ -69,7 +69,7 @@ public class SilentAddressTests
         cluster.UpdateSend(2, 1);
         for (
             int step = 0;
-            cluster.Node(0).Worker.Endpoint.Peers.Statuses(cluster.Now).Single(p => p.Name == "w2")
+            cluster[0].Worker.Endpoint.Peers.Statuses(cluster.Now).Single(p => p.Name == "w2")
                 is { Latency: null, LastFailure: not Dpwa.FailureKind.None };
             step++)
         {

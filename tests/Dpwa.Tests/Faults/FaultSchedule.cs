@@ -64,7 +64,7 @@ internal sealed class FaultSchedule(ClusterPlan plan, VirtualCluster cluster, Tr
     /// <summary>Ends a process, and soon starts it again with a fresh clock: with its model, the initial one or that of a peer.</summary>
     private void Kill(int worker)
     {
-        if (worker == Hanging || cluster.Node(worker).Host.IsDown)
+        if (worker == Hanging || cluster[worker].Host.IsDown)
             return;
         weights.Dies(worker);
         cluster.Kill(worker, silently: plan.OneIn(2));

@@ -100,12 +100,12 @@ internal sealed class RandomCluster
 
     private bool AreUnusuallyFar((int One, int Other) pair)
     {
-        OutlierFilter filter = _cluster.Node(pair.One).Worker.Model!.Policies.Outliers;
+        OutlierFilter filter = _cluster[pair.One].Worker.Model!.Policies.Outliers;
         double distance = _evidence.Values.Distance(_evidence.Model(pair.One), _evidence.Model(pair.Other));
         return filter.CanJudge && filter.TimesUsual(distance * distance) > OutlierFilter.ManyTimesUsual;
     }
 
-    private long Round(int worker) => _cluster.Node(worker).Worker.Clock.Round;
+    private long Round(int worker) => _cluster[worker].Worker.Clock.Round;
 
     private void TrainUntil(int seconds, Func<string?> problem)
     {

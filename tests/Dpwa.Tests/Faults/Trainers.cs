@@ -38,7 +38,7 @@ internal sealed class Trainers
     /// <summary>Starts the loop of a new process.</summary>
     public void Begin(int worker)
     {
-        VirtualNode node = Cluster.Node(worker);
+        VirtualWorker node = Cluster[worker];
         _plan.Configure(node.Worker.Model!.Policies);
         ModelJudge model = _judges[worker] = new(_evidence, node);
         model.Begin();
@@ -68,10 +68,10 @@ internal sealed class Trainers
     public void Join(int worker)
     {
         double[] own = _evidence.Model(worker);
-        VirtualHost host = Cluster.Node(worker).Host;
-        _plan.Configure(Cluster.Node(worker).Worker.Model!.Policies);
-        ulong incarnation = Cluster.Node(worker).Worker.Endpoint.Incarnation;
-        Cluster.Node(worker).Worker.Model!.Replica.Published = copy =>
+        VirtualHost host = Cluster[worker].Host;
+        _plan.Configure(Cluster[worker].Worker.Model!.Policies);
+        ulong incarnation = Cluster[worker].Worker.Endpoint.Incarnation;
+        Cluster[worker].Worker.Model!.Replica.Published = copy =>
             _evidence.Published[(incarnation, copy.Sequence)] = _evidence.Values.Of(copy);
         Cluster.Bootstrap(worker, TimeSpan.FromSeconds(5), result =>
         {
@@ -90,7 +90,7 @@ internal sealed class Trainers
     {
         if (scale is not null)
             Models[worker].Set(scale.Value);
-        Cluster.Node(worker).Steps.WeightsLoaded();
+        Cluster[worker].Steps.WeightsLoaded();
         _judges[worker].Loaded();
     });
 
@@ -99,8 +99,8 @@ internal sealed class Trainers
     {
         for (int worker = 0; worker < _plan.Workers; worker++)
         {
-            Cluster.Node(worker).Steps.ApplyRemoteUpdates();
-            Assert.False(Cluster.Node(worker).Worker.Model!.Replica.HasRemoteUpdates, "a model does not get its last changes");
+            Cluster[worker].Steps.ApplyRemoteUpdates();
+            Assert.False(Cluster[worker].Worker.Model!.Replica.HasRemoteUpdates, "a model does not get its last changes");
             _judges[worker].Check();
             if (Models[worker].OutlierScale is not null)
                 Models[worker].Step();
@@ -110,7 +110,7 @@ internal sealed class Trainers
         _exchanges.Finish();
     }
 
-    private void Train(int worker, VirtualNode node)
+    private void Train(int worker, VirtualWorker node)
     {
         if (AreStopped || node.Host.IsDown)
             return;

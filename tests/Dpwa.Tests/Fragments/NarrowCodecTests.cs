@@ -32,7 +32,7 @@ public class NarrowCodecTests
         Assert.InRange(Distance(), 0, apart / 20);
         Assert.InRange(moves.Average(), -2e-6, 2e-6);
         Assert.InRange(moves.Zip(before, (move, then) => move * Math.Sign(then)).Average(), -2e-6, 2e-6);
-        PeerStatus peer = cluster.Node(0).Worker.Endpoint.Peers.Statuses(cluster.Now)[0];
+        PeerStatus peer = cluster[0].Worker.Endpoint.Peers.Statuses(cluster.Now)[0];
         Assert.InRange(8.0 * peer.BytesReceived / peer.Exchanges / values.Count, 4, 4.4);
 
         double[] Mean()

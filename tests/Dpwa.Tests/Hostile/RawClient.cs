@@ -26,7 +26,7 @@ internal sealed class RawClient : IDisposable
 
     /// <param name="port">The port of the node.</param>
     /// <param name="identity">The identity of the client, for TLS; null for a connection without encryption.</param>
-    public static async Task<RawClient> Connect(int port, NodeIdentity? identity = null)
+    public static async Task<RawClient> Connect(int port, WorkerIdentity? identity = null)
     {
         if (identity is not null)
             return await ConnectWithTls(port, identity.Certificate.TargetCertificate);

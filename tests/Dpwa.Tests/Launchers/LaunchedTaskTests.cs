@@ -27,7 +27,7 @@ public class LaunchedTaskTests
         "SLURM_ARRAY_JOB_ID=70 SLURM_ARRAY_TASK_ID=5 SLURM_ARRAY_TASK_MIN=1 SLURM_ARRAY_TASK_MAX=8 SLURM_ARRAY_TASK_COUNT=8 "
             + "SLURM_ARRAY_TASK_STEP=1 SLURM_JOB_ID=75 SLURM_NTASKS=1 SLURM_SUBMIT_DIR=/shared";
 
-    private const string Pod = "JOB_COMPLETION_INDEX=2 DPWA_WORKER_COUNT=4";
+    private const string Pod = "JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=4";
 
     [Theory]
     [InlineData(OpenMpi, "mpirun: worker rank3, 4 of 4; the others are found by the folder /home/me/.dpwa/1154940929")]
@@ -41,10 +41,10 @@ public class LaunchedTaskTests
         "JSM_NAMESPACE_RANK=1 JSM_NAMESPACE_SIZE=4 LSB_JOBID=9",
         "jsrun: worker rank1, 2 of 4; the others are found by the folder /here/.dpwa/9")]
     [InlineData(
-        SlurmArray + " DPWA_WORKER_COUNT=8",
+        SlurmArray + " DPWA_WORLD_SIZE=8",
         "Slurm array 70: worker task4, 5 of 8; the others are found by the folder /shared/.dpwa/slurm-70")]
     [InlineData(Pod, "Kubernetes job digits: worker digits-2, 3 of 4")]
-    [InlineData("DPWA_WORKER_INDEX=0 DPWA_WORKER_COUNT=1", "training alone: DPWA_WORKER_COUNT is 1")]
+    [InlineData("DPWA_RANK=0 DPWA_WORLD_SIZE=1", "training alone: DPWA_WORLD_SIZE is 1")]
     [InlineData(SlurmStep + " SLURM_JOB_ID=4227858433", "Slurm job 4227858433: worker node04-0, 5 of 5")]
     [InlineData(TorchRun + " LOCAL_WORLD_SIZE=4 TORCHELASTIC_ERROR_FILE=/tmp/torchelastic_x/7_y/attempt_0/3/error.json",
         "torchrun: worker rank3, 4 of 4; the others are found by the folder /temporary/7_y-attempt_0-42545")]
@@ -55,7 +55,7 @@ public class LaunchedTaskTests
     /// <summary>Most arrays are sweeps over settings, whose models must not mix.</summary>
     [Theory]
     [InlineData(SlurmArray, 0, 1)]
-    [InlineData(SlurmArray + " DPWA_WORKER_COUNT=8", 4, 8)]
+    [InlineData(SlurmArray + " DPWA_WORLD_SIZE=8", 4, 8)]
     [InlineData(SlurmArray + " " + SlurmStep, 4, 5)]
     public void The_tasks_of_a_Slurm_array_train_together_only_if_asked_to(string environment, int worker, int workers) =>
         Assert.Equal(new DataShard(worker, workers), Find(environment).Shard);
@@ -69,11 +69,11 @@ public class LaunchedTaskTests
     [InlineData("JOB_COMPLETION_INDEX=2")]
     [InlineData("RANK=1 WORLD_SIZE=2")]
     [InlineData("SLURM_JOB_ID=7 SLURM_NTASKS=4")]
-    [InlineData("DPWA_WORKER_INDEX=1")]
+    [InlineData("DPWA_RANK=1")]
     [InlineData("DPWA_NAME=w1")]
     public void A_worker_trains_alone_if_asked_to_whatever_has_started_it(string environment)
     {
-        WorkerInfo place = Find($"{environment} DPWA_WORKER_COUNT=1");
+        WorkerInfo place = Find($"{environment} DPWA_WORLD_SIZE=1");
         Assert.Equal((new DataShard(0, 1), null, 1), (place.Shard, place.Options.Discovery, place.Options.Workers.Count));
     }
 
@@ -182,7 +182,7 @@ public class LaunchedTaskTests
     public void The_pods_of_all_jobs_of_a_JobSet_are_workers_of_one_cluster()
     {
         WorkerInfo place = Find(
-            "JOB_COMPLETION_INDEX=1 DPWA_WORKER_COUNT=6 DPWA_JOB_COUNT=3", host: "digits-worker-2-1.digits.default.svc.cluster.local");
+            "JOB_COMPLETION_INDEX=1 DPWA_WORLD_SIZE=6 DPWA_JOB_COUNT=3", host: "digits-worker-2-1.digits.default.svc.cluster.local");
         Assert.Equal(("digits-worker-2-1", new DataShard(5, 6)), (place.Name, place.Shard));
         Assert.Equal(
             ["digits-worker-0-0", "digits-worker-0-1", "digits-worker-1-0", "digits-worker-1-1", "digits-worker-2-0", "digits-worker-2-1"],
@@ -200,21 +200,21 @@ public class LaunchedTaskTests
     [InlineData(SlurmStep + " SLURM_STEP_NODELIST=node[01-04", "SLURM_STEP_NODELIST is 'node[01-04', which is not a list of machines")]
     [InlineData(SlurmStep + " SLURM_STEP_TASKS_PER_NODE=2,many", "SLURM_STEP_TASKS_PER_NODE is '2,many', which is not a list of numbers")]
     [InlineData(SlurmStep + " SLURM_STEP_RESV_PORTS=(null)", "SLURM_STEP_RESV_PORTS is '(null)', which is not a list of ports")]
-    [InlineData(SlurmArray + " DPWA_WORKER_COUNT=8 SLURM_ARRAY_TASK_COUNT=3", "number the tasks without gaps, as in --array=0-2")]
-    [InlineData(SlurmArray + " DPWA_WORKER_COUNT=4", "DPWA_WORKER_COUNT is 4, but Slurm array 70 has started 8 workers")]
+    [InlineData(SlurmArray + " DPWA_WORLD_SIZE=8 SLURM_ARRAY_TASK_COUNT=3", "number the tasks without gaps, as in --array=0-2")]
+    [InlineData(SlurmArray + " DPWA_WORLD_SIZE=4", "DPWA_WORLD_SIZE is 4, but Slurm array 70 has started 8 workers")]
     [InlineData("SLURM_JOB_ID=2 SLURM_NTASKS=4", "this Slurm job has room for 4 workers, but only this one was started")]
-    [InlineData("DPWA_WORKER_COUNT=4", "DPWA_WORKER_COUNT is 4, but DPWA_WORKER_INDEX is not set, so that nothing says which")]
+    [InlineData("DPWA_WORLD_SIZE=4", "DPWA_WORLD_SIZE is 4, but DPWA_RANK is not set, so that nothing says which")]
     [InlineData("WORLD_SIZE=2", "WORLD_SIZE is 2, but RANK is not set, so that nothing says which worker this is")]
-    [InlineData("PMIX_RANK=0", "PMIX_RANK is 0, but nothing says how many workers there are; set DPWA_WORKER_INDEX and DPWA_WORKER_COUNT")]
+    [InlineData("PMIX_RANK=0", "PMIX_RANK is 0, but nothing says how many workers there are; set DPWA_RANK and DPWA_WORLD_SIZE")]
     [InlineData("HOROVOD_RANK=1 HOROVOD_SIZE=2", "this is worker 1 of 2 by HOROVOD_RANK, but nothing says where the others are")]
-    [InlineData("RANK=1 WORLD_SIZE=2", "write dpwa.yaml with 'nodes' or 'members', start them with 'dpwa run' or torchrun")]
-    [InlineData("JOB_COMPLETION_INDEX=2", "set DPWA_WORKER_COUNT in the pod template to the Job's 'completions', or to 1")]
-    [InlineData("JOB_COMPLETION_INDEX=4 DPWA_WORKER_COUNT=4", "JOB_COMPLETION_INDEX is 4 (counted from 0), but DPWA_WORKER_COUNT is 4")]
-    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORKER_COUNT=4 DPWA_JOB_COUNT=2", "is 2 (counted from 0), but the pods of each job are 2")]
-    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORKER_COUNT=4 DPWA_JOB_COUNT=3", "set it to the number of all pods of the JobSet")]
-    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORKER_COUNT=6 DPWA_JOB_COUNT=2", "'digits', which is none of the 2 jobs of a JobSet")]
-    [InlineData("JOB_COMPLETION_INDEX=1 DPWA_WORKER_COUNT=4", "give the pod template a 'subdomain' and create a headless Service")]
-    [InlineData("DPWA_WORKER_INDEX=1", "DPWA_WORKER_INDEX is set, but DPWA_WORKER_COUNT is not")]
+    [InlineData("RANK=1 WORLD_SIZE=2", "write dpwa.yaml with 'workers' or 'discovery', start them with 'dpwa run' or torchrun")]
+    [InlineData("JOB_COMPLETION_INDEX=2", "set DPWA_WORLD_SIZE in the pod template to the Job's 'completions', or to 1")]
+    [InlineData("JOB_COMPLETION_INDEX=4 DPWA_WORLD_SIZE=4", "JOB_COMPLETION_INDEX is 4 (counted from 0), but DPWA_WORLD_SIZE is 4")]
+    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=4 DPWA_JOB_COUNT=2", "is 2 (counted from 0), but the pods of each job are 2")]
+    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=4 DPWA_JOB_COUNT=3", "set it to the number of all pods of the JobSet")]
+    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=6 DPWA_JOB_COUNT=2", "'digits', which is none of the 2 jobs of a JobSet")]
+    [InlineData("JOB_COMPLETION_INDEX=1 DPWA_WORLD_SIZE=4", "give the pod template a 'subdomain' and create a headless Service")]
+    [InlineData("DPWA_RANK=1", "DPWA_RANK is set, but DPWA_WORLD_SIZE is not")]
     [InlineData("DPWA_NAME=w1", "DPWA_NAME is 'w1', but there is no dpwa.yaml in /here; set DPWA_CONFIG to the path of the configuration")]
     public void A_contradiction_is_an_error_that_says_what_to_do(string environment, string message) =>
         Assert.Contains(

@@ -7,7 +7,7 @@ namespace Dpwa.Tests.Launchers;
 public sealed class WorkerInfoTests : IDisposable
 {
     private const string TwoWorkers =
-        "nodes: [{name: w1, host: 10.0.0.1, port: 1}, {name: w2, host: 10.0.0.2, port: 1}]\ncodec: difference\n";
+        "workers: [{name: w1, host: 10.0.0.1, port: 1}, {name: w2, host: 10.0.0.2, port: 1}]\ncodec: difference\n";
 
     private readonly DirectoryInfo _directory = Directory.CreateTempSubdirectory("dpwa-place-");
 
@@ -57,10 +57,14 @@ public sealed class WorkerInfoTests : IDisposable
     [Fact]
     public void A_number_chooses_a_worker_of_the_file()
     {
-        Assert.Equal("w2", Find("DPWA_WORKER_INDEX=1 DPWA_WORKER_COUNT=2", TwoWorkers).Name);
+        Assert.Equal("w2", Find("DPWA_RANK=1 DPWA_WORLD_SIZE=2", TwoWorkers).Name);
+        WorkerInfo byFormerNames = Find("DPWA_WORKER_INDEX=1 DPWA_WORKER_COUNT=2", TwoWorkers);
+        Assert.Equal(("w2", 1, 2), (byFormerNames.Name, byFormerNames.Rank, byFormerNames.WorldSize));
+        Assert.Equal("w1", Find("DPWA_WORKER_INDEX=1 DPWA_RANK=0 DPWA_WORLD_SIZE=2", TwoWorkers).Name);
+        Assert.StartsWith("DPWA_WORKER_INDEX is set, but", Error("DPWA_WORKER_INDEX=1", TwoWorkers), StringComparison.Ordinal);
         Assert.EndsWith(
-            "the file has 2 workers, but this is worker 1 of 3 by DPWA_WORKER_INDEX",
-            Error("DPWA_WORKER_INDEX=1 DPWA_WORKER_COUNT=3", TwoWorkers),
+            "the file has 2 workers, but this is worker 1 of 3 by DPWA_RANK",
+            Error("DPWA_RANK=1 DPWA_WORLD_SIZE=3", TwoWorkers),
             StringComparison.Ordinal);
     }
 
@@ -69,12 +73,12 @@ public sealed class WorkerInfoTests : IDisposable
     {
         WorkerInfo place = Find("RANK=1 WORLD_SIZE=2 LOCAL_RANK=1", TwoWorkers);
         Assert.Equal(("w2", 1), (place.Name, place.LocalRank));
-        Assert.Equal(new DataShard(1, 4), Find("RANK=1 WORLD_SIZE=4", "members: {folder: /shared/run}").Shard);
+        Assert.Equal(new DataShard(1, 4), Find("RANK=1 WORLD_SIZE=4", "discovery: {folder: /shared/run}").Shard);
     }
 
     /// <summary>Hydra moves each process to a folder of its own below that in which it was started.</summary>
     [Theory]
-    [InlineData("DPWA_WORKER_INDEX=1 DPWA_WORKER_COUNT=2")]
+    [InlineData("DPWA_RANK=1 DPWA_WORLD_SIZE=2")]
     [InlineData("DPWA_NAME=w2 DPWA_CONFIG=dpwa.yaml")]
     public void A_program_that_has_moved_finds_the_file_where_it_was_started(string environment)
     {
@@ -85,14 +89,14 @@ public sealed class WorkerInfoTests : IDisposable
 
     [Fact]
     public void Workers_meet_in_a_folder_beside_the_file_wherever_they_are_started() =>
-        Assert.Equal(Path.Combine(_directory.FullName, "run"), Find("", "members: {folder: run}").Options.Discovery!.Folder);
+        Assert.Equal(Path.Combine(_directory.FullName, "run"), Find("", "discovery: {folder: run}").Options.Discovery!.Folder);
 
     [Fact]
     public void With_several_workers_and_no_name_the_message_says_what_to_do_and_shows_no_stack_trace()
     {
         DpwaConfigurationException exception = Assert.Throws<DpwaConfigurationException>(() => Find("", TwoWorkers));
         Assert.EndsWith(
-            "the file has 2 workers, and nothing says which one this is; start them with 'dpwa run -- COMMAND', or set DPWA_WORKER_COUNT=1 "
+            "the file has 2 workers, and nothing says which one this is; start them with 'dpwa run -- COMMAND', or set DPWA_WORLD_SIZE=1 "
                 + "to train alone",
             exception.Message,
             StringComparison.Ordinal);
@@ -102,7 +106,7 @@ public sealed class WorkerInfoTests : IDisposable
     [Fact]
     public void A_worker_among_members_needs_no_name_and_trains_on_all_data_in_an_order_of_its_own()
     {
-        WorkerInfo place = Find("", "members: {folder: /shared/run}");
+        WorkerInfo place = Find("", "discovery: {folder: /shared/run}");
         Assert.Equal("box-12", place.Name);
         Assert.Equal(["box-12 at 10.0.0.7:0"], place.Options.Workers.Select(node => node.ToString()));
         int[] own = ShardedSampler.ByIndex(place.Shard, 100).Epoch(0);
@@ -112,17 +116,18 @@ public sealed class WorkerInfoTests : IDisposable
 
     [Fact]
     public void A_numbered_member_has_its_share_of_the_data() =>
-        Assert.Equal(new DataShard(2, 4), Find("DPWA_WORKER_INDEX=2 DPWA_WORKER_COUNT=4", "members: {folder: /shared/run}").Shard);
+        Assert.Equal(new DataShard(2, 4), Find("DPWA_RANK=2 DPWA_WORLD_SIZE=4", "discovery: {folder: /shared/run}").Shard);
 
     [Fact]
     public void Members_behind_a_host_name_are_called_by_their_addresses() =>
-        Assert.Equal("10.0.0.7 at 10.0.0.7:4000", Find("", "members: {dns: train.default.svc, port: 4000}").Options.Workers[0].ToString());
+        Assert.Equal(
+            "10.0.0.7 at 10.0.0.7:4000", Find("", "discovery: {dns: train.default.svc, port: 4000}").Options.Workers[0].ToString());
 
     [Theory]
-    [InlineData("members: {}", "members needs exactly one of gossip, folder, dns and command")]
-    [InlineData("members: {folder: a, dns: b}", "members needs exactly one of gossip, folder, dns and command")]
-    [InlineData("members: {port: 0}", "members.port must be a whole number from 1 to 65535, but is '0'")]
-    [InlineData("codec: difference", "nodes is missing")]
+    [InlineData("discovery: {}", "discovery needs exactly one of gossip, folder, dns and command")]
+    [InlineData("discovery: {folder: a, dns: b}", "discovery needs exactly one of gossip, folder, dns and command")]
+    [InlineData("discovery: {port: 0}", "discovery.port must be a whole number from 1 to 65535, but is '0'")]
+    [InlineData("codec: difference", "workers is missing")]
     public void A_wrong_place_to_meet_is_an_error(string yaml, string message) =>
         Assert.Contains(message, Error("", yaml), StringComparison.Ordinal);
 

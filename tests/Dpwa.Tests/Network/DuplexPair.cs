@@ -21,7 +21,7 @@ internal sealed class DuplexPair : IAsyncDisposable
 
     public static async Task<DuplexPair> Open(bool encrypts, string address = "127.0.0.1")
     {
-        NodeIdentity? identity = encrypts ? Identities.Member("server") : null;
+        WorkerIdentity? identity = encrypts ? Identities.Member("server") : null;
         var host = new SocketHost(Options, identity);
         var accepted = new TaskCompletionSource<IDuplex>(TaskCreationOptions.RunContinuationsAsynchronously);
         IReadOnlyList<EndPoint> there = host.Listen(new WorkerAddress("server", address, 0), async duplex =>

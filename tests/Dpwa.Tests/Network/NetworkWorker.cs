@@ -45,7 +45,7 @@ internal sealed class NetworkWorker : IAsyncDisposable
             Policies = new() { Fragments = false },
             Codec = PayloadCodec.Float32,
         };
-        NodeIdentity? identity = encrypts ? Identities.Member(name) : null;
+        WorkerIdentity? identity = encrypts ? Identities.Member(name) : null;
         _host = new SocketHost(options, identity);
         var endpoint = new RpcEndpoint(
             self, options, new PeerList(options.Workers), new Random(1), MessageHeader.IdOf(name), _host, new(new RecordingLogs()));

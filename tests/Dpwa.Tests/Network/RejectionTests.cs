@@ -33,7 +33,7 @@ public class RejectionTests
         await Meet(Identities.Member("w1"), Wrong("w2"), found, told);
         await Meet(Wrong("w1"), Identities.Member("w2"), told, found);
 
-        NodeIdentity Wrong(string name) => fault switch
+        WorkerIdentity Wrong(string name) => fault switch
         {
             "another authority" => Identities.OfAnotherAuthority(name),
             "expired" => Identities.Expired(name),
@@ -177,7 +177,7 @@ public class RejectionTests
     }
 
     /// <summary>Connects w2 to w1, and checks what both say.</summary>
-    private async Task Meet(NodeIdentity? server, NodeIdentity? client, string serverSays, string clientSays)
+    private async Task Meet(WorkerIdentity? server, WorkerIdentity? client, string serverSays, string clientSays)
     {
         await using var w1 = Server.Start(Options, server);
         Failure ofClient = await Ask(w1.Node, client), ofServer = await w1.Failure;
@@ -187,7 +187,7 @@ public class RejectionTests
     }
 
     /// <summary>Asks as w2, and returns why there is no answer.</summary>
-    private Task<Failure> Ask(WorkerAddress peer, NodeIdentity? identity) => DuplexPair.OnAThread(async () =>
+    private Task<Failure> Ask(WorkerAddress peer, WorkerIdentity? identity) => DuplexPair.OnAThread(async () =>
     {
         DpwaOptions options = Options;
         await using var host = new SocketHost(options, identity);
@@ -218,7 +218,7 @@ public class RejectionTests
         /// <summary>Why the connection has ended.</summary>
         public Task<Failure> Failure => failure;
 
-        public static Server Start(DpwaOptions options, NodeIdentity? identity)
+        public static Server Start(DpwaOptions options, WorkerIdentity? identity)
         {
             var host = new SocketHost(options, identity);
             var failure = new TaskCompletionSource<Failure>(TaskCreationOptions.RunContinuationsAsynchronously);

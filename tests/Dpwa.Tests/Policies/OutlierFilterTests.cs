@@ -25,7 +25,7 @@ public class OutlierFilterTests
         Assert.All(Enumerable.Range(0, 1000), _ => Assert.Equal(Verdict.PeerIsOutlier, filter.Judge(Between(Own, Huge), Peer)));
         Assert.Equal(Verdict.PeerIsOutlier, filter.Judge(Between(Own, Huge), Peer with { HasJumped = true }));
         Assert.Equal(Verdict.PeerIsOutlier, filter.Judge(Between(Own, [1e4, 0, 0]), Peer with { StepsApart = 1e30, ClockRatio = 1e30 }));
-        Assert.Equal(Verdict.PeerIsOutlier, filter.JudgeTakeover(Between(Own, Huge), Peer));
+        Assert.Equal(Verdict.PeerIsOutlier, filter.JudgeStateTransfer(Between(Own, Huge), Peer));
         Assert.Equal(Verdict.PeerIsOutlier, filter.JudgeFinal(Between(Own, Huge), Peer));
     }
 
@@ -38,7 +38,7 @@ public class OutlierFilterTests
         Assert.Equal(Verdict.PeerIsOutlier, Experienced(Own).Judge(Between(Own, Far), Peer with { StepsApart = 11 }));
         Assert.Equal(Verdict.Accept, Experienced(Own).Judge(Between(Own, Far), Peer with { StepsApart = 200 }));
         Assert.Equal(Verdict.Accept, Experienced(Own).JudgeFinal(Between(Own, Far), Peer with { StepsApart = 200 }));
-        Assert.Equal(Verdict.Accept, Experienced(Own).JudgeTakeover(Between(Own, Huge), Peer with { ClockRatio = 10 }));
+        Assert.Equal(Verdict.Accept, Experienced(Own).JudgeStateTransfer(Between(Own, Huge), Peer with { ClockRatio = 10 }));
     }
 
     /// <summary>Otherwise, all workers would follow one whose weights were wiped.</summary>

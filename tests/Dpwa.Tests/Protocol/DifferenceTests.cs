@@ -222,7 +222,7 @@ public class DifferenceTests
         Assert.Equal(areDifferences, bytes < 2 * Length);
 
         long Exchanges() => Enumerable.Range(0, cluster.Count).Sum(i =>
-            cluster.Node(i).Worker.Endpoint.Peers.Statuses(cluster.Now).Sum(peer => peer.Exchanges));
+            cluster[i].Worker.Endpoint.Peers.Statuses(cluster.Now).Sum(peer => peer.Exchanges));
     }
 
     private static VirtualCluster Cluster(
@@ -255,6 +255,6 @@ public class DifferenceTests
         cluster.StepTogether(steps, TimeSpan.FromMilliseconds(ms));
         cluster.Run(TimeSpan.FromSeconds(10));
         for (int i = 0; i < cluster.Count; i++)
-            cluster.Node(i).Steps.ApplyRemoteUpdates();
+            cluster[i].Steps.ApplyRemoteUpdates();
     }
 }

@@ -104,7 +104,7 @@ public class GoldenFrameTests
 
         var duplex = new RecordingDuplex(header.Type.IsRequest() ? default : Frames.Of(GoldenFrames.All[0].Header));
         var cluster = new VirtualCluster(new DpwaOptions { Workers = [new("w2", "virtual", 1)] }, GoldenFrames.Layout, seed: 1);
-        using var link = new Link(duplex, cluster.Node(0).Worker.Endpoint);
+        using var link = new Link(duplex, cluster[0].Worker.Endpoint);
         Task asked = header.Type.IsRequest()
             ? link.AskAsync(header, new(GoldenFrames.LedgerOf(name)), TimeSpan.FromSeconds(1)).AsTask()
             : Task.CompletedTask;

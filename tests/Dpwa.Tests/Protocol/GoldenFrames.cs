@@ -104,8 +104,8 @@ internal static class GoldenFrames
             new SealedModel(Sealed, ["w1", "w2"], ["w3"], ["w4"]) { IsRounded = true }.Encode()),
         ("address-request", Asking with { Type = MessageType.AddressRequest, Sequence = 0x3132333435363738 }, []),
         ("addresses", Answering with { Type = MessageType.Addresses }, []),
-        ("place-request", Asking with { Type = MessageType.PlaceRequest, Sequence = 0x4142434445464748 }, []),
-        ("place", Answering with { Type = MessageType.Place, Flags = 3 }, []),
+        ("place-request", Asking with { Type = MessageType.RankRequest, Sequence = 0x4142434445464748 }, []),
+        ("place", Answering with { Type = MessageType.Rank, Flags = 3 }, []),
     ];
 
     /// <summary>Returns the ledger that follows the header of a message, or null.</summary>

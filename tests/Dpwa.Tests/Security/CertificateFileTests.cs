@@ -87,14 +87,14 @@ public sealed class CertificateFileTests : IDisposable
     {
         Assert.Contains(
             "this machine has neither the operator's certificate and key nor a worker's",
-            Assert.Throws<DpwaConfigurationException>(() => NodeIdentity.LoadOperator(Options("w1"))).Message,
+            Assert.Throws<DpwaConfigurationException>(() => WorkerIdentity.LoadOperator(Options("w1"))).Message,
             StringComparison.Ordinal);
         Write("w2", _authority.Issue("w2", Now, Now.AddDays(1)));
-        Assert.Equal("w2", NodeIdentity.LoadOperator(Options("w1"))!.Name);
+        Assert.Equal("w2", WorkerIdentity.LoadOperator(Options("w1"))!.Name);
         Write("operator", _authority.Issue("operator", Now, Now.AddDays(1)));
-        Assert.Equal("operator", NodeIdentity.LoadOperator(Options("w1"))!.Name);
-        Assert.Equal("operator", NodeIdentity.LoadOperator(Options("w1") with { Tls = null, ClusterKey = Identities.Source })!.Name);
-        Assert.Null(NodeIdentity.LoadOperator(Options("w1") with { Tls = null }));
+        Assert.Equal("operator", WorkerIdentity.LoadOperator(Options("w1"))!.Name);
+        Assert.Equal("operator", WorkerIdentity.LoadOperator(Options("w1") with { Tls = null, ClusterKey = Identities.Source })!.Name);
+        Assert.Null(WorkerIdentity.LoadOperator(Options("w1") with { Tls = null }));
     }
 
     /// <summary>Exceptions end up in logs, so they must not contain a key.</summary>
@@ -122,8 +122,8 @@ public sealed class CertificateFileTests : IDisposable
         Source = _folder.Of("dpwa.yaml"),
     };
 
-    private NodeIdentity Load(string name, string file) =>
-        NodeIdentity.Load(Options(name) with { Tls = new("authority.pem", $"{file}.pem", $"{file}.key") }, name)!;
+    private WorkerIdentity Load(string name, string file) =>
+        WorkerIdentity.Load(Options(name) with { Tls = new("authority.pem", $"{file}.pem", $"{file}.key") }, name)!;
 
     private string Wrong(string name) => Assert.Throws<DpwaConfigurationException>(() => new DpwaConnection(name, Options(name))).Message;
 }

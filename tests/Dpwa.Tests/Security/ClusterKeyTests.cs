@@ -101,8 +101,8 @@ public sealed class ClusterKeyTests : IDisposable
     public void The_path_of_a_key_is_relative_to_the_configuration()
     {
         _folder.Write("cluster.key", Identities.Key);
-        string config = _folder.Write("dpwa.yaml", "nodes: [{name: w1, host: 127.0.0.1, port: 1}]\ncluster_key: {file: cluster.key}\n");
-        Assert.Equal("w1", NodeIdentity.Load(DpwaOptions.Load(config), "w1")!.Name);
+        string config = _folder.Write("dpwa.yaml", "workers: [{name: w1, host: 127.0.0.1, port: 1}]\ncluster_key: {file: cluster.key}\n");
+        Assert.Equal("w1", WorkerIdentity.Load(DpwaOptions.Load(config), "w1")!.Name);
     }
 
     [Fact]
@@ -119,7 +119,7 @@ public sealed class ClusterKeyTests : IDisposable
     public void Nothing_shows_the_key()
     {
         DpwaOptions options = Options("w1") with { ClusterKey = Identities.Source };
-        NodeIdentity identity = NodeIdentity.Load(options, "w1")!;
+        WorkerIdentity identity = WorkerIdentity.Load(options, "w1")!;
         string[] shown = [$"{ClusterKey.Parse(null, Identities.Key)}", $"{identity}", $"{options}"];
         Assert.All(shown, text => Assert.DoesNotContain(Identities.Key[..8], text, StringComparison.OrdinalIgnoreCase));
     }

@@ -41,7 +41,7 @@ public class RefusalTests
         await IsRefused(client, wrongServer.Address, found);
         Assert.Contains($"rejects the certificate of this side: {told}", await wrongServer.OfClient(), StringComparison.Ordinal);
 
-        NodeIdentity Wrong(string name) => fault switch
+        WorkerIdentity Wrong(string name) => fault switch
         {
             "another authority" => Identities.OfAnotherAuthority(name),
             "expired" => Identities.Expired(name),
@@ -148,7 +148,7 @@ public class RefusalTests
     [Fact]
     public async Task A_certificate_that_was_renewed_is_valid_until_it_expires()
     {
-        NodeIdentity before = Identities.Member("w2");
+        WorkerIdentity before = Identities.Member("w2");
         _ = Identities.Member("w2");
         await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
         await using var client = new TlsNode("w2", before, 1);
@@ -162,7 +162,7 @@ public class RefusalTests
     public async Task A_connection_outlives_the_certificate_that_it_was_made_with()
     {
         await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
-        NodeIdentity w2 = Identities.Member("w2");
+        WorkerIdentity w2 = Identities.Member("w2");
         using RawClient before = await RawClient.Connect(server.Address.Port, w2);
         Assert.Equal(MessageType.Pong, (await before.Ask(Frames.Request(MessageType.Ping, "w2"))).Type);
         server.Time.Skip(TimeSpan.FromDays(2));

@@ -10,7 +10,7 @@ internal sealed class TlsNode : IAsyncDisposable
 {
     private readonly float[] _values;
 
-    public TlsNode(string name, NodeIdentity? identity, float value, Func<DpwaOptions, DpwaOptions>? change = null, int length = 100)
+    public TlsNode(string name, WorkerIdentity? identity, float value, Func<DpwaOptions, DpwaOptions>? change = null, int length = 100)
     {
         Name = name;
         _values = [.. Enumerable.Repeat(value, length)];

@@ -13,7 +13,7 @@ public class HostTopologyTests
     {
         (RoundFigures random, RoundFigures hosts) = (Run("random", 8), Run("hosts", 8));
         Assert.InRange(hosts.Loss, 0, 1.01 * random.Loss);
-        Assert.InRange(hosts.BytesPerNode, 1, random.BytesPerNode / 5);
+        Assert.InRange(hosts.BytesPerWorker, 1, random.BytesPerWorker / 5);
     }
 
     [Theory]

@@ -16,19 +16,19 @@ public class OfferFaultTests
     [Fact]
     public void A_push_sum_conserves_weight_and_mass()
     {
-        VirtualCluster cluster = Cluster(ExchangeKind.PushSum, seed: 1);
+        VirtualCluster cluster = Cluster("gosgd", seed: 1);
         double mass = Mass();
         for (int round = 0; round < 60; round++)
         {
             Round(cluster);
-            Assert.Equal(1, Enumerable.Range(0, Workers).Sum(i => cluster.Node(i).Worker.Clock.Weight), 12);
+            Assert.Equal(1, Enumerable.Range(0, Workers).Sum(i => cluster[i].Worker.Clock.Weight), 12);
             Assert.Equal(mass, Mass(), 5);
         }
 
         Assert.All(Enumerable.Range(0, Workers), i => Assert.Equal(mass, cluster.Model(i).Values()[0], 1e-2));
 
 
-        double Mass() => Enumerable.Range(0, Workers).Sum(i => cluster.Node(i).Worker.Clock.Weight * cluster.Model(i).Values()[0]);
+        double Mass() => Enumerable.Range(0, Workers).Sum(i => cluster[i].Worker.Clock.Weight * cluster.Model(i).Values()[0]);
     }
 
     /// <summary>
@@ -55,7 +55,7 @@ public class OfferFaultTests
             float[] values = cluster.Model(survivor).Values().ToArray();
             Assert.True(values.All(v => v == survivor) || values.All(v => v == 0.5f), $"at {at} ms: {string.Join(' ', values)}");
             seen.Add(values[0]);
-            Assert.False(cluster.Node(survivor).Worker.Model!.Replica.Newest!.IsLeased);
+            Assert.False(cluster[survivor].Worker.Model!.Replica.Newest!.IsLeased);
         }
 
         Assert.Equal(2, seen.Count);
@@ -79,29 +79,29 @@ public class OfferFaultTests
     /// are back.
     /// </summary>
     [Theory]
-    [InlineData(ExchangeKind.PushSum)]
-    [InlineData(ExchangeKind.Swap)]
-    public void Peers_that_are_removed_in_the_middle_of_an_exchange_leave_nothing_behind(ExchangeKind kind)
+    [InlineData("gosgd")]
+    [InlineData("ad-psgd")]
+    public void Peers_that_are_removed_in_the_middle_of_an_exchange_leave_nothing_behind(string method)
     {
         for (int moment = 0; moment < 12; moment++)
         {
-            VirtualCluster cluster = Cluster(kind, seed: moment);
+            VirtualCluster cluster = Cluster(method, seed: moment);
             Round(cluster);
             for (int i = 0; i < Workers; i++)
                 cluster.UpdateSend(i, 1);
             cluster.Run(TimeSpan.FromMilliseconds(moment * 0.7));
-            WorkerParts worker = cluster.Node(0).Worker;
+            WorkerParts worker = cluster[0].Worker;
             for (int other = 1; other < Workers; other++)
                 Assert.True(worker.Endpoint.RemovePeer($"w{other}"));
             cluster.Run(TimeSpan.FromMinutes(1));
-            Assert.False(cluster.Node(0).Worker.Model!.Replica.Newest!.IsLeased);
+            Assert.False(cluster[0].Worker.Model!.Replica.Newest!.IsLeased);
             cluster.UpdateWait(0, 1);
 
             for (int other = 1; other < Workers; other++)
                 worker.Endpoint.AddPeer(new WorkerAddress($"w{other}", "virtual", 45_000 + other));
             cluster.UpdateSend(0, 1);
             cluster.Run(Step);
-            Assert.Equal(1, cluster.Node(0).Worker.Endpoint.Peers.Statuses(cluster.Now).Count(peer => peer.BytesSent > 0));
+            Assert.Equal(1, cluster[0].Worker.Endpoint.Peers.Statuses(cluster.Now).Count(peer => peer.BytesSent > 0));
         }
     }
 
@@ -119,15 +119,15 @@ public class OfferFaultTests
         return cluster;
     }
 
-    private static VirtualCluster Cluster(ExchangeKind kind, int seed)
+    private static VirtualCluster Cluster(string method, int seed)
     {
         var cluster = new VirtualCluster(
             new DpwaOptions
             {
-                Method = "dpwa",
+                Method = method,
                 Workers = [.. Enumerable.Range(0, Workers).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
                 Timeout = TimeSpan.FromMilliseconds(200),
-                Exchange = kind,
+                FetchProbability = 1,
             },
             ParameterLayout.Flat(3),
             seed);

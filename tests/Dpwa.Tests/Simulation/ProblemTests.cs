@@ -10,7 +10,7 @@ public class ProblemTests
     {
         // With a single sample, the step is the gradient of the whole loss.
         LabelledData data = Read("a,b,target\n0.5,-1,2\n");
-        IProblem problem = new ProblemSettings { Kind = ProblemKind.Logistic, Data = data, LearningRate = 1 }.Create(nodes: 1, seed: 1);
+        IProblem problem = new ProblemSettings { Kind = ProblemKind.Logistic, Data = data, LearningRate = 1 }.Create(workers: 1, seed: 1);
         float[] x = [.. Enumerable.Range(0, problem.Dimension).Select(i => (float)Math.Sin(i))];
         double[] before = [.. x.Select(v => (double)v)];
         Assert.Equal(problem.Loss(before), problem.Step(0, x), 1e-5);
@@ -34,7 +34,7 @@ public class ProblemTests
             Noise = 2,
             LearningRate = 0.5,
             Dimension = 2000,
-        }.Create(nodes: 2, seed: 1);
+        }.Create(workers: 2, seed: 1);
         float[] x = new float[2000], y = new float[2000];
         problem.Step(0, x);
         problem.Step(1, y);
@@ -62,7 +62,7 @@ public class ProblemTests
 
     [Fact]
     public void Each_node_needs_a_sample() => Assert.Throws<SimulationException>(() =>
-        new ProblemSettings { Kind = ProblemKind.Logistic, Data = LabelledData.Synthetic(2, 10, 1) }.Create(nodes: 11, seed: 1));
+        new ProblemSettings { Kind = ProblemKind.Logistic, Data = LabelledData.Synthetic(2, 10, 1) }.Create(workers: 11, seed: 1));
 
     [Theory]
     [InlineData("")]

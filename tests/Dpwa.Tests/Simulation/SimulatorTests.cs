@@ -29,7 +29,7 @@ public class SimulatorTests
     {
         SimulationResult result = Simulator.Run(Settings);
         Assert.Equal([.. Enumerable.Range(0, 21).Select(round => 8.0 * round)], result.Rounds.Select(f => f.Steps));
-        Assert.Equal(BytesOfPull * 20, result.Rounds[^1].BytesPerNode);
+        Assert.Equal(BytesOfPull * 20, result.Rounds[^1].BytesPerWorker);
         Assert.Equal(20, result.Rounds[^1].Time);
     }
 
@@ -68,7 +68,7 @@ public class SimulatorTests
         Assert.True(result.Rounds[0].ConsensusDistance > 1);
         Assert.True(result.Rounds[1].ConsensusDistance < 1e-12);
         Assert.True(result.Rounds[1].Loss < 1e-12);
-        Assert.Equal(2 * 7.0 / 8 * 64, result.Rounds[1].BytesPerNode, 9);
+        Assert.Equal(2 * 7.0 / 8 * 64, result.Rounds[1].BytesPerWorker, 9);
     }
 
     [Fact]
@@ -135,7 +135,7 @@ public class SimulatorTests
     public void Only_one_node_a_round_exchanges_when_told_so()
     {
         SimulationResult result = Simulator.Run(Settings with { Options = Settings.Options with { Rule = new OnePairRule() } });
-        Assert.Equal(20 * BytesOfPull / 8, result.Rounds[^1].BytesPerNode);
+        Assert.Equal(20 * BytesOfPull / 8, result.Rounds[^1].BytesPerWorker);
     }
 
     [Theory]

@@ -20,7 +20,7 @@ public class VirtualNetworkTests
             Assert.Equal(UpdateOutcome.Averaged, cluster.UpdateWait(0, 1).Outcome);
         }
 
-        Assert.Equal(0, cluster.Node(0).Worker.Endpoint.Peers.Statuses(cluster.Now)[0].Failures);
+        Assert.Equal(0, cluster[0].Worker.Endpoint.Peers.Statuses(cluster.Now)[0].Failures);
     }
 
     [Theory]

@@ -19,7 +19,7 @@ public class StatusTests
     {
         await using var mesh = Mesh.Published(2, i => [i, i, i]);
         float[] values = [0, 0, 0];
-        using NodeQuery query = Query(mesh.Workers[0]);
+        using WorkerQuery query = Query(mesh.Workers[0]);
         WorkerStatus first = await Ask(query, withSketch: true);
         Assert.Equal(("w1", 1L, 1d), (first.Name, first.Round, first.Clock));
         ExchangeRecord alone = Assert.Single(first.Exchanges);
@@ -76,7 +76,7 @@ public class StatusTests
     {
         await using var mesh = Mesh.Published(2, i => [i == 0 ? 1 : 4, 0, 0]);
         await using var fresh = Mesh.Start(1, Mesh.Options with { TimeProvider = new PatientTime() });
-        using NodeQuery one = Query(mesh.Workers[0]), two = Query(mesh.Workers[1]), three = Query(fresh.Workers[0]);
+        using WorkerQuery one = Query(mesh.Workers[0]), two = Query(mesh.Workers[1]), three = Query(fresh.Workers[0]);
         WorkerStatus[] all = [await Ask(one, withSketch: true), await Ask(two, withSketch: true), await Ask(three, withSketch: true)];
         Assert.Equal(1.5, ConsensusDistance.Estimate(all)!.Value, 1e-6);
         Assert.Empty((await Ask(one)).Sketch);
@@ -110,7 +110,7 @@ public class StatusTests
         var node = new WorkerAddress("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1, new Random()));
         var options = new DpwaOptions { Workers = [node], TimeProvider = new PatientTime() };
         var first = new DpwaConnection("w1", options);
-        using NodeQuery query = Query(first);
+        using WorkerQuery query = Query(first);
         first.UpdateSend([1], 1);
         first.UpdateWait([1], 1);
         WorkerStatus before = await Ask(query);
@@ -139,7 +139,7 @@ public class StatusTests
             while (true)
                 await visit.Send(Frames.Reply(await visit.Request(), MessageType.Status, HostilePeer.Name), Encoding.UTF8.GetBytes(body));
         });
-        using NodeQuery query = Query(evil.Node);
+        using WorkerQuery query = Query(evil.Node);
         TransportException e = await Assert.ThrowsAsync<TransportException>(() => Ask(query, withSketch: true));
         Assert.EndsWith("an invalid status", e.Message, StringComparison.Ordinal);
     }
@@ -204,13 +204,13 @@ public class StatusTests
     private static WorkerStatus? Read(string members) => WorkerStatus.TryDecode(Encoding.UTF8.GetBytes(
         $$"""{"incarnation":1,"process":1,"started":"2026-01-01T00:00:00Z","now":"2026-01-01T00:00:00Z",{{members}}}"""));
 
-    private static Task<WorkerStatus> Ask(NodeQuery query, bool withSketch = false) =>
+    private static Task<WorkerStatus> Ask(WorkerQuery query, bool withSketch = false) =>
         query.AskAsync(withSketch, TestContext.Current.CancellationToken);
 
-    private static NodeQuery Query(DpwaConnection worker) =>
+    private static WorkerQuery Query(DpwaConnection worker) =>
         Query(new WorkerAddress(worker.Status.Name, "127.0.0.1", Pair.PortOf(worker.ListenEndPoint)));
 
-    private static NodeQuery Query(WorkerAddress node)
+    private static WorkerQuery Query(WorkerAddress node)
     {
         DpwaOptions options = Mesh.Options with { Workers = [node] };
         return new(new SocketHost(options, identity: null), identity: "", node, options);

@@ -25,22 +25,22 @@ internal static class Identities
     }
 
     /// <summary>Returns the identity of a member that has the cluster key.</summary>
-    public static NodeIdentity Of(string name, string cluster = "", string key = Key) =>
+    public static WorkerIdentity Of(string name, string cluster = "", string key = Key) =>
         ClusterKey.Parse(path: null, key).Mint(cluster, name);
 
     /// <summary>Returns the identity of a member with a certificate that is valid today.</summary>
-    public static NodeIdentity Member(string name) => Certified(name, Now.AddDays(-1), Now.AddDays(1));
+    public static WorkerIdentity Member(string name) => Certified(name, Now.AddDays(-1), Now.AddDays(1));
 
-    public static NodeIdentity Expired(string name) => Certified(name, Now.AddDays(-30), Now.AddDays(-20));
+    public static WorkerIdentity Expired(string name) => Certified(name, Now.AddDays(-30), Now.AddDays(-20));
 
-    public static NodeIdentity NotYetValid(string name) => Certified(name, Now.AddDays(20), Now.AddDays(30));
+    public static WorkerIdentity NotYetValid(string name) => Certified(name, Now.AddDays(20), Now.AddDays(30));
 
     /// <summary>
     /// Returns an identity that is signed by another authority of the same name. It trusts the same certificates as the
     /// members.
     /// </summary>
-    public static NodeIdentity OfAnotherAuthority(string name) =>
-        new(name, Certificates.Node(NewAuthority("Dpwa cluster authority"), name, NewKey(), Now.AddDays(-1), Now.AddDays(1)), Authority);
+    public static WorkerIdentity OfAnotherAuthority(string name) =>
+        new(name, Certificates.Worker(NewAuthority("Dpwa cluster authority"), name, NewKey(), Now.AddDays(-1), Now.AddDays(1)), Authority);
 
     /// <summary>
     /// Returns a member's certificate, and one for another name that this member has signed. Members must not sign
@@ -49,7 +49,7 @@ internal static class Identities
     public static (X509Certificate2 Signed, X509Certificate2 Member) SignedByMember(string name)
     {
         ECDsa memberKey = NewKey();
-        X509Certificate2 member = Certificates.Node(Authority, "w9", memberKey, Now.AddDays(-1), Now.AddDays(1));
+        X509Certificate2 member = Certificates.Worker(Authority, "w9", memberKey, Now.AddDays(-1), Now.AddDays(1));
         ECDsa key = NewKey();
         var request = new CertificateRequest($"CN={name}", key, HashAlgorithmName.SHA256);
         X509Certificate2 signed = request.Create(
@@ -58,7 +58,7 @@ internal static class Identities
     }
 
     /// <summary>Returns an identity whose certificate is for another purpose.</summary>
-    public static NodeIdentity ForAnotherUse(string name)
+    public static WorkerIdentity ForAnotherUse(string name)
     {
         ECDsa key = NewKey();
         var request = new CertificateRequest($"CN={name}", key, HashAlgorithmName.SHA256);
@@ -70,7 +70,7 @@ internal static class Identities
     }
 
     /// <summary>Returns an identity whose certificate has the given subject.</summary>
-    public static NodeIdentity WithSubject(string name, string subject)
+    public static WorkerIdentity WithSubject(string name, string subject)
     {
         ECDsa key = NewKey();
         var request = new CertificateRequest(subject, key, HashAlgorithmName.SHA256);
@@ -80,10 +80,10 @@ internal static class Identities
         return Signed(name, request, key);
     }
 
-    private static NodeIdentity Certified(string name, DateTimeOffset from, DateTimeOffset until) =>
-        new(name, Certificates.Node(Authority, name, NewKey(), from, until), Authority);
+    private static WorkerIdentity Certified(string name, DateTimeOffset from, DateTimeOffset until) =>
+        new(name, Certificates.Worker(Authority, name, NewKey(), from, until), Authority);
 
-    private static NodeIdentity Signed(string name, CertificateRequest request, ECDsa key) =>
+    private static WorkerIdentity Signed(string name, CertificateRequest request, ECDsa key) =>
         new(name, request.Create(Authority, Now.AddDays(-1), Now.AddDays(1), [1, 2, 3]).CopyWithPrivateKey(key), Authority);
 
     private static X509Certificate2 NewAuthority(string name) =>

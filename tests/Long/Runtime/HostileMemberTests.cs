@@ -7,7 +7,7 @@ namespace Dpwa.Long.Tests.Runtime;
 /// <summary>Runs the tests of clients that misbehave with clients that have a valid certificate.</summary>
 public class HostileMemberTests : HostileClientSuite
 {
-    private static readonly NodeIdentity Client = Identities.Of("client");
+    private static readonly WorkerIdentity Client = Identities.Of("client");
 
     private protected override Task<RawClient> Connect(AttackedWorker worker) => RawClient.Connect(worker.Port, Client);
 

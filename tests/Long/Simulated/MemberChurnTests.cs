@@ -53,11 +53,11 @@ public class MemberChurnTests(ITestOutputHelper output)
                 listed.Add(all[lost]);
             }
 
-            listed.RemoveAll(worker => now - worker.Died >= MemberFolder.Lifetime);
+            listed.RemoveAll(worker => now - worker.Died >= FolderDiscovery.Lifetime);
             foreach (Worker worker in all.Where(worker => worker.NextLook <= now))
             {
-                worker.Peers = [.. listed.Where(other => other != worker && MemberWatch.ArePeers(worker.Id, other.Id, listed.Count))];
-                worker.NextLook = now + MemberWatch.Interval(listed.Count, random);
+                worker.Peers = [.. listed.Where(other => other != worker && DiscoveryWatch.ArePeers(worker.Id, other.Id, listed.Count))];
+                worker.NextLook = now + DiscoveryWatch.Interval(listed.Count, random);
                 bytes += listed.Count * EntryLength(worker.Name);
             }
 

@@ -12,7 +12,7 @@ namespace Dpwa.Fuzz.Targets.Files;
 internal sealed partial class ConfigurationTarget : FuzzTarget
 {
     private const string AllKeys = """
-        nodes:
+        workers:
         - &n {name: w1, host: localhost, port: 45000, listen: "::"}
         - {<<: *n, name: "w 2", port: 45001}
         - {name: 3, host: 10.0.0.1, port: 8080}
@@ -25,7 +25,6 @@ internal sealed partial class ConfigurationTarget : FuzzTarget
         loss: {}
         divergence_threshold: .2
         method: dpwa
-        exchange: pull
         topology: hosts
         exchange_every: 2
         transport: shared_memory
@@ -73,7 +72,7 @@ internal sealed partial class ConfigurationTarget : FuzzTarget
             string.Concat(AllKeys.Split('\n').Where(l => l.Length > 0).Select(l => l.StartsWith('-') ? $"  {l}\n" : $"- {l}\n")));
         foreach (string method in GossipMethods.Names)
             yield return Encoding.UTF8.GetBytes(
-                $"nodes: [{{name: a, host: b, port: 1}}, {{name: c, host: b, port: 2}}]\nmethod: {method}\n");
+                $"workers: [{{name: a, host: b, port: 1}}, {{name: c, host: b, port: 2}}]\nmethod: {method}\n");
         string root = Path.Combine(Tests, "..");
         yield return File.ReadAllBytes(Path.Combine(root, "samples", "config.yaml"));
         foreach (string page in Directory.EnumerateFiles(Path.Combine(root, "docs"), "*.md").Order(StringComparer.Ordinal))
@@ -109,8 +108,8 @@ internal sealed partial class ConfigurationTarget : FuzzTarget
                 foreach (
                     int line in e.Errors.Select(error => error.Line).Distinct().Where(l => l > 0 && l <= lines.Count).OrderDescending())
                     lines.RemoveAt(line - 1);
-                if (e.Message.Contains("nodes is missing", StringComparison.Ordinal))
-                    lines.Insert(0, "nodes: [{name: w1, host: localhost, port: 45000}]");
+                if (e.Message.Contains("workers is missing", StringComparison.Ordinal))
+                    lines.Insert(0, "workers: [{name: w1, host: localhost, port: 45000}]");
             }
             catch (Exception)
             {

@@ -27,7 +27,8 @@ internal sealed class AddressListTarget : FuzzTarget
     {
         if (AddressList.TryDecode(input, Workers) is not { } nodes)
             return false;
-        Require(nodes.Select(node => Places.IndexOf(node.Name, Workers)).OfType<int>().Distinct().Count() == nodes.Count, "a wrong name");
+        Require(
+            nodes.Select(node => WorkerNames.IndexOf(node.Name, Workers)).OfType<int>().Distinct().Count() == nodes.Count, "a wrong name");
         foreach (WorkerAddress node in nodes)
             ForPeople.Check(node.Address);
         byte[] again = AddressList.Encode(nodes);

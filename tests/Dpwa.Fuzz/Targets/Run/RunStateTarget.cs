@@ -32,7 +32,7 @@ internal sealed class RunStateTarget : FuzzTarget
         }
 
         var cluster = new VirtualCluster(Options, FrameBytes.Layout, seed: 1);
-        WorkerParts worker = cluster.Node(0).Worker;
+        WorkerParts worker = cluster[0].Worker;
         RunCheckpoint.Import(state, worker.Clock, worker.Heartbeats);
         cluster.UpdateSend(0, loss: 1);
         cluster.UpdateWait(0, loss: 1);

@@ -17,18 +17,18 @@ internal sealed class Session
 
     private readonly SessionSettings _settings;
     private readonly VirtualCluster _cluster;
-    private readonly VirtualNode _worker;
+    private readonly VirtualWorker _worker;
     private readonly HostilePeer _peer;
 
     public Session(SessionSettings settings, ReadOnlyMemory<byte> input)
     {
         (_settings, _peer) = (settings, new(settings, input));
         _cluster = new VirtualCluster(settings.Options, FrameBytes.Layout, seed: 1) { Faults = _ => new() { Window = settings.Window } };
-        _worker = _cluster.Node(0);
+        _worker = _cluster[0];
 
         // Only the machine of the second worker is needed. The input speaks in its place.
-        _cluster.Node(1).Worker.Close();
-        _cluster.Node(1).Host.Accept = duplex => _peer.TalkAsync(duplex, begins: false);
+        _cluster[1].Worker.Close();
+        _cluster[1].Host.Accept = duplex => _peer.TalkAsync(duplex, begins: false);
     }
 
     /// <summary>Whether the worker has exchanged.</summary>
@@ -44,7 +44,7 @@ internal sealed class Session
         for (int step = 0; step < 3; step++)
         {
             if (_settings.Has(SessionSettings.Asks) && _peer.HasMore)
-                _cluster.Node(1).Host.Run(AskAsync);
+                _cluster[1].Host.Run(AskAsync);
             Step();
             _cluster.Run(_settings.Options.Timeout);
         }
@@ -90,7 +90,7 @@ internal sealed class Session
     }
 
     private async ValueTask AskAsync() =>
-        await _peer.TalkAsync(await _cluster.Node(1).Host.ConnectAsync(_settings.Options.Workers[0]).ConfigureAwait(false), begins: true)
+        await _peer.TalkAsync(await _cluster[1].Host.ConnectAsync(_settings.Options.Workers[0]).ConfigureAwait(false), begins: true)
             .ConfigureAwait(false);
 
     /// <summary>Lets time pass until something has ended, which must not take longer than the worker promises.</summary>

@@ -16,7 +16,7 @@ internal sealed class DecisionJudge(Evidence evidence)
     private readonly Dictionary<(ulong Incarnation, ulong Peer), int> _inARow = [];
     private int _takeovers;
 
-    public void Committing(VirtualNode node, in ExchangePlan plan, in MessageHeader theirs, Snapshot own)
+    public void Committing(VirtualWorker node, in ExchangePlan plan, in MessageHeader theirs, Snapshot own)
     {
         if (plan.Action == ExchangeAction.Donate)
             Assert.True(own.Ledger.Work > theirs.Work, "a worker wants to replace a model that has more work");
@@ -39,7 +39,7 @@ internal sealed class DecisionJudge(Evidence evidence)
     public void Joined(int worker, double[] own, in BootstrapResult result)
     {
         (double[] now, int count) = (evidence.Model(worker), evidence.Values.ModelCount);
-        ulong self = evidence.Cluster.Node(worker).Worker.Endpoint.Incarnation;
+        ulong self = evidence.Cluster[worker].Worker.Endpoint.Incarnation;
         IEnumerable<double[]> sources =
             result.HasModel ? evidence.Published.Where(pair => pair.Key.Incarnation != self).Select(pair => pair.Value) : [own];
         Assert.True(sources.Any(source => source.AsSpan(0, count).SequenceEqual(now.AsSpan(0, count))), "a late joiner has a torn model");
@@ -47,7 +47,7 @@ internal sealed class DecisionJudge(Evidence evidence)
         _takeovers += result.HasModel ? 1 : 0;
     }
 
-    public void Decided(VirtualNode node, in MessageHeader theirs, Snapshot own, CommitOutcome outcome)
+    public void Decided(VirtualWorker node, in MessageHeader theirs, Snapshot own, CommitOutcome outcome)
     {
         Assert.True(evidence.Plan.HasFaults || outcome == CommitOutcome.Applied, $"without faults, a commit is {outcome}");
         evidence.Count(Occurrence.StalePlan, outcome == CommitOutcome.Stale);

@@ -29,7 +29,7 @@ internal sealed class Evidence(ClusterPlan plan, VirtualCluster cluster, ModelVa
 
     public double[] Model(int worker) => values.Of(cluster.Model(worker));
 
-    public double[] Of(VirtualNode node, Snapshot snapshot) => Published[(node.Worker.Endpoint.Incarnation, snapshot.Sequence)];
+    public double[] Of(VirtualWorker node, Snapshot snapshot) => Published[(node.Worker.Endpoint.Incarnation, snapshot.Sequence)];
 
     public double[] Of(in MessageHeader theirs) => Published[(theirs.Incarnation, theirs.Sequence)];
 

@@ -14,7 +14,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
     /// <summary>The swaps that only one side has decided so far, by the snapshots that have crossed.</summary>
     private readonly Dictionary<(ulong Worker, ulong Own, ulong Peer, ulong Theirs), Side> _halves = [];
 
-    public void Committing(VirtualNode node, in ExchangePlan plan, in MessageHeader theirs, Snapshot own, Snapshot? next)
+    public void Committing(VirtualWorker node, in ExchangePlan plan, in MessageHeader theirs, Snapshot own, Snapshot? next)
     {
         if (plan.Action == ExchangeAction.Merge)
             return;
@@ -52,7 +52,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
     }
 
     /// <summary>Notes the side of a swap that has arrived whole and was not applied.</summary>
-    public void Decided(VirtualNode node, in MessageHeader theirs, Snapshot own, CommitOutcome outcome)
+    public void Decided(VirtualWorker node, in MessageHeader theirs, Snapshot own, CommitOutcome outcome)
     {
         if (!new CommitResult(outcome).IsApplied)
             Match(node, theirs, own, new(node.Host.Index, HasAveraged: false, [], [], [], default));
@@ -64,7 +64,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
         Assert.True(evidence.Plan.HasFaults || _halves.Count == 0, "without faults, an exchange has changed only one side");
 
         // A peer that has confirmed a model and then misses the receipt says so, unless it has died.
-        ulong[] alive = [.. Enumerable.Range(0, evidence.Plan.Workers).Select(i => evidence.Cluster.Node(i).Worker.Endpoint.Incarnation)];
+        ulong[] alive = [.. Enumerable.Range(0, evidence.Plan.Workers).Select(i => evidence.Cluster[i].Worker.Endpoint.Incarnation)];
         Assert.True(
             _halves.Keys.Count(key => alive.Contains(key.Peer)) <= evidence.Plan.Logs.Of(LogIds.OneSidedSwap).Count,
             "an exchange has changed only one side, and the other has not reported it");
@@ -125,7 +125,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
         _values.Rounding(i, ModelValues.Largest(side.Own[i], side.Before[i], side.After[i], theirs[i]));
 
     /// <summary>Finds the other side of a swap. If both have averaged, the sum of their states is conserved, quantized or not.</summary>
-    private void Match(VirtualNode node, in MessageHeader theirs, Snapshot own, Side side)
+    private void Match(VirtualWorker node, in MessageHeader theirs, Snapshot own, Side side)
     {
         evidence.Active.Add(side.Worker);
         evidence.Count(Occurrence.Exchange);
@@ -160,7 +160,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
     /// <summary>
     /// A gift moves the state by its share of the weight. The giver may have published again since its offer, and then gives that.
     /// </summary>
-    private void JudgeGift(VirtualNode node, in MessageHeader theirs, double[] before, double[] after)
+    private void JudgeGift(VirtualWorker node, in MessageHeader theirs, double[] before, double[] after)
     {
         double factor = theirs.Weight / (node.Worker.Clock.Weight + theirs.Weight);
         bool isRight = false;

@@ -100,5 +100,5 @@ internal sealed class MergeJudge(Evidence evidence)
             && _workers.All(worker => Policies(worker).Outliers.CanJudge && Policies(worker).Outliers.TimesUsual(distance * distance) > 50);
     }
 
-    private WorkerPolicies Policies(int worker) => evidence.Cluster.Node(worker).Worker.Model!.Policies;
+    private WorkerPolicies Policies(int worker) => evidence.Cluster[worker].Worker.Model!.Policies;
 }

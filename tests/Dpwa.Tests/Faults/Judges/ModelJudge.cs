@@ -9,7 +9,7 @@ namespace Dpwa.Tests.Faults.Judges;
 /// Judges the live model of one process. It is the sum of all changes, by steps and by exchanges, since a takeover or a load last
 /// replaced it.
 /// </summary>
-internal sealed class ModelJudge(Evidence evidence, VirtualNode node)
+internal sealed class ModelJudge(Evidence evidence, VirtualWorker node)
 {
     private readonly ModelValues _values = evidence.Values;
     private readonly double _epsilon = evidence.Plan.Layout.Tensors.Max(tensor => tensor.Type.Epsilon());

@@ -10,7 +10,7 @@ namespace Dpwa.Tests.Faults.Judges;
 /// Judges what the outer optimizer of one process does between a commit and its publication. The other judges see the plain average, which
 /// conserves the sum of the states s. This one checks that each outer step conserves <c>φ + u + G·(s − φ)</c>.
 /// </summary>
-internal sealed class OuterJudge(Evidence evidence, VirtualNode node)
+internal sealed class OuterJudge(Evidence evidence, VirtualWorker node)
 {
     private readonly ModelValues _values = evidence.Values;
 

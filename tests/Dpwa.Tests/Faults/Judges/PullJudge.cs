@@ -13,7 +13,7 @@ internal sealed class PullJudge(Evidence evidence, DecisionJudge decisions)
     public void Sending(double loss, double[] model) => _byLoss[loss] = model;
 
     /// <summary>Judges the end of a step, given the model and its work before it.</summary>
-    public void Waited(VirtualNode node, double[] before, float work, in UpdateResult result)
+    public void Waited(VirtualWorker node, double[] before, float work, in UpdateResult result)
     {
         int worker = node.Host.Index;
         double[] now = evidence.Model(worker);

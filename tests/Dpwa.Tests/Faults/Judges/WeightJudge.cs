@@ -9,7 +9,7 @@ internal sealed class WeightJudge(Evidence evidence)
     private double _total = 1;
     private bool _hasLostWeight;
 
-    public void Dies(int worker) => (_total, _hasLostWeight) = (_total - evidence.Cluster.Node(worker).Worker.Clock.Weight, true);
+    public void Dies(int worker) => (_total, _hasLostWeight) = (_total - evidence.Cluster[worker].Worker.Clock.Weight, true);
 
     public void Restarts() => _total += 1.0 / evidence.Plan.Workers;
 
@@ -17,7 +17,7 @@ internal sealed class WeightJudge(Evidence evidence)
     {
         if (evidence.Plan.Options.Exchange != ExchangeKind.PushSum)
             return;
-        double sum = Enumerable.Range(0, evidence.Plan.Workers).Select(evidence.Cluster.Node)
+        double sum = Enumerable.Range(0, evidence.Plan.Workers).Select(i => evidence.Cluster[i])
             .Sum(n => n.Host.IsDown ? 0 : n.Worker.Clock.Weight);
         bool isWhole = isQuiet && !_hasLostWeight && evidence.Plan.Logs.Of(LogIds.OneSidedSwap).Count == 0;
         if (sum > _total + 1e-9 || (isWhole && sum < 1 - 1e-9))

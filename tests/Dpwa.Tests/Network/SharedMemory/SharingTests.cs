@@ -65,7 +65,7 @@ public class SharingTests
         WorkerAddress[] nodes = [new("w1", "127.0.0.1", port), new("w2", "127.0.0.1", port + 1)];
         string config = folder.Write(
             "dpwa.yaml",
-            $"method: ad-psgd\ntransport: shared_memory\nnodes:\n- {{name: w1, host: 127.0.0.1, port: {port}}}\n"
+            $"method: ad-psgd\ntransport: shared_memory\nworkers:\n- {{name: w1, host: 127.0.0.1, port: {port}}}\n"
                 + $"- {{name: w2, host: 127.0.0.1, port: {port + 1}}}\n");
         await using var worker = new DpwaConnection("w1", Options with { Workers = nodes, Transport = TransportChoice.SharedMemory });
         float[] model = new float[Length];

@@ -13,7 +13,7 @@ namespace Dpwa.StateTransfer;
 /// Replaces stale weights with a model that is too large for one exchange. The training goes on meanwhile. At first, this worker does not
 /// exchange, because its model is about to be replaced. But the model may never arrive, so that lasts for one timeout at most.
 /// </summary>
-internal sealed class BackgroundTakeover(
+internal sealed class BackgroundTransfer(
     RpcEndpoint endpoint, ModelTransfer transfer, ReplicaClock clock, DecisionLog decisions, StepResults results)
 {
     /// <summary>After a takeover that has failed, the next one from that peer waits so many times as long as it took.</summary>
@@ -87,7 +87,7 @@ internal sealed class BackgroundTakeover(
         bool isDone = false;
         try
         {
-            isDone = await TakeOverAsync(peer, loads).ConfigureAwait(false);
+            isDone = await TransferStateAsync(peer, loads).ConfigureAwait(false);
         }
         finally
         {
@@ -96,7 +96,7 @@ internal sealed class BackgroundTakeover(
         }
     });
 
-    private async Task<bool> TakeOverAsync(PeerRecord peer, byte loads)
+    private async Task<bool> TransferStateAsync(PeerRecord peer, byte loads)
     {
         // Weights that the program loads meanwhile are not the ones that the decision was about.
         bool IsWanted() => !endpoint.IsEnding && !endpoint.IsClosing && clock.Version.Loads == loads;
@@ -104,7 +104,7 @@ internal sealed class BackgroundTakeover(
         var request = new DownloadRequest("to take it over", MessageHeader.Copy) { IsWanted = IsWanted };
         using DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);
         if (model.Body is null && !model.Failure.IsNormal && IsWanted())
-            endpoint.Log.Visible.Sometimes("takeover failed", name)?.TakeoverFailed(name, model.Failure.Text);
+            endpoint.Log.Visible.Sometimes("takeover failed", name)?.StateTransferFailed(name, model.Failure.Text);
         if (model.Body is null || !IsWanted())
             return false;
 

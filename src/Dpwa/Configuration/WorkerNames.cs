@@ -6,7 +6,7 @@ namespace Dpwa.Configuration;
 /// The places of a training whose workers learn each other's addresses by gossip. A place is a name, w1 to wN, and a share of the data. All
 /// know these from the start, so no list from a peer can add a worker.
 /// </summary>
-internal static class Places
+internal static class WorkerNames
 {
     public const int MaxWorkers = 4096;
 
@@ -21,11 +21,11 @@ internal static class Places
             : null;
 
     /// <summary>Returns all workers of the options. With gossip, those that they do not list have no address.</summary>
-    public static IReadOnlyList<WorkerAddress> AllNodes(DpwaOptions options)
+    public static IReadOnlyList<WorkerAddress> AllWorkers(DpwaOptions options)
     {
         if (options.Discovery?.Gossip is not { } workers)
             return options.Workers;
-        var listed = options.Workers.ToDictionary(node => node.Name, StringComparer.Ordinal);
+        var listed = options.Workers.ToDictionary(worker => worker.Name, StringComparer.Ordinal);
         return [.. Enumerable.Range(0, workers).Select(NameOf).Select(name => listed.GetValueOrDefault(name) ?? new(name, "", 0))];
     }
 }

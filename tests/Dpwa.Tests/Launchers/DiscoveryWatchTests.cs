@@ -8,7 +8,7 @@ using Microsoft.Extensions.Time.Testing;
 namespace Dpwa.Tests.Launchers;
 
 /// <summary>Tests workers that find each other at run time.</summary>
-public sealed class MemberWatchTests : IDisposable
+public sealed class DiscoveryWatchTests : IDisposable
 {
     private readonly DirectoryInfo _directory = Directory.CreateTempSubdirectory("dpwa-members-");
     private readonly ConcurrentQueue<string> _warnings = [];
@@ -24,7 +24,7 @@ public sealed class MemberWatchTests : IDisposable
     public async Task A_worker_learns_which_others_join_leave_or_move()
     {
         var peers = new ConcurrentDictionary<string, string>();
-        var folder = new MemberFolder(_directory.FullName);
+        var folder = new FolderDiscovery(_directory.FullName);
         WorkerAddress first = new("a b/c", "10.0.0.1", 1), back = first with { Host = "fd00::2", Port = 2 };
         folder.Join(first);
         await using (Watch(new("self", "10.0.0.9", 9), peers))
@@ -46,7 +46,7 @@ public sealed class MemberWatchTests : IDisposable
     [Fact]
     public async Task Two_workers_with_one_name_are_reported()
     {
-        await using MemberWatch first = Watch(new("w1", "10.0.0.1", 1), new()), second = Watch(new("w1", "10.0.0.2", 1), new());
+        await using DiscoveryWatch first = Watch(new("w1", "10.0.0.1", 1), new()), second = Watch(new("w1", "10.0.0.2", 1), new());
         await Later(
             () => _warnings.Any(warning => warning.StartsWith("another worker is also called w1, at 10.0.0.", StringComparison.Ordinal)),
             "there is a warning");
@@ -55,14 +55,14 @@ public sealed class MemberWatchTests : IDisposable
     [Fact]
     public async Task A_name_is_refused_until_its_worker_has_left()
     {
-        DpwaOptions options = DpwaOptions.Parse($"members: {{folder: '{_directory.FullName}'}}") with
+        DpwaOptions options = DpwaOptions.Parse($"discovery: {{folder: '{_directory.FullName}'}}") with
         {
             Workers = [new("w1", "127.0.0.1", 0)],
             TimeProvider = _time,
         };
 
         // A worker that has failed after its reservation does not block the next attempt.
-        MemberFolder.Reserve(_directory.FullName, "w1");
+        FolderDiscovery.Reserve(_directory.FullName, "w1");
         await using (new DpwaConnection("w1", options))
         {
             DpwaConfigurationException error = Assert.Throws<DpwaConfigurationException>(() => new DpwaConnection("w1", options));
@@ -94,7 +94,7 @@ public sealed class MemberWatchTests : IDisposable
     [InlineData(24 * 60, "other w1")]
     public async Task A_worker_that_has_not_renewed_its_file_for_minutes_is_gone(int minutes, string workers)
     {
-        var folder = new MemberFolder(_directory.FullName);
+        var folder = new FolderDiscovery(_directory.FullName);
         folder.Join(new("other", "10.0.0.1", 1));
         File.SetLastWriteTimeUtc(_directory.GetFiles().Single().FullName, DateTime.UtcNow.AddMinutes(minutes));
         folder.Join(new("w1", "10.0.0.2", 1));
@@ -109,15 +109,15 @@ public sealed class MemberWatchTests : IDisposable
         Assert.SkipWhen(OperatingSystem.IsWindows(), "The command is one of a Unix shell.");
         Assert.Equal(
             ["w1 at 10.0.0.1:7", "w2 at host:8"],
-            (await new MemberCommand("echo w1 10.0.0.1 7; echo w2 host 8").ReadAsync(default)).Select(node => node.ToString()));
-        Assert.Equal("w2 at host:8", MemberCommand.Find("echo w1 10.0.0.1 7; echo w2 host 8", "w2")?.ToString());
+            (await new CommandDiscovery("echo w1 10.0.0.1 7; echo w2 host 8").ReadAsync(default)).Select(node => node.ToString()));
+        Assert.Equal("w2 at host:8", CommandDiscovery.Find("echo w1 10.0.0.1 7; echo w2 host 8", "w2")?.ToString());
         await Fails("echo no list >&2; exit 4", "it ended with exit code 4: no list");
         await Fails("exit 3", "it ended with exit code 3");
         await Fails("echo w1 a 7; echo w1 b 7", "it printed two lines for the worker 'w1'");
         await Fails("echo usage: list", "it printed 'usage: list' instead of NAME HOST PORT");
 
         static async Task Fails(string command, string why) =>
-            Assert.Equal(why, (await Assert.ThrowsAsync<IOException>(() => new MemberCommand(command).ReadAsync(default))).Message);
+            Assert.Equal(why, (await Assert.ThrowsAsync<IOException>(() => new CommandDiscovery(command).ReadAsync(default))).Message);
     }
 
     [Fact]
@@ -125,7 +125,7 @@ public sealed class MemberWatchTests : IDisposable
     {
         var peers = new ConcurrentDictionary<string, string>();
         int failures = 0;
-        await using MemberWatch watch = Watch(new("w1", "h", 1), peers, new FixedList(() =>
+        await using DiscoveryWatch watch = Watch(new("w1", "h", 1), peers, new FixedList(() =>
         {
             if (!peers.IsEmpty)
                 throw new IOException($"failure {++failures}");
@@ -139,7 +139,7 @@ public sealed class MemberWatchTests : IDisposable
     [Fact]
     public async Task Nobody_waits_for_a_list_that_is_not_read_any_more()
     {
-        MemberWatch watch = Watch(new("w1", "h", 1), new(), new FixedList(() => throw new IOException("no list")));
+        DiscoveryWatch watch = Watch(new("w1", "h", 1), new(), new FixedList(() => throw new IOException("no list")));
         Assert.False(watch.FirstRead.IsCompleted);
         await watch.DisposeAsync();
         await watch.FirstRead.WaitAsync(TestContext.Current.CancellationToken);
@@ -150,18 +150,18 @@ public sealed class MemberWatchTests : IDisposable
     public async Task A_host_name_tells_the_workers() =>
         Assert.Contains(
             "127.0.0.1 at 127.0.0.1:4000",
-            (await new MemberAddresses("localhost", 4000).ReadAsync(default)).Select(node => node.ToString()));
+            (await new DnsDiscovery("localhost", 4000).ReadAsync(default)).Select(node => node.ToString()));
 
     [Fact]
     public void A_worker_with_addresses_of_both_kinds_is_one_worker() =>
         Assert.Equal(
             ["10.0.0.7", "10.0.0.8"],
-            MemberAddresses.Of([.. "fd00::7 10.0.0.7 fd00::8 10.0.0.8".Split(' ').Select(IPAddress.Parse)], 1).Select(node => node.Name));
+            DnsDiscovery.Of([.. "fd00::7 10.0.0.7 fd00::8 10.0.0.8".Split(' ').Select(IPAddress.Parse)], 1).Select(node => node.Name));
 
     [Fact]
     public async Task Workers_that_know_nothing_but_a_folder_train_one_model()
     {
-        DpwaOptions options = DpwaOptions.Parse($"members: {{folder: '{_directory.FullName}'}}") with { TimeProvider = _time };
+        DpwaOptions options = DpwaOptions.Parse($"discovery: {{folder: '{_directory.FullName}'}}") with { TimeProvider = _time };
         await using DpwaConnection one = Join("one"), two = Join("two"), three = Join("three");
         DpwaConnection[] all = [one, two, three];
         float[][] models = [[0], [3], [6]];
@@ -189,7 +189,7 @@ public sealed class MemberWatchTests : IDisposable
     public async Task Missing_workers_are_reported_once(int workers, string? warning)
     {
         int looks = 0;
-        await using MemberWatch watch = new(
+        await using DiscoveryWatch watch = new(
             new FixedList(() => looks++), new("w1", "h", 1), workers, _ => { }, _ => { }, _warnings.Enqueue, _time);
         await Later(() => looks > 60, "it has looked for two minutes");
         Assert.Equal(warning is null ? [] : [warning], _warnings);
@@ -199,7 +199,7 @@ public sealed class MemberWatchTests : IDisposable
     public async Task A_worker_that_comes_back_waits_for_the_first_list_of_members()
     {
         string list = Path.Combine(_directory.FullName, "list");
-        DpwaOptions options = DpwaOptions.Parse($"members: {{command: 'cat {list} 2> /dev/null'}}") with { TimeProvider = _time };
+        DpwaOptions options = DpwaOptions.Parse($"discovery: {{command: 'cat {list} 2> /dev/null'}}") with { TimeProvider = _time };
         await using DpwaConnection other = new("other", options with { Workers = [new("other", "127.0.0.1", 0)] });
         float[] trained = [7];
         other.UpdateSend(trained, 1);
@@ -218,7 +218,7 @@ public sealed class MemberWatchTests : IDisposable
         Assert.Equal(("other", 7), (back.Bootstrap(wait).Peer, own.Values()[0]));
     }
 
-    private sealed class FixedList(Action looked) : IMemberList
+    private sealed class FixedList(Action looked) : IDiscovery
     {
         public Task<IReadOnlyList<WorkerAddress>> ReadAsync(CancellationToken ct)
         {
@@ -238,9 +238,9 @@ public sealed class MemberWatchTests : IDisposable
         },
         what);
 
-    private MemberWatch Watch(WorkerAddress self, ConcurrentDictionary<string, string> peers, IMemberList? list = null) =>
+    private DiscoveryWatch Watch(WorkerAddress self, ConcurrentDictionary<string, string> peers, IDiscovery? list = null) =>
         new(
-            list ?? new MemberFolder(_directory.FullName),
+            list ?? new FolderDiscovery(_directory.FullName),
             self,
             0,
             node => peers[node.Name] = node.Address,

@@ -8,7 +8,7 @@ using Dpwa.Threading;
 namespace Dpwa.Launchers;
 
 /// <summary>Updates a worker's peers when the list of members changes.</summary>
-internal sealed class MemberWatch : IAsyncDisposable
+internal sealed class DiscoveryWatch : IAsyncDisposable
 {
     /// <summary>The maximum time between two reads of the list.</summary>
     public static readonly TimeSpan MaxInterval = TimeSpan.FromMinutes(1);
@@ -24,7 +24,7 @@ internal sealed class MemberWatch : IAsyncDisposable
 
     private readonly CancellationTokenSource _stop = new();
     private readonly Dictionary<string, WorkerAddress> _known = new(StringComparer.Ordinal);
-    private readonly IMemberList _list;
+    private readonly IDiscovery _list;
     private readonly WorkerAddress _self;
     private readonly Action<WorkerAddress> _add;
     private readonly Action<string> _remove;
@@ -43,13 +43,13 @@ internal sealed class MemberWatch : IAsyncDisposable
     /// <param name="remove">Removes a peer.</param>
     /// <param name="warn">Reports a problem with the list, once until the list works again.</param>
     /// <param name="time">The clock.</param>
-    public MemberWatch(
-        IMemberList list, WorkerAddress self, int workers, Action<WorkerAddress> add, Action<string> remove,
+    public DiscoveryWatch(
+        IDiscovery list, WorkerAddress self, int workers, Action<WorkerAddress> add, Action<string> remove,
         Action<string> warn, TimeProvider time)
     {
         (_list, _self, _workers, _add, _remove, _warn) = (list, self, workers, add, remove, warn);
         _time = DedicatedTimers.For(time);
-        _name = (list as MemberFolder)?.UseName(self.Name);
+        _name = (list as FolderDiscovery)?.UseName(self.Name);
         DedicatedThreads.Start(Run);
     }
 
@@ -65,11 +65,11 @@ internal sealed class MemberWatch : IAsyncDisposable
     /// </summary>
     /// <param name="a">The id of one worker's name.</param>
     /// <param name="b">The id of the other worker's name.</param>
-    /// <param name="members">The number of workers in the cluster.</param>
-    public static bool ArePeers(ulong a, ulong b, int members)
+    /// <param name="found">The number of workers in the cluster.</param>
+    public static bool ArePeers(ulong a, ulong b, int found)
     {
         const uint peers = 128;
-        uint size = BitOperations.RoundUpToPowerOf2((uint)members);
+        uint size = BitOperations.RoundUpToPowerOf2((uint)found);
         if (size <= peers)
             return true;
         ulong pair = a ^ b;
@@ -81,9 +81,9 @@ internal sealed class MemberWatch : IAsyncDisposable
     /// less in a large one. It is random, so that workers that started together do not read at the same time and some
     /// of them soon notice a new worker.
     /// </summary>
-    public static TimeSpan Interval(int members, Random random) =>
+    public static TimeSpan Interval(int found, Random random) =>
         (0.5 + random.NextDouble())
-        * TimeSpan.FromMilliseconds(Math.Clamp(members * 5, MinInterval.TotalMilliseconds, MaxInterval.TotalMilliseconds / 2));
+        * TimeSpan.FromMilliseconds(Math.Clamp(found * 5, MinInterval.TotalMilliseconds, MaxInterval.TotalMilliseconds / 2));
 
     /// <summary>Removes this worker from the list. Does not wait for a file server that does not respond.</summary>
     public ValueTask DisposeAsync()
@@ -100,7 +100,7 @@ internal sealed class MemberWatch : IAsyncDisposable
         bool hasWarned = false, hasWarnedOfDuplicate = false, haveMet = false;
         while (!_stop.IsCancellationRequested)
         {
-            int members = _known.Count;
+            int found = _known.Count;
             string? problem = null;
             try
             {
@@ -110,13 +110,13 @@ internal sealed class MemberWatch : IAsyncDisposable
                     hasWarnedOfDuplicate = true;
                 }
 
-                members = Refresh();
+                found = Refresh();
                 _firstRead.TrySetResult();
 
                 // Once all have met, missing workers are normal: they have finished or are restarting.
-                haveMet |= members >= Math.Max(_workers, 2);
+                haveMet |= found >= Math.Max(_workers, 2);
                 if (!haveMet && _time.GetElapsedTime(start) > DiscoveryTimeout)
-                    problem = $"{(_workers == 0 ? "no other worker was" : $"only {members} of {_workers} workers were")} there after "
+                    problem = $"{(_workers == 0 ? "no other worker was" : $"only {found} of {_workers} workers were")} there after "
                         + $"{DiscoveryTimeout.TotalSeconds:0} s. Have all started, and can all reach it?";
             }
             catch (Exception e)
@@ -130,8 +130,8 @@ internal sealed class MemberWatch : IAsyncDisposable
             hasWarned = problem is not null;
 
             // A folder is cheap to read, and workers that have not met by the end of a short run would not merge.
-            bool isStarting = !haveMet && _list is MemberFolder && _workers is > 1 and <= FewWorkers && problem is null;
-            TimeSpan pause = Interval(members, _random) / (isStarting ? 10 : 1);
+            bool isStarting = !haveMet && _list is FolderDiscovery && _workers is > 1 and <= FewWorkers && problem is null;
+            TimeSpan pause = Interval(found, _random) / (isStarting ? 10 : 1);
             Task.Delay(pause, _time, _stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing).GetAwaiter().GetResult();
         }
 
@@ -144,10 +144,10 @@ internal sealed class MemberWatch : IAsyncDisposable
     /// <summary>Reads the list and updates the peers. Returns the number of members.</summary>
     private int Refresh()
     {
-        IReadOnlyList<WorkerAddress> members = _list.ReadAsync(_stop.Token).GetAwaiter().GetResult();
+        IReadOnlyList<WorkerAddress> found = _list.ReadAsync(_stop.Token).GetAwaiter().GetResult();
         ulong id = MessageHeader.IdOf(_self.Name);
-        Use([.. members.Where(member => member.Name != _self.Name && ArePeers(MessageHeader.IdOf(member.Name), id, members.Count))]);
-        return members.Count;
+        Use([.. found.Where(worker => worker.Name != _self.Name && ArePeers(MessageHeader.IdOf(worker.Name), id, found.Count))]);
+        return found.Count;
     }
 
     private void Use(IReadOnlyList<WorkerAddress> peers)

@@ -7,9 +7,9 @@ namespace Dpwa.Security;
 /// <summary>
 /// The identity of a process: its name in a certificate of the cluster's authority, and the private key.
 /// </summary>
-internal sealed class NodeIdentity
+internal sealed class WorkerIdentity
 {
-    internal NodeIdentity(string name, X509Certificate2 certificate, X509Certificate2 authority)
+    internal WorkerIdentity(string name, X509Certificate2 certificate, X509Certificate2 authority)
     {
         (Name, Authority) = (name, authority);
 
@@ -43,7 +43,7 @@ internal sealed class NodeIdentity
     /// Loads a worker's identity from <c>tls</c> or <c>cluster_key</c>. Null if the options have neither.
     /// </summary>
     /// <exception cref="DpwaConfigurationException">The options, a certificate or a key are invalid.</exception>
-    public static NodeIdentity? Load(DpwaOptions options, string name)
+    public static WorkerIdentity? Load(DpwaOptions options, string name)
     {
         ArgumentNullException.ThrowIfNull(options);
         ArgumentNullException.ThrowIfNull(name);
@@ -62,14 +62,14 @@ internal sealed class NodeIdentity
     /// </summary>
     /// <exception cref="DpwaConfigurationException">The options, a certificate or a key are invalid, or there is none
     /// on this machine.</exception>
-    public static NodeIdentity? LoadOperator(DpwaOptions options)
+    public static WorkerIdentity? LoadOperator(DpwaOptions options)
     {
         ArgumentNullException.ThrowIfNull(options);
         if (options.Tls is not { } tls)
             return Load(options, WorkerAddress.Operator);
         options.Validate();
         ThrowWithoutTls13(options);
-        foreach (string name in options.Workers.Select(node => node.Name).Prepend(WorkerAddress.Operator))
+        foreach (string name in options.Workers.Select(worker => worker.Name).Prepend(WorkerAddress.Operator))
         {
             if (File.Exists(Path(options, tls.Certificate, name)) && File.Exists(Path(options, tls.Key, name)))
                 return FromFiles(options, tls, name, expected: null);
@@ -97,7 +97,7 @@ internal sealed class NodeIdentity
             );
     }
 
-    private static NodeIdentity FromFiles(DpwaOptions options, TlsOptions tls, string name, string? expected)
+    private static WorkerIdentity FromFiles(DpwaOptions options, TlsOptions tls, string name, string? expected)
     {
         string authorityPath = Path(options, tls.Authority, name);
         string certificatePath = Path(options, tls.Certificate, name);

@@ -7,9 +7,9 @@ namespace Dpwa.Simulation;
 /// <summary>
 /// A virtual worker with its model. It is a <see cref="DpwaConnection"/> without status and metrics, so that ten thousand fit into memory.
 /// </summary>
-internal sealed class VirtualNode
+internal sealed class VirtualWorker
 {
-    public VirtualNode(RpcEndpoint endpoint, DataShard shard, VirtualHost host, VirtualModel model)
+    public VirtualWorker(RpcEndpoint endpoint, DataShard shard, VirtualHost host, VirtualModel model)
     {
         var waiter = new VirtualWaiter(host);
         (Worker, Host, Model) = (new(endpoint, new() { Shard = shard }, waiter), host, model);

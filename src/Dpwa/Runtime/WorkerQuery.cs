@@ -9,7 +9,7 @@ using Microsoft.Extensions.Logging.Abstractions;
 namespace Dpwa.Runtime;
 
 /// <summary>Asks a worker for its status repeatedly, one request at a time.</summary>
-internal interface INodeQuery : IDisposable
+internal interface IWorkerQuery : IDisposable
 {
     /// <summary>
     /// Returns the status, without the exchanges of earlier answers, and if wanted with a sketch of the parameters, which the worker
@@ -21,15 +21,15 @@ internal interface INodeQuery : IDisposable
 }
 
 /// <summary>The answer of a worker to a ping. The fingerprint is that of its model, or 0.</summary>
-internal readonly record struct NodeGreeting(string Name, double Clock, ulong Round, ulong Fingerprint);
+internal readonly record struct WorkerGreeting(string Name, double Clock, ulong Round, ulong Fingerprint);
 
 /// <summary>
 /// Asks a worker as its peers do, but for somebody who is no worker, such as the person at the command line. It keeps one connection, and
 /// opens a new one after a failure or cancellation.
 /// </summary>
-internal sealed class NodeQuery : INodeQuery
+internal sealed class WorkerQuery : IWorkerQuery
 {
-    private readonly WorkerAddress _node;
+    private readonly WorkerAddress _address;
     private readonly RpcEndpoint _self;
     private readonly PeerRecord _worker;
     private ulong _incarnation;
@@ -37,13 +37,14 @@ internal sealed class NodeQuery : INodeQuery
 
     /// <param name="host">Opens connections. If the cluster uses encryption, it has an identity.</param>
     /// <param name="identity">The name in that; empty if there is none.</param>
-    /// <param name="node">The worker.</param>
+    /// <param name="address">The worker.</param>
     /// <param name="options">The cluster.</param>
-    public NodeQuery(IHost host, string identity, WorkerAddress node, DpwaOptions options)
+    public WorkerQuery(IHost host, string identity, WorkerAddress address, DpwaOptions options)
     {
-        _node = node;
-        _self = new RpcEndpoint(new(identity, "", 0), options, new([node]), new Random(), incarnation: 0, host, new(NullLogger.Instance));
-        _worker = _self.Peers.Record(MessageHeader.IdOf(node.Name))!;
+        _address = address;
+        _self = new RpcEndpoint(
+            new(identity, "", 0), options, new([address]), new Random(), incarnation: 0, host, new(NullLogger.Instance));
+        _worker = _self.Peers.Record(MessageHeader.IdOf(address.Name))!;
     }
 
     /// <summary>The name of a peer whose status the worker should fetch; null for its own.</summary>
@@ -61,7 +62,7 @@ internal sealed class NodeQuery : INodeQuery
         Response response = await AskAsync(request, ct).ConfigureAwait(false);
         using IPayload body = response.Body!;
         if (WorkerStatus.TryDecode(body.AsSpan()) is not { } status)
-            throw new TransportException(new(FailureKind.Protocol, $"{_node} sent an invalid status"));
+            throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid status"));
 
         // A restarted worker counts its exchanges from 1 again.
         if (status.Incarnation != _incarnation)
@@ -74,7 +75,7 @@ internal sealed class NodeQuery : INodeQuery
     /// <summary>Asks the worker for its name and state.</summary>
     /// <exception cref="TransportException">No worker answers, or a different one does; the failure has the
     /// details.</exception>
-    public async Task<NodeGreeting> GreetAsync(CancellationToken ct = default)
+    public async Task<WorkerGreeting> GreetAsync(CancellationToken ct = default)
     {
         // Whoever listens there says who it is.
         Response response = await AskAsync(_self.Message(MessageType.Ping, to: 0), ct).ConfigureAwait(false);
@@ -83,16 +84,16 @@ internal sealed class NodeQuery : INodeQuery
         MessageHeader header = response.Header;
         return header.Sender == _worker.Id
             ? new(name, header.Clock, header.Round, header.Fingerprint)
-            : throw new TransportException(new(FailureKind.WrongWorker, $"another worker answers at the address of {_node}: {name}"));
+            : throw new TransportException(new(FailureKind.WrongWorker, $"another worker answers at the address of {_address}: {name}"));
     }
 
     /// <summary>Asks the worker for a free place in its training. Returns the place from 1; 0 if too few are free.</summary>
     /// <param name="number">A random number. A request that is repeated with it gets the same place.</param>
     /// <param name="needed">The number of places that the machine still needs, including this one.</param>
     /// <exception cref="TransportException">No worker answers, or a different one does; the failure has the details.</exception>
-    public async Task<uint> AskForPlaceAsync(ulong number, int needed)
+    public async Task<uint> AskForRankAsync(ulong number, int needed)
     {
-        MessageHeader request = _self.Message(MessageType.PlaceRequest, _worker.Id) with { Sequence = number, Flags = (uint)needed };
+        MessageHeader request = _self.Message(MessageType.RankRequest, _worker.Id) with { Sequence = number, Flags = (uint)needed };
         Response response = await AskAsync(request, CancellationToken.None).ConfigureAwait(false);
         return response.Header.Flags;
     }
@@ -125,7 +126,7 @@ internal sealed class NodeQuery : INodeQuery
         if (response.IsSuccess)
             return response;
         Failure failure =
-            _worker.HasSaidGoodbye && response.Failure.IsAway ? new(FailureKind.Leaving, $"{_node} has shut down") : response.Failure;
+            _worker.HasSaidGoodbye && response.Failure.IsAway ? new(FailureKind.Leaving, $"{_address} has shut down") : response.Failure;
         throw new TransportException(failure, response.Cause);
     }
 }

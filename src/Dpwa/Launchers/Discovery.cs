@@ -8,7 +8,7 @@ using Dpwa.Threading;
 namespace Dpwa.Launchers;
 
 /// <summary>A source of the current members of a cluster.</summary>
-internal interface IMemberList
+internal interface IDiscovery
 {
     /// <summary>Reads the list, without the thread pool.</summary>
     /// <exception cref="IOException">The list cannot be read or is invalid.</exception>
@@ -25,12 +25,12 @@ internal interface IMemberList
     {
     }
 
-    public static IMemberList Of(DiscoveryOptions options) => options switch
+    public static IDiscovery Of(DiscoveryOptions options) => options switch
     {
         // The program may move to another folder later.
-        { Folder: { } folder } => new MemberFolder(Path.GetFullPath(folder)),
-        { Dns: { } name } => new MemberAddresses(name, options.Port),
-        _ => new MemberCommand(options.Command!),
+        { Folder: { } folder } => new FolderDiscovery(Path.GetFullPath(folder)),
+        { Dns: { } name } => new DnsDiscovery(name, options.Port),
+        _ => new CommandDiscovery(options.Command!),
     };
 
     /// <summary>Returns the worker with this name, host and port, or null if one of them is invalid.</summary>
@@ -45,16 +45,16 @@ internal interface IMemberList
 /// A folder in which each worker has a file. The file name contains the worker's name and address, so listing the
 /// folder is enough.
 /// </summary>
-internal sealed class MemberFolder(string path) : IMemberList
+internal sealed class FolderDiscovery(string path) : IDiscovery
 {
     private const char Separator = '@';
 
     /// <summary>
     /// The age, relative to this worker's own file, at which a file belongs to a failed worker. Workers update their
-    /// files at least every <see cref="MemberWatch.MaxInterval"/>, and a network file system may show the update with the
+    /// files at least every <see cref="DiscoveryWatch.MaxInterval"/>, and a network file system may show the update with the
     /// same delay again.
     /// </summary>
-    public static readonly TimeSpan Lifetime = 2 * MemberWatch.MaxInterval;
+    public static readonly TimeSpan Lifetime = 2 * DiscoveryWatch.MaxInterval;
 
     private string? _own;
 
@@ -79,7 +79,7 @@ internal sealed class MemberFolder(string path) : IMemberList
             {
                 throw LaunchEnvironment.Wrong(
                     $"the workers find each other in the folder {path}, but this one cannot write to it: {e.Message} "
-                    + "Start all workers in a folder that they share and can write to, or name one with 'members' in dpwa.yaml");
+                    + "Start all workers in a folder that they share and can write to, or name one with 'discovery' in dpwa.yaml");
             }
         }
     }
@@ -89,22 +89,23 @@ internal sealed class MemberFolder(string path) : IMemberList
 
     public Task<IReadOnlyList<WorkerAddress>> ReadAsync(CancellationToken ct)
     {
-        (WorkerAddress Node, DateTime Time)[] files = [.. Files("*")];
+        (WorkerAddress Worker, DateTime Time)[] files = [.. Files("*")];
 
         // This machine's clock may differ from the file server's, so compare with the time of a file.
         DateTime now = _own is null ? files.Select(file => file.Time).DefaultIfEmpty().Max() : File.GetLastWriteTimeUtc(_own);
-        ILookup<bool, (WorkerAddress Node, DateTime Time)> byState = files.ToLookup(file => now - file.Time < Lifetime);
+        ILookup<bool, (WorkerAddress Worker, DateTime Time)> byState = files.ToLookup(file => now - file.Time < Lifetime);
         foreach ((WorkerAddress failed, _) in _own is null ? [] : byState[false])
         {
             File.Delete(FileOf(failed));
 
             // A file server may keep the lock of a lost machine. A recent lock belongs to a restarted worker.
             string reservation = NameReservation.FileOf(path, failed.Name);
-            if (now - File.GetLastWriteTimeUtc(reservation) >= Lifetime && byState[true].All(file => file.Node.Name != failed.Name))
+            if (now - File.GetLastWriteTimeUtc(reservation) >= Lifetime && byState[true].All(file => file.Worker.Name != failed.Name))
                 File.Delete(reservation);
         }
 
-        IEnumerable<WorkerAddress> alive = byState[true].GroupBy(file => file.Node.Name).Select(same => same.MaxBy(file => file.Time).Node);
+        IEnumerable<WorkerAddress> alive =
+            byState[true].GroupBy(file => file.Worker.Name).Select(same => same.MaxBy(file => file.Time).Worker);
         return Task.FromResult<IReadOnlyList<WorkerAddress>>([.. alive]);
     }
 
@@ -119,7 +120,7 @@ internal sealed class MemberFolder(string path) : IMemberList
 
         // Before a restart, this worker may have had another address.
         WorkerAddress[] others = [.. Files($"{Uri.EscapeDataString(self.Name)}{Separator}*")
-            .Select(file => file.Node).Where(node => node.Address != self.Address)];
+            .Select(file => file.Worker).Where(worker => worker.Address != self.Address)];
         foreach (WorkerAddress other in others)
             File.Delete(FileOf(other));
 
@@ -137,14 +138,14 @@ internal sealed class MemberFolder(string path) : IMemberList
             Directory.Delete(path);
     }
 
-    private IEnumerable<(WorkerAddress Node, DateTime Time)> Files(string pattern) =>
+    private IEnumerable<(WorkerAddress Worker, DateTime Time)> Files(string pattern) =>
         from file in Directory.Exists(path) ? new DirectoryInfo(path).EnumerateFiles(pattern) : []
-        let node = IMemberList.Parse([.. file.Name.Split(Separator).Select(Uri.UnescapeDataString)])
-        where node is not null
-        select (node!, file.LastWriteTimeUtc);
+        let worker = IDiscovery.Parse([.. file.Name.Split(Separator).Select(Uri.UnescapeDataString)])
+        where worker is not null
+        select (worker!, file.LastWriteTimeUtc);
 
-    private string FileOf(WorkerAddress node) =>
-        Path.Combine(path, string.Join(Separator, Uri.EscapeDataString(node.Name), Uri.EscapeDataString(node.Host), node.Port));
+    private string FileOf(WorkerAddress worker) =>
+        Path.Combine(path, string.Join(Separator, Uri.EscapeDataString(worker.Name), Uri.EscapeDataString(worker.Host), worker.Port));
 }
 
 /// <summary>
@@ -152,7 +153,7 @@ internal sealed class MemberFolder(string path) : IMemberList
 /// is named after its address. If there are IPv4 and IPv6 addresses, only the IPv4 addresses count, as in
 /// <see cref="OwnAddress"/>; otherwise, each worker would be listed twice.
 /// </summary>
-internal sealed class MemberAddresses(string host, int port) : IMemberList
+internal sealed class DnsDiscovery(string host, int port) : IDiscovery
 {
     public Task<IReadOnlyList<WorkerAddress>> ReadAsync(CancellationToken ct) =>
         DedicatedThreads.RunAsync(() => Of(Dns.GetHostAddresses(host), port)).WaitAsync(ct);
@@ -167,7 +168,7 @@ internal sealed class MemberAddresses(string host, int port) : IMemberList
 }
 
 /// <summary>A command that prints a line <c>NAME HOST PORT</c> for each worker.</summary>
-internal sealed class MemberCommand(string command) : IMemberList
+internal sealed class CommandDiscovery(string command) : IDiscovery
 {
     private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(30);
 
@@ -179,14 +180,14 @@ internal sealed class MemberCommand(string command) : IMemberList
     {
         try
         {
-            IReadOnlyList<WorkerAddress> members = new MemberCommand(command).Read(default);
-            return members.FirstOrDefault(member => member.Name == name) is { } own
+            IReadOnlyList<WorkerAddress> workers = new CommandDiscovery(command).Read(default);
+            return workers.FirstOrDefault(worker => worker.Name == name) is { } own
                 ? own with { Listen = LaunchEnvironment.AllAddresses }
                 : null;
         }
         catch (Exception e) when (e is IOException or Win32Exception)
         {
-            // MemberWatch reports the error.
+            // DiscoveryWatch reports the error.
             return null;
         }
     }
@@ -214,11 +215,11 @@ internal sealed class MemberCommand(string command) : IMemberList
             (string output, string problem) = (printed.Result, errors.Result.Trim());
             if (process.ExitCode != 0)
                 throw new IOException($"it ended with exit code {process.ExitCode}{(problem.Length == 0 ? "" : $": {problem}")}");
-            WorkerAddress[] members = [.. output.Split('\n', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries)
-                .Select(Member)];
-            return members.CountBy(member => member.Name).FirstOrDefault(name => name.Value > 1) is { Key: { } twice }
+            WorkerAddress[] workers = [.. output.Split('\n', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries)
+                .Select(ParseLine)];
+            return workers.CountBy(worker => worker.Name).FirstOrDefault(name => name.Value > 1) is { Key: { } twice }
                 ? throw new IOException($"it printed two lines for the worker {Words.Quote(twice)}")
-                : members;
+                : workers;
         }
         catch (OperationCanceledException e) when (!ct.IsCancellationRequested)
         {
@@ -237,7 +238,7 @@ internal sealed class MemberCommand(string command) : IMemberList
             return pipe.ReadToEnd();
     });
 
-    private static WorkerAddress Member(string line) =>
-        IMemberList.Parse(line.Split((char[]?)null, StringSplitOptions.RemoveEmptyEntries))
+    private static WorkerAddress ParseLine(string line) =>
+        IDiscovery.Parse(line.Split((char[]?)null, StringSplitOptions.RemoveEmptyEntries))
             ?? throw new IOException($"it printed {Words.Quote(line)} instead of NAME HOST PORT");
 }

@@ -1,7 +1,7 @@
 namespace Dpwa.Configuration;
 
 /// <summary>The workers, a list of maps.</summary>
-internal sealed class NodesSetting() : Setting<DpwaOptions>("nodes", "The workers of the cluster.")
+internal sealed class WorkersSetting() : Setting<DpwaOptions>("workers", "The workers of the cluster.")
 {
     private const string Example = "{name: w1, host: 10.0.0.1, port: 23700}";
 
@@ -27,48 +27,48 @@ internal sealed class NodesSetting() : Setting<DpwaOptions>("nodes", "The worker
     {
         if (value is not YamlList { Items.Count: > 0 } list)
         {
-            errors.Add(value.Place, $"nodes must be {Expected}, but is {(value is YamlList ? "empty" : value)}");
+            errors.Add(value.Location, $"{name} must be {Expected}, but is {(value is YamlList ? "empty" : value)}");
             return options;
         }
 
-        List<(WorkerAddress Node, Place Place)> nodes = [];
+        List<(WorkerAddress Worker, SourceLocation Location)> workers = [];
         foreach (YamlValue item in list.Items)
         {
             if (item is YamlMap map)
-                nodes.Add((Keys.Read(new("", "", 0) { Source = map.Place.ToString() }, map, "", errors), map.Place));
+                workers.Add((Keys.Read(new("", "", 0) { Source = map.Location.ToString() }, map, "", errors), map.Location));
             else
-                errors.Add(item.Place, $"a worker must be a map such as {Example}, but is {item}");
+                errors.Add(item.Location, $"a worker must be a map such as {Example}, but is {item}");
         }
 
-        CheckUnique(nodes, errors);
-        return options with { Workers = [.. nodes.Select(pair => pair.Node)] };
+        CheckUnique(workers, errors);
+        return options with { Workers = [.. workers.Select(pair => pair.Worker)] };
     }
 
     public override void Check(DpwaOptions options, string name, ErrorList errors)
     {
         if (options.Workers.Count == 0 && options.Discovery is null)
-            errors.Add(default, "nodes is empty; list every worker");
+            errors.Add(default, $"{name} is empty; list every worker");
         for (int i = 0; i < options.Workers.Count; i++)
-            Keys.Check(options.Workers[i], $"nodes[{i}].", errors);
-        CheckUnique(options.Workers.Select(node => (node, default(Place))), errors);
+            Keys.Check(options.Workers[i], $"{name}[{i}].", errors);
+        CheckUnique(options.Workers.Select(worker => (worker, default(SourceLocation))), errors);
     }
 
     public override string? Write(DpwaOptions options) => options is { Discovery: not null, Workers.Count: 0 }
         ? null
-        : $"[{string.Join(", ", options.Workers.Select(node => $"{{{string.Join(", ", Keys.Write(node))}}}"))}]";
+        : $"[{string.Join(", ", options.Workers.Select(worker => $"{{{string.Join(", ", Keys.Write(worker))}}}"))}]";
 
     private static string? NameFault(string name) => RemovedWords.AdviceForName(name) ?? TextRules.Name(name);
 
-    private static void CheckUnique(IEnumerable<(WorkerAddress Node, Place Place)> nodes, ErrorList errors)
+    private static void CheckUnique(IEnumerable<(WorkerAddress Worker, SourceLocation Location)> workers, ErrorList errors)
     {
         var names = new HashSet<string>(StringComparer.Ordinal);
         var addresses = new Dictionary<string, string>(StringComparer.OrdinalIgnoreCase);
-        foreach ((WorkerAddress node, Place place) in nodes)
+        foreach ((WorkerAddress worker, SourceLocation location) in workers)
         {
-            if (node is { Name.Length: > 0 } && !names.Add(node.Name))
-                errors.Add(place, $"two workers are named {Words.Quote(node.Name)}");
-            if (node is { Name: not null, Host.Length: > 0, Port: > 0 } && !addresses.TryAdd(node.Address, node.Name))
-                errors.Add(place, $"{Words.Quote(node.Name)} has the same host and port as {Words.Quote(addresses[node.Address])}");
+            if (worker is { Name.Length: > 0 } && !names.Add(worker.Name))
+                errors.Add(location, $"two workers are named {Words.Quote(worker.Name)}");
+            if (worker is { Name: not null, Host.Length: > 0, Port: > 0 } && !addresses.TryAdd(worker.Address, worker.Name))
+                errors.Add(location, $"{Words.Quote(worker.Name)} has the same host and port as {Words.Quote(addresses[worker.Address])}");
         }
     }
 }
