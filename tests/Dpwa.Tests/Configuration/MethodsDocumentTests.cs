@@ -26,8 +26,8 @@ public sealed partial class MethodsDocumentTests
     {
         string section = Page.Split($"\n### {method}\n")[1].Split("\n##")[0];
         Assert.Matches(@"https://(arxiv\.org/abs/\d{4}\.\d{5}|openreview\.net/forum)", section);
-        Assert.Contains("- **When**:", section, StringComparison.Ordinal);
-        Assert.Contains("- **When not**:", section, StringComparison.Ordinal);
+        Assert.Contains("- **Use it when**", section, StringComparison.Ordinal);
+        Assert.Contains("- **Avoid it when**", section, StringComparison.Ordinal);
         var listed = DpwaOptions.Parse(Workers + Yaml().Match(section).Groups["text"].Value);
         Assert.Equal(
             DpwaOptions.Parse($"{Workers}method: {method}"),
@@ -50,7 +50,7 @@ public sealed partial class MethodsDocumentTests
     }
 
     private static IEnumerable<string> Rows() =>
-        Page.Split('\n').SkipWhile(line => !line.StartsWith("| settings |", StringComparison.Ordinal))
+        Page.Split('\n').SkipWhile(line => !line.StartsWith("| Setting |", StringComparison.Ordinal))
             .Skip(2).TakeWhile(line => line.StartsWith('|'));
 
     [GeneratedRegex(@"^```yaml\n(?<text>.*?)\n```$", RegexOptions.Multiline | RegexOptions.Singleline | RegexOptions.ExplicitCapture)]
