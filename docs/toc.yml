@@ -14,16 +14,17 @@
 - { name: "Use Trainer, Lightning or accelerate", href: frameworks.md }
 - { name: Use DDP or FSDP inside a worker, href: islands.md }
 - { name: Use Windows, href: windows.md }
-- { name: Choose a method, href: choosing-a-method.md }
+- { name: Tuning, href: choosing-a-method.md }
 - { name: Turn on encryption, href: encryption.md }
 - { name: Monitor the workers, href: monitoring.md }
 - { name: Save and resume, href: checkpoints.md }
 
 - name: Concepts
-- { name: How it works, href: methods.md }
-- { name: The run, href: run.md }
+- { name: How gossip averaging works, href: methods.md }
+- { name: "Progress, data and the final merge", href: run.md }
 - { name: Automatic decisions, href: decisions.md }
 - { name: Reliability, href: reliability.md }
+- { name: Comparison with other tools, href: comparison.md }
 - { name: Security, href: ../SECURITY.md }
 - { name: Architecture, href: architecture.md }
 - { name: Adding a policy, href: adding-a-policy.md }
