@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Trains with what release/build.sh has built, as a new user would: two workers, in an empty folder.
 #
-#   bash release/check.sh wheel       installs the wheel, and runs it without .NET on the PATH. PYTHON must have PyTorch and pip.
+#   bash release/check.sh wheel       installs the wheel, and runs the program of docs/quickstart-pytorch.md without .NET on the PATH.
+#                                     PYTHON must have PyTorch and pip.
 #   bash release/check.sh packages    builds the program of docs/quickstart-dotnet.md in a new project, from the packages
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -14,27 +15,12 @@ cd "$work/project"
 wheel() {
   local python; python=$(command -v "${PYTHON:-python3}")
   "$python" -m pip install --quiet --no-index --no-deps --target site "$out"/python/*.whl
-  cat > train.py << 'PROGRAM'
-import torch
-
-import dpwa
-
-dpwa.init()
-points = torch.randn(4096, 8)
-loader = torch.utils.data.DataLoader(torch.utils.data.TensorDataset(points, (points.sum(1) > 0).long()), 16, shuffle=True)
-model = torch.nn.Linear(8, 2)
-optimizer = torch.optim.SGD(model.parameters(), 0.1)
-loader = dpwa.join(model, optimizer, loader, epochs=10)
-for _ in range(loader.training.epoch, 10):
-    for inputs, labels in loader:
-        optimizer.zero_grad()
-        torch.nn.functional.cross_entropy(model(inputs), labels).backward()
-        optimizer.step()
-loader.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))
-assert (model(points).argmax(1) == (points.sum(1) > 0)).float().mean() > 0.95
-PROGRAM
-  env -u DOTNET_ROOT PATH="$(dirname "$python")" PYTHONPATH=site "$python" -m dpwa run --workers 2 -- "$python" train.py
+  bash "$root/tests/block.sh" docs/quickstart-pytorch.md python dpwa.join > train.py
+  env -u DOTNET_ROOT PATH="$(dirname "$python")" PYTHONPATH=site "$python" -m dpwa run --workers 2 -- "$python" train.py |
+    tee train.log
   test -s model.pt
+  # Both workers must report the same accuracy, and at least 90 %.
+  [ "$(grep -oE 'Test accuracy: 9[0-9.]+' train.log | uniq -c | awk '{ print $1 }')" = 2 ]
 }
 
 packages() {

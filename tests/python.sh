@@ -69,5 +69,5 @@ if [ -d ../shared/data/mnist ]; then
   # The last options have no effect, but without them, Debian's torchrun fails with Debian's Python.
   (cd "$work" && timeout 300 "$python" -m torch.distributed.run --nproc_per_node 2 --redirects 9:1 --tee 9:1 "$example") | tee "$work/example.log"
   # Both may end at the same moment and write to one line.
-  [ "$(grep -oE 'worker [12] of 2: 9[0-9]' "$work/example.log" | wc -l)" = 2 ]
+  [ "$(grep -oE 'Test accuracy: 9[0-9.]+% \(rank [01], world size 2\)' "$work/example.log" | wc -l)" = 2 ]
 fi

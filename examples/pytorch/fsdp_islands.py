@@ -1,4 +1,4 @@
-"""Trains a small classifier on two islands. FSDP2 shards the model within each, and Dpwa averages between them.
+"""Trains a small classifier on two islands of two ranks each. FSDP2 shards the model within an island, and Dpwa averages between them.
 
     dpwa run --workers 2 --gpus-per-worker 2 -- torchrun --standalone --nproc-per-node 2 fsdp_islands.py
 
@@ -31,7 +31,7 @@ loader = DataLoader(data, batch_size=32, sampler=DistributedSampler(data))
 model = fully_shard(nn.Sequential(nn.Linear(2, 64), nn.ReLU(), nn.Linear(64, 2)))
 optimizer = torch.optim.AdamW(model.parameters(), lr=0.01)
 
-loader = dpwa.join(model, optimizer, loader, EPOCHS)
+loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS)
 for _ in range(loader.training.epoch, EPOCHS):
     for inputs, targets in loader:
         optimizer.zero_grad()

@@ -1,8 +1,9 @@
-"""Trains a small classifier in a plain loop. If you interrupt it, it resumes from its last epoch.
+"""Trains a small classifier in a plain loop, with a scheduler and checkpoints. docs/coming-from-ddp.md compares it with its DDP version.
 
     dpwa run --workers 2 -- python loop.py
 
 Expected: a test accuracy above 90 %, the same in both workers, and the merged model in model.pt.
+The script resumes from checkpoint.pt if that file exists, so delete it to train from scratch.
 """
 import os
 
@@ -14,30 +15,38 @@ import dpwa
 
 EPOCHS = 4
 
+dpwa.init()
+device = "cuda" if torch.cuda.is_available() else "cpu"
+
 torch.manual_seed(0)  # all workers must create the same data
 points = torch.randn(9000, 2)
 labels = (points.prod(dim=1) > 0).long()
-loader = DataLoader(TensorDataset(points[:8000], labels[:8000]), batch_size=32, shuffle=True)
+dataset = TensorDataset(points[:8000], labels[:8000])
+loader = DataLoader(dataset, batch_size=32, shuffle=True)
 
-model = nn.Sequential(nn.Linear(2, 64), nn.ReLU(), nn.Linear(64, 2))
+model = nn.Sequential(nn.Linear(2, 64), nn.ReLU(), nn.Linear(64, 2)).to(device)
 optimizer = torch.optim.AdamW(model.parameters(), lr=0.01)
 scheduler = torch.optim.lr_scheduler.CosineAnnealingLR(optimizer, EPOCHS * len(loader))
 
-parts = model, optimizer, scheduler
+parts = {"model": model, "optimizer": optimizer, "scheduler": scheduler}
 if os.path.exists("checkpoint.pt"):
-    for part, state in zip(parts, torch.load("checkpoint.pt")):
-        part.load_state_dict(state)
+    for name, state in torch.load("checkpoint.pt", map_location="cpu").items():
+        parts[name].load_state_dict(state)
 
-with dpwa.Training(model, optimizer, loader=loader, epochs=EPOCHS, scheduler=scheduler) as training:
-    for _ in range(training.epoch, EPOCHS):
-        for inputs, targets in training.loader:
-            optimizer.zero_grad()
-            training.loss = nn.functional.cross_entropy(model(inputs), targets)  # for dpwa status
-            training.loss.backward()
-            optimizer.step()  # also averages with a peer, in the background
-            scheduler.step()
-        if training.is_main:
-            torch.save([part.state_dict() for part in parts], "checkpoint.pt")
+loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, scheduler=scheduler)
+for epoch in range(loader.training.epoch, EPOCHS):
+    for inputs, targets in loader:
+        optimizer.zero_grad()
+        loss = nn.functional.cross_entropy(model(inputs.to(device)), targets.to(device))
+        loss.backward()
+        nn.utils.clip_grad_norm_(model.parameters(), 1.0)
+        optimizer.step()
+        scheduler.step()
+    if dpwa.is_main_process():
+        print(f"Epoch {epoch + 1}: loss {loss.item():.3f}")
+        torch.save({name: part.state_dict() for name, part in parts.items()}, "checkpoint.pt")
 
-training.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))
-print(f"Test accuracy: {(model(points[8000:]).argmax(dim=1) == labels[8000:]).float().mean():.1%}")
+loader.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))
+
+predictions = model(points[8000:].to(device)).argmax(dim=1).cpu()
+print(f"Test accuracy: {(predictions == labels[8000:]).float().mean():.1%}")

@@ -1,8 +1,9 @@
-"""Fine-tunes a language model from the Hugging Face Hub on a text, with LoRA and the Trainer. Only the adapters cross the network.
+"""Fine-tunes a language model from the Hugging Face Hub on a text, with LoRA and the Trainer. Workers exchange only the adapters.
 
     dpwa run --workers 2 -- python lora.py --model HuggingFaceTB/SmolLM2-135M --text book.txt
 
-Expected: a lower test loss than before, the same in both workers, and the merged adapters in the folder adapter.
+Expected: a lower test loss than before training, the same in both workers, and the averaged LoRA weights in the folder adapter.
+This example has been tested only with a tiny local model.
 """
 import argparse
 from pathlib import Path
@@ -17,12 +18,12 @@ from dpwa.transformers import prepare_trainer
 LENGTH = 128
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-parser.add_argument("--model", required=True, help="a name on the Hub, or a folder")
+parser.add_argument("--model", required=True, help="a name on the Hub, or a local folder")
 parser.add_argument("--text", required=True, type=Path, help="a text file, the same in all workers")
 options = parser.parse_args()
 
-dpwa.init()  # before the model and the arguments
-with dpwa.main_process_first():  # one worker of each machine downloads, and the others find it in the cache
+dpwa.init()  # call it before you create the model and the TrainingArguments
+with dpwa.main_process_first():  # one worker per machine downloads the model, and the others load it from the cache
     tokenizer = AutoTokenizer.from_pretrained(options.model)
     model = AutoModelForCausalLM.from_pretrained(options.model)
 model = get_peft_model(model, LoraConfig(r=8, target_modules="all-linear", task_type="CAUSAL_LM"))

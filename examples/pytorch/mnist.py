@@ -1,5 +1,10 @@
-"""Trains MNIST. Run it alone first, which downloads the data: python mnist.py
-Then with two workers: torchrun --nproc_per_node 2 mnist.py
+"""Trains a classifier on MNIST with the low-level adapter, which also supports PyTorch versions before 2.1. It needs torchvision.
+
+Run it alone once (python mnist.py), so that the workers do not download the data at the same time. Then:
+
+    dpwa run --workers 2 -- python mnist.py
+
+Expected: a test accuracy above 90 %, the same in both workers, and the merged model in mnist.pt.
 """
 import torch
 from torch import nn
@@ -9,26 +14,26 @@ from torchvision.transforms import ToTensor
 
 from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 
-torch.manual_seed(1)                                        # every worker starts from the same weights
-net = nn.Sequential(nn.Flatten(), nn.Linear(784, 128), nn.ReLU(), nn.Linear(128, 10))
-optimizer = torch.optim.SGD(net.parameters(), lr=0.1)
-data = MNIST("data", train=True, download=True, transform=ToTensor())
+torch.manual_seed(1)  # all workers start from the same weights
+model = nn.Sequential(nn.Flatten(), nn.Linear(784, 128), nn.ReLU(), nn.Linear(128, 10))
+optimizer = torch.optim.SGD(model.parameters(), lr=0.1)
+dataset = MNIST("data", train=True, download=True, transform=ToTensor())
 test = MNIST("data", train=False, transform=ToTensor())
 
-with DpwaPyTorchAdapter(net, optimizer=optimizer) as dpwa:  # joins the cluster; trains alone if there is none
-    for batch in dpwa.batches(len(data), 32, epochs=2):     # this worker's batches, until all together are done
-        images, labels = default_collate([data[index] for index in batch])
-        loss = nn.functional.cross_entropy(net(images), labels)
+with DpwaPyTorchAdapter(model, optimizer=optimizer) as worker:
+    for indices in worker.batches(len(dataset), 32, epochs=2):  # this worker's share of the batches
+        images, labels = default_collate([dataset[index] for index in indices])
+        loss = nn.functional.cross_entropy(model(images), labels)
         optimizer.zero_grad()
         loss.backward()
         optimizer.step()
-        dpwa.step(loss)                                     # averages with a random peer
-    result = dpwa.final_merge()                             # all end with the mean of their models, and one saves it
-    result.save("mnist.pt", lambda path: torch.save(net.state_dict(), path))
-    worker, workers = dpwa.rank, dpwa.world_size
+        worker.step(loss)  # averages the model with a peer, in the background
+    result = worker.final_merge()  # all workers now have the same model
+    result.save("mnist.pt", lambda path: torch.save(model.state_dict(), path))
+    rank, world_size = worker.rank, worker.world_size
 
-net.eval()
+model.eval()
 with torch.no_grad():
     images, labels = next(iter(DataLoader(test, batch_size=len(test))))
-    right = (net(images).argmax(1) == labels).float().mean()
-print(f"worker {worker + 1} of {workers}: {right:.1%} of the test images are right")
+    accuracy = (model(images).argmax(dim=1) == labels).float().mean()
+print(f"Test accuracy: {accuracy:.1%} (rank {rank}, world size {world_size})")

@@ -1,9 +1,11 @@
-"""Trains a small language model on the documents of this repository, with Hugging Face's Trainer.
+"""Trains a small language model from scratch with Hugging Face's Trainer. It downloads nothing.
 
-Alone:              python trainer.py
-With two workers:   dpwa run --workers 2 -- python trainer.py
+    dpwa run --workers 2 -- python trainer.py
+
+Expected: a test loss of about LOSS2, the same in both workers, and the merged model in the folder out.
+One worker alone (python trainer.py) sees half as much text in its 400 steps, and reaches about LOSS1.
 """
-from pathlib import Path
+from pydoc_data.topics import topics
 
 import torch
 from transformers import LlamaConfig, LlamaForCausalLM, Trainer, TrainingArguments
@@ -11,10 +13,10 @@ from transformers import LlamaConfig, LlamaForCausalLM, Trainer, TrainingArgumen
 import dpwa
 from dpwa.transformers import prepare_trainer
 
-dpwa.init()                             # first, before the model and the arguments
+dpwa.init()  # call it before you create the model and the TrainingArguments
 
-# Each byte of the text is a token, so there is nothing to download.
-text = b"".join(page.read_bytes() for page in sorted((Path(__file__).resolve().parents[2] / "docs").glob("*.md")))
+# The text is the language reference that comes with Python, so all workers need the same version of Python. Each byte is a token.
+text = " ".join(" ".join(topics.values()).split()).encode()
 rows = torch.tensor(list(text[:len(text) // 64 * 64])).view(-1, 64)
 samples = [{"input_ids": row, "labels": row} for row in rows]
 train, test = [sample for i, sample in enumerate(samples) if i % 20], samples[::20]
@@ -22,7 +24,7 @@ train, test = [sample for i, sample in enumerate(samples) if i % 20], samples[::
 model = LlamaForCausalLM(LlamaConfig(vocab_size=256, hidden_size=64, intermediate_size=128, num_hidden_layers=2, num_attention_heads=2))
 args = TrainingArguments("out", max_steps=400, learning_rate=1e-3, logging_steps=100, dataloader_pin_memory=False)
 trainer = Trainer(model, args, train_dataset=train, eval_dataset=test)
-trainer = prepare_trainer(trainer)      # then train() and save_model() as always
+trainer = prepare_trainer(trainer)  # makes this Trainer a worker
 trainer.train()
 trainer.save_model()
-print(f"test loss: {trainer.evaluate()['eval_loss']:.3f}")
+print(f"Test loss: {trainer.evaluate()['eval_loss']:.3f}")

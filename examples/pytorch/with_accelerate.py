@@ -1,4 +1,4 @@
-"""Trains a small classifier with Hugging Face's accelerate, and accumulates the gradients of two batches.
+"""Trains a small classifier with Hugging Face's Accelerate and gradient accumulation.
 
     dpwa run --workers 2 -- python with_accelerate.py
 
@@ -13,7 +13,7 @@ import dpwa
 
 EPOCHS, ACCUMULATION = 4, 2
 
-dpwa.init()  # before the Accelerator
+dpwa.init()  # call it before you create the Accelerator
 accelerator = Accelerator(gradient_accumulation_steps=ACCUMULATION)
 
 torch.manual_seed(0)  # all workers must create the same data
@@ -25,7 +25,7 @@ model = nn.Sequential(nn.Linear(2, 64), nn.ReLU(), nn.Linear(64, 2))
 optimizer = torch.optim.AdamW(model.parameters(), lr=0.01)
 model, optimizer, loader = accelerator.prepare(model, optimizer, loader)
 
-loader = dpwa.join(model, optimizer, loader, EPOCHS, accumulation=ACCUMULATION)
+loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, accumulation=ACCUMULATION)
 for _ in range(loader.training.epoch, EPOCHS):
     for inputs, targets in loader:
         with accelerator.accumulate(model):

@@ -1,4 +1,4 @@
-"""Trains a small classifier with PyTorch Lightning. Only the strategy differs from a program for DDP.
+"""Trains a small classifier with PyTorch Lightning. Only the strategy differs from a DDP script.
 
     dpwa run --workers 2 -- python with_lightning.py
 

@@ -45,9 +45,38 @@ class Scripts(InFolder):
         self.assertEqual(first, second, run.stdout)
         return first
 
+    def run_python(self, *arguments):
+        run = subprocess.run([sys.executable, *arguments], cwd=self.folder, timeout=TIMEOUT, text=True, stdout=subprocess.PIPE,
+                             stderr=subprocess.STDOUT)
+        self.assertEqual(0, run.returncode, run.stdout)
+        return run.stdout
+
+    @needs()
+    def test_the_quick_start(self):
+        self.assertEqual(code_of("quickstart.py"), first_block("quickstart-pytorch.md", "python"))
+        self.assertGreater(float(self.run_example("quickstart.py", ACCURACY, "model.pt")), 90)
+
     @needs()
     def test_the_plain_loop(self):
         self.assertGreater(float(self.run_example("loop.py", ACCURACY, "model.pt")), 90)
+
+    @needs()
+    def test_the_diff_for_ddp_users_turns_a_working_script_into_the_plain_loop(self):
+        lines = first_block("coming-from-ddp.md", "diff").splitlines()
+        before, after = ("".join(line[1:] + "\n" for line in lines if not line.startswith(sign)) for sign in "+-")
+        self.assertEqual(code_of("loop.py"), after)
+
+        (self.folder / "train.py").write_text(before)
+        output = self.run_python("-m", "torch.distributed.run", "--master-port", str(free_ports(1)[0]), "--nproc-per-node", "2", "train.py")
+        self.assertGreater(float(re.search(ACCURACY, output)[1]), 90)
+
+    @needs("safetensors")
+    def test_the_other_blocks_of_the_guides(self):
+        self.run_python(str(Path(__file__).with_name("guides.py")))
+
+    @needs("transformers")
+    def test_the_trainer(self):
+        self.assertLess(float(self.run_example("trainer.py", r"Test loss: ([\d.]+)", "out/model.safetensors")), LIMIT)
 
     @needs("accelerate")
     def test_accelerate(self):
@@ -86,6 +115,15 @@ class Notebook(Kernels):
         self.assertEqual(one, other)
         self.assertGreater(one, 90)
         self.assertEqual([self.folder / "first" / "model.pt"], list(self.folder.glob("*/model.pt")))
+
+
+def first_block(page, language):
+    return (REPOSITORY / "docs" / page).read_text("utf-8").split(f"```{language}\n")[1].split("```")[0]
+
+
+def code_of(example):
+    """Returns an example without the docstring at its top."""
+    return (EXAMPLES / example).read_text().split('"""\n', 1)[1]
 
 
 def save_tiny_model(folder):

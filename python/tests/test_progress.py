@@ -1,5 +1,6 @@
 """One progress and one end, the rank of a worker, and the plain loop. tests/python.sh runs it."""
 import copy
+import json
 import operator
 import os
 import pickle
@@ -170,17 +171,23 @@ class Join(unittest.TestCase):
 
 
 class Documents(unittest.TestCase):
-    def test_their_lines_stand_in_programs_that_are_run(self):
-        programs = [REPOSITORY / "python/tests/programs.py", *(REPOSITORY / "examples/pytorch").glob("*.py")]
-        known = {code(line) for program in programs for line in program.read_text().splitlines()}
-        for page, blocks in (("README.md", 1), ("docs/python.md", 1), ("docs/frameworks.md", 4)):
-            texts = (REPOSITORY / page).read_text().split("```python\n")[1:blocks + 1]
-            lines = {code(line) for text in texts for line in text.split("```")[0].splitlines()}
-            self.assertEqual((blocks, set()), (len(texts), lines - known), page)
+    PAGES = ("quickstart-pytorch", "coming-from-ddp", "python", "frameworks", "notebooks", "checkpoints", "gpus", "islands")
+
+    def test_every_line_of_their_python_blocks_is_in_a_program_that_is_run(self):
+        examples = REPOSITORY / "examples/pytorch"
+        programs = [REPOSITORY / "python/tests/programs.py", REPOSITORY / "python/tests/guides.py", *examples.glob("*.py")]
+        known = {code(line) for program in programs for line in program.read_text("utf-8").splitlines()}
+        known |= {code(line) for cell in json.loads((examples / "notebook.ipynb").read_text())["cells"] for line in cell["source"]}
+        known.add('dpwa.init("dpwa1-...")')  # test_examples.py runs it with a real token
+        for page in ("README.md", "python/README.md", *(f"docs/{name}.md" for name in self.PAGES)):
+            with self.subTest(page):
+                blocks = [text.split("```")[0] for text in (REPOSITORY / page).read_text("utf-8").split("```python\n")[1:]]
+                self.assertEqual(set(), {code(line) for block in blocks for line in block.splitlines()} - known)
+                self.assertTrue(blocks or page == "docs/coming-from-ddp.md")  # test_examples.py runs both sides of its diff
 
 
 def code(line):
     """Returns a line without its comment, and without the arguments that only the tests pass."""
     for own, usual in ((", **options.dpwa", ""), ("**options.dpwa", ""), ("**limit()", "epochs"), ("options.", ""), (", **settings", "")):
         line = line.replace(own, usual)
-    return line.split("  #")[0].strip()
+    return f"  {line}".split("  #")[0].strip()

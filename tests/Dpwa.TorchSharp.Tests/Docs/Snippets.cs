@@ -141,13 +141,14 @@ internal static class Snippets
     private static async Task Checkpoint()
     {
         float[] x = new float[1_000];
-        await using var node = new DpwaConnection(WorkerInfo.Find());
-        string checkpoint = $"worker{node.Shard.Rank}.safetensors";       // each worker has its own
+        WorkerInfo worker = WorkerInfo.Find();
+        await using var connection = new DpwaConnection(worker);
+        string checkpoint = $"{worker.Name}.safetensors";       // one file per worker
         if (File.Exists(checkpoint))
-            DpwaCheckpoint.Load(checkpoint, node, x);               // before the first UpdateSend
-        node.Bootstrap(x);                                          // copies a peer's model if that is far ahead
-        // ... train; then, between UpdateWait and the next UpdateSend:
-        DpwaCheckpoint.Save(checkpoint, node, x);
+            DpwaCheckpoint.Load(checkpoint, connection, x);     // before the first UpdateSend
+        connection.Bootstrap(x);                                // copies a peer's model if it is far ahead
+        // Train here. Save between UpdateWait and the next UpdateSend:
+        DpwaCheckpoint.Save(checkpoint, connection, x);
     }
 
     private static void TorchSharpOptions(nn.Module net, OptimizerHelper optimizer)
@@ -158,10 +159,10 @@ internal static class Snippets
 
     private static void Gpus(nn.Module net)
     {
-        WorkerInfo place = WorkerInfo.Find();
-        net.to(new Device(DeviceType.CUDA, place.LocalRank % cuda.device_count()));
+        WorkerInfo worker = WorkerInfo.Find();
+        net.to(new Device(DeviceType.CUDA, worker.LocalRank % cuda.device_count()));
         using var optimizer = optim.Adam(net.parameters());
-        using var dpwa = new DpwaTorchAdapter(net, place, new DpwaTorchOptions { Optimizer = optimizer });
+        using var dpwa = new DpwaTorchAdapter(net, worker, new DpwaTorchOptions { Optimizer = optimizer });
     }
 
     private static void TorchSharpWhole(nn.Module net, Func<Tensor> NextBatch)
