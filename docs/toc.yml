@@ -1,6 +1,7 @@
 # The navigation of the documentation's site. An entry without href is a heading.
 - name: Getting started
 - { name: Overview, href: ../README.md }
+- { name: Quick start for PyTorch, href: quickstart-pytorch.md }
 - { name: Quick start for .NET, href: quickstart-dotnet.md }
 - { name: Examples, href: ../examples/README.md }
 
@@ -10,7 +11,9 @@
 - { name: Use Slurm or MPI, href: slurm.md }
 - { name: Use Kubernetes or Compose, href: kubernetes.md }
 - { name: Use GPUs, href: gpus.md }
-- { name: Use Python, href: python.md }
+- { name: Coming from DDP, href: coming-from-ddp.md }
+- { name: Your own training loop, href: python.md }
+- { name: Notebooks and rented GPUs, href: notebooks.md }
 - { name: "Use Trainer, Lightning or accelerate", href: frameworks.md }
 - { name: Use DDP or FSDP inside a worker, href: islands.md }
 - { name: Use Windows, href: windows.md }

@@ -2,8 +2,7 @@
 
     dpwa run --workers 2 -- python trainer.py
 
-Expected: a test loss of about LOSS2, the same in both workers, and the merged model in the folder out.
-One worker alone (python trainer.py) sees half as much text in its 400 steps, and reaches about LOSS1.
+Expected: a test loss below 3, the same in both workers, and the merged model in the folder out.
 """
 from pydoc_data.topics import topics
 
