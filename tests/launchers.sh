@@ -18,6 +18,7 @@ packages=(slurmctld slurmd slurm-client munge openmpi-bin iproute2 procps
   containerd containernetworking-plugins busybox-static)
 dpkg -s "${packages[@]}" > /dev/null 2>&1 || bash tests/install.sh "${packages[@]}" > /dev/null
 for project in examples/Digits src/Dpwa.Cli; do
+  [ -z "${CI-}" ] || break        # CI has already built everything
   log=$(dotnet build -c Release -v quiet --nologo "$project") || { echo "$log"; exit 1; }
 done
 conda=$(mktemp -d)

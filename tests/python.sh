@@ -59,7 +59,8 @@ DPWA_TEST_DEVICE=cpu pytest python/tests -k 'not test_conformance or Loop'
 DPWA_TEST_DEVICE=simulated pytest python/tests/test_{simulated_gpu,gpu_choice,async_staging,devices,conformance}.py \
   python/tests/test_islands.py::{Loop::test_ddp_beside_fsdp2_in_islands_of_two,Frameworks::test_the_trainer_resumes_with_other_sizes}
 
-DPWA_TEST_HALF=$PWD/python/tests/half.py dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release -- --filter-class '*.MixedClusterTests' --fail-skips on
+DPWA_TEST_HALF=$PWD/python/tests/half.py dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release ${CI:+--no-build} \
+  -- --filter-class '*.MixedClusterTests' --fail-skips on
 
 # Runs the example as its readers do, but with a local copy of the data set.
 if [ -d ../shared/data/mnist ]; then

@@ -41,7 +41,8 @@ for machine in first second third; do
   echo "$work/$machine" > "$work/$machine/folder"
 done
 mkdir "$work/first/dpwa" "$work/bin"
-tar -c --exclude=bin --exclude=obj --exclude=artifacts --exclude=node_modules --exclude=.git . | tar -x -C "$work/first/dpwa"
+# Only what .NET needs: other tests may be writing elsewhere.
+tar -c --exclude={bin,obj,node_modules} src .editorconfig global.json Directory.* ./*.{md,txt} | tar -x -C "$work/first/dpwa"
 
 echo "== docs/quickstart-dotnet.md"
 on first 'cd dpwa'

@@ -39,14 +39,12 @@ accuracies() { for log in "$@"; do grep -soE '"test_accuracy":[0-9.]+' "$log" | 
 publish() {
   local folder=$work/$1; shift
   for project in "$@"; do
-    dotnet publish -c Release -r win-x64 --self-contained -v quiet --nologo -o "$folder" "$project" > "$work/publish.log" 2>&1 ||
-      fail "publish $project" "$work/publish.log"
+    dotnet publish -c Release -r win-x64 --self-contained -v quiet --nologo --artifacts-path "$work/build" -o "$folder" "$project" \
+      > "$work/publish.log" 2>&1 || fail "publish $project" "$work/publish.log"
   done
 }
 publish dpwa src/Dpwa.Cli examples/Digits
 publish torch examples/GettingStarted examples/Cifar10
-# Otherwise, the next build without a restore would take libtorch for Windows.
-for project in examples/GettingStarted examples/Cifar10; do dotnet restore -v quiet "$project"; done
 publish tests tests/Dpwa.Tests
 
 # Wine 8 lacks the barrier between CPUs that .NET's garbage collector needs (FlushProcessWriteBuffers): programs would

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using Dpwa.Network;
@@ -83,10 +84,29 @@ public class IdleTests
     }
 
     /// <summary>The measured threads are the only ones that do something, because this test runs alone.</summary>
-    [Theory(Timeout = Limit)]
-    [InlineData(false)]
-    [InlineData(true)]
-    public async Task A_warm_connection_allocates_nothing(bool encrypts)
+    /// <summary>
+    /// Runs in a process without tiered compilation. Otherwise, the runtime recompiles the calls into OpenSSL in the background, and the
+    /// first call of the new code allocates 240 bytes. On a busy machine, that happens after any fixed warm-up.
+    /// </summary>
+    [Fact(Timeout = Limit)]
+    public async Task A_warm_connection_allocates_nothing()
+    {
+        const string tiered = "DOTNET_TieredCompilation";
+        if (Environment.GetEnvironmentVariable(tiered) == "0")
+        {
+            await AssertNoAllocations(encrypts: false);
+            await AssertNoAllocations(encrypts: true);
+            return;
+        }
+
+        string[] arguments = [typeof(IdleTests).Assembly.Location, "-method", $"*.{nameof(A_warm_connection_allocates_nothing)}"];
+        var start = new ProcessStartInfo("dotnet", arguments) { RedirectStandardOutput = true, Environment = { [tiered] = "0" } };
+        using Process test = Process.Start(start)!;
+        string output = await test.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken);
+        Assert.True(output.Contains("Total: 1, Errors: 0, Failed: 0, Skipped: 0", StringComparison.Ordinal), output);
+    }
+
+    private static async Task AssertNoAllocations(bool encrypts)
     {
         await using DuplexPair pair = await DuplexPair.Open(encrypts);
         Task<long>[] ends = [Measure(pair.Client), Measure(pair.Server)];
