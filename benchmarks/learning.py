@@ -108,6 +108,30 @@ def draw_transformer(runs):
     chart.save(HERE.parent / "docs" / "images" / "transformer.svg")
 
 
+def draw_summary(runs):
+    """Draws the README's picture: two columns of the main table, with the methods that a reader is most likely to know."""
+    title = "Validation loss of a small transformer after the same training time"
+    subtitle = "Lower is better. Four workers on a slow network, where sending the model takes 128 training steps."
+    chart, low, high = Chart(960, 330, f"{title}. {subtitle}"), 1.8, 2.6
+    chart.text(24, 36, title, size=19, weight=600)
+    chart.text(24, 59, subtitle, "soft", 15)
+    rows = [("One worker alone", None, "soft"), ("All-reduce, unlimited bandwidth", "all-reduce", "soft"),
+            ("Streaming DiLoCo, tuned", "Streaming DiLoCo", "orange"), ("SparseLoCo, tuned", "SparseLoCo", "red"), ("Dpwa, defaults", "ad-psgd", "blue")]
+    for row, (words, method, _) in enumerate(rows):
+        chart.text(260, 145 + 36 * row, words, size=15, anchor="end", weight=600 if method == "ad-psgd" else 400)
+    for left, heading, slowdown in ((284, "Equal workers", 1), (624, "One worker is 5× slower", 5)):
+        axes = Axes(chart, left, 120, left + 300, 294, high - low, (0, 1))
+        chart.text(left + 150, 104, heading, size=15, anchor="middle", weight=600)
+        axes.x_ticks([0, 0.2, 0.4, 0.6, 0.8], lambda x: f"{low + x:.1f}")
+        for row, (_, method, colour) in enumerate(rows):
+            loss = statistics.median(losses(runs, method, 4, 128, slowdown) if method else losses(runs, "all-reduce", 1, 0, 1))
+            x, y = axes.x(loss - low), 140 + 36 * row
+            chart.line([(axes.left, y), (axes.right, y)], "grid", 2)
+            chart.dot(x, y, colour, 8)
+            chart.text(x + 13, y - 6, f"{loss:.2f}", colour, weight=600)
+    chart.save(HERE.parent / "docs" / "images" / "summary.svg")
+
+
 def read(name):
     with open(pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else HERE / "learning") / name, encoding="utf-8") as file:
         return list(csv.DictReader(file))
@@ -115,6 +139,7 @@ def read(name):
 
 def main():
     draw_transformer(read("transformer.csv"))
+    draw_summary(read("transformer.csv"))
     trials = read("results.csv")
     alone, workers = seconds(trials, "1", "all-reduce"), ["2", "4", "8", "16"]
     labels = ["1 worker", *(f"{n} workers" for n in workers)]

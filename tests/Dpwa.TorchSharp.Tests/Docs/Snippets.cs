@@ -14,6 +14,21 @@ internal static class Snippets
 {
     private static double Train(Tensor batch) => batch.sum().item<float>();
 
+    private static double TrainStep(int[] batch) => batch.Length;
+
+    private static void Readme(nn.Module net, OptimizerHelper optimizer, int samples)
+    {
+        using var dpwa = new DpwaTorchAdapter(net, optimizer);
+        double loss = 0;
+        foreach (int[] batch in dpwa.Batches(samples, batchSize: 32, steps: 3000))
+        {
+            dpwa.UpdateSend(loss);      // starts an exchange with a peer in the background
+            loss = TrainStep(batch);    // your forward pass, backward pass and optimizer step
+            dpwa.UpdateWait(loss);      // applies the exchanges that have finished
+        }
+        dpwa.FinalMerge().Save("model.dat", path => net.save(path));    // saves the mean of all workers
+    }
+
     private static void TorchSharpLoop(nn.Module net, OptimizerHelper optimizer, IEnumerable<Tensor> batches, double loss)
     {
         using var dpwa = new DpwaTorchAdapter(net, optimizer);
