@@ -189,10 +189,11 @@ def original_library():
 
 
 def safetensors_file():
-    from safetensors.torch import load_file, save_file
+    import safetensors.torch
+    from safetensors.torch import load_file
 
     model = nn.Linear(2, 1)
-    save_file({**model.state_dict(), "dpwa.sha256": torch.zeros(32, dtype=torch.uint8)}, "w1.safetensors")
+    safetensors.torch.save_file({**model.state_dict(), "dpwa.sha256": torch.zeros(32, dtype=torch.uint8)}, "w1.safetensors")
     tensors = load_file("w1.safetensors")
     model.load_state_dict({k: v for k, v in tensors.items() if not k.startswith("dpwa.")})
 
