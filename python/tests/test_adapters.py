@@ -139,6 +139,12 @@ class Averaging(unittest.TestCase):
             self.assertEqual("averaged", w1.update_wait(0).outcome)
         numpy.testing.assert_allclose(weight, 1.3, rtol=1e-6)
 
+    def test_a_step_reads_the_loss_once(self):
+        loss = mock.Mock(spec=["detach"], **{"detach.return_value": torch.tensor(0.5)})
+        with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as worker:
+            worker.step(loss)
+        loss.detach.assert_called_once()
+
     def test_steps_and_final_merge(self):
         config, nets = cluster(settings=DEFAULT + "bootstrap: none\n"), [convolutional(), convolutional()]
         workers = [DpwaPyTorchAdapter(net, f"w{i + 1}", config) for i, net in enumerate(nets)]
@@ -493,7 +499,7 @@ class ChangedModels(unittest.TestCase):
         self.change(lambda net: net.pop("head"), "head.weight (removed), head.bias (removed)")
 
     def test_a_resized_layer(self):
-        self.change(lambda net: net.update({"head": nn.Linear(2, 5)}), "head.weight (another shape), head.bias (another shape)")
+        self.change(lambda net: net.update({"head": nn.Linear(2, 5)}), "head.weight (reshaped), head.bias (reshaped)")
 
     def test_a_replaced_layer(self):
         self.change(lambda net: net.update({"head": nn.Linear(2, 2)}), "")
@@ -640,7 +646,7 @@ class Ranges(unittest.TestCase):
             before = load()
             net[0][0].weight.data = torch.ones(4, 1)
             self.assertEqual(before, load())
-            self.assertIn("0.0.weight (another shape)", lines[0])
+            self.assertIn("0.0.weight (reshaped)", lines[0])
             net[0][0].weight.data = torch.ones(2, 2)
             self.assertEqual(net[0][0].weight.data_ptr(), load())
 

@@ -34,7 +34,7 @@ class GpuOfAWorker(unittest.TestCase):
 
     def test_after_cuda_has_started_the_gpu_becomes_the_current_one_with_a_warning(self):
         warning, choice = self.choose("torch.cuda.is_available()", TORCHRUN)
-        self.assertIn("CUDA was started before dpwa.init()", warning)
+        self.assertIn("CUDA was initialized before dpwa.init()", warning)
         self.assertEqual("on GPU 1 of 2", choice)
 
     def test_a_program_that_already_uses_its_own_gpu_gets_no_warning(self):

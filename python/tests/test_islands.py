@@ -102,7 +102,7 @@ class Loop(IslandCase):
         reports = self.train(Island(2, is_sharded=True), Island(2), evaluates=True)
 
         self.assert_one_model(reports, 4)
-        self.assertAlmostEqual(reports[0]["last_loss"], reports[2]["last_loss"], places=6)
+        self.assertAlmostEqual(reports[0]["last_loss"], reports[2]["last_loss"], ranks=6)
         self.assertEqual([True, True, False, False], [report["is_main_worker"] for report in reports])
         self.assertEqual(["out/final.pt", "out/final.pt", None, None], [report["path"] for report in reports])
         self.assertEqual((reports[0]["state"], reports[2]["state"]), (reports[1]["state"], reports[3]["state"]))
@@ -246,7 +246,7 @@ def _read_a_random_stream_and_stop_in_validation(_):
     return first
 
 
-def _find_place(variables):
+def _find_rank(variables):
     del os.environ["DPWA_NAME"], os.environ["DPWA_CONFIG"]
     os.environ.update(variables)
     return dpwa.init(island=True)[:2], dpwa.is_main_process(), os.environ["WORLD_SIZE"]
@@ -268,13 +268,13 @@ class Ranks(IslandCase):
     def test_under_slurm_a_node_is_a_worker(self):
         job = dict(SLURM_JOB_ID="7", SLURM_STEP_ID="0", SLURM_STEP_NODELIST="node[1-2]", SLURM_STEP_TASKS_PER_NODE="1(x2)",
                    SLURM_NTASKS="2", SLURM_STEP_NUM_TASKS="2", SLURM_LOCALID="0")
-        places = self.run_ranks(_find_place, *((3, dict(job, SLURM_PROCID=node, SLURM_NODEID=node)) for node in "01"))
+        ranks = self.run_ranks(_find_rank, *((3, dict(job, SLURM_PROCID=node, SLURM_NODEID=node)) for node in "01"))
 
-        self.assertEqual([((0, 2), True, "3"), *[((0, 2), False, "3")] * 2, *[((1, 2), False, "3")] * 3], places)
+        self.assertEqual([((0, 2), True, "3"), *[((0, 2), False, "3")] * 2, *[((1, 2), False, "3")] * 3], ranks)
 
     def test_every_rank_learns_what_is_wrong(self):
-        expected = ["2 ranks are one worker, but they have no process group", "OwnSampler divides the data", "w9",
-                    "rank 0 wants to stop the run, but rank 1 wants to take a step", "out of step"]
+        expected = ["2 ranks were launched as one worker .* but they have no process group", "OwnSampler shards the data", "w9",
+                    "rank 0 is trying to stop the run, but rank 1 is trying to take a step", "has left the ranks .* out of sync"]
         for errors in self.run_ranks(_make_mistakes, (2, None)):
             self.assertRegex("\n".join(errors), re.compile(".*\n.*".join(expected), re.DOTALL))
         self.assertEqual(1, self.output().count("ranks of this island have different parameters"))

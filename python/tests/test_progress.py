@@ -43,7 +43,7 @@ class CommonLoop(unittest.TestCase):
             self.assertEqual(1, worker.progress)
             self.assertEqual([0, 1], [(step, worker.step())[0] for step in worker.steps(2)])
             self.assertEqual((8, None), (worker.clock, worker.status().get("loss")))
-            with self.assertRaisesRegex(ValueError, "epochs or the number of steps"):
+            with self.assertRaisesRegex(ValueError, "exactly one of epochs and steps"):
                 next(worker.batches(10, 4))
 
     def test_one_worker_ends_the_training_for_all_and_the_first_saves(self):

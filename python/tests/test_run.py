@@ -244,7 +244,7 @@ class Adapter(InFolder):
         _, (first, second) = self.run_loops(workers, *(worker.steps(20) for worker in workers))
         path = self.folder / "weights"
 
-        with self.assertRaisesRegex(FileNotFoundError, "has written nothing there"):
+        with self.assertRaisesRegex(FileNotFoundError, "wrote nothing there"):
             first.save(path, lambda _: None)
         self.assertEqual(f"{path}.npy", second.save(path, lambda temporary: numpy.save(temporary, [1])))
         self.assertEqual([path.with_suffix(".npy")], list(self.folder.iterdir()))

@@ -68,7 +68,7 @@ class SeveralOptimizers(unittest.TestCase):
             for _ in range(500):
                 self.optimizers["c"].step()
         self.assertEqual(1, len(lines))
-        self.assertIn("Nothing has been averaged", lines[0])
+        self.assertIn("has not been averaged", lines[0])
 
     def test_a_schedule_ends_with_the_run_although_an_optimizer_rests_in_every_other_step(self):
         training = self.begin(steps=20)

@@ -148,6 +148,7 @@ class WheelOnly(unittest.TestCase):
     def test_the_module_runs_the_command_without_heavy_imports(self):
         result = self.execute(sys.executable, "-X", "importtime", "-m", "dpwa", "--help")
         self.assertIn("dashboard", result.stdout)
+        self.assertNotIn("RuntimeWarning", result.stderr)
         self.assertNotRegex(result.stderr, r"(?m)\| +(torch|numpy)$")
         maps = self.execute(sys.executable, "-c", "import dpwa.__main__; print(open('/proc/self/maps').read())").stdout
         self.assertNotIn("libdpwa", maps)

@@ -1,4 +1,4 @@
-"""Train with several workers that average their models with random peers in the background."""
+"""Data-parallel training in which each worker averages its model with random peers in the background."""
 from importlib import import_module, metadata
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +15,7 @@ __all__ = ["ConfigurationError", "MergeResult", "RunSummary", "Training", "Updat
 
 
 def __getattr__(name: str) -> Any:
-    # These need PyTorch, which the package does not.
+    # Imported lazily, because these two need PyTorch and the rest of the package does not.
     if name in ("Training", "join"):
         return getattr(import_module(".training", __name__), name)
     if name == "__version__":

@@ -1,9 +1,9 @@
-"""Starts the command ``dpwa``, a compiled program in this package."""
+"""The entry point of the ``dpwa`` command. It starts the compiled executable that is bundled with this package."""
 import os
 import signal
 import sys
 
-PROGRAM = os.path.join(os.path.dirname(os.path.abspath(__file__)), "bin", "dpwa.exe" if os.name == "nt" else "dpwa")
+from ._native import PROGRAM
 
 
 def main() -> None:
@@ -11,13 +11,14 @@ def main() -> None:
     try:
         (_run_as_child if os.name == "nt" else _replace_process)([PROGRAM, *sys.argv[1:]])
     except OSError as error:
-        print(f"Cannot start {PROGRAM}: {error.strerror}. Install the package with pip; a clone or an unzipped wheel cannot run it.",
+        print(f"Cannot start {PROGRAM}: {error.strerror}. Install the package with pip: the command does not run from a clone or from "
+              "an unzipped wheel.",
               file=sys.stderr)
         sys.exit(2)
 
 
 def _replace_process(command: list[str]) -> None:
-    """Becomes the command, so that it gets signals and the terminal directly."""
+    """Replaces this process with the command, so that the command receives signals and owns the terminal."""
     # Python ignores these signals, and the command and its workers would inherit that.
     for number in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(number, signal.SIG_DFL)
@@ -25,7 +26,7 @@ def _replace_process(command: list[str]) -> None:
 
 
 def _run_as_child(command: list[str]) -> None:
-    """Waits for the command, because Windows cannot replace a process."""
+    """Runs the command as a child process, because Windows has no real ``exec``."""
     import subprocess
 
     # The console sends Ctrl-C to the command too, which needs time to stop its workers.

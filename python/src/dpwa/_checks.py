@@ -1,4 +1,4 @@
-"""Looks for mistakes in the first steps of a training that would otherwise be silent."""
+"""Checks the first steps of a run for mistakes that would otherwise go unnoticed."""
 from __future__ import annotations
 
 import zlib
@@ -13,7 +13,7 @@ from .adapters._changes import Hook
 # The number of elements of each input that are hashed.
 HASHED = 4096
 
-# The number of steps in a row with different rates that show a schedule.
+# This many different learning rates in consecutive steps indicate a schedule.
 CHANGING_RATES = 4
 
 # torch.compile must not trace the hook. Before PyTorch 2.3, the function has another name.
@@ -21,9 +21,10 @@ _is_compiling = getattr(torch.compiler, "is_compiling", None) or torch._utils.is
 
 
 class FirstBatches:
-    """Hashes the first two batches, by which the workers find out that they read the same data.
+    """Hashes the first two batches, so that workers can detect that they train on the same data.
 
-    :param report: gets the hash, unless both batches are equal, as in a training on the full batch
+    Args:
+        report: Receives the hash. It is not called if both batches are equal, as in full-batch training.
     """
 
     def __init__(self, models: Sequence[torch.nn.Module], report: Callable[[int], None]) -> None:
@@ -33,12 +34,12 @@ class FirstBatches:
         self._hooks = [torch.nn.Module.register_forward_pre_hook(model, Hook(self._forward), with_kwargs=True) for model in models]
 
     def observe(self, batch: Any) -> None:
-        """Notes a batch of a loader. That is better than the model's inputs, to which the program may have added noise."""
+        """Records a batch from the loader. It is more reliable than the model's inputs, which may be randomly augmented."""
         self._has_loader = True
         self._add(batch)
 
     def stepped(self) -> None:
-        """Removes the hooks once they are not needed any more. That is not possible while they run."""
+        """Removes the forward hooks once they are no longer needed. A hook cannot remove itself while it runs."""
         if self._report is None or self._has_loader:
             self.remove()
 
@@ -61,7 +62,7 @@ class FirstBatches:
 
 
 class OwnSchedule:
-    """Warns if the program changes the learning rate in each step without looking at the common progress."""
+    """Warns if the script changes the learning rate in every step without reading the progress of the run."""
 
     def __init__(self) -> None:
         self.is_possible = True
@@ -73,12 +74,13 @@ class OwnSchedule:
         self._rates.append(float(optimizer.param_groups[0].get("lr") or 0))
         self.is_possible = len(self._rates) < CHANGING_RATES
         if len(set(self._rates)) == CHANGING_RATES:
-            LOGGER.warning("The learning rate follows this worker's own steps, so its schedule will not end with the run. Pass the "
-                           "scheduler to Dpwa, or compute the rate from training.progress.")
+            LOGGER.warning("The learning rate schedule follows this worker's own step count, but workers take different numbers of "
+                           "steps, so the schedule will not end when the run does. Pass scheduler= to dpwa.join() or dpwa.Training(), "
+                           "or compute the learning rate from training.progress.")
 
 
 def hash_of(batch: Any) -> int:
-    """Returns a hash of the tensors, numbers and texts in a sample or a batch."""
+    """Returns a hash of the tensors, numbers and strings in a sample or a batch."""
     return zlib.crc32(repr(list(_values_in(batch))).encode())
 
 

@@ -1,7 +1,7 @@
-"""An island: the ranks of a process group that are one worker together, with DDP or FSDP2 between them.
+"""Coordination within an island: a process group that acts as one worker, with DDP or FSDP2 between its ranks.
 
-One rule keeps its collectives from hanging. All ranks make the same calls, rank 0 runs them, and the others serve its requests until it
-sends the result. No other rank decides anything by itself.
+One rule prevents deadlocks in collectives: all ranks make the same calls, rank 0 executes them, and the other ranks
+serve its requests until it broadcasts the result. Only rank 0 makes decisions.
 """
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ import torch.distributed as dist
 from . import launch
 from ._native import engine
 
-# The ranks wait through a state transfer and the final merge, which the watchdog of NCCL would end after ten minutes.
+# Ranks wait during a state transfer and the final merge, which can exceed the ten minutes that NCCL's watchdog allows.
 TIMEOUT = datetime.timedelta(days=20)
 
-# After so many seconds, a rank says that it is waiting for the others.
-PATIENCE = 120
+# A rank logs a warning after it has waited this long for the others.
+WARNING_SECONDS = 120
 
 # A message up to this size takes one broadcast, and a longer one takes two.
 MESSAGE_BYTES, HEADER_BYTES = 8192, 8
@@ -35,7 +35,7 @@ T = TypeVar("T")
 
 
 class Island:
-    """The collective calls of an island. A worker without a process group has an island of one rank, in which they are plain calls."""
+    """The collective operations of an island. Without a process group, the island has one rank and they are plain calls."""
 
     def __init__(self, world: Any = None) -> None:
         self.world = world  #: the default process group, or None
@@ -45,17 +45,19 @@ class Island:
         self._is_broken = False
 
     def lead(self, purpose: str, call: Callable[[], T]) -> T:
-        """Waits for all ranks, runs a function in rank 0, and returns its result or raises its exception in all of them.
+        """Waits for all ranks, runs ``call`` in rank 0, and returns its result or raises its exception in every rank.
 
-        :param purpose: completes "rank 1 wants to", and must be equal in all ranks
+        Args:
+            purpose: Completes the sentence "rank 1 is trying to ...". It must be the same in all ranks.
         """
         self.gather(purpose)
         return self.run(purpose, call)
 
     def gather(self, purpose: str, number: int = 0) -> list[int]:
-        """Returns a number of each rank.
+        """Gathers one number from each rank.
 
-        :raises RuntimeError: the ranks have come for different purposes
+        Raises:
+            RuntimeError: If the ranks pass different values of ``purpose``.
         """
         if self.size == 1:
             return [number]
@@ -70,11 +72,12 @@ class Island:
             purposes = [""] * self.size
             dist.all_gather_object(purposes, purpose, self._group)
             other = next(rank for rank, one in enumerate(purposes) if one != purposes[0])
-            raise RuntimeError(f"The ranks of this island disagree: rank 0 wants to {purposes[0]}, but rank {other} wants to "
-                               f"{purposes[other]}. All must create the same training, take the same steps, and end it together.")
+            raise RuntimeError(f"The ranks of this island are out of sync: rank 0 is trying to {purposes[0]}, but rank {other} is "
+                               f"trying to {purposes[other]}. All ranks must create the same Training, take the same steps and finish "
+                               "together.")
 
     def run(self, purpose: str, call: Callable[[], T], serve: Callable[[Any], object] = lambda _: None) -> T:
-        """Does the rest of :meth:`lead` after :meth:`gather`. In the other ranks, ``serve`` gets each :meth:`request` of the function."""
+        """Like :meth:`lead`, for ranks that have already called :meth:`gather`. The other ranks pass each request to ``serve``."""
         if self.size == 1:
             return call()
         with self._in_step(purpose):
@@ -88,12 +91,13 @@ class Island:
 
     @contextlib.contextmanager
     def request(self, message: Any) -> Iterator[None]:
-        """Lets the other ranks serve a message while rank 0 runs a block. If that fails, nobody knows which collective they are in."""
+        """Has the other ranks serve a message while rank 0 runs a block. If the block fails, the ranks are out of sync."""
         if self.rank > 0 or self.size == 1:
             yield
             return
         if self._running is None:
-            raise RuntimeError("In an island, only dpwa.Training may exchange the model, because all ranks must take part.")
+            raise RuntimeError("In an island, only dpwa.Training can exchange the model, because all ranks must take part. Do not call "
+                               "the adapter's step methods directly.")
         self._require_intact()
         self._is_broken = True
         self._send(REQUEST, message)
@@ -113,10 +117,10 @@ class Island:
 
     @contextlib.contextmanager
     def _in_step(self, purpose: str) -> Iterator[None]:
-        """After an exception in the middle of an exchange of messages, the ranks are out of step for good."""
+        """Guards a sequence of messages. An exception in the middle of one leaves the ranks permanently out of sync."""
         if self._running:
-            raise RuntimeError(f"This rank cannot {purpose} while it waits to {self._running}. In a signal handler, only set a flag. "
-                               "To prefetch, use the loader's num_workers instead of a thread.")
+            raise RuntimeError(f"This rank cannot {purpose} while it is waiting to {self._running}. Do not call Dpwa from a signal "
+                               "handler or another thread: set a flag in the handler, and prefetch with the DataLoader's num_workers.")
         self._require_intact()
         self._running = purpose
         try:
@@ -129,7 +133,7 @@ class Island:
 
     def _require_intact(self) -> None:
         if self._is_broken:
-            raise RuntimeError("An earlier error or interrupt has left the ranks of this island out of step. Restart all of them.")
+            raise RuntimeError("An earlier error or interrupt has left the ranks of this island out of sync. Restart all of its ranks.")
 
     def _send(self, kind: int, value: Any) -> None:
         text = pickle.dumps((kind, value))
@@ -148,14 +152,15 @@ class Island:
         return buffer
 
     def _wait(self, work: Any, purpose: str | None = None) -> None:
-        """Waits in pieces, between which Python handles signals. With a purpose, it warns of a long wait."""
+        """Waits in short intervals, so that Python can handle signals. If ``purpose`` is given, it warns about a long wait."""
         began = time.monotonic()
         while not work.is_completed():
-            with contextlib.suppress(RuntimeError):  # the last line raises any error but the timeout again
+            with contextlib.suppress(RuntimeError):  # the final wait() re-raises any error other than this timeout
                 work.wait(datetime.timedelta(milliseconds=engine.PIECE_MS))
-            if purpose and time.monotonic() - began > PATIENCE:
-                engine.LOGGER.logger.warning("Rank %d of this island has waited for %d s to %s. All of its ranks must do that together.",
-                                             self.rank, PATIENCE, purpose)
+            if purpose and time.monotonic() - began > WARNING_SECONDS:
+                engine.LOGGER.logger.warning("Rank %d of this island has been waiting for %d s to %s. Make sure that all ranks of the "
+                                             "island make the same call.",
+                                             self.rank, WARNING_SECONDS, purpose)
                 purpose = None
         work.wait()
 
@@ -166,13 +171,15 @@ _current = Island()
 def current() -> Island:
     """Returns the island of this process.
 
-    :raises RuntimeError: several ranks have been started as one worker, but they have no process group
+    Raises:
+        RuntimeError: If several ranks were launched as one worker but have no process group.
     """
     global _current
     world = dist.group.WORLD if launch.is_island() and launch.has_process_group() else None
     if world is None and launch.is_island() and (ranks := int(os.environ.get("WORLD_SIZE", 1))) > 1:
-        raise RuntimeError(f"These {ranks} ranks are one worker, but they have no process group. Call init_process_group() first, and wrap "
-                           "the model in DistributedDataParallel or fully_shard. For a worker on each GPU, start it without torchrun.")
+        raise RuntimeError(f"These {ranks} ranks were launched as one worker (an island), but they have no process group. Call "
+                           "init_process_group() first, and wrap the model with DistributedDataParallel or fully_shard. To run one "
+                           "worker per GPU instead, launch the script without torchrun.")
     if world is not _current.world:
         _current = Island(world)
         engine.LOGGER.is_muted = _current.rank > 0
@@ -183,4 +190,4 @@ def _portable(error: Exception) -> Exception:
     try:
         return pickle.loads(pickle.dumps(error))
     except Exception:
-        return RuntimeError(f"Rank 0 of this island has failed: {error!r}")
+        return RuntimeError(f"Rank 0 of this island failed: {error!r}")

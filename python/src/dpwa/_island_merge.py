@@ -1,4 +1,4 @@
-"""The final merge as the ranks of an island see it. Only rank 0 has it in its engine."""
+"""The final merge within an island, where only rank 0 has a worker in its engine."""
 from __future__ import annotations
 
 import contextlib
@@ -11,9 +11,10 @@ from .result import Merge
 
 
 class CollectiveMerge(Merge):
-    """The merge for ``all_ranks=True``. All ranks call each method, except ``read``, and get the answer of rank 0.
+    """The merge for ``all_ranks=True``. Every method except ``read`` is a collective that returns the result of rank 0.
 
-    :param own: the merge in the engine; None in the other ranks
+    Args:
+        own: The engine's merge in rank 0, and ``None`` in the other ranks.
     """
 
     def __init__(self, island: Island, own: Merge | None, description: dict[str, Any]) -> None:
@@ -47,7 +48,7 @@ class CollectiveMerge(Merge):
 
 
 class PassiveMerge(Merge):
-    """The merge for ``all_ranks=False`` in the other ranks, which neither save nor wait."""
+    """The merge for ``all_ranks=False`` in ranks other than 0, which neither save nor wait."""
 
     def __init__(self, collective: CollectiveMerge) -> None:
         self._collective, self._description = collective, None

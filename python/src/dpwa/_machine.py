@@ -1,4 +1,4 @@
-"""Locks between the workers of one machine, which prepare their data before they have met."""
+"""File locks between the workers on one machine, which prepare their data before they are connected to each other."""
 from __future__ import annotations
 
 import functools
@@ -8,13 +8,13 @@ import sys
 import tempfile
 from typing import Any, Callable
 
-# The locks of the preparations that this process has done. It holds them until it exits.
+# One lock for each preparation that this process has completed. Holding it until exit marks the work as done.
 _prepared: list[Any] = []
 _calls = 0
 
 
 def turn() -> Any:
-    """Returns a reentrant lock of the workers that were started in this folder."""
+    """Returns a reentrant lock that is shared by the workers that were started in this directory."""
     return _lock("turn", os.getcwd())
 
 

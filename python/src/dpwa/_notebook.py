@@ -1,7 +1,8 @@
-"""Makes a process a worker of an invited run without a launcher, as a notebook's kernel must become one.
+"""Lets a process that has no launcher, such as a notebook kernel, start or join an invited run.
 
-``dpwa run`` takes the place, waits for the other machines and keeps their addresses, so it runs in the background here too. Its program
-is only a stand-in, which hands its variables to this process and lives as long as this does.
+``dpwa run`` already knows how to obtain a rank, wait for the other machines and store their addresses, so this module
+starts it in the background. The program that it launches is a stand-in (``_stand_in.py``), which passes its environment
+variables to this process and stays alive for as long as this process does.
 """
 from __future__ import annotations
 
@@ -17,7 +18,7 @@ import subprocess
 import sys
 import threading
 
-from .__main__ import PROGRAM
+from ._native import PROGRAM
 from ._native.engine import PIECE_MS, ConfigurationError
 
 STAND_IN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "_stand_in.py")
@@ -26,42 +27,43 @@ _launcher: _Launcher | None = None
 
 
 def enter(token: str | None, invite: int | None, address: str | None, wait: float) -> None:
-    """Sets the variables of a worker. After an interruption, another call continues to wait."""
+    """Joins the run and sets this worker's environment variables. If the wait is interrupted, the next call resumes it."""
     global _launcher
     if token is not None and invite is not None:
-        raise TypeError("Pass either a token or invite.")
+        raise TypeError("Pass either token or invite to dpwa.init(), not both.")
     options = ["--join"] if invite is None else ["--invite", "--workers", str(invite)]
     options += ["--address", address] if address else []
     if _launcher and (_launcher.request != (token, options) or _launcher.has_ended):
         _launcher.stop()
         _launcher = None
     _launcher = _launcher or _Launcher(token, options, wait)
-    os.environ.update(_launcher.await_place())
+    os.environ.update(_launcher.await_variables())
 
 
 def report(is_complete: bool) -> None:
-    """Tells ``dpwa run`` whether the run is over. Otherwise, a kernel that restarts gets the same place again."""
+    """Tells ``dpwa run`` whether the run is complete. If it is not, a restarted kernel gets the same rank again."""
     if _launcher:
         _launcher.tell(b"1" if is_complete else b"0")
 
 
 @atexit.register
-def _leave_lobby() -> None:
-    """Until there is a stand-in, nothing else tells ``dpwa run`` that the kernel has ended."""
-    if _launcher and not _launcher.has_place:
+def _stop_launcher() -> None:
+    """Stops ``dpwa run`` and waits for it. It writes its state as it exits, which must not happen after this process is gone."""
+    if _launcher and _launcher.parent == os.getpid():  # a forked child must leave its parent's launcher running
         _launcher.stop()
 
 
 class _Launcher:
     def __init__(self, token: str | None, options: list[str], wait: float) -> None:
-        self.request = token, options
+        self.request, self.parent = (token, options), os.getpid()
         self._server, self._secret = socket.create_server(("127.0.0.1", 0)), secrets.token_hex()
         self._stand_in: socket.socket | None = None
         self._variables: dict[str, str] = {}
         self._lines: queue.SimpleQueue[str] = queue.SimpleQueue()
         self._invitation = ""
 
-        # Other users can see arguments, but not variables. In a session of its own, it does not get the kernel's interrupts.
+        # Secrets go into the environment because other users can read command lines. A new session keeps the kernel's
+        # interrupts from reaching the launcher.
         variables = {**os.environ, "DPWA_TOKEN": token or "", "DPWA_KERNEL": f"{self._server.getsockname()[1]} {self._secret}"}
         command = [PROGRAM, "run", "--json", "--no-pin", "--wait", str(wait), *options, "--", sys.executable, "-I", STAND_IN]
         self._process = subprocess.Popen(command, env=variables, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
@@ -74,21 +76,21 @@ class _Launcher:
         return not self._reader.is_alive()
 
     @property
-    def has_place(self) -> bool:
+    def has_joined(self) -> bool:
         return bool(self._variables)
 
-    def await_place(self) -> dict[str, str]:
-        """Prints the news until the stand-in has started, and returns its variables."""
+    def await_variables(self) -> dict[str, str]:
+        """Prints the launcher's messages until the stand-in has started, and returns the stand-in's environment variables."""
         print(self._invitation, end="", flush=True)
         errors: list[str] = []
-        while not self.has_place:
+        while not self.has_joined:
             has_ended = self.has_ended
             if select.select([self._server], [], [], PIECE_MS / 1000)[0]:
                 self._accept()
             while not self._lines.empty():
                 self._show(self._lines.get(), errors)
             if has_ended:
-                raise ConfigurationError("\n".join(errors) or "dpwa run has ended before this worker had its place.")
+                raise ConfigurationError("\n".join(errors) or "dpwa run exited before this worker had joined the run.")
         return self._variables
 
     def tell(self, state: bytes) -> None:
@@ -99,7 +101,7 @@ class _Launcher:
     def stop(self) -> None:
         self._server.close()
         if self._stand_in:
-            # The processes of a DataLoader have inherited the socket, so closing it is not enough.
+            # DataLoader worker processes inherit the socket, so closing our descriptor is not enough.
             with self._stand_in, contextlib.suppress(OSError):
                 self._stand_in.shutdown(socket.SHUT_RDWR)
         else:
@@ -126,9 +128,9 @@ class _Launcher:
             return
         event = json.loads(line)
         if "token" in event:
-            self._invitation = (f'Run this in each other notebook:\n\n  dpwa.init("{event["token"]}")\n\n'
-                                "A script joins with: dpwa run --join TOKEN -- python train.py\n"
-                                "The token contains the key of the run, so clear this output before you share the notebook.\n")
+            self._invitation = (f'Run this in each of the other notebooks:\n\n  dpwa.init("{event["token"]}")\n\n'
+                                "To join from a script, run: dpwa run --join TOKEN -- python train.py\n"
+                                "The token contains the run's secret key, so clear this output before you share the notebook.\n")
             print(self._invitation, end="", flush=True)
         for text in [event["text"]] if "text" in event else event.get("notes", ()):
             print(text, flush=True)

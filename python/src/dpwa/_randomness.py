@@ -1,4 +1,4 @@
-"""The global random number generators: those of PyTorch, Python and NumPy."""
+"""Seeds and swaps the global random number generators of PyTorch, Python and NumPy."""
 from __future__ import annotations
 
 import contextlib
@@ -11,13 +11,13 @@ import torch
 
 
 def seed_all(seed: int) -> None:
-    """Seeds the generators, also those of the GPUs."""
+    """Seeds all generators, including those of the GPUs."""
     torch.manual_seed(seed % 2 ** 32)
     _seed_host(seed)
 
 
 class Generators:
-    """A second state of the host's generators, for code that must draw the same numbers in all workers."""
+    """A separate state of the CPU generators, for code that must draw the same random numbers in all workers."""
 
     def __init__(self, seed: int) -> None:
         own = _get_state()
@@ -27,7 +27,7 @@ class Generators:
 
     @contextlib.contextmanager
     def active(self) -> Iterator[None]:
-        """Lets a block draw from this state. The program's own numbers stay as they were."""
+        """Runs a block with this state, without affecting the random numbers that the script draws."""
         own = _get_state()
         _set_state(self._state)
         try:

@@ -1,4 +1,4 @@
-"""Changes the learning rate during each step only, so that schedulers, logs and checkpoints see the program's."""
+"""Scales the learning rate only for the duration of each step, so that schedulers, logs and checkpoints see the user's value."""
 from __future__ import annotations
 
 import math
@@ -10,28 +10,32 @@ import torch
 
 from ._native.engine import LOGGER
 
-# The rule for Adam has been measured up to this number of workers, and has done no harm up to this resulting rate: see docs/results.md.
+# The scaling rule was measured up to this world size, and was harmless up to this scaled rate; see docs/results.md.
 MOST_SCALED_WORKERS = 8
 HIGHEST_SCALED_RATE = 3e-3
 
-# In this function, torch.distributed.checkpoint steps an optimizer without state at a rate of 0. That is no step of the training.
+# In this function, torch.distributed.checkpoint calls step() with lr=0 to create the optimizer state. That call is not
+# a training step.
 CREATES_STATE = "_init_optim_state"
 
 
 class StepRates:
-    """Multiplies Adam's learning rate by √N, and sets every rate to 0 while the model is frozen.
+    """Multiplies Adam's learning rate by √N, and sets all learning rates to 0 while the model is frozen.
 
-    Adam divides by the noise of its gradients. That is √N times smaller after an all-reduce, so N workers alone move √N times less.
-    Decoupled weight decay (arXiv 1711.05101) is proportional to the rate but has no noise, so it is divided by the same factor.
+    Adam normalizes its update by the gradient noise. An all-reduce over N workers lowers that noise by √N, so without
+    one the model moves √N times more slowly. Decoupled weight decay (arXiv 1711.05101) is proportional to the learning
+    rate but has no noise, so it is divided by the same factor.
 
-    Exchanges weigh all workers alike, so the size of an island goes into its rate too: see :meth:`resize`.
+    Exchanges give all workers the same weight, so the size of an island also scales its learning rate; see
+    :meth:`resize`.
 
-    :param world_size: N; 1 to leave the rate as it is
+    Args:
+        world_size: N, or 1 to leave the learning rate unchanged.
     """
 
     def __init__(self, optimizers: Sequence[torch.optim.Optimizer], world_size: int) -> None:
         self.is_frozen = False
-        self.frozen_steps = 0  #: the steps of the last optimizer while the model was frozen
+        self.frozen_steps = 0  #: steps that the last optimizer has taken since the model was frozen
         self._last = optimizers[-1]
         self._factors = {id(one): _factor_of(one, world_size) for one in optimizers}
         self._is_scaled, self._size, self._has_told_size = world_size > 1, 1.0, False
@@ -41,23 +45,25 @@ class StepRates:
                        for hook in (one.register_step_pre_hook(outermost(self._change)),
                                     one.register_step_post_hook(outermost(self._stepped)))]
         if (factor := max(self._factors.values())) > 1:
-            # A warning, because many programs show nothing less.
-            LOGGER.warning("Dpwa multiplies Adam's learning rate by %.2f, to match an all-reduce of %d workers (see scale_lr).",
+            # Logged as a warning because many scripts hide lower levels.
+            LOGGER.warning("Dpwa multiplies Adam's learning rate by %.2f for %d workers, to approximate training with DDP. Pass "
+                           "scale_lr=False to disable this.",
                            factor, world_size)
 
     def resize(self, size: float) -> None:
-        """Lets a worker count in proportion to its batch. SGD's step does not depend on the batch, and Adam's grows with its square root.
+        """Weights this worker by its batch size. SGD's step is independent of the batch size, and Adam's grows with its square root.
 
-        :param size: the ranks of this worker, divided by the mean of all workers
+        Args:
+            size: The number of ranks in this worker, divided by the mean over all workers.
         """
         self._size = size if self._is_scaled else 1
         if self._size != 1 and not self._has_told_size:
             self._has_told_size = True
-            LOGGER.warning("This worker has %.2f times the ranks of an average worker so far, so Dpwa also multiplies Adam's learning rate "
-                           "by %.2f, and SGD's by %.2f (see scale_lr).", size, math.sqrt(size), size)
+            LOGGER.warning("This worker has %.2f times as many ranks as the average worker seen so far, so Dpwa also multiplies Adam's "
+                           "learning rate by %.2f and SGD's by %.2f. Pass scale_lr=False to disable this.", size, math.sqrt(size), size)
 
     def freeze(self, model: torch.nn.Module) -> None:
-        """Lets steps change nothing. They also restore the running statistics, which the forward pass has changed."""
+        """Makes further steps no-ops. Each one also restores the running statistics that the forward pass has changed."""
         self.is_frozen, self.frozen_steps = True, 0
         self._statistics = [(buffer, buffer.clone()) for name, buffer in model.named_buffers()
                             if name.endswith(("running_mean", "running_var"))]
@@ -68,11 +74,11 @@ class StepRates:
             hook.remove()
 
     def _change(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
-        self._restore()  # after a step that has raised an exception
+        self._restore()  # in case the previous step raised an exception
         factor = 0 if self.is_frozen else self._factors[id(optimizer)] * self._size ** _exponent_of(optimizer)
         for group in optimizer.param_groups if factor != 1 else ():
             if group.get("lr") is None:
-                optimizer.zero_grad(set_to_none=True)  # it chooses its rate itself
+                optimizer.zero_grad(set_to_none=True)  # this optimizer computes its own learning rate
                 continue
             self._multiply(group, "lr", factor)
             is_adamw = isinstance(optimizer, torch.optim.AdamW) or _is_bitsandbytes_adam(optimizer)
@@ -114,7 +120,7 @@ def outermost(hook: Callable[..., None]) -> Callable[..., None]:
 
 
 def _is_bitsandbytes_adam(optimizer: torch.optim.Optimizer) -> bool:
-    """All its Adam and AdamW classes, also the 8-bit and the paged ones, have this name, and decouple their weight decay."""
+    """Detects every Adam variant of bitsandbytes, including 8-bit and paged ones. All of them use decoupled weight decay."""
     is_theirs = any(kind.__module__.startswith("bitsandbytes.") for kind in type(optimizer).__mro__)
     return is_theirs and getattr(optimizer, "optimizer_name", None) == "adam"
 

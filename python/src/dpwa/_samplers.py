@@ -1,4 +1,4 @@
-"""A worker's share of a sampler or of a stream."""
+"""Shards a sampler or a stream among the workers."""
 from __future__ import annotations
 
 import contextlib
@@ -20,19 +20,20 @@ from .launch import WorkerInfo
 if TYPE_CHECKING:
     from .worker import Drawn
 
-# A worker reads its own chunks and those of a straggler, which may lie in different epochs.
+# The number of epoch orders to cache. A worker also reads samples that a straggler left, possibly in another epoch.
 KEPT_ORDERS = 3
 
-# The number of items from which the structure and the hash of an order are taken.
+# The number of leading items from which an order's structure and hash are computed.
 INSPECTED = 4096
 
-# Any part of the order of these samplers is a valid batch. Others may group their samples, as for contrastive losses or GRPO.
+# With these samplers, any slice of the order is a valid batch. Others may group samples, as for contrastive losses or
+# GRPO.
 UNGROUPED = {"SequentialSampler", "RandomSampler", "SubsetRandomSampler", "WeightedRandomSampler", "DistributedSampler",
              "SeedableRandomSampler", "LengthGroupedSampler", "ShardedSampler"}
 
 
 class Part:
-    """A part of a sampler or a stream. Its other attributes are those of the whole."""
+    """A shard of a sampler or a stream. Unknown attributes are forwarded to the original, ``whole``."""
 
     whole: Any
 
@@ -43,13 +44,14 @@ class Part:
 
 
 class Share(Part):
-    """A worker's share of the batches of a sampler. Its length is that of DistributedSampler's.
+    """A worker's share of a batch sampler, with the length that a DistributedSampler would give it.
 
-    In a pass that trains, the engine chooses each batch, and this class only looks it up in the sampler's order. Any other pass yields a
-    fixed share. The standard samplers are divided by samples, so that workers may differ in their batch sizes. With any other sampler,
-    batches stay whole, a batch that is repeated stays with its repeats, and each counts as one sample.
+    In a training pass, the engine chooses the positions of each batch, and this class looks them up in the sampler's
+    order. Any other pass yields a fixed shard. Standard samplers are sharded by sample, so workers can use different
+    batch sizes. With any other sampler, batches stay intact, repeats of a batch stay together, and each batch counts as
+    one sample.
 
-    In an island, all ranks look up the same samples, as many as they need together, and each keeps its part of them.
+    In an island, all ranks look up the same combined batch, and each rank keeps its slice of it.
     """
 
     def __init__(self, whole: Any, info: WorkerInfo, island: Island, seed: int, is_own: bool) -> None:
@@ -72,19 +74,19 @@ class Share(Part):
 
     @property
     def samples_per_batch(self) -> int:
-        """The samples that all ranks of the worker read together."""
+        """The number of samples in one batch, summed over the ranks of this worker."""
         return (self.whole.batch_size if self._by_samples else 1) * self._ranks
 
     @functools.cached_property
     def repeats(self) -> int:
-        """How often in a row the sampler yields each batch."""
+        """The number of consecutive times that the sampler yields each batch."""
         if self._by_samples:
             return 1
         runs = [len(list(run)) for _, run in itertools.groupby(map(_plain, self._beginning))]
         return math.gcd(len(self._source), *runs[:-1]) if len(runs) > 1 else 1
 
     def order_hash(self) -> int:
-        """Returns a hash that is equal in workers whose samplers are."""
+        """Returns a hash that is equal in workers whose samplers produce the same order."""
         return zlib.crc32(repr(_plain(self._beginning)).encode())
 
     def __getstate__(self) -> dict[str, Any]:
@@ -114,7 +116,8 @@ class Share(Part):
         for epoch, positions in itertools.groupby(drawn.positions, lambda position: position // drawn.samples):
             order = self._order(drawn.seed, epoch, drawn.founder_batch)
             items += [order[position % drawn.samples % len(order)] for position in positions]
-        # A worker without peers gets a smaller batch at the end of an epoch. Its ranks need equal parts, as with DistributedSampler.
+        # A worker without peers gets a short batch at the end of an epoch. Pad it, as DistributedSampler does, so that
+        # all ranks get equal slices.
         missing = self.samples_per_batch - len(items) if self._by_samples and self.whole.drop_last else -len(items) % self._ranks
         return items + list(itertools.islice(itertools.cycle(order), missing))
 
@@ -142,24 +145,25 @@ class Share(Part):
 
 
 class StreamShare(Part, IterableDataset):
-    """Every Nth item of a stream, or of a sampler without a length.
+    """Yields every Nth item of a stream, or of a sampler that has no length.
 
-    Each worker reads the whole stream. While it does, all workers draw the same random numbers, so a stream may shuffle.
+    Each worker iterates over the whole stream. All workers draw the same random numbers while doing so, so the stream
+    may shuffle.
     """
 
     def __init__(self, whole: Iterable[Any], info: WorkerInfo, seed: int) -> None:
-        # A process of the loader may read the first item, so its hash is in shared memory.
+        # A DataLoader worker process may read the first item, so its hash is kept in shared memory.
         vars(self).update(whole=whole, _info=info, _seed=seed, _first=torch.zeros((), dtype=torch.int64, device="cpu").share_memory_())
 
     def __setattr__(self, name: str, value: Any) -> None:
-        setattr(self.whole, name, value)  # as a worker_init_fn does, to divide the stream among a loader's processes
+        setattr(self.whole, name, value)  # a worker_init_fn may set attributes to shard the stream among loader processes
 
     def order_hash(self) -> int:
-        """Returns a hash of the first item of the whole stream; 0 until that has been read."""
+        """Returns a hash of the first item of the whole stream, or 0 if it has not been read yet."""
         return int(self._first)
 
     def begin_pass(self) -> None:
-        """Chooses other random numbers. A loader's processes only change their own copy, so the main process calls it too."""
+        """Advances the seed. DataLoader worker processes change only their own copy, so the main process must call this too."""
         vars(self)["_seed"] += 1_000_003
 
     def __iter__(self) -> Iterator[Any]:
@@ -194,7 +198,7 @@ def layers_of(sampler: Any) -> Iterator[Any]:
 
 
 def _plain(item: Any) -> Any:
-    """Returns indices as Python's numbers, which can be compared."""
+    """Converts indices to Python numbers, so that they can be compared."""
     return item.tolist() if hasattr(item, "tolist") else [_plain(part) for part in item] if isinstance(item, (list, tuple)) else item
 
 
@@ -208,12 +212,13 @@ def _set_epoch(sampler: Any, seed: int, epoch: int) -> None:
 
 @contextlib.contextmanager
 def _settings(samplers: Iterable[Any], seed: int, batch: int) -> Iterator[None]:
-    """Gives samplers the settings of the plan's founder for a moment, where their order depends on them."""
+    """Temporarily gives samplers the seed and batch size of the worker that created the plan, so that all workers get one order."""
     with contextlib.ExitStack() as stack:
         for sampler in samplers:
             settings = {"seed": seed % 2 ** 32, "initial_seed": seed % 2 ** 32}
             if type(sampler) is RandomSampler and sampler.generator is None:
-                # It then shuffles as it would with a generator, which accelerate gives it in an island, and as DistributedSampler does.
+                # This makes it shuffle like DistributedSampler, and like in an island, where accelerate gives it a
+                # generator.
                 stack.callback(setattr, sampler, "generator", None)
                 sampler.generator = torch.default_generator
             if batch and type(sampler).__name__ == "LengthGroupedSampler":

@@ -1,4 +1,4 @@
-"""Lets learning-rate schedules follow the progress of all workers, instead of the steps of one."""
+"""Drives learning rate schedules by the progress of the whole run instead of this worker's step count."""
 from __future__ import annotations
 
 import inspect
@@ -12,25 +12,25 @@ import torch
 
 from ._native.engine import LOGGER
 
-# The number of steps in a row that must have as many calls of a scheduler, if that is more than one. A GradScaler skips some steps.
+# Several calls per step are accepted as a pattern only after this many steps in a row, because a GradScaler skips
+# steps.
 STEADY_STEPS = 8
 
 
 @dataclass
 class Position:
-    """Where a training is."""
+    """The current position of a training run."""
 
-    steps: int  #: its length
+    steps: int  #: the planned number of steps
     clock: float = 0.0
     own_steps: int = 0
-    skipped_epochs: int = 0  #: those that the run had completed without this worker
+    skipped_epochs: int = 0  #: epochs that the run completed without this worker
     is_between_epochs: bool = False
     is_done: bool = False
 
 
 class FunctionSchedule:
     """Sets the learning rates to their initial values times a function of the progress."""
-
 
     def __init__(self, function: Callable[[float], float], optimizers: Sequence[torch.optim.Optimizer]) -> None:
         self._function, self._optimizers = function, optimizers
@@ -42,14 +42,16 @@ class FunctionSchedule:
 
 
 class Schedule:
-    """A scheduler that is stepped by the common clock, at the pace at which the program would step it.
+    """Steps a scheduler by the run's clock, at the same pace at which the script would step it.
 
-    Until that pace is known, the program's calls of ``step()`` pass. From then on, they do nothing. Calls between epochs always pass,
-    because the workers' epochs end together. So do calls with arguments, which state the position themselves.
+    The script's calls to ``step()`` go through until that pace is known, and are no-ops afterwards. Calls between
+    epochs always go through, because all workers end their epochs together. So do calls with arguments, which specify
+    the position themselves.
 
-    :param pace: its steps in one step of the clock; None to observe the program
-    :param stretch: the steps that the scheduler was created for, divided by those of the clock
-    :param position: returns where the training is
+    Args:
+        pace: Scheduler steps per clock step, or ``None`` to infer it from the script's calls.
+        stretch: The number of steps that the scheduler was created for, divided by the number of clock steps.
+        position: Returns the current position of the run.
     """
 
     def __init__(self, scheduler: Any, pace: float | None, stretch: float, position: Callable[[], Position]) -> None:
@@ -58,8 +60,8 @@ class Schedule:
         parameters = inspect.signature(self._step).parameters
         self._needs_arguments = any(one.default is one.empty and one.kind == one.POSITIONAL_OR_KEYWORD for one in parameters.values())
         self._taken: int | None = None
-        self._calls: Counter[int] = Counter()  #: the program's calls within epochs, by the number of steps before them
-        self._lag = 0.0  #: the steps that it would have taken before the program began to step it
+        self._calls: Counter[int] = Counter()  #: step() calls within epochs, keyed by the number of optimizer steps before them
+        self._lag = 0.0  #: scheduler steps skipped because the script started to call step() late
         self._skipped_epochs = 0
         self._wrapped: list[str] = []
         self._wrap("step", self._called)
@@ -69,7 +71,7 @@ class Schedule:
 
     @property
     def is_guessing(self) -> bool:
-        """Whether the program steps it within epochs, or may yet, at a pace that is not known."""
+        """Whether the pace is still unknown although the script steps the scheduler within epochs, or may yet do so."""
         steps = self._position().own_steps
         return self.pace is None and not self._needs_arguments and (steps < 1 or steps in self._calls)
 
@@ -82,7 +84,7 @@ class Schedule:
         return [self.pace and self.pace * steps, self._taken]
 
     def resume(self, state: list[Any], steps: int) -> None:
-        """Continues from a checkpoint, which may be of another world size, and has restored the length that the schedule had then."""
+        """Resumes from a checkpoint. The scheduler has its saved length again, which may belong to a different world size."""
         length, taken = state
         if length and self.is_restored and not self._is_function:
             self.pace = length / steps
@@ -90,7 +92,7 @@ class Schedule:
             self._taken = taken
 
     def before_step(self, position: Position) -> None:
-        """Finds the pace from the calls between the steps of the optimizer."""
+        """Infers the pace from the scheduler calls between optimizer steps."""
         if self.pace is not None or self._needs_arguments:
             return
         times = [time for time in self._calls if time > 0]
@@ -104,7 +106,7 @@ class Schedule:
             self._skipped_epochs = position.skipped_epochs
 
     def advance(self, position: Position) -> None:
-        """The program's own call after the last step completes the schedule."""
+        """Steps the scheduler up to the clock. The last scheduler step is left to the script's own call."""
         if self.pace is not None and not self._needs_arguments:
             self._step_to(min(position.clock, position.steps - 1) * self.pace - self._lag)
 
@@ -116,7 +118,7 @@ class Schedule:
 
     @property
     def _is_function(self) -> bool:
-        """Whether the schedule is a function of the step that the program creates anew, and not a part of the checkpoint."""
+        """Whether the schedule is a function that the script recreates on each start, rather than state in the checkpoint."""
         return isinstance(self.scheduler, torch.optim.lr_scheduler.LambdaLR)
 
     def _called(self, step: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
@@ -133,7 +135,7 @@ class Schedule:
         return None
 
     def _update_by_clock(self, update: Callable[..., Any], num_updates: int, *arguments: Any, **options: Any) -> Any:
-        """The schedulers of timm get the number of steps from the program."""
+        """Replaces the step count that the script passes to a timm scheduler with the run's clock."""
         return update(int(self._position().clock * self._stretch), *arguments, **options)
 
     def _without_wrappers(self, state_dict: Callable[[], dict[str, Any]]) -> dict[str, Any]:
@@ -164,7 +166,7 @@ class Schedule:
 
 
 class _Wrapper:
-    """An attribute that stands in for a method of one object. A copy or a pickle of the object has the method again."""
+    """Overrides a method on a single object. A copy or a pickle of the object gets the original method back."""
 
     def __init__(self, owner: Any, name: str, function: Callable[..., Any]) -> None:
         self.__wrapped__, self.was_attribute = getattr(owner, name), name in vars(owner)
@@ -178,5 +180,6 @@ class _Wrapper:
 
 
 def warn_of_metric(scheduler: Any) -> None:
-    LOGGER.warning("The scheduler %s decides by a metric, which each worker measures for itself, so their learning rates may differ.",
+    LOGGER.warning("The scheduler %s depends on a metric that each worker computes separately, so the workers' learning rates may "
+                   "diverge.",
                    type(scheduler).__name__)

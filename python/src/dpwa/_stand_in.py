@@ -1,4 +1,4 @@
-"""The program of ``dpwa run`` for a notebook; see _notebook.py. It exits with the kernel: with 0 if the run was complete by then."""
+"""The program that ``dpwa run`` launches for a notebook (see _notebook.py). It exits with the kernel, with 0 if the run is complete."""
 import json
 import os
 import socket

@@ -1,6 +1,7 @@
-"""Divides a ``DataLoader`` among the workers, and connects its batches to the plan of the run.
+"""Shards a ``DataLoader`` among the workers, and connects its batches to the plan of the run.
 
-Programs use :func:`dpwa.join` instead. This module is for integrations whose framework iterates over the loader itself.
+This module is for integrations with frameworks that iterate over the loader themselves. Training scripts use
+:func:`dpwa.join`.
 """
 from __future__ import annotations
 
@@ -19,57 +20,64 @@ from ._samplers import INSPECTED, Part, Share, SizedStreamShare, StreamShare
 from .launch import WorkerInfo
 from .worker import Drawn, Worker
 
-# Where the wrappers of accelerate and timm keep their DataLoader.
+# The attributes in which the wrappers of accelerate and timm keep their DataLoader.
 INNER = ("base_dataloader", "loader")
 
 
 def divide(loader: Any, info: WorkerInfo, *, divide_data: bool | None = None, seed: int = 0) -> Any:
-    """Returns a shallow copy of a loader that yields this worker's share. The loader itself stays as it is.
+    """Returns a shallow copy of a loader that yields this worker's share of the data. The original is not modified.
 
-    :param divide_data: see :class:`dpwa.Training`
-    :raises TypeError: the loader must be divided, but is no ``DataLoader``, or has a sampler for the ranks of an island that Dpwa does not
-        know
+    Args:
+        loader (DataLoader): A ``DataLoader`` over the whole dataset, or a wrapper of one from accelerate or timm.
+        info: The rank and world size of this worker.
+        divide_data: Whether to shard the data; see :class:`dpwa.Training`.
+        seed: The seed for shuffling.
+
+    Raises:
+        TypeError: If the loader must be sharded but is not a ``DataLoader``, or if its sampler shards among the ranks
+            of an island in a way that Dpwa does not recognize.
     """
     island = _island.current()
     if island.size > 1 and divide_data is False:
-        return loader  # the program divides the worker's own data among its ranks
+        return loader  # the script shards the worker's own dataset among its ranks
     copy = object.__new__(type(loader)) if isinstance(_innermost(loader), DataLoader) else None
     if copy is None:
         if info.world_size > 1 and divide_data is not False:
-            raise TypeError(f"Cannot divide a {type(loader).__name__} among the workers. Use a DataLoader, or divide the data yourself, by "
-                            "the rank and the world size of dpwa.init(), and pass divide_data=False.")
+            raise TypeError(f"Cannot shard a {type(loader).__name__} among the workers. Use a DataLoader, or shard the data yourself "
+                            "with the rank and world size from dpwa.init(), and pass divide_data=False.")
         return loader
 
     # A DataLoader forbids setting its attributes, because it validates them only in its constructor.
     parts = vars(copy)
     parts.update({key: part.whole if isinstance(part, Part) else part for key, part in vars(loader).items()})
     if island.size > 1 and type(loader).__name__ == "DataLoaderDispatcher" and not isinstance(loader.dataset, IterableDataset):
-        raise TypeError("In an island, every rank must read its own batches. Turn off dispatch_batches in accelerate's configuration.")
+        raise TypeError("In an island, every rank must load its own batches. Set dispatch_batches=False in accelerate's configuration.")
     if key := next((key for key in INNER if key in parts), None):
         parts[key] = divide(parts[key], info, divide_data=divide_data, seed=seed)
         return copy
 
-    parts["_iterator"] = None  # that of persistent workers keeps its sampler
+    parts["_iterator"] = None  # with persistent_workers, the old iterator would keep the old sampler
     key = "dataset" if isinstance(copy.dataset, IterableDataset) else "sampler" if copy.batch_sampler is None else "batch_sampler"
     whole = parts[key]
     is_indexed = key != "dataset" and bool(length_of(whole))
     if is_indexed and island.size > 1:
         if divide_data is None and not sizes_of(whole) and not hasattr(whole, "num_processes"):
-            LOGGER.warning("The loader has no DistributedSampler, so Dpwa assumes that every rank has all data, and divides them. If each "
-                           "rank has only a part, the rest is never read: pass all data. Otherwise, divide_data=True ends this warning.")
+            LOGGER.warning("The loader has no DistributedSampler, so Dpwa assumes that every rank has the whole dataset and divides "
+                           "it. If each rank has only a shard, most samples will never be read, so pass the whole dataset. Pass "
+                           "divide_data=True to silence this warning.")
         whole = undivided(whole, island.size)
     is_own = bool(sizes_of(whole) - {island.size}) if divide_data is None else not divide_data
     if is_indexed:
         parts[key] = Share(whole, info, island, seed, is_own)
     elif info.world_size > 1 and not is_own:
-        # A stream that samples at random differs between the ranks of an island by their seeds.
+        # The ranks of an island rely on different seeds to get different samples from a random stream.
         seeds = island.gather("divide a stream", torch.initial_seed() % 2 ** 32)
         parts[key] = _divide_stream(whole, info, seed + 10_007 * (seeds[island.rank] - seeds[0]))
     return copy
 
 
 def length_of(loader: Any) -> int | None:
-    """Returns the number of batches; None if that is unknown."""
+    """Returns the number of batches, or ``None`` if it is unknown."""
     try:
         return len(loader)
     except TypeError:
@@ -83,17 +91,21 @@ def share_of(loader: Any) -> Share | None:
 
 
 class Feed:
-    """Tells the engine which batches the program trains on.
+    """Tells the engine which batches the script trains on. Pass it as the ``loader`` of a :class:`dpwa.Training`.
 
-    Call :meth:`begin_pass` before each iteration over the loader, and :meth:`consume` for each batch that reaches the model, because
-    loaders prefetch. The engine then chooses the samples. If it cannot, as in a stream, each step is only counted.
+    Call :meth:`begin_pass` before each iteration over the loader. Because loaders prefetch, also call :meth:`consume`
+    for each batch that reaches the model. The engine then chooses the samples. Where it cannot, as with an
+    ``IterableDataset``, it only counts steps.
 
-    :param loader: a result of :func:`divide`; None if the program chooses its samples
-    :param epochs: the length of the training; None if that is given in steps
-    :param accumulation: the number of batches in each optimizer step
-    :param is_own: whether each worker has its own data
-    :param is_read_fully: False if a pass ends before the loader does, so that each worker must read a fixed share
-    :param steps_after_pass: whether the last batch of a pass ends a step, even if that has fewer batches than the others
+    Args:
+        loader (DataLoader): A loader returned by :func:`dpwa.data.divide`, or ``None`` if the script chooses its own
+            samples.
+        epochs: The length of the run in epochs, or ``None`` if it is given in steps.
+        accumulation: The number of batches per optimizer step.
+        is_own: Whether each worker has its own dataset.
+        is_read_fully: ``False`` if a pass ends before the loader is exhausted. Each worker then reads a fixed shard.
+        steps_after_pass: Whether the last batch of a pass triggers an optimizer step even if the accumulation is
+            incomplete.
     """
 
     def __init__(self, loader: Any = None, *, epochs: float | None = None, accumulation: int = 1, is_own: bool = False,
@@ -110,7 +122,7 @@ class Feed:
         self._consumed = self._batches = 0
 
     def begin_pass(self) -> None:
-        """Lets the engine choose the batches of the next pass. What earlier passes have prefetched is drawn again."""
+        """Starts a pass over the loader. Samples that an earlier pass prefetched but did not consume are drawn again."""
         self.has_begun_pass, self._batches = True, 0
         if isinstance(part := _part_of(self.loader), StreamShare):
             part.begin_pass()
@@ -119,21 +131,21 @@ class Feed:
             self._share.next_pass = self._draw
 
     def consume(self) -> None:
-        """Notes that the present step trains on the next batch of the pass."""
+        """Records that the current step trains on the next batch of the pass."""
         if self.draws and self._share is not None:
             self.has_consumed, self._batches = True, self._batches + 1
             self._consumed += self._batches % self._share.repeats == 0
 
     def forget(self) -> None:
-        """Notes that the batches since the last step were not trained on. A new pass must follow."""
+        """Records that the model did not train on the batches since the last step. Call :meth:`begin_pass` next."""
         if self._worker:
             self._worker._discard(self._take_consumed(), including_consumed=True)
         self.has_consumed = False
 
     def _create_plan(self, steps: int, world_size: int, saved_data: int | None) -> Plan:
-        """Returns the plan for a training of so many steps per worker. ``saved_data`` is the kind of data in the checkpoint."""
+        """Returns the plan for ``steps`` steps per worker. ``saved_data`` is the ``dpwa_data`` value in the checkpoint."""
         share, epochs, inner = self._share, self.epochs, _innermost(self.loader)
-        # A worker that trains alone leaves its loader as it is, unless it has several ranks or continues the ledger of several workers.
+        # A single worker uses its loader unchanged, unless it is an island or resumes a run that had several workers.
         is_common = world_size > 1 or self._ranks > 1 or saved_data == DIVIDED
         self.draws = share is not None and (world_size > 1 and epochs is not None if self._is_own else is_common)
         size = share.samples_per_batch if share is not None else 1 if inner is None else _batch_size(inner) * self._ranks
@@ -152,13 +164,13 @@ class Feed:
         return plan
 
     def _order_hash(self) -> int:
-        """Returns a hash of the samples that the workers divide; 0 if they do not."""
+        """Returns a hash of the samples that the workers shard, or 0 if they do not shard any."""
         if isinstance(part := _part_of(self.loader), StreamShare):
             return part.order_hash()
         return self._hash_of(self._share) if self._plan.data == DIVIDED and self._share is not None else 0
 
     def _describe(self) -> str:
-        """Describes the samples that the ranks of an island divide, to end a sentence."""
+        """Describes the samples that the ranks of an island shard, as the end of a sentence."""
         return "" if self._share is None else f" on {self._share.samples} samples (hash {self._hash_of(self._share):08x})"
 
     def _hash_of(self, share: Share) -> int:
@@ -171,7 +183,7 @@ class Feed:
         self._worker, self._plan = worker, plan
 
     def _end_step(self) -> tuple[int, int]:
-        """Returns the drawn batches of the step, and the samples that the program has chosen itself."""
+        """Returns the number of drawn batches in this step, and the number of samples that the script chose itself."""
         self.has_consumed = False
         return self._take_consumed(), 0 if self.draws else self._plan.batch
 

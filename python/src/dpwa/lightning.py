@@ -1,4 +1,4 @@
-"""Dpwa for PyTorch Lightning, under both of its names."""
+"""The integration for PyTorch Lightning. It supports both the ``lightning`` and the ``pytorch_lightning`` package."""
 from .integrations.lightning import DpwaStrategy
 
 __all__ = ["DpwaStrategy"]

@@ -1,4 +1,4 @@
-"""The loader of a training whose program has a loop of its own."""
+"""The loader that :func:`dpwa.join` returns for a custom training loop."""
 from __future__ import annotations
 
 import itertools
@@ -16,16 +16,24 @@ if TYPE_CHECKING:
 
 
 class Loader:
-    """The batches of this worker; see :func:`dpwa.join`. Other attributes are those of the ``DataLoader``."""
+    """Iterates over this worker's batches. It is returned by :func:`dpwa.join` and by :attr:`dpwa.Training.loader`.
+
+    Use it in place of your ``DataLoader``, to which it forwards attributes such as ``dataset`` and ``batch_size``. An
+    epoch ends when the workers together have read the dataset. ``len(loader)`` is the number of batches per epoch if
+    all workers are equally fast; a faster worker gets more batches, and a slower one fewer.
+
+    Attributes:
+        training (Training): The training that this loader belongs to.
+    """
 
     def __init__(self, training: Training, whole: Any, steps_per_epoch: int) -> None:
         self.training = training
-        self.whole = whole  #: the loader of all data
+        self.whole = whole  #: the user's original loader
         self.is_active = False  #: whether a loop over it is running
         self._feed, self._steps_per_epoch = training.feed, steps_per_epoch
         self._batches: Generator[Any, None, None] | None = None
-        self._reader: object = None  #: the loop that has taken the last batch
-        self._excess: list[int] = []  #: the batches of the last steps, if each had too many
+        self._reader: object = None  #: identifies the loop that took the last batch
+        self._excess: list[int] = []  #: batch counts of the latest steps, while each exceeds the accumulation
         self._has_warned = False
 
     def __getattr__(self, name: str) -> Any:
@@ -34,14 +42,14 @@ class Loader:
         return getattr(self._feed.loader, name)
 
     def __setattr__(self, name: str, value: Any) -> None:
-        is_own = "_has_warned" not in vars(self) or name in vars(self)  # the constructor sets that last
+        is_own = "_has_warned" not in vars(self) or name in vars(self)  # the constructor sets this attribute last
         if is_own:
             vars(self)[name] = value
         else:
             setattr(self._feed.loader, name, value)
 
     def __len__(self) -> int:
-        """The number of batches in an epoch of equal workers. A fast worker gets more, and a slow one fewer."""
+        """Returns the number of batches per epoch if all workers are equally fast."""
         return len(self._feed.loader)
 
     def __iter__(self) -> Iterator[Any]:
@@ -56,7 +64,7 @@ class Loader:
             if (yield from self._train_until((epochs + 1) * self._steps_per_epoch)):
                 training._epochs = epochs + 1
         except GeneratorExit:
-            # After a break, the next epoch begins here. Otherwise it would only be the rest of this one.
+            # After a break, start the next epoch here. Otherwise, it would consist only of the rest of this one.
             if training.steps_taken > steps:
                 training._epochs = math.ceil(training._clock) / self._steps_per_epoch
             raise
@@ -64,19 +72,19 @@ class Loader:
             self.is_active = was_active
 
     def finish(self) -> MergeResult:
-        """The same as :meth:`dpwa.Training.finish`."""
+        """Completes the run and returns the result of the final merge. See :meth:`dpwa.Training.finish`."""
         return self.training.finish()
 
     def stop(self, reason: str | None = None) -> MergeResult:
-        """The same as :meth:`dpwa.Training.stop`."""
+        """Stops the run for all workers and merges their models. See :meth:`dpwa.Training.stop`."""
         return self.training.stop(reason)
 
     def _catch_up(self) -> None:
-        """Lets the next epoch be the one that the run is in. Epochs of a single batch would make a program stop early."""
+        """Skips to the run's current epoch. Catching up with single-batch epochs could trigger the script's early stopping."""
         training, counted = self.training, self.training._epochs
         if training.epoch >= counted + 1 and training.steps_taken == 0:
-            LOGGER.warning("This worker joins the run in epoch %d, so its loop will have epochs left over, which change nothing. If your "
-                           "schedule or your checkpoints depend on the epoch, begin the loop at training.epoch.", training.epoch)
+            LOGGER.warning("This worker is joining the run in epoch %d, so the last epochs of its loop will have no effect. If your "
+                           "schedule or your checkpoints depend on the epoch, start the loop at training.epoch.", training.epoch)
 
     def _train_until(self, end: float) -> Generator[Any, None, bool]:
         """Yields at least one batch. Returns False after a pass without steps, such as an evaluation."""
@@ -89,7 +97,7 @@ class Loader:
             if count - stepped_at >= accumulation:
                 training._end_iteration()
             if training.steps_taken > before:
-                if stepped_at:  # a wrapper that prefetches takes more for the first step
+                if stepped_at:  # a prefetching wrapper takes extra batches in the first step
                     self._check_batches(count - stepped_at)
                 stepped_at = count
             if training.done or (training.steps_taken > steps and training._clock + 1 > end + 1e-6 and end < training.steps):
@@ -99,20 +107,21 @@ class Loader:
         return True
 
     def _check_batches(self, batches: int) -> None:
-        """Skipped batches are not handed out again. That would never end in a program that always skips the same one."""
+        """Reports steps that use too many batches. Skipped batches are not reissued, because a script might skip one forever."""
         self._excess = [*self._excess[1 - STEADY_STEPS:], batches] if batches > self._feed.accumulation else []
         if self._excess == [batches] * STEADY_STEPS and self._feed.epochs is not None:
-            raise ValueError(f"Each step of the optimizer takes {batches} batches, but accumulation is {self._feed.accumulation}, so "
-                             f"epochs and schedules would have the wrong length. Pass accumulation={batches}.")
+            raise ValueError(f"Each optimizer step uses {batches} batches, but accumulation is {self._feed.accumulation}, so epochs and "
+                             f"schedules would have the wrong length. Pass accumulation={batches}.")
         if not self._excess or self._has_warned:
             return
         self._has_warned = True
-        LOGGER.warning("This worker took %d batches for one optimizer step, but accumulation is %d. Batches that your loop or a GradScaler "
-                       "skips count as read, although the model has not trained on them. If you accumulate gradients, pass accumulation.",
+        LOGGER.warning("This worker used %d batches for one optimizer step, but accumulation is %d. Batches that your loop or a "
+                       "GradScaler skips count as read, although the model has not trained on them. If you accumulate gradients, set "
+                       "accumulation accordingly.",
                        batches, self._feed.accumulation)
 
     def _after_merge(self) -> Iterator[Any]:
-        """Yields all data to an evaluation. An epoch has one step without effect, because loops divide by their number of batches."""
+        """Yields all data to an evaluation loop. A training loop gets one no-op step, because loops divide by their batch count."""
         with self.training._frozen() as rates:
             steps = rates.frozen_steps
             for batch in self.whole:
@@ -121,7 +130,8 @@ class Loader:
                     return
 
     def _next(self, reader: object) -> Any:
-        # Batches that another loop has taken without a step were only looked at or evaluated. An interrupt ends the generator.
+        # Batches that another loop took without a step were only inspected or evaluated. An interrupt closes the
+        # generator.
         is_abandoned = reader is not self._reader and self._feed.draws and self._feed.has_consumed
         if self._batches is None or is_abandoned or getattr(self._batches, "gi_frame", None) is None:
             if self._batches is not None:
@@ -134,7 +144,7 @@ class Loader:
         return batch
 
     def _passes(self) -> Generator[Any, None, None]:
-        """Yields the batches of one pass over the loader after another. The program's epochs do not end where these do."""
+        """Yields batches from repeated passes over the loader. The script's epochs do not line up with these passes."""
         while True:
             self._feed.begin_pass()
             is_empty = True
@@ -142,4 +152,5 @@ class Loader:
                 is_empty = False
                 yield batch
             if is_empty:
-                raise RuntimeError("The loader has no more batches for this worker. It must be possible to iterate over it again.")
+                raise RuntimeError("The loader yielded no batches for this worker. Make sure that it is not empty and can be iterated "
+                                   "over more than once.")

@@ -1,4 +1,4 @@
-"""The result of a final merge: the summary of the run, and the means to save its model exactly once."""
+"""The result of the final merge: a summary of the run, and methods that save the model exactly once."""
 from __future__ import annotations
 
 import contextlib
@@ -22,34 +22,61 @@ QUIET_SECONDS = 2.0
 
 @dataclass(frozen=True)
 class WorkerShare:
-    """The work of one worker in a run, including that before a restart."""
+    """The work that one worker did in a run, including any work before a restart.
+
+    Attributes:
+        name: The name of the worker, such as ``"w1"``.
+        steps: The number of steps that the worker took.
+        samples: The number of samples that it trained on, or 0 if the run had no planned length.
+        contribution: ``"merged"`` if its last model is part of the final average. Otherwise, the reason why not:
+            ``"gone"`` (it failed or left), ``"not_collected"`` (it was still training or was unreachable), ``"stale"``
+            (it lagged far behind), ``"outlier"``, or ``"absent"`` (it never joined).
+    """
 
     name: str
     steps: int
-    samples: int  #: 0 without a plan
-    #: "merged" if its last model is in the final mean; otherwise "gone", "not_collected", "stale", "outlier" or "absent"
+    samples: int
     contribution: str
 
 
 @dataclass(frozen=True)
 class RunSummary:
-    """The account of a run. ``str()`` returns it as it is printed.
+    """The outcome and statistics of a run. ``print(summary)`` shows a readable report.
 
-    Samples are counted through all epochs. If the batch size is unknown, as in ``steps()``, each step counts as one sample.
+    Sample counts are totals over all epochs. If Dpwa does not know the batch size, as with :meth:`dpwa.Worker.steps`,
+    each step counts as one sample. The ``outcome`` is one of:
+
+    - ``"completed"``: The model has trained on all planned samples.
+    - ``"finished"``: The run had no planned length, and its workers have finished.
+    - ``"stopped"``: A worker stopped the run for all workers.
+    - ``"incomplete"``: All remaining workers finished early, or a worker with its own dataset failed.
+    - ``"left"``: This worker left without the final model, and the others continue.
+    - ``"already_ended"``: The others ended the run and saved the model while this worker was away.
+
+    Attributes:
+        outcome: How the run ended; see above.
+        stopped_by: The name of the worker that stopped the run, if any.
+        stop_reason: The reason that this worker gave, if any.
+        planned_samples: The number of samples that the run was planned to train on.
+        samples_read: The number of planned samples that the final model has trained on.
+        samples_unread: The number of planned samples that it has not trained on.
+        samples_read_twice: The number of samples that were read by two workers, or read again after work was lost.
+        workers: The work of each worker, ordered by rank.
+        saved_by: The name of the worker that saves the model, if known.
+        saved_to: The path of the model on that worker's machine, once it is known.
+        text: The report that ``str()`` returns.
     """
 
-    #: "completed" (the model has trained on the whole plan), "finished" (there was no plan), "stopped", "incomplete" (all live workers
-    #: finished early, or one with its own data died), "left" (this worker has, and the others go on) or "already_ended"
     outcome: str
     stopped_by: str | None
     stop_reason: str | None
     planned_samples: int
-    samples_read: int  #: the planned samples that the final model has trained on
+    samples_read: int
     samples_unread: int
-    samples_read_twice: int  #: by two workers, or again after work was lost
-    workers: tuple[WorkerShare, ...]  #: by rank
+    samples_read_twice: int
+    workers: tuple[WorkerShare, ...]
     saved_by: str | None
-    saved_to: str | None  #: the path on that worker's machine, once it is known
+    saved_to: str | None
     text: str = field(repr=False)
 
     def __str__(self) -> str:
@@ -62,39 +89,63 @@ class _Counts(NamedTuple):
 
 
 class MergeResult(_Counts):
-    """The result of ``final_merge``.
+    """The result of the final merge, after which the workers hold the same model.
 
-    ``merged`` is the number of workers in the mean, without this one. ``missing`` has the names of those that are not in it.
+    It is returned by :meth:`dpwa.Training.finish` and :meth:`dpwa.Worker.final_merge`. Use :meth:`save` to write the
+    model exactly once, even if a worker fails while saving.
+
+    Attributes:
+        merged (int): The number of other workers whose models are in the average.
+        missing (list[str]): The names of the workers whose models are not in the average.
     """
 
     _merge: Merge
-    _collective: Merge  #: the same for all ranks of an island
+    _collective: Merge  #: used with all_ranks=True in an island
 
     @property
     def summary(self) -> RunSummary:
-        """The summary of the run, with the saver and its path as far as they are known now."""
+        """The summary of the run. Its ``saved_by`` and ``saved_to`` are filled in as soon as they are known."""
         values = self._merge.read()["summary"]
         return RunSummary(**{**values, "workers": tuple(WorkerShare(**share) for share in values["workers"])})
 
     @property
     def saves(self) -> bool:
-        """True in the one worker that saves the model: the lowest rank that is alive and has it. In an island, only in its rank 0.
+        """``True`` in the one worker that should save the model: the lowest live rank that has the merged model.
 
-        This does not wait, so nobody steps in if that worker dies. To write a file, prefer :meth:`save` or :meth:`save_path`.
+        In an island, it is ``True`` only in the island's rank 0. Reading it does not wait, so no other worker takes
+        over if that worker fails. To write a file, prefer :meth:`save` or :meth:`save_path`.
         """
         return self._merge.read()["saves"]
 
     def save(self, path: str | os.PathLike[str], write: Callable[[str], object], *, all_ranks: bool = False) -> str | None:
-        """Saves the model in one worker, under a temporary name that is then renamed, so the file is always whole.
+        """Saves the final model from exactly one worker.
 
-        Call it in every worker, before you close it. The others wait until the model is saved, for ten minutes at most, and the next
-        one steps in if the saver dies or raises an exception.
+        Call it in every worker, before you close the worker. One worker calls ``write`` with a temporary path and then
+        renames the result to ``path``, so a crash never leaves a partial file there. The other workers wait for up to
+        ten minutes. If the saving worker fails or ``write`` raises an exception, the next worker takes over.
 
-        :param path: the file or folder of the final model. Missing parent folders are created.
-        :param write: writes the file or folder with the given path. If it appends a suffix, as ``numpy.save`` does, ``path`` gets it too.
-        :param all_ranks: lets all ranks of the saving island call ``write`` with the same path, as a sharded model needs. All ranks must
-            then call this method. By default, only rank 0 writes, and the other ranks return None at once.
-        :return: the path of the model if this worker has saved it; otherwise, None
+        Args:
+            path: The file or directory for the model. Missing parent directories are created.
+            write: A function that writes a file or directory to the path that it receives. If it appends a suffix, as
+                ``numpy.save`` does, the suffix is also appended to ``path``.
+            all_ranks: In an island, whether all ranks call ``write`` with the same path, as a sharded model requires.
+                All ranks must then call this method. If ``False``, only the island's rank 0 writes, and the other ranks
+                return ``None`` immediately.
+
+        Returns:
+            The path of the saved model in the worker that saved it, and ``None`` in the others. See :meth:`save_path`
+                for the case in which it differs from ``path``.
+
+        Raises:
+            FileNotFoundError: If ``write`` did not create exactly one file or directory at the path that it received.
+
+        Example::
+
+            result = loader.finish()
+            result.save("model.pt", lambda path: torch.save(model.state_dict(), path))
+
+            # For a Hugging Face model, which is saved as a directory:
+            # result.save("final-model", model.save_pretrained)
         """
         merge = self._await_saver(all_ranks)
         if (temporary := merge.temporary_for(path)) is None:
@@ -105,14 +156,24 @@ class MergeResult(_Counts):
             return merge.move(temporary, path)
 
     def save_path(self, path: str | os.PathLike[str], *, all_ranks: bool = False) -> str | None:
-        """Returns the file or folder to which this worker saves the model, or None if another worker has saved it.
+        """Returns the path to which this worker should save the model, or ``None`` if another worker has saved it.
 
-        The other workers wait here until the saver has written the file, closes its worker or exits, for ten minutes at most. The
-        next one steps in if the saver dies.
+        Use it in place of :meth:`save` if you want to write the file yourself. The other workers wait in this call, for
+        up to ten minutes, until the saving worker has written the file, closed its worker or exited. If it fails, the
+        next worker takes over.
 
-        :param all_ranks: returns the path in all ranks of the saving island; see :meth:`save`
-        :return: ``path``, unless that may hold a better model of this run. Then it is a name beside it, such as ``model.w2.pt``, and a
-            warning says so.
+        Args:
+            path: The file or directory for the model.
+            all_ranks: In an island, whether to return the path in all ranks; see :meth:`save`.
+
+        Returns:
+            In the saving worker, normally ``path``. If ``path`` may already hold a better model from this run, a name
+                next to it such as ``model.w2.pt``, with a warning. In the other workers, ``None``.
+
+        Example::
+
+            if path := result.save_path("model.pt"):
+                torch.save(model.state_dict(), path)
         """
         merge = self._await_saver(all_ranks)
         if chosen := merge.path_for(path):
@@ -120,17 +181,26 @@ class MergeResult(_Counts):
         return chosen
 
     def save_in_place(self, path: str | os.PathLike[str], write: Callable[[str], object], *, all_ranks: bool = False) -> None:
-        """Does the same as :meth:`save` for frameworks, which remember or upload the path that they write to."""
+        """Like :meth:`save`, but writes directly to the final path instead of a temporary one.
+
+        Use it with frameworks that record or upload the path that they write to. The arguments are the same as for
+        :meth:`save`.
+        """
         merge = self._await_saver(all_ranks)
         if chosen := merge.path_for(path):
             with merge.saving():
                 write(chosen)
 
     def save_with(self, write: Callable[[], str | None], *, all_ranks: bool = False) -> bool:
-        """Lets one worker save wherever it likes, while the others wait. Returns whether this worker was that one.
+        """Calls ``write`` in exactly one worker, while the others wait. The function chooses where to save.
 
-        :param write: saves, and may return a path for the summary
-        :param all_ranks: see :meth:`save`
+        Args:
+            write: A function without arguments that saves the model. It may return the path, which then appears in the
+                summary.
+            all_ranks: In an island, whether all ranks call ``write``; see :meth:`save`.
+
+        Returns:
+            ``True`` if this worker called ``write``.
         """
         merge = self._await_saver(all_ranks)
         if not merge.read()["saves"]:
@@ -146,10 +216,10 @@ class MergeResult(_Counts):
 
 
 class Merge:
-    """A final merge in the engine. A pickled copy only has its description."""
+    """A handle to a final merge in the engine. A pickled copy keeps only its description."""
 
     def __init__(self, number: int, worker: object) -> None:
-        # A worker that is garbage-collected closes, which would tell its peers too early that the model is saved.
+        # Keep the worker alive: collecting it would close it, which tells its peers that the model has been saved.
         self.number, self._worker = number, worker
         self._description: dict[str, Any] | None = None
         weakref.finalize(self, _free, engine.load(), number, os.getpid()).atexit = False  # type: ignore[misc]
@@ -184,7 +254,7 @@ class Merge:
 
     @contextlib.contextmanager
     def saving(self) -> Iterator[None]:
-        """Tells the peers at the end of the block that the model is saved, or that the next one must step in."""
+        """At the end of the block, tells the peers that the model is saved, or that the next worker must take over."""
         has_saved = False
         try:
             yield
@@ -193,7 +263,7 @@ class Merge:
             check(engine.load().dpwa_end_saving(self.number, has_saved))
 
     def announce_when_written(self, path: str) -> None:
-        """Frees the waiting peers once the program has written a path. It may not exit for hours, as in a notebook or a pool."""
+        """Releases the waiting peers once the script has written ``path``. A notebook or a process pool may not exit for hours."""
         path, merge = os.path.abspath(path), weakref.ref(self)
         before = _stamps(path)
 
@@ -216,13 +286,14 @@ class Merge:
 
 
 def _appended_suffix(temporary: str) -> str:
-    """Returns what a function has appended to the path that it should write, as ``numpy.save`` does."""
+    """Returns the suffix that the write function appended to the path, as ``numpy.save`` does."""
     if os.path.lexists(temporary):
         return ""
     written = sorted(glob.glob(glob.escape(temporary) + ".*"))
     if len(written) != 1:
-        raise FileNotFoundError(f"The function passed to save() must write one file or folder at the path that it gets, {temporary}, but "
-                                f"has written {', '.join(written) or 'nothing there'}. To choose the names yourself, use save_path().")
+        raise FileNotFoundError("The function passed to save() must write one file or directory to the path that it receives "
+                                f"({temporary}), but it wrote {', '.join(written) or 'nothing there'}. To choose the file names "
+                                "yourself, use save_path().")
     return written[0][len(temporary):]
 
 

@@ -1,4 +1,4 @@
-"""One training of all workers, driven by the steps of a PyTorch optimizer. The integrations of the frameworks are built on it."""
+"""A training run that is driven by the steps of a PyTorch optimizer. The framework integrations are built on it."""
 from __future__ import annotations
 
 import atexit
@@ -31,17 +31,17 @@ from .loop import Loader
 from .result import MergeResult, RunSummary
 from .worker import is_failure
 
-# The number of steps of a training without a limit, and the seconds for which it waits for workers that still train.
+# The step count that stands for an unlimited run, and the seconds for which such a run waits in the final merge.
 ENDLESS = 2 ** 53
 ENDLESS_WAIT = 10 * 24 * 3600
 
 # The progress up to which the initial learning rate is about right.
 EARLY = 0.01
 
-# The number of steps after the merge that a prefetching loader or the rest of a round explains.
+# A prefetching loader or an unfinished inner loop can explain up to this many steps after the merge.
 USUAL_LATE_STEPS = 10
 
-# The number of optimizer steps within one step of the training that no GAN explains.
+# No GAN takes this many optimizer steps in a single iteration, so it indicates a mistake.
 MANY_OPTIMIZER_STEPS = 200
 
 # The open trainings of this process, by the name and the configuration of their worker.
@@ -49,45 +49,79 @@ _open: weakref.WeakValueDictionary[tuple[Any, ...], Training] = weakref.WeakValu
 
 
 class Training:
-    """Trains one model with all workers. Each ``optimizer.step()`` averages in the background, and the last one merges the models.
+    """Trains one model together with the other workers, by hooking into your optimizer.
 
-    ::
+    Each ``optimizer.step()`` averages the model with a peer in the background. The last step of the run performs the
+    final merge, after which all workers have the same model. As with DDP, all workers start from the weights of rank 0.
+    Dpwa then reseeds each worker, so that dropout and data augmentation differ between them.
 
-        with dpwa.Training(model, optimizer, loader=loader, epochs=10, scheduler=scheduler) as training:
+    If you pass a ``loader``, iterate over :attr:`dpwa.Training.loader`. Otherwise, pass ``steps``, shard the data
+    yourself with :attr:`rank` and :attr:`world_size`, and loop until :attr:`done` is ``True``. To resume, load your
+    checkpoint before you read any other attribute, because reading the progress starts the run.
+
+    In an island (see :func:`dpwa.init`), all ranks must create the ``Training``, read batches, step and finish
+    together. Once the run has started, any rank can read the attributes and call :meth:`state_dict` on its own.
+
+    Args:
+        model: The model, or a list of models.
+        optimizer (Optimizer | list[Optimizer]): The optimizer, or a list of optimizers. With several, a step ends when
+            all of them have stepped, or else at the end of your loop's iteration: at the loader's next batch or,
+            without a loader, when you read :attr:`done`. This ensures that the model is never averaged between a
+            forward and a backward pass.
+        steps: The average number of optimizer steps per worker, which is the number that you would use with DDP. Pass
+            ``math.inf`` for no limit.
+        loader (DataLoader): A ``DataLoader`` over the whole dataset, with this worker's batch size. Framework
+            integrations pass a :class:`dpwa.data.Feed`.
+        epochs: The number of epochs. Pass either ``steps``, or ``loader`` and ``epochs``.
+        scheduler (LRScheduler | Callable | None): A learning rate scheduler, created as for single-process training, or
+            a list of them. You can also pass a function that maps the progress (0 to 1) to a multiplier of the initial
+            learning rate. See :meth:`follow`.
+        accumulation: The number of batches per optimizer step, for gradient accumulation.
+        steps_done: The number of steps per worker already taken, if you resume from a checkpoint that was written
+            without Dpwa.
+        divide_data: Whether to shard the data among the workers. Pass ``False`` if each worker has its own dataset; the
+            sizes can differ. Default: ``True``, unless the sampler already shards the data, as a ``DistributedSampler``
+            does.
+        seed: The seed for shuffling the data. All workers use the first worker's seed.
+        scale_lr: Whether to multiply the learning rate of Adam and AdamW by √N for N workers, which compensates for not
+            averaging the gradients. The factor is at most √8, and never raises the learning rate above 3e-3. Schedulers
+            and logs still see your original value. Default: ``True``, unless you pass ``divide_data=False``.
+        ema (list | None): Moving averages of the weights, which are averaged and merged together with the model. Each
+            is a module or an object with a ``shadow_params`` list. Pass ``()`` for none. Default: the EMA classes of
+            PyTorch, Lightning, timm, diffusers and ema-pytorch are detected automatically.
+        include: Patterns for the names of the tensors to average, such as ``"encoder.*"``. Default: all.
+        exclude: Patterns for the names of tensors that are not averaged.
+        include_frozen: Whether to also average parameters that currently have ``requires_grad=False``.
+        name: The name of this worker in the configuration. Default: taken from the launcher's environment variables.
+        config_file: The path of the configuration file. Default: ``$DPWA_CONFIG``, or else ``dpwa.yaml``. Without a
+            file and without a launcher, the worker trains alone.
+
+    Attributes:
+        rank: The rank of this worker, from 0 to ``world_size - 1``.
+        world_size: The number of workers in the run.
+        steps: The length of the run, as the average number of steps per worker.
+        steps_taken (int): The number of steps that this worker has taken since the ``Training`` was created.
+        loss (Tensor | float): Assign the loss to this attribute before ``optimizer.step()`` to show it in ``dpwa
+            status`` and the dashboard.
+        worker: The underlying adapter, for methods such as :meth:`~dpwa.Worker.status`. In an island, only rank 0 can
+            use it.
+        feed: The link between the loader and the engine, for framework integrations.
+
+    Raises:
+        TypeError: If the length of the run is missing or given twice, or a loader, scheduler or moving average is not
+            supported.
+        RuntimeError: If a process group exists that is not an island, or PyTorch is older than 2.1.
+        ConfigurationError: If the configuration or a pattern is invalid.
+
+    Example::
+
+        with dpwa.Training(model, optimizer, loader=loader, epochs=10) as training:
             for epoch in range(training.epoch, 10):
-                for batch in training.loader:
-                    ...
-
-    Without a loader, pass ``steps``, divide your data by :attr:`rank` and :attr:`world_size`, and loop until :attr:`done`. All workers
-    start from the weights of rank 0, and then draw different random numbers. Load a checkpoint before you read any attribute but those two.
-
-    In an island (see :func:`dpwa.init`), all ranks create the training, read their batches, step and finish together. Once it has begun,
-    any rank can read its attributes and its state alone.
-
-    :param model: the model, or several
-    :param optimizer: its optimizer; or several. A step then ends when all have stepped, or else with the iteration of your loop: at the
-        loader's next batch, or without a loader when you read :attr:`done`. So no backward pass meets a model that has been averaged.
-    :param steps: the number of optimizer steps of each worker on average, as with DistributedDataParallel; ``math.inf`` for no limit
-    :param loader: a ``DataLoader`` of all data, with the batch size of this worker; or a :class:`dpwa.data.Feed`
-    :param epochs: the number of epochs, instead of ``steps``
-    :param scheduler: a learning-rate scheduler as you would create it for one worker alone, a list of them, or a function from the
-        progress to a factor of the initial rate; see :meth:`follow`
-    :param accumulation: the number of batches in each optimizer step
-    :param steps_done: the steps per worker in a checkpoint that was written without Dpwa
-    :param divide_data: False if each worker has its own data, of any size. By default, the data are divided unless their sampler does
-        that already, as a ``DistributedSampler`` does.
-    :param seed: the seed of the order of the data. That of the first worker applies.
-    :param scale_lr: whether each step of Adam or AdamW uses √N times a modest learning rate, which makes up for the all-reduce; by
-        default, unless ``divide_data`` is False
-    :param ema: moving averages of the weights, to be averaged and merged with them: modules, or objects with ``shadow_params``. By
-        default, those of PyTorch, Lightning, timm, diffusers and ema-pytorch are found. Pass ``()`` for none.
-    :param include: patterns for the names of the tensors to average, such as ``"encoder.*"``; by default, all
-    :param exclude: patterns for tensors to leave out
-    :param include_frozen: also averages parameters that are frozen now
-    :param name: the worker's name in the configuration; by default, found in the environment
-    :param config_file: the configuration; by default ``dpwa.yaml``. Without one and without a launcher, the worker trains alone.
-    :raises TypeError: a loader, a scheduler or a moving average cannot be used
-    :raises RuntimeError: there is a process group that is no island, or PyTorch is older than 2.1
+                for inputs, targets in training.loader:
+                    optimizer.zero_grad()
+                    criterion(model(inputs), targets).backward()
+                    optimizer.step()
+            training.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))
     """
 
     def __init__(self, model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, steps: float | None = None, *,
@@ -101,18 +135,19 @@ class Training:
         self._optimizers = [_unwrap(one) for one in _listed(optimizer)]
         self._optimizer = self._optimizers[-1]
         if not hasattr(self._optimizer, "register_state_dict_post_hook"):
-            raise RuntimeError("This needs the optimizer hooks of PyTorch 2.1 or newer. With an older one, use DpwaPyTorchAdapter.")
+            raise RuntimeError("dpwa.Training and dpwa.join require PyTorch 2.1 or later. With an older version, use "
+                               "DpwaPyTorchAdapter.")
         if (steps is None) == (epochs is None) or (epochs is not None and loader is None):
-            raise TypeError("Pass either steps, or a loader and epochs.")
+            raise TypeError("Specify the length of the run: pass either steps, or both loader and epochs.")
         schedulers = [_checked(one) for one in _listed(scheduler)]
         info = launch.worker_info(name, config_file)
-        self.rank: int = info.rank  #: the position of this worker, from 0
-        self.world_size: int = info.world_size  #: the number of workers
-        self.steps_taken = 0  #: by this worker, since it has started
-        self.loss: Any = None  #: set it before a step, so that ``dpwa status`` and the dashboard show it
+        self.rank: int = info.rank
+        self.world_size: int = info.world_size
+        self.steps_taken = 0
+        self.loss: Any = None
 
         whole = loader.whole if isinstance(loader, Loader) else loader
-        self.feed: Feed = loader if isinstance(loader, Feed) else Feed()  #: for integrations
+        self.feed: Feed = loader if isinstance(loader, Feed) else Feed()
         self._loader: Loader | None = None
         stretch = 1.0
         if whole is not None and not isinstance(whole, Feed):
@@ -122,25 +157,25 @@ class Training:
                 steps = epochs * _steps_per_epoch(self.feed.loader, accumulation)
                 stretch = epochs * _steps_per_epoch(whole, accumulation) / max(1, steps)
         if steps is None or not steps >= 1:
-            raise ValueError(f"The training must have at least one step, but has {steps}.")
-        self.steps: int = math.ceil(min(steps, ENDLESS))  #: the length of the training, in steps of each worker on average
+            raise ValueError(f"The run must have at least one step, but it has {steps}. Check steps, epochs and the length of the "
+                             "loader.")
+        self.steps: int = math.ceil(min(steps, ENDLESS))
         if whole is not None and not isinstance(whole, Feed):
             self._loader = Loader(self, whole, self.steps // (epochs or 1))
 
-        # A cell of a notebook that runs again finds the last training still open, with the port and the optimizer.
+        # When a notebook cell is run again, the previous Training still holds the port and the optimizer hooks.
         for key, earlier in list(_open.items()):
             if earlier._is_done or key == (name, config_file):
                 earlier.close()
         averages = find_averages(self._models) if ema is None and self.world_size > 1 else _listed(ema)
         adapter = functools.partial(IslandAdapter, self._island) if self._island.world else DpwaPyTorchAdapter
-        #: the adapter, for :meth:`~dpwa.Worker.status` and the like; in an island, only rank 0 can use it
         self.worker: DpwaPyTorchAdapter = adapter(model, name, config_file, include=include, exclude=exclude, same_start=True,
                                                   include_frozen=include_frozen, optimizer=self._optimizers, ema=averages)
         _open[name, config_file] = self
 
         self._clock, self._epochs, self._steps_done = 0.0, 0.0, float(steps_done)
         self._skipped_epochs = self._steps_before_iteration = 0
-        self._stepped: list[torch.optim.Optimizer] = []  #: in the present step
+        self._stepped: list[torch.optim.Optimizer] = []  #: the optimizers that have stepped in the current step
         self._has_batches = loader is not None
         self._awaits_pace = self._is_declared = self._has_begun = self._is_merging = self._is_released = False
         self._is_main, self._seed, self._process = self.rank == 0, torch.initial_seed(), os.getpid()
@@ -176,29 +211,34 @@ class Training:
 
     @property
     def loader(self) -> Loader:
-        """The batches of this worker. Loop over it once for each epoch, or only once if the training has ``steps``.
+        """This worker's batches. Iterate over it once per epoch, or only once if you passed ``steps``.
 
-        An epoch ends when the workers together have read all data, so a fast worker gets more batches than a slow one.
+        An epoch ends when the workers together have read the dataset, so a fast worker gets more batches than a slow
+        one.
         """
         if self._loader is None:
-            raise AttributeError("This training has no loader. Pass one to dpwa.Training.")
+            raise AttributeError("This Training has no loader. Pass loader= when you create it.")
         return self._loader
 
     @property
     def clock(self) -> float:
-        """The position of the run, from 0 to :attr:`steps`. Without a limit, it is the mean of the workers' steps."""
+        """The global step of the run, from 0 to :attr:`steps`. In an unlimited run, it is the workers' mean step count."""
         self.begin()
         self._own_schedule.is_possible = False
         return self._clock
 
     @property
     def progress(self) -> float:
-        """The part of the training that all workers together have done, from 0 to 1."""
+        """The fraction of the run that the workers have completed together, from 0 to 1."""
         return self.clock / self.steps
 
     @property
     def epoch(self) -> int:
-        """The epoch that the run is in, from 0. Begin your loop with it, so that it is right after a resume or a late start."""
+        """The current epoch of the run, starting at 0.
+
+        Write ``range(training.epoch, epochs)``, so that your loop starts at the right epoch when the worker resumes or
+        joins late.
+        """
         self.begin()
         epoch = int(self._clock / self.steps * (self.feed.epochs or 0) + 1e-6)
         if self._loader is None:
@@ -209,10 +249,10 @@ class Training:
 
     @property
     def done(self) -> bool:
-        """Whether the run has ended, and the model is the merged one. Until :meth:`finish`, further steps change nothing.
+        """``True`` once the run has ended and the model is the merged one. Further optimizer steps have no effect until :meth:`finish`.
 
-        With several optimizers and without a loader, read it only between the iterations of your loop, because it ends a step in which
-        some of them have rested. In an island, all ranks must then read it.
+        If you have several optimizers and no loader, read it only between iterations of your loop, because reading it
+        ends a step in which some optimizers did not step. In an island, all ranks must then read it.
         """
         if len(self._optimizers) > 1 and not self._has_batches:
             self._end_iteration()
@@ -224,50 +264,69 @@ class Training:
 
     @property
     def is_main(self) -> bool:
-        """Whether this worker should write checkpoints: it has the lowest rank of those that train. At the end, it is the saver.
+        """``True`` in the worker that should write checkpoints, which is the lowest rank that is currently training.
 
-        In an island, it is true only in rank 0.
+        After the final merge, it is ``True`` in the worker that saves the model. In an island, it is ``True`` only in
+        the island's rank 0.
         """
         return self._is_main and self._island.rank == 0 if self._result is None else self._result.saves
 
     @property
     def is_main_worker(self) -> bool:
-        """The same as :attr:`is_main`, but true in all ranks of that island, which write a sharded checkpoint together."""
+        """Like :attr:`is_main`, but ``True`` in all ranks of the main island. Use it to write sharded checkpoints."""
         return self._is_main if self._result is None else self._result._collective.read()["saves"]
 
     @property
     def is_terminated(self) -> bool:
-        """Whether this process has got SIGTERM, and the program has a handler for it. In an island: any rank, as of the last step."""
+        """``True`` if this process has received SIGTERM, for example on preemption.
+
+        This requires a SIGTERM handler that was installed before the run started. In an island, it is ``True`` if any
+        rank had received the signal by the last step.
+        """
         if isinstance(self.worker, IslandAdapter):
             return self.worker.is_terminated
         return self._termination is not None and self._termination.has_come
 
     @property
     def summary(self) -> RunSummary | None:
-        """What really happened: the samples that were read, and each worker's part. None until the run has ended."""
+        """The outcome of the run, the samples read and the work of each worker. It is ``None`` until the run has ended."""
         return None if self._result is None else self._result.summary
 
     def follow(self, scheduler: Any, steps_per_step: float | None = None) -> None:
-        """Lets a scheduler that was created for :attr:`steps` steps follow the common clock. Keep calling its ``step()``.
+        """Makes a learning rate scheduler follow the progress of the run instead of this worker's step count.
 
-        Any object with that method will do. A function gets the progress from 0 to 1, and returns a factor of the initial rate.
+        Workers take different numbers of steps, so a schedule that counts local steps would end too early or too late.
+        Keep calling ``scheduler.step()`` as usual. Unlike the ``scheduler`` argument of the constructor, this method
+        expects a scheduler that was created for :attr:`steps` steps.
 
-        :param steps_per_step: its steps in one step of the clock. By default, Dpwa observes whether you step it after each batch, each
-            step of the optimizer, or each epoch.
-        :raises TypeError: it is neither a scheduler nor a function
+        Args:
+            scheduler (LRScheduler | Callable): Any object with a ``step()`` method, or a function that maps the
+                progress (0 to 1) to a multiplier of the initial learning rate.
+            steps_per_step: The number of scheduler steps per global step. Default: Dpwa detects whether you step the
+                scheduler after each batch, each optimizer step or each epoch.
+
+        Raises:
+            TypeError: If ``scheduler`` is neither a scheduler nor a function.
         """
         self._follow(_checked(scheduler), steps_per_step, stretch=1)
 
     def observe(self, batch: Any) -> None:
-        """Lets the workers compare their first batches. It is only needed if neither the loader nor the model's ``forward`` sees them."""
+        """Shows Dpwa a batch, so that it can warn if several workers train on the same data.
+
+        You need this only if your batches pass through neither :attr:`loader` nor the model's ``forward()``.
+
+        Args:
+            batch: A tensor, or a nested list, tuple or dictionary of tensors.
+        """
         if self._first_batches:
             self._first_batches.observe(batch)
 
     def state_dict(self) -> dict[str, str]:
-        """Returns the state of the run that belongs to the present model: the samples that it contains, and the schedules' lengths.
+        """Returns the state of the run: the samples that the model has trained on, and the lengths of the schedules.
 
-        The optimizer's ``state_dict()`` has a copy, so that existing checkpoints are complete. Save this one where that does not arrive,
-        as with ``torch.distributed.checkpoint``. Any number of workers can resume from the checkpoint of any one.
+        You usually do not need to save it, because Dpwa adds a copy to ``optimizer.state_dict()``. Save it explicitly
+        if your checkpoint format drops that copy, as ``torch.distributed.checkpoint`` does. You can resume from any
+        worker's checkpoint, with any number of workers.
         """
         if not self._has_begun:
             return {"run": json.dumps(self._saved)}
@@ -279,24 +338,36 @@ class Training:
             "is_finished": self._result is not None and self._result.summary.outcome in ("completed", "finished", "stopped")})}
 
     def load_state_dict(self, state: Mapping[str, str]) -> None:
-        """Continues the run of a checkpoint.
+        """Resumes the run from a checkpoint.
 
-        :raises RuntimeError: the training has already begun
+        Args:
+            state: A dictionary returned by :meth:`state_dict`.
+
+        Raises:
+            RuntimeError: If the run has already started.
         """
         if self._has_begun:
-            raise RuntimeError("The training has already begun. Load its state before the first step, and before you read its progress.")
+            raise RuntimeError("Cannot load the state because the run has already started. Call load_state_dict() before the first "
+                               "step, and before you read progress, epoch or clock.")
         self._saved = json.loads(state["run"])
 
     def begin(self) -> None:
-        """Joins the run, and copies the model of a peer that is far ahead. The first step, batch or look at the progress calls it."""
+        """Joins the run, and copies the model from a peer if the run is already well under way.
+
+        You rarely need to call it: the first batch, the first optimizer step or the first read of the progress does so.
+        """
         self._begin(will_train=True)
 
     def stop(self, reason: str | None = None) -> MergeResult:
-        """Stops the run for all workers, for example to stop early, and merges their models.
+        """Stops the run for all workers and merges their models, for example for early stopping.
 
-        A worker that has got SIGTERM only leaves, and the others train on.
+        If this worker has received SIGTERM, it only leaves the run, and the other workers continue.
 
-        :param reason: the reason, for the summary of every worker
+        Args:
+            reason: A reason to show in every worker's summary.
+
+        Returns:
+            The result of the final merge.
         """
         if not self._has_begun:
             self._begin(will_train=False)
@@ -307,9 +378,13 @@ class Training:
         return self.merge()
 
     def merge(self) -> MergeResult:
-        """Ends this worker's steps, and returns the result of the final merge. The last step calls it.
+        """Ends this worker's training and performs the final merge. The last step of the run calls it automatically.
 
-        If the run is not complete, the other workers complete it, and this one waits for them. After SIGTERM, it leaves instead.
+        If the run is not complete yet, this worker waits while the others complete it. After SIGTERM, it leaves without
+        waiting. Most scripts call :meth:`finish` instead.
+
+        Returns:
+            The result of the final merge. Further calls return the same result.
         """
         self._begin(will_train=False)
         if self._result is None:
@@ -326,18 +401,27 @@ class Training:
         return self._result
 
     def finish(self) -> MergeResult:
-        """Calls :meth:`merge`, and gives the optimizers and schedulers back to the program.
+        """Completes the run with :meth:`merge`, and removes Dpwa's hooks from the optimizers and schedulers.
 
-        The worker stays in the cluster until the program exits or begins another training, so that it can save if another one fails to.
+        Call it after your loop and before you save the model. A ``with`` block calls it on exit. The worker stays
+        connected until the process exits or starts another run, so that it can save the model if another worker fails
+        to.
+
+        Returns:
+            The result of the final merge. Call its :meth:`~dpwa.MergeResult.save` method to save the model.
         """
         result = self.merge()
         self._release()
         return result
 
     def close(self, *, has_failed: bool = False) -> None:
-        """Leaves the cluster. Before the end, the other workers train on; after it, they learn that the model is saved.
+        """Disconnects from the other workers without a final merge.
 
-        :param has_failed: True if this worker has not saved the model, so that the next one must
+        If the run is not complete, the other workers continue without this one. After the final merge, this tells them
+        that the model has been saved.
+
+        Args:
+            has_failed: Pass ``True`` if this worker failed to save the model, so that the next worker takes over.
         """
         if has_failed:
             self.worker._give_up_saving()
@@ -363,13 +447,13 @@ class Training:
         return Position(self.steps, self._clock, own_steps, self._skipped_epochs, is_between_epochs, self._is_done)
 
     def _begin(self, will_train: bool) -> None:
-        """Begins the first step as late as possible, because programs load their checkpoints in any order."""
+        """Starts the run. This happens as late as possible, because scripts load their checkpoints in any order."""
         if self._is_merging and not self._is_done and not self._is_released:
             self._is_merging = False
             self.merge()  # it was interrupted
         if self._has_begun or self._is_released:
             return
-        if not self._is_declared:  # the copy of a peer's model may be interrupted
+        if not self._is_declared:  # a retry after an interrupted state transfer must not declare it again
             # The loaders of sharded checkpoints may give the state to rank 0 only.
             text = self._optimizer.param_groups[0].pop("dpwa", None)
             self._declare_plan(self._island.lead(self._terms_of_ranks(), lambda: self._state_to_resume(text, will_train)))
@@ -385,8 +469,8 @@ class Training:
         continues = self._call_engine(consumed=0, counted=0)
         self._has_begun = True
 
-        # A checkpoint has restored the generators of one worker in all, and a restarted worker must not repeat its numbers.
-        # The ranks of an island differ only if the program has seeded them differently: LayerDrop, for example, needs them alike.
+        # Reseed: a checkpoint gives all workers the same RNG state, and a restarted worker must not repeat its numbers.
+        # Ranks of an island differ only if the script seeded them differently, because LayerDrop needs them equal.
         if self.world_size > 1:
             seed_all(self._seed + 10_007 * self.rank + 1_000_003 * int(self._clock))
         self._awaits_pace = self._clock > EARLY * self.steps and not all(schedule.is_restored for schedule in self._schedules)
@@ -394,7 +478,7 @@ class Training:
             self.merge()
 
     def _terms_of_ranks(self) -> str:
-        """Describes what must be equal in all ranks of an island."""
+        """Describes the settings that must be equal in all ranks of an island."""
         data = self.feed._describe() if self._island.size > 1 else ""
         return f"train {self.steps} steps as worker {self.rank} of {self.world_size}{data}"
 
@@ -403,14 +487,15 @@ class Training:
         if saved is None:
             steps = max([_steps_of(self._optimizer), *(one.scheduler.last_epoch for one in self._schedules if one.is_restored)])
             if steps and not self._steps_done:
-                LOGGER.warning("The optimizer or its scheduler has already taken %d steps, but there is no state of a Dpwa run, so the run "
-                               "begins at step 0. To resume from a checkpoint, load training.state_dict() too, or pass steps_done.", steps)
+                LOGGER.warning("The optimizer or its scheduler has already taken %d steps, but no Dpwa state was loaded, so the run "
+                               "starts at step 0. To resume from a checkpoint, also call training.load_state_dict(), or pass "
+                               "steps_done.", steps)
             return {}
         is_resume = self._saved or self._steps_done or not will_train or any(schedule.is_restored for schedule in self._schedules)
         if saved["is_finished"] and not is_resume:
-            tell(logging.INFO, "The optimizer's checkpoint is that of a finished run, so a new run begins.")
+            tell(logging.INFO, "The optimizer state comes from a finished run, so this worker starts a new run.")
             return {}
-        tell(logging.INFO, "This worker resumes the run of its checkpoint at %.0f %%.", 100 * saved["progress"])
+        tell(logging.INFO, "This worker resumes the run from its checkpoint, at %.0f%%.", 100 * saved["progress"])
         return saved
 
     def _declare_plan(self, saved: dict[str, Any]) -> None:
@@ -418,13 +503,13 @@ class Training:
         self._terms = {"data": plan and plan.data, "length": plan and plan.length}
         is_same_length, steps_done = saved.get("length") == self._terms["length"], self._steps_done
         if saved.get("data") and plan and saved["data"] != plan.data:
-            # The ledger of a worker that has trained alone only counts samples. The new plan begins equally far in.
+            # A single worker's checkpoint has only a sample count, so the new plan starts at the same fraction.
             steps_done = saved["progress"] * (self.steps if is_same_length else saved["steps"] / self.world_size)
         elif saved:
             self.worker._load_state(base64.b64decode(saved["worker"]))
             if saved["world_size"] != self.world_size and self.feed.epochs is None and plan:
-                LOGGER.warning("The checkpoint is of a run with a world size of %d, and keeps its number of samples. So with %d, each "
-                               "worker takes %.2g times as many of the remaining steps.",
+                LOGGER.warning("The checkpoint was saved with a world size of %d, and the run keeps its total number of samples. With "
+                               "a world size of %d, each worker therefore takes %.2g times as many of the remaining steps.",
                                saved["world_size"], self.world_size, saved["world_size"] / self.world_size)
         for schedule, state in zip(self._schedules, saved.get("schedules", ()) if is_same_length else ()):
             schedule.resume(state, self.steps)
@@ -435,8 +520,8 @@ class Training:
 
     def _before_step(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
         if torch.cuda.is_initialized() and torch.cuda.is_current_stream_capturing():
-            raise RuntimeError("optimizer.step() is being captured in a CUDA graph, whose replays would neither average nor count steps. "
-                               "Capture only the forward and the backward pass, and call optimizer.step() after each replay.")
+            raise RuntimeError("optimizer.step() is being captured in a CUDA graph, but replaying the graph would bypass Dpwa. Capture "
+                               "only the forward and backward passes, and call optimizer.step() after each replay.")
         self.begin()
         if self._is_done:
             return
@@ -445,8 +530,8 @@ class Training:
         if self._stepped:
             return
         if self.feed.draws and not self.feed.has_begun_pass:
-            raise RuntimeError("The optimizer steps, but no batch has come from Dpwa's loader, so each worker would read all data. Loop "
-                               "over the loader that dpwa.join returns, or over training.loader.")
+            raise RuntimeError("optimizer.step() was called, but no batch has come from Dpwa's loader, so every worker would train on "
+                               "the whole dataset. Iterate over the loader that dpwa.join() returns, or over training.loader.")
         for schedule in self._schedules:
             schedule.before_step(self._position())
 
@@ -456,18 +541,20 @@ class Training:
     def _after_step(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
         if self._is_done:
             if optimizer is self._optimizer and self._rates.frozen_steps == USUAL_LATE_STEPS:
-                LOGGER.warning("The optimizer still steps after the merge. These steps change nothing: leave your loops when training.done "
-                               "is true. To train on alone, call training.finish() first.")
+                LOGGER.warning("optimizer.step() is still being called after the final merge, and these steps have no effect. Exit "
+                               "your loop when training.done is True. To continue training on this worker alone, call "
+                               "training.finish() first.")
             return
         self._stepped.append(optimizer)
         if all(one in self._stepped for one in self._optimizers):
             self._end_step()
         elif len(self._stepped) == MANY_OPTIMIZER_STEPS:
-            LOGGER.warning("Nothing has been averaged during %d optimizer steps, because one of the optimizers has not stepped. Loop over "
-                           "Dpwa's loader, or read training.done after each iteration.", MANY_OPTIMIZER_STEPS)
+            LOGGER.warning("The model has not been averaged for %d optimizer steps, because Dpwa is waiting for one of the other "
+                           "optimizers to step. Iterate over Dpwa's loader, or read training.done after each iteration.",
+                           MANY_OPTIMIZER_STEPS)
 
     def _end_iteration(self) -> None:
-        """Between iterations, no forward pass awaits its backward pass. So the step need not wait for an optimizer that rests."""
+        """Ends the step even if some optimizers were idle. This is safe between iterations, where no backward pass is pending."""
         if self._stepped and self.steps_taken == self._steps_before_iteration and not (self._is_done or self._is_released):
             self._end_step()
         self._stepped, self._steps_before_iteration = [], self.steps_taken
@@ -481,9 +568,10 @@ class Training:
             self.merge()
 
     def _call_engine(self, consumed: int, counted: int) -> bool:
-        """Ends a step, follows the progress of all workers, and begins the next step. Returns False if there is none."""
+        """Ends a step, updates the progress and starts the next step. Returns ``False`` if the run is over."""
         step = self.worker._step(self.loss, consumed, counted)
-        # The engine's steps are those of the plan's founder. This worker's schedule has its own number, as its batch size may differ.
+        # The engine counts steps at the first worker's batch size. This worker's may differ, so convert via the
+        # progress.
         clock = step.clock if step.progress < 0 else step.progress * self.steps
         clock = round(clock) if abs(clock - round(clock)) < 1e-6 else clock
         self._is_main = bool(step.is_main)
@@ -507,7 +595,7 @@ class Training:
         self._terms["worker"] = base64.b64encode(self.worker._save_state()).decode()
 
     def _add_state(self, _: Any, saved: dict[str, Any]) -> None:
-        # An unknown key of a group survives load_state_dict, also one that runs before this object exists.
+        # An extra key in a parameter group survives load_state_dict(), even if that runs before this object exists.
         if self._has_begun:
             saved["param_groups"][0]["dpwa"] = self.state_dict()["run"]
 
@@ -515,7 +603,7 @@ class Training:
         self.feed._end()
         if self._termination:
             self._termination.remove()
-        # The next training may split its data at random, which all workers must do alike.
+        # Seed all workers alike again, because the next run may split its dataset at random.
         if self.world_size > 1 or self._island.size > 1:
             seed_all(self._seed + self.world_size)
 
@@ -533,7 +621,7 @@ class Training:
 
     @contextlib.contextmanager
     def _frozen(self) -> Iterator[StepRates]:
-        """Lets steps change nothing, also after :meth:`finish`."""
+        """Makes optimizer steps no-ops within a block, even after :meth:`finish`."""
         if not self._is_released:
             yield self._rates
             return
@@ -550,9 +638,37 @@ def join(model: torch.nn.Module | Sequence[torch.nn.Module], optimizer: Any, loa
          divide_data: bool | None = None, seed: int = 0, scale_lr: bool | None = None, ema: Any = None,
          include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, name: str | None = None,
          config_file: str | os.PathLike[str] | None = None) -> Loader:
-    """Makes an existing training loop a worker, in one line. Loop over the returned loader as before, and call its ``finish()``.
+    """Turns an existing PyTorch training loop into a worker, and returns the loader to iterate over.
 
-    It creates a :class:`Training`, which has the same arguments, and returns its loader. That has the training as ``training``.
+    Replace your ``DataLoader`` with the returned loader, and call its :meth:`~dpwa.loop.Loader.finish` method after the
+    loop. The rest of the loop stays the same: Dpwa shards the data, and each ``optimizer.step()`` averages the model
+    with a peer in the background. Do not wrap the model in ``DistributedDataParallel``, except in an island.
+
+    This is a shortcut for ``dpwa.Training(...).loader``. See :class:`dpwa.Training` for the other keyword arguments.
+
+    Args:
+        model: The model, or a list of models.
+        optimizer (Optimizer | list[Optimizer]): The optimizer, or a list of optimizers.
+        loader (DataLoader): A ``DataLoader`` over the whole dataset, with this worker's batch size. It needs no
+            ``DistributedSampler``.
+        epochs: The number of epochs that your loop runs. Pass either this or ``steps``.
+        steps: The average number of optimizer steps per worker. With ``steps``, iterate over the loader only once.
+        scheduler (LRScheduler | Callable | None): A learning rate scheduler, created as for single-process training.
+            Keep calling its ``step()``.
+        accumulation: The number of batches per optimizer step, for gradient accumulation.
+
+    Returns:
+        This worker's loader. Its ``training`` attribute is the :class:`dpwa.Training`.
+
+    Example::
+
+        loader = dpwa.join(model, optimizer, loader, epochs=10)
+        for epoch in range(10):
+            for inputs, targets in loader:
+                optimizer.zero_grad()
+                criterion(model(inputs), targets).backward()
+                optimizer.step()
+        loader.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))
     """
     return Training(model, optimizer, steps, loader=loader, epochs=epochs, scheduler=scheduler, accumulation=accumulation,
                     steps_done=steps_done, divide_data=divide_data, seed=seed, scale_lr=scale_lr, ema=ema, include=include,
@@ -564,8 +680,9 @@ def _warn_of_unfinished() -> None:
     for training in list(_open.values()):
         is_left_open = training.steps_taken and not (training._is_done or training._is_released or training.is_terminated)
         if is_left_open and training.world_size > 1 and training._process == os.getpid() and not hasattr(sys, "last_value"):
-            LOGGER.warning("The program has ended at %.0f %% of the run without finish(), so its model is not the merged one. Call "
-                           "finish() after your loop, and before you save the model.", 100 * training._clock / training.steps)
+            LOGGER.warning("The script exited at %.0f%% of the run without calling finish(), so this worker's model was not merged "
+                           "with the others. Call finish() after your loop and before you save the model.",
+                           100 * training._clock / training.steps)
 
 
 def _listed(value: Any) -> list[Any]:
@@ -573,7 +690,7 @@ def _listed(value: Any) -> list[Any]:
 
 
 def _unwrap(optimizer: Any) -> Any:
-    """The wrappers of accelerate and Lightning have no hooks of their own."""
+    """Returns the optimizer inside the wrappers of accelerate and Lightning, which have no hooks of their own."""
     inner = getattr(optimizer, "optimizer", None)
     return _unwrap(inner) if isinstance(inner, torch.optim.Optimizer) else optimizer
 
@@ -583,14 +700,14 @@ def _checked(scheduler: Any) -> Any:
     if type(scheduler).__name__ == "AcceleratedScheduler":
         return scheduler.scheduler
     if not hasattr(scheduler, "step") and not callable(scheduler):
-        raise TypeError(f"The scheduler is a {type(scheduler).__name__}, which has no step(). Pass a function instead that gets the "
-                        "progress from 0 to 1, and returns a factor of the initial learning rate.")
+        raise TypeError(f"The scheduler is a {type(scheduler).__name__}, which has no step() method. Pass a scheduler, or a function "
+                        "that maps the progress (0 to 1) to a multiplier of the initial learning rate.")
     return scheduler
 
 
 def _steps_per_epoch(loader: Any, accumulation: int) -> int:
     if (length := length_of(loader)) is None:
-        raise TypeError("The loader has no length, so pass steps instead of epochs.")
+        raise TypeError("Cannot compute the steps per epoch because the loader has no length. Pass steps instead of epochs.")
     return math.ceil(length / accumulation)
 
 

@@ -1,4 +1,4 @@
-"""Dpwa for the Trainer of Hugging Face's transformers, and its subclasses."""
+"""The integration for the Hugging Face ``Trainer`` and its subclasses."""
 from .integrations.transformers import prepare_trainer
 
 __all__ = ["prepare_trainer"]

@@ -1,4 +1,4 @@
-"""What workers of all frameworks have in common."""
+"""The framework-independent base class of all adapters."""
 from __future__ import annotations
 
 import ctypes
@@ -19,42 +19,63 @@ from .result import Merge, MergeResult
 
 OUTCOMES = ("averaged", "skipped", "no_peer", "timed_out", "rejected", "in_progress", "unreachable")
 
-# The workers of trainings that have ended. They stay open for the saving, until another worker needs the port.
+# Workers whose run has ended. They stay open so that they can still save, until a new worker needs the port.
 _lingering: weakref.WeakSet[Worker] = weakref.WeakSet()
 
 T = TypeVar("T", bound="Worker")
 
 
 class UpdateResult(NamedTuple):
-    """The result of ``update_wait``."""
+    """The outcome of the exchange in one step, as returned by :meth:`dpwa.Worker.step` and :meth:`dpwa.Worker.update_wait`.
 
-    #: "averaged", or why not. These are normal: "in_progress" (the exchange is still running in the background), "skipped" (this step
-    #: started none) and "no_peer" (all are busy, starting or shut down, or there are none; see ``reason``). These are failures, and have
-    #: a ``reason`` too: "unreachable", "timed_out" and "rejected".
+    The ``outcome`` is one of the following. Only the last three are failures.
+
+    - ``"averaged"``: The parameters were averaged with those of a peer.
+    - ``"in_progress"``: The exchange is still running in the background, and a later step will apply it.
+    - ``"skipped"``: This step did not request a peer's parameters.
+    - ``"no_peer"``: There are no peers, or all of them are busy, starting or shut down.
+    - ``"unreachable"``: No peer could be reached.
+    - ``"timed_out"``: No peer answered before the timeout.
+    - ``"rejected"``: The peer's parameters were corrupt, non-finite, too far from this worker's, or from a different
+      model.
+
+    Attributes:
+        outcome: The outcome of the exchange; see above.
+        peer: The name of the peer, or ``None`` if no peer was contacted.
+        factor: The mixing factor in ``x = (1 - factor) * x + factor * peer``.
+        clock: This worker's :attr:`~dpwa.Worker.clock`.
+        peer_clock: The peer's clock.
+        peer_loss: The loss that the peer reported.
+        waited: The time for which training was blocked, in seconds.
+        bytes: The number of bytes received.
+        reason: An explanation of a failure or of ``"no_peer"``.
+        model_was_replaced: ``True`` if the model contained NaN or infinity and was replaced with the workers' shared
+            state. Create a new optimizer in that case, unless you passed the optimizer to the adapter.
+    """
+
     outcome: str
-    peer: str | None  #: the peer that was asked
-    factor: float  #: the mixing factor: ``x = (1 - factor) * x + factor * peer``
-    clock: float  #: the number of steps, averaged like the model
+    peer: str | None
+    factor: float
+    clock: float
     peer_clock: float
     peer_loss: float
-    waited: float  #: how long the training was blocked, in seconds
-    bytes: int  #: the number of bytes received
-    reason: str | None  #: why the exchange failed
-    #: the model contained NaN or infinity and now is the shared state: create a new optimizer, unless the adapter has it
+    waited: float
+    bytes: int
+    reason: str | None
     model_was_replaced: bool
 
 
 class Drawn(NamedTuple):
     """The samples that the engine has chosen for a batch."""
 
-    positions: list[int]  #: numbered through all epochs
+    positions: list[int]  #: counted across all epochs
     seed: int  #: the seed of the plan, the same in all workers
-    founder_batch: int  #: the samples in a step of the worker that has founded the plan
-    samples: int = 0  #: the samples in an epoch
+    founder_batch: int  #: the batch size of the worker that created the plan
+    samples: int = 0  #: the number of samples in an epoch
 
 
 class ModelTensor(NamedTuple):
-    """A tensor of a model."""
+    """The description of a model's tensor that is passed to the engine."""
 
     name: str
     kind: int
@@ -69,21 +90,25 @@ class ModelTensor(NamedTuple):
 
 
 class StateKey(NamedTuple):
-    """A value of the optimizer's state that is exchanged."""
+    """An entry of the optimizer state that is exchanged."""
 
     parameter: str
     key: str  #: such as "exp_avg"
-    is_number: bool  #: True for one float32; False for the shape and the type of the parameter
+    is_number: bool  #: True for a float32 scalar; False for a tensor with the parameter's shape and dtype
 
 
 class Worker:
-    """A worker of a cluster. Use the adapter of your framework, in ``dpwa.adapters``.
+    """The base class of the adapters, which connects one model to the other workers of a run.
 
-    Use it from one thread at a time. It leaves the cluster with :meth:`close`, at the end of a ``with`` block, or when the
-    program ends.
+    Do not create it directly. Use :class:`~dpwa.adapters.pytorch.DpwaPyTorchAdapter` or
+    :class:`~dpwa.adapters.numpy.DpwaNumpyAdapter`. A typical loop iterates over :meth:`batches`, calls :meth:`step`
+    after each optimizer step, and ends with :meth:`final_merge`.
+
+    A worker is not thread-safe. It disconnects when you call :meth:`close`, at the end of a ``with`` block, or when the
+    process exits.
     """
 
-    _ranks = 1  #: the processes that compute each step of this worker together
+    _ranks = 1  #: the number of processes that compute each step of this worker together
 
     def __init__(self, tensors: Sequence[ModelTensor], name: str | None, config_file: str | os.PathLike[str] | None,
                  include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, same_start: bool = False) -> None:
@@ -104,7 +129,7 @@ class Worker:
         self._open(number, options, described, len(tensors), uses, number)
         self._number = number.value
         self._last_merge, self._state_buffer = ctypes.c_int64(), bytearray()
-        self._merge_before: int | None = None  #: the number of the merge before the one that has begun
+        self._merge_before: int | None = None  #: the id of the previous merge, while a merge is in progress
         self._finalizer = weakref.finalize(self, _close, self._engine, self._number, self._last_merge, self._process)
         _close_at_exit_of_child(self._finalizer)
         self._names = [t.name for t, use in zip(tensors, uses) if use == library.EXCHANGED]
@@ -119,64 +144,93 @@ class Worker:
     @property
     def _engine(self) -> ctypes.CDLL:
         if os.getpid() != self._process:
-            raise RuntimeError("This process was forked from the one that created the worker. Only that one can use it.")
+            raise RuntimeError("Cannot use this worker in a forked process. Only the process that created the worker can use it.")
         return self._loaded
 
     def update_send(self, loss: Any = 0.0) -> None:
-        """Starts an exchange with a random peer in the background. Call it before each batch, with the last loss."""
+        """Starts an exchange with a random peer in the background.
+
+        Call it before each batch, and call :meth:`update_wait` after the optimizer step. Most loops call :meth:`step`
+        instead of both.
+
+        Args:
+            loss (Tensor | float): The loss of the previous batch, as a number or a scalar tensor.
+        """
         self._merge_before = None
         self._call(self._engine.dpwa_update_send, self._read_loss(loss, ends_step=False), PIECE_MS)
 
     def update_wait(self, loss: Any = None) -> UpdateResult:
-        """Averages the model with the peer's, in place. Call it after the optimizer's step, with the loss of the batch."""
-        number = self._read_loss(loss, ends_step=True)
-        return self._call(self._engine.dpwa_update_wait, number, PIECE_MS, self._result, read=self._read_result)
+        """Ends a step, and averages the model in place with the parameters received from a peer.
+
+        Call it after ``optimizer.step()``.
+
+        Args:
+            loss (Tensor | float): The loss of the batch, as a number or a scalar tensor.
+
+        Returns:
+            The outcome of the exchange. A failed exchange is reported here and does not raise an exception.
+        """
+        return self._update_wait(self._read_loss(loss, ends_step=True))
 
     def step(self, loss: Any = None) -> UpdateResult:
-        """Does both, after each batch and its optimizer step: ``update_wait``, and ``update_send`` for the next batch.
+        """Averages the model with a peer and starts the next exchange. Call it after each ``optimizer.step()``.
 
-        :param loss: the loss of the batch, for ``dpwa status`` and the dashboard. Only ``interpolation: loss`` needs it.
+        It is equivalent to :meth:`update_wait` followed by :meth:`update_send`.
+
+        Args:
+            loss (Tensor | float): The loss of the batch, as a number or a scalar tensor. It is shown by ``dpwa status``
+                and the dashboard, and is required only with ``interpolation: loss``.
+
+        Returns:
+            The outcome of the exchange. A failed exchange is reported here and does not raise an exception.
         """
-        result = self.update_wait(loss)
-        self.update_send(loss)
+        number = self._read_loss(loss, ends_step=True)  # only once, because reading a tensor on a GPU waits for the device
+        result = self._update_wait(number)
+        self.update_send(number)
         return result
 
     @property
     def clock(self) -> float:
-        """The mean of the workers' steps: each ``update_send`` adds 1, and each exchange averages it with the peer's."""
+        """An estimate of the workers' mean step count. Each step adds 1, and each exchange averages it with the peer's clock."""
         return self._position().clock
 
     @property
     def progress(self) -> float | None:
-        """The part of the plan of :meth:`steps` or :meth:`batches` that the model has trained on, from 0 to 1; None without a plan.
+        """The fraction of the run that is complete, from 0 to 1. Use it to compute the learning rate.
 
-        It never falls within a loop. Use it for the learning rate.
+        It never decreases within a loop. It is ``None`` unless the loop uses :meth:`steps`, :meth:`batches` or
+        :meth:`own_batches`, which tell Dpwa the length of the run.
         """
         progress = self._position().progress
         return None if progress < 0 else progress
 
     @property
     def is_ending(self) -> bool:
-        """Whether a worker has stopped the run or the others have completed it, until this worker's final merge."""
+        """``True`` if a worker has stopped the run or the others have completed it. It is reset by :meth:`final_merge`."""
         return bool(self._position().is_ending)
 
     def end_training(self, reason: str | None = None) -> None:
-        """Stops the run for all workers, for example to stop early.
+        """Stops the run for all workers, for example for early stopping.
 
-        Their loops over :meth:`steps` or :meth:`batches` end within a few steps, and :attr:`is_ending` tells a loop of your own. Each
-        worker then calls :meth:`final_merge` as usual.
+        Loops over :meth:`steps` or :meth:`batches` end within a few steps. Any other loop should check
+        :attr:`is_ending`. Each worker then calls :meth:`final_merge` as usual.
 
-        :param reason: the reason, for the summary of every worker
+        Args:
+            reason: A reason to show in every worker's summary.
         """
         check(self._engine.dpwa_end_training(self._number, reason.encode() if reason else None))
 
     def steps(self, steps: int) -> Iterator[int]:
-        """Runs a loop until the workers have taken so many steps on average, or one has stopped the run.
+        """Iterates until the workers have taken ``steps`` steps on average, or until a worker stops the run.
 
-        A fast worker takes more steps than a slow one, survivors take those of a dead one, and all end together.
+        All workers finish at about the same time: a fast worker takes more steps than a slow one, and the remaining
+        workers make up for one that fails.
 
-        :param steps: the number of steps of each worker on average, counted from the start of the training
-        :return: the common step before each one: :attr:`progress` × ``steps``, rounded down. Use it for the learning rate.
+        Args:
+            steps: The average number of steps per worker, counted from the start of the run.
+
+        Yields:
+            The global step, which is ``progress * steps`` rounded down. Use it to compute the learning rate.
         """
         self._begin_plan(Plan(COUNTED, STEPS, min(steps, 2 ** 53), 0, 1))
         while self._continues():
@@ -186,67 +240,96 @@ class Worker:
 
     def batches(self, samples: int, batch_size: int, *, epochs: float | None = None, steps: int | None = None,
                 seed: int = 0) -> Iterator[list[int]]:
-        """Runs a loop until the model has trained on every sample of every epoch, and yields the indices of a batch for each step.
+        """Yields the sample indices for each step, until the workers together have trained on all epochs.
 
-        The samples are shuffled in each epoch and divided among the workers. Fast workers read what slow, late and dead ones leave.
-        For a ``DataLoader``, see ``dpwa.join``.
+        The dataset is reshuffled in each epoch and sharded among the workers. Fast workers take over the samples of
+        workers that are slow, start late or fail. If you have a ``DataLoader``, use :func:`dpwa.join` instead.
 
-        :param samples: the number of samples of all workers together
-        :param batch_size: the number of samples in a step of this worker. Workers may differ in it.
-        :param epochs: how often the workers together read all samples. Pass this or ``steps``.
-        :param steps: the number of steps of each worker on average, at the batch size of the first one
-        :param seed: the seed of the order. That of the first worker applies.
+        Args:
+            samples: The size of the whole dataset.
+            batch_size: The batch size of this worker. Workers can use different batch sizes.
+            epochs: The number of epochs. Pass either this or ``steps``.
+            steps: The average number of steps per worker, at the first worker's batch size.
+            seed: The seed for shuffling. All workers use the first worker's seed.
+
+        Raises:
+            ValueError: If you pass both ``epochs`` and ``steps``, or neither.
         """
         if (epochs is None) == (steps is None):
-            raise ValueError("Pass either the number of epochs or the number of steps.")
+            raise ValueError("Pass exactly one of epochs and steps.")
         unit, length = (STEPS, steps or 0) if epochs is None else (EPOCHS, epochs)
         return self._batches(Plan(DIVIDED, unit, length, samples, batch_size, seed))
 
     def own_batches(self, samples: int, batch_size: int, *, epochs: float, seed: int = 0) -> Iterator[list[int]]:
-        """Does the same as :meth:`batches` for workers that each have their own data, of any size.
+        """Like :meth:`batches`, for workers that each have their own dataset. The datasets can differ in size.
 
-        The loop ends when every live worker has read its data in all epochs. The faster ones repeat theirs meanwhile.
+        The loop ends when every live worker has completed all epochs of its dataset. Until then, faster workers repeat
+        theirs.
 
-        :param samples: the number of samples of this worker
+        Args:
+            samples: The size of this worker's dataset.
+            batch_size: The batch size of this worker.
+            epochs: The number of epochs.
+            seed: The seed for shuffling.
         """
         return self._batches(Plan(OWN_DATA, EPOCHS, epochs, samples, batch_size, seed))
 
     def weights_loaded(self) -> None:
-        """Call it after you have set the weights yourself, as in a roll-back. Otherwise, the change counts as a step of the training.
+        """Tells Dpwa that you have overwritten the weights, for example to roll back to a checkpoint.
 
-        The PyTorch adapter notices ``load_state_dict`` without this call.
+        Without this call, the change is treated as a training step. The PyTorch adapter detects ``load_state_dict()``
+        automatically, so you need it there only if you modify the tensors directly.
         """
         self._call(self._engine.dpwa_weights_loaded)
 
     def batch_size(self, usual: int) -> int:
-        """Returns the number of samples for this worker's next batch: the usual one, or less in a slow worker.
+        """Returns the recommended size of this worker's next batch.
 
-        That is only if the workers' data differ. Its steps then take about as long as those of the others.
+        This is normally ``usual``. If the workers' data are non-IID, a straggler gets a smaller size, so that its steps
+        take about as long as those of its peers.
+
+        Args:
+            usual: The batch size that you would otherwise use.
         """
         size = ctypes.c_int32()
         check(self._engine.dpwa_batch_size(self._number, usual, ctypes.byref(size)))
         return size.value
 
     def add_samples(self, count: int) -> None:
-        """Counts training samples, such as the batch size at each step, so that ``dpwa status`` and the dashboard show their rate."""
+        """Adds to the sample count from which ``dpwa status`` and the dashboard compute the throughput.
+
+        Args:
+            count: The number of samples, typically the size of the batch.
+        """
         check(self._engine.dpwa_add_samples(self._number, count))
 
     def final_merge(self, *, loss: Any = 0.0, wait: float | None = None, leaving: bool = False) -> MergeResult:
-        """Replaces the model with the mean of all workers' models. Call it in every worker, after the last batch.
+        """Replaces the model with the average of all workers' models. Call it in every worker after the last batch.
 
-        It waits for workers that still train, and averages with them meanwhile, so finishing early does not end the run. It does not
-        wait for dead ones. Save the model before you close the worker.
+        It waits for workers that are still training and keeps averaging with them, so a worker that finishes early does
+        not end the run. It does not wait for workers that have failed. Save the model before you close the worker.
 
-        :param wait: how many seconds to wait at most. By default, ten minutes if the plan is complete or was stopped, without a limit
-            if it is not, and without a plan as long as an exchange may take.
-        :param leaving: True in a worker that was told to shut down. It leaves without the final model if others train on.
+        Args:
+            loss (Tensor | float): The loss of the last batch.
+            wait: The maximum time to wait for other workers, in seconds. Default: ten minutes if the run is complete or
+                was stopped, and no limit if it is incomplete. If the run has no planned length, the default is the time
+                that one exchange may take.
+            leaving: Pass ``True`` if this worker must shut down, for example on preemption. If other workers are still
+                training, it then returns without the final model.
+
+        Returns:
+            The result of the merge. Call its :meth:`~dpwa.MergeResult.save` method to save the model.
+
+        Raises:
+            ValueError: If ``wait`` is negative or not finite.
         """
         if wait is not None and not 0 <= wait < float("inf"):
-            raise ValueError(f"wait must be a number of seconds from 0, but is {wait}")
+            raise ValueError(f"wait must be a finite, non-negative number of seconds, but got {wait}.")
         seconds = -1.0 if wait is None else float(wait)
         before = self._merge_before = self._last_merge.value if self._merge_before is None else self._merge_before
 
-        # An interrupt may have hidden the end of this merge, or a signal handler may have completed it. Another call would begin a new run.
+        # The merge may have completed just before an interrupt, or in a signal handler. Calling the engine again would
+        # then start a new run.
         def merge(*arguments: Any) -> int:
             return self._engine.dpwa_final_merge(*arguments) if self._last_merge.value == before else library.OK
 
@@ -255,7 +338,14 @@ class Worker:
         return Merge(self._last_merge.value, self).result()
 
     def bootstrap(self) -> UpdateResult:
-        """Copies the model of a peer that already trains. Call it before the first step of a worker that joins late."""
+        """Copies the model from a peer that is already training (a state transfer).
+
+        Call it before the first step of a worker that joins late. With the default setting ``bootstrap: peer``, the
+        first step does this automatically.
+
+        Returns:
+            The outcome of the transfer. Its ``peer`` is ``None`` if no peer could provide a model.
+        """
         return self._call(self._engine.dpwa_bootstrap, PIECE_MS, self._result, read=self._read_result)
 
     @property
@@ -269,9 +359,12 @@ class Worker:
         return self._rank_and_world_size()[1]
 
     def samples(self, count: int, epoch: int = 0, seed: int = 0) -> list[int]:
-        """Returns the indices of this worker's samples in an epoch, shuffled.
+        """Returns the shuffled indices of this worker's fixed shard of a dataset, like ``DistributedSampler``.
 
-        :param count: the number of samples of all workers together
+        Args:
+            count: The size of the whole dataset.
+            epoch: The epoch, starting at 0. Each epoch has a different order.
+            seed: The seed for shuffling. It must be the same in all workers.
         """
         length = ctypes.c_int32()
         check(self._engine.dpwa_samples(self._number, count, seed, epoch, None, length))
@@ -280,17 +373,17 @@ class Worker:
         return list(indices)
 
     def status(self) -> dict[str, Any]:
-        """Returns the state of this worker and its view of its peers, as a dictionary."""
+        """Returns the status of this worker and of its peers as seen from here, as a JSON-compatible dictionary."""
         text = ctypes.c_char_p()
         return check(self._engine.dpwa_status(self._number, text), lambda: json.loads(text.value or b"{}"))
 
     def close(self) -> None:
-        """Leaves the cluster, and frees the worker's memory. The model keeps its parameters.
+        """Disconnects from the other workers and frees this worker's memory. The model keeps its parameters.
 
-        In the worker that saves the final model, this tells the others that it is saved.
+        In the worker that saves the final model, this also tells the others that the model has been saved.
         """
         _lingering.discard(self)
-        # A signal handler may run inside a call of the engine, which must end first.
+        # A signal handler may call this during a call to the engine, which must return first.
         self._is_closing = self._callback.is_running
         if not self._is_closing:
             self._finalizer()
@@ -305,17 +398,17 @@ class Worker:
         self.close()
 
     def _give_up_saving(self) -> None:
-        """Lets the next worker save the final model, because this program has failed."""
+        """Hands the saving of the final model to the next worker, because this script has failed."""
         if self._last_merge.value and os.getpid() == self._process:
             self._loaded.dpwa_end_saving(self._last_merge, False)
 
     def _linger(self) -> None:
-        """Stays open for the saving, until the program exits or creates another worker."""
+        """Keeps the worker open for saving, until the process exits or creates another worker."""
         _lingering.add(self)
         self._free()
 
     def _open(self, number: ctypes.c_int64, *arguments: Any) -> None:
-        """Joins the cluster on another thread: with a slow name server it takes a minute, in which Ctrl-C and messages must work."""
+        """Opens the worker on another thread, so that Ctrl-C and logging still work while a slow DNS lookup takes a minute."""
         results: list[tuple[int, str]] = []
         is_interrupted = threading.Event()
 
@@ -343,6 +436,9 @@ class Worker:
             keys.append(StateKey(tensors[parameter.value].name, name.decode(), bool(is_number.value)))
         return keys
 
+    def _update_wait(self, loss: float) -> UpdateResult:
+        return self._call(self._engine.dpwa_update_wait, loss, PIECE_MS, self._result, read=self._read_result)
+
     def _rank_and_world_size(self) -> tuple[int, int]:
         rank, world_size = ctypes.c_int32(), ctypes.c_int32()
         check(self._engine.dpwa_rank(self._number, rank, world_size))
@@ -357,7 +453,7 @@ class Worker:
         check(self._engine.dpwa_begin_plan(self._number, plan))
 
     def _continues(self) -> bool:
-        """Whether the loop takes another step. The first call copies the model of a peer that is far ahead."""
+        """Returns whether the loop should take another step. The first call copies the model from a peer that is far ahead."""
         continues = ctypes.c_int32()
         self._call(self._engine.dpwa_continues, PIECE_MS, continues)
         return bool(continues.value)
@@ -376,18 +472,18 @@ class Worker:
         return Drawn(positions[:batch.count], batch.seed, batch.founder_batch)
 
     def _discard(self, consumed: int, including_consumed: bool) -> None:
-        """Forgets drawn batches, after the present step has consumed the oldest ones."""
+        """Marks the oldest ``consumed`` batches as consumed, and discards the batches that were drawn after them."""
         for _ in range(consumed):
             check(self._engine.dpwa_consume(self._number))
         check(self._engine.dpwa_discard(self._number, including_consumed))
 
     def _count(self, samples: int) -> None:
-        """Counts samples that the program has chosen itself towards the present step."""
+        """Counts samples that the script chose itself towards the current step."""
         check(self._engine.dpwa_draw(self._number, samples, None))
         check(self._engine.dpwa_consume(self._number))
 
     def _step(self, loss: Any, consumed: int, counted: int) -> library.Step:
-        """Ends a step of a plan and begins the next, in one call of the engine unless it has to wait or has something to say."""
+        """Ends a step and starts the next. This takes one call to the engine, unless it has to wait or has log messages."""
         step = self._step_state
         step.loss, step.consumed, step.counted = self._read_loss(loss, ends_step=True), step.consumed + consumed, step.counted + counted
         self._call(self._engine.dpwa_step, PIECE_MS, step, is_quiet=lambda: not step.has_messages)
@@ -429,7 +525,7 @@ class Worker:
         """Copies ranges of the host memory back, if the tensors are elsewhere."""
 
     def _free(self) -> None:
-        """Frees what the adapter holds, after the engine has ended."""
+        """Frees the adapter's resources after the engine has stopped using them."""
 
     def _save_state(self) -> bytearray:
         while True:
@@ -445,7 +541,7 @@ class Worker:
 
     def _call(self, function: Any, *arguments: Any, read: Callable[[], Any] = lambda: None,
               is_quiet: Callable[[], bool] = lambda: False) -> Any:
-        """Calls a function that may ask for tensors until it has finished, and returns what `read` makes of its results."""
+        """Calls an engine function that may request tensors, repeats it while it is pending, and returns the result of ``read``."""
         try:
             status = library.PENDING
             while status == library.PENDING:
@@ -488,14 +584,14 @@ def _close(loaded: ctypes.CDLL, number: int, last_merge: ctypes.c_int64, process
     # A forked child, such as a worker of a DataLoader, has none of the engine's threads.
     if os.getpid() != process:
         return
-    # Python keeps the exception that has ended the program here.
+    # sys.last_value holds the unhandled exception that ended the script.
     if last_merge.value and not hasattr(sys, "ps1") and is_failure(getattr(sys, "last_value", None)):
         loaded.dpwa_end_saving(last_merge, False)
     loaded.dpwa_close(number)
 
 
 def _close_at_exit_of_child(close: weakref.finalize) -> None:
-    """A process of multiprocessing skips atexit. Its peers would take it for dead, and save the final model again."""
+    """Closes the worker in a multiprocessing child, which skips atexit. Otherwise, its peers would assume a crash and save again."""
     multiprocessing = sys.modules.get("multiprocessing")
     if multiprocessing is None or multiprocessing.parent_process() is None:
         return

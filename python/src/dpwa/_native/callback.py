@@ -1,4 +1,4 @@
-"""The callback through which the engine asks for parts of the tensors."""
+"""The callback through which the engine reads and writes ranges of the model's tensors."""
 from __future__ import annotations
 
 import ctypes
@@ -8,23 +8,24 @@ from typing import Any, Callable, NamedTuple
 
 from . import library
 
-# An error of the copy repeats. An exception of a signal handler does not, and must not leave the engine's step half done.
+# A copy is retried because an exception from a signal handler must not leave the engine's step half done. A real error
+# occurs again, so the attempts are limited.
 ATTEMPTS = 3
 
 
 class Range(NamedTuple):
     """Consecutive elements of a tensor, in row-major order."""
 
-    tensor: int  #: the index among the exchanged tensors, which the optimizer's state follows
+    tensor: int  #: an index into the exchanged tensors, followed by the optimizer state
     start: int  #: in bytes
     length: int  #: in bytes
-    action: int = library.READ  #: this and the buffer are only for asynchronous staging
+    action: int = library.READ  #: action and buffer are used only by asynchronous staging
     buffer: int = 0
-    offset: int = 0  #: in that buffer, or in a pack of synchronous staging; in bytes
+    offset: int = 0  #: in bytes, within that buffer or within a pack of synchronous staging
 
 
 class Request(NamedTuple):
-    """What the engine asks of the tensors; see ``dpwa_set_staging`` in dpwa.h."""
+    """A staging request from the engine; see ``dpwa_set_staging`` in dpwa.h."""
 
     kind: int
     ranges: Sequence[Range]
@@ -33,12 +34,15 @@ class Request(NamedTuple):
 
 
 class StagingCallback:
-    """Lets the engine call a method, and keeps the exceptions, which ctypes would print and drop.
+    """Lets the engine call a Python method, and preserves its exceptions, which ctypes would print and discard.
 
-    A signal that arrives while the engine works raises its KeyboardInterrupt at the very entry of the callback, before any ``try`` of a
-    function. So the callback is the ``send`` of a generator that is suspended inside a ``try``.
+    If a signal arrives while the engine is running, Python raises KeyboardInterrupt on entry to the callback, before a
+    function could enter a ``try`` block. The callback is therefore the ``send`` method of a generator that is suspended
+    inside a ``try`` block.
 
-    :param copy: gets a request, and returns False to refuse it. It may be interrupted and repeated. Its object is not kept alive.
+    Args:
+        copy: Handles a request, or returns ``False`` to refuse it. It may be interrupted and retried. Only a weak
+            reference to its object is kept.
     """
 
     def __init__(self, memory: ctypes.Array[library.Memory], copy: Callable[[Request], bool]) -> None:
@@ -57,11 +61,11 @@ class StagingCallback:
         self.request.buffers, self.request.buffer_bytes = (ctypes.c_void_p * library.BUFFERS)(*addresses), size
 
     def call(self, function: Any, *arguments: Any) -> int:
-        """Calls a function of the engine. After it has returned, raises what was raised in the callback."""
+        """Calls a function of the engine, and then re-raises any exception from the callback."""
         if self.is_running:
-            return function(*arguments)  # fails with the reason
+            return function(*arguments)  # the engine rejects the reentrant call with an error message
         if self._generator.gi_frame is None:
-            self._start()  # a second signal has hit the handling of the first
+            self._start()  # a second signal interrupted the handling of the first
         try:
             return function(*arguments)
         finally:
@@ -76,7 +80,7 @@ class StagingCallback:
         self.request.copy = library.Copy(self._generator.send)
 
     def _take_error(self) -> BaseException:
-        """Returns the first exception, but prefers one that ends the program."""
+        """Returns the first exception, giving priority to KeyboardInterrupt and SystemExit."""
         try:
             return min(self._errors, key=lambda error: isinstance(error, Exception))
         finally:

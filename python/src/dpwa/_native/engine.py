@@ -1,4 +1,4 @@
-"""The engine of this process: its library, its environment, its messages and its errors."""
+"""Process-wide access to the engine: loading the library, its environment, its log messages and its errors."""
 from __future__ import annotations
 
 import contextlib
@@ -16,9 +16,9 @@ from . import library, signals
 
 
 class _BesideBars(logging.LoggerAdapter):
-    """Lets tqdm erase its bars for a message, which would otherwise continue a bar's line."""
+    """Clears tqdm's progress bars while it logs, so that a message is not appended to the line of a bar."""
 
-    is_muted = False  #: True in all ranks of an island but the first, which would repeat its messages
+    is_muted = False  #: True in an island's ranks other than 0, which would duplicate its messages
 
     def log(self, level: int, msg: object, *arguments: Any, **options: Any) -> None:
         if self.isEnabledFor(level) and not self.is_muted:
@@ -31,7 +31,7 @@ LOGGER = _BesideBars(logging.getLogger("dpwa"), {})
 # Log events with this id or a higher one are decisions about the model.
 FIRST_DECISION = 100
 
-# Python handles Ctrl-C only between calls, so long waits are cut into pieces.
+# Python handles Ctrl-C only between native calls, so long waits are split into intervals of this length.
 PIECE_MS = 200
 
 _loaded: ctypes.CDLL | None = None
@@ -41,11 +41,14 @@ _withheld: set[str] = set()
 
 
 class ConfigurationError(ValueError):
-    """The configuration or a filter is invalid. The message has a line for each error."""
+    """Raised when the configuration, a token, or an ``include`` or ``exclude`` pattern is invalid.
+
+    The message has one line for each problem.
+    """
 
 
 def load() -> ctypes.CDLL:
-    """Returns the library."""
+    """Returns the engine's shared library, and loads it on first use."""
     global _loaded, _loaded_by
     if _loaded is None:
         signals.before_load()
@@ -56,8 +59,8 @@ def load() -> ctypes.CDLL:
         else:
             _close_sockets_after_fork(_loaded)
     elif _loaded_by != os.getpid():
-        raise RuntimeError("This process was forked from one that had already created a worker or asked for its place. Start processes "
-                           "with multiprocessing's 'spawn' method, or use dpwa only after the fork.")
+        raise RuntimeError("Cannot use Dpwa in this process, because it was forked from a process that had already used Dpwa. Use "
+                           "multiprocessing's 'spawn' start method, or call Dpwa only after the fork.")
     return _loaded
 
 
@@ -67,7 +70,7 @@ def hide(names: Iterable[str]) -> None:
 
 
 def withhold(names: Iterable[str]) -> None:
-    """Keeps variables from the engine. The program still sees them."""
+    """Hides variables from the engine. They remain in ``os.environ``."""
     _withheld.update(names)
 
 
@@ -77,8 +80,8 @@ def environment() -> dict[str, str]:
 
 
 def check(status: int, read: Callable[[], Any] = lambda: None) -> Any:
-    """Returns the results of a call, or raises an error if it has failed, after its log messages."""
-    # Before the messages, because a logging handler may call the engine, which then frees the texts of this call.
+    """Logs the engine's pending messages, and then returns the result of ``read``, or raises an error if the call failed."""
+    # Read the results first: a logging handler may call the engine, which invalidates the strings of this call.
     result, error = (read(), "") if status == library.OK else (None, load().dpwa_error().decode())
     pass_messages()
     raise_if_failed(status, error)
@@ -99,13 +102,13 @@ def pass_messages() -> None:
 
 
 def tell(level: int, message: str, *arguments: Any) -> None:
-    """Logs a decision about the model. It is printed even if the program has not configured logging."""
+    """Logs a decision that affects the model. It is printed even if the script has not configured logging."""
     logger = LOGGER.logger
     has_default_level = logger.level == logging.NOTSET and logging.root.level == logging.WARNING and not logging.root.manager.disable
     if logger.hasHandlers() or logger.disabled or LOGGER.is_muted or not has_default_level or not logging.lastResort:
         LOGGER.log(level, message, *arguments)
     else:
-        # Python prints only warnings by default, with this handler.
+        # This is the handler that Python uses when logging is not configured, but normally only for warnings.
         with _without_bars():
             logging.lastResort.handle(logger.makeRecord(logger.name, level, __file__, 0, message, arguments, None))
 
@@ -116,7 +119,7 @@ def _without_bars() -> Any:
 
 
 def _close_sockets_after_fork(loaded: ctypes.CDLL) -> None:
-    """Keeps a forked child, such as a worker of a DataLoader, from holding the port and the connections of a worker that is killed."""
+    """Closes the engine's sockets in forked children, which would otherwise keep the port of a killed worker open."""
     address, count = ctypes.c_void_p(), ctypes.c_int32()
     loaded.dpwa_sockets(address, count)
     table = (ctypes.c_uint8 * count.value).from_address(address.value or 0)
@@ -124,7 +127,7 @@ def _close_sockets_after_fork(loaded: ctypes.CDLL) -> None:
     # The child must not call the engine, so it only reads the engine's memory.
     def close() -> None:
         for mark in re.finditer(b"\1", table):
-            # A child of the child must not close a file that has got the same descriptor.
+            # Clear the entry, so that a grandchild does not close another file that reuses the descriptor.
             table[mark.start()] = 0
             with contextlib.suppress(OSError):
                 os.close(mark.start())
@@ -133,7 +136,7 @@ def _close_sockets_after_fork(loaded: ctypes.CDLL) -> None:
 
 
 def _listen_for_stop() -> None:
-    """Turns the request of ``dpwa run`` to end into SIGTERM. No process can send that signal to another on Windows, so it sets an event."""
+    """Turns a stop request from ``dpwa run`` into SIGTERM. Windows has no such signal between processes, so it arrives as an event."""
     name = os.environ.get("DPWA_STOP_EVENT")
     if not name or sys.platform != "win32":
         return

@@ -1,4 +1,4 @@
-"""The C interface of the engine (dpwa.h in the repository) by ctypes."""
+"""ctypes declarations of the engine's C interface, dpwa.h."""
 from __future__ import annotations
 
 import ctypes
@@ -75,7 +75,7 @@ class Batch(ctypes.Structure):
 
 
 def options(name: str | None, config: str | os.PathLike[str] | None, environment: dict[str, str]) -> Options:
-    """Returns the options that find a worker."""
+    """Returns the options with which the engine identifies this worker."""
     entries = [os.fsencode(f"{variable}={value}") for variable, value in environment.items()]
     return Options(ctypes.sizeof(Options), 0, *(None if text is None else os.fsencode(text) for text in (name, config)),
                    environment=(c_char_p * (len(entries) + 1))(*entries))
@@ -85,7 +85,8 @@ def load() -> ctypes.CDLL:
     """Loads the engine."""
     library = ctypes.CDLL(os.environ.get("DPWA_LIBRARY") or _path())
     if library.dpwa_abi() != ABI:
-        raise ImportError(f"{library._name} has version {library.dpwa_abi()} of the interface, but this package needs {ABI}")
+        raise ImportError(f"{library._name} has ABI version {library.dpwa_abi()}, but this package requires version {ABI}. Reinstall "
+                          "dpwa, or unset DPWA_LIBRARY if you have set it.")
     worker, merge, tensors = c_int64, c_int64, (POINTER(Memory), c_int32)
     for name, arguments in {
         "dpwa_sockets": (POINTER(c_void_p), POINTER(c_int32)),
@@ -135,7 +136,7 @@ def load() -> ctypes.CDLL:
 
 def _path() -> str:
     folder = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-    # The second library uses newer instructions and would end the process on an older processor.
+    # The x86-64-v3 build would crash with an illegal instruction on an older processor.
     newer = os.path.join(folder, "libdpwa-v3.so")
     if os.path.exists(newer):
         with open("/proc/cpuinfo", encoding="ascii", errors="replace") as file:

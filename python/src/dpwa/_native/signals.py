@@ -1,7 +1,7 @@
-"""The signals that concern a worker: SIGTERM, and the one with which .NET's garbage collector stops the engine's threads on Linux.
+"""Handles SIGTERM, and SIGRTMIN, with which .NET's garbage collector suspends the engine's threads on Linux.
 
-Python does not know of the engine's handler. A program that restores all handlers, as Lightning does after each run, removes it, and the
-next collection would end the process.
+Python does not know about the engine's SIGRTMIN handler. Code that restores all signal handlers, as Lightning does
+after each run, removes it, and the next garbage collection would then kill the process.
 """
 import ctypes
 import signal
@@ -14,7 +14,7 @@ _action = ctypes.create_string_buffer(512)
 
 
 def before_load() -> None:
-    """Lets Python restore a handler that does nothing. A collection then only waits until the threads stop by themselves."""
+    """Installs a no-op handler for Python to restore later. With it, a collection merely waits for threads to pause by themselves."""
     if sys.platform == "linux" and threading.current_thread() is threading.main_thread():
         if signal.getsignal(signal.SIGRTMIN) == signal.SIG_DFL:
             signal.signal(signal.SIGRTMIN, lambda *_: None)
@@ -33,7 +33,7 @@ def reinstall() -> None:
 
 
 class TerminationWatch:
-    """Notes SIGTERM while the program has a handler for it. That tells a preempted worker from one that stops early."""
+    """Records SIGTERM if the script has a handler for it, to distinguish preemption from early stopping."""
 
     def __init__(self) -> None:
         self.has_come = False

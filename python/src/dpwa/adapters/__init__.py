@@ -1,1 +1,1 @@
-"""Workers for the tensors of one library, with the two calls of the original dpwa."""
+"""Low-level adapters for PyTorch and NumPy, with the ``update_send`` and ``update_wait`` calls of the original dpwa library."""

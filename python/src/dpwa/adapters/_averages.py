@@ -1,4 +1,4 @@
-"""Moving averages of a model's weights (EMA). They are averaged like running statistics, so no outer optimizer amplifies them."""
+"""Moving averages of the weights (EMA). They are averaged like running statistics, so an outer optimizer does not amplify them."""
 from __future__ import annotations
 
 import functools
@@ -14,29 +14,30 @@ import torch
 from .._native.engine import tell
 from ._names import named_parameters, plain_name
 
-# The classes that are found without being named, if their module has been imported.
+# EMA classes that are detected automatically if their module has been imported.
 KNOWN = {"torch.optim.swa_utils": ["AveragedModel"], "timm.utils.model_ema": ["ModelEma", "ModelEmaV2", "ModelEmaV3"],
          "diffusers.training_utils": ["EMAModel"], "ema_pytorch": ["EMA"], "torch_ema": ["ExponentialMovingAverage"]}
 
-# Where they keep their copy of the model.
+# The attributes in which these classes keep their copy of the model.
 INNER = ("module", "ema_model", "ema")
 
 Getter = Callable[[], torch.Tensor]
 
-# The averages of earlier trainings, which a search over hyperparameters may keep.
+# Averages from earlier runs, which a hyperparameter search may keep alive.
 _used: weakref.WeakSet[Any] = weakref.WeakSet()
 
 
 class MovingAverages:
-    """The tensors of moving averages. One outside of the model is named after its parameter, so the same patterns select it.
+    """The tensors of moving averages. A tensor outside the model is named after its parameter, so the same patterns select both.
 
-    :raises TypeError: an average does not have the shapes of the model, or of a part of it
+    Raises:
+        TypeError: If an average does not have the shapes of the model or of a submodule.
     """
 
     def __init__(self, averages: Sequence[Any], net: torch.nn.Module) -> None:
-        #: returns each tensor outside of the model as it is now, because ``to()`` and ``load_state_dict`` may replace it
+        #: getters for the tensors outside the model, because ``to()`` and ``load_state_dict`` may replace them
         self.outside: dict[str, Getter] = {}
-        #: the names of all, also of those in the model
+        #: the names of all EMA tensors, including those inside the model
         self.names: set[str] = set()
         own = {id(parameter): name for name, parameter in named_parameters(net)}
         for number, average in enumerate(averages):
@@ -45,8 +46,8 @@ class MovingAverages:
                 self.names.update(own[id(get())] for get in getters)
                 continue
             if (match := _match(getters, net)) is None:
-                raise TypeError(f"ema has a {type(average).__name__}, which is no copy of the model or of a part of it. Pass a module with "
-                                "the same parameters, or an object with a list of them in shadow_params.")
+                raise TypeError(f"The {type(average).__name__} passed as ema does not match the model or any of its submodules. Pass a "
+                                "module with the same parameter shapes, or an object that lists the parameters in shadow_params.")
             prefix, parameters = match
             self.outside.update((own[id(one)] + suffix, get) for one, get in zip(parameters, getters) if one.requires_grad)
             self.outside.update((f"{prefix}.{name}{suffix}".lstrip("."), get) for name, get in _statistics_of(average))
@@ -54,21 +55,23 @@ class MovingAverages:
 
 
 def find_averages(models: Sequence[torch.nn.Module]) -> list[Any]:
-    """Returns the objects of the known classes that fit the models, in the same order in all workers."""
+    """Returns the instances of known EMA classes that match the models, in the same order in all workers."""
     named = [getattr(sys.modules[module], name, None) for module, names in KNOWN.items() if module in sys.modules for name in names]
     kinds = [derived for kind in named if kind for derived in _with_subclasses(kind)]
     if not _instances(kinds):
         return []
-    gc.collect()  # those of an earlier trial
+    gc.collect()  # drops the averages of an earlier trial
     net = torch.nn.ModuleList(models)
     found = [one for one in _instances(kinds) if _match(_parameters_of(one), net)]
     if len({_identity_of(one) for one in found}) < len(found):
         found = [one for one in found if one not in _used]
     _used.update(found)
     for one in found:
-        tell(logging.INFO, "Dpwa also averages and merges the moving average %s. Pass ema=() to prevent it.", type(one).__name__)
+        tell(logging.INFO, "Dpwa found the moving average %s and will average it together with the model. Pass ema=() to disable this.",
+             type(one).__name__)
     if len(found) > 1 and len({_identity_of(one) for one in found}) < len(found):
-        raise TypeError("There are several moving averages of the model, which all workers must list in the same order. Pass them as ema.")
+        raise TypeError("Dpwa found several moving averages of the model and cannot tell them apart. Pass them as ema=[...], in the "
+                        "same order in all workers.")
     return sorted(found, key=_identity_of)
 
 
@@ -81,7 +84,7 @@ def _with_subclasses(kind: type) -> list[type]:
 
 
 def _identity_of(average: Any) -> str:
-    """Returns what tells two averages apart in the same way in all workers."""
+    """Returns a sort key that distinguishes averages in the same way in all workers."""
     shapes = [tuple(get().shape) for get in _parameters_of(average)]
     return repr((type(average).__name__, shapes, getattr(average, "decay", getattr(average, "beta", None))))
 
@@ -110,7 +113,7 @@ def _statistics_of(average: Any) -> Iterator[tuple[str, Getter]]:
 
 
 def _match(getters: list[Getter], net: torch.nn.Module) -> tuple[str, list[torch.nn.Parameter]] | None:
-    """Returns the name and the parameters of the outermost module that has the same shapes, in all or in its trained parameters."""
+    """Returns the name and parameters of the outermost module whose parameters, or trainable parameters, have the same shapes."""
     shapes = [get().shape for get in getters]
     for prefix, module in net.named_modules() if shapes else ():
         every = list(module.parameters())

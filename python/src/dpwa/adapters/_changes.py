@@ -1,4 +1,4 @@
-"""Notices changes of a PyTorch model that are no steps of its optimizer: loaded weights, and frozen parameters that move."""
+"""Detects changes to a PyTorch model that are not optimizer steps: loaded weights, and frozen parameters that change."""
 from __future__ import annotations
 
 import contextlib
@@ -17,11 +17,12 @@ SPREAD = 2654435761  # a prime, so that the samples of a matrix do not lie in on
 
 
 class LoadHooks:
-    """Notices ``load_state_dict`` of a model or of a part of it, if it loads an averaged parameter that is trained.
+    """Detects when ``load_state_dict`` on the model or a submodule loads a trainable parameter that is averaged.
 
-    Loading only frozen parameters is a way to update a teacher or a target network, and is part of the training.
+    Loading only frozen parameters is ignored, because that is how scripts update a teacher or a target network.
 
-    :param after_load: is called when a whole ``load_state_dict`` has ended, not after each of its modules
+    Args:
+        after_load: Called once at the end of the outermost ``load_state_dict``, not after each submodule.
     """
 
     def __init__(self, net: torch.nn.Module, averaged: Iterable[torch.Tensor], after_load: weakref.WeakMethod) -> None:
@@ -32,7 +33,7 @@ class LoadHooks:
         was_trained = {id(tensor): tensor.requires_grad for tensor in averaged}
         for module in net.modules():
             own = {name: was_trained[id(p)] for name, p in module._parameters.items() if id(p) in was_trained}
-            # Modules of TorchScript override both methods with an error, but run the hooks.
+            # TorchScript modules override both methods to raise an error, but they do run the hooks.
             begin = Hook(functools.partial(self._begin, own))
             self._handles += [torch.nn.Module._register_load_state_dict_pre_hook(module, begin, with_module=True),
                               torch.nn.Module.register_load_state_dict_post_hook(module, Hook(self._end))]
@@ -59,7 +60,7 @@ class LoadHooks:
 
 
 class FrozenWatch:
-    """Samples frozen parameters at the steps 1, 2, 4, 8 and so on. Their version counters would miss changes through ``.data``."""
+    """Samples frozen parameters at steps 1, 2, 4, 8 and so on. Version counters would miss changes made through ``.data``."""
 
     def __init__(self, net: torch.nn.Module, names: Iterable[str]) -> None:
         self._net, self._names, self._steps = net, set(names), 0
@@ -71,19 +72,19 @@ class FrozenWatch:
         return self.changed() if self._steps & (self._steps - 1) == 0 or not self._samples else []
 
     def changed(self) -> list[str]:
-        """Returns the names of those that have changed since the last check. The first finding ends the checks."""
+        """Returns the names of the parameters that changed since the last check. Checking stops after the first change."""
         if not self._names:
             return []
         old = self._samples
         self._samples = {n: sample_of(p) for n, p in named_parameters(self._net) if n in self._names and not p.requires_grad}
-        # A conversion to another type is no change.
+        # A conversion to another dtype does not count as a change.
         changed = [n for n, new in self._samples.items() if new and old.get(n) and new[0] == old[n][0] and new != old[n]]
         if changed or not self._samples:
             self._names.clear()
         return changed
 
     def forget(self) -> None:
-        """Accepts the present values, because they have been loaded."""
+        """Accepts the current values as the baseline, after weights have been loaded."""
         self._samples = {}
 
 
@@ -101,12 +102,12 @@ class Hook:
             self._function(*arguments)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # deepcopy and pickle get a function of the standard library that does nothing, so a saved model loads without this package.
+        # Copies and pickles get a no-op from the standard library, so that a saved model loads without this package.
         return functools.partial, (sys.audit, "dpwa.copied_hook")
 
 
 def sample_of(tensor: torch.Tensor) -> tuple[torch.dtype, str] | None:
-    """Returns the type and some elements, as a text because NaN must equal NaN; None if the tensor cannot be read."""
+    """Returns the dtype and some elements, as a string so that NaN equals NaN. Returns ``None`` if the tensor is unreadable."""
     tensor = getattr(tensor, "_local_tensor", tensor)  # of a DTensor
     is_plain = type(tensor) in (torch.Tensor, torch.nn.Parameter) and tensor.layout == torch.strided and not tensor.is_meta
     if not is_plain or tensor.numel() == 0:

@@ -1,4 +1,4 @@
-"""The adapter of an island. Every rank follows its part of the model, and rank 0 also has the engine."""
+"""The adapter for an island. Every rank tracks its own part of the model, and rank 0 also runs the engine."""
 from __future__ import annotations
 
 import ctypes
@@ -23,19 +23,20 @@ from ._changes import sample_of
 from ._shards import is_distributed, problem_of
 from .pytorch import DpwaPyTorchAdapter
 
-# What a rank may have noticed since the last step.
+# Flags for the events that a rank may have seen since the last step.
 LOADED, TERMINATED = 1, 2
 
-# The step at which the ranks compare some parameters. In the very first ones, the learning rate may be 0.
+# The ranks compare a few parameters at this step. In earlier steps, the learning rate may still be 0.
 COMPARED_STEP, COMPARED_TENSORS = 4, 4
 
 T = TypeVar("T")
 
 
 class IslandWorker(Worker):
-    """The methods of a worker that :class:`dpwa.Training` calls, for all ranks of an island.
+    """Implements the worker methods that :class:`dpwa.Training` calls, for all ranks of an island.
 
-    Those that move the model or return a decision are collective. Those that only tell the engine something do nothing in the other ranks.
+    Methods that transfer the model or return a decision are collectives. Methods that only notify the engine are no-ops
+    outside rank 0.
     """
 
     _island: Island
@@ -43,7 +44,7 @@ class IslandWorker(Worker):
     _state = bytearray()
 
     termination: TerminationWatch | None = None
-    is_terminated = False  #: whether any rank had got SIGTERM at the last step
+    is_terminated = False  #: whether any rank had received SIGTERM as of the last step
 
     def __init__(self, tensors: Sequence[ModelTensor], *options: Any) -> None:
         def join() -> tuple[Any, ...]:
@@ -54,7 +55,8 @@ class IslandWorker(Worker):
         self._ranks = self._island.size
         self._names, self._frozen_names, self._state_keys = self._island.lead(f"train {len(tensors)} tensors (hash {model:08x})", join)
         if self._island.rank > 0:
-            # There is no worker in this rank's engine, so nothing calls back, and closing waits for no rank that may have failed.
+            # This rank's engine has no worker. It therefore never calls back, and closing does not wait for a failed
+            # rank.
             self._loaded, self._number, self._last_merge = engine.load(), 0, ctypes.c_int64()
             self._callback = StagingCallback((Memory * 0)(), self._copy)
             self._finalizer: Any = weakref.finalize(self, lambda: None)
@@ -62,7 +64,8 @@ class IslandWorker(Worker):
     @property
     def _engine(self) -> ctypes.CDLL:
         if self._island.rank > 0:
-            raise RuntimeError("Only rank 0 of an island is connected to the other workers, so call this method there.")
+            raise RuntimeError("This method is available only in rank 0 of an island, because only that rank is connected to the other "
+                               "workers.")
         return super()._engine
 
     def weights_loaded(self) -> None:
@@ -85,7 +88,7 @@ class IslandWorker(Worker):
         return (own or PassiveMerge(collective)).result(collective)
 
     def agree(self, purpose: str) -> None:
-        """Tells all ranks what any of them has noticed."""
+        """Shares each rank's flags (weights loaded, SIGTERM received) with all ranks."""
         has_signal = self.termination is not None and self.termination.has_come
         flags = self._island.gather(purpose, LOADED * self._has_loaded | TERMINATED * has_signal)
         self._has_loaded = any(one & LOADED for one in flags)
@@ -95,7 +98,7 @@ class IslandWorker(Worker):
         return self._exchange("take a step", lambda: Worker._step(self, loss, consumed, counted))
 
     def _exchange(self, purpose: str, call: Callable[[], T]) -> T:
-        """Runs a call that may move the model. Its result brings the worker's state, so that any rank can write a checkpoint alone."""
+        """Runs a call that may transfer the model. It also broadcasts the worker's state, so any rank can write a checkpoint alone."""
         def run() -> tuple[T, bytearray]:
             if self._has_loaded:
                 Worker.weights_loaded(self)
@@ -135,9 +138,9 @@ class IslandWorker(Worker):
 
 
 class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
-    """Averages a model that is replicated by DDP or sharded by FSDP2. The other workers see the whole model, with its usual names.
+    """Averages a model that is replicated by DDP or sharded by FSDP2. Peers see the whole model, with its usual parameter names.
 
-    The methods of the adapter run in every rank, and reach the engine through those of :class:`IslandWorker`.
+    The adapter's methods run in every rank, and reach the engine through :class:`IslandWorker`.
     """
 
     _is_island = True
@@ -176,9 +179,10 @@ class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
             module.reshard()
 
     def _compare_replicas(self) -> None:
-        """Peers get only rank 0's copy of a replicated parameter, so the work of other ranks must have reached it."""
+        """Warns if the replicas differ. Peers receive only rank 0's copy, so the other ranks' updates would be lost."""
         replicated = [one for one in self._present.values() if one.requires_grad and not is_distributed(one)]
         digest = zlib.crc32(repr([sample_of(one) for one in replicated[-COMPARED_TENSORS:]]).encode())
         if len(set(self._island.gather("take a step", digest))) > 1:
-            LOGGER.warning("The ranks of this island have different parameters, and only those of rank 0 are averaged, so the work of the "
-                           "others is lost. Wrap the model in DistributedDataParallel or fully_shard, and call the wrapped model.")
+            LOGGER.warning("The ranks of this island have different parameters. Only those of rank 0 are averaged, so the updates of "
+                           "the other ranks are lost. Wrap the model with DistributedDataParallel or fully_shard, and call the wrapped "
+                           "model.")

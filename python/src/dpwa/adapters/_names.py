@@ -1,4 +1,4 @@
-"""The names of a model's tensors without those of wrappers, so that workers may differ in how they wrap, compile and shard it."""
+"""Strips wrapper prefixes from tensor names, so that workers can wrap, compile and shard the same model differently."""
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
@@ -8,14 +8,14 @@ import torch
 
 WRAPPERS = (torch.nn.DataParallel, torch.nn.parallel.DistributedDataParallel)
 
-# Where torch.compile and activation checkpointing keep their module.
+# The attributes in which torch.compile and activation checkpointing keep the wrapped module.
 WRAPPED = ("_orig_mod", "_checkpoint_wrapped_module")
 
 
 def unwrap(net: Any) -> torch.nn.Module:
     """Returns the model inside all wrappers."""
     if not isinstance(net, torch.nn.Module):
-        raise TypeError(f"net is a {type(net).__name__}, not a torch.nn.Module")
+        raise TypeError(f"Expected the model to be a torch.nn.Module, but got {type(net).__name__}.")
     while key := _wrapped_key(net):
         net = net._modules[key]
     return net

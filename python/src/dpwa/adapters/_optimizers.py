@@ -1,4 +1,4 @@
-"""Finds the state of PyTorch's optimizers. The state is theirs: nothing here creates, converts or moves it."""
+"""Locates the state of PyTorch optimizers. The optimizer owns its state: this module never creates, converts or moves it."""
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -8,19 +8,20 @@ import torch
 
 from ..worker import StateKey
 
-# Where wrappers keep the optimizer: those of accelerate, Lightning and DeepSpeed, and SAM.
+# The attributes in which the wrappers of accelerate, Lightning, DeepSpeed and SAM keep the optimizer.
 INNER = ("optimizer", "_optimizer", "base_optimizer")
 
 
 class Optimizers:
     """The optimizers of a model.
 
-    :param optimizers: None, one or several
-    :param parameters: the model's parameters by name
+    Args:
+        optimizers: One optimizer, a list of them, or ``None``.
+        parameters: The model's parameters by name.
     """
 
     def __init__(self, optimizers: Any, parameters: Mapping[str, torch.Tensor]) -> None:
-        #: the tensors that are trained, but are no part of the model
+        #: tensors that an optimizer updates but that are not part of the model
         self.foreign: list[torch.Tensor] = []
         self._trained: dict[str, tuple[Any, dict[str, Any], torch.Tensor]] = {}
         self._keys: dict[str, list[StateKey]] = {}
@@ -36,7 +37,7 @@ class Optimizers:
                         self.foreign.append(tensor)
 
     def describe(self, name: str) -> dict[str, Any]:
-        """Returns the fields of a ``ModelTensor`` from which the engine knows what state a parameter will have."""
+        """Returns the ``ModelTensor`` fields from which the engine derives a parameter's optimizer state."""
         if name not in self._trained:
             return {}
         optimizer, group, _ = self._trained[name]
@@ -44,18 +45,18 @@ class Optimizers:
         return {"optimizer": _name(optimizer), "optimizer_options": options}
 
     def exchange(self, keys: Sequence[StateKey]) -> None:
-        """Sets the state that the engine has selected."""
+        """Records the state entries that the engine has selected for exchange."""
         for key in keys:
             self._keys.setdefault(key.parameter, []).append(key)
 
     def load(self, keys: Sequence[StateKey], parameters: Mapping[str, torch.Tensor]) -> list[torch.Tensor | None]:
-        """Returns a tensor for each key; None for all keys of a parameter that has no state at the moment."""
+        """Returns a tensor for each key, or ``None`` for every key of a parameter that currently has no state."""
         self._numbers = {}
         states = {name: self._state(name, parameters[name]) for name in {key.parameter for key in keys} if name in parameters}
         return [self._tensor(state, key) if (state := states.get(key.parameter)) else None for key in keys]
 
     def store(self, keys: Iterable[StateKey]) -> None:
-        """Writes back the numbers that the engine has changed."""
+        """Writes back the Python scalars that the engine has changed."""
         for key in self._numbers.keys() & keys:
             state, tensor, loaded = self._numbers[key]
             if tensor.item() != loaded:
@@ -96,12 +97,12 @@ def _unwrap(optimizer: Any) -> Any:
         if inner is not optimizer and hasattr(inner, "param_groups"):
             return _unwrap(inner)
     if not hasattr(optimizer, "param_groups"):
-        raise TypeError(f"optimizer is a {type(optimizer).__name__}, not a torch.optim.Optimizer")
+        raise TypeError(f"Expected the optimizer to be a torch.optim.Optimizer, but got {type(optimizer).__name__}.")
     return optimizer
 
 
 def _name(optimizer: Any) -> str:
-    """The name of the standard optimizer that this one is or extends. Another package's AdamW may keep other state."""
+    """Returns the name of the ``torch.optim`` class that an optimizer derives from. Another package's AdamW may keep different state."""
     for kind in type(optimizer).__mro__:
         if kind.__module__.startswith("torch.optim") and kind is not torch.optim.Optimizer:
             return kind.__name__
@@ -109,7 +110,7 @@ def _name(optimizer: Any) -> str:
 
 
 def _identity(tensor: torch.Tensor) -> Any:
-    """The memory of a tensor. ``p.detach().float()`` is no copy of a float32 parameter. On MPS, the address alone is ambiguous."""
+    """Identifies a tensor by its memory, which ``p.detach().float()`` shares with a float32 ``p``. On MPS, the address is not enough."""
     is_plain = type(tensor) in (torch.Tensor, torch.nn.Parameter) and tensor.layout == torch.strided and not tensor.is_meta
     return (tensor.device, tensor.data_ptr(), tensor.storage_offset(), tensor.shape) if is_plain and tensor.numel() else id(tensor)
 

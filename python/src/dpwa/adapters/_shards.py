@@ -1,4 +1,4 @@
-"""The elements of a tensor that this process has: all of them, or some rows of a DTensor."""
+"""The local part of a tensor: either the whole tensor or some rows of a DTensor."""
 from __future__ import annotations
 
 from collections.abc import Iterator
@@ -11,11 +11,11 @@ class Shard(NamedTuple):
     """Consecutive elements of a tensor, in row-major order."""
 
     values: torch.Tensor
-    first: int  #: the position of the first one in the whole tensor
+    first: int  #: the index of the first element within the whole tensor
     is_source: bool  #: True in exactly one of the ranks of an island that have these elements
 
     def pair(self, flat: torch.Tensor, start: int) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
-        """Yields matching views of these values and of a vector that stands for the whole tensor's elements from ``start``."""
+        """Yields matching views of this shard and of ``flat``, which holds the whole tensor's elements from index ``start``."""
         begin, end = max(start, self.first), min(start + flat.numel(), self.first + self.values.numel())
         if begin < end:
             yield from _pair(self.values, begin - self.first, flat if end - begin == flat.numel() else flat[begin - start:end - start])
@@ -27,7 +27,7 @@ def is_distributed(tensor: torch.Tensor) -> bool:
 
 
 def shard_of(tensor: Any, is_leader: bool) -> Shard:
-    """Returns this process's part of a tensor. Of a tensor that every rank has, that of the island's rank 0 counts."""
+    """Returns this process's part of a tensor. For a replicated tensor, the island's rank 0 is the source."""
     if not is_distributed(tensor):
         return Shard(tensor, 0, is_leader)
     rows = whole_rows = tensor.shape[0] if tensor.dim() else 1
@@ -43,13 +43,13 @@ def shard_of(tensor: Any, is_leader: bool) -> Shard:
 
 
 def problem_of(tensor: Any) -> str | None:
-    """Returns why an island cannot exchange a tensor, to follow its name in a sentence; None if it can."""
+    """Returns why an island cannot exchange a tensor, as a phrase that follows the tensor's name, or ``None`` if it can."""
     if not is_distributed(tensor):
         return None
     if not all(one.is_replicate() or (type(one).__name__ == "Shard" and one.dim == 0) for one in tensor.placements):
-        return f"has the placements {tensor.placements}, but only rows may be sharded, as FSDP2 does by default"
+        return f"has the placements {tensor.placements}, but only sharding along dimension 0 (FSDP2's default) is supported"
     if tensor.device_mesh.size() != torch.distributed.get_world_size():
-        return "is on only some ranks of the island, as with pipeline parallelism"
+        return "exists on only some ranks of the island, as with pipeline parallelism"
     return None
 
 

@@ -11,7 +11,7 @@ import torch.distributed as dist
 from .._native.callback import Range
 from ._shards import is_distributed, shard_of
 
-# Ranges cross the bus in packs of up to so many bytes, because each crossing is a wait, and in an island a collective.
+# Ranges are copied in packs of up to this size, because each copy blocks and, in an island, is a collective.
 PACK_BYTES = 16 << 20
 
 # Each range in a pack begins at a multiple of the largest element size.
@@ -19,25 +19,26 @@ ALIGNMENT = 8
 
 
 class Staging:
-    """Copies ranges of tensors that are on a device, sharded, not in row-major order, or not of the type that is exchanged.
+    """Copies ranges of tensors that are on a device, sharded, non-contiguous, or not of the exchanged dtype.
 
-    :param types: the type in which each tensor is exchanged
-    :param is_island: whether the tensors belong to all ranks of the default process group. All must then make the same calls, and only
-        rank 0 gets host memory.
+    Args:
+        types: The dtype in which each tensor is exchanged.
+        is_island: Whether the tensors belong to all ranks of the default process group. If so, all ranks must make the
+            same calls, and only rank 0 allocates host memory.
     """
 
     def __init__(self, types: Sequence[torch.dtype], is_island: bool = False) -> None:
         self._types, self._is_island = types, is_island
         self._is_leader = not is_island or dist.get_rank() == 0
-        self.devices: set[torch.device] = set()  #: those that have been copied from, except the host
+        self.devices: set[torch.device] = set()  #: the non-CPU devices that have been copied from
         self._hosts: dict[int, torch.Tensor] = {}
         self._loaded: Mapping[int, torch.Tensor | None] = {}
         self._staged: dict[int, torch.Tensor] = {}
         self._bounce: torch.Tensor | None = None
 
     def load(self, tensors: Mapping[int, torch.Tensor | None], ranges: Sequence[Range]) -> dict[int, torch.Tensor | None]:
-        """Returns each tensor in host memory: itself, or a copy in which only the ranges are valid. None stays None."""
-        # The references keep the memory while the engine uses it.
+        """Returns each tensor in host memory: the tensor itself, or a copy in which only the ranges are valid."""
+        # These references keep the memory alive while the engine uses it.
         self._loaded = tensors
         self._staged = {i: t for i, t in tensors.items() if t is not None and not self._is_in_place(i, t)}
         for index in self._hosts.keys() & tensors.keys() - self._staged.keys():
@@ -117,12 +118,12 @@ class Staging:
             yield empty_bytes(used, device), parts
 
     def _device_for(self, tensor: torch.Tensor) -> torch.device:
-        """NCCL cannot send a tensor of the host, such as the step count of an optimizer."""
+        """Returns the device on which to pack a tensor. NCCL cannot send CPU tensors, such as an optimizer's step count."""
         needs_gpu = self._is_island and tensor.is_cpu and "nccl" in dist.get_backend() and "gloo" not in dist.get_backend()
         return torch.device("cuda", torch.cuda.current_device()) if needs_gpu else tensor.device
 
     def _bounce_for(self, pack: torch.Tensor) -> torch.Tensor:
-        """Returns host memory for a pack; for one on a GPU, page-locked memory, which is much faster to copy."""
+        """Returns host memory for a pack. For a pack on a GPU, the memory is pinned, which makes copies much faster."""
         if pack.is_cpu:
             return pack
         if self._bounce is None or len(self._bounce) < len(pack):
@@ -131,13 +132,13 @@ class Staging:
 
 
 def empty_bytes(count: int, device: torch.device | str, pin_memory: bool = False) -> torch.Tensor:
-    # A tensor that is created in inference mode cannot be written after it.
+    # A tensor that is created in inference mode cannot be modified outside of it.
     with torch.inference_mode(False):
         return torch.empty(count, dtype=torch.uint8, device=device, pin_memory=pin_memory)
 
 
 def _mapped_bytes(count: int) -> torch.Tensor:
-    """Returns memory that goes back to the system when it is freed. The heap would keep most of a copy of the model."""
+    """Returns memory that is released to the operating system when freed. The heap would retain most of a model-sized block."""
     with torch.inference_mode(False):
         return torch.frombuffer(mmap.mmap(-1, max(1, count), access=mmap.ACCESS_COPY), dtype=torch.uint8)[:count]
 
@@ -147,8 +148,8 @@ def _size_of(dtype: torch.dtype) -> int:
 
 
 def _with_lost_digits(rounded: torch.Tensor, tensor: torch.Tensor) -> torch.Tensor:
-    """Adds what rounding to the exchanged type has removed. Otherwise, a model that was converted to a wider type loses small steps."""
+    """Restores the precision lost by rounding to the exchanged dtype. Otherwise, a model in a wider dtype would lose small updates."""
     new, old = rounded.to(tensor), tensor.to(rounded.dtype).to(tensor.dtype)
     lost = tensor - old
-    # The digits of a much larger value, or of a NaN, mean nothing for the new one.
+    # The rounding error of a much larger value, or of a NaN, is meaningless for the new value.
     return torch.where(new == old, tensor, torch.where(lost.abs() <= new.abs() * torch.finfo(rounded.dtype).eps, new + lost, new))

@@ -1,7 +1,8 @@
-"""Asynchronous staging for a model on one CUDA device: the training thread queues copies, and never waits for them.
+"""Asynchronous staging for a model on one CUDA device: the training thread queues copies and does not wait for them.
 
-A read is gathered on the training's stream, so it sees the model between two steps, and crosses the bus on a side stream. A correction
-crosses on another side stream, and is added on the training's. The engine decides what goes where: see ``dpwa_set_staging`` in dpwa.h.
+A read is gathered on the training stream, so that it sees the model between two steps, and is then copied to the host
+on a side stream. A correction is copied to the device on another side stream, and is then added on the training stream.
+The engine decides which ranges go into which buffer; see ``dpwa_set_staging`` in dpwa.h.
 """
 from __future__ import annotations
 
@@ -22,10 +23,10 @@ from .._native.library import ADD_TO_VARIANCE, BUFFERS, READ
 from ._shards import Shard, is_distributed, shard_of
 from ._staging import empty_bytes
 
-# A buffer holds what is read in one step. It has the usual size, or less for a small model, or a sixteenth of a large one.
+# A buffer holds the reads of one step. Its size is USUAL_BYTES, less for a small model, or 1/16 of a large model.
 USUAL_BYTES, MOST_BYTES, LARGE_WINDOWS = 64 << 20, 1 << 30, 16
 
-# The engine pads each tensor, and reads some samples too.
+# The engine pads each tensor, and also reads a few sampled elements.
 PADDING, SAMPLE_BYTES = 64, 128 << 10
 
 KEPT_VIEWS = 8192
@@ -34,16 +35,17 @@ KEPT_VIEWS = 8192
 class AsyncStaging:
     """The buffers and streams of a worker. They are allocated when the model is first found on a CUDA device.
 
-    :param types: the type in which each tensor is exchanged
-    :param arrived: gets the ticket of transfers that have ended, on another thread
-    :param is_island: as for :class:`Staging`
+    Args:
+        types: The dtype in which each tensor is exchanged.
+        arrived: Called on another thread with the ticket of each completed transfer.
+        is_island: See :class:`Staging`.
     """
 
     _arrivals: _Arrivals
 
     def __init__(self, types: Sequence[torch.dtype], arrived: Callable[[int], None], is_island: bool = False) -> None:
-        self.is_active = False  #: whether the last step was staged in this way
-        self.loss = math.nan  #: that of the step before the last
+        self.is_active = False  #: whether the last step was staged asynchronously
+        self.loss = math.nan  #: the loss of the previous step
         self._types, self._arrived, self._is_island = types, arrived, is_island
         self._is_leader = not is_island or dist.get_rank() == 0
         self._device: torch.device | None = None
@@ -54,7 +56,7 @@ class AsyncStaging:
         self._views = _Views(self._is_leader)
 
     def offer(self, tensors: Sequence[torch.Tensor]) -> tuple[list[int], int]:
-        """Returns the addresses of the host buffers and their size; 0 if the model needs synchronous staging. The device is idle."""
+        """Returns the addresses and size of the host buffers; the size is 0 if staging must be synchronous. The device must be idle."""
         self.is_active = False
         self._views.clear()
         if self._device is None and not self._is_closed and tensors and tensors[0].is_cuda:
@@ -65,9 +67,10 @@ class AsyncStaging:
         return [host.data_ptr() for host in self._hosts], len(self._read)
 
     def end_step(self, loss: Any) -> None:
-        """Lets the host be one step ahead of the device, but no more, and fetches the loss of the step before.
+        """Keeps the host at most one step ahead of the device, and fetches the loss of the previous step.
 
-        This waits only in a loop that queues faster than the device runs, and the device then has a whole step left to do.
+        This blocks only if the loop queues work faster than the device runs it, and the device then still has a whole
+        step to do.
         """
         if self._step_end is not None:
             self._step_end.synchronize()
@@ -78,7 +81,7 @@ class AsyncStaging:
             self._step_end = _record(torch.cuda.current_stream())
 
     def queue(self, tensors: Mapping[int, torch.Tensor], ranges: Sequence[Range], ticket: int) -> bool:
-        """Queues the reads and additions of a step. Returns False if the model has left the device, or has changed its type."""
+        """Queues the reads and additions of a step. Returns ``False`` if the model has changed its device or dtype."""
         self.is_active = self._accepts(tensors)
         if not self.is_active:
             return False
@@ -91,7 +94,7 @@ class AsyncStaging:
             for number, ((is_read, _), group) in enumerate(itertools.groupby(ranges, lambda one: (one.action == READ, one.buffer))):
                 if is_read:
                     self._gather(list(group))
-                elif (ticket, number) > self._last_added:  # an interrupted request is repeated
+                elif (ticket, number) > self._last_added:  # an interrupted request is retried, and must not add twice
                     try:
                         self._add(list(group), (ticket, number))
                     finally:
@@ -103,7 +106,7 @@ class AsyncStaging:
         return True
 
     def free(self) -> None:
-        """Frees the memory of the device."""
+        """Frees the device memory."""
         if self._device is not None and not self._is_closed:
             torch.cuda.synchronize(self._device)
             self._arrivals.close()
@@ -118,7 +121,7 @@ class AsyncStaging:
     def _try_to_allocate(self, tensors: Sequence[torch.Tensor]) -> None:
         model = sum(tensor.numel() * tensor.element_size() + PADDING for tensor in tensors)
         wanted = min(model, max(USUAL_BYTES - SAMPLE_BYTES, model // LARGE_WINDOWS)) + SAMPLE_BYTES
-        size = min(1 << (wanted - 1).bit_length(), MOST_BYTES)  # PyTorch rounds page-locked memory up in this way
+        size = min(1 << (wanted - 1).bit_length(), MOST_BYTES)  # PyTorch rounds pinned allocations up to a power of two
         device = tensors[0].device
         try:
             buffers = [empty_bytes(size, device) for _ in range(2)]
@@ -126,9 +129,10 @@ class AsyncStaging:
             self._host_loss = empty_bytes(4, "cpu", pin_memory=True).view(torch.float32)[0].fill_(math.nan)
         except RuntimeError as error:
             if self._is_island:
-                raise  # the other ranks would go another way
+                raise  # falling back in one rank only would put the ranks out of sync
             self._is_closed = True
-            LOGGER.warning("There is no memory for copying the model in the background, so each step waits for its copies: %s", error)
+            LOGGER.warning("Dpwa could not allocate buffers for asynchronous GPU transfers and falls back to synchronous copies, which "
+                           "slows down each step: %s", error)
             return
         self._read, self._correction = buffers
         self._to_host, self._to_device = torch.cuda.Stream(device), torch.cuda.Stream(device)
@@ -175,7 +179,7 @@ class AsyncStaging:
 
 
 class _Views:
-    """Matching views of the model and of a buffer. Most ranges return, and creating their views would be most of a step's cost."""
+    """Caches matching views of the model and of a buffer. Most ranges recur, and creating their views would dominate a step's cost."""
 
     def __init__(self, is_leader: bool) -> None:
         self._is_leader = is_leader
@@ -183,7 +187,7 @@ class _Views:
         self._known: dict[tuple[Any, ...], list[tuple[torch.Tensor, torch.Tensor]]] = {}
 
     def follow(self, tensors: Mapping[int, Any]) -> None:
-        """Forgets the views if a tensor has got other memory."""
+        """Clears the cached views if a tensor's memory has changed."""
         for index, tensor in tensors.items():
             local, old = getattr(tensor, "_local_tensor", tensor), self._shards.get(index)
             if old is not None and (old.values.data_ptr(), old.values.stride()) == (local.data_ptr(), local.stride()):
@@ -208,7 +212,7 @@ class _Views:
 
 
 class _Arrivals:
-    """A thread that waits for transfers in their order, and reports them. An executor would refuse work once the main thread has ended."""
+    """A thread that waits for transfers in order and reports them. An executor would reject work after the main thread exits."""
 
     def __init__(self, device: torch.device, arrived: Callable[[int], None]) -> None:
         self._expected: queue.SimpleQueue[Any] = queue.SimpleQueue()
@@ -219,7 +223,7 @@ class _Arrivals:
         self.close = weakref.finalize(self, self._stop, self._expected, thread)
 
     def expect(self, event: Any, ticket: int, *buffers: torch.Tensor) -> None:
-        """Keeps the buffers until then, because PyTorch would reuse their memory without regard for the side streams."""
+        """Keeps the buffers alive until the event, because PyTorch's allocator would reuse them regardless of the side streams."""
         self._expected.put((event, ticket, buffers))
 
     def raise_if_failed(self) -> None:
@@ -252,7 +256,7 @@ def _end_of(ranges: list[Range]) -> int:
 
 
 def _record(stream: Any) -> Any:
-    """Returns an event for the work that a stream has now. A thread that waits for it sleeps instead of spinning."""
+    """Records an event on a stream. The event is blocking, so a thread that waits for it sleeps instead of spinning."""
     event = torch.cuda.Event(blocking=True)
     event.record(stream)
     return event

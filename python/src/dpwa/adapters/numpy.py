@@ -1,4 +1,4 @@
-"""Workers that train NumPy arrays."""
+"""The adapter for models that are stored in NumPy arrays."""
 from __future__ import annotations
 
 import os
@@ -12,12 +12,30 @@ from ..worker import ModelTensor, Worker
 
 
 class DpwaNumpyAdapter(Worker):
-    """Averages arrays in place with other workers. See :class:`dpwa.worker.Worker` for the methods.
+    """Averages NumPy arrays in place with other workers.
 
-    :param arrays: the arrays by name, or a single one; C-contiguous and writeable. Change their values, not the arrays,
-        and call ``weights_loaded`` after you have loaded others.
-    :param name: the worker's name in the configuration; by default, found in the environment (``dpwa run`` sets it)
-    :param config_file: the configuration; by default ``dpwa.yaml``. Without one, the worker trains alone.
+    Update the arrays in place, because the adapter keeps references to them. If you overwrite them with other weights,
+    call :meth:`~dpwa.Worker.weights_loaded`. See :class:`dpwa.Worker` for all methods.
+
+    Args:
+        arrays: A mapping from names to arrays, or a single array. Each must be C-contiguous and writeable.
+        name: The name of this worker in the configuration. Default: taken from the launcher's environment variables.
+        config_file: The path of the configuration file. Default: ``$DPWA_CONFIG``, or else ``dpwa.yaml``. Without a
+            file and without a launcher, the worker trains alone.
+
+    Raises:
+        TypeError: If a value is not a NumPy array.
+        ValueError: If an array is not C-contiguous or is read-only.
+
+    Example::
+
+        from dpwa.adapters.numpy import DpwaNumpyAdapter
+
+        with DpwaNumpyAdapter({"weights": weights}) as worker:
+            for _ in worker.steps(1000):
+                weights -= 0.1 * gradient(weights)
+                worker.step()
+            worker.final_merge()
     """
 
     def __init__(self, arrays: Mapping[str, numpy.ndarray] | numpy.ndarray, name: str | None = None,
@@ -25,9 +43,9 @@ class DpwaNumpyAdapter(Worker):
         self._arrays = dict(arrays) if isinstance(arrays, Mapping) else {"parameters": arrays}
         for key, array in self._arrays.items():
             if not isinstance(array, numpy.ndarray):
-                raise TypeError(f"'{key}' is a {type(array).__name__}, not a NumPy array")
+                raise TypeError(f"Expected '{key}' to be a NumPy array, but got {type(array).__name__}.")
             if not (array.flags.c_contiguous and array.flags.writeable):
-                raise ValueError(f"'{key}' is not contiguous, or cannot be written")
+                raise ValueError(f"The array '{key}' must be C-contiguous and writeable, because it is averaged in place.")
         super().__init__([ModelTensor(key, PARAMETER, a.dtype.name, a.shape, [s // a.itemsize for s in a.strides], a.ctypes.data)
                           for key, a in self._arrays.items()], name, config_file)
         self.weights_loaded()

@@ -1,4 +1,4 @@
-"""Workers that train PyTorch models."""
+"""The adapter for PyTorch models."""
 from __future__ import annotations
 
 import ctypes
@@ -22,29 +22,57 @@ from ._optimizers import Optimizers
 from ._staging import Staging
 from ._streams import AsyncStaging
 
-# The whole model is searched for changes at the steps 1, 2, 4 and so on, and then at this interval. It takes 20 ms with a large model.
+# The model is scanned for changes at steps 1, 2, 4 and so on, and then at this interval. A scan of a large model takes
+# 20 ms.
 SEARCH_EVERY = 128
 
 
 class DpwaPyTorchAdapter(Worker):
-    """Averages a PyTorch model with other workers. See :class:`dpwa.worker.Worker` for the methods.
+    """Averages a PyTorch model with other workers, in a loop that calls :meth:`~dpwa.Worker.step` explicitly.
 
-    Parameters, running means and running variances are averaged in place; other buffers belong to their worker. No tensor of the model
-    is replaced. Of those on a GPU, the parts that a step needs are copied to the host and back; with CUDA, in the background.
+    This is the low-level API. :func:`dpwa.join` and :class:`dpwa.Training` are built on it, and also take care of the
+    ``DataLoader``, the scheduler and the final merge. See :class:`dpwa.Worker` for the inherited methods.
 
-    :param net: the model, in its final shapes; or several, such as the two of a GAN
-    :param name: the worker's name in the configuration; by default, found in the environment (``dpwa run`` sets it)
-    :param config_file: the configuration; by default ``dpwa.yaml``. Without one and without a launcher such as
-        ``torchrun``, the worker trains alone.
-    :param include: patterns for the names of the tensors to average, such as ``"encoder.*"``; by default, all. A pattern that
-        does not end with ``*`` also selects buffers: ``["*", "*.codebook"]``.
-    :param exclude: patterns for tensors to leave out
-    :param include_frozen: also averages parameters that are frozen now
-    :param optimizer: the model's optimizer, or several. Its state is made valid after a NaN, and averaged if the workers' data are
-        non-IID. Pass it in all workers or in none.
-    :param same_start: lets workers that start from different weights take over those of worker 0, as with DistributedDataParallel
-        (``bootstrap: first``). By default, they are averaged, with a warning.
-    :param ema: moving averages of the weights, to be averaged and merged with them: modules, or objects with ``shadow_params``
+    The adapter averages the parameters and the ``running_mean`` and ``running_var`` buffers in place, and never
+    replaces a tensor. Other buffers stay local to each worker. For a model on a GPU, it copies the ranges that each
+    step needs to the host and back; with CUDA, these copies run in the background.
+
+    The GPU code has so far been tested only on a simulated GPU.
+
+    Args:
+        net: The model, or a list of models such as the generator and discriminator of a GAN. Its parameters must
+            already have their final shapes.
+        name: The name of this worker in the configuration. Default: taken from the launcher's environment variables.
+        config_file: The path of the configuration file. Default: ``$DPWA_CONFIG``, or else ``dpwa.yaml``. Without a
+            file and without a launcher, the worker trains alone.
+        include: Patterns for the names of the tensors to average, such as ``"encoder.*"``. A pattern that does not end
+            with ``*`` also selects buffers, as in ``["*", "*.codebook"]``. Default: all.
+        exclude: Patterns for the names of tensors that are not averaged.
+        include_frozen: Whether to also average parameters that currently have ``requires_grad=False``.
+        same_start: If ``True``, all workers start from the weights of rank 0, as with DDP (this sets
+            ``bootstrap: first``). If ``False``, different initial weights are averaged, with a warning.
+        ema: Moving averages of the weights, which are averaged and merged together with the model. Each is a module or
+            an object with a ``shadow_params`` list.
+        optimizer: The model's optimizer, or a list of optimizers. Dpwa repairs its state after a NaN, and averages the
+            state if the workers' data are non-IID. Pass it in all workers or in none.
+
+    Raises:
+        ConfigurationError: If the configuration or a pattern is invalid.
+        ValueError: If a selected tensor cannot be averaged, for example because it is sparse or sharded.
+        OSError: If the worker cannot listen on its address.
+
+    Example::
+
+        from dpwa.adapters.pytorch import DpwaPyTorchAdapter
+
+        with DpwaPyTorchAdapter(model, optimizer=optimizer) as worker:
+            for indices in worker.batches(len(inputs), 32, epochs=2):
+                loss = criterion(model(inputs[indices]), targets[indices])
+                optimizer.zero_grad()
+                loss.backward()
+                optimizer.step()
+                worker.step(loss)
+            worker.final_merge().save("model.pt", lambda path: torch.save(model.state_dict(), path))
     """
 
     _is_island = False
@@ -56,9 +84,9 @@ class DpwaPyTorchAdapter(Worker):
         self._net = torch.nn.ModuleList(map(unwrap, net)) if isinstance(net, (list, tuple)) else unwrap(net)
         self._steps = 0
         self._seen: list[tuple[str, int, bool, torch.Size]] = []
-        #: the exchanged tensors that the model had at the last search
+        #: the exchanged tensors that were in the model at the last scan
         self._present: dict[str, torch.Tensor] = {}
-        #: what the last search has found under the name of each exchanged tensor, and its shape
+        #: the object and shape that the last scan found under the name of each exchanged tensor
         self._found: list[tuple[object, torch.Size | None]] = []
         self._reported: set[str] = set()
         self._averages = MovingAverages(ema, self._net)
@@ -74,7 +102,7 @@ class DpwaPyTorchAdapter(Worker):
         self._known = set(tensors)
         self._indices = {name: index for index, name in enumerate(self._names)}
         self._paths = [name.split(".") for name in self._names]
-        # The elements at the last exchange. Peers may still train a tensor that this model has lost.
+        # The values as of the last exchange. Peers may still train a tensor that has been removed from this model.
         self._exchanged = {n: tensors[n].detach() for n in self._names}
         self._staging = Staging([t.dtype for t in self._exchanged.values()]
                                 + [torch.float32 if k.is_number else tensors[k.parameter].dtype for k in self._state_keys],
@@ -105,15 +133,34 @@ class DpwaPyTorchAdapter(Worker):
         super().weights_loaded()
 
     def sampler(self, data: Any, seed: int = 0) -> ShardedSampler:
-        """Returns a sampler for ``DataLoader(data, sampler=...)``: in each epoch, every worker gets another share of the data."""
+        """Returns a sampler that shards a dataset among the workers, like ``DistributedSampler``.
+
+        Pass it as ``DataLoader(data, sampler=...)``. It reshuffles on every iteration, so you need to call its
+        ``set_epoch()`` only when you resume. The shards have a fixed size. To let fast workers read more than slow
+        ones, use :meth:`~dpwa.Worker.batches` or :func:`dpwa.join`.
+
+        Args:
+            data (Dataset): The whole dataset. Only its length is used.
+            seed: The seed for shuffling. It must be the same in all workers.
+        """
         return ShardedSampler(self, len(data), seed)
 
     def state_dict(self) -> dict[str, torch.Tensor]:
-        """Returns the worker's state, to be saved with the model and the optimizer. It neither reads nor changes the model."""
+        """Returns the state of this worker. Save it in the same checkpoint as the model and the optimizer.
+
+        This method does not read or modify the model.
+        """
         return {"worker": torch.frombuffer(self._save_state(), dtype=torch.uint8)}
 
     def load_state_dict(self, state: dict[str, torch.Tensor]) -> None:
-        """Restores a state before the first step. Later, as in a roll-back, the worker keeps its clock."""
+        """Restores the state of this worker from a checkpoint.
+
+        Call it before the first step. If you call it later, for example to roll back, the worker keeps its current
+        clock.
+
+        Args:
+            state: A dictionary returned by :meth:`state_dict`.
+        """
         saved = state["worker"].cpu().contiguous()
         self._load_state(ctypes.string_at(saved.data_ptr(), saved.numel()))
 
@@ -129,12 +176,12 @@ class DpwaPyTorchAdapter(Worker):
             self._search()
 
     def _locate(self, index: int) -> torch.Tensor | None:
-        """Returns what is now under the name of an exchanged tensor."""
+        """Returns the tensor that the model currently has under the name of an exchanged tensor."""
         get = self._averages.outside.get(self._names[index])
         return get() if get else find(self._net, self._paths[index])
 
     def _tensors(self) -> dict[str, torch.Tensor]:
-        """All tensors of the model, also if they have been replaced since the last call."""
+        """Returns all current tensors of the model, including any that were replaced since the last call."""
         tensors: dict[str, torch.Tensor] = dict(named_parameters(self._net))
         for prefix, module in self._net.named_modules():
             for name, buffer in module._buffers.items():
@@ -147,7 +194,7 @@ class DpwaPyTorchAdapter(Worker):
             self.weights_loaded()
 
     def _call(self, function: Any, *arguments: Any, **options: Any) -> Any:
-        self._report_load()  # one that an exception has ended
+        self._report_load()  # in case an exception interrupted a load_state_dict()
         return super()._call(function, *arguments, **options)
 
     def _read_loss(self, loss: Any, ends_step: bool) -> float:
@@ -166,11 +213,11 @@ class DpwaPyTorchAdapter(Worker):
         self._staging.free()
         is_queued = self._streams.queue(self._tensors_of(request.ranges), request.ranges, request.ticket)
         if not is_queued:
-            self._search()  # gives up the memory that the model has left
+            self._search()  # releases our references to the model's old memory
         return is_queued
 
     def _tensors_of(self, ranges: Sequence[Range]) -> dict[int, Any]:
-        """Returns the present tensors for some ranges; None for optimizer state that does not exist."""
+        """Returns the current tensors for the given ranges, with ``None`` for optimizer state that does not exist yet."""
         indices, count = dict.fromkeys(r.tensor for r in ranges), len(self._names)
         own, state = [i for i in indices if i < count], {i: self._state_keys[i - count] for i in indices if i >= count}
         if not all(map(self._is_as_found, {*own, *(self._indices[key.parameter] for key in state.values())})):
@@ -200,12 +247,12 @@ class DpwaPyTorchAdapter(Worker):
         self._exchanged, self._present, self._found = {}, {}, []
 
     def _is_as_found(self, index: int) -> bool:
-        """Whether the model has the same object with the same shape under the name of a tensor as at the last search."""
+        """Returns whether the model still has the object and shape that the last scan found for a tensor."""
         tensor, (found, shape) = self._locate(index), self._found[index]
         return tensor is found and (tensor is None or tensor.shape == shape)
 
     def _search(self) -> None:
-        """Walks the whole model. Finds the exchanged tensors in it, and warns of what is not averaged."""
+        """Scans the whole model for the exchanged tensors, and warns about tensors that are not averaged."""
         if not self._finalizer.alive:
             return
         tensors = self._tensors()
@@ -215,38 +262,41 @@ class DpwaPyTorchAdapter(Worker):
             self._seen = seen
         self._exchanged.update((n, t.detach()) for n, t in self._present.items())
         found = map(self._locate, range(len(self._names)))
-        # A model that gives its tensors other names than those of its attributes is searched for each load.
+        # If a model's tensor names differ from its attribute names, this forces a scan on every load.
         self._found = [(t if self._present.get(n, t) is t else object(), getattr(t, "shape", None)) for n, t in zip(self._names, found)]
         self._report(self._optimizers.unusable(self._present),
-                     "cannot use the state of the optimizer %s, which differs from that of its base class. It is "
-                     "neither averaged nor made valid after a NaN: create a new optimizer when the result's model_was_replaced is true")
+                     "Dpwa cannot use the state of the optimizer %s, because it differs from the state of its base class. The state is "
+                     "not averaged and is not repaired after a NaN. Create a new optimizer whenever UpdateResult.model_was_replaced is "
+                     "True.")
 
     def _follow(self, tensors: dict[str, torch.Tensor]) -> None:
-        """Finds the tensors that the model has lost, and warns once of each that is not averaged because the model has changed."""
+        """Finds the tensors that were removed or changed, and warns once about each tensor that is no longer averaged."""
         gone = [n for n in self._names if n not in tensors]
         sharded = [n for n in self._names if n in tensors and self._problem_of_shards(tensors[n])]
         reshaped = [n for n in self._names if n in tensors and tensors[n].shape != self._exchanged[n].shape]
         lost = {*gone, *sharded, *reshaped}
         self._present = {n: tensors[n] for n in self._names if n not in lost}
-        self._report(sharded, "sharded parameters cannot be averaged: %s. Each worker needs the whole model")
+        self._report(sharded, "These parameters are sharded and cannot be averaged: %s. Each worker needs the whole model.")
         self._report((n for n in self._frozen_names if n in tensors and tensors[n].requires_grad),
-                     "trained but not averaged, because they were frozen when the adapter was created: %s. Pass include_frozen=True")
+                     "These parameters are trained but not averaged, because they were frozen when the worker was created: %s. Pass "
+                     "include_frozen=True to average them.")
         # A parameter that has been tied to another one is not removed.
-        self._report([f"{n} (removed)" for n in gone if not self._has_parameter(n)] + [f"{n} (another shape)" for n in reshaped]
+        self._report([f"{n} (removed)" for n in gone if not self._has_parameter(n)] + [f"{n} (reshaped)" for n in reshaped]
                      + [f"{n} (new)" for n, t in tensors.items() if t.requires_grad and n not in self._known and self._accepts(n)],
-                     "not averaged, because the model has changed since the adapter was created: %s. "
-                     "Create the adapter when the model is complete")
+                     "These tensors are not averaged, because the model has changed since the worker was created: %s. Finish building "
+                     "the model before you pass it to Dpwa.")
 
     def _problem_of_shards(self, tensor: torch.Tensor) -> str | None:
-        problem = "is sharded (FSDP, ZeRO-3), but each worker needs the whole model, unless it is an island with FSDP2"
+        problem = "is sharded (FSDP or ZeRO-3), but each worker needs the whole model. Only an island with FSDP2 can shard it"
         return problem if _is_sharded(tensor) else None
 
     def _warn_of_frozen(self, changed: list[str]) -> None:
-        self._report(changed, "these parameters are frozen and therefore not averaged, but they change: %s. If all workers should have "
-                     "the same, as with a moving average of the weights, pass include_frozen=True; otherwise, exclude them")
+        self._report(changed, "These parameters are frozen and therefore not averaged, but their values change: %s. If they should be "
+                     "equal in all workers, as for a moving average of the weights, pass include_frozen=True. Otherwise, pass them in "
+                     "exclude.")
 
     def _report(self, names: Iterable[str], message: str) -> None:
-        """Warns of each name once."""
+        """Warns once about each name."""
         news = [name for name in names if name not in self._reported]
         self._reported.update(news)
         if news:
@@ -257,13 +307,13 @@ class DpwaPyTorchAdapter(Worker):
 
 
 class ShardedSampler(torch.utils.data.Sampler):
-    """This worker's share of the samples. The shares of all workers together are the whole data, in another order in each epoch."""
+    """Samples this worker's shard of a dataset. Together, the shards cover the dataset, which is reshuffled in each epoch."""
 
     def __init__(self, worker: Worker, count: int, seed: int = 0) -> None:
         self._worker, self._count, self._seed, self._epoch = worker, count, seed, 0
 
     def set_epoch(self, epoch: int) -> None:
-        """Sets the next epoch. Needed only to resume, because each use of the sampler is an epoch."""
+        """Sets the epoch of the next iteration. You need it only to resume, because each iteration advances the epoch."""
         self._epoch = epoch
 
     def __iter__(self) -> Iterator[int]:
@@ -275,27 +325,30 @@ class ShardedSampler(torch.utils.data.Sampler):
 
 
 def _report_arrival(engine: ctypes.CDLL, worker: int, ticket: int) -> None:
-    if engine.dpwa_arrived(worker, ticket) not in (OK, STATE):  # the second: the worker has been closed
+    if engine.dpwa_arrived(worker, ticket) not in (OK, STATE):  # STATE means that the worker has been closed
         raise RuntimeError(engine.dpwa_error().decode())
 
 
 def _warn_of_all_reduce(nets: Any, workers: int) -> None:
-    """DistributedDataParallel within one machine of several is fine."""
+    """Warns if DistributedDataParallel spans all workers. Using it within one of several machines is fine."""
     modules = (module for net in (nets if isinstance(nets, (list, tuple)) else [nets]) for module in (net, getattr(net, "_orig_mod", None)))
     wrappers = [module for module in modules if isinstance(module, torch.nn.parallel.DistributedDataParallel)]
     if workers > 1 and any(torch.distributed.get_world_size(wrapper.process_group) >= workers for wrapper in wrappers):
-        LOGGER.warning("the model is wrapped in DistributedDataParallel over all %d workers, so each step waits for the slowest one, and "
-                       "averaging changes nothing. Remove the wrapper. If a framework has added it, call dpwa.init() first", workers)
+        LOGGER.warning("The model is wrapped in DistributedDataParallel over all %d workers, so each step waits for the slowest worker "
+                       "and averaging has no effect. Remove the wrapper. If a framework added it, call dpwa.init() first.", workers)
 
 
 def _is_sharded(tensor: torch.Tensor) -> bool:
-    """Whether this process has only a part of the tensor: a DTensor, a parameter of FSDP 1, or one of DeepSpeed's ZeRO-3."""
+    """Returns whether this process has only part of a tensor: a DTensor, or a parameter of FSDP1 or DeepSpeed ZeRO-3."""
     return any(hasattr(tensor, mark) for mark in ("to_local", "_is_flat_param", "_fsdp_flattened", "ds_id"))
 
 
 def _with_metal_addresses(listed: list[ModelTensor], tensors: dict[str, torch.Tensor]) -> list[ModelTensor]:
-    """The engine finds tied tensors by their addresses. On MPS, a storage's is that of a small Metal object, so a large tensor would seem
-    to contain its neighbors. Such a storage gets a terabyte of addresses that no memory has."""
+    """Gives each MPS storage its own terabyte of unused addresses.
+
+    The engine detects tied tensors by address. On MPS, the address of a storage is that of a small Metal object, so a
+    large tensor would appear to overlap its neighbors.
+    """
     starts: dict[int, int] = {}
 
     def moved(one: ModelTensor) -> ModelTensor:

@@ -1,4 +1,4 @@
-"""Makes the Trainer of PyTorch Lightning a worker."""
+"""A strategy that turns a PyTorch Lightning ``Trainer`` into a worker."""
 from __future__ import annotations
 
 import functools
@@ -18,31 +18,49 @@ from ..data import Feed, divide, length_of, share_of
 from ..training import Training
 from .lightning_ranks import AllRanks, OneProcess
 
-# Callbacks whose workers would each train something else, with what to do instead.
+# Callbacks that would make each worker train something different, with advice for the error message.
 REFUSED = {
     "LearningRateFinder": "Tune with a single worker, and pass the result to all.",
     "BatchSizeFinder": "Tune with a single worker, and pass the result to all.",
-    "StochasticWeightAveraging": "Use the callback WeightAveraging, whose average is merged.",
+    "StochasticWeightAveraging": "Use the WeightAveraging callback instead; Dpwa merges its average across workers.",
 }
 
 
 class DpwaStrategy:
-    """Makes a Trainer a worker: ``Trainer(strategy=DpwaStrategy())``. Each worker uses one device, unless it is an island.
+    """A Lightning strategy that turns a ``Trainer`` into a worker. Use it in place of ``strategy="ddp"``.
 
-    The limits mean what they mean with DistributedDataParallel: epochs are divided among the workers, and ``max_steps`` is for each of
-    them, on average. As there, a stream is left to the program, and so is every loader with ``use_distributed_sampler=False``, unless
-    ``divide_data`` is True. One worker logs and writes checkpoints. After ``fit()``, all have the merged model, which is also the last
-    checkpoint. The other arguments are those of :class:`dpwa.Training`.
+    Each worker uses one device, unless it is an island. The Trainer's limits mean the same as with DDP: each epoch is
+    sharded among the workers, and ``max_steps`` is the average number of steps per worker. One worker logs and writes
+    checkpoints. After ``fit()``, all workers have the merged model, which is also saved as the last checkpoint.
 
-    It is a ``SingleDeviceStrategy`` of ``lightning``, or of ``pytorch_lightning`` if the program has imported only that. In an island, it
-    has the class and the settings of ``strategy``.
+    The object is a ``SingleDeviceStrategy`` from ``lightning``, or from ``pytorch_lightning`` if your script has
+    imported only that package. In an island, it has the class and the settings of ``strategy``.
 
-    :param strategy: a ``DDPStrategy`` or a ``ModelParallelStrategy``, which makes the Trainer's processes an island. By default,
-        ``DDPStrategy()`` if they are one already; see :func:`dpwa.init`.
-    :raises TypeError: an island cannot use that strategy
+    See :class:`dpwa.Training` for the other keyword arguments.
+
+    Args:
+        strategy (Strategy | None): A ``DDPStrategy`` or a ``ModelParallelStrategy`` to use between the Trainer's
+            processes, which makes them an island. Default: ``DDPStrategy()`` if the processes already form an island
+            (see :func:`dpwa.init`), and otherwise none.
+        divide_data: Whether to shard the data among the workers. Default: as with DDP, the data are sharded unless the
+            dataset is an ``IterableDataset`` or the Trainer has ``use_distributed_sampler=False``.
+
+    Attributes:
+        training (Training | None): The underlying training, or ``None`` before ``fit()`` has started.
+
+    Raises:
+        TypeError: If an island cannot use ``strategy``.
+        RuntimeError: If a process group exists that is not an island.
+
+    Example::
+
+        from dpwa.lightning import DpwaStrategy
+
+        trainer = lightning.Trainer(max_epochs=10, strategy=DpwaStrategy())
+        trainer.fit(module, loader)
     """
 
-    # Members of its base classes.
+    # Provided by the base classes, which are chosen at run time.
     _set_ranks: Callable[[], None]
     _prepare_data: Callable[..., None]
     global_rank: int
@@ -58,7 +76,7 @@ class DpwaStrategy:
         kinds: tuple[type, ...] = type(self), AllRanks if launch.is_island() else OneProcess, type(base)
         self.__class__ = _derived(*kinds)
         vars(self).update(vars(base))
-        self.training: Any = None  #: the :class:`dpwa.Training`, once it has begun
+        self.training: Any = None
         self._base: Any = super()
         self._info, self._divide_data, self._seed = launch.worker_info(name, config_file), divide_data, seed
         self._options: dict[str, Any] = dict(divide_data=divide_data, scale_lr=scale_lr, ema=ema, include=include, exclude=exclude,
@@ -69,10 +87,10 @@ class DpwaStrategy:
         self._state: dict[str, str] | None = None
         self._steps, self._steps_per_epoch, self._limits = math.inf, math.inf, (-1, -1)
         self._is_batch_new = self._is_own = self._has_ended = self._is_in_step = False
-        self._epochs_before = self._steps_before = 0  #: those of earlier calls of fit()
+        self._epochs_before = self._steps_before = 0  #: completed by earlier calls to fit()
 
     def __repr__(self) -> str:
-        return f"DpwaStrategy (for a Trainer of {_package()}; a program must import only one of Lightning's two packages)"
+        return f"DpwaStrategy (for a Trainer from {_package()}; import only one of lightning and pytorch_lightning)"
 
     @property
     def is_global_zero(self) -> bool:
@@ -86,7 +104,7 @@ class DpwaStrategy:
         is_stream = isinstance(getattr(dataloader, "dataset", dataloader), IterableDataset) or not hasattr(dataloader, "dataset")
         is_left_alone = is_stream or not trainer._accelerator_connector.use_distributed_sampler
         if isinstance(self, AllRanks) and (is_stream or isinstance(getattr(dataloader, "sampler", None), DistributedSampler)):
-            is_left_alone = False  # the Trainer's rank and world size are those in the island, so the program has not divided among workers
+            is_left_alone = False  # the Trainer reports the island's rank, so the script has not sharded among workers
         divide_data = False if self._divide_data is None and is_left_alone else self._divide_data
         loader, self._is_own = divide(dataloader, self._info, divide_data=divide_data, seed=self._seed), divide_data is False
         if (share := share_of(loader)) is not None:
@@ -97,7 +115,7 @@ class DpwaStrategy:
         if trainer.state.fn != "fit":
             self._base.setup(trainer)
             return
-        # Another fit() continues a run that was interrupted. After one that has ended, it trains for what the limits have grown by.
+        # A second fit() resumes an interrupted run. After a completed run, it trains for the increase in the limits.
         last, self.training, self._has_ended = self.training if trainer.global_step > 0 and not trainer.ckpt_path else None, None, False
         self._state = last.state_dict() if last and not last.done else None
         if last is None:
@@ -110,14 +128,14 @@ class DpwaStrategy:
         self._base.setup(trainer)
         self._steps, self._limits = self._common_steps(trainer), (trainer.max_epochs or -1, trainer.max_steps)
         if math.isfinite(self._steps) and (trainer.ckpt_path or last):
-            # A fast worker may continue from beyond its own limits.
+            # A fast worker may resume from a step beyond the Trainer's limits.
             trainer.fit_loop.max_epochs = trainer.fit_loop.epoch_loop.max_steps = -1 if self._steps > 0 else 0
 
     def on_train_start(self) -> None:
         trainer = self.lightning_module.trainer
         steps_per_epoch = self._steps_per_epoch = _steps_per_epoch(trainer)
         feed = self._create_feed(trainer, steps_per_epoch)
-        # A checkpoint from before Dpwa may be of another world size, whose epochs had another number of steps.
+        # A checkpoint written without Dpwa may have had another world size, and so another number of steps per epoch.
         done = trainer.global_step if feed.epochs is None else max(min(1, trainer.global_step), trainer.current_epoch * steps_per_epoch)
         self.training = Training(self.lightning_module, self.optimizers, self._steps, loader=feed,
                                  steps_done=done if trainer.ckpt_path else 0, **self._options)
@@ -170,7 +188,7 @@ class DpwaStrategy:
         if self.training and isinstance(self, AllRanks) and "optimizer_states" in checkpoint:
             checkpoint["dpwa"] = self.training.state_dict()  # the loader of a sharded optimizer drops keys that it does not know
         if self._has_ended:
-            # The optimizer has no hook any more.
+            # The optimizer's hook has been removed by now.
             for state in filter(None, checkpoint.get("optimizer_states", [])[-1:]):
                 state["param_groups"][0]["dpwa"] = self.training.state_dict()["run"]
             self.training.merge().save_in_place(filepath, write, all_ranks=True)
@@ -209,7 +227,7 @@ class DpwaStrategy:
     def _follow_training(self) -> None:
         self._extend_limits()
         if self.training.done:
-            # It then validates the merged model, and saves its last checkpoint.
+            # The Trainer then validates the merged model and saves its last checkpoint.
             trainer = self.lightning_module.trainer
             trainer.should_stop, trainer.fit_loop.min_epochs, trainer.fit_loop.epoch_loop.min_steps = True, 0, None
             trainer.check_val_every_n_epoch = trainer.check_val_every_n_epoch and 1
@@ -224,7 +242,7 @@ class DpwaStrategy:
         return min(steps, epochs * _steps_per_epoch(trainer)) if epochs > 0 else 0
 
     def _extend_limits(self) -> None:
-        """A fast worker goes beyond the Trainer's limits. They stay the user's until it would stop there, because callbacks read them."""
+        """Lets a fast worker exceed the Trainer's limits. They are raised only just in time, because callbacks read them."""
         trainer, (epochs, steps) = self.lightning_module.trainer, self._limits
         if math.isfinite(self._steps):
             trainer.fit_loop.max_epochs = epochs if epochs < 0 else max(epochs, trainer.current_epoch + 1 + trainer.is_last_batch)
@@ -232,7 +250,7 @@ class DpwaStrategy:
 
 
 class _Launcher:
-    """Changes the Trainer for the time of a run. A launcher is the only part of a strategy that runs before ``prepare_data``."""
+    """Patches the Trainer for the duration of a run. The launcher is the only part of a strategy that runs before ``prepare_data``."""
 
     is_interactive_compatible = True
 
@@ -244,7 +262,8 @@ class _Launcher:
         loop, data = trainer.fit_loop, trainer._data_connector
         if self._world_size > 1:
             for name in REFUSED.keys() & _callbacks_of(trainer):
-                raise RuntimeError(f"{name} would work in each worker by itself. {REFUSED[name]}")
+                raise RuntimeError(f"{name} is not supported with several workers, because it would run separately in each of them. "
+                                   f"{REFUSED[name]}")
             data.prepare_data = functools.partial(self._prepare_data, data.prepare_data)
         limits = loop.max_epochs, loop.min_epochs, loop.epoch_loop.max_steps, loop.epoch_loop.min_steps
         validation = trainer.check_val_every_n_epoch
@@ -269,7 +288,7 @@ def _package() -> str:
 
 
 def _base_for(strategy: Any) -> Any:
-    """Returns the strategy of Lightning that a worker extends."""
+    """Returns the Lightning strategy that ``DpwaStrategy`` extends."""
     strategies = importlib.import_module(f"{_package()}.strategies")
     if strategy is None:
         return strategies.DDPStrategy() if launch.is_island() else strategies.SingleDeviceStrategy()
@@ -297,13 +316,13 @@ def _steps_per_epoch(trainer: Any) -> Any:
 
 
 def _only_loader(trainer: Any) -> Any:
-    """Returns the Trainer's loader; None if it combines several."""
+    """Returns the Trainer's loader, or ``None`` if it combines several."""
     loader, *others = trainer.fit_loop._combined_loader.flattened
     return None if others else loader
 
 
 def _save_last(trainer: Any, was_saver: bool) -> str | None:
-    """Writes the merged model wherever a ``ModelCheckpoint`` keeps the newest one. Returns the newest file, for its callbacks' state."""
+    """Saves the merged model as the latest checkpoint of each ``ModelCheckpoint``. Returns the newest file, for its callback state."""
     paths = []
     for callback in trainer.checkpoint_callbacks:
         if not hasattr(callback, "_save_last_checkpoint"):
@@ -318,7 +337,7 @@ def _save_last(trainer: Any, was_saver: bool) -> str | None:
 
 
 def _adopt_checkpoints(trainer: Any, path: str | None) -> None:
-    """Lets ``ckpt_path="best"`` find the saver's files, instead of those that this worker would have written."""
+    """Points ``ckpt_path="best"`` at the files of the worker that saved, because this worker has not written any."""
     if path and os.path.isdir(path):
         path = os.path.join(path, "meta.pt")  # of a sharded checkpoint
     states = torch.load(path, "meta", weights_only=False).get("callbacks", {}) if path and os.path.isfile(path) else {}

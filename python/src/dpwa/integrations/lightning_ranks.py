@@ -1,4 +1,4 @@
-"""The members in which ``DpwaStrategy`` differs between a worker of one process and an island. They precede those of Lightning's class."""
+"""Mixins for ``DpwaStrategy``, one for a single-process worker and one for an island. They override Lightning's strategy class."""
 from __future__ import annotations
 
 import contextlib
@@ -27,21 +27,23 @@ class OneProcess:
         return self.parallel_devices[0] if self.parallel_devices else self._root_device
 
     def all_gather(self, tensor: torch.Tensor, group: Any = None, sync_grads: bool = False) -> torch.Tensor:
-        """Returns only this worker's tensor, with a first dimension of 1. Each worker evaluates all data, so none is missing there."""
+        """Returns only this worker's tensor, with a leading dimension of 1. Each worker evaluates all data, so metrics are complete."""
         if self.world_size == 1:
             return tensor
         if self._is_in_step:
-            raise RuntimeError("all_gather would make the workers wait for each other in every step, so Dpwa has none. Compute the loss "
-                               "from this worker's batch alone.")
+            raise RuntimeError("all_gather is not supported in training_step, because it would make the workers wait for each other in "
+                               "every step. Compute the loss from this worker's batch only.")
         if not self._has_gathered:
             self._has_gathered = True
-            LOGGER.warning("all_gather returns only the tensor of this worker, with a first dimension of 1 instead of the world size.")
+            LOGGER.warning("With Dpwa, all_gather returns only this worker's tensor, so its first dimension is 1 instead of the world "
+                           "size.")
         return tensor.unsqueeze(0)
 
     def broadcast(self, obj: Any, src: int = 0) -> Any:
-        """Returns this worker's own value. Lightning only broadcasts what all workers know."""
+        """Returns this worker's own value. Lightning itself broadcasts only values that all workers already have."""
         if obj is None and self.global_rank != src:
-            LOGGER.warning("broadcast cannot wait for rank %d, so it returns None here. Compute the value in every worker.", src)
+            LOGGER.warning("With Dpwa, broadcast does not receive the value of rank %d, so it returns None in this worker. Compute the "
+                           "value in every worker instead.", src)
         return obj
 
     def _set_ranks(self) -> None:
@@ -61,7 +63,7 @@ class OneProcess:
 
 
 class AllRanks:
-    """Leaves the user's parallel strategy its ranks and its collectives, which are those of the island."""
+    """Keeps the ranks and collectives of the user's parallel strategy, which span the island."""
 
     _info: launch.WorkerInfo
     _rank_zero_only: Any
@@ -100,7 +102,7 @@ class AllRanks:
         self._rank_zero_only.rank = self._info.rank * self.world_size + self.global_rank
 
     def _prepare_data(self, prepare: Callable[[], object]) -> None:
-        # It has a barrier, so the islands of a machine take turns, and not their ranks.
+        # prepare_data contains a barrier, so whole islands take turns on a machine, not individual ranks.
         rank, self._rank_zero_only.rank = self._rank_zero_only.rank, self.global_rank
         try:
             with _machine.turn() if self.local_rank == 0 else contextlib.nullcontext():

@@ -1,7 +1,8 @@
-"""Keeps the promises of accelerate and transformers about their main process.
+"""Makes the "main process" features of accelerate and transformers work across workers.
 
-Their rank and world size must stay 0 and 1, or those in the island, because they would start collectives otherwise. So only the members by
-which programs choose one process to prepare data, log and save are replaced, and only in a process that belongs to one of several workers.
+These frameworks must keep seeing rank 0 and world size 1 (or the island's values), because they would otherwise start
+collectives. This module therefore patches only the members that scripts use to pick one process for preparing data,
+logging and saving, and only if the run has several workers.
 """
 from __future__ import annotations
 
@@ -11,14 +12,14 @@ from typing import Any, Callable
 
 from .. import launch
 
-# This module of accelerate takes the main process for the source of a broadcast, which every island needs.
+# This module of accelerate uses the main process as the source of a broadcast, so every island needs its own.
 COLLECTIVES = "accelerate.utils.fsdp_utils"
 
 _patched: set[str] = set()
 
 
 def patch_frameworks() -> None:
-    """Changes the frameworks that have been imported so far."""
+    """Patches the frameworks that have been imported so far."""
     for module, patch in (("accelerate", _patch_accelerate), ("transformers.training_args", _patch_arguments)):
         if module in sys.modules and module not in _patched:
             _patched.add(module)
@@ -31,7 +32,7 @@ def _patch_accelerate(accelerate: Any) -> None:
     state.main_process_first = state.local_main_process_first = _one_at_a_time
     state.on_main_process = lambda _, function=None: _only_if(launch.is_main_process, function)
 
-    # The others would leave folders without a model, one of which a resume would take for the latest.
+    # Other workers would create directories without a model, and resuming could mistake one for the latest checkpoint.
     accelerate.Accelerator.save_state = _only_if(launch.is_main_worker, accelerate.Accelerator.save_state)
 
 

@@ -1,4 +1,4 @@
-"""The checkpoints in a Trainer's ``output_dir``, which one worker after another may write."""
+"""Manages the checkpoints in a Trainer's ``output_dir``, which different workers may write in turn."""
 from __future__ import annotations
 
 import itertools
@@ -13,14 +13,14 @@ from .._native.engine import LOGGER
 # The Trainer writes this file last.
 STATE = "trainer_state.json"
 
-# The state of the run, because the loader of a sharded optimizer drops keys that it does not know.
+# The state of the run needs its own file, because loading a sharded optimizer drops unknown keys.
 RUN = "dpwa_state.json"
 
 BEST = ("best_metric", "best_global_step", "best_model_checkpoint")
 
 
 def list_checkpoints(folder: str | Path) -> list[Path]:
-    """Returns the checkpoints in a folder, from the oldest to the newest, also those that are incomplete."""
+    """Returns the checkpoints in a directory from oldest to newest, including incomplete ones."""
     found = [path for path in Path(folder).glob("checkpoint-*") if re.fullmatch(r"checkpoint-\d+", path.name) and path.is_dir()]
     return sorted(found, key=step_of)
 
@@ -30,7 +30,7 @@ def step_of(checkpoint: Path) -> int:
 
 
 class EarlierRun:
-    """The checkpoints that a folder had before this run. One that is written again under the same name no longer counts."""
+    """The checkpoints that were in the directory before this run. A checkpoint that is overwritten no longer counts."""
 
     def __init__(self, checkpoints: Iterable[Path] = ()) -> None:
         self._stamps = {path: _stamp(path) for path in checkpoints}
@@ -40,12 +40,12 @@ class EarlierRun:
         return [path for path, stamp in self._stamps.items() if stamp and _stamp(path) == stamp]
 
     def joined_at(self, step: float) -> None:
-        """A worker that joins a run finds the checkpoints that the others have written so far."""
+        """Excludes checkpoints up to ``step``, which the other workers of this run wrote before this worker joined."""
         self._stamps = {path: stamp for path, stamp in self._stamps.items() if step_of(path) > step + 1}
 
 
 def read_state(checkpoint: Path) -> dict[str, Any] | None:
-    """Returns the Trainer's state; None if the checkpoint is incomplete."""
+    """Returns the Trainer's state, or ``None`` if the checkpoint is incomplete."""
     try:
         return json.loads((checkpoint / STATE).read_text("utf-8"))
     except (OSError, ValueError):
@@ -53,7 +53,7 @@ def read_state(checkpoint: Path) -> dict[str, Any] | None:
 
 
 def choose_checkpoint(wanted: Any, output_dir: str) -> str | None:
-    """Returns the checkpoint to resume from, for a value of ``resume_from_checkpoint``. An incomplete one gives way to the one before."""
+    """Resolves a value of ``resume_from_checkpoint``. Falls back to the previous checkpoint if one is incomplete."""
     if not wanted:
         return None
     found = list_checkpoints(output_dir if wanted is True else Path(wanted).parent)
@@ -64,22 +64,23 @@ def choose_checkpoint(wanted: Any, output_dir: str) -> str | None:
     for checkpoint in reversed(found):
         if read_state(checkpoint) is not None:
             return str(checkpoint)
-        LOGGER.warning("The checkpoint %s is incomplete, so it is skipped.", checkpoint)
+        LOGGER.warning("The checkpoint %s is incomplete and will be skipped.", checkpoint)
     if wanted is not True:
         return wanted
-    LOGGER.warning("There is no checkpoint in %s, so this worker continues from the model of a peer, or the run begins anew.", output_dir)
+    LOGGER.warning("No checkpoint was found in %s. This worker will copy the model from a peer if the run is under way, and otherwise "
+                   "start from the beginning.", output_dir)
     return None
 
 
 def best_so_far(output_dir: str, unrelated: list[Path]) -> dict[str, Any]:
-    """Returns the fields of the Trainer's state that name the best checkpoint, from the worker that has written the last one."""
+    """Returns the Trainer state fields that identify the best checkpoint, as recorded in this run's latest checkpoint."""
     states = map(read_state, reversed(_of_this_run(output_dir, unrelated)))
     last: dict[str, Any] = next(filter(None, states), {})
     return {name: last.get(name) for name in BEST}
 
 
 def next_step(output_dir: str, unrelated: list[Path], clock: int) -> int:
-    """Returns the number of the next checkpoint. After a resume with more workers, the common step is below those that are there."""
+    """Returns the number of the next checkpoint. After resuming with more workers, the global step is below the existing numbers."""
     return max([clock, *(step_of(path) + 1 for path in _of_this_run(output_dir, unrelated) if (path / STATE).exists())])
 
 
@@ -92,7 +93,7 @@ def move_aside(checkpoints: list[Path]) -> None:
     folder.mkdir()
     for path in checkpoints:
         path.rename(folder / path.name)
-    LOGGER.warning("This run has not resumed from %s, so the earlier checkpoints have been moved to %s.", checkpoints[-1], folder)
+    LOGGER.warning("This run did not resume from %s, so the earlier checkpoints have been moved to %s.", checkpoints[-1], folder)
 
 
 def _of_this_run(output_dir: str, unrelated: list[Path]) -> list[Path]:

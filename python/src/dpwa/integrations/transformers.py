@@ -1,4 +1,4 @@
-"""Makes the Trainer of Hugging Face's transformers a worker."""
+"""Turns a Hugging Face ``Trainer`` into a worker."""
 from __future__ import annotations
 
 import contextlib
@@ -28,23 +28,47 @@ T = TypeVar("T", bound=Trainer)
 def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bool | None = None, ema: Any = None,
                     include: Iterable[str] = (), exclude: Iterable[str] = (), include_frozen: bool = False, name: str | None = None,
                     config_file: str | os.PathLike[str] | None = None) -> T:
-    """Makes a Trainer a worker, and returns it. Call ``dpwa.init()`` first, before you create the model and the arguments.
+    """Turns a Hugging Face ``Trainer`` into a worker.
 
-    The Trainer's arguments mean what they mean with DistributedDataParallel: epochs are divided among the workers, and ``max_steps`` is for
-    each of them, on average. One worker writes to ``output_dir`` and uploads. After ``train()``, all have the merged model, which is also
-    the last checkpoint. ``trainer.dpwa`` is the :class:`dpwa.Training` once it has begun; the other arguments are those of that class.
+    Call :func:`dpwa.init` first, before you create the model and the ``TrainingArguments``. The arguments mean the same
+    as with DDP: each epoch is sharded among the workers, and ``max_steps`` is the average number of steps per worker.
+    One worker writes to ``output_dir`` and pushes to the Hub. After ``train()``, all workers have the merged model,
+    which is also saved as the last checkpoint.
 
-    In an island (see :func:`dpwa.init`), the Trainer keeps its DDP or FSDP2.
+    Once training has started, ``trainer.dpwa`` is the underlying :class:`dpwa.Training`. In an island, the Trainer
+    keeps using DDP or FSDP2 between its ranks.
 
-    :raises RuntimeError: there is a process group that is no island, because ``dpwa.init()`` was not called in time
-    :raises ValueError: the Trainer has an argument that workers cannot follow
+    See :class:`dpwa.Training` for the keyword arguments.
+
+    Args:
+        trainer (Trainer): An instance of ``transformers.Trainer`` or of a subclass. It is modified in place.
+
+    Returns:
+        The same trainer.
+
+    Raises:
+        RuntimeError: If a process group exists that is not an island, which means that :func:`dpwa.init` was called too
+            late.
+        ValueError: If the run has several workers and ``save_on_each_node`` is set.
+
+    Example::
+
+        import dpwa
+        from dpwa.transformers import prepare_trainer
+
+        dpwa.init()
+        model = AutoModelForCausalLM.from_pretrained(model_name)
+        trainer = prepare_trainer(Trainer(model, TrainingArguments("out"), train_dataset=dataset))
+        trainer.train()
+        trainer.save_model()
     """
     launch.require_no_group_of_workers()
     info = launch.worker_info(name, config_file)
     if info.world_size > 1:
         main_process.patch_frameworks()
         if trainer.args.save_on_each_node:
-            raise ValueError("Dpwa cannot follow save_on_each_node. Remove it: a worker without a checkpoint copies the model of a peer.")
+            raise ValueError("Dpwa does not support save_on_each_node. Remove it: a worker that has no checkpoint copies the model "
+                             "from a peer.")
 
     # A callback alone can neither divide the data nor add epochs.
     if not isinstance(trainer, _Worker):
@@ -57,7 +81,7 @@ def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bo
 
 
 class _Worker(Trainer):
-    """The methods of the Trainer that a worker changes."""
+    """Overrides the Trainer methods that behave differently in a worker."""
 
     dpwa: Any = None
     _loader: Any = None
@@ -74,7 +98,8 @@ class _Worker(Trainer):
         return self._info.rank == self._island.rank == 0 if self.dpwa is None else self.dpwa.is_main
 
     def train(self, resume_from_checkpoint: Any = None, *args: Any, **kwargs: Any) -> Any:
-        # Another worker may be writing to the folder, so the ranks of an island would not find the same in it.
+        # Only rank 0 chooses: another worker may be writing to the directory, so the ranks could see different
+        # contents.
         folder = str(self.args.output_dir)
         checkpoint = self._island.lead("choose a checkpoint", lambda: choose_checkpoint(resume_from_checkpoint, folder))
         found = [path.resolve() for path in list_checkpoints(folder)] if self._info.world_size > 1 else []
@@ -92,8 +117,9 @@ class _Worker(Trainer):
 
     def hyperparameter_search(self, *args: Any, **kwargs: Any) -> Any:
         if self._info.world_size > 1:
-            raise RuntimeError("Each worker would choose other hyperparameters, and average its trial with those of the others. Start one "
-                               "run for each trial instead, or search with a single worker.")
+            raise RuntimeError("hyperparameter_search is not supported with several workers, because each would choose different "
+                               "hyperparameters and average its trial with the others. Start one run for each trial instead, or search "
+                               "with a single worker.")
         return super().hyperparameter_search(*args, **kwargs)
 
     def get_train_dataloader(self) -> Any:
@@ -107,7 +133,7 @@ class _Worker(Trainer):
         return self._loader
 
     def set_initial_training_values(self, *args: Any, **kwargs: Any) -> Any:
-        # The ledger ends the training, and a fast worker may need any number of passes until then.
+        # The engine ends the run, and a fast worker may need any number of passes until then.
         self._epochs, self._steps_per_epoch, *others = super().set_initial_training_values(*args, **kwargs)
         return (sys.maxsize, self._steps_per_epoch, *others)
 
@@ -130,12 +156,12 @@ class _Worker(Trainer):
 
     def _inner_training_loop(self, *args: Any, **kwargs: Any) -> Any:
         if self.dpwa:
-            self.dpwa.close()  # that of an earlier train(), or auto_find_batch_size begins again
+            self.dpwa.close()  # left by an earlier train(), or by a retry of auto_find_batch_size
         self.dpwa, self._is_setting_up, self._has_final_checkpoint = None, True, False
         return super()._inner_training_loop(*args, **kwargs)
 
     def _load_rng_state(self, checkpoint: str | None) -> None:
-        # It would give all workers the random numbers of the one that has written it.
+        # Restoring it would give all workers the random numbers of the worker that wrote the checkpoint.
         if self._info.world_size == 1:
             super()._load_rng_state(checkpoint)
 
@@ -181,7 +207,7 @@ class _Worker(Trainer):
 
     @contextlib.contextmanager
     def _common_step(self) -> Iterator[None]:
-        """Names checkpoints by the common step, so that the newest has the highest number, whichever worker has written it."""
+        """Numbers checkpoints by the global step, so that the newest has the highest number no matter which worker wrote it."""
         own = self.state.global_step, self.state.max_steps
         if self._info.world_size > 1:
             folder, clock = str(self.args.output_dir), round(self.dpwa.clock)
@@ -214,7 +240,7 @@ class _Callback(TrainerCallback):
         trainer = self._trainer
         feed = Feed(trainer._loader, epochs=None if args.max_steps > 0 else args.num_train_epochs,
                     accumulation=args.gradient_accumulation_steps, is_own=trainer._options["divide_data"] is False)
-        # A checkpoint from before Dpwa may be of another world size, whose epochs had another number of steps.
+        # A checkpoint written without Dpwa may have had another world size, and so another number of steps per epoch.
         done = state.global_step if feed.epochs is None else round((state.epoch or 0) * trainer._steps_per_epoch)
         training = Training(trainer.model, trainer.optimizer, state.max_steps, loader=feed, steps_done=done, **trainer._options)
         trainer.dpwa = training
@@ -222,7 +248,7 @@ class _Callback(TrainerCallback):
         self._first_clock = training.clock
         trainer._earlier.joined_at(training.clock)
         if feed.draws:
-            args.ignore_data_skip = True  # the ledger says which samples are left
+            args.ignore_data_skip = True  # the engine knows which samples remain
         state.num_train_epochs = trainer._epochs
         self._move_end(state, state.global_step)
 
@@ -233,7 +259,7 @@ class _Callback(TrainerCallback):
         self._trainer.dpwa.loss = 0.0
 
     def on_optimizer_step(self, args: Any, state: Any, control: Any, **_: Any) -> None:
-        # So the Trainer's last evaluation and last checkpoint are those of the merged model.
+        # This makes the Trainer's last evaluation and last checkpoint use the merged model.
         self._move_end(state, state.global_step + 1)
 
     def on_step_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
@@ -245,15 +271,15 @@ class _Callback(TrainerCallback):
         self._trainer._is_after_epoch = True
 
     def _move_end(self, state: Any, step: int) -> None:
-        """``global_step`` counts this worker's own steps, and ``max_steps`` becomes the one at which it expects the end."""
+        """Sets ``max_steps`` to the step at which this worker expects the run to end, because ``global_step`` counts its own steps."""
         training = self._trainer.dpwa
-        # The first steps count as those of an average worker, so that the estimate is calm.
+        # Assume average speed for the first steps, to keep the estimate stable.
         speed = (training.steps_taken + CALM_STEPS) / (training.clock - self._first_clock + CALM_STEPS)
         state.max_steps = step + (0 if training.done else max(1, math.floor(speed * (training.steps - training.clock))))
 
 
 class _ProgressInEveryWorker(ProgressCallback):
-    """The Trainer's bar, which otherwise only rank 0 shows. Workers differ in speed, so each bar tells something else."""
+    """Shows the Trainer's progress bar in every worker, not only in rank 0, because workers differ in speed."""
 
     def __getattribute__(self, name: str) -> Any:
         member = super().__getattribute__(name)
