@@ -48,8 +48,7 @@ image() {
 
 site() {
   rm -rf artifacts/site "$out/site"
-  dotnet tool restore
-  dotnet docfx --warningsAsErrors
+  bash docs/site/build.sh
   cp -r artifacts/site "$out/site"
 }
 

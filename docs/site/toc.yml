@@ -1,6 +1,8 @@
 - name: Documentation
   href: ../
   topicHref: ../quickstart-pytorch.md
-- name: API
+- name: Python API
+  href: ../../artifacts/python-api/
+- name: .NET API
   href: ../../artifacts/api/
   topicUid: Dpwa
