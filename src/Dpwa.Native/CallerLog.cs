@@ -3,7 +3,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Native;
 
-/// <summary>Keeps log messages until the caller fetches them.</summary>
+/// <summary>Buffers log messages until the C caller fetches them.</summary>
 internal sealed class CallerLog : ILoggerFactory, ILogger
 {
     private const int MaxMessages = 1000;

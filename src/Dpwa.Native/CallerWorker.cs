@@ -3,10 +3,10 @@ using Dpwa.Launchers;
 
 namespace Dpwa.Native;
 
-/// <summary>Finds the caller's worker by its options and its environment.</summary>
+/// <summary>Identifies the caller's worker from its options and environment.</summary>
 internal static unsafe class CallerWorker
 {
-    /// <summary>Returns the worker's share of the data, and its position on this machine.</summary>
+    /// <summary>Returns the worker's rank, the world size and the local rank.</summary>
     public static (DataShard Shard, int LocalRank) Find(in NativeOptions options)
     {
         UseEnvironment(options.Environment);
@@ -35,7 +35,7 @@ internal static unsafe class CallerWorker
             : configured.Bootstrap,
     };
 
-    /// <summary>Returns the name and the configuration if that is a text instead of a path; otherwise, null.</summary>
+    /// <summary>Returns the name and the options if the configuration is inline YAML instead of a path; otherwise, null.</summary>
     private static (string Name, DpwaOptions Options)? Inline(in NativeOptions options)
     {
         if (Texts.Read(options.Config) is not { } config || !config.Contains('\n', StringComparison.Ordinal))

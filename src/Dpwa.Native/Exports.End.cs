@@ -6,7 +6,7 @@ namespace Dpwa.Native;
 // The functions for the end of a run: the final merge, its summary, and the saving of its model.
 internal static unsafe partial class Exports
 {
-    /// <summary>The results of final merges by their numbers. Programs may read them after they have closed the worker.</summary>
+    /// <summary>The results of final merges, by handle. They remain readable after the worker has been closed.</summary>
     private static readonly ConcurrentDictionary<long, MergeResult> Merges = new();
     private static long s_lastMerge;
 

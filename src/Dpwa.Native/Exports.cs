@@ -162,7 +162,8 @@ internal static unsafe partial class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_load")]
     public static Status Load(long worker, byte* buffer, long length) => Call(worker, null, 0, own =>
     {
-        // A worker that rolls back keeps its clock: with an earlier one, it would take over the model that it has just left.
+        // A worker that rolls back keeps its clock. Otherwise, it would look stale and copy the discarded model back from a
+        // peer.
         WorkerState state = SavedState.Read(buffer, length);
         if (!own.Connection.HasBegun)
             own.Connection.ImportState(state);
@@ -266,7 +267,7 @@ internal static unsafe partial class Exports
 
                 ArgumentNullException missing => $"The argument '{missing.ParamName}' is NULL.",
 
-                // Without the name of .NET's parameter.
+                // Remove .NET's suffix with the parameter name.
                 ArgumentException => e.Message.Split(" (Parameter '")[0],
                 _ => status == Status.Internal ? $"{e.GetType().Name}: {e.Message}" : e.Message,
             });

@@ -6,7 +6,7 @@ using Dpwa.Replicas;
 
 namespace Dpwa.Native;
 
-/// <summary>A worker, which the caller identifies by a number.</summary>
+/// <summary>A worker that the C caller identifies by a handle.</summary>
 internal sealed unsafe class NativeWorker : IDisposable
 {
     private static readonly ConcurrentDictionary<long, NativeWorker> All = new();
@@ -39,7 +39,7 @@ internal sealed unsafe class NativeWorker : IDisposable
     /// <exception cref="ObjectDisposedException">There is no such worker.</exception>
     public static NativeWorker Of(long number) => All.TryGetValue(number, out NativeWorker? worker) ? worker : throw Closed();
 
-    /// <summary>Joins the cluster. Returns the number of the worker.</summary>
+    /// <summary>Creates a worker and returns its handle.</summary>
     /// <param name="options">The options.</param>
     /// <param name="tensors">All tensors of the model.</param>
     /// <param name="uses">Receives the use of each tensor.</param>
@@ -78,7 +78,7 @@ internal sealed unsafe class NativeWorker : IDisposable
             worker.Dispose();
     }
 
-    /// <summary>Begins a call. <see cref="Exit"/> ends it.</summary>
+    /// <summary>Starts a call. <see cref="Exit"/> ends it.</summary>
     /// <param name="mayUseModel">true if the call may run the staging callback.</param>
     /// <exception cref="InvalidOperationException">Another call is running.</exception>
     public void Enter(bool mayUseModel)
@@ -95,7 +95,7 @@ internal sealed unsafe class NativeWorker : IDisposable
         }
         catch (InvalidOperationException)
         {
-            // This call continues a pending one, whose state stays.
+            // This call continues a pending one, so keep the state from before that call.
         }
     }
 

@@ -3,10 +3,7 @@ using System.Text;
 
 namespace Dpwa.Native;
 
-/// <summary>
-/// Converts texts for the C interface. Texts that a function returns are freed when the same thread calls the next
-/// function.
-/// </summary>
+/// <summary>Converts strings for the C interface. Returned strings are freed when the same thread calls the next function.</summary>
 internal static unsafe class Texts
 {
     [ThreadStatic]
@@ -24,11 +21,11 @@ internal static unsafe class Texts
     public static string? Read(byte* text) =>
         text is null ? null : Encoding.UTF8.GetString(MemoryMarshal.CreateReadOnlySpanFromNullTerminated(text));
 
-    /// <summary>Reads a text with one entry per line.</summary>
+    /// <summary>Reads a string with one entry per line.</summary>
     public static string[] ReadLines(byte* text) =>
         (Read(text) ?? "").Split('\n', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries);
 
-    /// <summary>Copies a text for the caller.</summary>
+    /// <summary>Copies a string for the caller.</summary>
     public static byte* Return(string? text)
     {
         if (text is null)

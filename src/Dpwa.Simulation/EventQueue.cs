@@ -9,7 +9,8 @@ internal sealed class EventQueue
 {
     private const int None = -1, Phases = (int)EventPhase.Send + 1;
 
-    // Thousands of workers do the same at the same instant, so only the instants are sorted. The events of each form a chain.
+    // Thousands of workers have events at the same instant, so only instants are sorted. The events of each form a linked
+    // list.
     private readonly PriorityQueue<long, long> _instants = new();
     private readonly Dictionary<long, (int First, int Last)> _chains = [];
     private readonly List<Event> _events = [];
@@ -25,10 +26,7 @@ internal sealed class EventQueue
     /// <summary>Adds an event. Those of the same time and phase run in the order of these calls.</summary>
     public void At(TimeSpan time, EventPhase phase, Action action) => At(time, phase, static (action, _) => ((Action)action)(), action);
 
-    /// <summary>
-    /// Adds a frequent event: <paramref name="action"/> can be the same object for all targets. Returns its number, which is valid until it
-    /// runs.
-    /// </summary>
+    /// <summary>Adds an event without allocating a closure. Returns its index, which is valid until the event runs.</summary>
     public int At(TimeSpan time, EventPhase phase, Action<object, int> action, object target, int argument = 0)
     {
         if (!_free.TryDequeue(out int index))
@@ -110,7 +108,7 @@ internal sealed class EventQueue
     /// <summary>Ends the simulation with an unexpected exception. Later ones would only be consequences.</summary>
     public void Fail(Exception exception) => _failure ??= ExceptionDispatchInfo.Capture(exception);
 
-    /// <summary>Notes which thread runs the simulation now. It may change between two calls of the caller.</summary>
+    /// <summary>Records which thread runs the simulation now. It may change between two calls of the caller.</summary>
     public void Enter() => _thread = Environment.CurrentManagedThreadId;
 
     /// <summary>

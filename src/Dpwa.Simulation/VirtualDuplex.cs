@@ -10,7 +10,7 @@ namespace Dpwa.Simulation;
 /// </summary>
 internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
 {
-    /// <summary>Arrives instead of a number of bytes.</summary>
+    /// <summary>The byte count that signals the end of the stream.</summary>
     private const int End = -1;
 
     /// <summary>Enough for a header with a tiny model.</summary>
@@ -24,7 +24,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     private readonly int _window;
     private VirtualDuplex _other = null!;
 
-    // Bytes from the other end: those in [_head, _head + _ready) have arrived, and those up to _head + _filled are under way.
+    // Bytes from the other end: those in [_head, _head + _ready) have arrived, and those up to _head + _filled are in progress.
     private VirtualStream _incoming;
     private TimeSpan _arrivesAt;
     private int _arrival;
@@ -93,7 +93,7 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
 
     public void Dispose() => Abort();
 
-    /// <summary>Ends with the process.</summary>
+    /// <summary>Closes the connection because its process has ended.</summary>
     public void Die(bool silently)
     {
         if (!silently && !_other._isClosed)
@@ -182,14 +182,15 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
         (_bytes, _head) = ([], 0);
     }
 
-    /// <summary>Lets bytes from the other end, or its end, arrive after their time on the network.</summary>
+    /// <summary>Schedules the arrival of bytes, or of the end of the stream, from the other side.</summary>
     private void Arrive(int count, bool usesBandwidth = true)
     {
         int bytes = usesBandwidth ? Math.Max(0, count) : 1;
         if (!Cluster.Network.Carries(_other._owner.Index, _owner.Index, bytes, ref _incoming, Cluster.Now))
             return;
 
-        // Bytes that are sent at the same moment arrive in one event. Connections with faults need all of them, to test more orders.
+        // Merge bytes that arrive at the same instant into one event. Faulty connections keep separate events, to test more
+        // interleavings.
         if (count != End && _arrivesAt == _incoming.LastArrival && _fault == ConnectionFault.None)
             Cluster.Events.Extend(_arrival, count);
         else
@@ -245,8 +246,7 @@ internal sealed record ConnectionFault
     public int Window { get; init; } = int.MaxValue;
 
     /// <summary>
-    /// true if every third call waits for a moment although it could go on, as a thread may. So the simulator tries orders that only
-    /// threads can cause.
+    /// Whether a third of the calls are delayed at random, to test interleavings that otherwise only real threads produce.
     /// </summary>
     public bool Hesitates { get; init; }
 }

@@ -34,7 +34,7 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, WorkerAddre
 
     public override long GetTimestamp() => cluster.Now.Ticks;
 
-    /// <summary>Returns the date. That of a later process is a little ahead, because a worker's start time is its incarnation.</summary>
+    /// <summary>Returns the virtual date, offset by the incarnation, because a worker uses its start time as its incarnation.</summary>
     public override DateTimeOffset GetUtcNow() => DateTimeOffset.UnixEpoch + cluster.Now + TimeSpan.FromTicks((long)incarnation);
 
     public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
@@ -57,7 +57,7 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, WorkerAddre
             throw new TransportException(new(FailureKind.ConnectTimedOut, $"{peer} did not accept a connection"));
         }
 
-        // There and back.
+        // One round trip.
         await cluster.Events.Until(cluster.Now + cluster.Network.Latency() + cluster.Network.Latency());
         VirtualHost? there = cluster.Host(to);
         bool isBlocked = cluster.IsBehindFirewall?.Invoke(to) is true;

@@ -14,7 +14,7 @@ internal sealed class VirtualWaiter(VirtualHost host) : IWaiter
 
     public void Changed() => _change.Resume();
 
-    /// <summary>Runs the simulation meanwhile, so that the other workers go on.</summary>
+    /// <summary>Runs the simulation while it waits, so that the other workers make progress.</summary>
     /// <exception cref="SimulationException">The condition can never hold, because nothing is left to happen.</exception>
     public ValueTask<bool> Block(Func<bool> holds, TimeSpan limit)
     {

@@ -9,12 +9,41 @@ using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp;
 
-/// <summary>
-/// Trains a TorchSharp model together with other workers. Call <see cref="UpdateSend"/> before each batch and
-/// <see cref="UpdateWait"/> after it. Parameters, running means and running variances are exchanged
-/// in their own element types and averaged in place (see <see cref="ModuleParameterSet"/>).
-/// </summary>
-/// <remarks>Not thread-safe: call it from one thread at a time.</remarks>
+/// <summary>Trains a TorchSharp model together with other workers by gossip averaging.</summary>
+/// <remarks>
+/// <para>
+/// The adapter plays the role of PyTorch's <c>DistributedDataParallel</c>, but it does not wrap the model, and it averages
+/// parameters instead of gradients. Call <see cref="UpdateSend"/> before each batch and <see cref="UpdateWait"/> after the
+/// optimizer step, or let <see cref="Step(Func{double})"/> make both calls. Call <see cref="FinalMerge"/> at the end.
+/// </para>
+/// <para>
+/// Parameters and running statistics are averaged in place, in their own element types (see
+/// <see cref="ModuleParameterSet"/>). Start all workers from the same weights, for example by using the same seed. Support
+/// for models on a GPU has not been tested on a real GPU.
+/// </para>
+/// <para>
+/// This class is not thread-safe.
+/// </para>
+/// </remarks>
+/// <example>
+/// <code>
+/// using var dpwa = new DpwaTorchAdapter(net, optimizer);
+/// foreach (int[] batch in dpwa.Batches(samples: 60_000, batchSize: 32, epochs: 10))
+/// {
+///     dpwa.Step(() =&gt;
+///     {
+///         using var scope = NewDisposeScope();
+///         Tensor rows = tensor(batch, int64);
+///         Tensor loss = nn.functional.cross_entropy(net.forward(inputs[rows]), labels[rows]);
+///         optimizer.zero_grad();
+///         loss.backward();
+///         optimizer.step();
+///         return loss.item&lt;float&gt;();
+///     });
+/// }
+/// dpwa.FinalMerge().Save("model.dat", path =&gt; net.save(path));
+/// </code>
+/// </example>
 public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
 {
     private readonly ModuleParameterSet _parameters;
@@ -23,17 +52,22 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     private double _lastLoss;
 
     /// <summary>
-    /// Joins the cluster, or trains alone if there is none. <see cref="WorkerInfo.Find"/> determines the worker's name
-    /// from the launcher: <c>dpwa run</c>, Slurm, <c>mpirun</c>, <c>torchrun</c> or Kubernetes. Prints the result as
-    /// one line to standard error.
+    /// Creates an adapter for a model and its optimizer, and joins the run that the launcher describes: <c>dpwa run</c>,
+    /// Slurm, <c>mpirun</c>, <c>torchrun</c> or Kubernetes.
     /// </summary>
-    /// <param name="net">The model, in its final types and shapes. The caller owns it and must keep it until the
-    /// adapter is disposed.</param>
-    /// <param name="optimizer">The model's optimizer. Its state, such as Adam's moments, is made valid after a NaN, and
-    /// averaged if the workers' data are non-IID. Pass it in all workers or in none.</param>
+    /// <remarks>
+    /// <see cref="WorkerInfo.Find"/> identifies the worker, and the result is logged to standard error. If there are no
+    /// other workers, the model trains alone.
+    /// </remarks>
+    /// <param name="net">The model, with its final shapes, element types and device. Do not dispose it before the adapter.</param>
+    /// <param name="optimizer">
+    /// The model's optimizer. Its state, such as Adam's moments, is repaired after a NaN, and is averaged if the data are
+    /// non-IID. Pass it on all workers or on none.
+    /// </param>
     /// <param name="torchOptions">Selects the tensors to exchange; null for the defaults.</param>
-    /// <exception cref="DpwaConfigurationException">The configuration is invalid, or does not determine which of its
-    /// workers this process is.</exception>
+    /// <exception cref="DpwaConfigurationException">
+    /// The configuration is invalid, or does not say which worker this process is.
+    /// </exception>
     /// <exception cref="DpwaBindException">The worker cannot listen on its address.</exception>
     /// <exception cref="ArgumentException">A tensor cannot be exchanged.</exception>
     public DpwaTorchAdapter(nn.Module net, OptimizerHelper optimizer, DpwaTorchOptions? torchOptions = null)
@@ -41,15 +75,12 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     {
     }
 
-    /// <summary>
-    /// Joins the cluster like <see cref="DpwaTorchAdapter(nn.Module, OptimizerHelper, DpwaTorchOptions)"/>, without
-    /// an optimizer.
-    /// </summary>
-    /// <param name="net">The model, in its final types and shapes. The caller owns it and must keep it until the
-    /// adapter is disposed.</param>
+    /// <summary>Creates an adapter for a model without its optimizer, and joins the run that the launcher describes.</summary>
+    /// <param name="net">The model, with its final shapes, element types and device. Do not dispose it before the adapter.</param>
     /// <param name="torchOptions">Selects the tensors to exchange; null for the defaults.</param>
-    /// <exception cref="DpwaConfigurationException">The configuration is invalid, or does not determine which of its
-    /// workers this process is.</exception>
+    /// <exception cref="DpwaConfigurationException">
+    /// The configuration is invalid, or does not say which worker this process is.
+    /// </exception>
     /// <exception cref="DpwaBindException">The worker cannot listen on its address.</exception>
     /// <exception cref="ArgumentException">A tensor cannot be exchanged.</exception>
     [OverloadResolutionPriority(1)] // Without it, the second argument could not be null.
@@ -59,8 +90,8 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     }
 
     /// <summary>
-    /// Joins the cluster like <see cref="DpwaTorchAdapter(nn.Module, OptimizerHelper, DpwaTorchOptions)"/>, with several
-    /// networks that are trained together, such as the two networks of a GAN.
+    /// Creates an adapter for several networks that are trained together, such as the generator and discriminator of a GAN,
+    /// and joins the run that the launcher describes.
     /// </summary>
     /// <param name="nets">The networks, in the same order in every worker. Their tensors are named <c>0.…</c>,
     /// <c>1.…</c> and so on.</param>
@@ -73,12 +104,11 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     }
 
     /// <summary>
-    /// Joins the cluster with a place that the program has already found, for example to select a GPU or to change the
-    /// options.
+    /// Creates an adapter from a <see cref="WorkerInfo"/>. Use it if you need the local rank before you create the model,
+    /// or want to change the options.
     /// </summary>
-    /// <param name="net">The model, in its final types and shapes. The caller owns it and must keep it until the
-    /// adapter is disposed.</param>
-    /// <param name="worker">The worker's place, from <see cref="WorkerInfo.Find"/>.</param>
+    /// <param name="net">The model, with its final shapes, element types and device. Do not dispose it before the adapter.</param>
+    /// <param name="worker">The worker's name, rank and configuration, from <see cref="WorkerInfo.Find"/>.</param>
     /// <param name="torchOptions">Selects the tensors to exchange; null for the defaults.</param>
     /// <exception cref="DpwaConfigurationException">The configuration or a filter is invalid.</exception>
     /// <exception cref="DpwaBindException">The worker cannot listen on its address.</exception>
@@ -88,12 +118,10 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     {
     }
 
-    /// <summary>Joins the cluster that a configuration file describes.</summary>
-    /// <param name="net">The model, in its final types and shapes. The caller owns it and must keep it until the
-    /// adapter is disposed.</param>
+    /// <summary>Creates an adapter for a named worker in a configuration file.</summary>
+    /// <param name="net">The model, with its final shapes, element types and device. Do not dispose it before the adapter.</param>
     /// <param name="name">The worker's name in the configuration.</param>
-    /// <param name="configFile">The path of a YAML configuration file. Files of the Python library dpwa work
-    /// too.</param>
+    /// <param name="configFile">The path of a YAML configuration file. Files of the original dpwa library are supported too.</param>
     /// <param name="torchOptions">Selects the tensors to exchange; null for the defaults.</param>
     /// <exception cref="DpwaConfigurationException">The configuration or a filter is invalid, or there is no worker
     /// with this name.</exception>
@@ -104,9 +132,8 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     {
     }
 
-    /// <summary>Joins the cluster of <paramref name="options"/>.</summary>
-    /// <param name="net">The model, in its final types and shapes. The caller owns it and must keep it until the
-    /// adapter is disposed.</param>
+    /// <summary>Creates an adapter for a named worker in <paramref name="options"/>.</summary>
+    /// <param name="net">The model, with its final shapes, element types and device. Do not dispose it before the adapter.</param>
     /// <param name="name">The worker's name in the configuration.</param>
     /// <param name="options">The configuration of the cluster.</param>
     /// <param name="torchOptions">Selects the tensors to exchange; null for the defaults.</param>
@@ -139,11 +166,12 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
         }
     }
 
-    /// <summary>The connection to the cluster. Use it to add and remove peers, for example.</summary>
+    /// <summary>The underlying connection. Use it to read the worker's status or to add and remove peers, for example.</summary>
     public DpwaConnection Connection { get; }
 
     /// <summary>
-    /// Occurs after each exchange, on the thread that trains. The sender is <see cref="Connection"/>.
+    /// Occurs at the end of each <see cref="UpdateWait"/> whose outcome is not <see cref="UpdateOutcome.Skipped"/>. The
+    /// sender is <see cref="Connection"/>.
     /// </summary>
     public event EventHandler<UpdateResult>? Exchanged
     {
@@ -154,7 +182,7 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// <inheritdoc cref="DpwaConnection.BatchSize"/>
     public int BatchSize(int usual) => Connection.BatchSize(usual);
 
-    /// <summary>The worker's share of the training data, for <see cref="ShardedSampler"/>.</summary>
+    /// <summary>This worker's rank and the world size, for <see cref="ShardedSampler"/>.</summary>
     public DataShard Shard => Connection.Shard;
 
     /// <summary>The rank of this worker, from 0 to <see cref="WorldSize"/> - 1.</summary>
@@ -166,9 +194,7 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// <summary>The names, shapes and types of the exchanged tensors.</summary>
     public ParameterLayout Layout => _parameters.Layout;
 
-    /// <summary>
-    /// The worker's clock. Each <c>UpdateSend</c> adds 1, and each exchange averages it with the peer's clock.
-    /// </summary>
+    /// <summary>The approximate mean number of steps that the workers have taken; see <see cref="DpwaConnection.Clock"/>.</summary>
     public double Clock => Connection.Clock;
 
     /// <inheritdoc cref="DpwaConnection.Progress"/>
@@ -192,12 +218,23 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
         Connection.OwnBatches(samples, batchSize, epochs, seed);
 
     /// <summary>
-    /// Lets a learning-rate scheduler follow the <see cref="Progress"/> of all workers, or without a plan the <see cref="Clock"/>,
-    /// so that fast and slow workers have the same rate.
-    /// <see cref="UpdateSend"/> steps it from now on: do not step it yourself.
+    /// Drives a learning-rate scheduler by the progress of the whole run, so that fast and slow workers use the same
+    /// learning rate.
     /// </summary>
-    /// <param name="scheduler">The scheduler, made for as many steps as the training has.</param>
-    /// <param name="stepsTaken">The number of steps that it has already taken, if you have restored it from a checkpoint.</param>
+    /// <remarks>
+    /// <see cref="UpdateSend"/> steps the scheduler, so do not call its <c>step</c> method yourself. The scheduler follows
+    /// <see cref="Progress"/> in a loop over <see cref="Steps"/> or <see cref="Batches"/>, and <see cref="Clock"/>
+    /// otherwise.
+    /// </remarks>
+    /// <param name="scheduler">The scheduler, configured for the average number of steps per worker.</param>
+    /// <param name="stepsTaken">The number of steps that the scheduler has already taken, if you restored it from a checkpoint.</param>
+    /// <example>
+    /// <code>
+    /// dpwa.Follow(optim.lr_scheduler.CosineAnnealingLR(optimizer, T_max: 20_000));
+    /// foreach (long step in dpwa.Steps(20_000))
+    ///     dpwa.Step(() =&gt; Train(NextBatch()));
+    /// </code>
+    /// </example>
     public void Follow(optim.lr_scheduler.LRScheduler scheduler, long stepsTaken = 0)
     {
         ArgumentNullException.ThrowIfNull(scheduler);
@@ -208,20 +245,26 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     public IReadOnlyList<PeerStatus> Peers => Connection.Peers;
 
     /// <summary>
-    /// Copies the model, clock and round of a peer that is already training, if there is one. Call it in a worker that
-    /// joins late, before its first <see cref="UpdateSend"/>. By default (<c>bootstrap: peer</c>), the first
-    /// <see cref="UpdateSend"/> does this if a peer has trained much longer.
+    /// Initializes the model, the clock and the step count from a peer that is already training (state transfer). Call it
+    /// before the first <see cref="UpdateSend"/>.
     /// </summary>
-    /// <param name="wait">The longest time to wait without any progress; null for the exchange deadline
-    /// (<see cref="DpwaOptions.DeadlineFor"/>).</param>
-    /// <exception cref="InvalidOperationException">The worker has already started to train.</exception>
+    /// <remarks>
+    /// You rarely need to call this method. By default, the first <see cref="UpdateSend"/> copies the model of a peer that
+    /// has trained much longer.
+    /// </remarks>
+    /// <param name="wait">
+    /// How long to wait while the transfer makes no progress, or null for the exchange deadline
+    /// (<see cref="DpwaOptions.DeadlineFor"/>).
+    /// </param>
+    /// <returns>The peer whose model was copied, or the reason why none was.</returns>
+    /// <exception cref="InvalidOperationException">Training has already started.</exception>
     public BootstrapResult Bootstrap(TimeSpan? wait = null) => Connection.Bootstrap(wait);
 
-    /// <summary>
-    /// Tells the worker that you have set the weights yourself, for example with <c>net.load</c> in a roll-back. Otherwise,
-    /// the change counts as a step of the training, and what peers have sent meanwhile is added to the loaded weights.
-    /// <see cref="TorchCheckpoint.Load"/> calls it if it gets the adapter.
-    /// </summary>
+    /// <summary>Notifies the worker that you have overwritten the weights, for example with <c>net.load</c> to roll back.</summary>
+    /// <remarks>
+    /// Without this call, the change counts as a training step, and pending updates from peers are added to the loaded
+    /// weights. <see cref="TorchCheckpoint.Load"/> calls it for you if you pass the adapter.
+    /// </remarks>
     public void WeightsLoaded()
     {
         _frozen.Forget();
@@ -229,14 +272,20 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
         _parameters.SearchNext();
     }
 
-    /// <summary>Starts a step, and an exchange with a peer in the background. Call it before each batch.</summary>
-    /// <param name="loss">The last known loss. Some methods for the mixing factor use it.</param>
+    /// <summary>Starts a training step and an exchange with a peer in the background. Call it before the forward pass.</summary>
+    /// <remarks>
+    /// With gradient accumulation, call <see cref="UpdateSend"/> and <see cref="UpdateWait"/> once per optimizer step.
+    /// </remarks>
+    /// <param name="loss">
+    /// The loss of the previous step, or 0 before the first step. Only the method <c>dpwa</c> can use it for the mixing
+    /// factor.
+    /// </param>
     public void UpdateSend(double loss)
     {
         Connection.UpdateSend(loss);
         WarnOfFrozen(_frozen.Step());
 
-        // The clock already counts the step that begins. The tolerance covers the rounding of the progress.
+        // The clock already includes the step that is starting. The tolerance covers rounding errors in the progress.
         double taken = Progress is null ? Clock - 1 : Connection.ScheduleStep + 1e-6;
         foreach (ref (optim.lr_scheduler.LRScheduler Scheduler, long Steps) schedule in CollectionsMarshal.AsSpan(_schedules))
         {
@@ -246,28 +295,33 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     }
 
     /// <summary>
-    /// Shares what the model has learned and applies the results of exchanges, on the calling thread. Call it after
-    /// each batch and its optimizer step. It never throws because of a peer, and never takes longer than the exchange
-    /// deadline.
+    /// Ends a training step: publishes this worker's update and applies the results of completed exchanges to the model.
+    /// Call it after <c>optimizer.step()</c>.
     /// </summary>
     /// <param name="loss">The loss of the batch.</param>
+    /// <returns>The outcome of the exchange. A failure of a peer is reported here and never thrown.</returns>
     public UpdateResult UpdateWait(double loss) => Connection.UpdateWait(loss);
 
     /// <summary>
-    /// Does the same as <see cref="UpdateWait"/> without blocking a thread while it waits. The parameters are averaged
-    /// on the thread that continues.
+    /// Ends a training step like <see cref="UpdateWait"/>, but waits asynchronously. The model may be updated on another
+    /// thread.
     /// </summary>
     /// <param name="loss">The loss of the batch.</param>
-    /// <param name="ct">Stops waiting. The model is then unchanged.</param>
+    /// <param name="ct">Cancels the wait but not the exchange. The next call continues to wait for it.</param>
+    /// <returns>The outcome of the exchange.</returns>
     /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
     public ValueTask<UpdateResult> UpdateWaitAsync(double loss, CancellationToken ct = default) => Connection.UpdateWaitAsync(loss, ct);
 
     /// <summary>
-    /// Runs a whole step: <see cref="UpdateSend"/> with the loss of the previous step (0 in the first one), the batch,
-    /// and <see cref="UpdateWait"/> with its loss. If <paramref name="train"/> throws, nothing is averaged, and the
-    /// next step continues the exchange.
+    /// Runs one training step: calls <see cref="UpdateSend"/>, then <paramref name="train"/>, then
+    /// <see cref="UpdateWait"/>.
     /// </summary>
-    /// <param name="train">Trains on one batch, including the optimizer step, and returns the loss.</param>
+    /// <remarks>
+    /// If <paramref name="train"/> throws, the model is not averaged in this step, and the exchange continues in the next
+    /// one.
+    /// </remarks>
+    /// <param name="train">A function that trains on one batch, including the optimizer step, and returns the loss.</param>
+    /// <returns>The outcome of the exchange.</returns>
     public UpdateResult Step(Func<double> train)
     {
         ArgumentNullException.ThrowIfNull(train);
@@ -278,8 +332,9 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
         return result;
     }
 
-    /// <summary>Does the same as <see cref="Step(Func{double})"/> without a loss, which the default method only displays.</summary>
-    /// <param name="train">Trains on one batch, including the optimizer step.</param>
+    /// <summary>Runs one training step without reporting a loss. The default method needs the loss only for monitoring.</summary>
+    /// <param name="train">A function that trains on one batch, including the optimizer step.</param>
+    /// <returns>The outcome of the exchange.</returns>
     public UpdateResult Step(Action train)
     {
         ArgumentNullException.ThrowIfNull(train);
@@ -289,12 +344,26 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     }
 
     /// <summary>
-    /// Replaces the model with the average of all workers' models at the end of a run. Every worker calls this once,
-    /// after its last <see cref="UpdateWait"/>. A worker whose model is not finite keeps it and logs why.
+    /// Ends training on this worker and replaces its model with the final model of the run: the mean of the workers' last
+    /// models.
     /// </summary>
-    /// <param name="loss">The last loss.</param>
-    /// <param name="wait">The longest time to wait for workers that are still training. Null: ten minutes after <see cref="Steps"/>,
-    /// <see cref="Batches"/> or <see cref="EndTraining"/>; otherwise, <see cref="DpwaOptions.DeadlineFor"/>.</param>
+    /// <remarks>
+    /// Call this method once on every worker, after the last <see cref="UpdateWait"/>. It waits for workers that are still
+    /// training, but not for failed ones. Stale models and outliers are left out of the mean. If this worker's model cannot
+    /// be merged because it is not finite, the worker keeps it and logs the reason.
+    /// </remarks>
+    /// <param name="loss">The last loss. It does not affect the result.</param>
+    /// <param name="wait">
+    /// How long to wait for workers that are still training. With null, the wait is ten minutes if a loop over
+    /// <see cref="Steps"/> or <see cref="Batches"/> is complete or the run was stopped, unlimited if that loop is not
+    /// complete, and the exchange deadline (<see cref="DpwaOptions.DeadlineFor"/>) without such a loop.
+    /// </param>
+    /// <returns>The result, with which you save the final model exactly once.</returns>
+    /// <example>
+    /// <code>
+    /// dpwa.FinalMerge().Save("model.dat", path =&gt; net.save(path));
+    /// </code>
+    /// </example>
     public MergeResult FinalMerge(double loss = 0, TimeSpan? wait = null)
     {
         WarnOfFrozen(_frozen.Changed());
@@ -302,14 +371,14 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
         return Connection.FinalMerge(loss, wait);
     }
 
-    /// <summary>Leaves the cluster. The model keeps its parameters.</summary>
+    /// <summary>Notifies the peers that this worker is leaving, and closes its connections. The model remains usable.</summary>
     public void Dispose()
     {
         Connection.Dispose();
         _parameters.Dispose();
     }
 
-    /// <summary>Leaves the cluster. The model keeps its parameters.</summary>
+    /// <summary>Notifies the peers that this worker is leaving, and closes its connections. The model remains usable.</summary>
     public async ValueTask DisposeAsync()
     {
         await Connection.DisposeAsync().ConfigureAwait(false);

@@ -8,8 +8,8 @@ namespace Dpwa.TorchSharp;
 public enum FrozenParameters
 {
     /// <summary>
-    /// Frozen parameters are exchanged, as in the Python library dpwa. Workers whose frozen layers started from
-    /// different values become equal, and you may unfreeze layers during training.
+    /// Frozen parameters are exchanged, as in the original dpwa library. Use this if you unfreeze layers during training,
+    /// or if frozen layers start from different values.
     /// </summary>
     Include,
 
@@ -21,32 +21,34 @@ public enum FrozenParameters
 }
 
 /// <summary>
-/// Selects the tensors of a model that are exchanged. All workers need the same selection; exchanges between different
-/// selections are rejected.
+/// Selects which tensors of a model are exchanged. All workers must use the same selection, or their exchanges are
+/// rejected.
 /// </summary>
 public sealed class DpwaTorchOptions
 {
     /// <summary>
-    /// Globs for the names of the tensors to exchange, as in <c>named_parameters()</c>, and of running means and
-    /// variances, as in <c>named_buffers()</c>. <c>*</c> matches any characters, including dots, and <c>?</c> matches one.
-    /// Empty by default, which selects all of them. A glob that does not end with <c>*</c> also selects other buffers with
-    /// floating-point elements, such as a codebook: <c>["*", "*.codebook"]</c>.
+    /// Glob patterns for the names of the tensors to exchange. The default is empty, which selects all parameters and
+    /// running statistics.
     /// </summary>
+    /// <remarks>
+    /// Names are those of <c>named_parameters()</c> and <c>named_buffers()</c>. <c>*</c> matches any characters, including
+    /// dots, and <c>?</c> matches one character. To average another floating-point buffer, such as a codebook, add a
+    /// pattern for it that does not end with <c>*</c>: <c>["*", "*.codebook"]</c>.
+    /// </remarks>
     public IReadOnlyList<string> Include { get; init; } = [];
 
     /// <summary>
-    /// Globs for the names of tensors to exclude. They take precedence over <see cref="Include"/>. Empty by default.
+    /// Glob patterns for the names of tensors to exclude. They take precedence over <see cref="Include"/>. The default is
+    /// empty.
     /// </summary>
     public IReadOnlyList<string> Exclude { get; init; } = [];
 
     /// <summary>
-    /// Specifies whether frozen parameters are exchanged. The default is <see cref="FrozenParameters.Exclude"/>: they
-    /// usually do not change, so sending them would only cost traffic. A warning says if they do.
+    /// Specifies whether frozen parameters are exchanged. The default is <see cref="FrozenParameters.Exclude"/>, which
+    /// saves bandwidth. The adapter logs a warning if an excluded parameter changes.
     /// </summary>
     public FrozenParameters FrozenParameters { get; init; } = FrozenParameters.Exclude;
 
-    /// <summary>
-    /// The model's optimizer, for constructors without an argument for it. The default is null.
-    /// </summary>
+    /// <summary>The model's optimizer, for the constructors that have no optimizer parameter. The default is null.</summary>
     public OptimizerHelper? Optimizer { get; init; }
 }

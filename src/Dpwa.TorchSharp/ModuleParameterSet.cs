@@ -8,18 +8,22 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp;
 
 /// <summary>
-/// The live parameters of a TorchSharp module, its running means and variances, and the state of its optimizer.
-/// Contiguous tensors in host memory are read and averaged in place; of others (on a device, or not in row-major order),
-/// the ranges that are needed are copied through host memory, which is allocated at their first use. Gradients and random
-/// number generators are not changed, and no tensor of the module or of the optimizer is created or replaced.
+/// Exposes the parameters and running statistics of a TorchSharp module, and the state of its optimizer, as an
+/// <see cref="IParameterSet"/>. <see cref="DpwaTorchAdapter"/> creates one for you.
 /// </summary>
 /// <remarks>
-/// The model may change during the training: tensors that the module replaces are found again by their names. A warning
-/// names those that cannot be averaged with the peers, because they are new or have another shape.
 /// <para>
-/// Not thread-safe, like the module. Averaging changes parameters without autograd's knowledge. Do it between an
-/// optimizer step and the next forward pass, as <c>UpdateWait</c> does; between forward and backward the gradients
-/// would be wrong.
+/// Contiguous CPU tensors are averaged in place. Other tensors, such as those on a GPU, are <i>staged</i>: the required
+/// ranges are copied through a host buffer, which is allocated on first use. Gradients and random number generators are not
+/// modified, and no tensor of the module or the optimizer is created or replaced.
+/// </para>
+/// <para>
+/// If the module replaces a tensor during training, the new tensor is found by its name. A warning lists tensors that
+/// cannot be averaged because they are new or have changed shape.
+/// </para>
+/// <para>
+/// This class is not thread-safe. Averaging bypasses autograd, so it must happen between the optimizer step and the next
+/// forward pass. Between the forward and backward passes, it would make the gradients wrong.
 /// </para>
 /// </remarks>
 public sealed class ModuleParameterSet : IParameterSet, IDisposable
@@ -42,7 +46,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     private int _loads;
     private bool _hasWarnedOfSelection, _hasWarnedOfOptimizer, _disposed;
 
-    /// <summary>Binds the parameters and running statistics of <paramref name="net"/>.</summary>
+    /// <summary>Creates a parameter set for the parameters and running statistics of <paramref name="net"/>.</summary>
     /// <param name="net">The model. The caller owns it and must keep it until this object is disposed.</param>
     /// <param name="options">Selects the tensors to exchange; null for the defaults.</param>
     /// <exception cref="DpwaConfigurationException">A filter matches no tensor, or the filters select none.</exception>
@@ -90,7 +94,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     /// <inheritdoc/>
     public ParameterLayout Layout => _segments.Layout;
 
-    /// <summary>true if any tensor is averaged in a copy instead of its own memory; otherwise, false.</summary>
+    /// <summary>true if any tensor is staged through a host buffer instead of being averaged in place; otherwise, false.</summary>
     public bool IsStaged => Array.Exists(_bound, tensor => tensor.IsStaged) || Array.Exists(_state, state => state.Bound.IsStaged);
 
     /// <summary>The names of the parameters that are not averaged only because they were frozen.</summary>
@@ -113,14 +117,14 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     /// <summary>Waits until the GPUs that hold tensors of the module have finished their work.</summary>
     public void Synchronize() => Staging.AwaitKernels();
 
-    /// <summary>Loads all tensors; see <see cref="Load(ReadOnlySpan{TensorRange})"/>.</summary>
+    /// <summary>Prepares all tensors for access, and copies staged tensors to the host.</summary>
     public void Load() => Load(_whole);
 
     /// <summary>
-    /// Finds the present memory of the tensors in the ranges, also after the module has replaced them, and copies the ranges of staged
-    /// tensors to the host.
+    /// Prepares ranges of the tensors for access, and copies them to the host if they are staged. Tensors that the module
+    /// has replaced are found again.
     /// </summary>
-    /// <param name="ranges">The parts, in ascending order and without overlaps.</param>
+    /// <param name="ranges">The ranges, in ascending order and without overlaps.</param>
     public void Load(ReadOnlySpan<TensorRange> ranges)
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
@@ -145,7 +149,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     public void Store() => Store(_whole);
 
     /// <summary>Copies ranges of staged tensors back to the module.</summary>
-    /// <param name="ranges">The parts, in ascending order and without overlaps. The last load must have covered them.</param>
+    /// <param name="ranges">The ranges, in ascending order and without overlaps. The last load must have included them.</param>
     public void Store(ReadOnlySpan<TensorRange> ranges)
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
@@ -244,8 +248,8 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
                 continue;
             }
 
-            // Peers may still train this tensor. They continue to average with its last elements.
-            // One that has been tied to another tensor is not removed.
+            // Peers may still train this tensor, so its last values stay available to them. A tensor that is now tied to
+            // another one does not count as removed.
             if (now is not null || (_net.get_parameter(info.Name) ?? _net.get_buffer(info.Name)) is null)
                 changes.Add(now is null ? $"{info.Name} (removed)" : $"{info.Name} (another shape)");
             isBound = false;
@@ -263,7 +267,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
             (log, names) => log.UnfrozenParameters(names));
     }
 
-    /// <summary>Warns of tensors, each of them once.</summary>
+    /// <summary>Logs a warning for the tensors that have not been reported yet.</summary>
     private void Report(IEnumerable<string> tensors, Action<ILogger, string> warn)
     {
         string[] news = [.. tensors.Where(_reported.Add)];

@@ -7,26 +7,40 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp;
 
 /// <summary>
-/// Saves a model, its optimizer, its worker's state and torch's random state in one file, and loads them to resume
-/// training. Without peers, training resumes bit for bit. <see cref="DpwaCheckpoint"/> describes the format; the
-/// model's tensors have their <c>state_dict()</c> names and types.
+/// Saves a model, its optimizer, the worker's training state and torch's CPU random state to one checkpoint file, and loads
+/// them to resume training.
 /// </summary>
 /// <remarks>
-/// Save and load between <c>UpdateWait</c> and the next <c>UpdateSend</c>, on the thread that trains. Restore
-/// learning-rate schedulers and the order of the data yourself; keep what they need, such as the epoch, in the notes.
-/// The random state of GPUs is not saved, because TorchSharp has no access to it.
+/// <para>
+/// A checkpoint is a safetensors file in which the model's tensors have their <c>state_dict()</c> names and types. Saving
+/// is atomic, and a worker without peers resumes bit for bit. See <see cref="DpwaCheckpoint"/>.
+/// </para>
+/// <para>
+/// Save and load on the training thread, between <c>UpdateWait</c> and the next <c>UpdateSend</c>. The checkpoint includes
+/// the progress of <c>Steps</c> and <c>Batches</c>, but not the state of learning-rate schedulers or of your own data
+/// loader: store what those need in the notes. The random state of GPUs is not saved, because TorchSharp does not expose
+/// it.
+/// </para>
 /// </remarks>
+/// <example>
+/// <code>
+/// string path = $"checkpoints/{dpwa.Connection.Status.Name}.safetensors";
+/// if (File.Exists(path))
+///     TorchCheckpoint.Load(path, net, optimizer, dpwa);
+///
+/// // Later, between two steps:
+/// TorchCheckpoint.Save(path, net, optimizer, dpwa);
+/// </code>
+/// </example>
 public static class TorchCheckpoint
 {
-    /// <summary>Saves to a file. An existing file is replaced only after the new one is completely on disk.</summary>
+    /// <summary>Saves a checkpoint. An existing file is replaced only after the new one has been flushed to disk.</summary>
     /// <param name="path">The path of the file. Missing folders are created.</param>
     /// <param name="net">The model. All parameters and buffers are saved, including those that are not
     /// exchanged.</param>
-    /// <param name="optimizer">The model's optimizer, saved with the options of its groups; null to save none.</param>
-    /// <param name="adapter">The worker, to save its clock, round and push-sum weight; null to save none of
-    /// them.</param>
-    /// <param name="notes">Your own texts by name, such as the epoch. Names that begin with <c>dpwa.</c> are
-    /// reserved.</param>
+    /// <param name="optimizer">The optimizer, whose state and parameter group options are saved, or null.</param>
+    /// <param name="adapter">The adapter whose training state (clock, step count and progress) is saved, or null.</param>
+    /// <param name="notes">Your own metadata, such as the epoch. Keys that start with <c>dpwa.</c> are reserved.</param>
     /// <exception cref="ArgumentException">A tensor cannot be stored because it is complex, sparse or without values,
     /// or a name is used twice.</exception>
     /// <exception cref="DpwaCheckpointException">The file cannot be written. An existing file is unchanged.</exception>
@@ -42,24 +56,29 @@ public static class TorchCheckpoint
     }
 
     /// <summary>
-    /// Loads a file from <see cref="Save"/> into a model and an optimizer of the same kind, in place: no tensor of the
-    /// model is replaced. Returns the notes.
+    /// Loads a checkpoint into a model and an optimizer of the same kind as the saved ones. The model's tensors are
+    /// overwritten in place.
     /// </summary>
-    /// <param name="path">The file.</param>
+    /// <param name="path">The path of the checkpoint.</param>
     /// <param name="net">The model to load into.</param>
     /// <param name="optimizer">The optimizer to load into; null if none was saved. Its options, such as the learning
     /// rate, are loaded too.</param>
-    /// <param name="adapter">The worker of the model; null if there is none. Before its first <c>UpdateSend</c>, it resumes
-    /// with its saved state. Later, the model rolls back, and the worker keeps its clock.</param>
-    /// <exception cref="DpwaCheckpointException">The file is missing, damaged, or does not fit; the message names every
-    /// tensor that differs. Nothing was changed.</exception>
+    /// <param name="adapter">
+    /// The model's adapter, or null. Before its first <c>UpdateSend</c>, the worker resumes from the saved training state.
+    /// After it, only the model and the optimizer are rolled back, and the worker keeps its clock.
+    /// </param>
+    /// <returns>The notes that were saved with the checkpoint.</returns>
+    /// <exception cref="DpwaCheckpointException">
+    /// The file is missing, is damaged or does not match the model. The message lists the differences. Nothing was changed.
+    /// </exception>
     public static IReadOnlyDictionary<string, string> Load(
         string path, nn.Module net, OptimizerHelper? optimizer = null, DpwaTorchAdapter? adapter = null)
     {
         ArgumentNullException.ThrowIfNull(net);
         using var file = new CheckpointFile(path);
 
-        // With an earlier clock, a worker that rolls back would take over the model that it has just left.
+        // A worker that rolls back keeps its clock. Otherwise, it would look stale and copy the discarded model back from a
+        // peer.
         WorkerState? worker = adapter is { Connection.HasBegun: false } ? WorkerTexts.Read(file) : null;
         SavedOptimizer? saved = optimizer is null ? null : new(optimizer, net);
         TorchTensors.CheckRandom(file);
@@ -72,13 +91,15 @@ public static class TorchCheckpoint
     }
 
     /// <summary>
-    /// Loads only the model, for evaluation or inference, and skips everything else in the file. Returns the notes.
-    /// If the model has an adapter, call <see cref="DpwaTorchAdapter.WeightsLoaded"/> afterwards.
+    /// Loads only the model from a checkpoint, for evaluation or inference. If the model has an adapter, call
+    /// <see cref="DpwaTorchAdapter.WeightsLoaded"/> afterwards.
     /// </summary>
-    /// <param name="path">The file.</param>
+    /// <param name="path">The path of the checkpoint.</param>
     /// <param name="net">The model to load into.</param>
-    /// <exception cref="DpwaCheckpointException">The file is missing, damaged, or of another model. Nothing was
-    /// changed.</exception>
+    /// <returns>The notes that were saved with the checkpoint.</returns>
+    /// <exception cref="DpwaCheckpointException">
+    /// The file is missing, is damaged or belongs to a different model. Nothing was changed.
+    /// </exception>
     public static IReadOnlyDictionary<string, string> LoadModel(string path, nn.Module net)
     {
         ArgumentNullException.ThrowIfNull(net);

@@ -22,12 +22,15 @@ public static partial class TorchLoader
     private const string Binding = "libLibTorchSharp.so";
 
     /// <summary>
-    /// TorchSharp's library is linked with gcc 13, but needs nothing new of it. <c>std::condition_variable::wait</c> got a
-    /// new version (GLIBCXX_3.4.30) because its exception specification changed. <c>std::ios_base_library_init()</c>
-    /// (GLIBCXX_3.4.32) only marks that the library initializes the standard streams, which older libraries do in each
-    /// object file; <c>std::get_terminate()</c> has no arguments and no effects either. So these names, and the hashes of
-    /// the versions with the flags after them, are replaced with older ones of the same length.
+    /// The patches that let TorchSharp's library load with an older libstdc++. Each replaces a symbol name or version hash
+    /// with an older one of the same length.
     /// </summary>
+    /// <remarks>
+    /// The library is linked with gcc 13 but uses none of its features. <c>std::condition_variable::wait</c> has a new
+    /// version (GLIBCXX_3.4.30) only because its exception specification changed. <c>std::ios_base_library_init()</c>
+    /// (GLIBCXX_3.4.32) is only a marker, so <c>std::get_terminate()</c>, which also has no arguments and no effects, can
+    /// replace it.
+    /// </remarks>
     private static readonly (byte[] Newer, byte[] Older)[] Replacements =
     [
         ([.. "\0GLIBCXX_3.4.30\0"u8], [.. "\0GLIBCXX_3.4.11\0"u8]),
@@ -58,7 +61,7 @@ public static partial class TorchLoader
     internal static void Initialize() => Install();
 
     /// <summary>Changes the library in place, so that it works with gcc 11.</summary>
-    /// <exception cref="InvalidDataException">It is another library than the one that this class knows.</exception>
+    /// <exception cref="InvalidDataException">The library is not the version that this class can patch.</exception>
     internal static void Patch(Span<byte> library)
     {
         foreach ((byte[] newer, byte[] older) in Replacements)
@@ -102,7 +105,7 @@ public static partial class TorchLoader
             using SafeFileHandle copy = Memfd.Create(Binding, library.Length);
             RandomAccess.Write(copy, library, 0);
 
-            // Finds all functions now, so that a library with other needs fails here and not in the training.
+            // Resolve all symbols now (RTLD_NOW), so that a missing one fails here instead of during training.
             const int now = 2;
             nint loaded = Open($"/proc/self/fd/{copy.DangerousGetHandle()}", now);
             return loaded != 0 ? loaded : throw new DllNotFoundException(Marshal.PtrToStringUTF8(LastError()));

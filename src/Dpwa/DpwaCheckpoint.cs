@@ -4,26 +4,27 @@ using Dpwa.Replicas;
 
 namespace Dpwa;
 
-/// <summary>
-/// Saves a worker and its parameters to a file, and restores them. Without peers, training then continues bit for bit
-/// as if it had not been interrupted. The file is in the safetensors format, so Python can read the tensors. It
-/// contains its SHA-256 checksum and is rejected if it is damaged. It replaces an earlier file only when it is complete
-/// and on the disk, so a crash or a full disk never leaves a broken one.
-/// </summary>
+/// <summary>Saves a worker's parameters and training state to a checkpoint file, and loads them to resume training.</summary>
 /// <remarks>
-/// For TorchSharp models and their optimizers, use <c>Dpwa.TorchSharp.TorchCheckpoint</c>. Save between
-/// <c>UpdateWait</c> and the next <c>UpdateSend</c>.
+/// <para>
+/// A checkpoint is a safetensors file, so you can read its tensors in Python. It contains a SHA-256 checksum, and a damaged
+/// file is rejected. Saving is atomic: an existing file is replaced only after the new one has been flushed to disk. A
+/// worker without peers resumes bit for bit.
+/// </para>
+/// <para>
+/// Save between <c>UpdateWait</c> and the next <c>UpdateSend</c>. For a TorchSharp model and its optimizer, use
+/// <c>Dpwa.TorchSharp.TorchCheckpoint</c>.
+/// </para>
 /// </remarks>
 public static class DpwaCheckpoint
 {
-    /// <summary>Saves a worker with a flat vector of parameters.</summary>
-    /// <param name="path">The file. Missing folders are created.</param>
-    /// <param name="connection">The worker.</param>
+    /// <summary>Saves a flat parameter vector and the worker's training state.</summary>
+    /// <param name="path">The path of the checkpoint. Missing folders are created.</param>
+    /// <param name="connection">The worker's connection.</param>
     /// <param name="parameters">The worker's parameters.</param>
-    /// <param name="notes">Your own texts by name, such as the epoch. Names that start with <c>dpwa.</c> are
-    /// reserved.</param>
-    /// <exception cref="ArgumentException">A note has a reserved name or no text.</exception>
-    /// <exception cref="DpwaCheckpointException">The file cannot be written. An earlier one is unchanged.</exception>
+    /// <param name="notes">Your own metadata, such as the epoch. Keys that start with <c>dpwa.</c> are reserved.</param>
+    /// <exception cref="ArgumentException">A note has a reserved key or a null value.</exception>
+    /// <exception cref="DpwaCheckpointException">The file cannot be written. An existing file is unchanged.</exception>
     public static void Save(
         string path, DpwaConnection connection, ReadOnlyMemory<float> parameters, IReadOnlyDictionary<string, string>? notes = null)
     {
@@ -31,14 +32,13 @@ public static class DpwaCheckpoint
         CheckpointFile.Write(path, [Flat(MemoryMarshal.AsMemory(parameters))], WorkerTexts.Of(connection.ExportState()), notes);
     }
 
-    /// <summary>Saves a worker with its parameter set.</summary>
-    /// <param name="path">The file. Missing folders are created.</param>
-    /// <param name="connection">The worker.</param>
-    /// <param name="notes">Your own texts by name, such as the epoch. Names that start with <c>dpwa.</c> are
-    /// reserved.</param>
-    /// <exception cref="ArgumentException">A note has a reserved name or no text.</exception>
+    /// <summary>Saves the connection's parameter set and the worker's training state.</summary>
+    /// <param name="path">The path of the checkpoint. Missing folders are created.</param>
+    /// <param name="connection">The worker's connection.</param>
+    /// <param name="notes">Your own metadata, such as the epoch. Keys that start with <c>dpwa.</c> are reserved.</param>
+    /// <exception cref="ArgumentException">A note has a reserved key or a null value.</exception>
     /// <exception cref="InvalidOperationException">The connection has no parameter set.</exception>
-    /// <exception cref="DpwaCheckpointException">The file cannot be written. An earlier one is unchanged.</exception>
+    /// <exception cref="DpwaCheckpointException">The file cannot be written. An existing file is unchanged.</exception>
     public static void Save(string path, DpwaConnection connection, IReadOnlyDictionary<string, string>? notes = null)
     {
         IParameterSet set = SetOf(connection);
@@ -47,38 +47,43 @@ public static class DpwaCheckpoint
         CheckpointFile.Write(path, LiveTensor.Of(set), WorkerTexts.Of(state), notes);
     }
 
-    /// <summary>
-    /// Loads a file of
-    /// <see cref="Save(string, DpwaConnection, ReadOnlyMemory{float}, IReadOnlyDictionary{string, string})"/>, and returns
-    /// the notes. Before the worker's first <c>UpdateSend</c>, it resumes with its saved state. Later, the parameters roll back,
-    /// and the worker keeps its clock.
-    /// </summary>
-    /// <param name="path">The file.</param>
-    /// <param name="connection">The worker.</param>
-    /// <param name="parameters">Receives the parameters; its length must be that of the saved ones.</param>
-    /// <exception cref="DpwaCheckpointException">The file does not exist, is damaged or does not fit. Nothing was
-    /// changed, unless the disk failed after the file had been verified;
-    /// <see cref="DpwaCheckpointException.IsTransient"/> is true then.</exception>
+    /// <summary>Loads a checkpoint into a flat parameter vector.</summary>
+    /// <remarks>
+    /// Before the first <c>UpdateSend</c>, this resumes training: the worker's clock and progress are restored too. After
+    /// it, only the parameters are rolled back, and the worker keeps its clock.
+    /// </remarks>
+    /// <param name="path">The path of the checkpoint.</param>
+    /// <param name="connection">The worker's connection.</param>
+    /// <param name="parameters">Receives the parameters. It must have the same length as the saved vector.</param>
+    /// <returns>The notes that were saved with the checkpoint.</returns>
+    /// <exception cref="DpwaCheckpointException">
+    /// The file does not exist, is damaged or does not match the vector. Nothing was changed, unless a read error occurred
+    /// after the file had been verified. In that case, <see cref="DpwaCheckpointException.IsTransient"/> is true.
+    /// </exception>
     public static IReadOnlyDictionary<string, string> Load(string path, DpwaConnection connection, Memory<float> parameters)
     {
         ArgumentNullException.ThrowIfNull(connection);
         return Load(path, connection, [Flat(parameters)]);
     }
 
-    /// <summary>
-    /// Loads a worker with its parameter set, to resume or to roll back as with a vector. Returns the notes.
-    /// </summary>
-    /// <param name="path">The file.</param>
-    /// <param name="connection">The worker.</param>
-    /// <exception cref="DpwaCheckpointException">The file does not exist, is damaged or belongs to another model.
-    /// Nothing was changed, unless the disk failed after the file had been verified;
-    /// <see cref="DpwaCheckpointException.IsTransient"/> is true then.</exception>
+    /// <summary>Loads a checkpoint into the connection's parameter set.</summary>
+    /// <remarks>
+    /// Before the first <c>UpdateSend</c>, this resumes training: the worker's clock and progress are restored too. After
+    /// it, only the parameters are rolled back, and the worker keeps its clock.
+    /// </remarks>
+    /// <param name="path">The path of the checkpoint.</param>
+    /// <param name="connection">The worker's connection.</param>
+    /// <returns>The notes that were saved with the checkpoint.</returns>
+    /// <exception cref="DpwaCheckpointException">
+    /// The file does not exist, is damaged or belongs to a different model. Nothing was changed, unless a read error
+    /// occurred after the file had been verified. In that case, <see cref="DpwaCheckpointException.IsTransient"/> is true.
+    /// </exception>
     /// <exception cref="InvalidOperationException">The connection has no parameter set.</exception>
     public static IReadOnlyDictionary<string, string> Load(string path, DpwaConnection connection)
     {
         IParameterSet set = SetOf(connection);
 
-        // A set that copies its tensors finds their memory in Load.
+        // A set that stages its tensors only allocates their host memory in Load.
         set.Load();
         IReadOnlyDictionary<string, string> notes = Load(path, connection, [.. LiveTensor.Of(set)]);
         set.Store();

@@ -1,8 +1,8 @@
 namespace Dpwa;
 
 /// <summary>
-/// The base class of this library's exceptions. They report problems with the configuration, the worker's own address
-/// and checkpoints. Failures of peers never throw.
+/// The base class of the exceptions that Dpwa throws for an invalid configuration, an unusable listening address or a
+/// checkpoint error. A failure of a peer never causes an exception.
 /// </summary>
 public abstract class DpwaException : Exception
 {
@@ -14,7 +14,7 @@ public abstract class DpwaException : Exception
     /// <summary>true if a retry may succeed; otherwise, false.</summary>
     public abstract bool IsTransient { get; }
 
-    /// <summary>Returns the message without a stack trace, which would not help to solve such a problem.</summary>
+    /// <summary>Returns the message without a stack trace, because the cause lies outside the code.</summary>
     public override string ToString() => Message;
 }
 
@@ -39,7 +39,7 @@ public sealed class DpwaConfigurationException : DpwaException
 /// <param name="File">The file, or null if the configuration does not come from one.</param>
 /// <param name="Line">The line, from 1; 0 if unknown.</param>
 /// <param name="Column">The column, from 1; 0 if unknown.</param>
-/// <param name="Message">One sentence: what is wrong and how to fix it.</param>
+/// <param name="Message">A description of the error and how to fix it.</param>
 public sealed record ConfigurationError(string? File, int Line, int Column, string Message)
 {
     /// <summary>
@@ -81,6 +81,6 @@ public sealed class DpwaCheckpointException : DpwaException
     public DpwaCheckpointException(string message, Exception? inner = null, bool isTransient = false)
         : base(message, inner) => IsTransient = isTransient;
 
-    /// <summary>true if the system failed, for example with a full disk; false if the file is invalid.</summary>
+    /// <summary>true for an I/O error, such as a full disk; false if the file is missing or invalid.</summary>
     public override bool IsTransient { get; }
 }

@@ -3,23 +3,26 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Dpwa;
 
-/// <summary>The choice of a worker whose peer has trained much longer.</summary>
+/// <summary>
+/// Specifies whether a worker copies a peer's model (state transfer) when its own is far behind, for example after joining
+/// late.
+/// </summary>
 public enum BootstrapSource
 {
-    /// <summary>It averages with the peer, as always.</summary>
+    /// <summary>The worker never copies a model automatically. It averages with the peer, however far behind it is.</summary>
     None,
 
-    /// <summary>It takes over the peer's model. This is the default.</summary>
+    /// <summary>The worker replaces its model with the peer's. This is the default.</summary>
     Peer,
 
     /// <summary>
-    /// The same, and workers that start together from different weights take over those of the first worker when they meet, as with
-    /// PyTorch's DistributedDataParallel.
+    /// Like <see cref="Peer"/>. In addition, workers that start together with different weights copy the first worker's
+    /// weights, as with PyTorch's <c>DistributedDataParallel</c>.
     /// </summary>
     First,
 }
 
-/// <summary>How parameters travel to a peer that fetches them.</summary>
+/// <summary>Specifies how parameters are transferred between workers.</summary>
 public enum TransportChoice
 {
     /// <summary>
@@ -30,14 +33,28 @@ public enum TransportChoice
     /// <summary>TCP only.</summary>
     Tcp,
 
-    /// <summary>Shared memory only. An exchange with a peer that cannot be read that way fails.</summary>
+    /// <summary>Shared memory only. Exchanges fail with peers whose memory is not accessible, such as those on other hosts.</summary>
     SharedMemory,
 }
 
-/// <summary>
-/// The configuration of a cluster. The defaults are those of a configuration file. For the exchange of the Python library
-/// dpwa, set <see cref="Method"/> to <c>dpwa</c>.
-/// </summary>
+/// <summary>The configuration of a run: its workers, the gossip method, timeouts and encryption.</summary>
+/// <remarks>
+/// Most properties correspond to a key of <c>dpwa.yaml</c>, which their descriptions give in parentheses, and have the same
+/// default. Options are immutable: use a <c>with</c> expression to change them. To reproduce the original dpwa library, set
+/// <see cref="Method"/> to <c>dpwa</c>.
+/// </remarks>
+/// <example>
+/// Load a file and override a setting, or list the workers in code:
+/// <code>
+/// DpwaOptions loaded = DpwaOptions.Load("dpwa.yaml") with { ExchangeEvery = 10 };
+///
+/// var options = new DpwaOptions
+/// {
+///     Workers = [new("w1", "10.0.0.1", 23700), new("w2", "10.0.0.2", 23700)],
+/// };
+/// using var dpwa = new DpwaConnection("w1", options);
+/// </code>
+/// </example>
 public sealed record DpwaOptions
 {
     /// <summary>The maximum of <see cref="Ranks"/>.</summary>
@@ -45,7 +62,7 @@ public sealed record DpwaOptions
 
     private readonly Configuration.Overridable<double> _fetchProbability = new(1);
 
-    /// <summary>The workers, in the same order on all machines (<c>nodes</c>). The list is copied.</summary>
+    /// <summary>The workers, in rank order (<c>workers</c>). The order must be the same on all machines. The list is copied.</summary>
     public IReadOnlyList<WorkerAddress> Workers
     {
         get;
@@ -55,47 +72,56 @@ public sealed record DpwaOptions
     } = Configuration.ValueList<WorkerAddress>.Empty;
 
     /// <summary>
-    /// How workers find each other at run time (<c>members</c>). Null: <see cref="Workers"/> is the list of all workers.
+    /// Specifies how workers discover each other at run time (<c>discovery</c>). The default is null, which means that
+    /// <see cref="Workers"/> lists all of them.
     /// </summary>
     public DiscoveryOptions? Discovery { get; init; }
 
     /// <summary>
-    /// The probability, in [0, 1], that a step starts an exchange (<c>fetch_probability</c>, default 1; with the method
-    /// <c>gosgd</c> 0.5).
+    /// The probability, from 0 to 1, that a step starts an exchange (<c>fetch_probability</c>). The default is 1, or 0.5
+    /// with the method <c>gosgd</c>.
     /// </summary>
     public double FetchProbability { get => _fetchProbability.Value; init => _fetchProbability = new(value, IsExplicit: true); }
 
     /// <summary>
-    /// The timeout of one network operation, in which 64 KiB must be transferred (<c>timeout_ms</c>, default 2500 ms).
-    /// For a peer that has answered before, the worker waits only as long as that peer usually needs, plus a margin
-    /// (<see cref="PeerStatus.Latency"/>).
+    /// The timeout of one network operation, such as connecting or transferring the next 64 KiB (<c>timeout_ms</c>). The
+    /// default is 2.5 seconds.
     /// </summary>
+    /// <remarks>
+    /// The timeout for a response is shorter if the peer is known to respond quickly; see <see cref="PeerStatus.Latency"/>.
+    /// A peer is considered dead after 2.4 times this timeout without a heartbeat.
+    /// </remarks>
     public TimeSpan Timeout { get; init; } = TimeSpan.FromMilliseconds(2500);
 
     /// <summary>
-    /// The timeout of a whole exchange, including all peers that are tried (<c>exchange_deadline_ms</c>). Null: depends
-    /// on the size of the model, see <see cref="DeadlineFor"/>.
+    /// The timeout of a whole exchange, including retries with other peers (<c>exchange_deadline_ms</c>). The default is
+    /// null, which derives it from the model size; see <see cref="DeadlineFor"/>.
     /// </summary>
     public TimeSpan? ExchangeDeadline { get; init; }
 
     /// <summary>
-    /// How the mixing factor is computed: <c>constant</c>, <c>clock</c> or <c>loss</c> (<c>interpolation</c>, default
-    /// constant).
+    /// Specifies how the method <c>dpwa</c> computes the mixing factor (<c>interpolation</c>): <c>constant</c> (the
+    /// default) uses <see cref="ConstantValue"/>, <c>clock</c> favors the model with more steps, and <c>loss</c> favors the
+    /// model with the lower loss.
     /// </summary>
     public string Interpolation { get; init; } = "constant";
 
-    /// <summary>The mixing factor of the constant method, in [0, 1] (<c>constant: {value}</c>, default 0.5).</summary>
+    /// <summary>
+    /// The mixing factor, from 0 to 1, when <see cref="Interpolation"/> is <c>constant</c> (<c>constant: {value}</c>). The
+    /// default is 0.5.
+    /// </summary>
     public double ConstantValue { get; init; } = 0.5;
 
     /// <summary>
-    /// While the loss is below this threshold, the mixing factor is multiplied by loss ÷ threshold
-    /// (<c>divergence_threshold</c>, default 0: off).
+    /// The loss below which the method <c>dpwa</c> multiplies the mixing factor by loss ÷ threshold
+    /// (<c>divergence_threshold</c>). The default is 0, which disables the scaling.
     /// </summary>
     public double DivergenceThreshold { get; init; }
 
     /// <summary>
-    /// One of <see cref="GossipMethods.Names"/> (<c>method</c>, default <c>ad-psgd</c>). It determines <see cref="Exchange"/>
-    /// and the default of <see cref="FetchProbability"/>.
+    /// The gossip method (<c>method</c>): <c>ad-psgd</c> (the default; AD-PSGD, arXiv 1710.06952), <c>dpwa</c> (the
+    /// original library's pull, arXiv 1611.04581) or <c>gosgd</c> (GoSGD, arXiv 1611.09726). It determines
+    /// <see cref="Exchange"/> and the default of <see cref="FetchProbability"/>.
     /// </summary>
     public string Method
     {
@@ -110,99 +136,115 @@ public sealed record DpwaOptions
     /// <summary>The kind of exchange that the <see cref="Method"/> uses.</summary>
     public ExchangeKind Exchange => GossipMethods.SettingsOf(Method).Exchange;
 
-    /// <summary>The peers that a worker exchanges with (<c>topology</c>, default random).</summary>
+    /// <summary>
+    /// Specifies which peers a worker exchanges with (<c>topology</c>). The default is <see cref="Topology.Random"/>.
+    /// </summary>
     public Topology Topology { get; init; }
 
     /// <summary>
-    /// The number of steps from one exchange to the next (<c>exchange_every</c>, default 1). Steps in between are local
-    /// and publish nothing.
+    /// The number of steps from one exchange to the next (<c>exchange_every</c>). The steps in between are local. The
+    /// default is 1.
     /// </summary>
     public int ExchangeEvery { get; init; } = 1;
 
-    /// <summary>How parameters travel (<c>transport</c>, default auto). Connections always use TCP.</summary>
+    /// <summary>
+    /// Specifies how parameters are transferred (<c>transport</c>). Control messages always use TCP. The default is
+    /// <see cref="TransportChoice.Auto"/>.
+    /// </summary>
     public TransportChoice Transport { get; init; }
 
     /// <summary>
-    /// How two workers send each other float32 models over a network in gossip averaging (<c>codec</c>, default auto).
+    /// Specifies how the method <c>ad-psgd</c> encodes parameters on the network (<c>codec</c>). The default is
+    /// <see cref="PayloadCodec.Auto"/>.
     /// </summary>
     public PayloadCodec Codec { get; init; }
 
     /// <summary>
-    /// The name of the cluster (<c>cluster</c>, default empty). Workers of other clusters are rejected.
+    /// The name of the cluster (<c>cluster</c>). Peers with a different cluster name are rejected. The default is empty.
     /// </summary>
     public string Cluster { get; init; } = "";
 
     /// <summary>
-    /// The maximum number of peers that this worker sends parameters to at a time (<c>max_serves</c>, default 16).
-    /// Further peers are told that it is busy, and ask another one.
+    /// The maximum number of peers that can download this worker's parameters at the same time (<c>max_serves</c>).
+    /// Additional requests are rejected as busy, and those peers try another worker. The default is 16.
     /// </summary>
     public int MaxServes { get; init; } = 16;
 
     /// <summary>
-    /// The response of a worker when a peer has trained much longer, for example after a restart: take over the peer's model, or
-    /// average with it (<c>bootstrap</c>, default peer).
+    /// Specifies whether a worker copies the model of a peer that has trained much longer, for example after a restart
+    /// (<c>bootstrap</c>). The default is <see cref="BootstrapSource.Peer"/>.
     /// </summary>
     public BootstrapSource Bootstrap { get; init; } = BootstrapSource.Peer;
 
-    /// <summary>The switches for the worker's own decisions (<c>policies</c>). All are on by default.</summary>
+    /// <summary>Enables or disables the worker's automatic decisions (<c>policies</c>). All are enabled by default.</summary>
     public PolicyOptions Policies { get; init; } = new();
 
     /// <summary>
-    /// The factor, from 1 to 5, by which the outer optimizer multiplies averaged progress (<c>outer_gain</c>), as DiLoCo does (arXiv
-    /// 2311.08105). The default is null: the smallest of 1.5·√N, 1.2·H^0.4 and 4, if N live workers average each value once in H steps.
-    /// See <see cref="PolicyOptions.OuterOptimizer"/>.
+    /// The factor, from 1 to 5, by which the outer optimizer multiplies the averaged update (<c>outer_gain</c>), as in
+    /// DiLoCo (arXiv 2311.08105). The default is null, which chooses it automatically.
     /// </summary>
+    /// <remarks>
+    /// The automatic gain is min(1.5·√N, 1.2·H^0.4, 4), where N is the number of live workers and H is the number of steps
+    /// in which the whole model is averaged once. See <see cref="PolicyOptions.OuterOptimizer"/>.
+    /// </remarks>
     public double? OuterGain { get; init; }
 
-    /// <summary>
-    /// The maximum number of incoming connections (<c>max_connections</c>, default 256), and of connections that have
-    /// not sent a request yet. At the limit, the connection that has been idle longest is closed; a peer's connection
-    /// is closed only for another peer's.
-    /// </summary>
+    /// <summary>The maximum number of incoming connections (<c>max_connections</c>). The default is 256.</summary>
+    /// <remarks>
+    /// At the limit, the connection that has been idle longest is closed. A peer's connection is closed only to make room
+    /// for another peer. Connections that have not sent a request yet are counted separately, with the same limit.
+    /// </remarks>
     public int MaxConnections { get; init; } = 256;
 
-    /// <summary>Mutual TLS with certificate files (<c>tls</c>). Null: none.</summary>
+    /// <summary>
+    /// The certificate files for mutual TLS (<c>tls</c>), or null. Traffic is not encrypted unless you set this or
+    /// <see cref="ClusterKey"/>.
+    /// </summary>
     public TlsOptions? Tls { get; init; }
 
     /// <summary>
-    /// Mutual TLS with certificates that each worker derives from a shared secret (<c>cluster_key</c>). Null: none.
+    /// The source of a shared secret from which each worker derives its certificate for mutual TLS (<c>cluster_key</c>), or
+    /// null. It cannot be combined with <see cref="Tls"/>.
     /// </summary>
     public ClusterKeySource? ClusterKey { get; init; }
 
     /// <summary>
-    /// The seed of this worker's random draws (<c>seed</c>). Null: a random one. The process-wide random state is never used.
+    /// The seed for the worker's random choices, such as peer selection (<c>seed</c>). The default is null, which uses a
+    /// random seed. Dpwa does not use the random state of your framework.
     /// </summary>
     public int? Seed { get; init; }
 
     /// <summary>
-    /// The size of this worker: the number of processes or GPUs that compute each of its steps together (default 1). It has no key in
-    /// the configuration file, because workers may differ in it. See <see cref="DpwaConnection.RelativeSize"/>.
+    /// The number of processes or GPUs that compute each of this worker's steps together, as in an island. The default is
+    /// 1. The configuration file has no key for it, because it can differ between workers. See
+    /// <see cref="DpwaConnection.RelativeSize"/>.
     /// </summary>
     public int Ranks { get; init; } = 1;
 
-    /// <summary>Your own gossip algorithm. Null: the one of the configuration.</summary>
+    /// <summary>
+    /// A custom rule for peer selection and the mixing factor. The default is null, which uses <see cref="Topology"/> and
+    /// <see cref="Interpolation"/>.
+    /// </summary>
     public GossipRule? Rule { get; init; }
 
-    /// <summary>
-    /// Creates the loggers; by default nothing is logged, and only important warnings are written to the standard error
-    /// stream.
-    /// </summary>
+    /// <summary>The factory for the worker's loggers. By default, only important messages are written, to standard error.</summary>
     public ILoggerFactory LoggerFactory { get; init; } = NullLoggerFactory.Instance;
 
     /// <summary>
-    /// The clock for timeouts and ages; by default the system's, with timers that do not need the thread pool. Any other clock's own
-    /// timers are used.
+    /// The source of time for timeouts and staleness. The default is the system clock, for which Dpwa uses its own timers
+    /// so that a busy thread pool cannot delay them.
     /// </summary>
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 
     /// <summary>The file that the options were loaded from, or null.</summary>
     public string? Source { get; init; }
 
-    /// <summary>
-    /// Returns the exchange deadline for a model: <see cref="ExchangeDeadline"/> if it is set; otherwise ten times
-    /// <see cref="Timeout"/>, or twice the time that the model takes at 12.5 MB/s (100 Mbit/s) if that is longer.
-    /// </summary>
-    /// <param name="bytes">The size of the model in bytes, not encoded.</param>
+    /// <summary>Returns the exchange deadline for a model of a given size.</summary>
+    /// <param name="bytes">The size of the model in bytes, before encoding.</param>
+    /// <returns>
+    /// <see cref="ExchangeDeadline"/> if it is set. Otherwise, ten times <see cref="Timeout"/> or twice the time to send
+    /// the model at 100 Mbit/s, whichever is longer.
+    /// </returns>
     public TimeSpan DeadlineFor(long bytes)
     {
         const double slowLink = 12.5e6;
@@ -211,17 +253,17 @@ public sealed record DpwaOptions
         return ExchangeDeadline ?? (size > operations ? size : operations);
     }
 
-    /// <summary>Loads a YAML file: a map, or the original's list of maps with one key each.</summary>
+    /// <summary>Loads options from a YAML file. Configuration files of the original dpwa library are supported too.</summary>
     /// <exception cref="DpwaConfigurationException">The file does not exist or is invalid. The exception lists every
     /// error with its line and column.</exception>
     public static DpwaOptions Load(string path) => Configuration.ConfigurationReader.Load(path);
 
-    /// <summary>Parses YAML text.</summary>
+    /// <summary>Parses options from YAML text.</summary>
     /// <exception cref="DpwaConfigurationException">The text is invalid. The exception lists every error with its line
     /// and column.</exception>
     public static DpwaOptions Parse(string yaml) => Configuration.ConfigurationReader.Parse(yaml, file: null);
 
-    /// <summary>Checks the options. <see cref="DpwaConnection"/> does so too.</summary>
+    /// <summary>Validates the options. The constructors of <see cref="DpwaConnection"/> call this method too.</summary>
     /// <exception cref="DpwaConfigurationException">The options are invalid. The exception lists every
     /// error.</exception>
     public void Validate() => Configuration.OptionsValidator.ThrowIfInvalid(this);
@@ -230,7 +272,7 @@ public sealed record DpwaOptions
     /// <exception cref="DpwaConfigurationException">No worker has this name. The message lists the names.</exception>
     public WorkerAddress Worker(string name) => Configuration.OptionsValidator.FindWorker(this, name);
 
-    /// <summary>Returns a path of these options, which is relative to the folder of the configuration file.</summary>
+    /// <summary>Resolves a path in these options relative to the folder of the configuration file.</summary>
     internal string Locate(string path) =>
         Source is { } source && Path.GetDirectoryName(source) is { Length: > 0 } folder ? Path.Combine(folder, path) : path;
 

@@ -5,16 +5,16 @@ namespace Dpwa;
 /// <summary>The element type of a tensor. The values are part of the protocol.</summary>
 public enum ElementType : byte
 {
-    /// <summary>IEEE 754 binary32.</summary>
+    /// <summary>32-bit floating point (IEEE 754 binary32, <c>torch.float32</c>).</summary>
     Float32 = 1,
 
-    /// <summary>IEEE 754 binary64.</summary>
+    /// <summary>64-bit floating point (IEEE 754 binary64, <c>torch.float64</c>).</summary>
     Float64 = 2,
 
-    /// <summary>IEEE 754 binary16.</summary>
+    /// <summary>16-bit floating point (IEEE 754 binary16, <c>torch.float16</c>).</summary>
     Float16 = 3,
 
-    /// <summary>bfloat16: the upper half of a binary32.</summary>
+    /// <summary>16-bit brain floating point (<c>torch.bfloat16</c>).</summary>
     BFloat16 = 4,
 }
 

@@ -59,25 +59,27 @@ public enum FailureKind
     /// <summary>The peer neither accepted nor refused a connection within the timeout.</summary>
     ConnectTimedOut,
 
-    /// <summary>The peer has nothing that this worker lacks.</summary>
+    /// <summary>The peer has no newer model or information than this worker.</summary>
     NothingNewer,
 
     /// <summary>The peer does not know this worker, or has removed it.</summary>
     NotAPeer,
 
     /// <summary>
-    /// This worker has never reached the peer, and the peer has no connection to it. The peer has not joined yet, or both are behind a
-    /// router, so that its progress arrives through other workers.
+    /// Neither worker has connected to the other. Either the peer has not joined yet, or both are behind NAT and share
+    /// their progress through other workers.
     /// </summary>
     NoRoute,
 
-    /// <summary>The peer belongs to another experiment, or its plan has other terms, such as another number of epochs.</summary>
+    /// <summary>
+    /// The peer belongs to a different run, or its training loop has different settings, such as the number of epochs.
+    /// </summary>
     OtherRun,
 }
 
 /// <summary>A failure and its description.</summary>
 /// <param name="Kind">The kind of failure.</param>
-/// <param name="Text">What happened, as a sentence.</param>
+/// <param name="Text">A sentence that describes the failure.</param>
 internal readonly record struct Failure(FailureKind Kind, string Text)
 {
     /// <summary>The authentication failure, if that is the cause.</summary>
@@ -97,7 +99,7 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
                 or FailureKind.NoRoute
                 or FailureKind.Leaving;
 
-    /// <summary>true if a transfer that has failed this way is worth another try; otherwise, false.</summary>
+    /// <summary>true if the failure may be transient, so that the transfer should be retried; otherwise, false.</summary>
     public bool MayPass => (IsAway && Kind != FailureKind.Leaving) || Kind is FailureKind.Busy or FailureKind.Checksum;
 
     /// <summary>The remedy; empty if <see cref="Text"/> already names it.</summary>

@@ -2,52 +2,55 @@ using System.Collections.Immutable;
 
 namespace Dpwa;
 
-/// <summary>The kind of an exchange. The values are part of the protocol.</summary>
+/// <summary>Specifies how two workers combine their parameters in an exchange. The values are part of the protocol.</summary>
 public enum ExchangeKind
 {
     /// <summary>
-    /// Fetches a peer's parameters and averages with them. This is the original's exchange (arXiv 1611.04581).
+    /// The worker downloads a peer's parameters and averages with them, and the peer is unchanged. The original dpwa
+    /// library uses this exchange (arXiv 1611.04581).
     /// </summary>
     Pull = 0,
 
     /// <summary>
-    /// Pushes the parameters with half of this worker's weight. The receiver averages in proportion to the weights
-    /// (GoSGD, arXiv 1611.09726).
+    /// The worker sends its parameters to a peer, with up to half of its push-sum weight. The peer computes the weighted
+    /// average (GoSGD, arXiv 1611.09726).
     /// </summary>
     PushSum = 2,
 
     /// <summary>
-    /// Gossip averaging: both workers move their shared state half-way to the other's, in the background.
-    /// <c>UpdateWait</c> adds the training progress to the shared state and copies its changes (AD-PSGD, arXiv
-    /// 1710.06952).
+    /// Both workers send each other their shared state and move to the mean, in the background (AD-PSGD, arXiv 1710.06952).
+    /// <c>UpdateWait</c> adds the worker's own update to the shared state and applies the result to the model. This is the
+    /// default.
     /// </summary>
     Swap = 3,
 }
 
-/// <summary>The peers that a worker exchanges with.</summary>
+/// <summary>Specifies which peers a worker exchanges with.</summary>
 public enum Topology
 {
-    /// <summary>Any peer, drawn by flow-control score. This is the original's topology, and the default.</summary>
+    /// <summary>
+    /// A random peer, with a preference for peers that respond reliably (<see cref="PeerStatus.Score"/>). This is the
+    /// default.
+    /// </summary>
     Random,
 
     /// <summary>
-    /// A random worker on the same machine or, on average once per step and machine, on another one. For machines with
-    /// several workers each and a slow network between them. Workers are on one machine if their
-    /// <see cref="WorkerAddress.Host"/> is the same.
+    /// Mostly peers on the same machine. On average, one worker per machine and step chooses a peer on another machine. Use
+    /// it when each machine runs several workers and the network is slow. Workers are on the same machine if they have the
+    /// same <see cref="WorkerAddress.Host"/>.
     /// </summary>
     Hosts,
 }
 
-/// <summary>
-/// The published gossip methods, each a bundle of settings (<c>method</c>). <c>docs/methods.md</c> explains them.
-/// </summary>
+/// <summary>The built-in gossip methods, which <see cref="DpwaOptions.Method"/> selects by name.</summary>
 public static class GossipMethods
 {
-    /// <summary>The names of the methods. The first one is the default.</summary>
+    /// <summary>The names of the methods: <c>ad-psgd</c> (the default), <c>dpwa</c> and <c>gosgd</c>.</summary>
     public static ImmutableArray<string> Names { get; } = ["ad-psgd", "dpwa", "gosgd"];
 
     /// <summary>
-    /// Returns options with the settings of a method. Add the workers, and change what you like, using <c>with</c>.
+    /// Returns the default options of a method, without any workers. Use a <c>with</c> expression to add workers or change
+    /// settings.
     /// </summary>
     /// <exception cref="ArgumentException">No method has this name.</exception>
     public static DpwaOptions Options(string method) => Names.Contains(method)

@@ -3,22 +3,41 @@ using Dpwa.Peers;
 namespace Dpwa;
 
 /// <summary>
-/// A gossip algorithm of your own: which peer a worker exchanges with, and how strongly it averages with that peer. Override
-/// either method, and pass an instance with <c>options with { Rule = new MyRule() }</c>. Training between processes and the
-/// simulator use it alike.
+/// The base class for custom gossip algorithms. Override <see cref="ChoosePeer"/> to select the peer of an exchange, or
+/// <see cref="Factor"/> to compute the mixing factor.
 /// </summary>
 /// <remarks>
-/// Both methods are called while the worker's lock is held: they must be fast, and must not call the worker. Workers in one
-/// process that share an instance call it at the same time. An exception, an unknown name or an invalid factor fails the
-/// exchange and is logged once; it never stops the training.
+/// <para>
+/// Set <see cref="DpwaOptions.Rule"/> to use a rule, in real training or in the simulator.
+/// </para>
+/// <para>
+/// The methods can be called while the worker holds a lock, so they must return quickly and must not call the worker. If
+/// several workers in one process share an instance, it must be thread-safe. An exception, an unknown peer name or an
+/// invalid factor fails the exchange and is logged once. Training continues.
+/// </para>
 /// </remarks>
+/// <example>
+/// A ring topology:
+/// <code>
+/// sealed class Ring : GossipRule
+/// {
+///     public override string? ChoosePeer(PeerChoice peers)
+///     {
+///         string next = peers.Workers[(peers.Self + 1) % peers.Workers.Count];
+///         return peers.IsAvailable(next) ? next : null;
+///     }
+/// }
+/// </code>
+/// </example>
 public abstract class GossipRule
 {
-    /// <summary>
-    /// Returns the name of the peer to exchange with in this step, or null for none. If that exchange fails, or was only a fragment
-    /// on a slow link, the method is called again in the same step. The default is a random available peer.
-    /// </summary>
+    /// <summary>Selects the peer for the next exchange. The default implementation selects a random available peer.</summary>
+    /// <remarks>
+    /// The method is called again in the same step if the exchange fails, or if it covered only a fragment of the model on
+    /// a slow link.
+    /// </remarks>
     /// <param name="peers">The workers to choose from.</param>
+    /// <returns>The name of the peer, or null to skip the exchange.</returns>
     public virtual string? ChoosePeer(PeerChoice peers)
     {
         ArgumentNullException.ThrowIfNull(peers);
@@ -26,10 +45,12 @@ public abstract class GossipRule
     }
 
     /// <summary>
-    /// Returns the mixing factor a in [0, 1] for <c>x ← (1−a)·x + a·peer</c>. Only <c>method: dpwa</c> asks for it: in gossip
-    /// averaging, both workers move half-way. The default is the factor of the configuration.
+    /// Computes the mixing factor a in <c>x ← (1−a)·x + a·peer</c>. The default implementation returns
+    /// <see cref="MixingContext.ConfiguredFactor"/>.
     /// </summary>
-    /// <param name="both">The states of the two workers.</param>
+    /// <remarks>Only the method <c>dpwa</c> calls it. The default method, <c>ad-psgd</c>, always uses 0.5.</remarks>
+    /// <param name="both">The clocks and losses of the two workers.</param>
+    /// <returns>The mixing factor, from 0 to 1.</returns>
     public virtual double Factor(in MixingContext both) => both.ConfiguredFactor;
 }
 
@@ -41,8 +62,9 @@ public sealed class PeerChoice
     internal PeerChoice(PeerTable peers) => _peers = peers;
 
     /// <summary>
-    /// The names of all workers, including this one. They are in the order of the configuration, which is the same on every
-    /// worker; with <c>members</c>, in the order in which this worker has found them.
+    /// The names of all workers, including this one. The order is that of <see cref="DpwaOptions.Workers"/>, which is the
+    /// same on every worker. With discovery by folder, DNS or command, it is the order in which this worker discovered
+    /// them.
     /// </summary>
     public IReadOnlyList<string> Workers => _peers.Names;
 
@@ -52,18 +74,19 @@ public sealed class PeerChoice
     /// <summary>The number of steps that this worker has started.</summary>
     public long Step => _peers.Round;
 
-    /// <summary>The random number generator to use, so that simulations can be repeated.</summary>
+    /// <summary>The worker's random number generator. Use it in your rule to keep simulations reproducible.</summary>
     public Random Generator => _peers.Random;
 
     /// <summary>
-    /// Returns true if this worker can exchange with a peer now. It cannot if the peer has shut down, has failed a moment ago
-    /// or has already been tried in this step.
+    /// Returns true if a peer is available for an exchange; otherwise, false. A peer is unavailable if it has shut down,
+    /// has failed recently or has already been tried in this exchange.
     /// </summary>
     /// <param name="name">The name of the peer.</param>
     public bool IsAvailable(string name) => _peers.IsAvailable(name);
 
     /// <summary>
-    /// Returns the name of a random available peer, or null if there is none. Peers that answer well are preferred.
+    /// Returns the name of a random available peer, or null if there is none. Peers with a higher
+    /// <see cref="PeerStatus.Score"/> are preferred.
     /// </summary>
     public string? Random() => _peers.DrawByScore()?.Name;
 
@@ -76,7 +99,7 @@ public sealed class PeerChoice
 /// <param name="PeerClock">The peer's clock when it published its parameters.</param>
 /// <param name="Loss">This worker's loss, as passed to <c>UpdateWait</c>.</param>
 /// <param name="PeerLoss">The peer's loss when it published its parameters.</param>
-/// <param name="PeerAge">The maximum age of the peer's parameters.</param>
-/// <param name="ConfiguredFactor">The mixing factor that the configuration leads to (<c>interpolation</c>).</param>
+/// <param name="PeerAge">An upper bound on the staleness of the peer's parameters.</param>
+/// <param name="ConfiguredFactor">The mixing factor that <see cref="DpwaOptions.Interpolation"/> gives.</param>
 public readonly record struct MixingContext(
     double Clock, double PeerClock, double Loss, double PeerLoss, TimeSpan PeerAge, double ConfiguredFactor);

@@ -1,52 +1,66 @@
 namespace Dpwa;
 
 /// <summary>
-/// The live parameters of a model, as host memory that can be read and written in place. <see cref="DpwaConnection"/>
-/// uses it only on the caller's thread, inside its own methods.
+/// Exposes the tensors of a model as host memory that Dpwa reads and averages in place. Implement this interface to use
+/// Dpwa with another framework.
 /// </summary>
+/// <remarks><see cref="DpwaConnection"/> uses the parameter set only during its own method calls, never in the background.</remarks>
 public interface IParameterSet
 {
-    /// <summary>The tensors, in the order of their indices. It must not change.</summary>
+    /// <summary>The names, shapes and types of the tensors, in index order. The layout must not change.</summary>
     ParameterLayout Layout { get; }
 
     /// <summary>
-    /// Returns the bytes of a tensor: exactly <see cref="TensorInfo.ByteLength"/>, contiguous, row-major,
-    /// little-endian. For tensors in host memory, return that memory itself, so that averaging changes the model in
-    /// place. For optimizer state that does not exist at the moment, return an empty span.
+    /// Returns the memory of a tensor. If the tensor is in host memory, return that memory rather than a copy, so that
+    /// averaging updates the model in place.
     /// </summary>
+    /// <param name="index">The index of the tensor in <see cref="Layout"/>.</param>
+    /// <returns>
+    /// Exactly <see cref="TensorInfo.ByteLength"/> bytes: contiguous, row-major and little-endian. For optimizer state that
+    /// does not exist yet, an empty span.
+    /// </returns>
     Span<byte> Segment(int index);
 
-    /// <summary>
-    /// Called before a step's copies are timed. If the tensors are on a device, wait here until it has finished the step. Otherwise, that
-    /// wait counts as copying, and the model is averaged more rarely than it could be.
-    /// </summary>
+    /// <summary>Waits until the device has finished the training step. The default implementation does nothing.</summary>
+    /// <remarks>
+    /// Implement it if the tensors are on a GPU. Dpwa measures how long copying takes and copies less if it is slow.
+    /// Without this method, the remaining compute time counts as copy time, and the model is averaged less often than it
+    /// could be.
+    /// </remarks>
     void Synchronize()
     {
     }
 
-    /// <summary>Called before segments are read. If the tensors are on a device, copy them to the host here.</summary>
+    /// <summary>
+    /// Copies the tensors from the device to host memory. It is called before <see cref="Segment"/>. The default
+    /// implementation does nothing.
+    /// </summary>
     void Load()
     {
     }
 
-    /// <summary>Called after segments were written. If the tensors are on a device, copy them back here.</summary>
+    /// <summary>
+    /// Copies the tensors back to the device. It is called after segments were modified. The default implementation does
+    /// nothing.
+    /// </summary>
     void Store()
     {
     }
 
-    /// <summary>
-    /// Does the same as <see cref="Load()"/> for parts of the tensors. Until the next call, only these parts are read or written. A step
-    /// of a large model needs few of them, so implement this if copying takes time.
-    /// </summary>
-    /// <param name="ranges">The parts, in ascending order and without overlaps.</param>
+    /// <summary>Copies ranges of the tensors to host memory. The default implementation calls <see cref="Load()"/>.</summary>
+    /// <remarks>
+    /// Only these ranges are accessed until the next load. A step usually needs only a small part of a large model, so
+    /// implement this method if copying is expensive.
+    /// </remarks>
+    /// <param name="ranges">The ranges, in ascending order and without overlaps.</param>
     void Load(ReadOnlySpan<TensorRange> ranges) => Load();
 
-    /// <summary>Does the same as <see cref="Store()"/> for the parts that were written. The last load has covered all of them.</summary>
-    /// <param name="ranges">The parts, in ascending order and without overlaps.</param>
+    /// <summary>Copies the modified ranges back to the device. The default implementation calls <see cref="Store()"/>.</summary>
+    /// <param name="ranges">The ranges, in ascending order and without overlaps. The last load included all of them.</param>
     void Store(ReadOnlySpan<TensorRange> ranges) => Store();
 }
 
-/// <summary>Consecutive elements of a tensor, in row-major order.</summary>
+/// <summary>A contiguous range of a tensor's elements, in row-major order.</summary>
 /// <param name="Tensor">The index of the tensor in the layout.</param>
 /// <param name="Start">The offset of the first element in bytes.</param>
 /// <param name="Length">The length in bytes.</param>

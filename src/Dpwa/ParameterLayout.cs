@@ -8,10 +8,13 @@ using Dpwa.Model;
 namespace Dpwa;
 
 /// <summary>
-/// The ordered tensors of a model. Two workers exchange parameters only if the fingerprints of their layouts are equal.
-/// In a payload, each tensor starts at its <see cref="Offset"/>, a multiple of <see cref="Alignment"/>; the bytes in
-/// between are zero.
+/// Describes the tensors of a model: their order, names, shapes and types. Two workers exchange parameters only if their
+/// layouts have the same <see cref="Fingerprint"/>.
 /// </summary>
+/// <remarks>
+/// A <i>payload</i> is the sequence of all tensors' bytes. Each tensor starts at its <see cref="Offset"/>, a multiple of
+/// <see cref="Alignment"/>, and the padding between tensors is zero.
+/// </remarks>
 public sealed class ParameterLayout : IEquatable<ParameterLayout>
 {
     /// <summary>
@@ -20,9 +23,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     /// </summary>
     public const int Alignment = 64;
 
-    /// <summary>
-    /// The maximum size of a tensor in bytes. Split a longer one into several (see <see cref="Split"/>).
-    /// </summary>
+    /// <summary>The maximum size of a tensor in bytes (1 GiB). Use <see cref="Split"/> to divide a larger tensor.</summary>
     public const long MaxTensorBytes = 1L << 30;
 
     private readonly long[] _offsets;
@@ -71,7 +72,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     /// <summary>The number of elements of all tensors.</summary>
     public long Elements { get; }
 
-    /// <summary>The fingerprint: the XXH3-64 hash of <see cref="Encode"/>.</summary>
+    /// <summary>A 64-bit hash (XXH3) of the names, shapes, types and roles of all tensors.</summary>
     public ulong Fingerprint { get; }
 
     /// <summary>The pieces in which a model of this layout is processed. Only for a worker's own layout: a peer's may be huge.</summary>
@@ -89,8 +90,8 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     internal int EncodedLength { get; }
 
     /// <summary>
-    /// Returns the layout of a flat vector of float32 parameters, as <c>UpdateSend(ReadOnlySpan&lt;float&gt;, loss)</c>
-    /// uses it. Vectors longer than <see cref="MaxTensorBytes"/> become several tensors.
+    /// Returns the layout of a flat float32 vector with <paramref name="length"/> elements. A vector larger than
+    /// <see cref="MaxTensorBytes"/> becomes several tensors.
     /// </summary>
     /// <exception cref="ArgumentOutOfRangeException"><paramref name="length"/> is below 1.</exception>
     public static ParameterLayout Flat(long length)
@@ -100,8 +101,8 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     }
 
     /// <summary>
-    /// Returns the tensor itself or, if it is longer than <see cref="MaxTensorBytes"/>, its consecutive flat pieces,
-    /// named <c>name[0]</c>, <c>name[1]</c> and so on.
+    /// Splits a tensor that is larger than <see cref="MaxTensorBytes"/> into flat tensors named <c>name[0]</c>,
+    /// <c>name[1]</c> and so on. A smaller tensor is returned unchanged.
     /// </summary>
     public static IEnumerable<TensorInfo> Split(TensorInfo tensor)
     {
@@ -116,7 +117,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
             yield return tensor with { Name = $"{tensor.Name}[{piece}]", Shape = [Math.Min(pieceElements, tensor.Elements - start)] };
     }
 
-    /// <summary>Returns the range of the model, alone or with the optimizer's state.</summary>
+    /// <summary>Returns the range of the model, alone or with the optimizer state.</summary>
     internal ModelRange Range(bool withOptimizerState) => Range(0, withOptimizerState ? Grid.Count : Grid.ModelCount);
 
     /// <summary>Returns the range of some blocks.</summary>
@@ -131,7 +132,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     internal int FirstPieceOf(int block) =>
         (_firstPieces ??= [.. Pieces.Index().DistinctBy(piece => piece.Item.Block).Select(piece => piece.Index), Pieces.Length])[block];
 
-    /// <summary>Returns the offset of a tensor in a payload.</summary>
+    /// <summary>Returns the offset of a tensor in a payload, in bytes.</summary>
     public long Offset(int index) => _offsets[index];
 
     /// <summary>
@@ -160,7 +161,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     }
 
     /// <summary>
-    /// Reads the result of <see cref="Encode"/> from untrusted bytes. Returns whether they are valid.
+    /// Reads the result of <see cref="Encode"/> from untrusted bytes. Returns true if they are valid.
     /// </summary>
     internal static bool TryDecode(ReadOnlySpan<byte> bytes, out ParameterLayout? layout)
     {

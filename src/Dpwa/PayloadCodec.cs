@@ -1,19 +1,20 @@
 namespace Dpwa;
 
-/// <summary>How two workers send each other their models over a network.</summary>
+/// <summary>Specifies how parameters are encoded for an exchange over the network.</summary>
 public enum PayloadCodec : byte
 {
     /// <summary>
-    /// Raw values, or only their differences if the link holds exchanges back: if two exchanges take more than 5 % of a step.
+    /// Chooses for each peer. Quantized differences are used if sending the raw model twice would take more than 5 % of a
+    /// training step and quantizing is much faster. This is the default.
     /// </summary>
     Auto,
 
-    /// <summary>Always raw values, in the type of each tensor.</summary>
+    /// <summary>Always sends raw values. Despite the name, each tensor keeps its own element type.</summary>
     Float32,
 
     /// <summary>
-    /// Always the difference of the two models, rounded to 4 bits a value: an eighth of float32. Rounding is random and right on
-    /// average, so that the workers learn as well as with <see cref="Float32"/>.
+    /// Sends the difference between the two models, quantized to 4 bits per value, which is about an eighth of float32. The
+    /// stochastic rounding is unbiased (Moniqua, arXiv 2002.11787).
     /// </summary>
     Difference,
 }

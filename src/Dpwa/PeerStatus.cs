@@ -16,7 +16,9 @@ public enum PeerState
 /// <summary>The state of a peer, as this worker sees it.</summary>
 /// <param name="Name">The name of the peer.</param>
 /// <param name="Endpoint">The host and port of the peer.</param>
-/// <param name="Score">The flow-control score, in [10, 1000]. Peers that answer well have a higher score.</param>
+/// <param name="Score">
+/// The flow-control score, from 10 to 1000. Failures lower it, and peers with a higher score are selected more often.
+/// </param>
 /// <param name="State">The availability of the peer.</param>
 /// <param name="LastError">The description of the last failure; null if the last exchange succeeded.</param>
 /// <param name="BytesReceived">The payload bytes that this worker has fetched from the peer.</param>
@@ -38,27 +40,27 @@ public sealed record PeerStatus(
     /// <summary>The kind of the last failure; <see cref="FailureKind.None"/> if the last exchange succeeded.</summary>
     public FailureKind LastFailure { get; init; }
 
-    /// <summary>The number of attempts in vain since the last success.</summary>
+    /// <summary>The number of consecutive failed attempts since the last success.</summary>
     public long FailuresInARow { get; init; }
 
-    /// <summary>The number of bad payloads: damaged, not finite or against the protocol.</summary>
+    /// <summary>The number of payloads that were corrupt, contained non-finite values or violated the protocol.</summary>
     public long BadPayloads { get; init; }
 
-    /// <summary>
-    /// The smoothed time from a request to the start of its answer (RFC 6298); null before the first answer, and if
-    /// only shared memory is used. The timeout of a request is this time plus 1 s or four times its mean deviation,
-    /// whichever is more, and never longer than <see cref="DpwaOptions.Timeout"/>.
-    /// </summary>
+    /// <summary>The smoothed time from a request to the start of its response (RFC 6298), or null before the first response.</summary>
+    /// <remarks>
+    /// The timeout for a response is this latency plus a margin of 1 second or four times its mean deviation, whichever is
+    /// larger. It never exceeds <see cref="DpwaOptions.Timeout"/>.
+    /// </remarks>
     public TimeSpan? Latency { get; init; }
 
     /// <summary>
-    /// The smoothed throughput of the peer's parameters, in bytes per second; null before the first transfer of 64 KiB
-    /// or more.
+    /// The smoothed download rate from the peer, in bytes per second, or null before the first transfer of at least 64 KiB.
     /// </summary>
     public double? Throughput { get; init; }
 
     /// <summary>
-    /// Whether heartbeats of the peer arrive, directly or through others. More than 32 workers without a plan send none until the end.
+    /// true if the peer's heartbeats arrive, directly or through other workers; otherwise, false. In a run with more than
+    /// 32 workers that does not use <c>Steps</c> or <c>Batches</c>, heartbeats start only at the end.
     /// </summary>
     public bool IsAlive { get; init; }
 

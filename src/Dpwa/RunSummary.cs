@@ -3,100 +3,120 @@ using System.Text;
 
 namespace Dpwa;
 
-/// <summary>The way in which a run has ended, as one worker has seen it.</summary>
+/// <summary>Specifies how a run ended, from the point of view of one worker.</summary>
 public enum RunOutcome
 {
-    /// <summary>The final model has trained on every sample of the plan.</summary>
+    /// <summary>The final model was trained on all planned samples or steps.</summary>
     Completed,
 
-    /// <summary>The program has no plan, and its workers have finished.</summary>
+    /// <summary>
+    /// The workers finished a loop of their own, which did not use <c>Steps</c>, <c>Batches</c> or <c>OwnBatches</c>.
+    /// </summary>
     Finished,
 
-    /// <summary>A worker has stopped the run for all; see <see cref="RunSummary.StoppedBy"/>.</summary>
+    /// <summary>A worker called <c>EndTraining</c>; see <see cref="RunSummary.StoppedBy"/>.</summary>
     Stopped,
 
-    /// <summary>All live workers have finished before the end of the plan, or a worker with its own data has died.</summary>
+    /// <summary>
+    /// Planned samples remain unread, because all live workers left their loops early or a worker with its own data set
+    /// failed.
+    /// </summary>
     Incomplete,
 
-    /// <summary>This worker has left without the final model, and the others go on.</summary>
+    /// <summary>This worker left without the final model, and the other workers continue.</summary>
     Left,
 
-    /// <summary>The other workers had ended the run and saved its model while this one was away.</summary>
+    /// <summary>The other workers ended the run and saved its model while this worker was disconnected or not running.</summary>
     AlreadyEnded,
 }
 
-/// <summary>The part that a worker's last model has in the result.</summary>
+/// <summary>Specifies whether a worker's last model is included in the final mean, and if not, why.</summary>
 public enum Contribution
 {
-    /// <summary>It is in the final mean.</summary>
+    /// <summary>The model is included.</summary>
     Merged,
 
-    /// <summary>It is not, because the worker had died or left. Its earlier exchanges are in the other models.</summary>
+    /// <summary>The worker failed or left before the end. Its earlier exchanges still contributed to the other models.</summary>
     Gone,
 
-    /// <summary>It is not, because the worker still trained, or the worker that computed the mean could not reach it.</summary>
+    /// <summary>The worker was still training, or the worker that computed the mean could not reach it.</summary>
     NotCollected,
 
-    /// <summary>It is not, because it lagged far behind.</summary>
+    /// <summary>The model was excluded because it was far behind the others.</summary>
     Stale,
 
-    /// <summary>It is not, because it was an outlier.</summary>
+    /// <summary>The model was excluded as an outlier.</summary>
     Outlier,
 
-    /// <summary>The worker has never been heard of: it has not started, or it has another model or other terms.</summary>
+    /// <summary>
+    /// The worker never joined the run. It did not start, or it has a different model or different training settings.
+    /// </summary>
     Absent,
 }
 
 /// <summary>
-/// The work of one worker in a run, including that before a restart. Of a worker that died, the last second may be missing.
+/// The work that one worker did in a run, including work before a restart. If the worker failed, its steps since its last
+/// heartbeat are missing.
 /// </summary>
 /// <param name="Name">The name of the worker.</param>
-/// <param name="Steps">The number of steps that it has taken.</param>
-/// <param name="Samples">The number of samples in them; 0 without a plan.</param>
-/// <param name="Contribution">The part that its last model has in the result.</param>
+/// <param name="Steps">The number of steps that the worker took.</param>
+/// <param name="Samples">
+/// The number of samples in those steps, or 0 if the loop did not use <c>Steps</c>, <c>Batches</c> or <c>OwnBatches</c>.
+/// </param>
+/// <param name="Contribution">Whether the worker's last model is included in the final mean.</param>
 public sealed record WorkerShare(string Name, long Steps, long Samples, Contribution Contribution)
 {
-    /// <summary>The size of the worker; see <see cref="DpwaOptions.Ranks"/>. It is 1 for a worker that has never been heard of.</summary>
+    /// <summary>
+    /// The number of processes or GPUs of the worker (<see cref="DpwaOptions.Ranks"/>), or 1 if the worker never joined.
+    /// </summary>
     public int Ranks { get; init; } = 1;
 }
 
 /// <summary>
-/// The account of a run: how it has ended, which samples its model contains, and what each worker has done. Samples are counted through all
-/// epochs. With <c>Steps</c>, which does not know the batches, each step counts as one sample.
+/// A summary of a run: how it ended, how many samples the final model was trained on, and how much work each worker did.
 /// </summary>
+/// <remarks>
+/// Samples are counted over all epochs. <c>Steps</c> does not know your batches, so with it each step counts as one sample.
+/// </remarks>
 public sealed record RunSummary
 {
     /// <summary>The maximum number of workers that <see cref="ToString"/> lists.</summary>
     private const int MaxListed = 16;
 
-    /// <summary>The way in which the run has ended.</summary>
+    /// <summary>The outcome of the run.</summary>
     public RunOutcome Outcome { get; init; }
 
-    /// <summary>The worker that has stopped the run; null if none has.</summary>
+    /// <summary>The name of the worker that called <c>EndTraining</c>, or null if none did.</summary>
     public string? StoppedBy { get; init; }
 
-    /// <summary>The reason that it has given; null if no worker has stopped the run.</summary>
+    /// <summary>The reason that was passed to <c>EndTraining</c>, or null if no worker stopped the run.</summary>
     public string? StopReason { get; init; }
 
-    /// <summary>The number of samples in the plan; 0 without one. With own data, those of an absent worker are estimated.</summary>
+    /// <summary>
+    /// The number of samples that the run was to train on, or 0 if the loop did not use <c>Steps</c>, <c>Batches</c> or
+    /// <c>OwnBatches</c>. With <c>OwnBatches</c>, the size of an absent worker's data set is estimated.
+    /// </summary>
     public long PlannedSamples { get; init; }
 
-    /// <summary>The number of these samples that the final model has trained on.</summary>
+    /// <summary>The number of planned samples that the final model was trained on.</summary>
     public long SamplesRead { get; init; }
 
-    /// <summary>The number of samples of the plan that the final model lacks.</summary>
+    /// <summary>The number of planned samples that the final model was not trained on.</summary>
     public long SamplesUnread => PlannedSamples - SamplesRead;
 
-    /// <summary>The number of samples that the workers have read beyond these: by two of them, or again after work was lost.</summary>
+    /// <summary>The number of redundant reads: samples that two workers read, or that were read again after work was lost.</summary>
     public long SamplesReadTwice { get; init; }
 
-    /// <summary>The workers, by rank. A cluster of more than 128 has the counts of only so many.</summary>
+    /// <summary>The work of each worker, in rank order. Step and sample counts are available for at most 128 workers.</summary>
     public IReadOnlyList<WorkerShare> Workers { get; init; } = [];
 
-    /// <summary>The worker that saves or has saved the final model; null if this worker does not know.</summary>
+    /// <summary>The name of the worker that saves the final model, or null if it is not known.</summary>
     public string? SavedBy { get; init; }
 
-    /// <summary>The file or folder on that worker's machine; null until it is known from <see cref="MergeResult.SavePath"/>.</summary>
+    /// <summary>
+    /// The path of the final model on the machine of <see cref="SavedBy"/>, or null until that worker has called
+    /// <see cref="MergeResult.Save"/> or <see cref="MergeResult.SavePath"/>.
+    /// </summary>
     public string? SavedTo { get; init; }
 
     /// <summary>Whether the plan counts steps instead of samples.</summary>
@@ -113,10 +133,13 @@ public sealed record RunSummary
         _ => $"The run had already ended, and {SavedBy} has saved its model.",
     };
 
-    /// <summary>Whether own data are unread because of a worker that is not there.</summary>
+    /// <summary>Whether samples are unread because a worker with its own data set is missing.</summary>
     internal bool HasLostOwnData { get; init; }
 
-    /// <summary>Whether a complete model has ended this worker's loop, but none of the workers that held it could deliver it.</summary>
+    /// <summary>
+    /// Whether this worker's loop ended because a complete model existed, but no worker that held that model could deliver
+    /// it.
+    /// </summary>
     internal bool HasLostFinalModel { get; init; }
 
     private string WhyIncomplete =>
@@ -126,7 +149,7 @@ public sealed record RunSummary
 
     private string AtProgress => PlannedSamples == 0 ? "" : Text($" at {Math.Floor(100.0 * SamplesRead / PlannedSamples)} % of its plan");
 
-    /// <summary>Returns the summary as it is printed, in several lines.</summary>
+    /// <summary>Returns the summary as multi-line text, as it appears in the log.</summary>
     public override string ToString()
     {
         var text = new StringBuilder(Headline);

@@ -25,7 +25,7 @@ internal static class StopEvent
             return handle.Set();
     }
 
-    // Otherwise, the event would exist only in one session, and 'dpwa stop' over ssh would not find a run of the desktop.
+    // A global name lets 'dpwa stop' in an ssh session reach a run that was started on the desktop.
     private static string Everywhere(string name) => $@"Global\{name}";
 
     private sealed class Listener(EventWaitHandle handle, Action asked) : IDisposable

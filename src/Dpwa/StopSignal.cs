@@ -5,11 +5,11 @@ using Dpwa.Threading;
 
 namespace Dpwa;
 
-/// <summary>
-/// Turns Ctrl-C, SIGTERM and a closed terminal into a cancellation token, so that a program can end its training loop,
-/// save a checkpoint and dispose of its connection, which notifies the peers. Schedulers send SIGTERM first and kill the
-/// worker later, usually after 30 seconds.
-/// </summary>
+/// <summary>Exposes Ctrl-C, SIGTERM and SIGHUP (a closed terminal) as a cancellation token, for a graceful shutdown.</summary>
+/// <remarks>
+/// Use it to handle preemption: end the training loop, save a checkpoint and dispose the connection, which notifies the
+/// peers. Schedulers send SIGTERM first and kill the process later, usually after 30 seconds.
+/// </remarks>
 /// <example><code>foreach (var batch in batches)
 /// {
 ///     if (StopSignal.Token.IsCancellationRequested)
@@ -33,8 +33,8 @@ public static class StopSignal
     private static long s_first;
 
     /// <summary>
-    /// The token that the first signal cancels. Once this property has been used, the first signal no longer ends the
-    /// process, so the program must exit on its own.
+    /// A token that is cancelled by the first signal. After you first read this property, the first signal no longer
+    /// terminates the process, so your program must exit on its own.
     /// </summary>
     public static CancellationToken Token
     {
@@ -63,7 +63,7 @@ public static class StopSignal
             ];
     }
 
-    // A signal that is ignored, as SIGHUP is below nohup, stays ignored: .NET respects that.
+    // An ignored signal, such as SIGHUP under nohup, stays ignored: .NET respects that.
     private static PosixSignalRegistration[] Register()
     {
         TerminalWriter.Protect();
@@ -87,7 +87,7 @@ public static class StopSignal
 
     private static PosixSignalRegistration Handle(PosixSignal signal) => PosixSignalRegistration.Create(signal, static context =>
     {
-        // Only a person is impatient. Slurm repeats SIGTERM at the end of the time limit, while the program may be saving.
+        // Only a repeated Ctrl-C forces an exit. Slurm repeats SIGTERM at the time limit, while the program may be saving.
         context.Cancel = Request(impatient: context.Signal is PosixSignal.SIGINT);
 
         // Windows ends a program whose console is closed when this method returns, or after 5 seconds.

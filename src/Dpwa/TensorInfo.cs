@@ -9,24 +9,24 @@ public enum TensorRole : byte
     Parameter = 1,
 
     /// <summary>
-    /// A buffer that follows the data, such as the running mean or variance of BatchNorm. It is averaged in convex form, so a
-    /// variance never becomes negative.
+    /// A running statistic, such as BatchNorm's running mean or variance. It is averaged so that a variance never becomes
+    /// negative.
     /// </summary>
     Statistic = 2,
 
-    /// <summary>Optimizer state with a sign, such as SGD's momentum or Adam's mean of the gradients.</summary>
+    /// <summary>Optimizer state that can be negative, such as SGD's momentum or Adam's first moment (<c>exp_avg</c>).</summary>
     Momentum = 3,
 
-    /// <summary>Optimizer state that is never negative, such as Adam's mean of the squared gradients.</summary>
+    /// <summary>Optimizer state that is never negative, such as Adam's second moment (<c>exp_avg_sq</c>).</summary>
     SecondMoment = 4,
 
     /// <summary>
-    /// The number of steps in an optimizer's state, which Adam's bias correction needs: a whole number in float32 or float64.
+    /// The optimizer's step count, which Adam uses for bias correction. It is an integer stored as float32 or float64.
     /// </summary>
     StepCount = 5,
 }
 
-/// <summary>The description of a tensor.</summary>
+/// <summary>The name, shape, element type and role of a tensor.</summary>
 /// <param name="Name">The unique name, for example <c>conv1.weight</c>.</param>
 /// <param name="Shape">The dimensions; empty for a scalar.</param>
 /// <param name="Type">The element type.</param>

@@ -4,23 +4,25 @@ namespace Dpwa;
 /// Mutual TLS 1.3 with certificate files (<c>tls</c>). In a path, <c>{name}</c> is replaced with the worker's name.
 /// Relative paths are resolved from the folder of the configuration file.
 /// </summary>
-/// <param name="Authority">The certificate of the cluster's authority, as PEM. Only workers with a certificate signed
-/// by it are accepted.</param>
-/// <param name="Certificate">The worker's certificate, as PEM.</param>
-/// <param name="Key">The worker's private key, as PEM. Only its owner may have access to the file.</param>
+/// <param name="Authority">
+/// The path of the certificate authority's PEM file. Only peers with a certificate signed by this authority are accepted.
+/// </param>
+/// <param name="Certificate">The path of the worker's certificate, a PEM file.</param>
+/// <param name="Key">The path of the worker's private key, a PEM file that only its owner can access.</param>
 public sealed record TlsOptions(string Authority, string Certificate, string Key)
 {
-    /// <summary>Returns the paths of the files that <c>dpwa cert</c> writes into a folder.</summary>
+    /// <summary>Returns options for the files that <c>dpwa cert</c> has written to a folder.</summary>
     public static TlsOptions Folder(string path) =>
         new(Path.Combine(path, "authority.pem"), Path.Combine(path, "{name}.pem"), Path.Combine(path, "{name}.key"));
 }
 
 /// <summary>
-/// The source of the secret that all workers of a cluster share (<c>cluster_key</c>): a file or an environment
-/// variable, never the configuration itself. The secret has at least 128 random bits.
+/// The location of the secret that all workers share (<c>cluster_key</c>). Set either a file or an environment variable.
+/// The secret must have at least 128 random bits, in hexadecimal or base64.
 /// </summary>
-/// <param name="File">The file with the secret, to which only its owner may have access. A relative path is resolved
-/// from the folder of the configuration file. Null if the secret is in an environment variable.</param>
-/// <param name="Environment">The name of the environment variable with the secret; null if the secret is in a
-/// file.</param>
+/// <param name="File">
+/// The path of the key file, which only its owner may access, or null. A relative path is resolved from the folder of the
+/// configuration file.
+/// </param>
+/// <param name="Environment">The name of the environment variable that contains the secret, or null.</param>
 public sealed record ClusterKeySource(string? File = null, string? Environment = null);

@@ -8,14 +8,14 @@ public enum UpdateOutcome
     Averaged,
 
     /// <summary>
-    /// No parameters were requested in this step: it was a local step (<c>fetch_probability</c>,
-    /// <c>exchange_every</c>), the worker only pushed, or <c>UpdateSend</c> was not called before.
+    /// No parameters were requested in this step. It was a local step (<c>fetch_probability</c>, <c>exchange_every</c>),
+    /// the worker only pushed its own parameters, or <c>UpdateSend</c> had not been called.
     /// </summary>
     Skipped,
 
     /// <summary>
-    /// No peer was available: there are none, or all are busy, starting, shut down or waiting to be retried. This is no
-    /// failure, and <see cref="UpdateResult.Reason"/> says more.
+    /// No peer was available: there are none, or all are busy, starting, shut down or waiting to be retried. This does not
+    /// count as a failure. See <see cref="UpdateResult.Reason"/> for details.
     /// </summary>
     NoPeer,
 
@@ -23,14 +23,13 @@ public enum UpdateOutcome
     TimedOut,
 
     /// <summary>
-    /// The peer's parameters were rejected: they are damaged, not finite, too far from this worker's, or belong to a
-    /// different model. This worker's parameters are unchanged.
+    /// The peer's parameters were rejected because they were corrupt, non-finite, an outlier or from a different model.
     /// </summary>
     Rejected,
 
     /// <summary>
-    /// The exchange is still running, and a later <c>UpdateWait</c> applies its result. Occurs only with gossip
-    /// averaging (<c>ad-psgd</c>), which exchanges during the next steps.
+    /// The exchange is still in progress, and a later <c>UpdateWait</c> applies its result. The method <c>dpwa</c> always
+    /// waits, so it never has this outcome.
     /// </summary>
     InProgress,
 
@@ -50,9 +49,11 @@ internal static class UpdateOutcomes
 }
 
 /// <summary>The result of <c>UpdateWait</c>.</summary>
-/// <param name="Outcome">The outcome. With gossip averaging, the parameters may have changed whatever it is, because exchanges end
-/// in the background.</param>
-/// <param name="Peer">The peer of the exchange, or of its last attempt; null if none was asked.</param>
+/// <param name="Outcome">
+/// The outcome. With <c>ad-psgd</c>, the parameters can change with any outcome, because exchanges complete in the
+/// background.
+/// </param>
+/// <param name="Peer">The name of the peer that was tried last, or null if none was tried.</param>
 /// <param name="Factor">The mixing factor a in [0, 1]: <c>x ← (1−a)·x + a·peer</c>; 0 if nothing was averaged.</param>
 /// <param name="PeerClock">The peer's clock when it published its parameters.</param>
 /// <param name="PeerLoss">The peer's loss when it published its parameters.</param>
@@ -62,27 +63,27 @@ public readonly record struct UpdateResult(
     UpdateOutcome Outcome, string? Peer, double Factor, double PeerClock, double PeerLoss, long Bytes, TimeSpan Waited)
 {
     /// <summary>
-    /// Why nothing was averaged; null after <see cref="UpdateOutcome.Averaged"/>, and after
+    /// The reason why nothing was averaged. It is null for <see cref="UpdateOutcome.Averaged"/>, and for
     /// <see cref="UpdateOutcome.Skipped"/> unless the loss was invalid.
     /// </summary>
     public string? Reason { get; init; }
 
-    /// <summary>
-    /// The time from the request to the last byte of the peer's parameters; zero through shared memory.
-    /// </summary>
+    /// <summary>The time from the request until the last byte of the peer's parameters was received.</summary>
     public TimeSpan Transfer { get; init; }
 
     /// <summary>
-    /// The maximum age of the peer's parameters when they were averaged: their age when the peer sent them, plus the
-    /// time since the request.
+    /// An upper bound on the staleness of the peer's parameters: their age when the peer sent them, plus the time since the
+    /// request.
     /// </summary>
     public TimeSpan Age { get; init; }
 
     /// <summary>
-    /// true if the parameters contained a NaN or an infinity and have been replaced by the workers' shared state;
-    /// otherwise, false. Occurs only with gossip averaging (<c>ad-psgd</c>). If true, reset the optimizer's momentum
-    /// unless it is exchanged too: it may not be finite either.
+    /// true if the parameters contained a NaN or an infinity and were restored from the shared state; otherwise, false.
     /// </summary>
+    /// <remarks>
+    /// The optimizer state may be non-finite too. If it is not part of the parameter set, reset your optimizer when this is
+    /// true. The method <c>dpwa</c> never restores a model.
+    /// </remarks>
     public bool ModelWasReplaced { get; init; }
 
     /// <summary>Whether the worker's own exchange was averaged; false if only a peer's was.</summary>
@@ -111,13 +112,13 @@ public readonly record struct IncomingResult(string Peer, double Factor, double 
 
 /// <summary>The result of <c>Bootstrap</c>.</summary>
 /// <param name="Peer">The peer whose model was copied; null if no peer could provide one.</param>
-/// <param name="Clock">The clock of that model, which this worker continues.</param>
-/// <param name="Round">The round of that model, which this worker continues.</param>
+/// <param name="Clock">The clock of the copied model, from which this worker continues.</param>
+/// <param name="Round">The peer's step count, from which this worker continues.</param>
 /// <param name="Bytes">The size of the model in bytes.</param>
 /// <param name="Waited">How long the call blocked.</param>
-/// <param name="Reason">Why no model was copied; null if one was.</param>
+/// <param name="Reason">The reason why no model was copied, or null if one was.</param>
 public readonly record struct BootstrapResult(string? Peer, double Clock, long Round, long Bytes, TimeSpan Waited, string? Reason)
 {
-    /// <summary>true if a peer's model was copied; otherwise, false, and the parameters are unchanged.</summary>
+    /// <summary>true if a peer's model was copied; false if the parameters are unchanged.</summary>
     public bool HasModel => Peer is not null;
 }

@@ -1,10 +1,12 @@
 namespace Dpwa;
 
-/// <summary>A worker of the cluster, as listed in the configuration.</summary>
+/// <summary>The name and network address of a worker.</summary>
 /// <param name="Name">The unique name.</param>
 /// <param name="Host">The host name or address at which peers reach the worker.</param>
-/// <param name="Port">The TCP port. With 0, the worker listens on any free port, and you tell the peers with
-/// <see cref="DpwaConnection.AddPeer"/>.</param>
+/// <param name="Port">
+/// The TCP port. With 0, the worker listens on any free port: read it from <see cref="DpwaConnection.ListenEndPoint"/> and
+/// pass it to the peers' <see cref="DpwaConnection.AddPeer"/>.
+/// </param>
 public sealed record WorkerAddress(string Name, string Host, int Port)
 {
     /// <summary>
@@ -14,19 +16,19 @@ public sealed record WorkerAddress(string Name, string Host, int Port)
     public const string Operator = "operator";
 
     /// <summary>
-    /// The address on which the worker listens, if it differs from <see cref="Host"/>; <c>0.0.0.0</c> or <c>::</c> for
-    /// all addresses. Null: <see cref="Host"/>.
+    /// The local address to listen on, such as <c>0.0.0.0</c> or <c>::</c> for all interfaces. The default is null, which
+    /// uses <see cref="Host"/>.
     /// </summary>
     public string? Listen { get; init; }
 
     /// <summary>
-    /// The port on which the worker listens, if peers use another one, as with a rented container whose port is mapped. Null:
-    /// <see cref="Port"/>.
+    /// The local port to listen on if <see cref="Port"/> is mapped to it, for example by a container or a router. The
+    /// default is null, which uses <see cref="Port"/>.
     /// </summary>
     public int? ListenPort { get; init; }
 
     /// <summary>
-    /// The position of this worker in the configuration, for example <c>dpwa.yaml:3:7</c>; null if it was created in
+    /// The location of this entry in the configuration file, such as <c>dpwa.yaml:3:7</c>, or null if it was created in
     /// code.
     /// </summary>
     public string? Source { get; init; }

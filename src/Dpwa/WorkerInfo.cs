@@ -5,10 +5,17 @@ using Dpwa.Launchers;
 namespace Dpwa;
 
 /// <summary>
-/// The identity of this worker and the configuration of its cluster, as <c>dpwa run</c>, Slurm, <c>mpirun</c>,
-/// <c>torchrun</c> and Kubernetes set them in environment variables, so that a program needs no name and no list of
-/// workers.
+/// The name, rank and configuration of this worker, as determined from its launcher: <c>dpwa run</c>, Slurm, <c>mpirun</c>,
+/// <c>torchrun</c> or Kubernetes.
 /// </summary>
+/// <example>
+/// Find the worker before you create the model, for example to choose a GPU:
+/// <code>
+/// WorkerInfo worker = WorkerInfo.Find();
+/// net.to(DeviceType.CUDA, worker.LocalRank);
+/// using var dpwa = new DpwaTorchAdapter(net, worker);
+/// </code>
+/// </example>
 public sealed class WorkerInfo
 {
     /// <summary>The environment variable with the worker's name.</summary>
@@ -28,7 +35,7 @@ public sealed class WorkerInfo
     /// <summary>The configuration of the cluster.</summary>
     public DpwaOptions Options { get; private set; }
 
-    /// <summary>The worker's share of the data.</summary>
+    /// <summary>The worker's rank and the world size, for <see cref="ShardedSampler"/>.</summary>
     public DataShard Shard { get; }
 
     /// <summary>The rank of this worker, from 0 to <see cref="WorldSize"/> - 1.</summary>
@@ -38,8 +45,8 @@ public sealed class WorkerInfo
     public int WorldSize => Shard.WorldSize;
 
     /// <summary>
-    /// The worker's position among those that the launcher has started on this machine, from 0. Use it to choose a GPU.
-    /// With <c>dpwa run</c>, it is 0, because each worker sees only its own GPU.
+    /// The worker's rank among the workers on this machine, from 0. Use it to choose a GPU. With <c>dpwa run</c>, it is
+    /// always 0, because each worker sees only its own GPU.
     /// </summary>
     public int LocalRank { get; private set; }
 
@@ -55,19 +62,27 @@ public sealed class WorkerInfo
     /// </summary>
     internal string? RunFile { get; private init; }
 
-    /// <summary>
-    /// Determines this worker's identity from the environment variables and the working directory. The first one found
-    /// applies: <c>DPWA_NAME</c>, <c>DPWA_RANK</c>, the launcher's variables, the configuration file. A
-    /// launcher's list of workers replaces <c>nodes</c> in the file; all other settings in the file apply. <c>torchrun</c> has
-    /// no such list, and uses <c>nodes</c> on several machines. With
-    /// <c>DPWA_WORLD_SIZE=1</c>, the worker always trains alone.
-    /// </summary>
-    /// <param name="configure">Changes the options, for example to set a logger:
-    /// <c>options => options with { LoggerFactory = loggers }</c>. Null for no changes.</param>
-    /// <returns>The worker's place; a cluster of one worker if neither a launcher nor a configuration file defines
-    /// others.</returns>
-    /// <exception cref="DpwaConfigurationException">The configuration is invalid, the variables contradict each other,
-    /// or they do not identify this worker among several.</exception>
+    /// <summary>Determines this worker's name, rank and configuration from environment variables and <c>dpwa.yaml</c>.</summary>
+    /// <remarks>
+    /// <para>
+    /// The first of these that is present identifies the worker: <c>DPWA_NAME</c>, <c>DPWA_RANK</c>, the launcher's
+    /// variables, the configuration file. With <c>DPWA_WORLD_SIZE=1</c>, the worker always trains alone.
+    /// </para>
+    /// <para>
+    /// If the launcher provides a list of workers, that list replaces <c>workers</c> in the file, and all other settings in
+    /// the file still apply. <c>torchrun</c> provides no list, so on several machines it uses <c>workers</c> if the file
+    /// has it.
+    /// </para>
+    /// </remarks>
+    /// <param name="configure">
+    /// A function that modifies the options, such as <c>options => options with { LoggerFactory = loggers }</c>, or null.
+    /// </param>
+    /// <returns>
+    /// The worker's information. If neither a launcher nor a configuration file defines other workers, the world size is 1.
+    /// </returns>
+    /// <exception cref="DpwaConfigurationException">
+    /// The configuration is invalid, or the environment variables contradict each other or do not say which worker this is.
+    /// </exception>
     public static WorkerInfo Find(Func<DpwaOptions, DpwaOptions>? configure = null)
     {
         WorkerInfo info = FindIn(new LaunchEnvironment());
@@ -109,10 +124,7 @@ public sealed class WorkerInfo
         };
     }
 
-    /// <summary>
-    /// Returns this worker's place if the environment tells it without a name: by a number or by a launcher; otherwise,
-    /// null.
-    /// </summary>
+    /// <summary>Identifies this worker by a rank variable or by its launcher. Returns null if the environment has neither.</summary>
     internal static WorkerInfo? FindLaunched(LaunchEnvironment here)
     {
         if (here.IsAlone)
@@ -155,7 +167,7 @@ public sealed class WorkerInfo
                 name, ShardOf(here.Rank(LaunchEnvironment.RankVariable, LaunchEnvironment.WorldSizeVariable)), options, file, here);
     }
 
-    /// <summary>Finds a worker by its position and the variable that tells it.</summary>
+    /// <summary>Identifies a worker by its rank. The name of the rank's variable is for error messages.</summary>
     private static WorkerInfo Numbered((Rank Rank, string By) number, string? file, LaunchEnvironment here)
     {
         Rank rank = number.Rank;
@@ -186,7 +198,7 @@ public sealed class WorkerInfo
         return options.Discovery is { Gossip: not null } || (options is { Discovery: null, Workers.Count: > 0 } && canMeet);
     }
 
-    /// <summary>Returns the place of a worker that knows the first one, and learns the addresses of the others from it.</summary>
+    /// <summary>Describes a worker that knows only the address of rank 0, and learns the other addresses from it.</summary>
     private static WorkerInfo ByGossip(LaunchedTask task, WorkerAddress first, DpwaOptions options, LaunchEnvironment here)
     {
         string name = WorkerNames.NameOf(task.Index);

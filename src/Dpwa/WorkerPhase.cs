@@ -1,17 +1,17 @@
 namespace Dpwa;
 
-/// <summary>The part of its training that a worker has reached.</summary>
+/// <summary>The phase of training that a worker is in.</summary>
 public enum WorkerPhase
 {
-    /// <summary>The worker trains.</summary>
+    /// <summary>The worker is training.</summary>
     Training,
 
-    /// <summary>The worker has not begun its first step.</summary>
+    /// <summary>The worker has not started its first step.</summary>
     Starting,
 
-    /// <summary>The worker has finished its steps, and waits for the others in <c>FinalMerge</c>.</summary>
+    /// <summary>The worker has finished its steps and is waiting for its peers in <c>FinalMerge</c>.</summary>
     Merging,
 
-    /// <summary>The worker has the mean of all models. Its program may still evaluate or save it.</summary>
+    /// <summary>The final merge has ended. The program may still be evaluating or saving the model.</summary>
     Merged,
 }

@@ -23,37 +23,35 @@ public sealed record WorkerStatus
     /// <summary>A number that increases each time the worker is started.</summary>
     public required ulong Incarnation { get; init; }
 
-    /// <summary>The process id.</summary>
+    /// <summary>The ID of the worker's process.</summary>
     public required int Process { get; init; }
 
-    /// <summary>The start of the worker, by its own clock, in UTC.</summary>
+    /// <summary>The time at which the worker started, in UTC by its machine's clock.</summary>
     public required DateTimeOffset Started { get; init; }
 
     /// <summary>
-    /// The current time, by the worker's own clock, in UTC. It reveals how far the clocks of machines differ.
+    /// The time at which the status was created, in UTC by the machine's clock. Use it to detect clock skew between
+    /// machines.
     /// </summary>
     public required DateTimeOffset Now { get; init; }
 
-    /// <summary>
-    /// The clock of the method: it increases by 1 with each step and is averaged with the peer's at each exchange.
-    /// </summary>
+    /// <summary>The approximate mean number of steps that the workers have taken; see <see cref="DpwaConnection.Clock"/>.</summary>
     public double Clock { get; init; }
 
-    /// <summary>The number of steps that have started.</summary>
+    /// <summary>The number of steps that this worker has started.</summary>
     public long Round { get; init; }
 
-    /// <summary>The part of its training that the worker has reached.</summary>
+    /// <summary>The phase of training that the worker is in.</summary>
     public WorkerPhase Phase { get; init; }
 
-    /// <summary>The progress of all workers through the plan, from 0 to 1; null if the program has no plan.</summary>
+    /// <summary>The progress of the whole run, from 0 to 1, or null; see <see cref="DpwaConnection.Progress"/>.</summary>
     public double? Progress { get; init; }
 
-    /// <summary>The estimated time until the plan is complete, in seconds; null if it is not known.</summary>
+    /// <summary>The estimated time until the run is complete, in seconds, or null if it is not known.</summary>
     public double? SecondsLeft { get; init; }
 
     /// <summary>
-    /// The loss that the last <c>UpdateWait</c> was given; null before the first, and if it is not finite. Before its
-    /// first batch, a program has no loss, and passes an arbitrary number to <c>UpdateSend</c>.
+    /// The loss that was passed to the last <c>UpdateWait</c>, or null before the first call or if the loss is not finite.
     /// </summary>
     public double? Loss { get; init; }
 
@@ -63,15 +61,15 @@ public sealed record WorkerStatus
     public long? Samples { get; init; }
 
     /// <summary>
-    /// The number of times that the parameters contained a NaN or an infinity and were replaced by the workers' shared
-    /// state; null if never.
+    /// The number of times that non-finite parameters were restored from the shared state, or null if that has never
+    /// happened.
     /// </summary>
     public long? ModelReplacements { get; init; }
 
     /// <summary>The push-sum weight; constant (1/N) in other methods.</summary>
     public double Weight { get; init; }
 
-    /// <summary>The fingerprint of the model; 0 until it is known.</summary>
+    /// <summary>The <see cref="ParameterLayout.Fingerprint"/> of the model, or 0 until it is known.</summary>
     public ulong Fingerprint { get; init; }
 
     /// <summary>The number of elements that the worker publishes.</summary>
@@ -80,7 +78,7 @@ public sealed record WorkerStatus
     /// <summary>The size of a snapshot in bytes.</summary>
     public long SnapshotBytes { get; init; }
 
-    /// <summary>The round of the published snapshot; null before the first.</summary>
+    /// <summary>The step in which the current snapshot was published, or null before the first snapshot.</summary>
     public long? PublishedRound { get; init; }
 
     /// <summary>
@@ -92,35 +90,31 @@ public sealed record WorkerStatus
     public double BlockedSeconds { get; init; }
 
     /// <summary>
-    /// The names that two processes use at the same time, as far as the worker knows; possibly including its own. Stop
-    /// one of the processes, or start it with another name.
+    /// The worker names that two processes are using at the same time, possibly including this worker's name. Stop one of
+    /// the processes, or restart it under a different name.
     /// </summary>
     public IReadOnlyList<string> DuplicateNames { get; init; } = [];
 
-    /// <summary>The decisions that the worker has made by itself.</summary>
+    /// <summary>The current state of the worker's automatic decisions.</summary>
     public WorkerDecisions Decisions { get; init; } = new();
 
     /// <summary>The state of each peer, as the worker sees it.</summary>
     public IReadOnlyList<PeerStatus> Peers { get; init; } = [];
 
-    /// <summary>
-    /// The last exchanges, including failed ones, oldest first. At most 512 are kept; a request can leave out those
-    /// that it already has.
-    /// </summary>
+    /// <summary>The most recent exchanges, including failed ones, oldest first. At most 512 are kept.</summary>
     public IReadOnlyList<ExchangeRecord> Exchanges { get; init; } = [];
 
     /// <summary>
-    /// A random projection of the published parameters, the same on every worker, from which
-    /// <see cref="ConsensusDistance"/> is estimated. Empty if it was not requested, unless the worker is
-    /// <see cref="WorkerPhase.Training"/>, and with a subset.
+    /// A random projection of the shared state, from which monitoring tools estimate the consensus distance. It is empty
+    /// unless a tool requested it over the network while the worker was training.
     /// </summary>
     public IReadOnlyList<float> Sketch { get; init; } = [];
 
-    /// <summary>The number of exchanges that averaged.</summary>
+    /// <summary>The number of <c>UpdateWait</c> calls that averaged with a peer.</summary>
     [JsonIgnore]
     public long Averaged => Outcomes.Count > (int)UpdateOutcome.Averaged ? Outcomes[(int)UpdateOutcome.Averaged] : 0;
 
-    /// <summary>The number of exchanges that failed. A step without an available peer has none.</summary>
+    /// <summary>The number of exchanges that failed. A step without an available peer does not count as a failure.</summary>
     [JsonIgnore]
     public long Failed => Outcomes.Where((_, outcome) => ((UpdateOutcome)outcome).IsFailure()).Sum();
 
@@ -180,16 +174,16 @@ public sealed record WorkerStatus
     private static string? Clean(string? text) => text is null ? null : UntrustedText.Printable(text);
 }
 
-/// <summary>An exchange of a worker, or a failed attempt.</summary>
-/// <param name="Number">The number of the exchange, from 1 since the start of the worker.</param>
-/// <param name="At">The time of its end, by the worker's clock, in UTC.</param>
+/// <summary>A record of one exchange or failed attempt.</summary>
+/// <param name="Number">The sequence number of the exchange, counted from 1 since the worker started.</param>
+/// <param name="At">The time at which the exchange ended, in UTC by the machine's clock.</param>
 /// <param name="Round">The number of the step.</param>
 /// <param name="Outcome">The outcome.</param>
-/// <param name="Peer">The peer; null if none was asked.</param>
+/// <param name="Peer">The name of the peer, or null if none was tried.</param>
 /// <param name="Factor">The mixing factor.</param>
 /// <param name="Bytes">The number of payload bytes received.</param>
 /// <param name="Waited">How long <c>UpdateWait</c> blocked, in seconds.</param>
-/// <param name="Reason">Why nothing was averaged; null if it was.</param>
+/// <param name="Reason">The reason why nothing was averaged, or null after a success.</param>
 public readonly record struct ExchangeRecord(
     long Number,
     DateTimeOffset At,

@@ -12,7 +12,8 @@ internal static class AllReduceTime
     public static int Hosts(VirtualNetworkSettings network, int workers) => (workers + network.WorkersPerHost - 1) / network.WorkersPerHost;
 
     /// <summary>
-    /// Returns the minimum duration. Every link carries its share at the speed of the slowest one, and messages pass a tree up and down.
+    /// Returns the minimum duration: the transfer time at the speed of the slowest link, plus the latencies of a tree
+    /// reduction and broadcast.
     /// </summary>
     public static TimeSpan Of(VirtualNetworkSettings network, int workers, long parameters, int seed)
     {

@@ -1,8 +1,8 @@
 namespace Dpwa.Simulation.Network;
 
 /// <summary>
-/// Random numbers that are not negative, such as latencies in seconds or bandwidths in bytes per second. A number converts to a
-/// distribution that always returns it.
+/// A probability distribution of non-negative values, such as latencies in seconds or bandwidths in bytes per second. A
+/// number converts implicitly to a constant distribution.
 /// </summary>
 public sealed class Distribution
 {
@@ -29,12 +29,14 @@ public sealed class Distribution
     public static Distribution Uniform(double min, double max) => new(min, max);
 
     /// <summary>
-    /// Creates a lognormal distribution, which resembles measured latencies and bandwidths: most values are near the median, and a few are
-    /// far away.
+    /// Creates a log-normal distribution, which resembles measured latencies and bandwidths: most values are near the
+    /// median, with a long tail.
     /// </summary>
     /// <param name="median">The median.</param>
-    /// <param name="sigma">The standard deviation of the logarithm, from 0 to 5. 0.5 is typical of latencies in a calm network, 1 of one
-    /// with a long tail.</param>
+    /// <param name="sigma">
+    /// The standard deviation of the logarithm, from 0 to 5. Use about 0.5 for the latency of a quiet network, and 1 for a
+    /// heavy tail.
+    /// </param>
     /// <exception cref="ArgumentOutOfRangeException">The median is negative or not finite, or <paramref name="sigma"/> is out of
     /// range.</exception>
     public static Distribution LogNormal(double median, double sigma)

@@ -1,11 +1,12 @@
 namespace Dpwa.Simulation.Network;
 
 /// <summary>
-/// A period in which the workers from <paramref name="First"/> to <paramref name="Last"/> and all others cannot reach each other. Messages
-/// between them are lost, connections stay open, and workers notice only by timeouts.
+/// A network partition: for a period, the workers with ranks <paramref name="First"/> to <paramref name="Last"/> are cut
+/// off from all others. Messages across the partition are dropped without closing the connection, so workers detect it only
+/// by timeouts.
 /// </summary>
-/// <param name="First">The index of the first worker that is cut off.</param>
-/// <param name="Last">The index of the last worker that is cut off.</param>
+/// <param name="First">The rank of the first worker that is cut off.</param>
+/// <param name="Last">The rank of the last worker that is cut off.</param>
 /// <param name="From">The start, in virtual time.</param>
 /// <param name="To">The end, in virtual time.</param>
 public sealed record NetworkPartition(int First, int Last, TimeSpan From, TimeSpan To)

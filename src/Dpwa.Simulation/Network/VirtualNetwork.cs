@@ -12,8 +12,8 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int worker
     private NormalStream _random = new(seed, -1);
 
     /// <summary>
-    /// The maximum number of bytes that arrive together: with a limited bandwidth, a long message shows progress. On very slow links,
-    /// such as those of a small model that stands for a large one, it is the bytes of a tenth of a second.
+    /// The maximum number of bytes that arrive at once, so that a long message shows progress. On very slow links, it is
+    /// the amount sent in a tenth of a second.
     /// </summary>
     public int MaxPacket { get; } = settings.BytesPerSecond is { } rates
         ? (int)Math.Clamp(0.1 * Rates(rates, workers, seed).Min(), 256, 64 * 1024)
@@ -81,10 +81,13 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int worker
     }
 
     /// <summary>
-    /// Sends bytes, and records in <paramref name="stream"/> when they have arrived; 0 bytes are the end of the stream. They wait for
-    /// earlier ones on the sender's link, on the receiver's link and on the same connection, and then have the speed of the slower link.
-    /// Bytes that are sent at one moment on one connection travel together. Returns false if they are lost.
+    /// Sends bytes, and records their arrival time in <paramref name="stream"/>. Returns false if they are lost. Zero bytes
+    /// mean the end of the stream.
     /// </summary>
+    /// <remarks>
+    /// Bytes queue behind earlier ones on the sender's link, the receiver's link and the connection, and travel at the
+    /// speed of the slower link. Bytes sent at the same instant on one connection travel together.
+    /// </remarks>
     public bool Carries(int from, int to, int bytes, ref VirtualStream stream, TimeSpan now)
     {
         Send(from, to, bytes, ref stream, now);
@@ -107,7 +110,7 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int worker
         TimeSpan left = Later(now, _uplinkFree[source]);
         _uplinkFree[source] = left + up;
 
-        // Bytes that still wait for their sender's link must not keep the receiver's idle until then.
+        // The receiver's link must not sit idle while these bytes are still queued at the sender.
         _downlinkFree[target] = Later(now, _downlinkFree[target]) + down;
         stream.LastArrival = Later(Later(left + Later(up, down), _downlinkFree[target]) + stream.Latency, stream.LastArrival);
     }

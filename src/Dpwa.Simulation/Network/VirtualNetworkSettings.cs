@@ -1,23 +1,23 @@
 namespace Dpwa.Simulation.Network;
 
-/// <summary>The settings of a virtual network. By default every message arrives after a millisecond, whatever its length.</summary>
+/// <summary>The settings of a simulated network. The defaults are a latency of 1 ms, unlimited bandwidth and no failures.</summary>
 public sealed record VirtualNetworkSettings
 {
     /// <summary>
-    /// The latency of messages in seconds, in addition to the time for their length, drawn for each message. Those on one connection keep
-    /// their order. The default is 0.001.
+    /// The one-way latency in seconds, drawn for each message and added to its transfer time. Messages on one connection
+    /// stay in order. The default is 0.001.
     /// </summary>
     public Distribution Latency { get; init; } = 0.001;
 
     /// <summary>
-    /// The bandwidth of each worker's link in each direction, in bytes per second, drawn once for each worker. Messages on one link wait
-    /// for each other, and the slower of two links determines the speed. The default is null: unlimited.
+    /// The bandwidth of each machine's link in each direction, in bytes per second, drawn once per link. Messages on a link
+    /// are queued, and a transfer runs at the speed of the slower link. The default is null, which means unlimited.
     /// </summary>
     public Distribution? BytesPerSecond { get; init; }
 
     /// <summary>
-    /// Whether headers and heartbeats use bandwidth. The default is true. Set it to false if a small model on a very slow link stands for a
-    /// large one on an ordinary link, where they are negligible.
+    /// Whether message headers and heartbeats consume bandwidth. The default is true. Set it to false if you scale down
+    /// both the model and the bandwidth to simulate a large model, for which this overhead is negligible.
     /// </summary>
     public bool CountsHeaders { get; init; } = true;
 
@@ -28,14 +28,14 @@ public sealed record VirtualNetworkSettings
     public int WorkersPerHost { get; init; } = 1;
 
     /// <summary>
-    /// The chance in [0, 1] that a message is lost. The connection stays open, and the worker that waits for the message times out. The
+    /// The probability, from 0 to 1, that a message is lost. The connection stays open, and the receiver times out. The
     /// default is 0.
     /// </summary>
     public double MessageLoss { get; init; }
 
     /// <summary>
-    /// The chance in [0, 1] that two workers cannot reach each other in a round. Connections between them are refused, and open ones break
-    /// at the next message. The default is 0.
+    /// The probability, from 0 to 1, that a pair of workers cannot reach each other during a <see cref="Round"/>. New
+    /// connections between them are refused, and open ones break at the next message. The default is 0.
     /// </summary>
     public double FailureRate { get; init; }
 

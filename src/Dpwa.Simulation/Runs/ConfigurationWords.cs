@@ -3,8 +3,8 @@ using Dpwa.Configuration;
 namespace Dpwa.Simulation.Runs;
 
 /// <summary>
-/// Creates a configuration from the words of a command line. They are parsed as a configuration file, so that keys mean the same and errors
-/// look the same.
+/// Creates a configuration from command-line arguments. They are parsed as YAML, so that keys and errors match those of a
+/// file.
 /// </summary>
 internal sealed class ConfigurationWords(IReadOnlyList<WorkerAddress> workers)
 {

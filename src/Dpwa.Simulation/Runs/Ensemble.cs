@@ -2,7 +2,7 @@ using Dpwa.Simulation.Problems;
 
 namespace Dpwa.Simulation.Runs;
 
-/// <summary>Calculates figures over all models. Its memory is reused in every round.</summary>
+/// <summary>Computes statistics over all models. Its memory is reused in every round.</summary>
 internal sealed class Ensemble(IProblem problem)
 {
     private readonly double[] _mean = new double[problem.Dimension];
@@ -10,11 +10,11 @@ internal sealed class Ensemble(IProblem problem)
     /// <summary>The last calculated average.</summary>
     public ReadOnlySpan<double> Mean => _mean;
 
-    /// <summary>Returns the figures of the running workers.</summary>
+    /// <summary>Returns the statistics of the running workers.</summary>
     /// <param name="modelOf">Returns the model of a worker.</param>
     /// <param name="workers">The indexes of the running workers.</param>
     /// <param name="losses">The last loss of each worker. Before the first step, it is that of <see cref="Losses"/>.</param>
-    /// <param name="figures">The other figures. This method adds the distance, the losses and the number of running workers.</param>
+    /// <param name="figures">The other statistics. This method adds the distance, the losses and the number of running workers.</param>
     public RoundFigures Look(ModelOf modelOf, IReadOnlyList<int> workers, double[] losses, RoundFigures figures)
     {
         Average(modelOf, workers);

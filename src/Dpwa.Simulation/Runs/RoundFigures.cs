@@ -1,6 +1,6 @@
 namespace Dpwa.Simulation.Runs;
 
-/// <summary>The figures of a cluster after a round.</summary>
+/// <summary>The statistics of a cluster after a round.</summary>
 /// <param name="Round">The number of completed rounds; 0 is the start.</param>
 /// <param name="Time">The virtual time in seconds.</param>
 /// <param name="ConsensusDistance">V = Σ‖x_i − x̄‖² over the running workers.</param>

@@ -15,7 +15,7 @@ internal sealed record PlannedSimulation(string Method, string Topology, Simulat
 /// <summary>The result of a simulation, with its real run time and the largest memory use of the process so far, in 10⁶ bytes.</summary>
 internal sealed record SimulationReport(PlannedSimulation Plan, SimulationResult Result, double Seconds, double PeakRssMb);
 
-/// <summary>Creates and runs simulations from the words of a command line.</summary>
+/// <summary>Creates and runs simulations from command-line arguments.</summary>
 internal static class SimulationPlan
 {
     /// <summary>The name of the baseline.</summary>

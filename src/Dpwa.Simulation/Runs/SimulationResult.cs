@@ -2,14 +2,14 @@ namespace Dpwa.Simulation.Runs;
 
 /// <summary>The result of one repetition.</summary>
 /// <param name="TraceHash">A hash of all delivered messages in order, and of the final models.</param>
-/// <param name="Rounds">The figures at the start and after each round.</param>
+/// <param name="Rounds">The statistics at the start and after each round.</param>
 internal sealed record SimulationRun(ulong TraceHash, IReadOnlyList<RoundFigures> Rounds);
 
 /// <summary>The result of all repetitions.</summary>
 /// <param name="Runs">The results of the repetitions.</param>
 internal sealed record SimulationResult(IReadOnlyList<SimulationRun> Runs)
 {
-    /// <summary>The figures at the start and after each round, as means over the repetitions.</summary>
+    /// <summary>The statistics at the start and after each round, averaged over the repetitions.</summary>
     public IReadOnlyList<RoundFigures> Rounds { get; } =
         [.. Enumerable.Range(0, Runs[0].Rounds.Count).Select(round => RoundFigures.Mean([.. Runs.Select(run => run.Rounds[round])]))];
 

@@ -3,7 +3,7 @@ using Dpwa.Simulation.Problems;
 
 namespace Dpwa.Simulation.Runs;
 
-/// <summary>Makes the first <paramref name="Count"/> workers slower.</summary>
+/// <summary>Makes the first <paramref name="Count"/> workers of a simulation slower than the others.</summary>
 /// <param name="Count">The number of slow workers.</param>
 /// <param name="Slowdown">The factor by which their steps take longer, at least 1.</param>
 public sealed record Stragglers(int Count, double Slowdown);

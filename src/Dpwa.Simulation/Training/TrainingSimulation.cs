@@ -4,15 +4,23 @@ using Dpwa.Simulation.Network;
 namespace Dpwa.Simulation.Training;
 
 /// <summary>
-/// Trains real models in virtual time. All workers run in one process and one thread, with the production code for
-/// exchanges and a virtual network between them. The same seeds give exactly the same models if the trainers are
-/// deterministic.
+/// Simulates distributed training of real models in virtual time, to predict the effect of a slow network, stragglers or a
+/// different method before you rent machines.
 /// </summary>
-/// <example><code>
-/// var settings = new TrainingSettings { Options = DpwaOptions.Load("dpwa.yaml"), Stragglers = new(1, 10) };
+/// <remarks>
+/// All workers run on the calling thread. They use the same exchange code as in real training, connected by a simulated
+/// network. If your trainers are deterministic, the same seed produces exactly the same models.
+/// </remarks>
+/// <example>
+/// Measure the time to reach an accuracy when one worker is ten times slower than the others:
+/// <code>
+/// VirtualTrainer[] trainers = [.. nets.Select(net =&gt; new VirtualTrainer(new ModuleParameterSet(net), () =&gt; Train(net)))];
+/// var settings = new TrainingSettings { Options = GossipMethods.Options("ad-psgd"), Stragglers = new(1, 10) };
 /// var simulation = new TrainingSimulation(settings, trainers);
-/// int? steps = simulation.StepsUntil(() => Accuracy(nets[^1]) >= 0.965, every: 25, maxSteps: 2000);
-/// </code></example>
+/// int? steps = simulation.StepsUntil(() =&gt; Accuracy(nets[^1]) &gt;= 0.965, every: 25, maxSteps: 2000);
+/// Console.WriteLine($"{steps} steps in {simulation.Time}");
+/// </code>
+/// </example>
 public sealed class TrainingSimulation
 {
     // The key of the random stream for step durations; see NormalStream.
@@ -29,14 +37,16 @@ public sealed class TrainingSimulation
     private readonly TimeSpan _allReduceTime;
     private TimeSpan _time;
 
-    // The results of the final merge that is under way; null during the training.
+    // The results of the final merge that is in progress; null during the training.
     private MergeResult[]? _merged;
 
-    /// <summary>Creates a cluster with one worker for each trainer.</summary>
+    /// <summary>Creates a simulation with one worker for each trainer.</summary>
     /// <param name="settings">The method, the network and the speed of the workers.</param>
-    /// <param name="trainers">One trainer for each worker. Slow workers come first.</param>
+    /// <param name="trainers">
+    /// One trainer per worker, in rank order. <see cref="TrainingSettings.Stragglers"/> applies to the first ones.
+    /// </param>
     /// <exception cref="DpwaConfigurationException">The options are invalid, or do not fit the model.</exception>
-    /// <exception cref="ArgumentException">There is no trainer, or the options have another number of workers.</exception>
+    /// <exception cref="ArgumentException">There are no trainers, or the options list a different number of workers.</exception>
     public TrainingSimulation(TrainingSettings settings, IReadOnlyList<VirtualTrainer> trainers)
     {
         ArgumentNullException.ThrowIfNull(settings);
@@ -69,25 +79,27 @@ public sealed class TrainingSimulation
         StartTrainers();
     }
 
-    /// <summary>The number of steps of the last worker. This is a fast worker, unless all are slow.</summary>
+    /// <summary>
+    /// The number of steps that the last worker has completed. That worker is not a straggler unless all workers are.
+    /// </summary>
     public int Steps => _steps[^1];
 
-    /// <summary>The virtual time.</summary>
+    /// <summary>The virtual time since the start of the simulation.</summary>
     public TimeSpan Time => _cluster?.Now ?? _time;
 
     /// <summary>The number of bytes that all workers have sent to other machines; 0 in synchronous training.</summary>
     public long BytesSent => _cluster?.Network.BytesBetweenHosts ?? 0;
 
-    /// <summary>Returns the number of steps of a worker.</summary>
-    /// <param name="worker">The index of its trainer.</param>
+    /// <summary>Returns the number of steps that a worker has completed.</summary>
+    /// <param name="worker">The worker's rank, which is the index of its trainer.</param>
     public int StepsOf(int worker) => _steps[worker];
 
     /// <summary>
-    /// Returns the number of samples for a worker's next batch, as <c>DpwaConnection.BatchSize</c> does. Its steps then take a part of
-    /// their usual time.
+    /// Returns the recommended size of a worker's next batch, like <see cref="DpwaConnection.BatchSize"/>. The simulated
+    /// duration of the worker's steps shrinks in proportion.
     /// </summary>
-    /// <param name="worker">The index of its trainer.</param>
-    /// <param name="usual">The batch size of workers that are as fast as the others.</param>
+    /// <param name="worker">The worker's rank, which is the index of its trainer.</param>
+    /// <param name="usual">The normal batch size.</param>
     public int BatchSize(int worker, int usual)
     {
         int size = _cluster?[worker].Steps.BatchSize(usual) ?? usual;
@@ -95,7 +107,10 @@ public sealed class TrainingSimulation
         return size;
     }
 
-    /// <summary>Trains until the last worker has completed more steps. The others do as many as their speed allows.</summary>
+    /// <summary>
+    /// Runs the simulation until the last worker has completed <paramref name="steps"/> more steps. The other workers take
+    /// as many steps as their speed allows.
+    /// </summary>
     /// <param name="steps">The number of steps.</param>
     /// <param name="ct">Stops the simulation between two events.</param>
     /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
@@ -106,11 +121,14 @@ public sealed class TrainingSimulation
     }
 
     /// <summary>
-    /// Ends the training as <c>DpwaConnection.FinalMerge</c> does. Each worker completes the step that it has begun, and then all merge
-    /// their models over the virtual network, which takes <see cref="Time"/>. Training may continue afterwards.
+    /// Runs the final merge on all workers, after each has completed its current step. The merge uses the simulated
+    /// network, so it advances <see cref="Time"/>. You can continue to train afterwards.
     /// </summary>
     /// <param name="ct">Stops the simulation between two events. Call this method again to complete the merge.</param>
-    /// <returns>The result of each worker. After synchronous training the models are equal already, and nothing happens.</returns>
+    /// <returns>
+    /// The result of each worker, in rank order. After synchronous training, the models are already equal and do not
+    /// change.
+    /// </returns>
     /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
     public IReadOnlyList<MergeResult> FinalMerge(CancellationToken ct = default)
     {
@@ -123,12 +141,15 @@ public sealed class TrainingSimulation
         return results;
     }
 
-    /// <summary>Trains until a condition is met, such as an accuracy.</summary>
-    /// <param name="reached">Returns true if the condition is met. You can evaluate your models here.</param>
+    /// <summary>Runs the simulation until a condition is met, such as a target accuracy.</summary>
+    /// <param name="reached">A function that returns true when the condition is met. You can evaluate your models in it.</param>
     /// <param name="every">The number of steps between two evaluations.</param>
-    /// <param name="maxSteps">The number of steps after which the simulation gives up.</param>
+    /// <param name="maxSteps">The maximum value of <see cref="Steps"/>, at which the simulation stops.</param>
     /// <param name="ct">Stops the simulation between two events.</param>
-    /// <returns>The number of steps of the last worker; null if <paramref name="maxSteps"/> steps were not enough.</returns>
+    /// <returns>
+    /// The value of <see cref="Steps"/> when the condition was met, or null if it was not met within
+    /// <paramref name="maxSteps"/> steps.
+    /// </returns>
     /// <exception cref="OperationCanceledException"><paramref name="ct"/> was cancelled.</exception>
     public int? StepsUntil(Func<bool> reached, int every = 25, int maxSteps = 10_000, CancellationToken ct = default)
     {

@@ -8,8 +8,8 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp.Binding;
 
 /// <summary>
-/// A field of an optimizer's state for one parameter, such as <c>exp_avg</c> or <c>step</c>, and its host memory. The state is the
-/// optimizer's: it may create, replace or drop a tensor at any time, and nothing here does.
+/// Binds one field of an optimizer's state for one parameter, such as <c>exp_avg</c> or <c>step</c>, to host memory. The
+/// optimizer owns the tensor and may create, replace or drop it at any time. This class never does.
 /// </summary>
 internal sealed class BoundState : IDisposable
 {

@@ -71,7 +71,7 @@ internal sealed class BoundTensor : IDisposable
         _staging.Copy(Elements, _copy, start / size, (start + length) / size, toHost);
     }
 
-    /// <summary>Releases what the binding allocated, not the module's tensor.</summary>
+    /// <summary>Releases the binding's own memory, but not the module's tensor.</summary>
     public void Dispose()
     {
         Elements.Dispose();

@@ -4,7 +4,9 @@ using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Binding;
 
-/// <summary>Notices frozen parameters that change, such as those of a teacher, by samples at the steps 1, 2, 4, 8 and so on.</summary>
+/// <summary>
+/// Detects frozen parameters that change, such as those of an EMA teacher, by sampling them at steps 1, 2, 4, 8 and so on.
+/// </summary>
 internal sealed class FrozenWatch(nn.Module module, IEnumerable<string> names)
 {
     private const int Samples = 64;
@@ -42,7 +44,7 @@ internal sealed class FrozenWatch(nn.Module module, IEnumerable<string> names)
         return changed;
     }
 
-    /// <summary>Accepts the present values, because they have been loaded.</summary>
+    /// <summary>Resets the baseline after weights have been loaded.</summary>
     public void Forget() => _samples.Clear();
 
     private static double[]? Sample(Tensor tensor)

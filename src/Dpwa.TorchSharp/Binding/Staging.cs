@@ -85,14 +85,15 @@ internal sealed class Staging(bool stagesAll)
     private static long BytesOf(Tensor tensor) => tensor.NumberOfElements * tensor.ElementSize;
 
     /// <summary>
-    /// Adds what rounding to the exchanged type has removed. Otherwise, a model that was converted to a wider type would lose small steps.
+    /// Restores the low-order bits that rounding to the exchanged type removed. Otherwise, a model that was converted to a
+    /// wider type would lose small updates.
     /// </summary>
     private static Tensor WithLostDigits(Tensor host, Tensor live)
     {
         Tensor next = host.to(live.dtype, live.device), old = live.to(host.dtype).to(live.dtype), lost = live - old;
         double precision = Math.ScaleB(1, host.dtype switch { ScalarType.BFloat16 => -7, ScalarType.Float16 => -10, _ => -23 });
 
-        // The digits of a much larger value, or of a NaN, mean nothing for the new one.
+        // Drop the low-order bits if the old value was much larger than the new one, or a NaN.
         return where(next.eq(old), live, where(lost.abs().le(next.abs() * precision), next + lost, next));
     }
 

@@ -87,7 +87,7 @@ internal sealed class SavedOptimizer
                 file.Refuse($"it has no usable '{option.Name}'");
         }
 
-        // The optimizer may have made its first step here but not in the file, or the other way round.
+        // The optimizer may have state that the file lacks, or the reverse, if only one of them has taken a step.
         HashSet<string> saved = [.. file.Tensors.Select(tensor => tensor.Name)];
         ILookup<bool, Field> fields = _fields.ToLookup(field => !field.IsTensor || saved.Contains(field.Name));
         foreach (Field missing in fields[false])
@@ -130,7 +130,7 @@ internal sealed class SavedOptimizer
             if (Value is Tensor present)
                 return TorchTensors.Named(Name, present);
 
-            // A new tensor has the form of its parameter.
+            // A new state tensor has the shape, type and device of its parameter.
             return TorchTensors.Named(Name, Parameter) with
             {
                 Load = copy =>

@@ -4,8 +4,7 @@ using System.Runtime.CompilerServices;
 namespace Dpwa.Averaging;
 
 /// <summary>
-/// Averages plain numbers in one pass, with the widest vectors of the processor. Compiled with full optimization from the
-/// start, so that the first training steps are not slower.
+/// SIMD kernels for averaging. They are fully optimized from their first call, so that early training steps are not slower.
 /// </summary>
 internal static unsafe class Blend
 {
@@ -13,8 +12,8 @@ internal static unsafe class Blend
     private const MethodImplOptions Kernel = MethodImplOptions.AggressiveOptimization | MethodImplOptions.NoInlining;
 
     /// <summary>
-    /// <c>to ← newest + a·(theirs − own)</c>. An empty own stands for newest: <c>to ← (1−a)·newest + a·theirs</c>. The result
-    /// may replace one of the others. Returns the square of the distance between theirs and own.
+    /// Computes <c>result ← newest + a·(theirs − own)</c>, or <c>(1−a)·newest + a·theirs</c> if own is empty. The result
+    /// may alias an input. Returns the squared distance between theirs and own.
     /// </summary>
     [MethodImpl(Kernel)]
     public static double Average<T>(
@@ -33,7 +32,7 @@ internal static unsafe class Blend
                 Vector<T> difference = peer - (own is null ? mine : Vector.Load(own + i));
                 Vector<T> value = own is null ? mine * keep + peer * take : mine + difference * take;
 
-                // An addition takes a processor several cycles; with one sum, each would wait for the one before it.
+                // Alternate between two accumulators, so that an addition does not wait for the previous one.
                 (squares, moreSquares) = (moreSquares, squares + difference * difference);
                 if (nonTemporal)
                     value.StoreAlignedNonTemporal(to + i);
@@ -54,7 +53,8 @@ internal static unsafe class Blend
     }
 
     /// <summary>
-    /// <c>x ← x + (newest − before); to ← x</c>. If to is empty, only x changes. Returns whether the result is finite.
+    /// Computes <c>x ← x + (newest − before)</c>, and copies the result to <paramref name="copy"/> unless that is empty.
+    /// Returns true if the result is finite.
     /// </summary>
     [MethodImpl(Kernel)]
     public static bool Add<T>(Span<T> values, ReadOnlySpan<T> newestValues, ReadOnlySpan<T> beforeValues, Span<T> copy, bool nonTemporal)
@@ -90,9 +90,7 @@ internal static unsafe class Blend
         }
     }
 
-    /// <summary>
-    /// <c>x ← x + (newest − before)</c>, but at least half of min(x, newest) where that is not negative.
-    /// </summary>
+    /// <summary>Computes <c>x ← x + (newest − before)</c>, with a lower bound of min(x, newest) / 2 if that is not negative.</summary>
     [MethodImpl(Kernel)]
     public static void AddStatistic<T>(Span<T> x, ReadOnlySpan<T> newest, ReadOnlySpan<T> before)
         where T : unmanaged, IFloatingPoint<T>

@@ -11,10 +11,11 @@ internal static class Mixing
     /// <summary>The number of 16-bit elements that are converted at a time. They fit into the first-level cache.</summary>
     private const int Block = 1024;
 
-    /// <summary>
-    /// ½, or a little less for 16-bit elements. Two workers that average would round half a last bit to the same even value,
-    /// and lose a small step. With this factor, such a tie goes to the own value in both, so the sum of the models stays.
-    /// </summary>
+    /// <summary>Returns the mixing factor of a symmetric average: ½, or slightly less for 16-bit types.</summary>
+    /// <remarks>
+    /// With exactly ½, two values one ulp apart would both round to the same even value, and a small update would be lost.
+    /// With a slightly smaller factor, each worker keeps its own value in a tie, which conserves the sum of the models.
+    /// </remarks>
     public static double HalfFor(ElementType type) => type.Size() == 2 ? 0.5 - 1.0 / 2048 : 0.5;
 
     /// <summary>
@@ -24,10 +25,13 @@ internal static class Mixing
         Average(x, x, peer, own: default, a, type);
 
     /// <summary>
-    /// <c>x ← x + (newest − before); to ← x</c>. If to is empty, only x changes. For two non-negative values of a running mean
-    /// or variance, the result is at least half the smaller one, so that a variance does not approach 0 when both sides have
-    /// lowered it. Returns whether the result is finite. After writing past the caches, call <see cref="FiniteCopy.Fence"/>.
+    /// Computes <c>x ← x + (newest − before)</c>, and copies the result to <paramref name="to"/> unless that is empty.
+    /// Returns true if the result is finite. After non-temporal stores, call <see cref="FiniteCopy.Fence"/>.
     /// </summary>
+    /// <remarks>
+    /// A non-negative running statistic is clamped to half of min(x, newest), so that a variance does not collapse to 0
+    /// when both training and averaging have lowered it.
+    /// </remarks>
     public static bool Add(
         Span<byte> x, ReadOnlySpan<byte> newest, ReadOnlySpan<byte> before, Span<byte> to, TensorInfo tensor, bool nonTemporal = false)
     {
@@ -43,7 +47,7 @@ internal static class Mixing
         return to.IsEmpty ? FiniteCopy.IsFinite(x, type) : FiniteCopy.Copy(x, to, type);
     }
 
-    /// <summary><c>to ← newest − before</c>. That is exact for values within a factor of 2, also with 16 bits.</summary>
+    /// <summary>Computes <c>to ← newest − before</c>. This is exact for values within a factor of 2 (Sterbenz lemma).</summary>
     public static void Subtract(Span<byte> to, ReadOnlySpan<byte> newest, ReadOnlySpan<byte> before, ElementType type)
     {
         if (type == ElementType.Float32)
@@ -62,11 +66,14 @@ internal static class Mixing
     }
 
     /// <summary>
-    /// <c>to ← newest + a·(theirs − own)</c>; for a running mean or variance, <c>to ← (1−a)·own + a·theirs + (newest − own)</c>.
-    /// Newest is this worker's newest state, and own is the one that has crossed the peer's; an empty own stands for newest. The
-    /// square of the distance between theirs and own is <paramref name="squared"/>. Returns whether the result is finite. After
-    /// writing past the caches, call <see cref="FiniteCopy.Fence"/>.
+    /// Computes <c>to ← newest + a·(theirs − own)</c>, or <c>(1−a)·own + a·theirs + (newest − own)</c> for a running
+    /// statistic. Returns true if the result is finite. After non-temporal stores, call <see cref="FiniteCopy.Fence"/>.
     /// </summary>
+    /// <remarks>
+    /// <paramref name="newest"/> is the current shared state, and <paramref name="own"/> is the snapshot that was sent to
+    /// the peer (empty if they are the same). <paramref name="squared"/> receives the squared distance between theirs and
+    /// own.
+    /// </remarks>
     public static bool Average(
         Span<byte> to,
         ReadOnlySpan<byte> newest,
@@ -87,14 +94,13 @@ internal static class Mixing
 
         squared = Average(to, newest, theirs, own, a, tensor.Type, nonTemporal);
 
-        // A value that is not finite has an infinite distance. So has a finite value that is very far away. Only the range of 16-bit
-        // values is so small that an average can leave it.
+        // A finite distance proves that the inputs are finite, which saves a pass. Only 16-bit results can still overflow.
         return (double.IsFinite(squared) && tensor.Type.Size() > 2) || FiniteCopy.IsFinite(to, tensor.Type);
     }
 
     /// <summary>
-    /// <c>to ← (1−a)·own + a·theirs</c>. A mean of two states of an optimizer is one that it could have produced itself, if its step count
-    /// is whole. Returns whether the result is finite.
+    /// Computes <c>to ← (1−a)·own + a·theirs</c>, and rounds step counts up so that the result is a valid optimizer state.
+    /// Returns true if the result is finite.
     /// </summary>
     public static bool AverageOptimizerState(Span<byte> to, ReadOnlySpan<byte> own, ReadOnlySpan<byte> theirs, double a, TensorInfo tensor)
     {

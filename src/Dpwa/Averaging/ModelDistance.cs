@@ -5,9 +5,7 @@ using Dpwa.Model;
 
 namespace Dpwa.Averaging;
 
-/// <summary>
-/// The distance of a peer's model from this worker's own, and the sizes of the two.
-/// </summary>
+/// <summary>The squared distance between a peer's model and this worker's, and the squared norms of both.</summary>
 /// <param name="Squared">The sum of all <c>(peer − own)²</c>.</param>
 /// <param name="OwnSize">The sum of all <c>own²</c>.</param>
 /// <param name="PeerSize">The sum of all <c>peer²</c>.</param>
@@ -17,13 +15,13 @@ internal readonly record struct ModelDistance(double Squared, double OwnSize, do
     private const int Block = 1024;
 
     /// <summary>
-    /// Compares a piece of two models after they were averaged: <c>average = basis + factor·(peer − own)</c>. The peer's may be gone by
-    /// then, because it is averaged in the memory in which it arrives.
+    /// Recovers the distance of a piece from <c>average = basis + factor·(peer − own)</c>. The peer's values are no longer
+    /// available, because they are averaged in place as they arrive.
     /// </summary>
     public static ModelDistance FromAverage(Snapshot average, Snapshot basis, Snapshot own, double factor, in Piece piece) =>
         Of(piece.In(average), piece.In(basis), piece.In(own), 1 / factor, piece.Tensor.Type);
 
-    /// <summary>Compares the live model, in the place of the peer's, with a snapshot. The optimizer's state does not count.</summary>
+    /// <summary>Compares the live model, in the role of the peer, with a snapshot. Optimizer state is ignored.</summary>
     public static ModelDistance Between(IParameterSet model, Snapshot own)
     {
         ModelDistance sum = default;

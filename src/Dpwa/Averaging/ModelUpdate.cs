@@ -3,7 +3,7 @@ using Dpwa.Model;
 
 namespace Dpwa.Averaging;
 
-/// <summary>The passes over a live model. Optimizer state that does not exist is published as zeros, and never written.</summary>
+/// <summary>The operations that read or write a live model. Missing optimizer state is published as zeros and never written.</summary>
 internal static class ModelUpdate
 {
     /// <summary>
@@ -24,8 +24,7 @@ internal static class ModelUpdate
         ReadOnlySpan<Piece> pieces = range.PiecesOf(snapshot.Layout);
         bool nonTemporal = UsesNonTemporalStores(range.Length);
 
-        // Copies backwards. The caches still hold the end of the model, which was averaged last; and readers start with
-        // the beginning of the snapshot, which is then written last.
+        // Copy backwards for cache locality: the end of the model was averaged last, and readers start at the beginning.
         for (int i = pieces.Length - 1; i >= 0; i--)
         {
             if (!Copy(pieces[i].In(model), pieces[i].In(snapshot), pieces[i].Tensor.Type, nonTemporal))
@@ -36,15 +35,15 @@ internal static class ModelUpdate
     }
 
     /// <summary>
-    /// Adds what exchanges have changed to some blocks of the live model, <c>x ← x + (newest − synced)</c>, and copies the result. Returns
-    /// whether it is finite.
+    /// Applies the updates from exchanges to the planned blocks of the live model, <c>x ← x + (newest − synced)</c>, and
+    /// copies the result to the next snapshot. Returns true if the result is finite.
     /// </summary>
     /// <param name="model">The live model.</param>
-    /// <param name="plan">The blocks. It notes those that change.</param>
+    /// <param name="plan">The blocks to process. Those that change are marked in it.</param>
     /// <param name="newest">The shared state.</param>
     /// <param name="synced">The shared state at the last call.</param>
     /// <param name="next">The snapshot for the result, or null.</param>
-    /// <param name="optimizerFactor">The share of the shared state in the optimizer's next state.</param>
+    /// <param name="optimizerFactor">The mixing factor with which the shared optimizer state is averaged into the live one.</param>
     public static bool Sync(IParameterSet model, CopyPlan plan, Snapshot newest, Snapshot synced, Snapshot? next, double optimizerFactor)
     {
         bool nonTemporal = next is not null && UsesNonTemporalStores(plan.Bytes), isFinite = true;
@@ -62,7 +61,8 @@ internal static class ModelUpdate
                 : Mixing.Add(x, piece.In(newest), piece.In(synced), to, tensor, nonTemporal);
             if (!isUsable && tensor.Role == TensorRole.Statistic)
             {
-                // One bad batch can spoil a running variance for good. That must not cost what the weights have learned.
+                // One bad batch can make a running variance non-finite. Restore only the statistic, and keep the weights'
+                // update.
                 piece.In(newest).CopyTo(x);
                 isUsable = hasNews = Copy(x, to, tensor.Type, nonTemporal: false);
             }
@@ -77,12 +77,12 @@ internal static class ModelUpdate
     }
 
     /// <summary>
-    /// Adds the progress in blocks that a device has read to the shared state, <c>next ← x + (newest − synced)</c>, and keeps x as their
-    /// version. Returns whether both are finite; null if there is no memory.
+    /// Adds the training progress in blocks read from a device to the shared state, <c>next ← x + (newest − synced)</c>,
+    /// and stores x as the blocks' synced version. Returns true if both are finite, or null if there is no free memory.
     /// </summary>
     /// <param name="read">The blocks. Their values are overwritten.</param>
     /// <param name="newest">The shared state.</param>
-    /// <param name="synced">What the live model had in common with it at the time of the read.</param>
+    /// <param name="synced">The shared state that the live model already included when the blocks were read.</param>
     /// <param name="next">The snapshot for the result, without blocks.</param>
     public static bool? AddProgress(StagedBlocks read, Snapshot newest, Snapshot synced, Snapshot next)
     {
@@ -92,7 +92,7 @@ internal static class ModelUpdate
         foreach (int block in read.Blocks)
         {
             bool hasNews = !newest.Shares(synced, block);
-            next.Share(read.Version, block); // which has none yet
+            next.Share(read.Version, block); // releases the block's memory
             if (!read.Version.TryAllocate(block) || (hasNews && !next.TryAllocate(block)))
                 return null;
             if (!hasNews)
@@ -130,8 +130,8 @@ internal static class ModelUpdate
     }
 
     /// <summary>
-    /// Sets all of the optimizer's state to 0 if a value of it is not finite: with its step count, that is how it has started. Returns
-    /// whether it did.
+    /// Resets the whole optimizer state, including its step count, to zero if any value is non-finite. Returns true if it
+    /// did.
     /// </summary>
     public static bool ResetOptimizerIfNotFinite(IParameterSet model)
     {

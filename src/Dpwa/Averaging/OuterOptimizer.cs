@@ -8,17 +8,19 @@ using Dpwa.Model;
 namespace Dpwa.Averaging;
 
 /// <summary>
-/// Amplifies the progress that an exchange has averaged, as DiLoCo's outer optimizer does (arXiv 2311.08105), but without a barrier. For
-/// each value it keeps an <i>anchor</i> φ, the value after its last exchange, and a <i>reserve</i> u. With the mean c of the two snapshots
-/// that have crossed, the gain G, and h steps since the last exchange:
+/// Amplifies the averaged update after each exchange, like DiLoCo's outer optimizer (arXiv 2311.08105) but without a
+/// barrier. For each value, it keeps an <i>anchor</i> φ (the value after the last exchange) and a <i>reserve</i> u (the
+/// part of the amplified update that has not been applied yet). With the shared state s, the mean c of the two exchanged
+/// snapshots, the gain G, and h steps since the last exchange:
 /// <code>
-/// d = c − φ;   u ← u + (G − a)·d;   r = ρ·u;   u ← u − r;   φ ← φ + a·d + r;   s ← s + (φ − c)
+/// d = c − φ;  u ← u + (G − a)·d;  r = ρ·u;  u ← u − r;  φ ← φ + a·d + r;  s ← s + (φ − c)
 /// ρ = min(1 − e^(−h/75), 0.6 / max(1, G − a))
 /// </code>
 /// </summary>
 /// <remarks>
-/// The step conserves <c>φ + u + G·(s − φ)</c> in each worker by itself, and the average before it conserves the sum of those. So the peer
-/// need not know of it, and leaving it out only postpones it. Only the replica's writer calls the methods.
+/// The step conserves <c>φ + u + G·(s − φ)</c> on each worker, and averaging conserves the sum of this over all workers. So
+/// the peer need not know about the step, and skipping it only postpones its effect. Call it under the replica's writer
+/// lock.
 /// </remarks>
 internal sealed class OuterOptimizer(ParameterLayout layout)
 {
@@ -26,14 +28,14 @@ internal sealed class OuterOptimizer(ParameterLayout layout)
     private const double Direct = 0.7;
 
     /// <summary>
-    /// The number of steps over which the reserve is released. A momentum that counts exchanges instead resonates with Adam's own if they
-    /// are frequent.
+    /// The time constant, in steps, of the reserve's release. A momentum counted in exchanges would resonate with Adam's
+    /// momentum when exchanges are frequent.
     /// </summary>
     private const double Memory = 75;
 
     /// <summary>
-    /// The largest share of an exchange's progress that it releases from the reserve. Part of that progress is only the disagreement of the
-    /// two workers. With random partners, that grows without bound from a share of about 1.1.
+    /// The largest fraction of an exchange's update that is released from the reserve at once. Part of that update is only
+    /// disagreement between the two workers, which diverges with random peers if the fraction exceeds about 1.1.
     /// </summary>
     private const double MaxReleased = 0.6;
 
@@ -41,15 +43,15 @@ internal sealed class OuterOptimizer(ParameterLayout layout)
     public OuterVectors? Vectors { get; private set; }
 
     /// <summary>
-    /// For each block, the clock at its last step, and the number of the snapshot that the step has led to. It outlasts a reset, as an
-    /// exchange may.
+    /// For each block, the clock at its last outer step and the sequence number of the resulting snapshot. This survives
+    /// <see cref="Reset"/>, because an exchange that is in progress may too.
     /// </summary>
     private (double Clock, ulong Sequence)[] _last = [];
 
     /// <summary>Amplifies the parameters in a range of an average. Running statistics stay as they are.</summary>
-    /// <param name="average">The next shared state, which is not published yet. It has its clock and its number.</param>
+    /// <param name="average">The next shared state, which is stamped but not yet published.</param>
     /// <param name="newest">The shared state before the exchange was applied.</param>
-    /// <param name="own">The snapshot that the peer has got.</param>
+    /// <param name="own">The snapshot that was sent to the peer.</param>
     /// <param name="range">The range of the exchange.</param>
     /// <param name="gain">The gain, above 1.</param>
     public void Step(Snapshot average, Snapshot newest, Snapshot own, ModelRange range, double gain)
@@ -58,7 +60,7 @@ internal sealed class OuterOptimizer(ParameterLayout layout)
             return;
         for (int block = range.FirstBlock; block < Math.Min(range.EndBlock, _last.Length); block++)
         {
-            // The snapshot that has crossed lacks the step of a concurrent exchange, which would look like a setback.
+            // The sent snapshot predates the outer step of a concurrent exchange, which would look like negative progress.
             if (own.Sequence < _last[block].Sequence)
                 continue;
             var step = new Inputs(average, newest, own, gain, ReleaseAfter(average.Version.Clock - _last[block].Clock, gain));
@@ -73,7 +75,9 @@ internal sealed class OuterOptimizer(ParameterLayout layout)
         }
     }
 
-    /// <summary>Frees the vectors. The model keeps what has been released, and each value begins again with a plain average.</summary>
+    /// <summary>
+    /// Frees the anchors and reserves. Updates that were already applied remain, and the next exchange is a plain average.
+    /// </summary>
     public void Reset()
     {
         Vectors?.Dispose();
@@ -112,7 +116,8 @@ internal sealed class OuterOptimizer(ParameterLayout layout)
             return false;
         }
 
-        // Only what has survived the rounding leaves the reserve, so a step below the last bit of a 16-bit value is not lost.
+        // Subtract from the reserve only what survived rounding, so that updates below one ulp of a 16-bit value are not
+        // lost.
         TensorPrimitives.Subtract(Read(group, step.Average, values), plain, values);
         TensorPrimitives.Add(mean, values, anchor);
         TensorPrimitives.MultiplyAdd(progress, T.CreateTruncating(step.Gain - 1), reserve, reserve);
@@ -139,7 +144,10 @@ internal sealed class OuterOptimizer(ParameterLayout layout)
             MemoryMarshal.AsBytes(values).CopyTo(group.In(snapshot));
     }
 
-    /// <summary>The peer has committed its half of the exchange, so a lack of memory must leave the plain average.</summary>
+    /// <summary>
+    /// Returns false instead of throwing if memory runs out, because the peer has committed and the plain average must
+    /// still be applied.
+    /// </summary>
     private bool TryAllocate()
     {
         try
@@ -164,11 +172,12 @@ internal sealed class OuterOptimizer(ParameterLayout layout)
             int length = Math.Min(Quantizer.Group, count - first);
             Piece group = piece with { Offset = piece.Offset + first * size, Length = length * size };
 
-            // A difference that is too large for the quantizer counts as 0. The progress is then only this worker's own, with its noise.
+            // Skip groups that were not averaged because the quantizer dropped their difference: their update is only
+            // local, and noisy.
             if (group.In(step.Average).SequenceEqual(group.In(step.Newest)))
                 continue;
 
-            // Only now, so that pieces which never change take no memory.
+            // Access the vectors as late as possible, so that no pages are committed for pieces that never change.
             Span<T> vectors = Vectors!.Of<T>(index);
             if (!TryStepGroup(group, step, vectors.Slice(first, length), vectors.Slice(count + first, length)))
                 vectors[first] = T.NaN;

@@ -5,8 +5,9 @@ using Microsoft.Win32.SafeHandles;
 namespace Dpwa.Averaging;
 
 /// <summary>
-/// The memory of the <see cref="OuterOptimizer"/>: two values for each parameter, in float32 unless the parameter is wider. It is native,
-/// so that the final merge can use it at once when it is freed. The system provides its pages when they are first written.
+/// The memory of the <see cref="OuterOptimizer"/>: two values per parameter, in float32 (float64 for float64 parameters).
+/// It is native memory, so that it is available to the final merge as soon as it is freed. Pages are committed on first
+/// write.
 /// </summary>
 internal sealed unsafe class OuterVectors : SafeHandleZeroOrMinusOneIsInvalid
 {

@@ -4,14 +4,15 @@ using Dpwa.Model;
 namespace Dpwa.Averaging;
 
 /// <summary>
-/// Samples how the parameters change: by the trainer's steps, and by the corrections of gossip between them. Calls without a step, as in
-/// gradient accumulation, only add to the correction.
+/// Tracks a small sample of the parameters, and separates their changes into training <i>steps</i> and the
+/// <i>corrections</i> that gossip applies in between. Corrections accumulate over calls without an optimizer step, as in
+/// gradient accumulation.
 /// </summary>
 internal sealed class StepSampler
 {
     private const int Size = 4096, MinPerTensor = 64;
 
-    /// <summary>The maximum number of sampled tensors. On a device, each is a copy of its own.</summary>
+    /// <summary>The maximum number of sampled tensors. On a device, each needs a separate copy.</summary>
     private const int MaxTensors = 32;
 
     private readonly (int Index, Piece Part)[] _samples;
@@ -37,7 +38,7 @@ internal sealed class StepSampler
         (_last, _now) = (new byte[Bytes], new byte[Bytes]);
     }
 
-    /// <summary>The size of the samples, one after the other.</summary>
+    /// <summary>The total size of the samples in bytes.</summary>
     public int Bytes { get; }
 
     /// <summary>The last step.</summary>
@@ -46,7 +47,7 @@ internal sealed class StepSampler
     /// <summary>The correction between that step and the one before.</summary>
     public ReadOnlySpan<float> Correction => _correction;
 
-    /// <summary>Lets a plan always read the samples.</summary>
+    /// <summary>Adds the samples to the ranges that a plan always reads.</summary>
     public void AddTo(CopyPlan plan)
     {
         foreach ((int index, Piece part) in _samples)
@@ -79,7 +80,7 @@ internal sealed class StepSampler
     /// <summary>Returns true if the samples have changed since they were last noted; otherwise, false.</summary>
     public bool HasChanged(IParameterSet model) => !Of(model).SequenceEqual(_last);
 
-    /// <summary>Notes what the trainer has changed since the last call. Returns true if it has stepped.</summary>
+    /// <summary>Records the change since the last call as a training step. Returns true if anything changed.</summary>
     public bool Trained(ReadOnlySpan<byte> samples)
     {
         Array.Clear(_step);
@@ -91,10 +92,10 @@ internal sealed class StepSampler
         return true;
     }
 
-    /// <summary>Notes what gossip has changed since the last call.</summary>
+    /// <summary>Records the change since the last call as a gossip correction.</summary>
     public void Corrected(ReadOnlySpan<byte> samples) => AddChange(samples, _pending);
 
-    /// <summary>Continues from a model that neither a step nor a correction has led to.</summary>
+    /// <summary>Resets the baseline after the model has been replaced.</summary>
     public void Restart(IParameterSet model)
     {
         AddChange(Of(model), _pending);

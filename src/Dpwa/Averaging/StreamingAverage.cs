@@ -3,9 +3,9 @@ using Dpwa.Model;
 namespace Dpwa.Averaging;
 
 /// <summary>
-/// The mean of a range of a peer's snapshot and of this worker's own, computed in the memory of the next shared state while the peer's
-/// arrives. Each piece is received, checked and averaged while it is in the cache. The result is valid only after the whole payload has
-/// passed its checks.
+/// Averages a range of a peer's snapshot with this worker's while it is being received, directly into the next shared
+/// state. Each piece is received, checked and averaged while it is in the CPU cache. The result is valid only after the
+/// whole payload has passed its checks.
 /// </summary>
 internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result, result.Layout)
 {
@@ -20,12 +20,12 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     /// <summary>The squared distance of the two models in the range, once the peer's has arrived.</summary>
     public double SquaredDistance { get; private set; }
 
-    /// <summary>The distance in each block of the model that is in the range. It has sizes only after <see cref="Measure"/>.</summary>
+    /// <summary>The distance of each block in the range. The norms are filled in by <see cref="Measure"/>.</summary>
     public ReadOnlySpan<ModelDistance> Distances => _distances;
 
     /// <summary>Prepares for the next payload. It leases all three snapshots until it is disposed.</summary>
-    /// <param name="own">The snapshot that the peer gets in return.</param>
-    /// <param name="basis">The state that the result continues: the same, or a newer one.</param>
+    /// <param name="own">The snapshot that is sent to the peer.</param>
+    /// <param name="basis">The state to which the update is added: <paramref name="own"/> or a newer snapshot.</param>
     /// <param name="range">The part that arrives.</param>
     /// <param name="factor">The mixing factor; null if both workers move half-way, which must conserve the sum of their models.</param>
     public StreamingAverage Begin(Snapshot own, Snapshot basis, ModelRange range, double? factor)
@@ -69,11 +69,11 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
         return sum;
     }
 
-    /// <summary>Lets the result keep this worker's optimizer state.</summary>
+    /// <summary>Discards the peer's optimizer state, so that the result keeps this worker's.</summary>
     public void DropOptimizerState() => Range = Range.Intersect(result.Layout.Range(withOptimizerState: false));
 
     /// <summary>
-    /// Fills in the blocks outside of the range, and what has been published since the basis. Returns whether the result is finite.
+    /// Adds the blocks outside the range, and the changes published since the basis. Returns true if the result is finite.
     /// </summary>
     public bool TryComplete(Snapshot newest)
     {
@@ -102,10 +102,12 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
         base.Release();
     }
 
-    /// <summary><c>basis + a·(theirs − own)</c>. The same pass shows whether the values are finite, and how far apart.</summary>
+    /// <summary>
+    /// Computes <c>basis + a·(theirs − own)</c>, and measures the distance in the same pass. Returns true if it is finite.
+    /// </summary>
     private bool Average(Piece piece, ReadOnlySpan<byte> theirs, bool nonTemporal)
     {
-        // A worker that takes over a peer's state may have published none of its own.
+        // In a state transfer, this worker may not have published any optimizer state yet.
         if (piece.Tensor.IsOptimizerState)
             return Mixing.AverageOptimizerState(piece.In(result), _factor == 1 ? theirs : piece.In(_own!), theirs, _factor, piece.Tensor);
         ReadOnlySpan<byte> own = _basis!.Shares(_own!, piece.Block) ? default : piece.In(_own!);

@@ -71,10 +71,10 @@ internal sealed class CheckpointFile : IDisposable
 
     public ImmutableArray<StoredTensor> Tensors { get; }
 
-    /// <summary>The texts in the file, by name, including those of the library.</summary>
+    /// <summary>The metadata in the file, including the library's own keys.</summary>
     public IReadOnlyDictionary<string, string> Texts { get; }
 
-    /// <summary>The user's texts.</summary>
+    /// <summary>The user's metadata.</summary>
     public IReadOnlyDictionary<string, string> Notes =>
         Texts.Where(text => !text.Key.StartsWith(Reserved, StringComparison.Ordinal)).ToDictionary(StringComparer.Ordinal);
 
@@ -83,8 +83,8 @@ internal sealed class CheckpointFile : IDisposable
     /// </summary>
     /// <param name="path">The path. Missing folders are created.</param>
     /// <param name="tensors">The tensors.</param>
-    /// <param name="texts">The texts of the library.</param>
-    /// <param name="notes">The texts of the user.</param>
+    /// <param name="texts">The library's metadata.</param>
+    /// <param name="notes">The user's metadata.</param>
     /// <exception cref="ArgumentException">A name is reserved or used twice, or the file could not be read back.</exception>
     /// <exception cref="DpwaCheckpointException">The file cannot be written. An earlier one is unchanged.</exception>
     public static void Write(
@@ -198,7 +198,7 @@ internal sealed class CheckpointFile : IDisposable
 
     public void Dispose() => _file.Dispose();
 
-    /// <summary>Checks that a file that could not be loaded never replaces a good one.</summary>
+    /// <summary>Throws if the header could not be read back, so that an unreadable file never replaces a good one.</summary>
     private static void ThrowIfUnreadable(string path, CheckpointHeader header, byte[] json)
     {
         try

@@ -69,7 +69,7 @@ internal sealed partial class DurableFile : IDisposable
         }
         catch (IOException)
         {
-            // The rest of the buffer could not be written either. The handle is closed anyway.
+            // Flushing the buffer failed too. The handle is closed anyway.
         }
 
         try
@@ -96,7 +96,7 @@ internal sealed partial class DurableFile : IDisposable
         return path;
     }
 
-    /// <summary>.NET removes ".." from a path by its text, which is wrong after a folder that is a link itself.</summary>
+    /// <summary>Resolves the folder with realpath. .NET removes ".." textually, which is wrong after a symbolic link.</summary>
     private static string WithRealFolder(string path)
     {
         const int maxPathLength = 4096;

@@ -4,7 +4,7 @@ using Dpwa.Run;
 
 namespace Dpwa.Checkpoints;
 
-/// <summary>The state of a worker as texts in a checkpoint.</summary>
+/// <summary>Converts a worker's state to and from checkpoint metadata.</summary>
 internal static class WorkerTexts
 {
     private const string Clock = "dpwa.clock", Round = "dpwa.round", Weight = "dpwa.weight", Run = "dpwa.run";
@@ -17,7 +17,7 @@ internal static class WorkerTexts
         [Run] = state.Run,
     };
 
-    /// <summary>Returns the saved state. Refuses the file if it has none.</summary>
+    /// <summary>Returns the saved state, and rejects the file if it has none.</summary>
     public static WorkerState Read(CheckpointFile file)
     {
         if (double.TryParse(file.Texts.GetValueOrDefault(Clock), CultureInfo.InvariantCulture, out double clock)

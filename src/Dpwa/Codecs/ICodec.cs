@@ -3,7 +3,7 @@ namespace Dpwa.Codecs;
 /// <summary>The encoding of one transfer, in both directions. It works chunk by chunk, while the bytes are sent and received.</summary>
 internal interface ICodec
 {
-    /// <summary>The number of bytes that cross in each direction.</summary>
+    /// <summary>The number of bytes sent in each direction.</summary>
     long EncodedLength { get; }
 
     /// <summary>The memory for the next bytes of the peer; empty when all have arrived.</summary>

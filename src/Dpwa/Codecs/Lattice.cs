@@ -6,26 +6,27 @@ using Dpwa.Model;
 
 namespace Dpwa.Codecs;
 
-/// <summary>
-/// Sends a group of values in 8 bits each to a worker whose own are close. The sender rounds them to multiples of a power of two, the
-/// <i>step</i>, and sends the multiples modulo 256. Unlike the <see cref="Quantizer"/>'s, the result does not depend on the receiver's
-/// values, so all receivers get the same bits. A checksum of those bits tells whether they were close enough.
-/// </summary>
+/// <summary>Encodes a group of values in 8 bits each, for a receiver whose own values are close to them.</summary>
+/// <remarks>
+/// The sender rounds the values to multiples of a power of two, the <i>step</i>, and sends the multiples modulo 256. Unlike
+/// with the <see cref="Quantizer"/>, all receivers decode exactly the same bits. A checksum of those bits tells a receiver
+/// whether its values were close enough.
+/// </remarks>
 internal static class Lattice
 {
     /// <summary>The range of the exponents of a step.</summary>
     private const int MinExponent = -100, MaxExponent = MinExponent + 127;
 
-    /// <summary>The bit of a group's first byte which says that rounding has changed its values. The others are the exponent.</summary>
+    /// <summary>Set in a group's first byte if rounding changed its values. The other seven bits hold the exponent.</summary>
     private const int RoundedBit = 0x80;
 
-    /// <summary>The receiver takes rounded values only if the largest difference from its own has so many steps.</summary>
+    /// <summary>The receiver accepts rounded values only if they differ from its own by at least this many steps.</summary>
     private const int MinSteps = 8;
 
     /// <summary>Returns the size of an encoded group in bytes: the step, the remainders, and the checksum.</summary>
     public static int EncodedLength(int values) => 1 + values + sizeof(uint);
 
-    /// <summary>Returns the exponent of the step in which a distance has from 16 to 31 steps, so that four times as much fits.</summary>
+    /// <summary>Returns the exponent of the step size at which a distance spans 16 to 31 steps, leaving fourfold headroom.</summary>
     public static int ExponentFor(float distance) => Math.Clamp(MathF.ILogB(distance), MinExponent + 4, MaxExponent) - 4;
 
     /// <summary>Returns the exponent of the largest step of which all values are multiples.</summary>
@@ -75,7 +76,8 @@ internal static class Lattice
     }
 
     /// <summary>
-    /// Decodes a group. Returns false if it is too far from the own values, or so close that the rounding would matter.
+    /// Decodes a group. Returns false if it is too far from this worker's values, or so close that the rounding error would
+    /// matter.
     /// </summary>
     /// <param name="encoded"><see cref="EncodedLength"/> bytes; untrusted.</param>
     /// <param name="own">This worker's values.</param>
@@ -107,7 +109,7 @@ internal static class Lattice
 
     private static void FromMultiples(Span<float> multiples, ElementType type, int exponent, Span<byte> group)
     {
-        // Adding 0 turns −0 into 0, which have the same remainder.
+        // Adding 0 normalizes −0, which has the same remainder as 0 but other bits.
         Span<float> values = type == ElementType.Float32 ? MemoryMarshal.Cast<byte, float>(group) : multiples;
         TensorPrimitives.Multiply(multiples, MathF.ScaleB(1, exponent), values);
         TensorPrimitives.Add(values, 0, values);

@@ -35,10 +35,10 @@ internal sealed class QuantizedCodec : ICodec
     /// <summary>The scales that this worker proposes, one for each group.</summary>
     public BytesPayload OwnScales { get; }
 
-    /// <summary>The memory for the scales of the peer. Its range is that of the groups that cross.</summary>
+    /// <summary>The buffer for the peer's scales. Its range selects the groups that are exchanged.</summary>
     public IncomingPayload PeerScales { get; }
 
-    /// <summary>The indices of the groups that cross.</summary>
+    /// <summary>The indices of the groups that are exchanged.</summary>
     public Range Groups { get; private set; }
 
     /// <summary>The worst fit of a group of the model.</summary>
@@ -62,8 +62,9 @@ internal sealed class QuantizedCodec : ICodec
     }
 
     /// <summary>
-    /// Proposes the scales that probably fit a peer: those that fitted it last, or almost those that have just fitted another one, if they
-    /// are larger. Differences grow and shrink with the learning rate, and some peers are always further away, for example stragglers.
+    /// Proposes a scale for each group: the one last used with this peer, or a little less than the one last used with any
+    /// peer, whichever is larger. Differences change with the learning rate, and some peers, such as stragglers, are always
+    /// further away.
     /// </summary>
     public void Propose(ModelRange range, ReadOnlySpan<byte> ofPeer, ReadOnlySpan<byte> ofLast)
     {
@@ -74,9 +75,9 @@ internal sealed class QuantizedCodec : ICodec
         PeerScales.Expect(ModelRange.OfBytes(Groups.Start.Value, Groups.End.Value));
     }
 
-    /// <summary>Begins a transfer, once both sides have proposed their scales.</summary>
-    /// <param name="own">This worker's state, which the peer gets.</param>
-    /// <param name="theirs">The memory for the peer's values. Its range is the part that crosses.</param>
+    /// <summary>Starts a transfer, once both sides have proposed their scales.</summary>
+    /// <param name="own">The snapshot that is sent to the peer.</param>
+    /// <param name="theirs">The buffer for the peer's values. Its range selects the part that is exchanged.</param>
     /// <param name="seed">A number that both sides know.</param>
     public void Begin(Snapshot own, IncomingPayload theirs, uint seed)
     {
@@ -119,7 +120,7 @@ internal sealed class QuantizedCodec : ICodec
         _incoming.AsSpan(done, _filled -= done).CopyTo(_incoming);
     }
 
-    /// <summary>Writes the peer's values, as far as this worker can know them: its own ones plus the difference.</summary>
+    /// <summary>Reconstructs the peer's values as this worker's values plus the quantized difference.</summary>
     [SkipLocalsInit]
     private void DecodeGroup(ReadOnlySpan<byte> encoded, in Piece group, int index)
     {
@@ -128,7 +129,7 @@ internal sealed class QuantizedCodec : ICodec
         Span<float> difference = (stackalloc float[Quantizer.Group])[..own.Length];
         _learned[index] = Quantizer.Decode(encoded, own, type, _scales[index], _seed, index, difference, out Fit fit);
 
-        // Momentum changes so quickly that a peer's may be many times as large. A worker that keeps its own loses nothing.
+        // Ignore misses in optimizer state: momentum changes quickly, and keeping the local one is harmless.
         Fit = fit > Fit && !group.Tensor.IsOptimizerState ? fit : Fit;
         Span<byte> theirs = group.In(_theirs);
         if (type == ElementType.Float64)
@@ -149,7 +150,10 @@ internal sealed class QuantizedCodec : ICodec
             NarrowTypes.Narrow(type, values, theirs);
     }
 
-    /// <summary>Returns the values of the next group and its encoded length; false at the end, or if that exceeds some bytes.</summary>
+    /// <summary>
+    /// Gets the next group and its encoded length. Returns false at the end, or if the length exceeds
+    /// <paramref name="bytes"/>.
+    /// </summary>
     private bool TryPeek(in Cursor at, int bytes, out Piece group, out int length)
     {
         (group, length) = (default, 0);
@@ -166,6 +170,6 @@ internal sealed class QuantizedCodec : ICodec
         ? new(at.Piece + 1, 0, at.Group + 1)
         : new(at.Piece, at.Done + group.Length, at.Group + 1);
 
-    /// <summary>The place of a group: the index of its piece, its offset in that, and its own index.</summary>
+    /// <summary>The position of a group: the index of its piece, its offset in that piece, and its own index.</summary>
     private readonly record struct Cursor(int Piece, int Done, int Group);
 }

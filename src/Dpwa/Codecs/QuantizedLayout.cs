@@ -4,8 +4,8 @@ using Dpwa.Model;
 namespace Dpwa.Codecs;
 
 /// <summary>
-/// The groups of a layout, each of which is quantized with a scale of its own. Each piece begins a new group, because one scale suits only
-/// values that change alike.
+/// Divides a layout into quantization groups, each with its own scale. Groups never span pieces, because different tensors
+/// change at different rates.
 /// </summary>
 internal sealed class QuantizedLayout
 {

@@ -4,58 +4,59 @@ using System.Runtime.InteropServices;
 
 namespace Dpwa.Codecs;
 
-/// <summary>How a difference relates to the 4 bits that it has.</summary>
+/// <summary>Specifies whether a difference fits into 4 bits at the current step size.</summary>
 internal enum Fit
 {
     Fits,
 
-    /// <summary>It needs a larger step, and counts as 0 this time.</summary>
+    /// <summary>The difference needs a larger step size, and is treated as 0 in this exchange.</summary>
     Misses,
 
     /// <summary>Not even the largest step is enough, so the two workers must exchange raw values.</summary>
     Overflows,
 }
 
-/// <summary>
-/// Sends the difference of two models that are close to each other in 4 bits a value (Moniqua, arXiv 2002.11787). Each side rounds its
-/// values to whole steps, and sends them modulo 16; the other one knows its own values, and takes the nearest number with that remainder.
-/// So both see the same difference with opposite signs, and the sum of the models does not change. <c>docs/protocol.md</c> has the details.
-/// </summary>
+/// <summary>Quantizes the difference of two similar models to 4 bits per value (Moniqua, arXiv 2002.11787).</summary>
+/// <remarks>
+/// Each side rounds its values to multiples of a <i>step</i> size and sends them modulo 16. The receiver picks the number
+/// with that remainder that is nearest to its own value. Both sides get the same difference with opposite signs, so
+/// averaging conserves the sum of the models. A <i>scale</i> is the logarithm of a step size. See <c>docs/protocol.md</c>.
+/// </remarks>
 internal static unsafe class Quantizer
 {
     /// <summary>The number of values in a group. Each group has a step of its own.</summary>
     public const int Group = 256;
 
-    /// <summary>The scale of a group that nobody has exchanged yet: a step of 2^-10.</summary>
+    /// <summary>The initial scale of a group: a step size of 2^-10.</summary>
     public const byte FirstScale = 120;
 
-    /// <summary>The scale of the step 1. Four scales later, it is twice as large.</summary>
+    /// <summary>The scale of step size 1. The step size doubles every four scales.</summary>
     private const int ScaleOfOne = 160;
 
     /// <summary>
-    /// What a group's scale grows by if the difference was too large for 4 bits: to four times the step. With less, workers whose data
-    /// differ drift apart faster than their steps grow.
+    /// The increase of a group's scale after its difference did not fit, which quadruples the step size. With less, workers
+    /// with non-IID data drift apart faster than the step size grows.
     /// </summary>
     private const int Growth = 8;
 
     private static readonly float[] Roots = [1, 1.18920712f, 1.41421356f, 1.68179283f];
 
     /// <summary>
-    /// What a scale changes by, for the largest difference in steps. The next difference then fits with some reserve. Steps that are much
-    /// too large shrink quickly, so that a single bad worker does not keep them large for the others.
+    /// The change of a scale, indexed by the largest difference in steps. It leaves headroom for the next difference, and
+    /// shrinks oversized steps quickly, so that one bad worker cannot keep them large.
     /// </summary>
     private static ReadOnlySpan<sbyte> Changes => [-4, -4, -2, -1, -1, 0, 1, 2];
 
     /// <summary>
-    /// Returns the scale that two workers use who have learned different ones: the larger, but at most a little more than the smaller, so
-    /// that a peer that lies cannot make the steps huge at once.
+    /// Returns the common scale for two proposals: the larger one, but at most <see cref="Growth"/> above the smaller, so
+    /// that a malicious peer cannot force a huge step size.
     /// </summary>
     public static byte Agreed(byte one, byte other) => (byte)Math.Min(Math.Max(one, other), Math.Min(one, other) + Growth);
 
     /// <summary>Returns the step of a scale.</summary>
     public static float StepOf(byte scale) => MathF.ScaleB(Roots[scale & 3], (scale - ScaleOfOne) >> 2);
 
-    /// <summary>Returns the size of an encoded group in bytes: two values in each, and a checksum of the whole numbers.</summary>
+    /// <summary>Returns the size of an encoded group in bytes: two values per byte, and a checksum of the rounded values.</summary>
     public static int EncodedLength(int values) => (values + 1) / 2 + sizeof(uint);
 
     /// <summary>Encodes a group.</summary>
@@ -91,13 +92,13 @@ internal static unsafe class Quantizer
     /// next exchange.
     /// </summary>
     /// <param name="encoded"><see cref="EncodedLength"/> bytes; untrusted.</param>
-    /// <param name="own">This worker's values, which the peer gets at the same time.</param>
+    /// <param name="own">This worker's values, which are sent to the peer in the same exchange.</param>
     /// <param name="type">The type in which the model keeps them.</param>
     /// <param name="scale">The agreed scale.</param>
     /// <param name="seed">The seed for rounding.</param>
     /// <param name="index">The index of the group.</param>
-    /// <param name="differences">As many values as there are own ones.</param>
-    /// <param name="fit">Whether the difference has fitted.</param>
+    /// <param name="differences">Receives the differences. It has the same length as <paramref name="own"/>.</param>
+    /// <param name="fit">Receives whether the difference fit into 4 bits.</param>
     [SkipLocalsInit]
     public static byte Decode(
         ReadOnlySpan<byte> encoded,
@@ -141,15 +142,15 @@ internal static unsafe class Quantizer
         for (int i = 0; i < Vector<int>.Count; i++)
             (most, size) = (Math.Max(most, Math.Max(largest[i], -smallest[i])), Math.Max(size, magnitude[i]));
 
-        // 8 steps below could also be 8 above, so both sides refuse them.
+        // A difference of −8 steps is indistinguishable from +8, so both sides reject it.
         bool fits = most < 8 && Vector.Sum(check) == MemoryMarshal.Read<uint>(encoded[half..]);
         if (fits)
             new ReadOnlySpan<float>(values, own.Length).CopyTo(differences);
         else
             differences.Clear();
 
-        // Rounding is right on average, but a step far above the values would now and then change one beyond recognition. How large
-        // values will be that are still 0 is not known.
+        // Rounding is unbiased, but a step size far above the values would occasionally destroy one, so the scale is capped
+        // by their magnitude. A group of zeros has no magnitude yet.
         fit = fits ? Fit.Fits : Fit.Misses;
         if (size == 0)
             return (byte)(fits ? Math.Min(scale, FirstScale) : Math.Min(scale + Growth, byte.MaxValue));
@@ -160,7 +161,8 @@ internal static unsafe class Quantizer
     }
 
     /// <summary>
-    /// Returns how many steps the largest value has at most, in powers of two. With finer ones, a change of its last bit would not fit.
+    /// Returns log2 of the maximum number of steps in the largest value. With a finer step size, a change of one ulp would
+    /// not fit.
     /// </summary>
     private static int MaxSteps(ElementType type) => type switch
     {
@@ -170,8 +172,8 @@ internal static unsafe class Quantizer
     };
 
     /// <summary>
-    /// Returns a difference whose half leads to a value that a 16-bit type has. Rounding to nearest would shrink the weights a little in
-    /// each exchange, so the length of the move is rounded at random, alike on both sides.
+    /// Adjusts a difference so that the average is representable in a 16-bit type. Rounding to nearest would shrink the
+    /// weights slightly in each exchange, so the move is rounded stochastically, in the same way on both sides.
     /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static Vector<float> OnGrid(Vector<float> own, Vector<float> difference, Vector<uint> random, ElementType type)
@@ -181,7 +183,7 @@ internal static unsafe class Quantizer
         var isInward = Vector.AsVectorUInt32(Vector.AsVectorInt32(mean ^ Vector.AsVectorUInt32(difference)) >> 31);
         Vector<float> move = Vector.AsVectorSingle((mean + ((random ^ isInward) & lostBits)) & ~lostBits) - own;
 
-        // The average rounds a tie towards the own value, so the peer's value must round one away from it.
+        // The average rounds a tie towards this worker's value, so the peer's value must round one away from it.
         return move * (2 + 1f / 512);
     }
 
@@ -202,9 +204,7 @@ internal static unsafe class Quantizer
         return (random ^ (random >>> 13)) * 0xC2B2AE3D;
     }
 
-    /// <summary>
-    /// Returns values in whole steps, rounded down after adding a random part of a step, so that small differences count on average.
-    /// </summary>
+    /// <summary>Rounds values stochastically to whole steps, so that small differences are preserved in expectation.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static Vector<int> Steps(Vector<float> values, float inverse, Vector<uint> random)
     {
@@ -213,8 +213,8 @@ internal static unsafe class Quantizer
     }
 
     /// <summary>
-    /// Returns what a value adds to the checksum. A mere sum would not notice two differences that are too large by 16 steps in opposite
-    /// directions.
+    /// Returns a value's term of the checksum. It is hashed, because errors of +16 and −16 steps would cancel in a plain
+    /// sum.
     /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static Vector<uint> Check(Vector<int> whole, Vector<uint> random)

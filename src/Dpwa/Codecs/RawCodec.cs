@@ -23,10 +23,10 @@ internal sealed class RawCodec : ICodec
     public Memory<byte> Input =>
         _theirs is null || _received == _range.End ? default : _theirs.Slice(_received, Math.Min(Chunk, _range.End - _received));
 
-    /// <summary>Begins a transfer.</summary>
+    /// <summary>Starts a transfer.</summary>
     /// <param name="own">The payload to send, or null.</param>
     /// <param name="theirs">The memory for the peer's payload, or null.</param>
-    /// <param name="range">The part of the payloads that crosses.</param>
+    /// <param name="range">The part of the payloads to transfer.</param>
     public RawCodec Begin(IPayload? own, IncomingPayload? theirs, ModelRange range)
     {
         (_own, _theirs, _range, _sent, _received) = (own, theirs, range, range.Start, range.Start);
@@ -39,7 +39,7 @@ internal sealed class RawCodec : ICodec
         if (_own is null || _sent == _range.End)
             return default;
 
-        // If both directions keep in step, a chunk of the own model is still in the cache when the peer's arrives.
+        // Send chunks of the size that is received, so that a chunk is still in the cache when the peer's chunk arrives.
         Memory<byte> chunk = _own.Slice(_sent, Math.Min(_theirs is null ? OneWayChunk : Chunk, _range.End - _sent));
         _sent += chunk.Length;
         return chunk;

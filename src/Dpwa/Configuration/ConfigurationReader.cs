@@ -8,7 +8,7 @@ internal static class ConfigurationReader
     // Enough for ten thousand workers.
     private const int MaxLength = 1024 * 1024;
 
-    /// <summary>A file with one of these keys is for the original's method, if it does not name another one.</summary>
+    /// <summary>These keys make <c>dpwa</c>, the original library's method, the default.</summary>
     private static readonly string[] KeysOfOriginal = ["interpolation", "constant", "clock", "loss", "divergence_threshold"];
 
     /// <param name="path">The file.</param>
@@ -97,7 +97,7 @@ internal static class ConfigurationReader
             throw ErrorList.Fatal(location, "this is a directory; name the configuration file in it");
         try
         {
-            // A device or a pipe has no length to ask for.
+            // Devices and pipes have no length, so read up to the limit.
             char[] text = new char[MaxLength + 1];
             using var file = new StreamReader(path, new UTF8Encoding(encoderShouldEmitUTF8Identifier: false, throwOnInvalidBytes: true));
             return new(text, 0, file.ReadBlock(text));

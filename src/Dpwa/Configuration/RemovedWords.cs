@@ -3,8 +3,7 @@ using System.Text.RegularExpressions;
 namespace Dpwa.Configuration;
 
 /// <summary>
-/// Keys and values that earlier versions had. Each error says what to write instead, so that no file changes its meaning
-/// in silence.
+/// Advice for keys and values of earlier versions. They cause an error, so that no file silently changes its meaning.
 /// </summary>
 internal static partial class RemovedWords
 {
@@ -36,10 +35,12 @@ internal static partial class RemovedWords
         ["topology: ring"] = OwnRule,
     };
 
-    /// <summary>Returns what to write instead of a key, or of a <c>key: value</c>, that no longer exists; or null.</summary>
+    /// <summary>Returns the advice for a removed key or <c>key: value</c>, or null if there is none.</summary>
     public static string? AdviceFor(string line) => Advice.GetValueOrDefault(line);
 
-    /// <summary>Returns what to write instead of <c>w{0..3}</c>, which once stood for four workers; or null.</summary>
+    /// <summary>
+    /// Returns the advice for a name in the removed range syntax, such as <c>w{0..3}</c>, or null for any other name.
+    /// </summary>
     public static string? AdviceForName(string name) =>
         Range().IsMatch(name) ? $"{Words.Quote(name)} no longer stands for several workers: list each of them" : null;
 

@@ -29,7 +29,7 @@ internal abstract class Setting<T>(string key, string meaning)
     /// <summary>Returns the options with a value from a file. Reports an invalid value, and leaves the options as they are.</summary>
     /// <param name="options">The record.</param>
     /// <param name="value">The value.</param>
-    /// <param name="name">The key in messages, such as <c>members.port</c>.</param>
+    /// <param name="name">The key in messages, such as <c>discovery.port</c>.</param>
     /// <param name="errors">Collects the errors.</param>
     public abstract T Read(T options, YamlValue value, string name, ErrorList errors);
 
@@ -40,7 +40,7 @@ internal abstract class Setting<T>(string key, string meaning)
     public abstract string? Write(T options);
 }
 
-/// <summary>A key with one value, which is checked as it stands in a file: as text.</summary>
+/// <summary>A key with a scalar value, which is validated as text.</summary>
 internal abstract class ValueSetting<T>(string key, string meaning) : Setting<T>(key, meaning)
 {
     public override T Read(T options, YamlValue value, string name, ErrorList errors)
@@ -65,7 +65,7 @@ internal abstract class ValueSetting<T>(string key, string meaning) : Setting<T>
 
     protected abstract T Set(T options, string text);
 
-    /// <summary>Returns what is wrong with a value, or null.</summary>
+    /// <summary>Returns the error message for a value, or null if it is valid.</summary>
     protected abstract string? Fault(string text);
 
     private string? RemovedValue(string text) =>
@@ -148,7 +148,7 @@ internal sealed class EnumSetting<TEnum>(
         meaning)
     where TEnum : struct, Enum;
 
-/// <summary>A key with a map of further keys, such as <c>members: {folder: runs}</c>.</summary>
+/// <summary>A key with a map of further keys, such as <c>discovery: {folder: runs}</c>.</summary>
 /// <param name="key">The key.</param>
 /// <param name="expected">The valid values.</param>
 /// <param name="keys">The keys of the map.</param>
@@ -164,7 +164,7 @@ internal sealed class MapSetting<T, TPart>(
 {
     public override string Expected => expected;
 
-    /// <summary>Returns the options with a text in place of the map (null if there is nothing), or null if it is invalid.</summary>
+    /// <summary>Handles a scalar (or null) given instead of the map. Returns the updated options, or null if it is invalid.</summary>
     public Func<T, string?, T?> Short { get; init; } = (_, _) => null;
 
     /// <summary>Whether a misplaced value may be a secret, which messages must not repeat.</summary>
@@ -200,7 +200,7 @@ internal sealed class SettingTable<T>(params ImmutableArray<Setting<T>> all)
     /// <summary>Returns the options with the values of a map. Reports unknown, repeated and missing keys, and invalid values.</summary>
     /// <param name="options">The record.</param>
     /// <param name="map">The map.</param>
-    /// <param name="owner">The prefix of the keys in messages, such as <c>members.</c></param>
+    /// <param name="owner">The prefix of the keys in messages, such as <c>discovery.</c></param>
     /// <param name="errors">Collects the errors.</param>
     public T Read(T options, YamlMap map, string owner, ErrorList errors)
     {
@@ -213,7 +213,7 @@ internal sealed class SettingTable<T>(params ImmutableArray<Setting<T>> all)
                 errors.Add(entry.Location, Duplicate(entry, given[key], key));
         }
 
-        // In the order of the table: the values that are valid for 'constant' depend on 'interpolation'.
+        // Read in table order, because the valid values of 'constant' depend on 'interpolation'.
         foreach (Setting<T> setting in all)
         {
             if (given.TryGetValue(setting.Key, out YamlEntry? entry))

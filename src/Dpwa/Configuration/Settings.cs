@@ -135,7 +135,7 @@ internal static class Settings
     /// <summary>Returns the options as a file that contains every key.</summary>
     public static string Write(DpwaOptions options) => string.Concat(Table.Write(options).Select(line => line + "\n"));
 
-    // YAML 1.1 has both pairs of words, and a program that writes a file prefers the second.
+    // YAML 1.1 allows both on/off and true/false, and YAML writers prefer the latter.
     private static TextSetting<PolicyOptions> Switch(
         string key, Func<PolicyOptions, bool> get, Func<PolicyOptions, bool, PolicyOptions> set) =>
         new(

@@ -5,8 +5,8 @@ using Dpwa.Protocol;
 namespace Dpwa.Configuration;
 
 /// <summary>
-/// Rules for names and hosts. They appear in network messages and logs, so they must be short and printable. Each rule
-/// returns what is wrong with a text, or null.
+/// Validates names and hosts, which must be short and printable because they appear in messages and logs. Each method
+/// returns an error message, or null.
 /// </summary>
 internal static class TextRules
 {

@@ -2,7 +2,7 @@ using System.Collections;
 
 namespace Dpwa.Configuration;
 
-/// <summary>An immutable copy of a list that is equal to another one with equal items, as records need it.</summary>
+/// <summary>An immutable list with value equality, for use in records.</summary>
 internal sealed class ValueList<T> : IReadOnlyList<T>, IEquatable<ValueList<T>>
     where T : IEquatable<T>
 {

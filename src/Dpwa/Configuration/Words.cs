@@ -6,7 +6,7 @@ using Dpwa.Protocol;
 
 namespace Dpwa.Configuration;
 
-/// <summary>Texts in error messages and configuration files.</summary>
+/// <summary>Formats text for error messages and configuration files.</summary>
 internal static partial class Words
 {
     /// <summary>

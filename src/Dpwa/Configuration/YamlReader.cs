@@ -39,7 +39,7 @@ internal sealed class YamlReader
     // A configuration needs four levels. Reading is recursive, and nothing can catch an overflow of the stack.
     private const int MaxDepth = 32;
 
-    // A text of 1 MiB has fewer. Aliases of aliases could stand for billions.
+    // A 1 MiB file has fewer values, but nested aliases could expand to billions.
     private const long MaxValues = 1_000_000;
 
     private readonly string? file;

@@ -3,13 +3,15 @@ using Dpwa.Protocol;
 
 namespace Dpwa.Data;
 
-/// <summary>A worker's share of the training data, given by its rank and the world size.</summary>
+/// <summary>The rank of a worker and the world size, which together select the worker's part of the training data.</summary>
 public readonly record struct DataShard
 {
-    /// <summary>Creates the share of one worker.</summary>
-    /// <param name="rank">The worker's rank, from 0.</param>
+    /// <summary>Creates a shard from a rank and a world size.</summary>
+    /// <param name="rank">The worker's rank, from 0 to <paramref name="worldSize"/> − 1.</param>
     /// <param name="worldSize">The number of workers, at least 1.</param>
-    /// <exception cref="ArgumentOutOfRangeException">A number is out of range.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">
+    /// <paramref name="worldSize"/> is less than 1, or <paramref name="rank"/> is out of range.
+    /// </exception>
     public DataShard(int rank, int worldSize)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(worldSize, 1);
@@ -19,21 +21,18 @@ public readonly record struct DataShard
         WorldSize = worldSize;
     }
 
-    /// <summary>The worker's rank, from 0.</summary>
+    /// <summary>The worker's rank, from 0 to <see cref="WorldSize"/> − 1.</summary>
     public int Rank { get; }
 
     /// <summary>The number of workers.</summary>
     public int WorldSize { get; }
 
-    /// <summary>
-    /// Determines the order of the data if each worker trains on all of them, because workers come and go; otherwise,
-    /// 0.
-    /// </summary>
+    /// <summary>The seed of the sample order for a worker without a rank, which trains on the whole data set; otherwise, 0.</summary>
     internal ulong Order { get; init; }
 
     /// <summary>
-    /// Returns the share of a worker. Its rank is its position in the configuration's list of workers, or with
-    /// <see cref="DiscoveryOptions.Gossip"/> the one in its name.
+    /// Returns the shard of a named worker. The rank is the worker's position in <see cref="DpwaOptions.Workers"/>. With
+    /// <see cref="DiscoveryOptions.Gossip"/>, it follows from the name instead: w1 has rank 0.
     /// </summary>
     /// <exception cref="DpwaConfigurationException">No worker has this name.</exception>
     public static DataShard Of(DpwaOptions options, string name)

@@ -2,7 +2,9 @@ using Dpwa.Progress;
 
 namespace Dpwa.Data;
 
-/// <summary>Turns samples that are numbered through all epochs into indices of a data set, which is shuffled in each epoch.</summary>
+/// <summary>
+/// Maps positions in the plan, which run through all epochs, to indices in a data set that is shuffled in each epoch.
+/// </summary>
 internal sealed class EpochOrder(int samples)
 {
     /// <summary>A worker reads its own chunks and those of a straggler, which may lie in different epochs.</summary>

@@ -3,11 +3,12 @@ using System.Runtime.InteropServices;
 
 namespace Dpwa.Data;
 
-/// <summary>
-/// Selects the samples that a worker trains on in each epoch, and their order. Each worker computes its own share from
-/// the common seed, without communication. The shares of an epoch do not overlap and together contain the whole data
-/// set.
-/// </summary>
+/// <summary>Restricts a worker to its part of a data set, like PyTorch's <c>DistributedSampler</c>.</summary>
+/// <remarks>
+/// Each worker computes its indices from a common seed, without communication. The parts of an epoch do not overlap, and
+/// together they cover the data set. The split is fixed: if fast workers should read the samples of slow or failed ones,
+/// use <see cref="DpwaConnection.Batches"/> instead.
+/// </remarks>
 public sealed class ShardedSampler
 {
     private readonly Func<int, int[]> _epoch;
@@ -18,12 +19,12 @@ public sealed class ShardedSampler
     public int Count { get; }
 
     /// <summary>
-    /// Shuffles the data set in each epoch and splits it evenly, so that every worker sees all data over time. The
-    /// shares' sizes differ by 1 at most.
+    /// Creates a sampler that shuffles the data set in each epoch and splits it evenly (IID). The workers' sample counts
+    /// differ by at most 1.
     /// </summary>
-    /// <param name="shard">The worker's share.</param>
+    /// <param name="shard">The worker's rank and world size.</param>
     /// <param name="samples">The number of samples in the data set.</param>
-    /// <param name="seed">The seed, the same on all workers.</param>
+    /// <param name="seed">The random seed. It must be the same on all workers.</param>
     /// <exception cref="ArgumentOutOfRangeException"><paramref name="samples"/> is negative.</exception>
     public static ShardedSampler ByIndex(DataShard shard, int samples, long seed = 0)
     {
@@ -42,16 +43,21 @@ public sealed class ShardedSampler
     }
 
     /// <summary>
-    /// Gives each worker a fixed share with few of the labels (non-IID), as when data cannot leave the place where it
-    /// was collected. The samples are sorted by label and cut into pieces, and the seed assigns
-    /// <paramref name="piecesPerWorker"/> pieces to each worker. The order within a share changes with each epoch. The
-    /// shares' sizes differ by <paramref name="piecesPerWorker"/> at most.
+    /// Creates a sampler that gives each worker a fixed part of the data with only a few of the labels, for experiments
+    /// with non-IID data.
     /// </summary>
-    /// <param name="shard">The worker's share.</param>
+    /// <remarks>
+    /// The samples are sorted by label and cut into equal pieces, and each worker gets <paramref name="piecesPerWorker"/>
+    /// random pieces. A worker's samples are shuffled in each epoch. The workers' sample counts differ by at most
+    /// <paramref name="piecesPerWorker"/>.
+    /// </remarks>
+    /// <param name="shard">The worker's rank and world size.</param>
     /// <param name="labels">The label of each sample.</param>
-    /// <param name="seed">The seed, the same on all workers.</param>
-    /// <param name="piecesPerWorker">The number of pieces for each worker. 1, the default, is the most uneven; more
-    /// pieces mean more labels per worker.</param>
+    /// <param name="seed">The random seed. It must be the same on all workers.</param>
+    /// <param name="piecesPerWorker">
+    /// The number of pieces per worker. The default, 1, gives the most skewed split. With more pieces, each worker sees
+    /// more labels.
+    /// </param>
     /// <exception cref="ArgumentOutOfRangeException"><paramref name="piecesPerWorker"/> is below 1.</exception>
     public static ShardedSampler ByLabel(DataShard shard, ReadOnlySpan<int> labels, long seed = 0, int piecesPerWorker = 1)
     {
@@ -68,8 +74,8 @@ public sealed class ShardedSampler
     }
 
     /// <summary>
-    /// Returns the indices of this worker's samples in an epoch, in training order. There are <see cref="Count"/> of
-    /// them.
+    /// Returns the <see cref="Count"/> indices of this worker's samples in an epoch, in training order. Epochs count from
+    /// 0.
     /// </summary>
     /// <exception cref="ArgumentOutOfRangeException"><paramref name="epoch"/> is negative.</exception>
     public int[] Epoch(int epoch)

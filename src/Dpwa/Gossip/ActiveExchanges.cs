@@ -3,12 +3,12 @@ using Dpwa.Rpc;
 
 namespace Dpwa.Gossip;
 
-/// <summary>
-/// The swaps that a worker is in, and the rule for another one. Usually it is in one at a time. If the link is the limit, it is in several,
-/// with different peers, so that some send while others wait for a round trip. The oldest does not count once it is overdue, so a slow link
-/// costs only those who use it.
-/// </summary>
-/// <remarks>Several exchanges at a time do no harm, because each adds only the difference of the states that have crossed.</remarks>
+/// <summary>Tracks the swaps that a worker is taking part in, and decides whether another one may start.</summary>
+/// <remarks>
+/// Normally, only one runs at a time. If the link is the bottleneck, several run with different peers, to hide round trips.
+/// The oldest swap stops counting once it is overdue, so that one slow link does not block the others. Concurrent swaps are
+/// safe, because each only adds the difference of the two snapshots that it exchanged.
+/// </remarks>
 internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies policies)
 {
     private readonly Lock _lock = new();
@@ -31,7 +31,7 @@ internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies polic
         }
     }
 
-    /// <summary>Whether this worker may ask a peer.</summary>
+    /// <summary>Whether this worker may start another exchange.</summary>
     public bool IsFree
     {
         get
@@ -41,7 +41,7 @@ internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies polic
         }
     }
 
-    /// <summary>The number of exchanges that do not count: 0 or 1.</summary>
+    /// <summary>The number of overdue exchanges that do not count towards the limit: 0 or 1.</summary>
     private int Overdue => _all.Count > 0 && endpoint.Now - _all[0].Since > policies.Overdue ? 1 : 0;
 
     /// <summary>Starts or stops accepting offers.</summary>
@@ -51,7 +51,7 @@ internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies polic
             _accepts = accepts;
     }
 
-    /// <summary>Notes that this worker asks a peer. Returns false if the two are already exchanging.</summary>
+    /// <summary>Registers an offer to a peer. Returns false if an exchange with that peer is already in progress.</summary>
     public bool TryAsk(ulong peer)
     {
         lock (_lock)
@@ -63,7 +63,7 @@ internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies polic
         }
     }
 
-    /// <summary>Notes that a peer has accepted.</summary>
+    /// <summary>Records that a peer has accepted.</summary>
     public void Accepted(ulong peer)
     {
         lock (_lock)
@@ -74,8 +74,9 @@ internal sealed class ActiveExchanges(RpcEndpoint endpoint, WorkerPolicies polic
     }
 
     /// <summary>
-    /// Notes that this worker answers an offer, or returns false if it is busy. While it only waits for an answer itself, it still accepts:
-    /// otherwise, workers in lockstep would all refuse each other. Only if two ask each other, on two connections, one of them refuses.
+    /// Registers a peer's offer, or returns false if this worker is busy. An unanswered offer of its own does not make it
+    /// busy, because workers in lockstep would otherwise all reject each other. If two workers send each other offers on
+    /// separate connections, one of them rejects.
     /// </summary>
     public bool TryAnswer(Link link)
     {

@@ -12,8 +12,8 @@ using Dpwa.StateTransfer;
 namespace Dpwa.Gossip;
 
 /// <summary>
-/// Gossip averaging (AD-PSGD, arXiv 1710.06952). Two workers tell each other a fragment of their shared states ŝ, or all of them, and
-/// each moves its own half-way: <c>s_i ← s_i + ½(ŝ_j − ŝ_i)</c> and <c>s_j ← s_j + ½(ŝ_i − ŝ_j)</c>.
+/// Gossip averaging (AD-PSGD, arXiv 1710.06952). Two workers send each other snapshots ŝ of their shared states, whole or
+/// as a fragment, and both move half-way: <c>s_i ← s_i + ½(ŝ_j − ŝ_i)</c> and <c>s_j ← s_j + ½(ŝ_i − ŝ_j)</c>.
 /// </summary>
 internal sealed class AdPsgd(
     RpcEndpoint endpoint, Replica replica, ReplicaClock clock, WorkerPolicies policies, ModelComparison comparison,
@@ -22,16 +22,16 @@ internal sealed class AdPsgd(
     private readonly MemorySharing _sharing = new(endpoint);
     private readonly ActiveExchanges _active = new(endpoint, policies);
 
-    // The trainer may publish its progress meanwhile, which is added afterwards. 16-bit values would then be rounded twice.
+    // Progress published during the transfer is added in a second pass, which would round 16-bit values twice.
     private readonly bool _averagesOnArrival = replica.Layout.Tensors.All(tensor => tensor.Type.Size() > 2);
 
     private static readonly Failure AlreadyExchanging = new(FailureKind.Busy, "the last exchange with the peer has not ended yet");
     private static readonly Failure TakingOver = new(FailureKind.Busy, "one of the two workers takes over the other's model first");
 
-    /// <summary>Called for tests after each commit, applied or not, with the peer's message and the own state.</summary>
+    /// <summary>A test hook, called after each commit attempt with the peer's message and the snapshot that was sent.</summary>
     public Action<MessageHeader, Snapshot, CommitOutcome>? Decided { get; set; }
 
-    /// <summary>Is called after an exchange has changed the shared state.</summary>
+    /// <summary>Called after an exchange has changed the shared state.</summary>
     public Action? Applied { get; set; }
 
     /// <inheritdoc/>
@@ -124,13 +124,11 @@ internal sealed class AdPsgd(
         }
     }
 
-    /// <summary>
-    /// Both sides do this once they have a plan: the states cross, and each side commits. That counts only if both have arrived.
-    /// </summary>
+    /// <summary>Carries out a planned swap; both sides run this. Each side commits only if both payloads have been confirmed.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     private async ValueTask<Failure> SwapAsync(Link link, ExchangePlan plan, Snapshot own, TimeSpan began, bool isOwn)
     {
-        // A fragment of a model cannot be taken over.
+        // A state transfer needs the whole model, so it runs separately in the background.
         if (plan is { Action: not ExchangeAction.Average, Limit: not FragmentLimit.None })
         {
             if (plan.Action == ExchangeAction.Adopt && link.Record is { } donor)
@@ -145,7 +143,7 @@ internal sealed class AdPsgd(
         bool isConfirmed;
         try
         {
-            // If the connection breaks or falls silent, these throw, and the state stays as it was.
+            // If the connection breaks or times out, these throw, and the shared state is unchanged.
             codec = plan.IsQuantized ? await scales.AgreeAsync(link, own, theirs).ConfigureAwait(false) : null;
             failure = await link.Transfer.SwapAsync(own, theirs, codec).ConfigureAwait(false);
             link.Watchdog.Extend(2 * ExpectedTime(link, bytes, plan.IsQuantized));
@@ -176,9 +174,10 @@ internal sealed class AdPsgd(
     }
 
     /// <summary>
-    /// Returns the memory for the peer's state: if possible, that of the next one, where it is averaged while it arrives.
+    /// Returns the buffer for the peer's snapshot. If possible, this is the next shared state, so that it is averaged on
+    /// arrival.
     /// </summary>
-    /// <exception cref="TransportException">There is none.</exception>
+    /// <exception cref="TransportException">No memory is free.</exception>
     private IncomingPayload MemoryFor(in ExchangePlan plan, Snapshot own, Link link)
     {
         IncomingPayload? memory = _averagesOnArrival && plan.Action == ExchangeAction.Average
@@ -196,7 +195,10 @@ internal sealed class AdPsgd(
             : TimeSpan.Zero;
     }
 
-    /// <summary>Tells the policies how long a transfer has taken since its start, and the exchange since it began.</summary>
+    /// <summary>
+    /// Reports the duration of the transfer (since <paramref name="start"/>) and of the whole exchange (since
+    /// <paramref name="began"/>) to the policies.
+    /// </summary>
     private void Measured(Link link, in ExchangePlan plan, long bytes, TimeSpan start, TimeSpan began, bool isOwn)
     {
         if (isOwn)
@@ -209,12 +211,12 @@ internal sealed class AdPsgd(
         peer.Speed = policies.Measured(peer.Speed, bytes, endpoint.Now - start, roundTrips, plan.IsQuantized);
     }
 
-    /// <summary>Gives the facts of an exchange to the policies, and its result to the trainer.</summary>
+    /// <summary>Reports an exchange to the policies, and its result to the training thread.</summary>
     private void Note(Link link, in ExchangePlan plan, in CommitResult result, QuantizedCodec? codec, TimeSpan began, bool isOwn)
     {
         ref readonly MessageHeader theirs = ref link.Theirs;
         bool isRejected = result.Outcome == CommitOutcome.Rejected;
-        // Only raw values bring a distant range back, or show that it is an outlier.
+        // A range that is too far away to quantize needs raw values, to be averaged or identified as an outlier.
         bool isDistant = isRejected || codec is { Fit: Fit.Overflows };
         if (link.Record is { } peer)
             peer.Speed = peer.Speed with { IsDistant = isDistant };
@@ -245,8 +247,8 @@ internal sealed class AdPsgd(
             ? comparison.Pace.Workers * ((endpoint.Now - began) / step)
             : 0;
 
-    /// <summary>Returns the plan that the peer's answer states.</summary>
-    /// <exception cref="TransportException">The peer has decided against this worker's offer.</exception>
+    /// <summary>Returns the plan in the peer's response.</summary>
+    /// <exception cref="TransportException">The response is incompatible with this worker's offer.</exception>
     private ExchangePlan PlanOfAnswer(Link link, in MessageHeader offer)
     {
         ExchangeAction? action = (ExchangeAction)link.Theirs.Flags switch

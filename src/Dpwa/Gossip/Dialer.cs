@@ -24,7 +24,7 @@ internal sealed class Dialer(RpcEndpoint endpoint)
             return _dialing.Contains(peer);
     }
 
-    /// <summary>Dials a peer, unless it is being dialed, or too many others are.</summary>
+    /// <summary>Connects to a peer in the background, unless an attempt is already in progress or there are too many.</summary>
     /// <param name="peer">The peer.</param>
     /// <param name="ended">Receives the failure, which has no text on success, and the duration of the attempt.</param>
     public void Begin(PeerRecord peer, Action<Failure, TimeSpan> ended)

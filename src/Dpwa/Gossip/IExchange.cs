@@ -6,20 +6,21 @@ namespace Dpwa.Gossip;
 /// <summary>A method of exchanging with one peer. The caller selects the peer, and tries another one if it fails.</summary>
 internal interface IExchange
 {
-    /// <summary>Whether this worker may ask now.</summary>
+    /// <summary>Whether this worker may start an exchange now.</summary>
     bool IsFree { get; }
 
-    /// <summary>Whether an exchange that a peer has asked for is under way.</summary>
+    /// <summary>Whether an exchange that a peer has asked for is in progress.</summary>
     bool IsAnswering => false;
 
-    /// <summary>Whether this worker may ask although its last request has not ended.</summary>
+    /// <summary>Whether this worker may start an exchange while its previous one is still in progress.</summary>
     bool MayAskAgain => false;
 
-    /// <summary>Whether a step should go on asking, because the link is the limit.</summary>
+    /// <summary>Whether a step should start further exchanges to keep the link busy.</summary>
     bool FillsLink => false;
 
     /// <summary>
-    /// Whether a worker that has finished can go on averaging with those that train, so that they do not forget its data.
+    /// Whether a finished worker can keep averaging with peers that still train, so that the model does not forget its
+    /// data.
     /// </summary>
     bool CanRelay => false;
 
@@ -28,9 +29,9 @@ internal interface IExchange
     {
     }
 
-    /// <summary>Asks a peer for an exchange, and carries it out. Returns why there was none.</summary>
+    /// <summary>Requests an exchange with a peer and carries it out. Returns the failure, or <c>default</c> on success.</summary>
     ValueTask<Failure> ExchangeAsync(PeerRecord peer);
 
-    /// <summary>Answers a peer that has asked for an exchange, which is its last message.</summary>
+    /// <summary>Handles the exchange request that has just arrived on a link.</summary>
     ValueTask AnswerAsync(Link link);
 }

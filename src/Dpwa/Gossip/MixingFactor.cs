@@ -16,7 +16,8 @@ internal sealed class MixingFactor(RpcEndpoint endpoint, ReplicaClock replicaClo
     private bool UsesLoss => endpoint.Options.Interpolation == "loss" || endpoint.Options.DivergenceThreshold > 0;
 
     /// <summary>
-    /// Computes the factor. Returns why there is none, or null: an exception of a rule must not leave <c>UpdateWait</c> blocked.
+    /// Computes the mixing factor. Returns an error message, or null on success. It never throws, because an exception from
+    /// a user's rule must not leave <c>UpdateWait</c> blocked.
     /// </summary>
     public string? Compute(MessageHeader header, TimeSpan age, double loss, out double a)
     {

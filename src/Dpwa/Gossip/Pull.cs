@@ -12,9 +12,9 @@ using Dpwa.StateTransfer;
 namespace Dpwa.Gossip;
 
 /// <summary>
-/// The exchange of the original dpwa (arXiv 1611.04581): copies the newest parameters of a peer, which the trainer then averages
-/// with its own. The peer does not change. As in the original, the last snapshot of a peer that pauses is averaged with
-/// again.
+/// The exchange of the original dpwa library (arXiv 1611.04581): downloads a peer's newest parameters, which the training
+/// thread then averages into its model. The peer is unchanged. As in the original, the snapshot of a paused peer can be
+/// used repeatedly.
 /// </summary>
 internal sealed class Pull(
     RpcEndpoint endpoint, Replica replica, ReplicaClock clock, ModelComparison comparison, DecisionLog decisions, StepResults results)
@@ -26,7 +26,7 @@ internal sealed class Pull(
     private readonly ModelSink _sink = new(replica.TryRent, new());
     private readonly Ledger _own = new();
 
-    /// <summary>The peer's parameters, until the trainer takes them.</summary>
+    /// <summary>The peer's parameters, until the training thread takes them.</summary>
     private Response? _fetched;
     private TimeSpan _askedAt;
 
@@ -65,7 +65,7 @@ internal sealed class Pull(
     }
 
     /// <summary>
-    /// Hands the fetched parameters to the trainer, which averages and disposes them. The clock becomes <c>c_i ← a·c_j + (1−a)·c_i</c>,
+    /// Hands the fetched parameters to the training thread, which averages and disposes them. The clock becomes <c>c_i ← a·c_j + (1−a)·c_i</c>,
     /// with the peer's clock at the time of publishing.
     /// </summary>
     public UpdateResult Take(double loss, out IncomingPayload? theirs)
@@ -92,7 +92,7 @@ internal sealed class Pull(
     /// <summary>Drops the fetched parameters, if there are any.</summary>
     public void Discard() => TakeFetched()?.Body!.Dispose();
 
-    /// <summary>Refuses: a pull is a fetch, which every worker answers.</summary>
+    /// <summary>Rejects the offer: a pull uses a fetch request instead, which every worker serves.</summary>
     public ValueTask AnswerAsync(Link link)
     {
         link.Refuse(RefusalReason.Unsupported);

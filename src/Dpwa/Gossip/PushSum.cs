@@ -24,7 +24,9 @@ internal sealed class PushSum(RpcEndpoint endpoint, Replica replica, ReplicaCloc
     /// </summary>
     private const double MaxShare = 4;
 
-    /// <summary>The limits of the weight. A peer that only takes or only gives would otherwise drive it to 0 or to infinity.</summary>
+    /// <summary>
+    /// The bounds of the weight. A worker that only sends or only receives would otherwise drive it to 0 or infinity.
+    /// </summary>
     private const double MinWeight = 1e-100, MaxWeight = 1e9;
 
     /// <summary>
@@ -33,13 +35,13 @@ internal sealed class PushSum(RpcEndpoint endpoint, Replica replica, ReplicaCloc
     /// </summary>
     private const int MaxPushesPerStep = 2;
 
-    /// <summary>The first protects the fields. The second is held while the weight and the model that it belongs to change.</summary>
+    /// <summary>_lock protects the fields. _weighing makes a change of the weight atomic with the change of the model.</summary>
     private readonly Lock _lock = new(), _weighing = new();
     private (long Round, int Count) _pushes;
     private volatile bool _isAnswering;
     private bool _accepts = true;
 
-    /// <summary>The ledger of the state that was offered last. The one that is pushed contains at least as much.</summary>
+    /// <summary>The ledger of the last offered snapshot. The snapshot that is then pushed contains at least the same work.</summary>
     private readonly Ledger _offered = new();
 
     /// <inheritdoc/>
@@ -66,7 +68,8 @@ internal sealed class PushSum(RpcEndpoint endpoint, Replica replica, ReplicaCloc
         if (clock.Weight * MaxShare < peer.Weight && endpoint.Now < peer.AnsweredAt + endpoint.Options.Timeout)
             return new(FailureKind.Busy, "the peer has much more weight than this worker, so it gives first; this is normal");
 
-        // A fast peer has less weight at each meeting than at the last one, so it would refuse every first offer.
+        // A fast peer's weight falls between contacts, so the first offer is often too heavy. Retry once with its current
+        // weight.
         for (bool isFirst = true; ; isFirst = false)
         {
             double part = peer.Weight > 0 ? Math.Min(clock.Weight / 2, MaxShare * peer.Weight) : clock.Weight / 2;
@@ -108,12 +111,12 @@ internal sealed class PushSum(RpcEndpoint endpoint, Replica replica, ReplicaCloc
     }
 
     /// <summary>
-    /// Sends the newest state, with a part of the weight. The in-flight weight comes back only if the peer surely has not averaged: if
-    /// its receipt is lost, the weight is too, which is better than counting it twice.
+    /// Sends the newest snapshot with part of the weight. The in-flight weight is restored only if the peer has certainly
+    /// not applied it. If the receipt is lost, the weight is lost too, which is safer than counting it twice.
     /// </summary>
     private async ValueTask<Failure> GiveAsync(Link link, double part)
     {
-        // Not while a model that another peer has pushed is averaged: that depends on this worker's weight.
+        // Wait until any incoming push has been averaged, because its mixing factor depends on this worker's weight.
         Snapshot pushed;
         lock (_weighing)
         {

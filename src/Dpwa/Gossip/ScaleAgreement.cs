@@ -5,7 +5,7 @@ using Dpwa.Rpc;
 
 namespace Dpwa.Gossip;
 
-/// <summary>Agrees with a peer on the scales of a quantized transfer, and remembers for each peer which ones have fitted.</summary>
+/// <summary>Negotiates the scales of a quantized transfer, and remembers the scales that worked for each peer.</summary>
 internal sealed class ScaleAgreement(ParameterLayout layout)
 {
     /// <summary>The maximum number of peers whose scales are remembered. Each takes a thousandth of the model's memory.</summary>
@@ -19,7 +19,9 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
     /// <summary>Whether a group has been exchanged. Until then it takes the median scale of the last exchange.</summary>
     private readonly BitArray _isKnown = new(QuantizedLayout.Of(layout).Count);
 
-    /// <summary>Only the groups of the model do so. Their scale may be far above the values of the optimizer's state.</summary>
+    /// <summary>
+    /// The number of model groups. Only these default to the median scale, which may be far too large for optimizer state.
+    /// </summary>
     private readonly int _modelGroups = QuantizedLayout.Of(layout).GroupsOf(layout.Range(withOptimizerState: false)).End.Value;
     private byte _typical = Quantizer.FirstScale;
 
@@ -58,7 +60,7 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
         return codec;
     }
 
-    /// <summary>Remembers the scales that a finished transfer suggests, and takes its codec back.</summary>
+    /// <summary>Stores the scales learned in a completed transfer, and returns its codec to the pool.</summary>
     public void Learn(ulong peer, QuantizedCodec codec)
     {
         lock (_scales)

@@ -12,8 +12,8 @@ using Dpwa.Rpc;
 namespace Dpwa.Gossip;
 
 /// <summary>
-/// The exchange that a step begins: asks one peer after the other until one takes part. It waits only once for an address at which
-/// nothing answers: from then on, connections are opened in the background.
+/// Runs the exchange that a step starts: tries one peer after another until one accepts. After the first connection
+/// timeout, connections are opened in the background, so that unresponsive addresses cause no further delay.
 /// </summary>
 internal sealed class StepExchange(
     RpcEndpoint endpoint, IExchange method, ReplicaClock clock, WorkerPolicies policies, StepResults results, Action ended)
@@ -29,7 +29,7 @@ internal sealed class StepExchange(
     private readonly Lock _lock = new();
     private readonly Dialer _dialer = new(endpoint);
 
-    /// <summary>The peers that the two runs are asking.</summary>
+    /// <summary>The peers with a request in progress: at most one for each <see cref="Run"/>.</summary>
     private readonly List<ulong> _asked = new(capacity: 2);
     private Run? _first, _second;
     private ulong _number;
@@ -46,7 +46,9 @@ internal sealed class StepExchange(
 
     private bool MayAsk => endpoint is { IsClosing: false, IsEnding: false } && method.IsFree;
 
-    /// <summary>Begins an exchange, and returns when that waits for its peer. Does nothing while the last one still counts.</summary>
+    /// <summary>
+    /// Starts an exchange, and returns at its first wait. Does nothing if the previous exchange still blocks new ones.
+    /// </summary>
     public void Begin()
     {
         Run run;
@@ -71,15 +73,18 @@ internal sealed class StepExchange(
             Note(peer, Explain(peer, failure), cost);
     });
 
-    /// <summary>With gossip, workers also learn the addresses of those behind a router, at which no peer can be reached.</summary>
+    /// <summary>
+    /// Reports a peer that has never been reachable as <c>NoRoute</c>, because gossip also spreads the addresses of workers
+    /// behind NAT.
+    /// </summary>
     private Failure Explain(PeerRecord peer, in Failure failure) =>
         endpoint.Options.Discovery?.Gossip is not null && peer is { HasAccepted: false, IsUnreachable: true }
             ? new(FailureKind.NoRoute, $"there is no connection with {endpoint.NameOf(peer.Id)}: {failure.Text}")
             : failure;
 
     /// <summary>
-    /// Carries out the exchange of a step. If the link limits the fragments, one follows the other for as long as the trainer takes steps.
-    /// Returns whether the last try has succeeded.
+    /// Runs the exchange of a step. If the link limits the fragment size, it runs exchanges back to back while training
+    /// continues. Returns true if the last attempt succeeded.
     /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     private async ValueTask<bool> RunAsync()
@@ -101,13 +106,13 @@ internal sealed class StepExchange(
             return endpoint.Now - _dueSince;
     }
 
-    /// <summary>Asks one peer after the other. Returns whether one has taken part.</summary>
+    /// <summary>Tries one peer after another. Returns true if an exchange succeeded.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     private async ValueTask<bool> AskPeersAsync(ulong number)
     {
         TimeSpan end = endpoint.Now + endpoint.Deadline;
 
-        // Two runs at a time make each other forget whom they have tried.
+        // Bound the loop, because two concurrent runs overwrite each other's record of the peers that they have tried.
         for (int tried = 0; tried <= endpoint.Peers.Count && endpoint.Now < end; tried++)
         {
             if (Choose(number, out string? why) is not { } peer)
@@ -152,7 +157,7 @@ internal sealed class StepExchange(
         return false;
     }
 
-    /// <summary>Asks a peer that trains another model where the two differ.</summary>
+    /// <summary>Fetches the layout of a peer with a different model, to name the first difference in the failure.</summary>
     private async ValueTask<Failure> ExplainAsync(PeerRecord peer, Failure failure)
     {
         Response response =
@@ -166,7 +171,7 @@ internal sealed class StepExchange(
         return new(FailureKind.OtherModel, $"{endpoint.Describe(peer.Id)} runs another model: {UntrustedText.Printable(difference)}");
     }
 
-    /// <summary>Returns false if this worker is already asking a peer, so that the request would have to wait.</summary>
+    /// <summary>Reserves a peer. Returns false if a request or connection attempt to it is already in progress.</summary>
     private bool TryReserve(PeerRecord peer)
     {
         if (_dialer.IsDialing(peer.Id))
@@ -180,7 +185,7 @@ internal sealed class StepExchange(
         }
     }
 
-    /// <summary>Ends what <see cref="TryReserve"/> has begun.</summary>
+    /// <summary>Releases the reservation made by <see cref="TryReserve"/>.</summary>
     private void Release(PeerRecord peer)
     {
         lock (_lock)
@@ -192,7 +197,7 @@ internal sealed class StepExchange(
     /// <summary>Chooses a peer that this exchange has not tried yet. Returns null and a reason if there is none.</summary>
     private PeerRecord? Choose(ulong number, out string? why)
     {
-        // The user's rule alone decides, so it is asked until it names a connected peer or none.
+        // A custom rule must not be bypassed, so call it until it returns a connected peer or null.
         bool isUsersRule = endpoint.Options.Rule is not null;
         for (int skipped = 0; isUsersRule || skipped < Connections.MaxConnecting; skipped++)
         {
@@ -202,7 +207,8 @@ internal sealed class StepExchange(
             if (peer is null || !endpoint.ConnectsAhead || IsConnected(peer))
                 return peer;
 
-            // In a large cluster, a drawn peer is hardly ever connected. So each step takes one that an earlier step has drawn.
+            // In a large cluster, a random peer is rarely connected. Connect to it now, and use one that an earlier step
+            // selected.
             peer.IsDue = true;
             Connect(peer);
             if (!isUsersRule && TakeConnected(isDue: true) is { } earlier)
@@ -274,7 +280,7 @@ internal sealed class StepExchange(
         results.Failed(peer is null ? null : endpoint.NameOf(peer.Id), failure, hasNeverMet: peer is { Incarnation: 0 });
     }
 
-    /// <summary>One exchange at a time, from its beginning on one thread to its end on any other.</summary>
+    /// <summary>A reusable slot for one exchange, which starts on the training thread and may end on any other.</summary>
     private sealed class Run(StepExchange exchange, RpcEndpoint endpoint, Action ended)
     {
         private ConfiguredValueTaskAwaitable<bool>.ConfiguredValueTaskAwaiter _running;
@@ -303,7 +309,7 @@ internal sealed class StepExchange(
             }
             catch (Exception e)
             {
-                // The trainer may wait for the end.
+                // Log instead of throwing, because the training thread may be waiting for the exchange to end.
                 endpoint.Unexpected(e);
             }
 

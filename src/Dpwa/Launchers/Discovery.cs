@@ -7,7 +7,7 @@ using Dpwa.Threading;
 
 namespace Dpwa.Launchers;
 
-/// <summary>A source of the current members of a cluster.</summary>
+/// <summary>A source of the current list of workers, for discovery.</summary>
 internal interface IDiscovery
 {
     /// <summary>Reads the list, without the thread pool.</summary>
@@ -50,8 +50,8 @@ internal sealed class FolderDiscovery(string path) : IDiscovery
     private const char Separator = '@';
 
     /// <summary>
-    /// The age, relative to this worker's own file, at which a file belongs to a failed worker. Workers update their
-    /// files at least every <see cref="DiscoveryWatch.MaxInterval"/>, and a network file system may show the update with the
+    /// The age, measured against this worker's own file, at which a file is assumed to belong to a failed worker. Workers
+    /// touch their files at least every <see cref="DiscoveryWatch.MaxInterval"/>, and a network file system may add the
     /// same delay again.
     /// </summary>
     public static readonly TimeSpan Lifetime = 2 * DiscoveryWatch.MaxInterval;
@@ -84,7 +84,7 @@ internal sealed class FolderDiscovery(string path) : IDiscovery
         }
     }
 
-    /// <summary>Takes over the name that <see cref="Reserve"/> has reserved. Returns null if there is none.</summary>
+    /// <summary>Takes ownership of the reservation made by <see cref="Reserve"/>. Returns null if there is none.</summary>
     public NameReservation? UseName(string name) => NameReservation.Use(path, name);
 
     public Task<IReadOnlyList<WorkerAddress>> ReadAsync(CancellationToken ct)
@@ -124,7 +124,7 @@ internal sealed class FolderDiscovery(string path) : IDiscovery
         foreach (WorkerAddress other in others)
             File.Delete(FileOf(other));
 
-        // Another process did the same to this worker, so both are running.
+        // Another process has deleted this worker's file in the same way, so two processes are using the name.
         return wasRemoved && others.Length > 0
             ? $"another worker is also called {self.Name}, at {others[0].Address}. "
                 + "Give each worker a name of its own, or each run a folder of its own"

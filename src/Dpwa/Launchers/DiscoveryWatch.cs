@@ -7,7 +7,7 @@ using Dpwa.Threading;
 
 namespace Dpwa.Launchers;
 
-/// <summary>Updates a worker's peers when the list of members changes.</summary>
+/// <summary>Polls the discovery source, and updates the worker's peers when the list changes.</summary>
 internal sealed class DiscoveryWatch : IAsyncDisposable
 {
     /// <summary>The maximum time between two reads of the list.</summary>
@@ -63,8 +63,8 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     /// connected when many workers fail at once, and few enough to track. They are chosen by a hash of both names, so
     /// both sides agree without communication.
     /// </summary>
-    /// <param name="a">The id of one worker's name.</param>
-    /// <param name="b">The id of the other worker's name.</param>
+    /// <param name="a">The ID of one worker's name.</param>
+    /// <param name="b">The ID of the other worker's name.</param>
     /// <param name="found">The number of workers in the cluster.</param>
     public static bool ArePeers(ulong a, ulong b, int found)
     {
@@ -113,7 +113,7 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
                 found = Refresh();
                 _firstRead.TrySetResult();
 
-                // Once all have met, missing workers are normal: they have finished or are restarting.
+                // After all workers have been seen once, a missing one is normal: it has finished or is restarting.
                 haveMet |= found >= Math.Max(_workers, 2);
                 if (!haveMet && _time.GetElapsedTime(start) > DiscoveryTimeout)
                     problem = $"{(_workers == 0 ? "no other worker was" : $"only {found} of {_workers} workers were")} there after "
@@ -129,19 +129,20 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
                 _warn(problem);
             hasWarned = problem is not null;
 
-            // A folder is cheap to read, and workers that have not met by the end of a short run would not merge.
+            // Poll a folder faster at the start. It is cheap, and in a short run, workers must find each other before the
+            // final merge.
             bool isStarting = !haveMet && _list is FolderDiscovery && _workers is > 1 and <= FewWorkers && problem is null;
             TimeSpan pause = Interval(found, _random) / (isStarting ? 10 : 1);
             Task.Delay(pause, _time, _stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing).GetAwaiter().GetResult();
         }
 
-        // Nobody waits for a list that will not be read any more.
+        // Release any caller that is still waiting for the first read.
         _firstRead.TrySetResult();
         Leave();
         _over.TrySetResult();
     }
 
-    /// <summary>Reads the list and updates the peers. Returns the number of members.</summary>
+    /// <summary>Reads the list and updates the peers. Returns the number of workers.</summary>
     private int Refresh()
     {
         IReadOnlyList<WorkerAddress> found = _list.ReadAsync(_stop.Token).GetAwaiter().GetResult();
@@ -169,7 +170,7 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     {
         try
         {
-            // The name comes first, because the last worker can remove only an empty folder.
+            // Release the name first, because the last worker can only remove an empty folder.
             _name?.Dispose();
             _list.Leave(_self);
         }

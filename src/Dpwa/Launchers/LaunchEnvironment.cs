@@ -5,16 +5,16 @@ using Dpwa.Configuration;
 
 namespace Dpwa.Launchers;
 
-/// <summary>The position of a worker: <paramref name="Index"/> from 0, of <paramref name="Count"/>.</summary>
+/// <summary>A rank (<paramref name="Index"/>) and the world size (<paramref name="Count"/>).</summary>
 internal readonly record struct Rank(int Index, int Count);
 
 /// <summary>The environment of this process: variables, directory, host name and address.</summary>
 internal sealed record LaunchEnvironment
 {
-    /// <summary>The environment variable with the worker's position, from 0.</summary>
+    /// <summary>The environment variable with the worker's rank.</summary>
     public const string RankVariable = "DPWA_RANK";
 
-    /// <summary>The environment variable with the number of workers. 1 means that the worker trains alone.</summary>
+    /// <summary>The environment variable with the world size. With 1, the worker trains alone.</summary>
     public const string WorldSizeVariable = "DPWA_WORLD_SIZE";
 
     /// <summary>The end of messages about workers that cannot be found.</summary>
@@ -42,7 +42,7 @@ internal sealed record LaunchEnvironment
     public string HostName { get; init; } = Environment.MachineName;
 
     /// <summary>
-    /// An id that is unique among the processes of this machine. Process ids are not, because each container has its
+    /// An ID that is unique among the processes of this machine. Process IDs are not, because each container has its
     /// own.
     /// </summary>
     public string Id { get; init; } = Guid.NewGuid().ToString("N")[..6];
@@ -52,7 +52,7 @@ internal sealed record LaunchEnvironment
 
     public Func<string> Address { get; init; } = OwnAddress.Find;
 
-    /// <summary>The user wants this worker to train alone, whatever has started it.</summary>
+    /// <summary>Whether the user has set the world size to 1, which overrides any launcher.</summary>
     public bool IsAlone => Number(WorldSizeVariable) == 1;
 
     /// <summary>Returns the name under which a variable is set: its former name if only that is set; otherwise, the given name.</summary>
@@ -88,7 +88,7 @@ internal sealed record LaunchEnvironment
     /// <summary>Returns a number that is required because <paramref name="because"/> is set.</summary>
     public int Number(string variable, string because) => Number(variable) ?? throw Missing(variable, because);
 
-    /// <summary>Returns the position from two variables, or null if the first one is not set.</summary>
+    /// <summary>Reads a rank and a world size from two variables. Returns null if the rank variable is not set.</summary>
     public Rank? Rank(string index, string count)
     {
         if (Number(index) is not { } worker)
@@ -99,15 +99,10 @@ internal sealed record LaunchEnvironment
             : throw Wrong($"{NameOf(index)} is {worker} (counted from 0), but {NameOf(count)} is {workers}");
     }
 
-    /// <summary>
-    /// Creates this worker for a cluster whose members find each other at run time. It listens on any free port.
-    /// </summary>
+    /// <summary>Returns this worker's address for a run with discovery. The worker listens on any free port.</summary>
     public WorkerAddress OwnWorker(string name) => new(name, Address(), 0) { Listen = AllAddresses };
 
-    /// <summary>
-    /// Creates this worker for a cluster whose members find each other through DNS, which provides only addresses. So
-    /// the worker is named after its address.
-    /// </summary>
+    /// <summary>Returns this worker's address for discovery by DNS. DNS provides no names, so the address is also the name.</summary>
     public WorkerAddress OwnWorker(int port)
     {
         string address = Address();

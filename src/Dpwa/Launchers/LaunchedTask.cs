@@ -6,9 +6,9 @@ namespace Dpwa.Launchers;
 /// <summary>A process that a launcher has started, as its environment variables describe it.</summary>
 /// <param name="By">The launcher and its run, for messages.</param>
 /// <param name="Name">The worker's name.</param>
-/// <param name="Index">The worker's position, from 0.</param>
-/// <param name="Count">The number of workers.</param>
-/// <param name="Run">The id of the run. It keeps runs on the same machines apart.</param>
+/// <param name="Index">The worker's rank.</param>
+/// <param name="Count">The world size.</param>
+/// <param name="Run">The ID of the run. It keeps runs on the same machines apart.</param>
 internal sealed record LaunchedTask(string By, string Name, int Index, int Count, string Run)
 {
     /// <summary>
@@ -44,12 +44,14 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
 
     public string? RunFile { get; init; }
 
-    /// <summary>The first worker, if the launcher tells only its machine. The workers then learn the other addresses from it.</summary>
+    /// <summary>
+    /// The address of rank 0, if the launcher provides only that host. The workers learn the other addresses from it.
+    /// </summary>
     public WorkerAddress? First { get; init; }
 
     /// <summary>
-    /// Launchers that number the workers and give their run an id, but do not tell where the workers are. `srun` may set
-    /// the variables of MPICH's process manager too, which Intel MPI and others also use.
+    /// Launchers that provide ranks and a run ID, but no addresses. The PMI variables of MPICH are also used by Intel MPI
+    /// and others, and <c>srun</c> may set them too.
     /// </summary>
     private static readonly (string By, string Index, string Count, string LocalRank, string LocalCount, string[] Run)[] KnownLaunchers =
     [
@@ -64,16 +66,16 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     private const string Mpich = "mpiexec";
 
     /// <summary>
-    /// The variables in which DeepSpeed, Ray, Kubeflow, MVAPICH, Horovod and others number their workers. They do not
-    /// tell where the workers can meet.
+    /// The rank and world size variables of DeepSpeed, Ray, Kubeflow, MVAPICH, Horovod and others, which provide no way to
+    /// find peers.
     /// </summary>
     private static readonly (string Index, string Count)[] OtherLaunchers =
         [("RANK", "WORLD_SIZE"), ("MV2_COMM_WORLD_RANK", "MV2_COMM_WORLD_SIZE"), ("HOROVOD_RANK", "HOROVOD_SIZE")];
 
     /// <summary>Returns the task that the environment variables describe, or null if no launcher has set any.</summary>
     /// <remarks>
-    /// The launcher that may run inside the others comes first: their variables then describe its own processes, not the
-    /// workers.
+    /// Launchers can be nested, so the innermost is checked first. An outer launcher's variables describe the processes of
+    /// the inner launcher, not the workers.
     /// </remarks>
     /// <exception cref="DpwaConfigurationException">The variables contradict each other.</exception>
     public static LaunchedTask? Find(LaunchEnvironment here)
@@ -90,8 +92,8 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     }
 
     /// <summary>
-    /// Returns the position of a worker that a launcher has only numbered, and the variable that tells it; null if there
-    /// is no such launcher, or only one worker.
+    /// Returns the rank set by one of the <see cref="OtherLaunchers"/>, and the name of its variable. Returns null if there
+    /// is none or the world size is 1.
     /// </summary>
     /// <exception cref="DpwaConfigurationException">The variables contradict each other.</exception>
     public static (Rank Rank, string By)? FindNumber(LaunchEnvironment here)
@@ -106,8 +108,8 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     }
 
     /// <summary>
-    /// Throws if the environment tells of other workers, but not where they are or which one this is. The worker would
-    /// train alone, on all data.
+    /// Throws if the environment indicates several workers but does not identify this one or its peers. Otherwise, the
+    /// worker would silently train alone.
     /// </summary>
     /// <exception cref="DpwaConfigurationException">There are other workers.</exception>
     public static void ThrowIfOthers(LaunchEnvironment here)
@@ -141,7 +143,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
             return null;
         Rank rank = here.Rank("RANK", "WORLD_SIZE") ?? throw LaunchEnvironment.Wrong("TORCHELASTIC_RUN_ID is set, but RANK is not");
 
-        // By default, torchrun's run id and port are the same for all runs. On one machine, its log folder distinguishes
+        // By default, torchrun's run ID and port are the same for all runs. On one machine, its log folder distinguishes
         // the runs, and the attempts of a run: /tmp/torchelastic_x/none_y/attempt_0/0/error.json
         string[] logs = here.Text("TORCHELASTIC_ERROR_FILE")?.Split('/', '\\') ?? [];
         string attempt = here.Number("LOCAL_WORLD_SIZE") == rank.Count && logs.Length > 3
@@ -149,7 +151,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
             : $"{run}-{here.Text("MASTER_ADDR")}";
         LaunchedTask task = FromRank(here, "torchrun", rank, "LOCAL_RANK", "LOCAL_WORLD_SIZE", $"{attempt}-{here.Text("MASTER_PORT")}");
 
-        // torchrun itself may use its port, but that tells the runs of a machine apart.
+        // torchrun may listen on MASTER_PORT itself, so derive another port from it, which keeps concurrent runs apart.
         return !task.IsOnOneMachine && here.Text("MASTER_ADDR") is { } host && here.Number("MASTER_PORT") is { } port
             ? task with { First = new(WorkerNames.NameOf(0), host, FirstPort + port % (Runs * PortsOfARun)) }
             : task;
@@ -205,8 +207,8 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     }
 
     /// <summary>
-    /// Detects a Slurm array that is one training. Nearly all arrays are sweeps over settings, whose models must not
-    /// mix, so <c>DPWA_WORLD_SIZE</c> has to ask for it.
+    /// Detects a Slurm array whose tasks form one run. Most arrays are hyperparameter sweeps, whose models must not be
+    /// averaged, so the user has to opt in by setting <c>DPWA_WORLD_SIZE</c>.
     /// </summary>
     private static LaunchedTask? SlurmArray(LaunchEnvironment here)
     {
@@ -284,10 +286,11 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         }
     }
 
-    /// <summary>Creates the task of a launcher that does not tell where the workers are.</summary>
+    /// <summary>Creates the task for a launcher that provides no addresses.</summary>
     private static LaunchedTask FromRank(LaunchEnvironment here, string by, Rank rank, string localIndex, string localCount, string? run)
     {
-        // Hydra and others give each process a folder of its own. On one machine, the workers meet wherever that is.
+        // Tools such as Hydra give each process its own working directory, so workers on one machine meet in the temporary
+        // folder.
         LaunchedTask task = new LaunchedTask(by, $"rank{rank.Index}", rank.Index, rank.Count, run ?? by)
         {
             LocalRank = here.Number(localIndex) ?? 0,

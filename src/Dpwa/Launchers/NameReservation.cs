@@ -4,8 +4,8 @@ using Dpwa.Configuration;
 namespace Dpwa.Launchers;
 
 /// <summary>
-/// The exclusive right to a worker name in a members folder, which keeps a second experiment out. It is a file lock, so the
-/// system releases it when the process is killed, and a restarted worker gets it at once.
+/// A lock on a worker name in a discovery folder, which keeps a second experiment out. It is a file lock, so the operating
+/// system releases it when the process dies, and a restarted worker can take it immediately.
 /// </summary>
 internal sealed class NameReservation : IDisposable
 {
@@ -70,7 +70,7 @@ internal sealed class NameReservation : IDisposable
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
-                // A file without a lock reserves nothing.
+                // A leftover file is harmless without its lock.
             }
 
             Held.Remove(_path);

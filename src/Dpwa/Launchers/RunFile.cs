@@ -46,7 +46,8 @@ internal sealed class RunFile : IDisposable
     {
         File.WriteAllText(path, Settings.Write(options with
         {
-            // A reader of the file gets the current workers from 'members'. With gossip, it asks those with a known port.
+            // With discovery, tools get the current workers from the discovery source. With gossip, they ask those with a
+            // known port.
             Workers = options.Discovery is null or { Gossip: not null } ? [.. options.Workers.Where(worker => worker.Port > 0)] : [],
             Discovery = options.Discovery is { Folder: { } folder } discovery
                 ? discovery with { Folder = Path.GetFullPath(folder) }
@@ -85,7 +86,7 @@ internal sealed class RunFile : IDisposable
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            // A file that remains does no harm: Newest returns that of the next run.
+            // A leftover file is harmless, because Newest prefers the next run's file.
         }
     }
 

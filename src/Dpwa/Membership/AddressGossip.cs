@@ -8,13 +8,16 @@ using Dpwa.Rpc;
 namespace Dpwa.Membership;
 
 /// <summary>
-/// Learns the addresses of the other workers by gossip: from time to time, this worker swaps its list with a connected peer. If it has no
-/// connection, it keeps trying to open one, because perhaps nobody can connect to it. It also gives free places to new workers.
-/// It only supplies addresses, and says nothing about who is alive.
+/// Discovers workers by gossip: periodically exchanges this worker's address list with a connected peer, and assigns free
+/// ranks to new workers.
 /// </summary>
+/// <remarks>
+/// A worker without a connection keeps trying to open one, because it may be behind NAT, where no peer can connect to it.
+/// This class provides only addresses. Liveness is tracked by <see cref="Heartbeats"/>.
+/// </remarks>
 internal sealed class AddressGossip(RpcEndpoint endpoint)
 {
-    /// <summary>The pause between two swaps: after news, while places are free, and otherwise.</summary>
+    /// <summary>The pause between list exchanges: after a new address, while ranks are unassigned, and otherwise.</summary>
     private static readonly TimeSpan MinPause = TimeSpan.FromMilliseconds(100), PauseWhileFree = 5 * MinPause, MaxPause = 20 * MinPause;
 
     /// <summary>The time after which a worker warns that it has found no peer.</summary>
@@ -24,17 +27,19 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     private readonly HashSet<ulong> _asking = [];
     private readonly Dictionary<ulong, TimeSpan> _askedAt = [];
 
-    /// <summary>The places that this worker has given away, by the random number of each request.</summary>
+    /// <summary>The ranks (counted from 1) that this worker has assigned, by the random number of each request.</summary>
     private readonly Dictionary<ulong, int> _given = [];
 
-    /// <summary>The addresses that workers have announced. Those in the configuration are not passed on: one may be a tunnel's.</summary>
+    /// <summary>
+    /// The addresses that workers have announced. Configured addresses are not gossiped, because they may be local tunnels.
+    /// </summary>
     private readonly SortedDictionary<ulong, WorkerAddress> _announced = [];
     private byte[] _list = [];
     private TimeSpan _pause = MinPause;
     private Failure _lastFailure = new(FailureKind.Unreachable, "nobody has joined");
     private bool _hasMet, _hasFailed;
 
-    /// <summary>Whether the first attempts to reach a peer are still under way.</summary>
+    /// <summary>Whether the first attempts to reach a peer are still in progress.</summary>
     public bool IsStarting
     {
         get
@@ -67,17 +72,17 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         }
     }
 
-    /// <summary>Begins to gossip, until the worker shuts down.</summary>
+    /// <summary>Starts to gossip, until the worker shuts down.</summary>
     /// <param name="self">This worker, with the port that peers use.</param>
     public void Begin(WorkerAddress self)
     {
-        // Many addresses are those of machines behind a router, and no step should wait for them.
+        // Many addresses are those of machines behind NAT, and no step should wait for them.
         endpoint.ConnectsAhead = true;
         Announce([self]);
         endpoint.Start(RunAsync);
     }
 
-    /// <summary>Notes the addresses of workers, and passes them on from now on.</summary>
+    /// <summary>Records the addresses of workers, and passes them on from now on.</summary>
     public void Announce(IReadOnlyList<WorkerAddress> addresses)
     {
         if (addresses.Count == 0)
@@ -92,7 +97,10 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         }
     }
 
-    /// <summary>Answers a peer that offers its list. It is read first, so that workers that join at once learn of each other.</summary>
+    /// <summary>
+    /// Answers a peer's list exchange. The peer's list is merged first, so that workers that join together learn of each
+    /// other.
+    /// </summary>
     public async ValueTask AnswerAsync(Link link)
     {
         Met(link.Theirs);
@@ -107,7 +115,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         await SendListAsync(link).ConfigureAwait(false);
     }
 
-    /// <summary>Answers a new worker with a free place.</summary>
+    /// <summary>Assigns a free rank to a new worker.</summary>
     public ValueTask AdmitAsync(Link link)
     {
         int number;
@@ -122,8 +130,8 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     }
 
     /// <summary>
-    /// Returns a free place from 1, or 0 if fewer are free than a machine needs. Each worker begins after its own, so that two that admit
-    /// at the same moment rarely choose alike.
+    /// Returns a free rank, counted from 1, or 0 if fewer than <paramref name="needed"/> are free. Each worker searches
+    /// from its own rank, so that two workers rarely assign the same one at the same time.
     /// </summary>
     private int FreeRank(uint needed)
     {
@@ -159,7 +167,10 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         }
     }
 
-    /// <summary>Returns a random connected peer. Without one, it returns several others: first those that have been reachable.</summary>
+    /// <summary>
+    /// Returns one random connected peer. If none is connected, returns several peers to try, previously reachable ones
+    /// first.
+    /// </summary>
     private PeerRecord[] ChoosePeers()
     {
         lock (_lock)
@@ -252,7 +263,10 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         return new(failure);
     }
 
-    /// <summary>A worker knows its own address best. What others say of it replaces only an address that is missing or fails.</summary>
+    /// <summary>
+    /// Returns true if an address should be accepted. A known address is replaced only by its own worker, or if it is
+    /// unreachable.
+    /// </summary>
     private bool IsNews(WorkerAddress worker, ulong from)
     {
         ulong id = MessageHeader.IdOf(worker.Name);

@@ -1,8 +1,8 @@
 namespace Dpwa.Membership;
 
 /// <summary>
-/// Decides whether a peer is alive: it is, unless nothing new has been heard of it for <see cref="Timeout"/> ticks. This is the only
-/// rule of liveness. It is a state machine without locks, clocks or I/O.
+/// The only source of liveness: a peer is dead after <see cref="Timeout"/> ticks without a sign of life. This is a state
+/// machine without locks, clocks or I/O.
 /// </summary>
 /// <remarks>Time is counted in this worker's own heartbeats. Otherwise, a laptop that wakes up would find all of its peers dead.</remarks>
 internal sealed class FailureDetector
@@ -19,7 +19,7 @@ internal sealed class FailureDetector
 
     public void Tick() => Ticks++;
 
-    /// <summary>Notes a sign of life, which is some ticks old.</summary>
+    /// <summary>Records a sign of life that is <paramref name="ticksAgo"/> ticks old.</summary>
     public void Heard(ulong peer, int ticksAgo = 0)
     {
         if (ticksAgo < SilenceOf(peer))

@@ -4,14 +4,15 @@ using Dpwa.Rpc;
 namespace Dpwa.Membership;
 
 /// <summary>
-/// Chooses the connections that carry heartbeats, replaces those that fall silent, and dials peers that are not heard of.
+/// Chooses the connections that carry heartbeats, closes unresponsive ones, and connects to peers whose heartbeats are
+/// missing.
 /// </summary>
-/// <remarks>Only the loop of the heartbeats calls it.</remarks>
+/// <remarks>Only the heartbeat loop calls this class.</remarks>
 /// <param name="endpoint">This worker.</param>
 /// <param name="opened">Called with each connection that it has opened.</param>
 internal sealed class HeartbeatRoutes(RpcEndpoint endpoint, Action<Link> opened)
 {
-    /// <summary>The number of peers that are dialed in a tick, and that are considered for it.</summary>
+    /// <summary>The maximum number of connection attempts per tick, and of peers that are considered for them.</summary>
     private const int MaxDials = 3, MaxCandidates = 64;
 
     /// <summary>The longest pause between two attempts to reach a peer, in ticks: while this worker trains, and at the end.</summary>
@@ -26,28 +27,31 @@ internal sealed class HeartbeatRoutes(RpcEndpoint endpoint, Action<Link> opened)
     /// <summary>Returns the connections to peers that take heartbeats.</summary>
     public Link[] Open() => [.. endpoint.Connections.All().Where(link => link is { TakesHeartbeats: true, HasEnded: false })];
 
-    /// <summary>Returns the next connections in turn, without those that have just had a reply.</summary>
+    /// <summary>Returns the next connections in round-robin order, skipping those that have just carried a heartbeat.</summary>
     public Link[] Next(Link[] links, int count, TimeSpan quietSince)
     {
         int first = _nextLink = links.Length == 0 ? 0 : (_nextLink + count) % links.Length;
         return [.. links.Skip(first).Concat(links.Take(first)).Take(count).Where(link => link.NotifiedAt <= quietSince)];
     }
 
-    /// <summary>Ends the connections on which a heartbeat has had no reply for some ticks. A router may have dropped their state.</summary>
+    /// <summary>
+    /// Closes connections whose heartbeat has been unanswered for <paramref name="ticks"/> ticks. A NAT router may have
+    /// dropped them.
+    /// </summary>
     public void CloseSilent(Link[] links, int ticks)
     {
         foreach (Link link in links.Where(link => link.CountSilentTick() >= ticks))
             link.Retire();
     }
 
-    /// <summary>Lets the next round dial without pauses.</summary>
+    /// <summary>Clears the back-off, so that the next <see cref="Dial"/> may try every peer.</summary>
     public void RetryAll()
     {
         _retries.Clear();
         _dialedAt = -1;
     }
 
-    /// <summary>Dials some peers without a connection: those that are not heard of, and any other if connections are too few.</summary>
+    /// <summary>Connects to a few peers whose heartbeats are missing, or to any peer if there are too few connections.</summary>
     public void Dial(long tick, HashSet<ulong> heard, bool needsAny)
     {
         // In a large cluster, most peers are not in the record. One new connection in a tick keeps the gossip mixing.

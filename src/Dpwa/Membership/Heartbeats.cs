@@ -5,13 +5,14 @@ using Dpwa.Rpc;
 
 namespace Dpwa.Membership;
 
-/// <summary>
-/// Gossips the <see cref="RunRecord"/>, and admits only peers of the same run to it. In each tick, the record goes to a few connected
-/// peers, which reply with theirs. News go to all of them at once. A heartbeat is no call, so it never collides with an exchange.
-/// </summary>
+/// <summary>Gossips the <see cref="RunRecord"/>, and rejects peers that belong to a different run.</summary>
+/// <remarks>
+/// In each tick, the record is sent to a few connected peers, which reply with theirs. Important changes are sent to all of
+/// them immediately. A heartbeat is not a request, so it never collides with an exchange.
+/// </remarks>
 internal sealed class Heartbeats
 {
-    /// <summary>The ticks in one timeout, and the connections that get a heartbeat in each.</summary>
+    /// <summary>The number of ticks per timeout, and the number of connections that get a heartbeat in each tick.</summary>
     private const int TicksPerTimeout = 5, Fanout = 2;
 
     /// <summary>
@@ -19,7 +20,7 @@ internal sealed class Heartbeats
     /// </summary>
     private const int ManyWorkers = 32;
 
-    /// <summary>The pause after news for each entry of the record, so that a burst of news is sent together.</summary>
+    /// <summary>The pause after sending an important change, per entry of the record, so that a burst of changes is batched.</summary>
     private static readonly TimeSpan PausePerEntry = TimeSpan.FromMilliseconds(1);
 
     private readonly Lock _lock = new();
@@ -34,7 +35,7 @@ internal sealed class Heartbeats
     private int _expected;
     private bool _isStarted, _isClosed, _hasNews, _hasFinished;
 
-    /// <summary>The last heartbeat of the run before, for peers that still wait for its end.</summary>
+    /// <summary>The last heartbeat of the previous run, for peers that are still waiting for that run to end.</summary>
     private (MessageHeader Header, byte[] Record)? _farewell;
 
     /// <param name="endpoint">This worker.</param>
@@ -75,14 +76,14 @@ internal sealed class Heartbeats
     /// <summary>The time from one tick to the next.</summary>
     public TimeSpan Interval => _endpoint.Options.Timeout / TicksPerTimeout;
 
-    /// <summary>Adds the run's id and terms to a message.</summary>
+    /// <summary>Adds the run's ID and terms to a message.</summary>
     public MessageHeader Stamp(in MessageHeader message)
     {
         lock (_lock)
             return message with { Run = _id, Terms = _terms };
     }
 
-    /// <summary>Begins to gossip, unless the cluster is large.</summary>
+    /// <summary>Starts to gossip, unless the cluster is large.</summary>
     public void StartIfSmall()
     {
         if (_endpoint.Peers.WorkerCount <= ManyWorkers)
@@ -117,7 +118,10 @@ internal sealed class Heartbeats
             _record.CountStep(samples);
     }
 
-    /// <summary>Returns the record with this worker's present counts, which <see cref="View"/> has only after the next tick.</summary>
+    /// <summary>
+    /// Returns the record with this worker's current step counts. <see cref="View"/> includes them only after the next
+    /// tick.
+    /// </summary>
     public RecordView ViewWithCounts()
     {
         lock (_lock)
@@ -140,7 +144,7 @@ internal sealed class Heartbeats
 
     public void Publish(SavedResult saved) => Update(record => record.Merge(saved));
 
-    /// <summary>Leaves the run for good, and returns the last record for the goodbye.</summary>
+    /// <summary>Leaves the run permanently, and returns the encoded record for the goodbye message.</summary>
     public byte[] Close()
     {
         lock (_lock)
@@ -168,7 +172,10 @@ internal sealed class Heartbeats
             link.Notify(Attachment.Message(header, last), expectsReply: false);
     }
 
-    /// <summary>Returns why the sender of a message is not part of this run; null if it is. The two then agree on the run's id.</summary>
+    /// <summary>
+    /// Returns the reason to reject the sender of a message, or null if it belongs to this run. In that case, the run IDs
+    /// are merged.
+    /// </summary>
     public RefusalReason? Admit(in MessageHeader message)
     {
         ulong fingerprint = _endpoint.Layout?.Fingerprint ?? 0;
@@ -184,7 +191,8 @@ internal sealed class Heartbeats
             if (refusal is null && _isStarted && _record.Restarted(message.Sender, message.Incarnation))
                 _view = null;
 
-            // A peer that is slow between two trials of a sweep is waited for. Otherwise, the two would never meet again.
+            // Wait for a peer that is still in the previous trial of a sweep. Otherwise, it would never catch up with this
+            // worker.
             if (message.Run.Number != 0 && message.Run.NextNumber == _id.Number && message.Type != MessageType.Goodbye)
                 _record.IsComing(message.Sender);
             if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms)
@@ -207,7 +215,8 @@ internal sealed class Heartbeats
         RefusalReason? refusal;
         RunRecord record;
 
-        // The trainer may begin the next run at any moment, and the end of this one must not get into its record.
+        // The training thread may start the next run at any time, and this message must not be merged into that run's
+        // record.
         lock (_lock)
             (refusal, record) = (Admit(message), _record);
         if (refusal is null && !link.TheirAttachment.IsEmpty)
@@ -228,7 +237,7 @@ internal sealed class Heartbeats
         Changed?.Invoke();
     }
 
-    /// <summary>Ends the gossip of a worker that shuts down.</summary>
+    /// <summary>Wakes the heartbeat loop, so that it ends when the worker shuts down.</summary>
     public void Wake() => _alarm.Ring();
 
     private byte[] Leave()
@@ -264,7 +273,9 @@ internal sealed class Heartbeats
         }
     }
 
-    /// <summary>Sends the heartbeats that are due. Returns the number of entries in them if they had news; otherwise, 0.</summary>
+    /// <summary>
+    /// Sends the heartbeats that are due. Returns the number of entries if they carried an important change; otherwise, 0.
+    /// </summary>
     private int Beat(bool isTick)
     {
         Link[] links = _routes.Open();
@@ -310,7 +321,7 @@ internal sealed class Heartbeats
                 return Attachment.Message(header, last);
         }
 
-        // The header alone tells the peer why the two do not fit.
+        // The header is enough for the peer to see why it was rejected.
         return Attachment.Message(_endpoint.Message(MessageType.Heartbeat, to: 0) with { Flags = MessageHeader.Reply }, []);
     }
 
@@ -323,7 +334,7 @@ internal sealed class Heartbeats
         return Attachment.Message(header, RecordFormat.Encode(record));
     }
 
-    /// <summary>Tells the user about a peer that does not fit. One with another model is reported with the tensor that differs.</summary>
+    /// <summary>Logs a rejected peer. A peer with a different model is reported elsewhere, with the tensor that differs.</summary>
     private void Report(Link link, RefusalReason refusal)
     {
         Failure failure = MessageChecks.OfRefusal(link, refusal);
@@ -346,7 +357,7 @@ internal sealed class Heartbeats
         Changed?.Invoke();
     }
 
-    /// <summary>A peer whose address comes later counts as alive at first, too. Otherwise, a short run would end without it.</summary>
+    /// <summary>Assumes that newly discovered peers are alive. Otherwise, a short run could end without waiting for them.</summary>
     private void ExpectNewPeers()
     {
         if (_isStarted && _endpoint.Peers.WorkerCount != _expected)

@@ -6,10 +6,10 @@ namespace Dpwa.Membership;
 /// <summary>The record as a heartbeat carries it.</summary>
 /// <param name="Entries">The entries, each with the sender's ticks since the last sign of life of its worker.</param>
 /// <param name="Stop">The explicit end of the run, if there is one.</param>
-/// <param name="Saved">The greatest model that is known to be saved, if there is one.</param>
+/// <param name="Saved">The best final model that is known to be saved, or null.</param>
 internal sealed record RecordMessage(IReadOnlyList<(WorkerEntry Entry, int Silence)> Entries, StopRequest? Stop, SavedResult? Saved);
 
-/// <summary>The bytes of a <see cref="RecordMessage"/>.</summary>
+/// <summary>Encodes and decodes a <see cref="RecordMessage"/>.</summary>
 internal static class RecordFormat
 {
     /// <summary>The maximum number of entries.</summary>
@@ -18,7 +18,7 @@ internal static class RecordFormat
     /// <summary>The maximum size of a <see cref="Seal"/>.</summary>
     public const int SealBytes = 32;
 
-    /// <summary>The maximum number of characters of a reason or a path. Longer ones lose their beginning.</summary>
+    /// <summary>The maximum length of a reason or a path. Longer strings are truncated at the start.</summary>
     private const int MaxText = 200;
 
     /// <summary>The maximum sizes of an entry with the longest name, and of the stop and the saved result together.</summary>

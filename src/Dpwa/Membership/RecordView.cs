@@ -1,20 +1,25 @@
 namespace Dpwa.Membership;
 
-/// <summary>An immutable copy of the record, with the verdicts of the failure detector. Everything else reads only this.</summary>
+/// <summary>
+/// An immutable view of the <see cref="RunRecord"/>, with the peers split into live and gone by the failure detector.
+/// </summary>
 /// <param name="Self">This worker's entry.</param>
 /// <param name="Live">The peers that are alive and have not left.</param>
 /// <param name="Gone">The other peers.</param>
 /// <param name="Stop">The explicit end of the run, if there is one.</param>
-/// <param name="Saved">The greatest model that is known to be saved, if there is one.</param>
+/// <param name="Saved">The best final model that is known to be saved, or null.</param>
 internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEntry[] Gone, StopRequest? Stop, SavedResult? Saved)
 {
     /// <summary>The entries of all workers.</summary>
     public IEnumerable<WorkerEntry> All => Live.Concat(Gone).Prepend(Self);
 
-    /// <summary>Whether a live peer has been heard of. At the start, the expected ones only count as alive.</summary>
+    /// <summary>Whether any live peer has sent a heartbeat. At the start, expected peers are only assumed to be alive.</summary>
     public bool HasCompany => Array.Exists(Live, static peer => peer.Heartbeat > 0);
 
-    /// <summary>This worker's ranks divided by the mean ranks of all workers that have been heard of, including this one.</summary>
+    /// <summary>
+    /// This worker's size divided by the mean size of all workers seen so far; see
+    /// <see cref="DpwaConnection.RelativeSize"/>.
+    /// </summary>
     public double RelativeSize
     {
         get
@@ -33,7 +38,7 @@ internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEn
         }
     }
 
-    /// <summary>Whether no peer that comes before this worker still trains.</summary>
+    /// <summary>Whether no peer with a lower rank is still training.</summary>
     public bool IsFirstTrainer
     {
         get

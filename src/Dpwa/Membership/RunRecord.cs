@@ -5,15 +5,15 @@ namespace Dpwa.Membership;
 /// can be merged in any order. It has no lock and does no I/O.
 /// </summary>
 /// <remarks>
-/// A large cluster keeps only the <see cref="RecordFormat.MaxEntries"/> entries that the end depends on most. All workers rank them alike,
-/// so they keep the same ones, and still elect the same collector and the same saver.
+/// A large cluster keeps only the <see cref="RecordFormat.MaxEntries"/> entries that matter most for the final merge. All
+/// workers order the entries in the same way, so they keep the same ones and elect the same collector and saver.
 /// </remarks>
 internal sealed class RunRecord(WorkerEntry self)
 {
     private readonly FailureDetector _detector = new();
     private readonly Dictionary<ulong, WorkerEntry> _peers = [];
 
-    /// <summary>This worker's counts: of its earlier processes, and of this one.</summary>
+    /// <summary>This worker's counts from before its last restart, and since.</summary>
     private (long Steps, long Samples) _before, _own;
     private WorkerEntry _self = self with { Heartbeat = 1 };
 
@@ -25,7 +25,10 @@ internal sealed class RunRecord(WorkerEntry self)
 
     public SavedResult? Saved { get; private set; }
 
-    /// <summary>Lets a peer count as alive for one timeout, so that a worker listens before it ends the run alone.</summary>
+    /// <summary>
+    /// Assumes that a peer is alive for one failure timeout, so that this worker does not end the run before hearing from
+    /// it.
+    /// </summary>
     public void Expect(string name, int rank)
     {
         var entry = new WorkerEntry(name, rank);
@@ -54,14 +57,16 @@ internal sealed class RunRecord(WorkerEntry self)
     /// <summary>Counts a step of this worker. The next heartbeat tells the peers.</summary>
     public void CountStep(long samples) => _own = (_own.Steps + 1, _own.Samples + samples);
 
-    /// <summary>Notes a sign of life that is no heartbeat: a transfer, behind which heartbeats have to wait.</summary>
+    /// <summary>Counts a running transfer as a sign of life, because it blocks the heartbeats on its connection.</summary>
     public void HeardDirectly(ulong peer, ulong incarnation)
     {
         if (Knows(peer, incarnation))
             _detector.Heard(peer);
     }
 
-    /// <summary>Lets a new process of a peer count as training before its first heartbeat. Returns whether it is new.</summary>
+    /// <summary>
+    /// Marks a restarted peer as training before its first heartbeat arrives. Returns true if the incarnation is new.
+    /// </summary>
     public bool Restarted(ulong peer, ulong incarnation)
     {
         if (_peers.GetValueOrDefault(peer) is not { } old || incarnation <= old.Incarnation)
@@ -71,7 +76,7 @@ internal sealed class RunRecord(WorkerEntry self)
         return true;
     }
 
-    /// <summary>Notes a sign of life of an expected peer that has not reached this run yet.</summary>
+    /// <summary>Records a sign of life of an expected peer that has not reached this run yet.</summary>
     public void IsComing(ulong peer)
     {
         if (_peers.GetValueOrDefault(peer) is { Heartbeat: 0 })
@@ -81,7 +86,7 @@ internal sealed class RunRecord(WorkerEntry self)
     /// <summary>Stops waiting for a peer that trains another model or has other terms.</summary>
     public void Exclude(ulong peer) => _detector.Forget(peer);
 
-    /// <summary>Returns true if a process of a peer has an entry; otherwise, false.</summary>
+    /// <summary>Returns true if the record has an entry for this incarnation of a peer; otherwise, false.</summary>
     public bool Knows(ulong peer, ulong incarnation) => _peers.GetValueOrDefault(peer)?.Incarnation == incarnation;
 
     /// <summary>Returns the peers that need no connection, because their heartbeats arrive through others. A collector needs one.</summary>
@@ -93,7 +98,9 @@ internal sealed class RunRecord(WorkerEntry self)
             .Where(peer => _detector.SilenceOf(peer) <= FailureDetector.Timeout / 3),
     ];
 
-    /// <summary>Merges the record of a peer. Returns true if it has news that others should hear at once; otherwise, false.</summary>
+    /// <summary>
+    /// Merges a peer's record. Returns true if it contains a change that should be forwarded immediately; otherwise, false.
+    /// </summary>
     public bool Merge(RecordMessage theirs)
     {
         bool isNews = Merge(theirs.Stop) | Merge(theirs.Saved);
@@ -103,7 +110,7 @@ internal sealed class RunRecord(WorkerEntry self)
         return isNews;
     }
 
-    /// <summary>Notes a stop. Of two, all workers keep the same. Returns whether that has changed.</summary>
+    /// <summary>Merges a stop request. All workers resolve a conflict in the same way. Returns true if the record changed.</summary>
     public bool Merge(StopRequest? stop)
     {
         bool wins = stop is not null && (Stop is null || string.CompareOrdinal(stop.Worker, Stop.Worker) < 0);
@@ -111,7 +118,7 @@ internal sealed class RunRecord(WorkerEntry self)
         return wins;
     }
 
-    /// <summary>Notes a saved model, unless a greater one is known. Returns whether that has changed.</summary>
+    /// <summary>Merges a saved result, unless a better model is known to be saved. Returns true if the record changed.</summary>
     public bool Merge(SavedResult? saved)
     {
         bool wins = saved is not null && (Saved is null || saved.Seal > Saved.Seal);
@@ -135,7 +142,7 @@ internal sealed class RunRecord(WorkerEntry self)
             return false;
         _peers[entry.Id] = entry;
 
-        // An entry that was dropped may come back by gossip. It keeps its age then, or a dead worker would circulate forever.
+        // An evicted entry can return by gossip. It must keep its age, or a dead worker would appear alive forever.
         bool isFresh = known is not null && silence < FailureDetector.Dead;
         _detector.Heard(entry.Id, isFresh ? 0 : silence + 1);
         return known is null
@@ -144,7 +151,7 @@ internal sealed class RunRecord(WorkerEntry self)
                 != (entry.Stage, entry.Seal, entry.Saves, entry.HasStoppedWaiting);
     }
 
-    /// <summary>A restarted worker continues above the heartbeat and the counts of its last process.</summary>
+    /// <summary>After a restart, continues from the heartbeat number and the counts of the previous process.</summary>
     private bool ContinueAfter(WorkerEntry old)
     {
         if (old.Incarnation == _self.Incarnation)
@@ -154,13 +161,13 @@ internal sealed class RunRecord(WorkerEntry self)
         if (isHidden)
             _self = _self with { Heartbeat = old.Heartbeat + 1 };
 
-        // Two live processes with one name overtake each other for ever, which must not flood the cluster.
+        // Two live processes with the same name keep outbidding each other, so only a large jump is forwarded immediately.
         return isFirst;
     }
 
     private void CarryOver(WorkerEntry old)
     {
-        // Only an entry from before this process has none of its counts.
+        // Newer entries may already include this process's counts, which must not be added twice.
         if (old.Incarnation < _self.Incarnation || _before == default)
             _before = (Math.Max(_before.Steps, old.Steps), Math.Max(_before.Samples, old.Samples));
     }

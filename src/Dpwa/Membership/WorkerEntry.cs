@@ -2,7 +2,7 @@ using Dpwa.Protocol;
 
 namespace Dpwa.Membership;
 
-/// <summary>The stages that a worker passes in a run. The values are part of the protocol.</summary>
+/// <summary>The stages that a worker goes through in a run. The values are part of the protocol.</summary>
 internal enum RunStage : byte
 {
     Training,
@@ -22,17 +22,20 @@ internal enum RunStage : byte
     /// <summary>The worker holds a sealed model, and waits until the others do.</summary>
     Sealed,
 
-    /// <summary>The worker knows which one saves, and would step in for it.</summary>
+    /// <summary>The worker knows which worker saves the model, and would replace it if it failed.</summary>
     Agreed,
 
-    /// <summary>The worker's program has its result.</summary>
+    /// <summary><c>FinalMerge</c> has returned to the worker's program.</summary>
     Returned,
 
     /// <summary>The worker has shut down, or has begun another run.</summary>
     Left,
 }
 
-/// <summary>The identity of a final model. Of two, the greater one is kept. <c>default</c> is none, and the least.</summary>
+/// <summary>
+/// Identifies a final model. Seals are ordered, and the model with the greater seal wins. <c>default</c> means no model,
+/// and is the least.
+/// </summary>
 /// <param name="Progress">The part of the plan that the model contains; without a plan, its steps.</param>
 /// <param name="Contributors">The number of workers whose models are in it.</param>
 /// <param name="Collector">The rank of the worker that has computed it. The lower one wins.</param>
@@ -83,7 +86,9 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// <summary>The seal of the model that the worker holds.</summary>
     public Seal Seal { get; init; }
 
-    /// <summary>Whether the worker's wait for those that still train is over. That ends the wait of all.</summary>
+    /// <summary>
+    /// Whether the worker's wait for peers that are still training has timed out. This ends the wait for all workers.
+    /// </summary>
     public bool HasStoppedWaiting { get; init; }
 
     /// <summary>Whether the worker has taken on the saving of its sealed model.</summary>
@@ -103,7 +108,7 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// <summary>Whether the entry comes from the worker or from a checkpoint. Otherwise, the worker is only expected.</summary>
     public bool IsHeardOf => Heartbeat > 0 || Steps > 0;
 
-    /// <summary>Returns true if this worker comes before another: by rank, and then by name; otherwise, false.</summary>
+    /// <summary>Returns true if this worker sorts before another, by rank and then by name; otherwise, false.</summary>
     public bool Precedes(WorkerEntry other) => Rank != other.Rank ? Rank < other.Rank : string.CompareOrdinal(Name, other.Name) < 0;
 }
 
@@ -112,7 +117,7 @@ internal sealed record WorkerEntry(string Name, int Rank)
 /// <param name="Reason">The reason that its program has given.</param>
 internal sealed record StopRequest(string Worker, string Reason);
 
-/// <summary>The news that a final model has been saved.</summary>
+/// <summary>The announcement that a final model has been saved.</summary>
 /// <param name="Seal">The model.</param>
 /// <param name="Worker">The worker that has saved it.</param>
 /// <param name="Path">The file or folder on that worker's machine; empty if its program has not told it.</param>

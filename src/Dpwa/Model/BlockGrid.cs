@@ -3,12 +3,12 @@ using System.Numerics;
 namespace Dpwa.Model;
 
 /// <summary>
-/// Divides a payload into blocks of one size, which depends only on the layout. A block is the unit in which snapshots share memory, and a
-/// fragment is a run of blocks. The optimizer's state begins a block of its own.
+/// Divides a payload into equal <i>blocks</i>, whose size depends only on the layout. Snapshots share memory block by
+/// block, and a fragment is a range of blocks. The optimizer state starts a new block.
 /// </summary>
 internal sealed class BlockGrid
 {
-    /// <summary>A small model still has at least so many blocks, so that its fragments fit a slow link.</summary>
+    /// <summary>The number of blocks to aim for in a small model, so that its fragments are small enough for a slow link.</summary>
     private const int MinCount = 64;
 
     /// <summary>The limits of the size in bytes. The largest block fits into the second-level cache.</summary>
@@ -35,7 +35,7 @@ internal sealed class BlockGrid
     /// <summary>The number of blocks.</summary>
     public int Count { get; }
 
-    /// <summary>The number of blocks before the optimizer's state.</summary>
+    /// <summary>The number of blocks before the optimizer state.</summary>
     public int ModelCount { get; }
 
     /// <summary>Returns the block that contains an offset of a payload.</summary>

@@ -3,15 +3,15 @@ using System.Runtime.InteropServices;
 namespace Dpwa.Model;
 
 /// <summary>
-/// The memory for the blocks of all snapshots of a worker: slots of one size, which count their users. It grows in chunks, so a worker has
-/// only as much as it has needed at one time. Any thread may read a slot; only one at a time may call the other methods.
+/// A pool of reference-counted, fixed-size slots for the blocks of all snapshots of a worker. It grows in chunks, on
+/// demand. Any thread may read a slot, but the other methods are not thread-safe.
 /// </summary>
 internal sealed class BlockPool
 {
     /// <summary>The slot of a block that has no memory.</summary>
     public const int None = -1;
 
-    /// <summary>The maximum size in payloads. Only slow readers of whole models can use it up.</summary>
+    /// <summary>The capacity, in copies of the payload. Only slow readers of whole models can exhaust it.</summary>
     private const int MaxCopies = 8;
 
     private const int MaxChunkBytes = 16 << 20;
@@ -39,7 +39,8 @@ internal sealed class BlockPool
     public Memory<byte> From(int slot) => _chunks[slot / _slotsPerChunk][(slot % _slotsPerChunk * _slotSize)..];
 
     /// <summary>
-    /// Returns a slot with one user, or <see cref="None"/>. It is the lowest free one, so the blocks of a whole model tend to be adjacent.
+    /// Allocates a slot, or returns <see cref="None"/>. It takes the lowest free slot, so that the blocks of a model tend
+    /// to be adjacent.
     /// </summary>
     public int TryTake()
     {
@@ -60,7 +61,7 @@ internal sealed class BlockPool
         reference = slot;
     }
 
-    /// <summary>Frees the memory, or leaves it to the garbage collector. Nobody may read a slot any more.</summary>
+    /// <summary>Frees the memory, or leaves it to the garbage collector. No slot may be read afterwards.</summary>
     public void Free()
     {
         Array.Clear(_chunks);

@@ -1,6 +1,6 @@
 namespace Dpwa.Model;
 
-/// <summary>A small body, such as a text or a layout.</summary>
+/// <summary>A small body, such as a string or a layout.</summary>
 internal sealed class BytesPayload(byte[] bytes) : IPayload
 {
     public long Length => bytes.Length;

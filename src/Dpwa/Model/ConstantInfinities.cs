@@ -3,9 +3,8 @@ using System.Runtime.InteropServices;
 namespace Dpwa.Model;
 
 /// <summary>
-/// Infinities that a model has been created with, and that must not be averaged: −∞ in a parameter that masks an output, or
-/// in a running variance. Peers see a harmless number in their place. They stay what they are in each worker until its
-/// training gives them a finite value.
+/// Hides infinities that are part of the initial model, such as −∞ in a parameter that masks an output. Peers see a
+/// harmless finite value instead, and the local infinity is preserved until training makes it finite.
 /// </summary>
 internal sealed class ConstantInfinities
 {
@@ -30,7 +29,7 @@ internal sealed class ConstantInfinities
     /// <summary>The first tensor with such values; null if there is none.</summary>
     public string? Tensor => _values.Count > 0 ? _layout.Tensors[_values[0].Tensor].Name : null;
 
-    /// <summary>Lets a plan always read the tensors with such values.</summary>
+    /// <summary>Adds the tensors with such values to the ranges that a plan always reads.</summary>
     public void AddTo(CopyPlan plan)
     {
         HashSet<int> tensors = [.. _values.Select(value => value.Tensor)];
@@ -72,7 +71,7 @@ internal sealed class ConstantInfinities
         {
             ReadOnlySpan<byte> value = values.Slice(offset, size);
 
-            // A parameter that is NaN is no constant but a mistake, which the worker reports.
+            // A NaN parameter is an error rather than a constant, so leave it to be reported.
             if (FiniteCopy.IsFinite(value, info.Type) || (info.Role == TensorRole.Parameter && double.IsNaN(info.Type.Read(value))))
                 continue;
             ulong bits = 0;

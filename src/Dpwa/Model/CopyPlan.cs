@@ -3,8 +3,8 @@ using System.Runtime.InteropServices;
 namespace Dpwa.Model;
 
 /// <summary>
-/// The blocks of the live model that one call of the trainer copies, and those that it has changed. Only they are staged, so only they
-/// cross the bus of a device.
+/// The blocks of the live model that one sync reads, and those that it has modified. Only these are copied from and to a
+/// device.
 /// </summary>
 internal sealed class CopyPlan(ParameterLayout layout)
 {
@@ -16,19 +16,19 @@ internal sealed class CopyPlan(ParameterLayout layout)
     /// <summary>The number of bytes at the start of each piece that every call reads, such as samples.</summary>
     private readonly int[] _alwaysRead = new int[layout.Pieces.Length];
 
-    /// <summary>The window that is due.</summary>
+    /// <summary>The window that this step publishes.</summary>
     public CopyWindow Window { get; private set; }
 
     /// <summary>Whether the plan has all blocks of the model.</summary>
     public bool IsWhole => !_blocks.AsSpan(0, layout.Grid.ModelCount).Contains((byte)0);
 
-    /// <summary>Whether it has the optimizer's state, which is copied wholly or not at all.</summary>
+    /// <summary>Whether the plan includes the optimizer state, which is copied entirely or not at all.</summary>
     public bool HasOptimizerState => layout.HasOptimizerState && _blocks[^1] != 0;
 
     /// <summary>The number of bytes that <see cref="Load"/> has staged.</summary>
     public long Bytes { get; private set; }
 
-    /// <summary>Begins a plan with a range.</summary>
+    /// <summary>Starts a plan with a range.</summary>
     public CopyPlan Begin(ModelRange range, CopyWindow window = default)
     {
         Array.Clear(_blocks);
@@ -43,13 +43,13 @@ internal sealed class CopyPlan(ParameterLayout layout)
 
     public bool Contains(int block) => _blocks[block] != 0;
 
-    /// <summary>Lets every plan read the first bytes of a piece.</summary>
+    /// <summary>Includes the first <paramref name="length"/> bytes of a piece in every load.</summary>
     public void AlwaysRead(int piece, int length) => _alwaysRead[piece] = Math.Max(_alwaysRead[piece], length);
 
-    /// <summary>Notes that a block of the model was written.</summary>
+    /// <summary>Records that a block of the model was written.</summary>
     public void MarkChanged(int block) => _blocks[block] = Changed;
 
-    /// <summary>Notes that a range of the model was written.</summary>
+    /// <summary>Records that a range of the model was written.</summary>
     public void MarkChanged(ModelRange range) => _blocks.AsSpan(range.FirstBlock, range.Blocks).Fill(Changed);
 
     /// <summary>Brings the planned blocks into host memory.</summary>
@@ -66,7 +66,10 @@ internal sealed class CopyPlan(ParameterLayout layout)
             model.Store(CollectionsMarshal.AsSpan(_ranges));
     }
 
-    /// <summary>Lists the ranges of the blocks that have at least a mark. Returns their length in bytes.</summary>
+    /// <summary>
+    /// Collects the ranges of the blocks whose mark is at least <paramref name="mark"/>. Returns their total length in
+    /// bytes.
+    /// </summary>
     private long Collect(byte mark)
     {
         _ranges.Clear();

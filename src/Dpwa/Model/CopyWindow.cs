@@ -1,19 +1,21 @@
 namespace Dpwa.Model;
 
 /// <summary>
-/// The part of a model that the trainer has just published, if it has no time for all of it. The model is divided into 2^level windows,
-/// and the common clock names one, so that two workers that meet have the same fresh blocks.
+/// The part of the model that a step publishes when copying all of it would take too long. The model is divided into
+/// 2^level <i>windows</i>, and the shared clock selects one, so that two workers have the same fresh blocks when they
+/// exchange.
 /// </summary>
 /// <remarks>
-/// The bits of the tick are reversed (a van der Corput sequence). So the windows of one tick at different levels contain each other.
+/// The index is the bit-reversed tick (a van der Corput sequence), so the windows of one tick at different levels are
+/// nested.
 /// </remarks>
-/// <param name="Tick">The number of exchanging steps by the common clock, modulo 2^16.</param>
-/// <param name="Level">0 for the whole model.</param>
+/// <param name="Tick">The shared clock, counted in steps with an exchange, modulo 2^16.</param>
+/// <param name="Level">The base-2 logarithm of the number of windows; 0 for the whole model.</param>
 internal readonly record struct CopyWindow(ushort Tick, ushort Level)
 {
     public const int MaxLevel = 16;
 
-    /// <summary>Workers whose ticks differ by no more are in step: the one ahead has just published the other's window, too.</summary>
+    /// <summary>The largest difference of ticks at which the leading worker has recently published the other's window too.</summary>
     private const int MaxLead = 2;
 
     public CopyWindow Previous => this with { Tick = (ushort)(Tick - 1) };
@@ -24,7 +26,7 @@ internal readonly record struct CopyWindow(ushort Tick, ushort Level)
     /// </summary>
     public bool HasSkippedSince(CopyWindow last) => Tick != last.Tick && Previous.Tick != last.Tick;
 
-    /// <summary>Returns the window that is the freshest in both of two workers.</summary>
+    /// <summary>Returns the most recent window that both workers have published.</summary>
     public static CopyWindow Common(CopyWindow asking, CopyWindow answering)
     {
         bool isAnswererBehind = (short)(asking.Tick - answering.Tick) is > 0 and <= MaxLead;

@@ -1,8 +1,9 @@
 namespace Dpwa.Model;
 
 /// <summary>
-/// A model on a device that runs its work in the background, as a GPU does. The training thread queues transfers behind a step, and goes
-/// on. A <see cref="IParameterSet"/> may implement it; <see cref="IParameterSet.Synchronize"/> then also waits for these transfers.
+/// A model on an asynchronous device, such as a GPU: the training thread queues transfers after a step and continues
+/// without waiting. If an <see cref="IParameterSet"/> implements this, <see cref="IParameterSet.Synchronize"/> also waits
+/// for those transfers.
 /// </summary>
 internal interface IDeviceQueue
 {
@@ -15,7 +16,9 @@ internal interface IDeviceQueue
     /// <summary>The size of each buffer. Once the device has been able to queue, the buffers never change.</summary>
     int BufferBytes { get; }
 
-    /// <summary>Is called with a ticket when its transfers and all earlier ones have ended. It must not be the training thread.</summary>
+    /// <summary>
+    /// Called with a ticket when its transfers and all earlier ones have completed. Never call it on the training thread.
+    /// </summary>
     Action<long>? Arrived { get; set; }
 
     /// <summary>Returns a host buffer. Any thread may call it.</summary>
@@ -36,9 +39,9 @@ internal enum TransferAction
     /// <summary>Adds the values in the buffer to it.</summary>
     Add,
 
-    /// <summary>Does the same, but at most halves a value. The trainer may have lowered a variance too, which must stay positive.</summary>
+    /// <summary>Like <see cref="Add"/>, but never reduces a value by more than half, so that a variance stays positive.</summary>
     AddToVariance,
 }
 
-/// <summary>A range of the model and its place in a host buffer.</summary>
+/// <summary>A range of the model and its location in a host buffer.</summary>
 internal readonly record struct DeviceTransfer(TransferAction Action, TensorRange Range, int Buffer, int Offset);

@@ -1,14 +1,17 @@
 namespace Dpwa.Model;
 
 /// <summary>
-/// Leased bytes, which need not be in one piece of memory. They do not change until <see cref="IDisposable.Dispose"/> ends the lease.
+/// A leased, immutable sequence of bytes that may be discontiguous. <see cref="IDisposable.Dispose"/> ends the lease.
 /// </summary>
 internal interface IPayload : IDisposable
 {
     /// <summary>The total length in bytes.</summary>
     long Length { get; }
 
-    /// <summary>Returns the bytes from an offset: <paramref name="length"/> of them, or fewer if they end with a block.</summary>
+    /// <summary>
+    /// Returns up to <paramref name="length"/> bytes from an offset. It returns fewer if the contiguous memory ends
+    /// earlier.
+    /// </summary>
     Memory<byte> Slice(long offset, long length);
 }
 

@@ -1,7 +1,8 @@
 namespace Dpwa.Model;
 
 /// <summary>
-/// The body of a message while it arrives. A codec fills its memory, and each piece is checked while it is in the cache.
+/// The body of a message that is being received. A codec fills its memory, and each piece is checked while it is in the CPU
+/// cache.
 /// </summary>
 internal class IncomingPayload : IPayload
 {
@@ -9,7 +10,7 @@ internal class IncomingPayload : IPayload
     private int _nextPiece, _endPiece;
     private int _held;
 
-    /// <summary>Creates a body in memory whose lease ends with it.</summary>
+    /// <summary>Creates a body that takes over the lease of <paramref name="memory"/>.</summary>
     public IncomingPayload(IPayload memory, ParameterLayout? layout) => (_memory, Layout) = (memory, layout);
 
     /// <inheritdoc/>
@@ -71,10 +72,10 @@ internal class IncomingPayload : IPayload
     /// <summary>Ends the leases of the body.</summary>
     private protected virtual void Release() => _memory.Dispose();
 
-    /// <summary>Uses a piece that has arrived, while it is in the cache. Returns whether its values are finite.</summary>
+    /// <summary>Uses a piece that has arrived, while it is in the cache. Returns true if its values are finite.</summary>
     private protected virtual bool Use(Piece piece) => FiniteCopy.IsFinite(piece.In(this), piece.Tensor.Type);
 
-    /// <summary>Takes a piece from memory. Returns whether its values are finite.</summary>
+    /// <summary>Takes a piece from memory. Returns true if its values are finite.</summary>
     /// <param name="piece">The piece.</param>
     /// <param name="source">Its values, which another process may change meanwhile.</param>
     private protected virtual bool Read(Piece piece, ReadOnlySpan<byte> source) =>

@@ -1,6 +1,6 @@
 namespace Dpwa.Model;
 
-/// <summary>What a tensor is to its framework.</summary>
+/// <summary>The kind of a tensor in its framework.</summary>
 internal enum TensorKind
 {
     Parameter,
@@ -16,7 +16,7 @@ internal enum TensorKind
 
 /// <summary>A tensor as an adapter lists it for the <see cref="TensorSelector"/>.</summary>
 /// <param name="Name">The name, as in PyTorch's <c>named_parameters()</c> and <c>named_buffers()</c>.</param>
-/// <param name="Kind">What it is to its framework.</param>
+/// <param name="Kind">The kind of the tensor in its framework.</param>
 /// <param name="Type">PyTorch's name of the element type, such as <c>float32</c>.</param>
 /// <param name="Shape">The dimensions.</param>
 /// <param name="Strides">The distances between neighbors in each dimension, in elements.</param>
@@ -42,10 +42,7 @@ internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, lo
 
     public long Elements => Shape.Aggregate(1L, (product, dimension) => checked(product * dimension));
 
-    /// <summary>
-    /// true if the tensor has something to average. Integers and Booleans (counters, masks) have no meaningful mean,
-    /// and empty tensors none at all.
-    /// </summary>
+    /// <summary>Whether the tensor can be averaged. Integer and Boolean tensors (counters, masks) and empty tensors cannot.</summary>
     public bool HasMean => !Counting.Contains(Type) && Elements != 0;
 
     /// <summary>
@@ -59,7 +56,7 @@ internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, lo
 
     public bool IsFrozen => Kind == TensorKind.FrozenParameter && !IsStatistic;
 
-    /// <summary>true for a buffer that is worth a warning if it is not averaged. Nobody expects a mean of BatchNorm's counters.</summary>
+    /// <summary>Whether to warn if this buffer is not averaged. BatchNorm's <c>num_batches_tracked</c> needs no warning.</summary>
     public bool IsNotableBuffer =>
         Kind == TensorKind.Buffer && Elements != 0 && !Name.EndsWith("num_batches_tracked", StringComparison.Ordinal);
 

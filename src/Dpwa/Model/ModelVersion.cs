@@ -13,7 +13,7 @@ internal readonly record struct ModelVersion
     public bool IsFromFirst { get; init; }
 
     /// <summary>
-    /// A number that models share once they have been averaged with each other, directly or not; 0 before the first exchange.
+    /// An ID shared by models that have been averaged with each other, directly or indirectly; 0 before the first exchange.
     /// </summary>
     public ushort Lineage { get; init; }
 
@@ -30,8 +30,9 @@ internal readonly record struct ModelVersion
 internal readonly record struct InitialWeights(uint AtCreation, uint AtFirstStep)
 {
     /// <summary>
-    /// Returns true if two workers have started from different weights. If both were created alike and both have changed, they have
-    /// probably trained on a batch before their first <c>UpdateSend</c>. If only one has changed, it has loaded weights.
+    /// Returns true if two workers started from different weights. If their weights were equal at creation and both have
+    /// changed, they probably trained on a batch before the first <c>UpdateSend</c>, which does not count. If only one has
+    /// changed, it loaded weights.
     /// </summary>
     public bool DifferFrom(InitialWeights other) =>
         this != default && other != default && AtFirstStep != other.AtFirstStep

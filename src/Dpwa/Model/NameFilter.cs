@@ -25,7 +25,9 @@ internal sealed class NameFilter(IReadOnlyList<string> include, IReadOnlyList<st
     /// Rejects a glob that matches no name, and filters that select nothing: both are usually typing errors.
     /// </summary>
     /// <param name="names">The names of the tensors that can be exchanged.</param>
-    /// <param name="ownBuffers">The names of buffers that belong to the worker. Excluding them changes nothing.</param>
+    /// <param name="ownBuffers">
+    /// The names of local buffers, which are never averaged. Excluding them is allowed but has no effect.
+    /// </param>
     /// <param name="frozen">The names of frozen parameters, which may be excluded too.</param>
     /// <exception cref="DpwaConfigurationException">Lists every such glob and the names that the model has.</exception>
     public void ThrowIfUseless(IReadOnlyList<string> names, IReadOnlyList<string> ownBuffers, IReadOnlyList<string> frozen)
@@ -51,7 +53,7 @@ internal sealed class NameFilter(IReadOnlyList<string> include, IReadOnlyList<st
         }
     }
 
-    /// <summary>Returns the names as one text, which ends after <paramref name="most"/> names.</summary>
+    /// <summary>Joins the names with commas, truncated after <paramref name="most"/> names.</summary>
     public static string List(IReadOnlyCollection<string> names, int most = NamesListed) =>
         string.Join(", ", names.Take(most)) + (names.Count > most ? $" and {names.Count - most} more" : "");
 

@@ -1,12 +1,12 @@
 namespace Dpwa.Model;
 
-/// <summary>An optimizer, as far as it determines the state of one parameter.</summary>
+/// <summary>The properties of an optimizer that determine which state it keeps per parameter.</summary>
 /// <param name="Name">The name of its class in <c>torch.optim</c>, such as <c>AdamW</c>, or the full name of another class.</param>
 /// <param name="Options">The names of its options that are true or not 0, such as <c>amsgrad</c>.</param>
 internal sealed record OptimizerInfo(string Name, IReadOnlyCollection<string> Options);
 
 /// <summary>A value that an optimizer keeps for each parameter. PyTorch and TorchSharp use the same keys.</summary>
-/// <param name="Key">Its key in the optimizer's state, such as <c>exp_avg</c>.</param>
+/// <param name="Key">Its key in the optimizer state, such as <c>exp_avg</c>.</param>
 /// <param name="Role">How it is averaged.</param>
 /// <param name="Option">The option without which the optimizer does not use it; null if it always does.</param>
 /// <param name="IsNumber">true for one number, exchanged as float32; false for a tensor with its parameter's shape and type.</param>
@@ -34,7 +34,9 @@ internal sealed record OptimizerState(string Key, TensorRole Role, string? Optio
 
     public static bool IsKnown(OptimizerInfo optimizer) => Optimizers.ContainsKey(optimizer.Name);
 
-    /// <summary>Returns what an optimizer will keep for a parameter once it has made a step; nothing if it is unknown.</summary>
+    /// <summary>
+    /// Returns the state that an optimizer keeps per parameter after its first step. It is empty for an unknown optimizer.
+    /// </summary>
     public static IEnumerable<OptimizerState> Of(OptimizerInfo optimizer) => Optimizers
         .GetValueOrDefault(optimizer.Name, [])
         .Where(state => state.Option is null || optimizer.Options.Contains(state.Option, StringComparer.Ordinal));

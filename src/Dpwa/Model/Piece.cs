@@ -2,9 +2,7 @@ using System.Collections.Immutable;
 
 namespace Dpwa.Model;
 
-/// <summary>
-/// The part of a tensor that lies in one block. It fits into the caches, and its bytes are a span in every payload.
-/// </summary>
+/// <summary>The intersection of a tensor and a block. It fits into the CPU cache and is contiguous in every payload.</summary>
 /// <param name="Index">The index of the tensor.</param>
 /// <param name="Tensor">The tensor.</param>
 /// <param name="Start">The offset of the piece in the tensor.</param>

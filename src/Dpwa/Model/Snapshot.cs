@@ -23,7 +23,7 @@ internal sealed class Snapshot : IPayload
     /// <summary>The layout of the parameters.</summary>
     public ParameterLayout Layout { get; }
 
-    /// <summary>The number of the snapshot, counted from the start of the worker.</summary>
+    /// <summary>The sequence number of the snapshot, counted from the start of the worker.</summary>
     public ulong Sequence { get; internal set; }
 
     /// <summary>The version of the model when the worker published the snapshot.</summary>
@@ -47,7 +47,7 @@ internal sealed class Snapshot : IPayload
     /// <summary>Whether a reader has a lease.</summary>
     public bool IsLeased => Volatile.Read(ref _leases) > 0;
 
-    /// <summary>Whether the snapshot includes the optimizer's state.</summary>
+    /// <summary>Whether the snapshot includes the optimizer state.</summary>
     public bool HasOptimizerState => _grid.Count > _grid.ModelCount && _slots[^1] != BlockPool.None;
 
     /// <summary>The slot of each block in the pool.</summary>
@@ -62,23 +62,23 @@ internal sealed class Snapshot : IPayload
         int block = _grid.BlockAt(offset), end = block + 1;
         Memory<byte> memory = _pool.From(_slots[block])[(int)(offset - _grid.OffsetOf(block))..];
 
-        // Adjacent blocks cross a socket in one call.
+        // Merge adjacent slots, so that they are sent or received in one socket call.
         while (_grid.OffsetOf(end) < offset + length && end != _grid.ModelCount && _slots[end] == _slots[end - 1] + 1)
             end++;
         return memory[..(int)Math.Min(Math.Min(length, memory.Length), _grid.OffsetOf(end) - offset)];
     }
 
-    /// <summary>Does the same as <see cref="Slice"/> for a piece, in less time.</summary>
+    /// <summary>A faster <see cref="Slice"/> for a piece.</summary>
     public Span<byte> SpanOf(scoped in Piece piece) =>
         _pool.From(_slots[piece.Block]).Span.Slice((int)(piece.Offset - _grid.OffsetOf(piece.Block)), piece.Length);
 
     /// <summary>Returns true if another snapshot has the same version of a block; otherwise, false.</summary>
     public bool Shares(Snapshot other, int block) => _slots[block] == other._slots[block];
 
-    /// <summary>Lets a block be the same as in another snapshot. Only for the writer of this one.</summary>
+    /// <summary>Makes a block share its memory with another snapshot. Only the writer of this snapshot may call it.</summary>
     public void Share(Snapshot other, int block) => _pool.Assign(ref _slots[block], other._slots[block]);
 
-    /// <summary>Gives a block that has no memory its own, with undefined values. Returns false if there is none.</summary>
+    /// <summary>Allocates uninitialized memory for a block that has none. Returns false if the pool is exhausted.</summary>
     public bool TryAllocate(int block)
     {
         if ((_slots[block] = _pool.TryTake()) == BlockPool.None)
@@ -94,7 +94,7 @@ internal sealed class Snapshot : IPayload
         return true;
     }
 
-    /// <summary>Gives up all blocks.</summary>
+    /// <summary>Releases all blocks.</summary>
     public void Clear()
     {
         foreach (ref int slot in _slots.AsSpan())
@@ -102,7 +102,7 @@ internal sealed class Snapshot : IPayload
     }
 
     /// <summary>
-    /// Takes a lease. Only on the published snapshot or by its writer, so a lease never races with a writer.
+    /// Takes a lease. Call it only on the published snapshot or as the writer, so that a lease never races with a write.
     /// </summary>
     public Snapshot Lease()
     {

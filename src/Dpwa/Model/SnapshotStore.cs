@@ -22,7 +22,9 @@ internal sealed class SnapshotStore(ParameterLayout layout, ISnapshotMemory? mem
     /// <summary>The size of the memory that has been allocated.</summary>
     public long Bytes => _pool.Bytes;
 
-    /// <summary>Returns a snapshot without blocks that is never published or reused. It keeps blocks of others.</summary>
+    /// <summary>
+    /// Returns an empty snapshot that is never published or recycled. Use it to hold references to other snapshots' blocks.
+    /// </summary>
     public Snapshot CreatePrivate() => new(layout, _pool);
 
     /// <summary>
@@ -56,7 +58,7 @@ internal sealed class SnapshotStore(ParameterLayout layout, ISnapshotMemory? mem
         return _snapshots[index];
     }
 
-    /// <summary>Notes the published snapshot. The previous one may be overwritten when its readers have finished.</summary>
+    /// <summary>Records the published snapshot. The previous one may be overwritten when its readers have finished.</summary>
     public void Published(Snapshot snapshot)
     {
         _published = snapshot;
@@ -64,7 +66,8 @@ internal sealed class SnapshotStore(ParameterLayout layout, ISnapshotMemory? mem
     }
 
     /// <summary>
-    /// Frees the memory. Nobody may take a lease any more. If a reader still has one, the memory stays as long as the worker.
+    /// Frees the memory, after which no lease may be taken. If a lease is still held, freeing is left to the garbage
+    /// collector.
     /// </summary>
     public void Dispose()
     {

@@ -2,7 +2,7 @@ using Dpwa.Progress;
 
 namespace Dpwa.Model;
 
-/// <summary>Blocks in one host buffer of a device, one after the other: values that it has read, or corrections for it to add.</summary>
+/// <summary>A host buffer of a device, packed with blocks: either values read from the device or corrections to add on it.</summary>
 /// <param name="layout">The layout.</param>
 /// <param name="device">The device.</param>
 /// <param name="index">The index of the buffer.</param>
@@ -22,10 +22,10 @@ internal sealed class StagedBlocks(ParameterLayout layout, IDeviceQueue device, 
     /// <summary>The size of the blocks.</summary>
     public int Bytes { get; private set; }
 
-    /// <summary>The version of these blocks that the live model has in common with the replica, once the transfer has ended.</summary>
+    /// <summary>The version of these blocks that the live model is synced to once the transfer has completed.</summary>
     public Snapshot Version => version;
 
-    /// <summary>The work that the blocks stand for.</summary>
+    /// <summary>The work that the blocks contain.</summary>
     public Ledger Ledger { get; } = new();
 
     /// <summary>The bytes before the first block.</summary>

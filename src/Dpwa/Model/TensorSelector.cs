@@ -48,15 +48,16 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
     }
 
     /// <summary>
-    /// Returns the tensors of a changed model that could be exchanged, frozen or not. Skips those that cannot instead of throwing,
-    /// because a training continues whatever becomes of its model.
+    /// Returns the exchangeable tensors of a model that has changed, including frozen ones. Unusable tensors are skipped
+    /// instead of causing an exception, because training must continue.
     /// </summary>
     public IReadOnlyList<ModelTensor> Usable(IEnumerable<ModelTensor> tensors) => ModelTensor.WithoutRepeats(
         [.. tensors.Where(t => RoleOf(t) is not null && filter.Accepts(t.Name) && t.Problem is null)], skipsOverlapping: true);
 
     /// <summary>
-    /// Returns the parameters that no optimizer trains while one trains tensors of their size outside the model: master weights, one
-    /// by one or flattened. Either alone is normal, such as a loss with a parameter, or an optimizer that the adapter was not given.
+    /// Detects master weights: returns the parameters that no optimizer trains, if an optimizer trains tensors of matching
+    /// size outside the model, individually or flattened. Either condition alone is normal, as with a loss that has
+    /// parameters, or an optimizer that the adapter was not given.
     /// </summary>
     private static string[] TrainedAsCopies(ModelTensor[] trained, IReadOnlyList<ModelTensor> all)
     {
@@ -68,7 +69,7 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
 
     private static string[] NamesOf(IEnumerable<ModelTensor> tensors) => [.. tensors.Select(t => t.Name)];
 
-    /// <summary>Returns how a tensor is averaged; null if it belongs to its worker, such as a mask, a memory bank or a counter.</summary>
+    /// <summary>Returns a tensor's role in averaging, or null if it stays local, such as a mask, a memory bank or a counter.</summary>
     private TensorRole? RoleOf(ModelTensor tensor) =>
         !tensor.HasMean || tensor.Kind == TensorKind.Foreign ? null
         : tensor.IsStatistic ? TensorRole.Statistic

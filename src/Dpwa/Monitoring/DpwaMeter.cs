@@ -115,7 +115,7 @@ internal static class DpwaMeter
         }
         catch (Exception)
         {
-            // The listener is the user's, and must not end a connection.
+            // An exception from the user's listener must not end a connection.
         }
     }
 

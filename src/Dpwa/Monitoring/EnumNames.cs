@@ -29,5 +29,5 @@ internal sealed class PeerStateNamesJson() : EnumNames<PeerState>(PeerState.Avai
 
 internal sealed class LimitNamesJson() : EnumNames<FragmentLimit>(FragmentLimit.None);
 
-/// <summary>An unknown failure becomes one whose advice is right: install the same version.</summary>
+/// <summary>An unknown failure is read as a protocol error, whose advice applies: install the same version.</summary>
 internal sealed class FailureNamesJson() : EnumNames<FailureKind>(FailureKind.Protocol);

@@ -2,7 +2,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Monitoring;
 
-/// <summary>All log messages of the library. Each has a unique event id.</summary>
+/// <summary>All log messages of the library. Each has a unique event ID.</summary>
 internal static partial class LogMessages
 {
     [LoggerMessage(1, LogLevel.Information, "{Worker} listens on {EndPoint}")]

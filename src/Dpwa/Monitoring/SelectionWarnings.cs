@@ -6,7 +6,7 @@ namespace Dpwa.Monitoring;
 /// <summary>The warnings that every adapter logs at its start.</summary>
 internal static class SelectionWarnings
 {
-    /// <summary>Names what the user may expect to be averaged, but is not.</summary>
+    /// <summary>Warns about tensors and optimizer state that the user may expect to be averaged but that are not.</summary>
     public static void WarnOf(this ILogger log, TensorSelection selection)
     {
         if (selection.OwnBuffers.Count > 0)

@@ -1,6 +1,6 @@
 namespace Dpwa.Monitoring;
 
-/// <summary>Limits for the status of another worker, which is untrusted but added up, plotted and stored.</summary>
+/// <summary>Bounds for the status of another worker, which is untrusted input that gets summed, plotted and stored.</summary>
 internal static class StatusLimits
 {
     private const long MaxCounted = 1L << 53;

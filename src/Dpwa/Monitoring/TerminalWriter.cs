@@ -3,8 +3,8 @@ using System.Text;
 namespace Dpwa.Monitoring;
 
 /// <summary>
-/// Writes to a terminal that the user may close. Without it, the next line that a program prints would end the program
-/// with an <see cref="IOException"/>, before it has saved its model.
+/// Ignores errors when writing to a terminal that has been closed. Otherwise, the next line of output would end the program
+/// with an <see cref="IOException"/> before it has saved its model.
 /// </summary>
 internal sealed class TerminalWriter(TextWriter terminal) : TextWriter(terminal.FormatProvider)
 {
@@ -38,7 +38,7 @@ internal sealed class TerminalWriter(TextWriter terminal) : TextWriter(terminal.
         }
         catch (IOException)
         {
-            // Nobody can read it any more.
+            // The terminal is gone, so the output can be dropped.
         }
     }
 }

@@ -2,7 +2,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Monitoring;
 
-/// <summary>The log of a worker. The logger is the user's, and its exceptions must not end a connection or a training.</summary>
+/// <summary>Wraps the user's logger, so that its exceptions cannot end a connection or the training.</summary>
 internal sealed class WorkerLog(ILogger logger, WorkerLog? visible = null) : ILogger
 {
     private readonly Dictionary<(string Topic, string Subject), long> _counts = [];

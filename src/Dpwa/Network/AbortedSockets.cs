@@ -1,12 +1,15 @@
 namespace Dpwa.Network;
 
 /// <summary>
-/// The accepted connections that have been aborted, but still have their descriptor: another thread closes each of them. A flood evicts
-/// one with each new connection, so accepting waits for them.
+/// Tracks accepted sockets that have been aborted but not yet closed by their threads. In a connection flood, each new
+/// connection evicts an old one, so the accept loop waits for these to avoid running out of file descriptors.
 /// </summary>
 internal sealed class AbortedSockets
 {
-    /// <summary>The number at which accepting waits. With fewer, it would wait for another thread after nearly every client.</summary>
+    /// <summary>
+    /// The number of such sockets at which the accept loop blocks. With a lower limit, it would block after nearly every
+    /// client.
+    /// </summary>
     public const int Limit = 32;
 
     private readonly HashSet<NonBlockingSocket> _open = [];

@@ -3,14 +3,14 @@ using Dpwa.Threading;
 namespace Dpwa.Network;
 
 /// <summary>
-/// Runs the work for clients that have had no answer yet on a few threads at a time. Otherwise, a flood of handshakes would start threads
-/// faster than the cores can finish them, and leave the training a small share of the machine.
+/// Limits the number of threads that serve clients before their first response. Otherwise, a flood of handshakes would
+/// start threads faster than they finish, and starve the training of CPU time.
 /// </summary>
 internal sealed class HandshakeThreads
 {
     public const int Limit = 4;
 
-    /// <summary>The instance in whose limit this thread counts; or null.</summary>
+    /// <summary>The instance whose limit this thread counts towards, or null.</summary>
     [ThreadStatic]
     private static HandshakeThreads? s_counting;
 
@@ -18,7 +18,7 @@ internal sealed class HandshakeThreads
     private readonly Queue<Action> _waiting = [];
     private int _running;
 
-    /// <summary>Takes this thread out of the limit, if it counts. Call it before the thread blocks, or begins to serve a client.</summary>
+    /// <summary>Releases this thread's slot, if it holds one. Call it before the thread blocks or starts to serve a client.</summary>
     public static void Leave()
     {
         (HandshakeThreads? threads, s_counting) = (s_counting, null);
@@ -26,7 +26,7 @@ internal sealed class HandshakeThreads
             threads.Run(work);
     }
 
-    /// <summary>Starts work now, or after the work that was started before it.</summary>
+    /// <summary>Runs the work now, or queues it if all slots are taken.</summary>
     public void Start(Action work)
     {
         lock (_gate)
@@ -51,7 +51,7 @@ internal sealed class HandshakeThreads
         s_counting = null;
     });
 
-    /// <summary>Returns the work that gets the place of this thread; null if there is none, so that the place is free.</summary>
+    /// <summary>Dequeues the next work for this thread's slot. If there is none, frees the slot and returns null.</summary>
     private Action? Next()
     {
         lock (_gate)

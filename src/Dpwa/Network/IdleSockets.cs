@@ -8,15 +8,17 @@ namespace Dpwa.Network;
 /// One thread that waits for all idle connections of the process, so that each costs no more than its socket.
 /// </summary>
 /// <remarks>
-/// Asynchronous sockets are no alternative: after the first asynchronous call, .NET also runs the other calls of a socket on more
-/// threads.
+/// Asynchronous sockets are not an option: after the first asynchronous call, .NET involves other threads in all calls on
+/// that socket.
 /// </remarks>
 internal static class IdleSockets
 {
     private static readonly Lock Gate = new();
     private static readonly Dictionary<Socket, NonBlockingSocket> Idle = [];
 
-    /// <summary>Sends to itself, which ends the thread's wait. No other socket is as simple and exists on all systems.</summary>
+    /// <summary>
+    /// A loopback UDP socket that sends to itself to interrupt the thread's wait. This works on all operating systems.
+    /// </summary>
     private static readonly Socket Waker = NewWaker();
     private static bool _hasStarted;
 
@@ -49,7 +51,7 @@ internal static class IdleSockets
                 ready.AddRange(Idle.Keys);
             Socket.Select(ready, null, null, Timeout.InfiniteTimeSpan);
 
-            // Before the list is read, so that any later change wakes the thread again.
+            // Drain the wake-ups before reading the list, so that any later change wakes the thread again.
             while (Waker.Receive(wakes, SocketFlags.None, out _) > 0)
             {
             }

@@ -21,12 +21,13 @@ internal sealed class NonBlockingSocket : IDisposable
     /// <summary>The time that a rejected peer has to read the reason, and to close the connection.</summary>
     private static readonly TimeSpan LingerTime = TimeSpan.FromSeconds(1);
 
-    /// <summary>The maximum time that a thread waits for data. Starting one costs little, but not nothing.</summary>
+    /// <summary>How long a thread waits for data before it hands the socket to <see cref="IdleSockets"/>.</summary>
     private static readonly TimeSpan MaxPollTime = TimeSpan.FromSeconds(2);
 
     /// <summary>
-    /// Held by a thread that begins or continues this connection, until it has returned from all calls. Otherwise, an await could complete
-    /// synchronously, so that a client that does not read holds the thread that accepts others; or continue on the thread pool.
+    /// Held by the thread that starts or resumes this connection, until its call stack has unwound. Otherwise, an await
+    /// could complete synchronously, and a client that does not read would block the accept thread, or the continuation
+    /// would run on the thread pool.
     /// </summary>
     private readonly Lock _running = new();
     private readonly Socket _socket;
@@ -52,7 +53,7 @@ internal sealed class NonBlockingSocket : IDisposable
 
     public Socket Socket => _socket;
 
-    /// <summary>Whether a client has had no answer yet. It may be one of thousands in a flood, so no thread waits for its bytes.</summary>
+    /// <summary>Whether the client has not been answered yet. It may be part of a flood, so no thread blocks for its data.</summary>
     public bool IsPending { get; private set; }
 
     /// <inheritdoc cref="IDuplex.Source"/>
@@ -71,7 +72,7 @@ internal sealed class NonBlockingSocket : IDisposable
     /// <summary>Ends the connection when its host shuts down.</summary>
     public void EndWith(CancellationToken host) => _end = host.Register(Abort);
 
-    /// <summary>Notes that the client gets an answer, so that it may have a thread of its own from now on.</summary>
+    /// <summary>Marks the client as answered, so that it may occupy a thread from now on.</summary>
     public void Establish()
     {
         IsPending = false;
@@ -132,7 +133,7 @@ internal sealed class NonBlockingSocket : IDisposable
     public ValueTask WhenReadableAsync() =>
         !IsPending && (_socket.Poll(MaxPollTime, SelectMode.SelectRead) || _isAborted) ? default : _arrival.WaitAsync();
 
-    /// <summary>Begins to serve this connection on the calling thread, until it has to wait for data.</summary>
+    /// <summary>Starts to serve this connection on the calling thread, until it has to wait for data.</summary>
     public void Run(Action begin)
     {
         lock (_running)
@@ -190,7 +191,7 @@ internal sealed class NonBlockingSocket : IDisposable
         Aborted?.Remove(this);
     }
 
-    /// <summary>Returns an IPv4 address, or the first 64 bits of an IPv6 address, because one machine may use all the rest.</summary>
+    /// <summary>Returns a key for the remote machine: its IPv4 address, or the /64 prefix of its IPv6 address.</summary>
     internal static ulong SourceOf(EndPoint? remote)
     {
         IPAddress address = (remote as IPEndPoint)?.Address.MapToIPv6() ?? IPAddress.IPv6None;

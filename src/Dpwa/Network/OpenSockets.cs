@@ -3,8 +3,8 @@ using System.Net.Sockets;
 namespace Dpwa.Network;
 
 /// <summary>
-/// Marks the descriptors of all TCP sockets in a table, so that a forked child can close them without running managed code. Otherwise, a
-/// child such as a worker of PyTorch's DataLoader keeps the port and the connections of a worker that was killed.
+/// Marks the descriptors of all TCP sockets in a table, so that a forked child can close them without running managed code.
+/// Otherwise, a child such as a PyTorch DataLoader process would keep the port and connections of a killed worker open.
 /// </summary>
 internal static class OpenSockets
 {
@@ -34,7 +34,7 @@ internal static class OpenSockets
         return socket;
     }
 
-    /// <summary>Disposes a socket. Its mark goes first, because the descriptor may at once be reused for a file of the program.</summary>
+    /// <summary>Disposes a socket. It is unmarked first, because the descriptor may be reused immediately.</summary>
     public static void Close(Socket socket)
     {
         lock (Gate)

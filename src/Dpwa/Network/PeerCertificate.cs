@@ -15,7 +15,7 @@ internal sealed class PeerCertificate(string remote, string? expected, TimeProvi
     /// <summary>The fault that was found. Nothing is valid until it has been checked.</summary>
     public Failure Fault { get; private set; } = IdentityFailures.Found(remote, IdentityFault.NoCertificate);
 
-    /// <summary>Notes the name or the fault. The handshake continues in any case.</summary>
+    /// <summary>Records the name or the fault. The handshake continues in any case.</summary>
     public bool Check(object sender, X509Certificate? certificate, X509Chain? chain, SslPolicyErrors errors)
     {
         Fault = FaultOf(certificate as X509Certificate2, chain, errors);
@@ -37,8 +37,8 @@ internal sealed class PeerCertificate(string remote, string? expected, TimeProvi
     }
 
     /// <summary>
-    /// Returns the fault of a certificate chain. The authority is checked before the validity, which does not matter
-    /// for a stranger's certificate.
+    /// Returns the fault of a certificate chain. The issuer is checked first, because the dates of an untrusted certificate
+    /// are irrelevant.
     /// </summary>
     private Failure ChainFault(X509Chain chain)
     {

@@ -17,7 +17,7 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
     private readonly CancellationTokenSource _closing = new();
     private readonly TaskCompletionSource _over = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>The number of tasks under way, plus 1 until the worker shuts down.</summary>
+    /// <summary>The number of running tasks, plus 1 until the worker shuts down.</summary>
     private int _running = 1;
 
     /// <exception cref="DpwaConfigurationException">The worker's certificate or key is invalid.</exception>
@@ -66,7 +66,7 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
         }
     }
 
-    /// <summary>Stops listening and connecting, ends all connections, and waits until nobody uses them any more.</summary>
+    /// <summary>Stops listening and connecting, closes all connections, and waits briefly for their tasks to end.</summary>
     public ValueTask DisposeAsync()
     {
         _listeners.ForEach(listener => listener.Dispose());
@@ -76,7 +76,7 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
         return new(_over.Task);
     }
 
-    /// <summary>Begins work, and returns when it waits. An exception would be a bug, and ends the process.</summary>
+    /// <summary>Starts work, and returns when it waits. An exception would be a bug, and ends the process.</summary>
     private async void Begin(Func<ValueTask> work)
     {
         Interlocked.Increment(ref _running);

@@ -134,7 +134,7 @@ internal sealed class SocketListener : IDisposable
         }
     }
 
-    /// <summary>Whether a client has caused an error. A pause after each of those would let it keep the others waiting.</summary>
+    /// <summary>Whether the client caused the error. Pausing after those would let one client delay all others.</summary>
     private static bool IsOfClient(SocketError error) =>
         error is SocketError.WouldBlock or SocketError.ConnectionAborted or SocketError.ConnectionReset or SocketError.NotConnected;
 

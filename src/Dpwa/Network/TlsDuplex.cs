@@ -146,8 +146,8 @@ internal sealed class TlsDuplex : IDuplex
     }
 
     /// <summary>
-    /// Returns whether a call of <see cref="Receive"/> has a result. A read of no bytes ends when a record of TLS is complete, and
-    /// needs no memory until then.
+    /// Returns true if <see cref="Receive"/> would not block. A zero-byte read completes when a whole TLS record has
+    /// arrived, and needs no buffer until then.
     /// </summary>
     private bool HasArrived()
     {
@@ -158,7 +158,9 @@ internal sealed class TlsDuplex : IDuplex
         return _read.IsCompleted;
     }
 
-    /// <summary>Decrypts the records that have arrived. With one for each piece that is sent, the others would leave the cache.</summary>
+    /// <summary>
+    /// Decrypts all records that have arrived. Decrypting only one per call would let the rest fall out of the CPU cache.
+    /// </summary>
     private int Receive(Memory<byte> bytes)
     {
         int received = 0, count;

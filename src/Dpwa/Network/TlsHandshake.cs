@@ -9,9 +9,9 @@ using Dpwa.Security;
 namespace Dpwa.Network;
 
 /// <summary>
-/// The beginning of an encrypted connection. With TLS 1.3, the client's handshake ends before the server has checked its
-/// certificate, so aborting the handshake would not tell the client why. Instead, each side finishes the handshake, sends the fault
-/// that it has found, and closes the connection.
+/// The handshake of an encrypted connection. In TLS 1.3, the client's handshake ends before the server has checked its
+/// certificate, so an abort would not tell the client why. Instead, each side completes the handshake, reports any fault,
+/// and then closes the connection.
 /// </summary>
 [SuppressMessage(
     "Security", "CA5359", Justification = "The callback stores the result of the validation, which is applied after the handshake.")]
@@ -49,7 +49,7 @@ internal sealed class TlsHandshake(
         {
             tls.AuthenticateAsClient(new SslClientAuthenticationOptions
             {
-                // The names in certificates are not those of hosts. They are compared instead.
+                // Certificates contain worker names, not host names. PeerCertificate checks those instead.
                 TargetHost = "",
                 ClientCertificateContext = identity.Certificate,
                 EnabledSslProtocols = SslProtocols.Tls13,
@@ -74,8 +74,8 @@ internal sealed class TlsHandshake(
     }
 
     /// <summary>
-    /// Continues the handshake of the side that was connected to, with the bytes that have arrived. Returns false if it needs more. It does
-    /// not wait for them, so a client without a certificate holds no thread.
+    /// Continues the server side of the handshake with the bytes that have arrived. Returns false if it needs more. It
+    /// never blocks for them, so an unauthenticated client holds no thread.
     /// </summary>
     /// <param name="name">The peer's name; null until the handshake is complete, and if the connection has ended.</param>
     /// <exception cref="TransportException">The peer was rejected, or the handshake has failed.</exception>

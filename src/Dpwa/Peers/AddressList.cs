@@ -18,7 +18,9 @@ internal static class AddressList
         where worker is { HasAddress: true, Port: > 0 }
         select string.Create(CultureInfo.InvariantCulture, $"{worker.Name} {worker.Host} {worker.Port}\n")));
 
-    /// <summary>Reads an untrusted list. Returns null if a line is invalid, repeats a worker, or names one without a place.</summary>
+    /// <summary>
+    /// Parses an untrusted list. Returns null if a line is invalid, repeats a worker, or has a name other than w1 to wN.
+    /// </summary>
     public static IReadOnlyList<WorkerAddress>? TryDecode(ReadOnlySpan<byte> bytes, int workers)
     {
         var addresses = new Dictionary<string, WorkerAddress>(StringComparer.Ordinal);

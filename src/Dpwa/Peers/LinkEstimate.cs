@@ -3,9 +3,8 @@ using Dpwa.Rpc;
 namespace Dpwa.Peers;
 
 /// <summary>
-/// The speed of a peer, and the timeout for its responses that follows from it, as in TCP (RFC 6298): the smoothed latency, from
-/// a request to the start of its response, plus four times its mean deviation. In single precision, because a large simulation
-/// has a million of them.
+/// Estimates a peer's latency and derives the response timeout as TCP does (RFC 6298): the smoothed latency plus four times
+/// its mean deviation. It uses single precision, because a large simulation has a million instances.
 /// </summary>
 internal struct LinkEstimate
 {
@@ -46,19 +45,20 @@ internal struct LinkEstimate
     public readonly TimeSpan ResponseTimeout(TimeSpan bound) =>
         _hasAnswered && EstimatedTimeout < bound.TotalSeconds ? TimeSpan.FromSeconds(EstimatedTimeout) : bound;
 
-    /// <summary>Notes the latency of a response.</summary>
+    /// <summary>Records the latency of a response.</summary>
     public void Answered(TimeSpan latency)
     {
         float seconds = (float)latency.TotalSeconds;
         _deviation = _hasAnswered ? 0.75f * _deviation + 0.25f * Math.Abs(_latency - seconds) : seconds / 2;
         _latency = _hasAnswered ? 0.875f * _latency + 0.125f * seconds : seconds;
 
-        // On a full link, few responses find an empty queue. So the estimate rises only slowly, as after a change of the route.
+        // On a saturated link, few responses find an empty queue, so track the minimum. It rises slowly, in case the route
+        // changes.
         _roundTrip = _hasAnswered ? Math.Min(seconds, 1.002f * _roundTrip + 1e-6f) : seconds;
         _hasAnswered = true;
     }
 
-    /// <summary>Notes how many steps the peer has started.</summary>
+    /// <summary>Records how many steps the peer has started.</summary>
     public void Reached(ulong round, TimeSpan now)
     {
         const int fewSteps = 10;
@@ -69,7 +69,7 @@ internal struct LinkEstimate
         (_counted, _countedAt) = ((uint)Math.Min(round, uint.MaxValue), now);
     }
 
-    /// <summary>Notes the transfer time of a body.</summary>
+    /// <summary>Records the transfer time of a body.</summary>
     public void Moved(long bytes, TimeSpan time)
     {
         if (bytes < MinBytes || time <= TimeSpan.Zero)
@@ -79,7 +79,7 @@ internal struct LinkEstimate
     }
 
     /// <summary>
-    /// Notes a request without a response. The real latency is unknown, so the next timeout is twice as long. Responses reduce it again.
+    /// Records a request without a response. The real latency is unknown, so the next timeout is twice as long. Responses reduce it again.
     /// </summary>
     public void TimedOut(TimeSpan bound)
     {

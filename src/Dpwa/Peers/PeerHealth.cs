@@ -30,7 +30,7 @@ internal sealed class PeerHealth
     private TimeSpan _scoredAt;
     private TimeSpan _retryAt = TimeSpan.MinValue;
 
-    /// <summary>The end of the back-off after a failure that has cost this worker time. No message but a restart shortens it.</summary>
+    /// <summary>The end of the back-off after a failure that stalled this worker. Only a restart of the peer shortens it.</summary>
     private TimeSpan? _stalledUntil;
     private int _backOffs;
     private uint _kindsReported;
@@ -63,7 +63,7 @@ internal sealed class PeerHealth
     /// <summary>Whether two processes with this peer's name have recently sent messages to this worker.</summary>
     public bool HasDuplicateName(TimeSpan now) => _returns >= MinReturnsOfDuplicate && now < _returnedAt + DuplicateNameMemory;
 
-    /// <summary>Notes a successful exchange. Returns whether the peer had failed before.</summary>
+    /// <summary>Records a successful exchange. Returns true if the peer had failed before.</summary>
     public bool Succeeded(TimeSpan now)
     {
         bool hasRecovered = LastFailure.Kind != FailureKind.None;
@@ -74,7 +74,7 @@ internal sealed class PeerHealth
     }
 
     /// <summary>
-    /// Notes a failed attempt, and how long it took. Returns true if it is the first failure of its kind since the last success,
+    /// Records a failed attempt, and how long it took. Returns true if it is the first failure of its kind since the last success,
     /// which should be logged; otherwise, false.
     /// </summary>
     public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, double jitter, bool mayBeStarting = false)
@@ -99,7 +99,7 @@ internal sealed class PeerHealth
     }
 
     /// <summary>
-    /// Notes that the peer has shut down. It is asked again when it sends a message, or after the longest back-off.
+    /// Records that the peer has shut down. It is asked again when it sends a message, or after the longest back-off.
     /// </summary>
     public void SaidGoodbye(TimeSpan now, double jitter)
     {
@@ -107,7 +107,7 @@ internal sealed class PeerHealth
         BackOff(now, MaxBackOff, jitter);
     }
 
-    /// <summary>Notes that a message came from another incarnation of the peer than the one before.</summary>
+    /// <summary>Records that a message came from another incarnation of the peer than the one before.</summary>
     public void Restarted(TimeSpan now, ulong before, ulong incarnation)
     {
         if (incarnation == _formerIncarnation)
@@ -115,7 +115,7 @@ internal sealed class PeerHealth
         _formerIncarnation = before;
     }
 
-    /// <summary>Notes a message of the peer. If it was restarted, its score and its back-off are reset.</summary>
+    /// <summary>Records a message of the peer. If it was restarted, its score and its back-off are reset.</summary>
     public void MessageReceived(TimeSpan now, bool isRenewed)
     {
         bool wasAway =
@@ -135,7 +135,7 @@ internal sealed class PeerHealth
             (Left, _retryAt) = (false, _stalledUntil!.Value);
     }
 
-    /// <summary>Starts a back-off, which a number in [0, 1) varies. A failure after a goodbye does not shorten it.</summary>
+    /// <summary>Starts a back-off with ±25 % jitter. It never shortens a back-off that is already running.</summary>
     private void BackOff(TimeSpan now, TimeSpan delay, double jitter)
     {
         TimeSpan next = now + delay * (0.75 + 0.5 * jitter);

@@ -3,7 +3,7 @@ using Dpwa.Protocol;
 
 namespace Dpwa.Peers;
 
-/// <summary>The workers of a cluster, as an immutable list that all nodes of a process can share.</summary>
+/// <summary>An immutable list of the workers of a cluster, which all workers in a process can share.</summary>
 internal sealed class PeerList
 {
     private readonly Dictionary<ulong, int> _indexById;
@@ -27,7 +27,7 @@ internal sealed class PeerList
     /// <summary>The names of the workers, at the same indices.</summary>
     public ImmutableArray<string> Names => _names.Value;
 
-    /// <summary>The ids of the workers, at the same indices.</summary>
+    /// <summary>The IDs of the workers, at the same indices.</summary>
     public ImmutableArray<ulong> Ids { get; }
 
     public WorkerAddress? Find(ulong id) => _indexById.TryGetValue(id, out int index) ? Workers[index] : null;
@@ -38,7 +38,7 @@ internal sealed class PeerList
     /// <summary>Returns the index of the worker with a name, or −1.</summary>
     public int IndexOf(string name) => IndexOf(MessageHeader.IdOf(name));
 
-    /// <summary>Returns the indices of the workers on the machine of a worker, which is one of them.</summary>
+    /// <summary>Returns the indices of all workers on the same machine as a given worker, including that worker.</summary>
     public IEnumerable<int> OnMachineOf(int index) => _byHost.Value[Workers[index].Host];
 
     /// <summary>Returns the list with one more worker, or with a changed address.</summary>

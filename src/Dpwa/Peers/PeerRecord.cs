@@ -69,7 +69,7 @@ internal sealed class PeerRecord(ulong id)
     /// <summary>Whether the peer has ever answered on a connection of this worker. If not, perhaps only the peer can connect.</summary>
     public bool HasAccepted { get; private set; }
 
-    /// <summary>Whether the peer was drawn while it was not connected, and has not had its exchange since.</summary>
+    /// <summary>Whether the peer was selected while it was not connected, and is still waiting for that exchange.</summary>
     public bool IsDue { get; set; }
 
     /// <summary>The peer's push-sum weight in its last answer; 0 if unknown.</summary>
@@ -100,7 +100,7 @@ internal sealed class PeerRecord(ulong id)
             return Health.HasDuplicateName(now);
     }
 
-    /// <summary>Notes the start of a response.</summary>
+    /// <summary>Records the start of a response.</summary>
     public void Answered(TimeSpan now, TimeSpan latency, bool isOnOwnConnection)
     {
         lock (_lock)
@@ -112,7 +112,7 @@ internal sealed class PeerRecord(ulong id)
         }
     }
 
-    /// <summary>Notes that parameters have arrived.</summary>
+    /// <summary>Records that parameters have arrived.</summary>
     public void Received(long bytes, TimeSpan time)
     {
         lock (_lock)
@@ -122,14 +122,14 @@ internal sealed class PeerRecord(ulong id)
         }
     }
 
-    /// <summary>Notes that parameters have been sent.</summary>
+    /// <summary>Records that parameters have been sent.</summary>
     public void Sent(long bytes)
     {
         lock (_lock)
             _bytesSent += bytes;
     }
 
-    /// <summary>Notes a successful exchange. Returns whether the peer had failed before.</summary>
+    /// <summary>Records a successful exchange. Returns true if the peer had failed before.</summary>
     public bool Succeeded(TimeSpan now)
     {
         lock (_lock)
@@ -157,18 +157,18 @@ internal sealed class PeerRecord(ulong id)
             _estimate = default;
     }
 
-    /// <summary>Forgets the attempts from the time when the peer's address was not known.</summary>
+    /// <summary>Clears the failures from before the peer's address was known.</summary>
     public void ForgetFailures()
     {
         lock (_lock)
             _health = null;
     }
 
-    /// <summary>Returns true if a peer may only be unreachable because it still loads its libraries and its data.</summary>
+    /// <summary>Returns true if an unreachable peer may simply still be starting up.</summary>
     public bool MayBeStarting(TimeSpan now, in Failure failure) =>
         Incarnation == 0 && failure.Kind == FailureKind.Unreachable && now < TimeToStart;
 
-    /// <summary>Notes a goodbye, unless the peer has been restarted since. Returns true if it is the first; otherwise, false.</summary>
+    /// <summary>Records a goodbye, unless the peer has been restarted since. Returns true if it is the first; otherwise, false.</summary>
     public bool SaidGoodbye(TimeSpan now, ulong incarnation, double jitter)
     {
         lock (_lock)
@@ -181,14 +181,14 @@ internal sealed class PeerRecord(ulong id)
     }
 
     /// <summary>
-    /// Notes a message of the peer. If it was restarted, had shut down or was unreachable, it is asked again at once. If it was only slow
+    /// Records a message of the peer. If it was restarted, had shut down or was unreachable, it is asked again at once. If it was only slow
     /// or sent bad data, its messages do not reset its back-off.
     /// </summary>
     public void MessageReceived(TimeSpan now, ulong incarnation, ulong round)
     {
         lock (_lock)
         {
-            // Perhaps it could not be reached only because it was not running.
+            // A restarted peer may have been unreachable only because it was not running.
             bool isRestarted = incarnation != Incarnation;
             IsUnreachable &= !isRestarted;
             if (isRestarted && Incarnation != 0)

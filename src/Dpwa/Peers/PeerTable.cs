@@ -29,7 +29,10 @@ internal sealed class PeerTable
         Use(workers);
     }
 
-    /// <summary>The worker's random numbers, for a rule while it chooses. All others use <see cref="NextRandom()"/>.</summary>
+    /// <summary>
+    /// The worker's random number generator, for use by a rule under the lock. Other callers use
+    /// <see cref="NextRandom()"/>.
+    /// </summary>
     public Random Random { get; }
 
     /// <summary>The number of steps that this worker has started.</summary>
@@ -42,7 +45,7 @@ internal sealed class PeerTable
     /// <summary>The index of this worker among all workers, or −1 if it is not one of them.</summary>
     public int Self { get; private set; }
 
-    /// <summary>All workers, with this one.</summary>
+    /// <summary>All workers, including this one.</summary>
     public IReadOnlyList<WorkerAddress> Workers => _workers.Workers;
 
     /// <summary>The names of all workers.</summary>
@@ -82,7 +85,7 @@ internal sealed class PeerTable
             return Random.Next(limit);
     }
 
-    /// <summary>Notes the addresses that known workers have announced. Their records and their configured addresses stay.</summary>
+    /// <summary>Records the addresses that known workers have announced. Their records and their configured addresses stay.</summary>
     public void Learn(IReadOnlyList<WorkerAddress> announced)
     {
         lock (_lock)
@@ -148,8 +151,8 @@ internal sealed class PeerTable
     }
 
     /// <summary>
-    /// Selects a peer that this exchange has not tried yet. Returns null if the rule chooses none, although peers are available
-    /// (<paramref name="choseNone"/>), or one that is not available.
+    /// Selects a peer that this exchange has not tried yet. Returns null if the rule selects no peer or an unavailable one.
+    /// <paramref name="choseNone"/> is true if it selected none although peers were available.
     /// </summary>
     /// <exception cref="ArgumentException">The rule has chosen a worker that does not exist, or this one.</exception>
     public PeerRecord? Draw(GossipRule rule, TimeSpan now, ulong exchange, long round, out bool choseNone)
@@ -168,7 +171,7 @@ internal sealed class PeerTable
         }
     }
 
-    /// <summary>Notes that the exchange of the last draw tries a peer. Returns false if that one is not available for it.</summary>
+    /// <summary>Marks a peer as tried in the current exchange. Returns false if it is not eligible.</summary>
     public bool TryTake(PeerRecord peer)
     {
         lock (_lock)
@@ -200,16 +203,16 @@ internal sealed class PeerTable
     }
 
     /// <summary>
-    /// Selects like the original, where the largest sum of the score and a random number in [10, 1000] wins. That takes a few tries,
-    /// however many peers there are. Only if nearly all have failed, it has to look at each.
+    /// Selects a peer as the original library does: the largest sum of the score and a random number in [10, 1000] wins.
+    /// Rejection sampling does this in constant time, with a full scan only if nearly all peers have failed.
     /// </summary>
     public WorkerAddress? DrawByScore()
     {
         const int maxTries = 64;
         const double low = 10, high = PeerHealth.MaxScore;
 
-        // The largest of n uniform numbers is distributed as U^(1/n). A peer reaches that as often as it would win against peers without
-        // failures.
+        // The maximum of n uniform numbers is distributed as U^(1/n). A peer reaches this threshold with the probability
+        // with which it would win against peers without failures.
         double threshold = low + (high - low) * Math.Pow(Random.NextDouble(), 1.0 / Count);
         for (int tries = 0; tries < maxTries && Count > 0; tries++)
         {
@@ -229,10 +232,10 @@ internal sealed class PeerTable
         return chosen;
     }
 
-    /// <summary>The ids of all workers, with this one.</summary>
+    /// <summary>The IDs of all workers, including this one.</summary>
     public IReadOnlyList<ulong> AllIds => _workers.Ids;
 
-    /// <summary>The ids of all peers.</summary>
+    /// <summary>The IDs of all peers.</summary>
     public IEnumerable<ulong> Ids => _workers.Ids.Where(id => id != _self);
 
     /// <summary>Returns the median duration of the steps of the peers that are not gone; null if none is known.</summary>
@@ -279,7 +282,7 @@ internal sealed class PeerTable
         : peer.TriedIn != _exchange ? peer.ScoreIfAvailable(_now)
         : null;
 
-    /// <summary>Sets the list of workers, and looks up this node's index once instead of in each conversion.</summary>
+    /// <summary>Sets the list of workers, and caches this worker's index in it.</summary>
     [MemberNotNull(nameof(_workers))]
     private void Use(PeerList workers) => (_workers, Self) = (workers, workers.IndexOf(_self));
 }

@@ -6,13 +6,13 @@ namespace Dpwa.Policies;
 /// </summary>
 internal sealed class BatchSizer(bool isOn)
 {
-    /// <summary>The number of steps after which the running means show what smaller batches have achieved.</summary>
+    /// <summary>The number of steps with smaller batches after which their effect is evaluated.</summary>
     private const int TrialSteps = 20;
 
-    /// <summary>The number of steps with usual batches after a trial that has failed.</summary>
+    /// <summary>The number of steps to wait before trying smaller batches again, after they did not help.</summary>
     private const int RetryAfter = 1000;
 
-    /// <summary>The part of its samples per second that a worker keeps at least.</summary>
+    /// <summary>The fraction of its throughput (samples per second) that a worker must keep.</summary>
     private const double MinThroughput = 0.5;
 
     private TimeSpan _perSample, _usualStep, _smallStep;
@@ -22,7 +22,7 @@ internal sealed class BatchSizer(bool isOn)
     /// <summary>The last size if it was less than usual; otherwise, null.</summary>
     public int? Smaller => _batch < _usual ? _batch : null;
 
-    /// <summary>Notes the start of a step, and the duration of the one before.</summary>
+    /// <summary>Records the start of a step, and the duration of the one before.</summary>
     public void Stepped(TimeSpan? duration)
     {
         if (duration is { } time && _lastBatch > 0)
@@ -34,18 +34,23 @@ internal sealed class BatchSizer(bool isOn)
                 (_smallStep, _smallSteps) = (StepTimer.Smooth(_smallStep, time), _smallSteps + 1);
         }
 
-        // A step may be slow for another reason, such as storage. Smaller batches must save half of the time that they should.
+        // Steps may be slow for another reason, such as storage. Give up unless smaller batches save half of the expected
+        // time.
         bool hasFailed = _smallSteps >= TrialSteps && _smallStep > _usualStep * (1 + (double)_lastBatch / _usual) / 2;
         _pause = hasFailed ? RetryAfter : Math.Max(0, _pause - 1);
         _lastBatch = _batch;
     }
 
-    /// <summary>Returns the size of the next batch, at most <paramref name="usual"/>. That of equal workers does not change.</summary>
+    /// <summary>
+    /// Returns the size of the next batch, at most <paramref name="usual"/>. A worker that keeps up with its peers gets
+    /// <paramref name="usual"/>.
+    /// </summary>
     /// <param name="usual">The size that the program would use.</param>
     /// <param name="peerStep">The median duration of the peers' steps; null with IID data, where small batches only add noise.</param>
     public int Next(int usual, TimeSpan? peerStep)
     {
-        // Otherwise, workers that have all become faster again would go on with the batches that fit each other.
+        // Aim 10 % high, so that batches grow back when workers get faster. Otherwise, they would keep matching each
+        // other's small batches.
         const double reserve = 1.1, nearlyEqual = 0.8;
         _usual = usual;
         if (!isOn || _pause > 0 || peerStep is null || _usualStep == TimeSpan.Zero)

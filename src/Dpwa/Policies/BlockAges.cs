@@ -4,12 +4,13 @@ using Dpwa.Protocol;
 namespace Dpwa.Policies;
 
 /// <summary>
-/// Knows how long ago this worker has averaged each block, and chooses the blocks of an exchange: those that are oldest in both workers.
-/// By one side's ages alone, a quarter of all exchanges would cover blocks that the other side has just averaged.
+/// Tracks how long ago each block was averaged, and selects the blocks for an exchange: those with the largest combined age
+/// on both workers. With only one side's ages, a quarter of all exchanges would cover blocks that the other side has just
+/// averaged.
 /// </summary>
 /// <remarks>
-/// A block that two workers have averaged together becomes old in both at the same time. They would choose it again and again, and never
-/// mix it with the others. So for the same peer, it counts as half as old.
+/// A block that two workers averaged together ages equally on both, so they would keep selecting it with each other and
+/// never with other peers. Its age therefore counts half with the same peer.
 /// </remarks>
 internal sealed class BlockAges(ParameterLayout layout)
 {
@@ -36,10 +37,10 @@ internal sealed class BlockAges(ParameterLayout layout)
         return summary;
     }
 
-    /// <summary>Returns the run of so many blocks in a window whose ages have the largest sum.</summary>
+    /// <summary>Returns the range of <paramref name="blocks"/> consecutive blocks in a window that has the largest total age.</summary>
     /// <param name="window">The blocks to choose from.</param>
-    /// <param name="blocks">The length of the run.</param>
-    /// <param name="peer">The id of the peer.</param>
+    /// <param name="blocks">The number of blocks to select.</param>
+    /// <param name="peer">The ID of the peer.</param>
     /// <param name="theirs">The peer's <see cref="Summary"/>; empty if it has sent none.</param>
     public ModelRange Oldest(ModelRange window, int blocks, ulong peer, ReadOnlySpan<byte> theirs)
     {
@@ -63,14 +64,14 @@ internal sealed class BlockAges(ParameterLayout layout)
         }
     }
 
-    /// <summary>Notes that an exchange with a peer covers a range.</summary>
+    /// <summary>Records that an exchange with a peer covers a range.</summary>
     public void Covered(ModelRange range, ulong peer)
     {
         _averagedIn.AsSpan(Blocks(range)).Fill(++_exchanges);
         _averagedWith.AsSpan(Blocks(range)).Fill(peer);
     }
 
-    /// <summary>Lets the next exchanges cover a range again, with any peer.</summary>
+    /// <summary>Marks a range as the oldest, so that it is exchanged again soon.</summary>
     public void Repeat(ModelRange range)
     {
         _averagedIn.AsSpan(Blocks(range)).Fill(_exchanges - 2L * _averagedIn.Length);

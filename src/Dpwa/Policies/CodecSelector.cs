@@ -1,8 +1,9 @@
 namespace Dpwa.Policies;
 
 /// <summary>
-/// Decides for each peer whether raw values or quantized differences cross. Differences pay if the link holds exchanges back: two raw
-/// models take more than 5 % of a step, and quantized ones less than half as long. On a fast link, encoding takes longer than sending.
+/// Decides for each peer whether to send raw values or quantized differences. Quantizing pays off if sending the raw model
+/// twice takes more than 5 % of a step, and the quantized transfer is at least twice as fast. On a fast link, encoding
+/// takes longer than sending.
 /// </summary>
 /// <param name="configured">The codec of the options.</param>
 /// <param name="rawBytes">The size of the model.</param>
@@ -10,29 +11,29 @@ namespace Dpwa.Policies;
 /// <param name="steps">The duration of the steps.</param>
 internal sealed class CodecSelector(PayloadCodec configured, long rawBytes, long quantizedBytes, StepTimer steps)
 {
-    /// <summary>One of so many exchanges uses the other codec, because the link may have changed.</summary>
+    /// <summary>One in this many exchanges probes the other codec, because the link speed may have changed.</summary>
     private const int ProbeEvery = 32;
 
-    /// <summary>In bytes of a model per second: what a core encodes and decodes at best, and a rate that any core exceeds.</summary>
+    /// <summary>Upper and lower bounds on the speed at which one core encodes and decodes, in model bytes per second.</summary>
     private const double MaxCodingSpeed = 600e6, MinCodingSpeed = 150e6;
 
-    /// <summary>A raw model that crosses in less time is not worth encoding, however short the steps are.</summary>
+    /// <summary>A model that can be sent raw in less than this time is not worth encoding, however short the steps are.</summary>
     private static readonly TimeSpan MinTime = TimeSpan.FromMilliseconds(2);
 
-    /// <summary>The time for a raw model from which it is worth rounding the final mean.</summary>
+    /// <summary>The final mean is rounded only if sending the raw model would take longer than this.</summary>
     private static readonly TimeSpan MinMergeTime = TimeSpan.FromSeconds(5);
 
-    /// <summary>The size of the optimizer's state if it crosses with the model at present, and could be quantized; otherwise, 0.</summary>
+    /// <summary>The size of the optimizer state if it is currently exchanged and can be quantized; otherwise, 0.</summary>
     public long OptimizerBytes { get; set; }
 
     /// <summary>Whether the link has limited the last quantized exchange to a fragment.</summary>
     public bool AreDifferencesDivided { get; set; }
 
     /// <summary>Returns true if an exchange is quantized: one side wants it, and nothing forbids it.</summary>
-    /// <param name="one">The wish of one side.</param>
-    /// <param name="other">That of the other side.</param>
-    /// <param name="action">The action. A takeover needs exact values.</param>
-    /// <param name="isInMemory">Whether the two read each other's memory, so that nothing crosses.</param>
+    /// <param name="one">The codec that one side requests.</param>
+    /// <param name="other">The codec that the other side requests.</param>
+    /// <param name="action">The action. A state transfer needs exact values.</param>
+    /// <param name="isInMemory">Whether the workers use shared memory, so that nothing is sent.</param>
     public static bool AgreeToQuantize(PayloadCodec one, PayloadCodec other, ExchangeAction action, bool isInMemory) =>
         (one == PayloadCodec.Difference || other == PayloadCodec.Difference)
         && one != PayloadCodec.Float32
@@ -45,25 +46,27 @@ internal sealed class CodecSelector(PayloadCodec configured, long rawBytes, long
         ? IsSlow(link) && (IsRawHopeless(link) || AreDifferencesFaster(link))
         : configured == PayloadCodec.Difference;
 
-    /// <summary>Returns true if the final merge should send differences on a link: exact values would keep the user waiting.</summary>
+    /// <summary>Returns true if the final merge should send differences on a link, because exact values would take too long.</summary>
     /// <param name="link">The speed of the link.</param>
-    /// <param name="stepsPerModel">The steps in which all exchanges together cover the model. If they overlap, only that tells.</param>
+    /// <param name="stepsPerModel">
+    /// The number of steps per average of the whole model. It is the only reliable measure of speed when exchanges overlap.
+    /// </param>
     public bool PrefersDifferencesInMerge(in LinkSpeed link, double stepsPerModel)
     {
         double rate = AreDifferencesDivided ? quantizedBytes / (stepsPerModel * steps.Step.TotalSeconds) : link.RateOf(isQuantized: false);
         return link.IsKnown && PrefersQuantized(link) && rawBytes / rate > MinMergeTime.TotalSeconds;
     }
 
-    /// <summary>Returns this worker's wish for the next exchange on a link. <see cref="PayloadCodec.Auto"/> accepts either.</summary>
+    /// <summary>Returns the codec to request for the next exchange on a link. <see cref="PayloadCodec.Auto"/> accepts either.</summary>
     public PayloadCodec WishFor(in LinkSpeed link)
     {
-        // Only a raw exchange brings a distant peer back, or shows that it is an outlier.
+        // A peer that is too far away to quantize needs raw values, to be averaged or identified as an outlier.
         if (link.IsDistant)
             return PayloadCodec.Float32;
         if (configured != PayloadCodec.Auto || !IsSlow(link))
             return configured;
 
-        // The first probe comes early, because the first exchange also waits for fresh memory and for the compiler.
+        // Probe early, because the first measurement includes page faults and JIT compilation.
         bool isProbeDue = link.Transfers % ProbeEvery == 2;
         return PrefersQuantized(link) ? isProbeDue && !IsRawHopeless(link) ? PayloadCodec.Float32 : PayloadCodec.Difference
             : isProbeDue && link.Raw < MaxCodingSpeed / 2 ? PayloadCodec.Difference
@@ -71,8 +74,8 @@ internal sealed class CodecSelector(PayloadCodec configured, long rawBytes, long
     }
 
     /// <summary>
-    /// Returns true if even differences cross in fragments, far more slowly than a core encodes them. The rates of exchanges that share a
-    /// link vary too much to be compared, and a raw probe would only take eight times as long.
+    /// Returns true if the link is so slow that even differences are fragmented, so that probing raw values is pointless.
+    /// The probe would take eight times as long, and the rates of overlapping exchanges are too noisy to compare.
     /// </summary>
     private bool IsRawHopeless(in LinkSpeed link) =>
         AreDifferencesDivided && link.Quantized > 0 && quantizedBytes / link.Quantized > 4 * rawBytes / MinCodingSpeed;

@@ -3,21 +3,26 @@ using Dpwa.Model;
 namespace Dpwa.Policies;
 
 /// <summary>
-/// Decides how much of the model is copied in a step: as much as takes the trainer a tenth of it, or with asynchronous staging as much as
-/// another thread publishes in a quarter.
+/// Decides how much of the model to copy in each step: as much as takes a tenth of the step on the training thread, or a
+/// quarter of it on a background thread with asynchronous staging.
 /// </summary>
 internal sealed class CopySizer(bool isOn, ParameterLayout layout, StepTimer steps)
 {
-    /// <summary>The part of a step that copying may take, and the part that it must stay below for the windows to grow again.</summary>
+    /// <summary>
+    /// The fraction of a step that copying may take, and the lower fraction below which windows grow again (hysteresis).
+    /// </summary>
     private const double MaxShare = 0.1, GrowthShare = 0.07;
 
-    /// <summary>The same for publishing in the background. Averaging and correcting a window take three times as long.</summary>
+    /// <summary>
+    /// The same limits for a background thread. Averaging and correcting a window take three times as long as publishing
+    /// it.
+    /// </summary>
     private const double MaxBackgroundShare = 0.25, BackgroundGrowthShare = 0.18;
 
     /// <summary>A step copies the window that is due, and the one or two that exchanges have changed.</summary>
     private const double WindowsPerStep = 2.5;
 
-    /// <summary>Less takes a few milliseconds, much of which does not depend on the size.</summary>
+    /// <summary>Copies up to this size are always allowed. They take a few milliseconds, much of which is fixed overhead.</summary>
     private const long MinBytes = 8 << 20;
 
     private readonly long _modelBytes = layout.Range(withOptimizerState: false).Length;
@@ -30,26 +35,29 @@ internal sealed class CopySizer(bool isOn, ParameterLayout layout, StepTimer ste
     /// <summary>The level in tests, because nothing takes time on a virtual clock; otherwise, null.</summary>
     public ushort? FixedLevel { get; set; }
 
-    /// <summary>Whether there is time for the whole model and the optimizer's state.</summary>
+    /// <summary>Whether there is time for the whole model and the optimizer state.</summary>
     public bool HasTimeForOptimizerState => Level == 0 && Fits(layout.PayloadLength, MaxShare, _secondsPerByte);
 
-    /// <summary>Notes how long the trainer has needed to copy so many bytes.</summary>
+    /// <summary>Records how long the training thread took to copy <paramref name="bytes"/> bytes.</summary>
     public void Measured(long bytes, TimeSpan duration)
     {
         Smooth(ref _secondsPerByte, bytes, duration);
         Resize();
     }
 
-    /// <summary>Notes how long another thread has needed to publish so many bytes.</summary>
+    /// <summary>Records how long a background thread took to publish <paramref name="bytes"/> bytes.</summary>
     public void MeasuredInBackground(long bytes, TimeSpan duration)
     {
-        // The remains of a window say little.
+        // Ignore reads of a small part of a window, which are not representative.
         if (bytes >= WindowBytes(_backgroundLevel) / 4)
             Smooth(ref _backgroundSecondsPerByte, bytes, duration);
         Resize();
     }
 
-    /// <summary>Returns the level for asynchronous staging; null if no window that is allowed fits into so many bytes.</summary>
+    /// <summary>
+    /// Returns the window level for asynchronous staging, or null if no allowed window fits into
+    /// <paramref name="capacity"/> bytes.
+    /// </summary>
     public ushort? BackgroundLevel(long capacity)
     {
         int last = isOn ? Math.Min(CopyWindow.MaxLevel, int.Log2(layout.Grid.ModelCount)) : 0;
@@ -60,7 +68,9 @@ internal sealed class CopySizer(bool isOn, ParameterLayout layout, StepTimer ste
         return WindowBytes(level) <= capacity ? level : null;
     }
 
-    /// <summary>Fresh memory and a busy machine make single copies slow.</summary>
+    /// <summary>
+    /// Updates a running mean, with a cap on samples, because page faults and a busy machine make individual copies slow.
+    /// </summary>
     private static void Smooth(ref double known, long bytes, TimeSpan duration)
     {
         double sample = duration.TotalSeconds / Math.Max(1, bytes);

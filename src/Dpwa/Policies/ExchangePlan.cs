@@ -8,10 +8,10 @@ internal enum ExchangeAction
     /// <summary>Both workers move half-way to each other.</summary>
     Average,
 
-    /// <summary>This worker takes over the peer's model.</summary>
+    /// <summary>This worker replaces its model with the peer's (state transfer).</summary>
     Adopt,
 
-    /// <summary>The peer takes over this worker's model, which does not change.</summary>
+    /// <summary>The peer replaces its model with this worker's, which is unchanged.</summary>
     Donate,
 
     /// <summary>Only this worker moves, by the factor of the method: in a pull or a push-sum.</summary>
@@ -21,10 +21,10 @@ internal enum ExchangeAction
     Merge,
 }
 
-/// <summary>All decisions about an exchange, which are made before the first parameter crosses.</summary>
+/// <summary>The decisions about an exchange, which are made before any parameters are sent.</summary>
 /// <param name="Action">The effect on this worker's model.</param>
-/// <param name="Range">The part of the layout that crosses: a fragment, the model, or the model with the optimizer's state.</param>
-/// <param name="IsQuantized">true if only the quantized difference crosses; false for raw values.</param>
+/// <param name="Range">The part of the layout to send: a fragment, the model, or the model and the optimizer state.</param>
+/// <param name="IsQuantized">true to send the quantized difference; false to send raw values.</param>
 internal readonly record struct ExchangePlan(ExchangeAction Action, ModelRange Range, bool IsQuantized = false)
 {
     /// <summary>The mixing factor: the peer's share of the result.</summary>

@@ -5,8 +5,8 @@ using Dpwa.Protocol;
 namespace Dpwa.Policies;
 
 /// <summary>
-/// Combines the wishes of two workers into the plan of their exchange. The worker that accepts an offer decides, and its answer tells the
-/// other one.
+/// Combines the preferences of two workers into the plan of their exchange. The worker that accepts the offer decides, and
+/// sends the plan in its response.
 /// </summary>
 internal sealed class ExchangePlanner(ParameterLayout layout, BlockAges ages)
 {
@@ -18,12 +18,12 @@ internal sealed class ExchangePlanner(ParameterLayout layout, BlockAges ages)
     private readonly QuantizedLayout _quantized = QuantizedLayout.Of(layout);
     private readonly ModelRange _model = layout.Range(withOptimizerState: false), _all = layout.Range(withOptimizerState: true);
 
-    /// <summary>Returns the answer to an offer: this worker's own wishes, replaced with the decisions.</summary>
+    /// <summary>Returns the response to an offer: this worker's own offer, with its preferences replaced by the decisions.</summary>
     /// <param name="offer">The peer's offer.</param>
-    /// <param name="theirAges">The ages of the peer's blocks that have come with it.</param>
+    /// <param name="theirAges">The ages of the peer's blocks, from the offer.</param>
     /// <param name="wishes">The offer that this worker would make.</param>
     /// <param name="action">The decision of <see cref="Staleness"/>.</param>
-    /// <param name="isInMemory">Whether the two read each other's memory.</param>
+    /// <param name="isInMemory">Whether the workers use shared memory.</param>
     public MessageHeader Accept(
         in MessageHeader offer, ReadOnlySpan<byte> theirAges, in MessageHeader wishes, ExchangeAction action, bool isInMemory)
     {
@@ -32,7 +32,7 @@ internal sealed class ExchangePlanner(ParameterLayout layout, BlockAges ages)
         ModelRange window = action == ExchangeAction.Average ? common.In(layout) : _model;
         ModelRange range = ages.Oldest(window, MaxBlocks(offer, isQuantized, isInMemory), offer.Sender, theirAges);
 
-        // With IID data, averaged optimizer state gains nothing, for up to three times the traffic.
+        // With IID data, averaging the optimizer state has no benefit and up to triples the traffic.
         bool helps = action == ExchangeAction.Average && (offer.IsNonIid || wishes.IsNonIid) && range == _model;
         return wishes with
         {
@@ -56,7 +56,7 @@ internal sealed class ExchangePlanner(ParameterLayout layout, BlockAges ages)
             && (!answer.WithOptimizerState || (isWholeAverage && AllowsOptimizerState(offer, isQuantized, isInMemory)));
     }
 
-    /// <summary>Returns the plan that an answer states, and notes that its range is being averaged.</summary>
+    /// <summary>Returns the plan in a response, and marks its range as averaged.</summary>
     public ExchangePlan Begin(in MessageHeader answer, ExchangeAction action, ulong peer)
     {
         ModelRange range = answer.WithOptimizerState ? _all : answer.Fragment.In(layout, _model)!.Value;
@@ -69,17 +69,20 @@ internal sealed class ExchangePlanner(ParameterLayout layout, BlockAges ages)
         };
     }
 
-    /// <summary>Returns the number of bytes that cross in each direction.</summary>
+    /// <summary>Returns the number of bytes sent in each direction.</summary>
     public long BytesOf(ModelRange range, bool isQuantized) => isQuantized ? _quantized.BytesOf(range) : range.Length;
 
-    /// <summary>Returns true if the optimizer's state can be quantized too, as momentum can; otherwise, false.</summary>
+    /// <summary>Returns true if the optimizer state can be quantized too, as momentum can; otherwise, false.</summary>
     public static bool CanQuantizeAll(ParameterLayout layout) =>
         layout.Tensors.All(tensor => !tensor.IsOptimizerState || tensor.Role == TensorRole.Momentum);
 
     private bool AllowsOptimizerState(in MessageHeader offer, bool isQuantized, bool isInMemory) =>
         offer.WithOptimizerState && (!isQuantized || _canQuantizeOptimizerState) && Fits(_all, offer, isQuantized, isInMemory);
 
-    /// <summary>A whole model may take a whole step, so that small models on fast links are not divided by chance.</summary>
+    /// <summary>
+    /// Returns true if a range is within twice the budget. The slack keeps timing noise from fragmenting small models on
+    /// fast links.
+    /// </summary>
     private bool Fits(ModelRange range, in MessageHeader offer, bool isQuantized, bool isInMemory) =>
         isInMemory || offer.Budget == 0 || BytesOf(range, isQuantized) <= 2L * offer.Budget;
 

@@ -4,8 +4,9 @@ using Dpwa.Model;
 namespace Dpwa.Policies;
 
 /// <summary>
-/// Applies the <see cref="OutlierFilter"/> to the range of an exchange. Blocks differ by orders of magnitude in their norms and distances,
-/// so a fragment is extrapolated: it is judged as if each block of the model differed from its history as much as these do.
+/// Applies the <see cref="OutlierFilter"/> to the range of an exchange. Norms and distances differ between blocks by orders
+/// of magnitude, so a fragment is first extrapolated to the whole model, assuming that all blocks deviate from their
+/// history by the same factor.
 /// </summary>
 internal sealed class FragmentFilter(OutlierFilter filter, int blocks)
 {
@@ -13,7 +14,8 @@ internal sealed class FragmentFilter(OutlierFilter filter, int blocks)
     private readonly (double Distance, double Size)[] _usual = new (double, double)[blocks];
 
     /// <summary>
-    /// Whether a block has been in a fragment before. Its first distance says little: during a warm-up, the next may be 30 times as large.
+    /// Whether a block has been exchanged before. Its first distance is ignored, because during warm-up the next can be 30
+    /// times as large.
     /// </summary>
     private readonly bool[] _hasCrossed = new bool[blocks];
 
@@ -23,7 +25,7 @@ internal sealed class FragmentFilter(OutlierFilter filter, int blocks)
     /// <summary>Judges a range that is about to be averaged.</summary>
     /// <param name="average">The range of both models.</param>
     /// <param name="encounter">The facts about the peer.</param>
-    /// <param name="squared">The squared distance of the whole models, as far as the range tells.</param>
+    /// <param name="squared">Receives the squared distance of the whole models, extrapolated from the range.</param>
     public Verdict Judge(StreamingAverage average, in Encounter encounter, out double squared)
     {
         ModelRange range = average.Range;
@@ -33,7 +35,7 @@ internal sealed class FragmentFilter(OutlierFilter filter, int blocks)
             if (filter.TryRejectAgain(encounter.Peer))
                 return Verdict.PeerIsOutlier;
 
-            // The rejection has lasted long enough, but this fragment must still not be an outlier itself.
+            // The rejection has expired, but this fragment must still pass the norm check.
             return JudgeNorm(average.Measure(), range);
         }
 
@@ -61,7 +63,10 @@ internal sealed class FragmentFilter(OutlierFilter filter, int blocks)
         return verdict;
     }
 
-    /// <summary>Judges a fragment only by its norm. The largest known block stands in for own values that are still about 0.</summary>
+    /// <summary>
+    /// Judges a fragment by its norm alone. The largest known block norm is a floor, in case this worker's values are still
+    /// near 0.
+    /// </summary>
     private Verdict JudgeNorm(in ModelDistance fragment, ModelRange range)
     {
         double largest = _usual.Max(block => block.Size);
@@ -84,7 +89,8 @@ internal sealed class FragmentFilter(OutlierFilter filter, int blocks)
         if (size == 0)
             return null;
 
-        // Blocks that rarely move, such as the embeddings of rare words, must not seem far apart for their size when they do.
+        // Cap the factor, so that blocks that rarely change, such as embeddings of rare words, do not look like outliers
+        // when they do.
         double sizes = allSizes / size, distances = distance > 0 ? Math.Min(sizes, allDistances / distance) : sizes;
         return new(fragment.Squared * distances, fragment.OwnSize * sizes, fragment.PeerSize * sizes);
     }

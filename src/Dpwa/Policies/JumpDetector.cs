@@ -6,10 +6,13 @@ namespace Dpwa.Policies;
 /// </summary>
 internal sealed class JumpDetector
 {
-    /// <summary>The square of how many times larger than usual a jump is.</summary>
+    /// <summary>The squared factor by which a step must exceed the usual size to count as a jump.</summary>
     private const double Sudden = 10 * 10;
 
-    /// <summary>The number of steps that gossip needs to bring a worker back after a jump, whose momentum carries it further.</summary>
+    /// <summary>
+    /// The number of steps for which a jump is remembered. Momentum prolongs it, and gossip needs about this long to pull
+    /// the worker back.
+    /// </summary>
     private const int Memory = 50;
 
     private double _usual;
@@ -18,7 +21,7 @@ internal sealed class JumpDetector
     /// <summary>Whether one of the last steps was a jump.</summary>
     public bool HasJumped => _remembered > 0;
 
-    /// <summary>Notes the squared length of a step, which is not 0. Returns true if it is a jump; otherwise, false.</summary>
+    /// <summary>Records the squared length of a step, which is not 0. Returns true if it is a jump; otherwise, false.</summary>
     public bool Stepped(double squared)
     {
         bool isJump = _usual > 0 && !(squared <= Sudden * _usual);

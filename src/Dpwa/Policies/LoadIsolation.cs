@@ -3,12 +3,12 @@ using Dpwa.Protocol;
 namespace Dpwa.Policies;
 
 /// <summary>
-/// Keeps a worker that has loaded weights apart from peers that have not, for a while. When all workers roll back to a checkpoint a few
-/// steps apart, the model that they leave would otherwise leak back.
+/// Temporarily prevents a worker that has loaded weights from averaging with peers that have not. Otherwise, when all
+/// workers roll back to a checkpoint a few steps apart, the discarded model would leak back.
 /// </summary>
 internal sealed class LoadIsolation(bool isOn)
 {
-    /// <summary>The number of steps for which the others may still follow.</summary>
+    /// <summary>The duration of the isolation in steps.</summary>
     public const int Steps = 50;
 
     private long _until;
@@ -20,7 +20,7 @@ internal sealed class LoadIsolation(bool isOn)
 
     public bool IsActive(long round) => round < _until;
 
-    /// <summary>Begins the isolation. Further loads do not prolong it, so it ends even if a program loads in each step.</summary>
+    /// <summary>Starts the isolation. Further loads do not prolong it, so it ends even if a program loads in each step.</summary>
     public void Loaded(long round)
     {
         if (isOn && _hasAveraged)

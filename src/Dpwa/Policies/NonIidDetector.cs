@@ -2,14 +2,16 @@ using System.Numerics.Tensors;
 
 namespace Dpwa.Policies;
 
-/// <summary>
-/// Detects non-IID data. Each worker then steps towards its own data, and gossip pulls it back, so the correction is consistently biased.
-/// With IID data, it is noise plus a multiple of the model's movement: a worker that advances faster than its peers is pulled back along
-/// their common path, and a slower one forward. Only the rest of the mean correction counts as bias.
-/// </summary>
+/// <summary>Detects non-IID data from a consistent bias in the gossip corrections.</summary>
+/// <remarks>
+/// With non-IID data, each worker steps towards its own data, and gossip always pulls it back in the same direction. With
+/// IID data, the correction is noise plus a multiple of the model's movement, because a faster worker is pulled back along
+/// the common path, and a slower one forward. So only the part of the mean correction that this does not explain counts as
+/// bias.
+/// </remarks>
 internal sealed class NonIidDetector(bool isOn)
 {
-    /// <summary>The number of corrections that the running mean covers, and how many it needs to say anything.</summary>
+    /// <summary>The number of corrections in the running mean, and the minimum number for a verdict.</summary>
     private const int Window = 150, MinCount = 40;
 
     /// <summary>
@@ -29,10 +31,16 @@ internal sealed class NonIidDetector(bool isOn)
     /// </summary>
     private const double MaxSpeed = 10;
 
-    /// <summary>The part by which speeds may vary between parameters. Adam scales each by its noise, and so by the batch size.</summary>
+    /// <summary>
+    /// The relative tolerance for speed differences between parameters. Adam scales each by its gradient noise, which
+    /// depends on the batch size.
+    /// </summary>
     private const float SpeedTolerance = 0.25f;
 
-    /// <summary>The ratio of step times above which a peer is slower. It exceeds jitter, so two workers never rely on each other.</summary>
+    /// <summary>
+    /// The ratio of step times above which a peer counts as a straggler. It exceeds jitter, so two workers never both defer
+    /// to the other.
+    /// </summary>
     private const double SlowerRatio = 2;
 
     /// <summary>
@@ -40,7 +48,7 @@ internal sealed class NonIidDetector(bool isOn)
     /// </summary>
     private const int CalmSteps = 200;
 
-    /// <summary>The number of samples that are counted together. With fragments, a correction has news for only some of them.</summary>
+    /// <summary>The number of samples that share one count. With fragments, a correction updates only some of the samples.</summary>
     private const int GroupSize = 64;
 
     // Steps are summed from one correction to the next, so that both means cover the same time.
@@ -53,17 +61,21 @@ internal sealed class NonIidDetector(bool isOn)
     public bool SeesBias => _isBiased && _disturbed == 0;
 
     /// <summary>
-    /// Whether the last peer sees a bias. The peers of a straggler do so long before itself, because they take more steps.
+    /// Whether the last peer reported a bias. A straggler's peers detect it much earlier than the straggler, because they
+    /// take more steps.
     /// </summary>
     public bool PeerSeesBias { get; private set; }
 
-    /// <summary>Whether the data seem to be non-IID. If only this worker sees a bias, something is wrong with it.</summary>
+    /// <summary>
+    /// Whether the data seem to be non-IID. A peer must agree, because a bias on one worker alone suggests a fault on that
+    /// worker.
+    /// </summary>
     public bool IsNonIid => SeesBias && PeerSeesBias;
 
     /// <summary>Whether this worker or a peer has recently seen a bias.</summary>
     public bool IsSuspected => _suspected > 0;
 
-    /// <summary>Notes a step, with samples of it and of the correction that gossip had applied before it.</summary>
+    /// <summary>Records a step, with samples of it and of the correction that gossip had applied before it.</summary>
     public void Stepped(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
     {
         (_disturbed, _stragglerSeesBias) = (Math.Max(0, _disturbed - 1), Math.Max(0, _stragglerSeesBias - 1));
@@ -72,7 +84,7 @@ internal sealed class NonIidDetector(bool isOn)
         _suspected = SeesBias || PeerSeesBias ? MinCount : Math.Max(0, _suspected - 1);
     }
 
-    /// <summary>Notes an exchange.</summary>
+    /// <summary>Records an exchange.</summary>
     /// <param name="peerSeesBias">Whether the peer sees a bias.</param>
     /// <param name="isQuantized">Whether the exchange was quantized.</param>
     /// <param name="peerSlowdown">The peer's step time divided by this worker's; null if it is unknown.</param>
@@ -83,7 +95,7 @@ internal sealed class NonIidDetector(bool isOn)
             _stragglerSeesBias = PeerSeesBias ? MinCount : 0;
     }
 
-    /// <summary>Notes a sudden step or an outlier.</summary>
+    /// <summary>Records a sudden step or an outlier.</summary>
     public void Disturbed() => _disturbed = CalmSteps;
 
     private void Measure(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
@@ -139,12 +151,13 @@ internal sealed class NonIidDetector(bool isOn)
             ReadOnlySpan<float> c = _meanCorrection.AsSpan(SamplesOf(group)), s = _meanSteps.AsSpan(SamplesOf(group));
             (cc, cs, ss) = (cc + TensorPrimitives.Dot(c, c), cs + TensorPrimitives.Dot(c, s), ss + TensorPrimitives.Dot(s, s));
 
-            // The remedies make the bias smaller, which must not turn them off again.
+            // Hysteresis: the remedies reduce the bias, which must not switch them off again.
             double factor = _isBiased ? 0.5 : Math.Max(1, Chance / (Chance + count) / Threshold);
             (corrections, steps) = (corrections + factor * squaredCorrection, steps + factor * squaredSteps);
         }
 
-        // A much faster worker drags the model towards its own data, which looks to it like speed. Only the straggler sees the difference.
+        // A much faster worker drags the model towards its own data and cannot distinguish that from speed, so it trusts a
+        // straggler that reports a bias.
         double bias = _stragglerSeesBias > 0 ? cc : BeyondSpeed(along: ss + cs, moved: ss + 2 * cs + cc);
 
         // A straggler's corrections are mostly the steps of its peers, so its own steps are the scale of its bias.
@@ -161,7 +174,7 @@ internal sealed class NonIidDetector(bool isOn)
     {
         float speed = moved > 0 ? (float)Math.Clamp(along / moved, 0, MaxSpeed) : 1;
 
-        // Like the higher threshold, the tolerance only guards against a false start.
+        // Like the higher threshold, the tolerance applies only before detection, to prevent false positives.
         float tolerance = _isBiased ? 0 : SpeedTolerance * Math.Min(speed, 1);
         double sum = 0;
         Span<float> buffer = stackalloc float[2 * GroupSize];

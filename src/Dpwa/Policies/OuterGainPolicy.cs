@@ -15,13 +15,18 @@ internal sealed class OuterGainPolicy(DpwaOptions options)
 
     private readonly bool _isAllowed = options is { Exchange: ExchangeKind.Swap, Policies.OuterOptimizer: true, OuterGain: not 1 };
 
-    /// <summary>It counts the steps of the common clock, so that a straggler decides as its peers do.</summary>
+    /// <summary>
+    /// The averaging interval by the shared clock rather than by own steps, so that a straggler decides like its peers.
+    /// </summary>
     private readonly AveragingRate _rate = new();
     private double _automatic;
     private int _disturbed;
     private bool _isRare;
 
-    /// <summary>The steps per averaging of the model from which it starts. It stops below 90 % of them. Tests set 0.</summary>
+    /// <summary>
+    /// The averaging interval, in steps, at which the outer optimizer starts. It stops below 90 % of this. Tests set it to
+    /// 0.
+    /// </summary>
     public double MinSteps { get; set; } = 1.25;
 
     /// <summary>The gain; 0 while the outer optimizer is off.</summary>
@@ -29,10 +34,10 @@ internal sealed class OuterGainPolicy(DpwaOptions options)
 
     public void Stepped() => _disturbed = Math.Max(0, _disturbed - 1);
 
-    /// <summary>Notes a jump or an outlier, in this worker or in a peer.</summary>
+    /// <summary>Records a jump or an outlier, in this worker or in a peer.</summary>
     public void Disturbed() => _disturbed = CalmSteps;
 
-    /// <summary>Notes an exchange that has averaged a share of the model, from 0 to 1.</summary>
+    /// <summary>Records an exchange that has averaged a share of the model, from 0 to 1.</summary>
     /// <param name="share">The share.</param>
     /// <param name="limit">The limit on its size.</param>
     /// <param name="clock">The common clock.</param>

@@ -8,28 +8,28 @@ internal enum Verdict
 {
     Accept,
 
-    /// <summary>The peer is still an outlier, but its rejection has ended.</summary>
+    /// <summary>The peer is still an outlier, but its rejection has expired.</summary>
     Tolerate,
     PeerIsOutlier,
     OwnIsOutlier,
 }
 
 /// <summary>The facts about a peer that may explain how far away its model is.</summary>
-/// <param name="Peer">The id of the peer.</param>
+/// <param name="Peer">The ID of the peer.</param>
 /// <param name="StepsApart">The number of steps for which the two models have been trained without each other.</param>
 /// <param name="ClockRatio">The peer's clock divided by this worker's.</param>
 /// <param name="HasJumped">Whether this worker has reason to distrust its own model; see <see cref="JumpDetector"/>.</param>
 internal readonly record struct Encounter(ulong Peer, double StepsApart = 0, double ClockRatio = 1, bool HasJumped = false)
 {
-    /// <summary>Whether the peer says that it has jumped.</summary>
+    /// <summary>Whether the peer reports a recent jump.</summary>
     public bool PeerHasJumped { get; init; }
 
-    /// <summary>Whether the distance lacks differences that were too large to be quantized.</summary>
+    /// <summary>Whether the distance is only a lower bound, because some differences were too large to quantize.</summary>
     public bool MayBeFurther { get; init; }
 
     /// <summary>
-    /// Whether the distance may only seem usual after a jump, because a difference that is too large to be quantized counts as 0. This
-    /// worker's norm must then not become the normal one.
+    /// Whether the distance may look normal after a jump only because the quantizer dropped large differences. In that
+    /// case, this worker's norm must not be recorded as normal.
     /// </summary>
     public bool MayHideJump => HasJumped && MayBeFurther;
 
@@ -41,23 +41,27 @@ internal readonly record struct Encounter(ulong Peer, double StepsApart = 0, dou
 }
 
 /// <summary>
-/// Decides whether a model is rejected, because one of its numbers is damaged or its training diverges. An outlier is many times further
-/// away than usual, far away for its size, and the larger one of the two models.
+/// Rejects models that are corrupt or diverging. A model is an outlier if its distance is many times the usual one, the
+/// distance is large relative to the norm, and its norm is the larger of the two.
 /// </summary>
 /// <remarks>
-/// A large step alone is no reason: after a rise of the learning rate, healthy models are up to 70 times further apart than before, but
-/// only by a third of their size. The outlier still moves half-way to its peer in each exchange, so it comes back. A rejection ends after
-/// <see cref="MaxRejections"/> exchanges, unless the model has many times this worker's norm.
+/// A large distance alone is not enough: after the learning rate rises, healthy models can be 70 times further apart than
+/// before, but only by a third of their norm. The outlier still moves half-way to its peer in each exchange, so it
+/// recovers. A rejection expires after <see cref="MaxRejections"/> exchanges, unless the model's norm is many times this
+/// worker's.
 /// </remarks>
 internal sealed class OutlierFilter
 {
-    /// <summary>The number of rejections after which a peer's distance is its new normal.</summary>
+    /// <summary>The number of rejections after which a peer's distance is accepted as normal.</summary>
     public const int MaxRejections = 50;
 
-    /// <summary>The ratios of distances and of norms that count as many times.</summary>
+    /// <summary>The ratios to the usual distance and to this worker's norm above which a model is suspect.</summary>
     public const double ManyTimesUsual = 15, ManyTimesNorm = 3;
 
-    /// <summary>Workers start from the same model, so their first distances say little.</summary>
+    /// <summary>
+    /// The minimum number of distances for a verdict. Workers start from the same model, so the first distances are not
+    /// representative.
+    /// </summary>
     private const int MinHistory = 4;
 
     /// <summary>The square of the distance, relative to the norm, that float32's rounding explains.</summary>
@@ -68,10 +72,13 @@ internal sealed class OutlierFilter
 
     private readonly bool _isOn;
 
-    /// <summary>The squares of the distance that is far, and of one unit of rounding, both relative to the norm.</summary>
+    /// <summary>The squared threshold for a far model, and the squared rounding error, both relative to the norm.</summary>
     private readonly double _far, _rounding;
 
-    /// <summary>A diverging model may need ten steps until it is far away. Its distances must not become the usual ones by then.</summary>
+    /// <summary>
+    /// The recent squared distances. The history is long enough that a model which diverges over ten steps does not shift
+    /// the median.
+    /// </summary>
     private readonly double[] _history = new double[64];
     private int _count, _sinceMeasured;
 
@@ -79,8 +86,8 @@ internal sealed class OutlierFilter
     private double _normalSize;
 
     /// <summary>
-    /// The peers that are not back at a usual distance, with their rejections. A bad model comes back by half of the way at a time, and
-    /// is of no use before it has arrived.
+    /// The number of rejections of each peer that has not returned to a normal distance. Each exchange halves an outlier's
+    /// distance, and its model stays rejected until it is normal.
     /// </summary>
     private readonly Dictionary<ulong, int> _rejections = [];
     private readonly HashSet<ulong> _formerOutliers = [];
@@ -92,7 +99,8 @@ internal sealed class OutlierFilter
     {
         _isOn = options.Policies.OutlierFilter;
 
-        // Independent weights are √2 norms apart. Without takeovers, late workers must be allowed to average theirs.
+        // Independently initialized models are √2 norms apart. Without state transfer, late joiners must be allowed to
+        // average.
         _far = options.Bootstrap == BootstrapSource.None ? 2 * 2 : 0.5 * 0.5;
         _rounding = Math.Pow(layout.Tensors.Where(tensor => !tensor.IsOptimizerState).Max(tensor => tensor.Type.Epsilon()), 2);
     }
@@ -100,19 +108,20 @@ internal sealed class OutlierFilter
     /// <summary>Whether distances can be judged. A worker without a history can only check that values are finite.</summary>
     public bool CanJudge => _isOn && _count >= MinHistory;
 
-    /// <summary>Accepts a model at a usual distance, which needs no second pass over it. Returns false if it must be judged.</summary>
+    /// <summary>
+    /// The fast path: accepts a model at a normal distance without measuring its norm. Returns false if <see cref="Judge"/>
+    /// is needed.
+    /// </summary>
     public bool TryAccept(double squared, ulong peer, bool hasJumped = false)
     {
-        // After a jump, the norm that was normal may be no longer.
+        // After a jump, the recorded normal norm may be outdated.
         if (hasJumped || _sinceMeasured % _history.Length == 0 || IsBeyond(squared, ManyTimesUsual))
             return false;
         AcceptUsual(squared, peer);
         return true;
     }
 
-    /// <summary>
-    /// Judges a model that is about to be averaged. All verdicts but <see cref="Verdict.PeerIsOutlier"/> let that happen.
-    /// </summary>
+    /// <summary>Judges a model before averaging. Every verdict except <see cref="Verdict.PeerIsOutlier"/> allows the average.</summary>
     public Verdict Judge(in ModelDistance distance, in Encounter encounter)
     {
         if (!IsUnusual(distance, encounter))
@@ -126,11 +135,12 @@ internal sealed class OutlierFilter
         bool isFar = IsFar(distance), isLarger = distance.PeerSize > distance.OwnSize;
         bool wasRejected = _rejections.TryGetValue(encounter.Peer, out int rejections);
 
-        // A diverging worker does harm before it is far away. Only it knows that it has jumped, and one that has diverged will again.
+        // A diverging worker does harm before it is far away, so use a stricter limit if it reports a jump or has been an
+        // outlier before.
         bool isKnown = encounter.PeerHasJumped || (isLarger && _formerOutliers.Contains(encounter.Peer));
         bool isDiverging = isKnown && IsNoticeable(distance);
 
-        // On its way back, an outlier can become smaller than a healthy model, because noise cancels out.
+        // While an outlier recovers, its norm can fall below a healthy model's, because averaging cancels noise.
         bool isSuspect = wasRejected ? isLarger || _asOutlier == 0 : (isFar && isLarger) || isDiverging;
         bool isHuge = IsHuge(distance, encounter);
         if (isHuge || (isSuspect && !encounter.HasJumped && rejections < MaxRejections))
@@ -151,19 +161,17 @@ internal sealed class OutlierFilter
         return Verdict.Tolerate;
     }
 
-    /// <summary>Counts another rejection of a peer. Returns false if it has had enough of them.</summary>
+    /// <summary>Counts another rejection of a peer. Returns false if its rejection has expired.</summary>
     public bool TryRejectAgain(ulong peer) =>
         _rejections.TryGetValue(peer, out int rejections) && rejections < MaxRejections && ++_rejections[peer] > 0;
 
-    /// <summary>
-    /// Judges a model that is about to be taken over. It is far away by nature, and its norm may have grown with its steps.
-    /// </summary>
+    /// <summary>Judges the model of a state transfer. It is expected to be far away, so only its norm is checked.</summary>
     public Verdict JudgeStateTransfer(in ModelDistance distance, in Encounter encounter) =>
         CanJudge && IsHuge(distance, encounter) ? Verdict.PeerIsOutlier : Verdict.Accept;
 
     /// <summary>
-    /// Judges a model in the final merge, where nothing brings an outlier back, so one of the two is left out. A worker gives up its own
-    /// model only to more workers, or if it has reason to distrust it.
+    /// Judges a model in the final merge, where an outlier cannot recover, so one of the two models is excluded. A worker
+    /// gives up its own model only to a majority, or if it has reason to distrust it.
     /// </summary>
     public Verdict JudgeFinal(in ModelDistance distance, in Encounter encounter)
     {
@@ -176,7 +184,7 @@ internal sealed class OutlierFilter
         bool isNotBack = (wasRejected || _asOutlier > 0) && IsNoticeable(distance);
         bool isOneOutlier = !isNewNormal && !encounter.IsAgreed && (IsFar(distance) || isNotBack);
 
-        // The norms tell which model has moved. If they do not, this worker's last steps and exchanges do.
+        // The norms show which model has diverged. If they are inconclusive, use this worker's recent jumps and verdicts.
         bool wasUnwell = (encounter.HasJumped || _asOutlier > 0) && !wasRejected && !IsLessNormal(distance.PeerSize, distance.OwnSize);
         bool distrustsOwn = encounter.Majority == 0 && (wasUnwell || IsLessNormal(distance.OwnSize, distance.PeerSize));
         return IsHuge(distance, encounter) ? Verdict.PeerIsOutlier
@@ -186,12 +194,15 @@ internal sealed class OutlierFilter
     }
 
     /// <summary>
-    /// Returns true if a peer's second moments are many times as large as this worker's. Adam hides a gradient that is much too large in
-    /// them, and would take tiny steps for thousands more. The peer still averages with this worker's, so they shrink.
+    /// Returns true if a peer's second moments are many times this worker's. Adam absorbs a huge gradient in them, and then
+    /// takes tiny steps for thousands of iterations. The peer still averages with this worker's moments, so its own shrink.
     /// </summary>
     public bool RejectsOptimizerState(in ModelDistance moments) => RejectsNorm(moments.PeerSize, moments.OwnSize);
 
-    /// <summary>Returns true if a peer's squared norm is that of many times an expected norm; otherwise, false.</summary>
+    /// <summary>
+    /// Returns true if a peer's norm is more than <see cref="ManyTimesNorm"/> times the expected one. Both arguments are
+    /// squared.
+    /// </summary>
     public bool RejectsNorm(double size, double expected) => _isOn && !(size <= ManyTimesNorm * ManyTimesNorm * expected);
 
     /// <summary>Returns how many times larger than usual a distance is.</summary>
@@ -208,7 +219,10 @@ internal sealed class OutlierFilter
     private bool IsLessNormal(double size, double other) =>
         Math.Abs(Math.Log(size / _normalSize)) > Math.Abs(Math.Log(other / _normalSize)) + Math.Log(2);
 
-    /// <summary>Whether the peer's norm is many times this worker's. It may have grown with its steps, but a clock proves little.</summary>
+    /// <summary>
+    /// Whether the peer's norm is many times this worker's. The limit grows with the peer's clock, but with a cap, because
+    /// the clock is untrusted.
+    /// </summary>
     private bool IsHuge(in ModelDistance distance, in Encounter encounter)
     {
         const double maxGrowth = 100;
@@ -219,18 +233,21 @@ internal sealed class OutlierFilter
     private bool IsOwnHuge(in ModelDistance distance) =>
         distance.OwnSize > ManyTimesNorm * ManyTimesNorm * Math.Max(distance.PeerSize, _normalSize);
 
-    /// <summary>Each step without the other may add about a usual distance on either side. That does not excuse a huge norm.</summary>
+    /// <summary>
+    /// Whether a distance is abnormal. Each step trained apart excuses one usual distance on each side, unless the norm is
+    /// huge.
+    /// </summary>
     private bool IsUnusual(in ModelDistance distance, in Encounter encounter) =>
         IsBeyond(distance.Squared, ManyTimesUsual) && (IsBeyond(distance.Squared, 2 * encounter.StepsApart) || IsHuge(distance, encounter));
 
-    /// <summary>Whether a distance is more than so many times the usual one, and than rounding explains.</summary>
+    /// <summary>Whether a distance exceeds <paramref name="times"/> the median distance, and cannot be explained by rounding.</summary>
     private bool IsBeyond(double squared, double times)
     {
         double explained = squared / (times * times);
         if (!CanJudge || explained <= _rounding * _normalSize)
             return false;
 
-        // Compares with the median without sorting, because each exchange does it.
+        // Compare with the median by counting instead of sorting, because this runs in every exchange.
         int larger = 0;
         foreach (double known in History)
             larger += known >= explained ? 1 : 0;
@@ -246,7 +263,7 @@ internal sealed class OutlierFilter
 
     private void Remember(double squared)
     {
-        // Models that are equal but for rounding errors do not tell how far apart models usually are.
+        // Ignore distances at the level of rounding errors, which are not representative.
         if (squared > Negligible * _normalSize && double.IsFinite(squared))
             _history[_count++ % _history.Length] = squared;
     }

@@ -6,7 +6,7 @@ namespace Dpwa.Policies;
 /// <summary>The facts about a model that tell whether it is stale.</summary>
 /// <param name="Version">Its version.</param>
 /// <param name="Ledger">The work that it contains.</param>
-/// <param name="Grace">The steps by which it may lag because it has just been copied: a copy is old when it arrives.</param>
+/// <param name="Grace">The extra lag, in steps, that is allowed because the model was just copied and aged during the transfer.</param>
 internal readonly record struct ModelHistory(ModelVersion Version, Ledger Ledger, double Grace = 0);
 
 /// <summary>The facts about a cluster that tell which lag is usual.</summary>
@@ -15,15 +15,16 @@ internal readonly record struct ModelHistory(ModelVersion Version, Ledger Ledger
 internal readonly record struct ClusterPace(int Workers, TimeSpan Step);
 
 /// <summary>
-/// Decides whether weights are stale. A worker with stale weights takes over its peer's model instead of averaging with it, and has no
-/// weight in the final mean, so sleepers and late workers never set a trained model back. Work is discarded only for more work.
+/// Decides whether a model is stale. A worker with a stale model copies its peer's instead of averaging, and is excluded
+/// from the final mean, so that suspended and late workers never set a trained model back. Work is discarded only in favor
+/// of more work.
 /// </summary>
 internal static class Staleness
 {
     /// <summary>The number of steps by which workers may differ at the start of a training.</summary>
     public const double FewSteps = 10;
 
-    /// <summary>The number of steps of each worker by which any model may lag, and how many more for each step between exchanges.</summary>
+    /// <summary>The lag in steps per worker that is always allowed, and the extra lag for each local step between exchanges.</summary>
     private const double Slack = 32, SlackPerLocalStep = 4;
 
     /// <summary>
@@ -32,7 +33,7 @@ internal static class Staleness
     /// </summary>
     private const double ManySteps = 100;
 
-    /// <summary>A pause that any process has on a busy machine. With very short steps, it is much more than the slack.</summary>
+    /// <summary>A pause that any process can have on a busy machine. With very short steps, it replaces the slack.</summary>
     private static readonly TimeSpan Jitter = TimeSpan.FromMilliseconds(500);
 
     /// <summary>Returns the action for this worker in a swap or a pull. A push-sum gives an old model less weight by itself.</summary>
@@ -51,10 +52,10 @@ internal static class Staleness
             : DecideByLag(own, peer, pace, options);
     }
 
-    /// <summary>Returns the action for the collector. Workers that have all trained alone merge what each has learned.</summary>
+    /// <summary>Returns the action in the final merge. Workers that have all trained in isolation are averaged.</summary>
     public static ExchangeAction DecideInMerge(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options)
     {
-        // A push-sum has no lineages, because the sender would not know of them.
+        // Push-sum has no lineages, because the sender never learns the receiver's.
         bool areAlike = (own.Version.Lineage == 0) == (peer.Version.Lineage == 0) && !NeedSameStart(own.Version, peer.Version, options);
         return options.Bootstrap == BootstrapSource.None ? ExchangeAction.Average
             : areAlike || options.Exchange == ExchangeKind.PushSum ? DecideByLag(own, peer, pace, options)
@@ -78,7 +79,8 @@ internal static class Staleness
         options.Bootstrap == BootstrapSource.First && own.InitialWeights.DifferFrom(peer.InitialWeights);
 
     /// <summary>
-    /// Lineages merge while a copy is under way, so a new copy is recognized by its work, most of which the other model has.
+    /// Recognizes a fresh copy by its work, most of which the other model contains. Its lineage may have changed during the
+    /// transfer.
     /// </summary>
     private static bool IsCopyOfAncestor(in ModelHistory model, Ledger other) =>
         model.Grace > 0 && 2 * model.Ledger.WorkMissingIn(other) < model.Ledger.Work;
@@ -89,8 +91,9 @@ internal static class Staleness
         : ExchangeAction.Average;
 
     /// <summary>
-    /// A model is 1/N of the cluster's mean, and should have earned half of that. So it is stale if
-    /// <c>lag &gt; slack + 2N × the work that only it has</c>. Stragglers and briefly separated groups therefore average.
+    /// Returns true if <c>lag &gt; slack + 2N × the work that only this model contains</c>. A model has weight 1/N in the
+    /// mean, so it is stale if its unique work is less than half of that share of the lag. Stragglers and briefly
+    /// partitioned groups pass this test.
     /// </summary>
     private static bool IsStale(in ModelHistory model, Ledger other, ClusterPace pace, DpwaOptions options)
     {
@@ -98,7 +101,7 @@ internal static class Staleness
         if (lag <= 0 || model.Ledger.IsFull)
             return false;
 
-        // Near the end of the plan, the steps that remain could not make up for an old copy.
+        // Near the end of the plan, too few steps remain to make up for an old copy, so the grace is limited.
         double remaining = other.Coverage > 0 ? other.Work * (1 / other.Coverage - 1) : double.PositiveInfinity;
         return lag - Math.Min(model.Grace, remaining) > 2.0 * CountedOf(pace.Workers) * model.Ledger.WorkMissingIn(other);
     }
@@ -113,7 +116,10 @@ internal static class Staleness
         return order < 0 ? ExchangeAction.Adopt : order > 0 ? ExchangeAction.Donate : ExchangeAction.Average;
     }
 
-    /// <summary>Until the weights of the first worker have arrived, any order will do on which all agree.</summary>
+    /// <summary>
+    /// Picks the initial weights. Those of the first worker win, and until they arrive, any order that all workers agree on
+    /// will do.
+    /// </summary>
     private static ExchangeAction DecideAtStart(in ModelVersion own, in ModelVersion peer, DpwaOptions options) =>
         !NeedSameStart(own, peer, options) ? ExchangeAction.Average
         : (own.IsFromFirst, own.InitialWeights.AtFirstStep).CompareTo((peer.IsFromFirst, peer.InitialWeights.AtFirstStep)) > 0

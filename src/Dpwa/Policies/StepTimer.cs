@@ -8,10 +8,10 @@ internal sealed class StepTimer
     /// <summary>The mean duration of the last steps; zero before the second.</summary>
     public TimeSpan Step { get; private set; }
 
-    /// <summary>The time that a trainer may lose in each step: 5 %.</summary>
+    /// <summary>The overhead that is acceptable in each step: 5 % of its duration.</summary>
     public TimeSpan Budget => 0.05 * Step;
 
-    /// <summary>Notes the start of a step. Returns the duration of the one before; null for the first.</summary>
+    /// <summary>Records the start of a step. Returns the duration of the one before; null for the first.</summary>
     public TimeSpan? Stepped(TimeSpan now)
     {
         TimeSpan? duration = now - _last;

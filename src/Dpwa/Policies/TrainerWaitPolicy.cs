@@ -1,12 +1,14 @@
 namespace Dpwa.Policies;
 
 /// <summary>
-/// Decides when the trainer waits for the network. With non-IID data, the next gradient should see the result of the next exchange, so
-/// the trainer waits for it if that takes at most 5 % of a step. Only the original's pull always waits.
+/// Decides when the training thread waits for the network. With non-IID data, the next gradient should see the result of the next exchange, so
+/// the training thread waits for it if that takes at most 5 % of a step. Only the original's pull always waits.
 /// </summary>
 internal sealed class TrainerWaitPolicy(DpwaOptions options, StepTimer steps)
 {
-    /// <summary>The maximum number of exchanges in a step. The second one brings eight workers level with an all-reduce.</summary>
+    /// <summary>
+    /// The maximum number of exchanges to wait for in a step. With two, eight workers match the result of an all-reduce.
+    /// </summary>
     private const int MaxExchanges = 2;
 
     private static readonly TimeSpan MinWait = TimeSpan.FromMilliseconds(1);
@@ -16,10 +18,10 @@ internal sealed class TrainerWaitPolicy(DpwaOptions options, StepTimer steps)
     /// <summary>Whether each step waits for its exchange, however long that takes.</summary>
     public bool AlwaysWaits => options.Exchange == ExchangeKind.Pull;
 
-    /// <summary>Notes the duration of an exchange that this worker has begun.</summary>
+    /// <summary>Records the duration of an exchange that this worker has begun.</summary>
     public void Exchanged(TimeSpan duration) => _exchange = StepTimer.Smooth(_exchange, duration);
 
-    /// <summary>Returns how long the trainer waits for one more exchange; null if it does not.</summary>
+    /// <summary>Returns how long the training thread waits for one more exchange; null if it does not.</summary>
     /// <param name="isNonIid">Whether the data are non-IID.</param>
     /// <param name="exchanges">The number of exchanges for which it has waited in this step.</param>
     /// <param name="waited">The time that they have taken.</param>

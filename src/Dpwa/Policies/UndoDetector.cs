@@ -3,14 +3,18 @@ using System.Numerics.Tensors;
 namespace Dpwa.Policies;
 
 /// <summary>
-/// Detects a training loop that undoes the averaging, as an optimizer does that writes its own copy of the weights into the model. Each
-/// step then cancels the last correction, and the corrections grow far beyond the first steps. Non-IID data explain only the former.
+/// Detects a training loop that undoes the averaging, such as an optimizer that overwrites the model with its own copy of
+/// the weights. Each step then cancels the last correction, and the corrections grow far larger than the first steps.
+/// Non-IID data can cause the cancellation, but not the growth.
 /// </summary>
 internal sealed class UndoDetector
 {
     private const int FirstSteps = 10, MinRepeats = 20;
 
-    /// <summary>The squares of the part of a correction that survives the next step, and of its size relative to the first steps.</summary>
+    /// <summary>
+    /// Squared thresholds: the fraction of a correction that survives the next step, and its size relative to the first
+    /// steps.
+    /// </summary>
     private const double MaxSurviving = 0.1 * 0.1, MinGrowth = 3 * 3;
 
     private double _firstSteps;
@@ -19,7 +23,7 @@ internal sealed class UndoDetector
     /// <summary>Whether the steps have undone the averaging. It stays true.</summary>
     public bool IsUndone => _repeats >= MinRepeats;
 
-    /// <summary>Notes samples of a step and of the correction before it.</summary>
+    /// <summary>Records samples of a step and of the correction before it.</summary>
     public void Stepped(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
     {
         double corrected = TensorPrimitives.SumOfSquares(correction);

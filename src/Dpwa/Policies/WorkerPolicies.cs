@@ -17,7 +17,9 @@ internal sealed class WorkerPolicies
     private readonly bool _mayShareOptimizerState;
     private readonly long _optimizerBytes;
 
-    /// <summary>The share of the trainer's window, or of its whole model, that exchanges have covered since the step began.</summary>
+    /// <summary>
+    /// The share of the training thread's window, or of its whole model, that exchanges have covered since the step began.
+    /// </summary>
     private double _coveredInStep;
     private int _workers = 2;
 
@@ -26,7 +28,7 @@ internal sealed class WorkerPolicies
 
     public WorkerPolicies(DpwaOptions options, ParameterLayout layout)
     {
-        // The original's pull and push-sum stay as they are published.
+        // Pull and push-sum follow their papers, so most policies apply only to swaps.
         bool isSwap = options.Exchange == ExchangeKind.Swap;
         Options = options;
         Outliers = new(options, layout);
@@ -83,7 +85,7 @@ internal sealed class WorkerPolicies
     /// <summary>The number of exchanges that overlap on this worker's link.</summary>
     private int Sharers => Rate.HasSmallFragments ? Math.Min(FragmentSizer.Overlapping, _workers - 1) : 1;
 
-    /// <summary>Whether the trainer publishes the optimizer's state. It helps only with non-IID data, and is never divided.</summary>
+    /// <summary>Whether the optimizer state is published. It helps only with non-IID data, and is never sent in fragments.</summary>
     private bool SharesOptimizerState =>
         _mayShareOptimizerState && NonIid.IsSuspected && Rate.Limit == FragmentLimit.None && Copies.HasTimeForOptimizerState;
 
@@ -114,8 +116,8 @@ internal sealed class WorkerPolicies
     }
 
     /// <summary>
-    /// Whether further exchanges should keep the link busy: they are fragments, and this step's have not yet covered all that the trainer
-    /// has published.
+    /// Whether to start more exchanges in this step, because its fragments have not yet covered everything that was
+    /// published.
     /// </summary>
     public bool FillsLink
     {
@@ -148,7 +150,7 @@ internal sealed class WorkerPolicies
         }
     }
 
-    /// <summary>The age from which an exchange no longer keeps this worker from others; null for none.</summary>
+    /// <summary>The time after which a running exchange no longer blocks new ones, or null if it always does.</summary>
     public TimeSpan? Overdue
     {
         get
@@ -158,7 +160,7 @@ internal sealed class WorkerPolicies
         }
     }
 
-    /// <summary>The level of the window that the trainer copies in a step, and whether it copies the optimizer's state.</summary>
+    /// <summary>The level of the window that the training thread copies in a step, and whether it copies the optimizer state.</summary>
     public (ushort Level, bool WithOptimizerState) NextCopy
     {
         get
@@ -180,8 +182,8 @@ internal sealed class WorkerPolicies
     }
 
     /// <summary>
-    /// Returns the level of the window that a device with buffers of a size reads in this step. Returns null if the trainer copies
-    /// instead, as it does for the optimizer's state, and when it waits for exchanges.
+    /// Returns the window level for asynchronous staging with buffers of <paramref name="capacity"/> bytes. Returns null if
+    /// the training thread must copy instead, because it shares optimizer state or waits for exchanges.
     /// </summary>
     public ushort? NextBackgroundLevel(long capacity)
     {
@@ -204,7 +206,7 @@ internal sealed class WorkerPolicies
         }
     }
 
-    /// <summary>Notes the start of a step.</summary>
+    /// <summary>Records the start of a step.</summary>
     public void StepBegan(TimeSpan now)
     {
         lock (_lock)
@@ -215,7 +217,7 @@ internal sealed class WorkerPolicies
         }
     }
 
-    /// <summary>Notes samples of a step that has changed the model, and of the correction that gossip had applied before it.</summary>
+    /// <summary>Records samples of a step that has changed the model, and of the correction that gossip had applied before it.</summary>
     public void Learned(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
     {
         lock (_lock)
@@ -228,28 +230,28 @@ internal sealed class WorkerPolicies
         }
     }
 
-    /// <summary>Notes that the program has loaded weights.</summary>
+    /// <summary>Records that the program has loaded weights.</summary>
     public void Loaded(long round)
     {
         lock (_lock)
             Isolation.Loaded(round);
     }
 
-    /// <summary>Notes how long the trainer has copied.</summary>
+    /// <summary>Records how long the training thread took to copy.</summary>
     public void Copied(long bytes, TimeSpan duration)
     {
         lock (_lock)
             Copies.Measured(bytes, duration);
     }
 
-    /// <summary>Notes how long another thread has needed for a window that a device has read.</summary>
+    /// <summary>Records how long another thread has needed for a window that a device has read.</summary>
     public void PublishedInBackground(long bytes, TimeSpan duration)
     {
         lock (_lock)
             Copies.MeasuredInBackground(bytes, duration);
     }
 
-    /// <summary>Returns how long the trainer waits for one more exchange; null if it does not.</summary>
+    /// <summary>Returns how long the training thread waits for one more exchange; null if it does not.</summary>
     public TimeSpan? NextWait(int exchanges, TimeSpan waited)
     {
         lock (_lock)
@@ -270,7 +272,7 @@ internal sealed class WorkerPolicies
             return Batches.Next(usual, NonIid.PeerSeesBias ? peerStep : null);
     }
 
-    /// <summary>Adds this worker's wishes for a link to an offer.</summary>
+    /// <summary>Adds this worker's preferences for a link, such as the codec and the byte budget, to an offer.</summary>
     public MessageHeader Wishes(in MessageHeader offer, in LinkSpeed speed, TimeSpan roundTrip, TimeSpan? peerStep, long round)
     {
         lock (_lock)
@@ -294,7 +296,7 @@ internal sealed class WorkerPolicies
             return Rate.Limit == FragmentLimit.Link ? Ages.Summary() : [];
     }
 
-    /// <summary>Returns the answer to a peer's offer, and the plan that it states.</summary>
+    /// <summary>Returns the response to a peer's offer, and the plan in that response.</summary>
     public (MessageHeader Answer, ExchangePlan Plan) Accept(
         in MessageHeader offer, ReadOnlySpan<byte> theirAges, in MessageHeader wishes, ExchangeAction action, bool isInMemory)
     {
@@ -305,7 +307,7 @@ internal sealed class WorkerPolicies
         }
     }
 
-    /// <summary>Returns the plan that a peer's answer states; null if it goes beyond this worker's offer.</summary>
+    /// <summary>Returns the plan in a peer's response, or null if it is incompatible with this worker's offer.</summary>
     public ExchangePlan? PlanOf(in MessageHeader offer, in MessageHeader answer, ExchangeAction action, bool isInMemory)
     {
         lock (_lock)
@@ -315,14 +317,14 @@ internal sealed class WorkerPolicies
     /// <inheritdoc cref="ExchangePlanner.BytesOf"/>
     public long BytesOf(in ExchangePlan plan) => _planner.BytesOf(plan.Range, plan.IsQuantized);
 
-    /// <summary>Notes the duration of an exchange that this worker has begun.</summary>
+    /// <summary>Records the duration of an exchange that this worker has begun.</summary>
     public void Exchanged(TimeSpan duration)
     {
         lock (_lock)
             Wait.Exchanged(duration);
     }
 
-    /// <summary>Notes the duration of a transfer, and returns the new speed of its link.</summary>
+    /// <summary>Records the duration of a transfer, and returns the new speed of its link.</summary>
     public LinkSpeed Measured(LinkSpeed speed, long bytes, TimeSpan duration, TimeSpan roundTrips, bool isQuantized)
     {
         lock (_lock)
@@ -332,21 +334,21 @@ internal sealed class WorkerPolicies
         }
     }
 
-    /// <summary>Notes that a range must cross again, because it is too far away for a difference, or may be an outlier.</summary>
+    /// <summary>Schedules a range to be exchanged again, because it was too far away to quantize or may be an outlier.</summary>
     public void Repeat(ModelRange range)
     {
         lock (_lock)
             Ages.Repeat(range);
     }
 
-    /// <summary>Notes an outlier on either side of an exchange.</summary>
+    /// <summary>Records an outlier on either side of an exchange.</summary>
     public void Disturbed()
     {
         lock (_lock)
             NoteDisturbance();
     }
 
-    /// <summary>Notes an exchange that has been applied.</summary>
+    /// <summary>Records an exchange that has been applied.</summary>
     /// <param name="plan">Its plan.</param>
     /// <param name="theirs">The peer's message.</param>
     /// <param name="peerStep">The duration of the peer's steps, if it is known.</param>

@@ -1,10 +1,12 @@
 namespace Dpwa.Progress;
 
 /// <summary>
-/// The work that a model contains: the samples of the plan, as a cursor in each lane, and the steps of each worker. It travels with the
-/// weights. A step advances it, an average takes the element-wise maximum, and a state transfer or a checkpoint replaces it, so work that
-/// is lost is done again.
+/// Records the work that a model contains: the samples of the plan, as one cursor per lane, and the steps of each worker.
 /// </summary>
+/// <remarks>
+/// The ledger is sent and saved with the weights. A step advances it, an average takes the element-wise maximum, and a
+/// state transfer or a checkpoint replaces it. Work that is lost is therefore done again.
+/// </remarks>
 internal sealed class Ledger
 {
     /// <summary>The number of step counters. In a larger cluster, workers share them, and <see cref="Work"/> is an estimate.</summary>
@@ -18,10 +20,10 @@ internal sealed class Ledger
 
     public TrainingPlan Plan { get; private set; }
 
-    /// <summary>The rank that has founded the plan.</summary>
+    /// <summary>The rank of the worker that created the plan.</summary>
     public int Founder { get; private set; }
 
-    /// <summary>The number of samples of each lane that the model contains. They are always the first ones.</summary>
+    /// <summary>The number of samples of each lane that the model contains. They always form a prefix of the lane.</summary>
     public Span<long> Cursors => _cursors;
 
     public Span<uint> Steps => _steps;
@@ -53,7 +55,7 @@ internal sealed class Ledger
         .DefaultIfEmpty(Plan.Total)
         .Min();
 
-    /// <summary>Begins a plan, of which the model contains nothing.</summary>
+    /// <summary>Starts a plan with no samples read.</summary>
     public void Begin(in TrainingPlan plan, int founder)
     {
         (Plan, Founder) = (plan, founder);
@@ -104,7 +106,10 @@ internal sealed class Ledger
         return work;
     }
 
-    /// <summary>A full ledger wins, then one with clearly more samples, then the lower founder. The rest only breaks ties.</summary>
+    /// <summary>
+    /// The order of competing plans: a full ledger wins, then one with clearly more samples, then the lower founder rank.
+    /// The rest breaks ties.
+    /// </summary>
     private (bool, long, int, long, int, int, long) Precedence =>
         (IsFull, Lead, -Founder, Plan.Seed, Plan.WorldSize, Plan.Batch, Plan.Chunk);
 

@@ -1,6 +1,8 @@
 namespace Dpwa.Progress;
 
-/// <summary>The training that one worker's program asks for. The worker founds a plan from it, unless its model has one already.</summary>
+/// <summary>
+/// The training loop that a worker's program requests. The worker creates a plan from it, unless its model already has one.
+/// </summary>
 /// <param name="Data">How the workers get their data.</param>
 /// <param name="Unit">The unit of <paramref name="Length"/>.</param>
 /// <param name="Length">The number of epochs, or of steps per worker.</param>
@@ -8,10 +10,12 @@ namespace Dpwa.Progress;
 /// <param name="Batch">The number of samples in one step of this worker, including gradient accumulation.</param>
 internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length, int Samples, int Batch)
 {
-    /// <summary>The minimum number of steps in a chunk. Peers must see that a chunk has been begun before it is finished.</summary>
+    /// <summary>
+    /// The minimum number of steps in a chunk, so that peers learn that a chunk has been started before it is finished.
+    /// </summary>
     private const int MinChunkSteps = 8;
 
-    /// <summary>The seed of the order of the samples. The founder's applies.</summary>
+    /// <summary>The seed of the sample order. The seed of the worker that creates the plan applies to all.</summary>
     public long Seed { get; init; }
 
     /// <summary>The number of steps for which batches are drawn ahead, as by a loader that prefetches.</summary>
@@ -26,7 +30,7 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     public long SamplesOfAllEpochs => (long)Math.Min(Math.Ceiling(Length * Samples), TrainingPlan.WholeShare);
 
     /// <summary>
-    /// Gives a ledger a plan with these terms. Work that the model already contains stays counted where that is possible.
+    /// Creates a plan with these terms in a ledger. Work that the model already contains is carried over where possible.
     /// </summary>
     /// <param name="ledger">The ledger, without a plan or with one of other terms.</param>
     /// <param name="rank">The founder's rank.</param>

@@ -11,7 +11,7 @@ internal sealed class RemainingTime
     /// <summary>The estimate; null before there is one. May be read on any thread.</summary>
     public TimeSpan? Value => _ticks is >= 0 and var ticks ? new(ticks) : null;
 
-    /// <summary>Notes the progress, from 0 to 1.</summary>
+    /// <summary>Records the progress, from 0 to 1.</summary>
     public void Reached(double progress, TimeSpan now)
     {
         if (_newer is not { } newer || progress < newer.Progress)

@@ -37,7 +37,9 @@ internal readonly record struct RunTerms(DataKind Data, LengthUnit Unit, int Sam
     /// <summary>Returns true if both workers have a plan, and their terms differ; otherwise, false.</summary>
     public bool ConflictWith(in RunTerms other) => Data != DataKind.None && other.Data != DataKind.None && this != other;
 
-    /// <summary>Returns the first term in which a peer differs, to complete a sentence that starts with its name.</summary>
+    /// <summary>
+    /// Describes the first setting in which a peer differs, as the rest of a sentence that starts with the peer's name.
+    /// </summary>
     public string DifferenceOf(in RunTerms peer) =>
         Data != peer.Data ? $"{peer.DataInWords}, but this worker {DataInWords}"
         : Samples != peer.Samples ? Invariant($"has a data set of {peer.Samples:N0} samples, but this worker one of {Samples:N0}")

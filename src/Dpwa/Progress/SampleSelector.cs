@@ -3,7 +3,7 @@ using System.Runtime.InteropServices;
 
 namespace Dpwa.Progress;
 
-/// <summary>Consecutive samples, numbered through all epochs: of the common data set, or of this worker's own.</summary>
+/// <summary>A range of positions, counted through all epochs, in the common data set or in this worker's own.</summary>
 internal readonly record struct SampleRange(long First, int Count);
 
 /// <summary>The samples of one batch.</summary>
@@ -14,7 +14,7 @@ internal sealed record DrawnBatch(TrainingPlan Plan, List<SampleRange> Samples, 
 {
     public int Count => Samples.Sum(range => range.Count);
 
-    /// <summary>Counts the samples in a ledger, unless that has another plan by now.</summary>
+    /// <summary>Adds the samples to a ledger, unless the ledger has switched to another plan.</summary>
     public void AddTo(Ledger ledger)
     {
         if (ledger.Plan == Plan)
@@ -23,16 +23,17 @@ internal sealed record DrawnBatch(TrainingPlan Plan, List<SampleRange> Samples, 
 }
 
 /// <summary>
-/// Decides which samples a worker reads next. It reads the oldest chunk of its own lanes, and helps with those of slow, late and dead
-/// workers. It never waits and needs no communication, because it only looks at the ledger of the worker's own model.
+/// Decides which samples a worker reads next: the oldest chunk of its own lanes, or a chunk that a slow, late or failed
+/// worker has left (work stealing). It never blocks and needs no communication, because it reads only the local ledger.
 /// </summary>
 /// <param name="request">The training that the program has asked for.</param>
-/// <param name="rank">The worker's rank; −1 if it has none, so that it helps everywhere.</param>
-/// <param name="id">The worker's id, which determines its private order.</param>
+/// <param name="rank">The worker's rank, or −1 if it has none and so owns no lanes.</param>
+/// <param name="id">The worker's ID, which determines its private order.</param>
 internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
 {
     /// <summary>
-    /// The number of rounds by which a foreign chunk counts as younger, and a begun one. A round is a chunk in each lane.
+    /// The priority penalty, in rounds, for a chunk of another rank, and again for a chunk that has been started. A round
+    /// is one chunk in each lane.
     /// </summary>
     private const int Deferral = 2;
 
@@ -71,7 +72,7 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         return count;
     }
 
-    /// <summary>Draws from this worker's own data, which nobody else can read. Returns the number of samples that are missing.</summary>
+    /// <summary>Draws from this worker's own data set. Returns the number of samples that are still missing.</summary>
     private int DrawOwn(Ledger ledger, DrawnBatch batch, int count)
     {
         if (rank >= ledger.Plan.WorldSize || ledger.Cursors[rank] == TrainingPlan.WholeShare)
@@ -84,7 +85,10 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         return count - taken;
     }
 
-    /// <summary>Returns the lane to read; −1 if all are used up. A chunk is left when it ends, or when a peer is ahead in it.</summary>
+    /// <summary>
+    /// Returns the lane to read, or −1 if all are exhausted. The worker stays in a chunk until it ends or a peer advances
+    /// in it.
+    /// </summary>
     private int NextLane(Ledger ledger, bool isAlone)
     {
         TrainingPlan plan = ledger.Plan;
@@ -106,7 +110,7 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         return chosen;
     }
 
-    /// <summary>Returns samples that have been read before. Each worker begins at another one.</summary>
+    /// <summary>Returns samples to repeat. Each worker starts at a different position.</summary>
     private SampleRange Repeat(in TrainingPlan plan, int count)
     {
         long all = Math.Max(1, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : plan.Total);
@@ -115,7 +119,7 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         return new(first, count);
     }
 
-    /// <summary>Returns a number in [0, 1) that differs between workers, so that helpers rarely choose the same chunk.</summary>
+    /// <summary>Returns a number in [0, 1) that differs between workers, so that they rarely steal the same chunk.</summary>
     private double Lot(int lane) =>
         (XxHash3.HashToUInt64(MemoryMarshal.AsBytes(new ReadOnlySpan<int>(in lane)), (long)id) >> 11) / (double)(1UL << 53);
 }

@@ -1,12 +1,13 @@
 namespace Dpwa.Progress;
 
 /// <summary>
-/// The position of the learning-rate schedule, from 0 to 1. The ledger jumps at each exchange, so between exchanges the position advances
-/// at the peers' usual rate. It never falls, and is never far ahead of the ledger.
+/// The position of the learning-rate schedule, from 0 to 1: a smoothed version of the ledger's coverage, which jumps at
+/// each exchange. Between exchanges, it advances at the peers' usual rate. It never decreases, and never runs far ahead of
+/// the ledger.
 /// </summary>
 internal sealed class SchedulePosition
 {
-    /// <summary>The number of usual gains by which the position may be ahead of the ledger.</summary>
+    /// <summary>The maximum lead over the ledger, in multiples of the usual gain from one exchange.</summary>
     private const int MaxLead = 2;
 
     /// <summary>The last gains from exchanges, each with the number of steps since the one before.</summary>
@@ -16,10 +17,10 @@ internal sealed class SchedulePosition
 
     public double Value { get; private set; }
 
-    /// <summary>Moves the position without a guess, as after a checkpoint has been loaded.</summary>
+    /// <summary>Advances the position without extrapolating, as after loading a checkpoint.</summary>
     public void Reach(double coverage) => (_coverage, Value) = (coverage, Math.Max(Value, coverage));
 
-    /// <summary>Notes a step.</summary>
+    /// <summary>Records a step.</summary>
     /// <param name="coverage">The part of the plan that the model contains now.</param>
     /// <param name="own">The part that this worker's step has added.</param>
     public void Stepped(double coverage, double own)
@@ -29,7 +30,7 @@ internal sealed class SchedulePosition
         if (coverage - _coverage - own is > rounding and var gain)
             Remember(gain);
 
-        // Only the ledger completes the schedule, so the last steps are not taken at a rate of 0.
+        // Never extrapolate to 1, or the last steps would run with a learning rate of 0.
         double limit = coverage + Math.Min(MaxLead * _usualGain, (1 - coverage) / 2);
         Value = Math.Max(Value, Math.Min(Value + own + _gainPerStep, limit));
         Reach(coverage);

@@ -1,18 +1,25 @@
 namespace Dpwa.Progress;
 
 /// <summary>
-/// The samples that a run trains on. They are numbered through all epochs and cut into chunks, which are dealt to the ranks row by row.
-/// Each rank's chunks lie in several <i>lanes</i>, so that helpers can read a share beside its owner. <c>default</c> is no plan.
+/// The samples that a run trains on. They are numbered through all epochs and cut into <i>chunks</i>, which are assigned to
+/// the ranks round-robin. Each rank's chunks are spread over several <i>lanes</i>, so that other workers can read some of
+/// them while the owner reads others. <c>default</c> means no plan.
 /// </summary>
 /// <param name="Terms">The terms of the run.</param>
 /// <param name="Total">The number of samples of all epochs. With own data, <see cref="WholeShare"/> for each rank.</param>
-/// <param name="WorldSize">The founder's world size. A checkpoint keeps the plan, so any number of workers can resume.</param>
+/// <param name="WorldSize">
+/// The world size of the <i>founder</i>, the worker that created the plan. Checkpoints keep it, so a run can resume with
+/// any world size.
+/// </param>
 /// <param name="Batch">The number of samples in a step of the founder.</param>
 /// <param name="Chunk">The number of samples in a chunk, a multiple of <paramref name="Batch"/>.</param>
 /// <param name="Seed">The founder's seed of the order of the samples.</param>
 internal readonly record struct TrainingPlan(RunTerms Terms, long Total, int WorldSize, int Batch, long Chunk, long Seed)
 {
-    /// <summary>With own data, a rank has one lane of this length, which stands for its data whatever their size.</summary>
+    /// <summary>
+    /// The lane length for per-worker data sets. Each rank has one lane, whose cursor is the fraction of its data in fixed
+    /// point.
+    /// </summary>
     public const long WholeShare = 1L << 40;
 
     public const int MaxWorldSize = 4096;

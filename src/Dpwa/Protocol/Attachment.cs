@@ -4,8 +4,8 @@ using static System.Buffers.Binary.BinaryPrimitives;
 namespace Dpwa.Protocol;
 
 /// <summary>
-/// The few bytes that follow a header at once, with their checksum: the ledger of a model, or the record of a heartbeat. Unlike a body,
-/// they need no consent of the receiver, so they cost no round trip.
+/// A small, checksummed block that directly follows a header: the ledger of a model, or the record of a heartbeat. Unlike a
+/// body, it is sent without waiting for the receiver's consent, so it costs no round trip.
 /// </summary>
 internal static class Attachment
 {
@@ -15,7 +15,9 @@ internal static class Attachment
     /// <summary>The bytes of a message besides the content of its attachment.</summary>
     public const int Overhead = MessageHeader.Size + MessageHeader.TrailerSize;
 
-    /// <summary>Completes a message whose attachment has been written behind the place of its header. Returns its length.</summary>
+    /// <summary>
+    /// Writes the header and the checksum around an attachment that is already in the buffer. Returns the message length.
+    /// </summary>
     public static int Complete(Span<byte> message, in MessageHeader header, int contentLength)
     {
         int length = contentLength == 0 ? 0 : contentLength + MessageHeader.TrailerSize;

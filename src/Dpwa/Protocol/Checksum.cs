@@ -2,7 +2,10 @@ using System.IO.Hashing;
 
 namespace Dpwa.Protocol;
 
-/// <summary>The XXH3-64 hash of a body. A body in a single piece needs no state, which is larger than the models of a simulation.</summary>
+/// <summary>
+/// The XXH3-64 hash of a body. A contiguous body is hashed without a streaming state, which would be larger than a
+/// simulated model.
+/// </summary>
 internal struct Checksum
 {
     private XxHash3? _pieces;

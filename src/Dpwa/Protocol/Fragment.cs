@@ -2,7 +2,7 @@ using Dpwa.Model;
 
 namespace Dpwa.Protocol;
 
-/// <summary>A run of blocks, as a message names it. Both numbers are 0 for all blocks.</summary>
+/// <summary>A range of blocks, as encoded in a message. <c>default</c> means all blocks.</summary>
 /// <param name="First">The index of the first block.</param>
 /// <param name="Count">The number of blocks.</param>
 internal readonly record struct Fragment(uint First, uint Count)

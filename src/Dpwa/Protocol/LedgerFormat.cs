@@ -2,7 +2,7 @@ using Dpwa.Progress;
 
 namespace Dpwa.Protocol;
 
-/// <summary>The bytes of a <see cref="Ledger"/>, in a message about a model and in a checkpoint.</summary>
+/// <summary>Encodes and decodes a <see cref="Ledger"/>, for messages and checkpoints.</summary>
 internal static class LedgerFormat
 {
     public static int MaxBytes(Ledger ledger) => 128 + 5 * Ledger.Counters + 8 * ledger.Cursors.Length;

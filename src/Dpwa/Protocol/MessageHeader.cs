@@ -63,7 +63,7 @@ internal readonly record struct MessageHeader
     /// <summary>Whether the sender has rejected the receiver's last model as an outlier.</summary>
     public bool Rejects { get => (_bits & RejectsBit) != 0; init => _bits = BitsWith(RejectsBit, value); }
 
-    /// <summary>In an offer or a fetch, whether the optimizer's state may cross too. In the answer, whether it does.</summary>
+    /// <summary>In an offer or a fetch, whether the optimizer state may be sent too. In the response, whether it is.</summary>
     public bool WithOptimizerState { get => (_bits & OptimizerStateBit) != 0; init => _bits = BitsWith(OptimizerStateBit, value); }
 
     /// <summary>Whether the sender has just loaded weights, and averages only with peers that have loaded as often.</summary>
@@ -78,7 +78,7 @@ internal readonly record struct MessageHeader
     /// <summary>The size of the <see cref="Attachment"/> that follows, with its checksum; 0 for none.</summary>
     public ushort AttachmentLength { get; init; }
 
-    /// <summary>The <see cref="IdOf">id</see> of the cluster's name; the next two are those of workers.</summary>
+    /// <summary>The <see cref="IdOf">ID</see> of the cluster's name; the next two are those of workers.</summary>
     public ulong Cluster { get; init; }
 
     public ulong Sender { get; init; }
@@ -98,7 +98,7 @@ internal readonly record struct MessageHeader
     /// <summary>The age of the snapshot in microseconds when this message was created.</summary>
     public ulong AgeMicroseconds { get; init; }
 
-    /// <summary>In a status request, the id of the peer whose status the receiver should fetch; 0 for its own.</summary>
+    /// <summary>In a status request, the ID of the peer whose status the receiver should fetch; 0 for its own.</summary>
     public ulong Subject { get => AgeMicroseconds; init => AgeMicroseconds = value; }
 
     /// <summary>The sender's clock when it published the snapshot.</summary>
@@ -131,10 +131,10 @@ internal readonly record struct MessageHeader
     /// <inheritdoc cref="ModelVersion.Lineage"/>
     public ushort Lineage { get; init; }
 
-    /// <summary>The blocks that cross, in a fetch and in the answer to an offer.</summary>
+    /// <summary>The blocks to transfer, in a fetch and in the response to an offer.</summary>
     public Fragment Fragment { get; init; }
 
-    /// <summary>In an offer, the bytes that may cross in each direction; 0 for no limit.</summary>
+    /// <summary>In an offer, the maximum number of bytes in each direction; 0 for no limit.</summary>
     public uint Budget { get; init; }
 
     /// <summary>In an offer, the blocks that the sender has just published. In its answer, those that the fragment is from.</summary>
@@ -152,7 +152,7 @@ internal readonly record struct MessageHeader
     /// <summary>Reserved; 0.</summary>
     public ushort Reserved { get; init; }
 
-    /// <summary>The version of the model that the message brings or belongs to.</summary>
+    /// <summary>The version of the model that the message carries or refers to.</summary>
     internal ModelVersion Version
     {
         get => new()
@@ -170,7 +170,7 @@ internal readonly record struct MessageHeader
         }
     }
 
-    /// <summary>Returns the id of a name: the XXH3-64 hash of its UTF-8 bytes, or 1 if that is 0.</summary>
+    /// <summary>Returns the ID of a name: the XXH3-64 hash of its UTF-8 bytes, or 1 if that is 0.</summary>
     public static ulong IdOf(string name)
     {
         Span<byte> utf8 = stackalloc byte[256];

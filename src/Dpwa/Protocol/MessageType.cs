@@ -33,7 +33,8 @@ internal enum MessageType : byte
     MapRequest = 9,
 
     /// <summary>
-    /// Answers <see cref="MapRequest"/> with the place of the memory, from which the client then reads snapshots.
+    /// Answers <see cref="MapRequest"/>. Both sides then exchange the tickets with which they open each other's shared
+    /// memory.
     /// </summary>
     Map = 10,
 
@@ -43,12 +44,12 @@ internal enum MessageType : byte
     /// </summary>
     Offer = 11,
 
-    /// <summary>
-    /// Accepts an <see cref="Offer"/>. In a swap, the parameters of the sender follow, and cross those of the other side.
-    /// </summary>
+    /// <summary>Accepts an <see cref="Offer"/>. In a swap, both sides then send their parameters at the same time.</summary>
     Accepted = 12,
 
-    /// <summary>Brings the sender's record. It is no call: it may be sent whenever the sender has none under way.</summary>
+    /// <summary>
+    /// Carries the sender's record. It is not a request, and may be sent whenever the sender has no call in progress.
+    /// </summary>
     Heartbeat = 13,
 
     /// <summary>
@@ -64,7 +65,10 @@ internal enum MessageType : byte
     /// <summary>Asks which sealed model the receiver holds. No body.</summary>
     SealRequest = 19,
 
-    /// <summary>Answers <see cref="SealRequest"/>. The sequence is the snapshot, and the body has the seal and its members.</summary>
+    /// <summary>
+    /// Answers <see cref="SealRequest"/>. The sequence identifies the snapshot, and the body has the seal and its
+    /// contributors.
+    /// </summary>
     Seal = 20,
 
     /// <summary>Offers the addresses that the sender knows. The sequence is the hash of its list. No body.</summary>
@@ -74,12 +78,12 @@ internal enum MessageType : byte
     Addresses = 22,
 
     /// <summary>
-    /// Requests a free place in the training. The sequence is a random number, the same in each retry. The flags are the number of places
-    /// that the machine still needs. No body.
+    /// Requests a free rank. The sequence is a random number that stays the same in retries. The flags are the number of
+    /// ranks that the machine still needs. No body.
     /// </summary>
     RankRequest = 23,
 
-    /// <summary>Answers <see cref="RankRequest"/>. The flags are the place, from 1; 0 if too few are free. No body.</summary>
+    /// <summary>Assigns a rank to a new worker. The flags are the rank plus 1, or 0 if too few ranks are free. No body.</summary>
     Rank = 24,
 }
 
@@ -104,7 +108,7 @@ internal static class MessageTypes
         type == MessageType.Refusal || type == request + 1;
 }
 
-/// <summary>The reason of a refusal. The values are part of the protocol.</summary>
+/// <summary>The reason for a refusal. The values are part of the protocol.</summary>
 internal enum RefusalReason : byte
 {
     None = 0,

@@ -2,31 +2,37 @@ using System.Runtime.InteropServices;
 
 namespace Dpwa.Protocol;
 
-/// <summary>How firmly a worker holds its <see cref="RunId"/>. The firmer one wins. The values are part of the protocol.</summary>
+/// <summary>
+/// The precedence of a worker's <see cref="RunId"/>. When two workers meet, the higher standing wins. The values are part
+/// of the protocol.
+/// </summary>
 internal enum RunStanding : byte
 {
-    /// <summary>The worker was restarted, and has lost the id. It belongs to the run that it finds, even if that has ended.</summary>
+    /// <summary>The worker was restarted and has lost its run ID. It joins whichever run it finds, even one that has ended.</summary>
     Returning,
 
-    /// <summary>The worker has drawn the id, and has met no peer.</summary>
+    /// <summary>The worker has generated a random ID and has not met a peer yet.</summary>
     Drawn,
 
-    /// <summary>Several workers have agreed on the id.</summary>
+    /// <summary>Several workers have agreed on the ID.</summary>
     Shared,
 
-    /// <summary>The id comes from a checkpoint.</summary>
+    /// <summary>The ID comes from a checkpoint.</summary>
     Restored,
 
     /// <summary>The run has its final model.</summary>
     Sealed,
 }
 
-/// <summary>Tells runs apart that use the same cluster name and addresses, such as the trials of a sweep. Every message has it.</summary>
+/// <summary>
+/// Distinguishes runs that use the same cluster name and addresses, such as the trials of a sweep. Every message carries
+/// it.
+/// </summary>
 /// <param name="Value">A random number, on which the workers agree when they meet; 0 for a tool.</param>
 /// <param name="Number">
 /// The position among the runs of one process, such as the folds of a cross-validation, from 1; 0 if a new process has met no peer.
 /// </param>
-/// <param name="Standing">How firmly the worker holds the id.</param>
+/// <param name="Standing">The precedence of the ID.</param>
 [StructLayout(LayoutKind.Sequential, Pack = 1)]
 internal readonly record struct RunId(uint Value, byte Number, RunStanding Standing)
 {
@@ -36,9 +42,9 @@ internal readonly record struct RunId(uint Value, byte Number, RunStanding Stand
     /// <summary>Returns true if the two workers are in different runs of their programs; otherwise, false.</summary>
     public bool HasOtherNumberThan(in RunId peer) => Number != 0 && peer.Number != 0 && Number != peer.Number;
 
-    /// <summary>Returns this worker's id after it has met a peer; null if the two belong to different runs.</summary>
-    /// <param name="peer">The peer's id.</param>
-    /// <param name="isKnown">Whether the peer's process is in this worker's record. Its id may not have converged yet.</param>
+    /// <summary>Returns this worker's ID after it has met a peer; null if the two belong to different runs.</summary>
+    /// <param name="peer">The peer's ID.</param>
+    /// <param name="isKnown">Whether the peer's process is in this worker's record. Its ID may not have converged yet.</param>
     public RunId? Meet(in RunId peer, bool isKnown)
     {
         if (peer.Value == 0)

@@ -16,7 +16,7 @@ internal ref struct WireWriter(Span<byte> destination)
     /// <summary>Returns the maximum size of a <see cref="Text"/>.</summary>
     public static int MaxBytes(string text) => MaxNumber + Encoding.UTF8.GetByteCount(text);
 
-    /// <summary>Writes a number from 0 as LEB128: seven bits in each byte, the lowest first.</summary>
+    /// <summary>Writes a non-negative integer as LEB128: seven bits per byte, least significant first.</summary>
     public void Number(long value)
     {
         ulong left = (ulong)value;
@@ -33,7 +33,7 @@ internal ref struct WireWriter(Span<byte> destination)
         Length += sizeof(T);
     }
 
-    /// <summary>Writes the length of a text in bytes, and its UTF-8.</summary>
+    /// <summary>Writes the length of a string in bytes, and its UTF-8.</summary>
     public void Text(string text)
     {
         Number(Encoding.UTF8.GetByteCount(text));
@@ -41,7 +41,10 @@ internal ref struct WireWriter(Span<byte> destination)
     }
 }
 
-/// <summary>Reads what <see cref="WireWriter"/> writes, from untrusted bytes. After an invalid field, all further ones are 0.</summary>
+/// <summary>
+/// Reads the fields of a <see cref="WireWriter"/> from untrusted bytes. After an invalid field, all further fields read as
+/// 0.
+/// </summary>
 internal ref struct WireReader(ReadOnlySpan<byte> source)
 {
     private ReadOnlySpan<byte> _left = source;
@@ -75,7 +78,7 @@ internal ref struct WireReader(ReadOnlySpan<byte> source)
     public unsafe T Fixed<T>()
         where T : unmanaged => Take(sizeof(T)) is { IsEmpty: false } bytes ? MemoryMarshal.Read<T>(bytes) : default;
 
-    /// <summary>Reads a text, and makes it printable.</summary>
+    /// <summary>Reads a string, and makes it printable.</summary>
     public string Text() => UntrustedText.Printable(Encoding.UTF8.GetString(Take((int)Number(_left.Length))));
 
     /// <summary>Fails unless a condition holds, and returns the condition.</summary>

@@ -4,22 +4,26 @@ using Dpwa.Policies;
 
 namespace Dpwa.Replicas;
 
-/// <summary>
-/// Keeps a model on a device in step with the replica, without a wait in the training thread. That thread only queues two things: the
-/// corrections that other threads have prepared, <c>x ← x + (newest − synced)</c>, and a read of the window that is due. When the read
-/// has arrived, the thread that says so publishes the progress in it, <c>newest ← newest + (x − synced)</c>.
-/// </summary>
+/// <summary>Keeps a model on a device in sync with the replica, without blocking the training thread.</summary>
 /// <remarks>
-/// <c>x + newest − synced</c> is the worker's true model, and neither operation changes it. For that, a block is in at most one correction
-/// and one read at a time, in this order. A read or a correction that is dropped loses nothing, because the next one contains it.
+/// <para>
+/// The training thread only queues two operations: the <i>corrections</i> that other threads have prepared, <c>x ← x +
+/// (newest − synced)</c>, and a <i>read</i> of the current window. When a read completes, the thread that reports it
+/// publishes the training progress, <c>newest ← newest + (x − synced)</c>.
+/// </para>
+/// <para>
+/// Both operations preserve the worker's effective model, <c>x + newest − synced</c>. This requires that a block is in at
+/// most one correction and one read at a time, in that order. A dropped read or correction loses nothing, because the next
+/// one includes it.
+/// </para>
 /// </remarks>
 internal sealed class AsyncStaging
 {
     private const int Reads = 2;
 
     /// <summary>
-    /// The first is held during passes over blocks. The second, taken after it, is short, and the only one that a step takes. Other
-    /// threads hold both to change a field, so the training thread needs only one.
+    /// _work is held during long passes over blocks. _lock is taken after it, is held briefly, and is the only lock that a
+    /// step takes. Other threads hold both to change a field.
     /// </summary>
     private readonly Lock _work = new(), _lock = new();
     private readonly IDeviceQueue _device;
@@ -30,12 +34,12 @@ internal sealed class AsyncStaging
     private readonly Action _beginExchange;
     private readonly Func<int, bool> _tryClaim;
 
-    // A buffer is in one of these, or a correction is being written into it.
+    // Each buffer is in exactly one of these collections, except while a correction is being written to it.
     private readonly Stack<StagedBlocks> _freeReads = [], _freeCorrections = [];
     private readonly List<StagedBlocks> _prepared = [];
     private readonly List<Queued> _queued = [];
 
-    /// <summary>For each block, the buffers that have it.</summary>
+    /// <summary>For each block, the transfers that it is part of.</summary>
     private readonly Uses[] _uses;
 
     /// <summary>For each block, the ticket of its last read.</summary>
@@ -68,7 +72,7 @@ internal sealed class AsyncStaging
         None = 0,
         Read = 1,
 
-        /// <summary>A correction that the device has not got yet, so that a read would lack it.</summary>
+        /// <summary>A correction that has not been queued on the device yet, so a read would miss it.</summary>
         Prepared = 2,
         Added = 4,
     }
@@ -79,7 +83,7 @@ internal sealed class AsyncStaging
     /// <summary>Whether a read has had a NaN or an infinity since the last <see cref="Stop"/>.</summary>
     public bool HasFoundNotFinite => _hasFoundNotFinite;
 
-    /// <summary>Whether the last step has had no transfers, so that not even its samples are known.</summary>
+    /// <summary>Whether the last step queued no transfers, so that its samples are unknown too.</summary>
     public bool HasSkippedStep { get; private set; }
 
     /// <summary>
@@ -97,7 +101,8 @@ internal sealed class AsyncStaging
             Plan(_freeReads.Pop(), due, loss);
         }
 
-        // After an exception, nobody knows which corrections were added. To lose half of an exchange is better than to overshoot.
+        // After an exception, it is unknown which corrections were applied. Assume all were: losing one is safer than
+        // applying it twice.
         bool? isQueued = null;
         try
         {
@@ -112,8 +117,8 @@ internal sealed class AsyncStaging
     }
 
     /// <summary>
-    /// Lets the exchange of a step begin when the last read has been published, because peers would otherwise get the window before.
-    /// Returns false if that has happened already.
+    /// Defers a step's exchange until the last read has been published, so that peers do not get the previous window.
+    /// Returns false if no read is pending.
     /// </summary>
     public bool TryDeferExchange()
     {
@@ -146,7 +151,8 @@ internal sealed class AsyncStaging
     }
 
     /// <summary>
-    /// Ends all transfers before a sync, until the next <see cref="TryQueue"/>. The device must have finished those that it has got.
+    /// Completes all transfers before a sync, and pauses until the next <see cref="TryQueue"/>. Synchronize the device
+    /// first.
     /// </summary>
     public void Stop()
     {
@@ -201,8 +207,8 @@ internal sealed class AsyncStaging
     }
 
     /// <summary>
-    /// Returns up to a window of blocks that have missed their turn twice. The clock of a slow worker skips ticks, and may always skip
-    /// the same windows.
+    /// Returns up to one window of blocks that have been skipped twice. A slow worker's clock skips ticks, and could always
+    /// skip the same windows.
     /// </summary>
     private ModelRange Overdue(int blocks)
     {
@@ -236,7 +242,10 @@ internal sealed class AsyncStaging
         }
     }
 
-    /// <summary>Returns an empty buffer, or else the last prepared one: a slow link brings many small corrections in a step.</summary>
+    /// <summary>
+    /// Returns a free buffer, or else the last prepared one to append to, because a slow link produces many small
+    /// corrections per step.
+    /// </summary>
     private StagedBlocks? TakeCorrection()
     {
         lock (_lock)
@@ -251,7 +260,9 @@ internal sealed class AsyncStaging
         }
     }
 
-    /// <summary>Enters the transfers up to a ticket into the replica. Returns whether an exchange has waited for them.</summary>
+    /// <summary>
+    /// Applies the transfers up to a ticket to the replica. Returns true if a deferred exchange was waiting for them.
+    /// </summary>
     private bool Finish(long ticket)
     {
         bool beginsExchange = false;
@@ -285,7 +296,7 @@ internal sealed class AsyncStaging
         _policies.PublishedInBackground(blocks.Bytes, _now() - began);
     }
 
-    /// <summary>Takes back the transfers of the last ticket, which will never arrive.</summary>
+    /// <summary>Rolls back the transfers of the last ticket, which will never complete.</summary>
     private void Withdraw(bool areAdded)
     {
         lock (_work)
@@ -314,7 +325,7 @@ internal sealed class AsyncStaging
         (use == Uses.Read ? _freeReads : _freeCorrections).Push(blocks);
     }
 
-    /// <summary>A correction or a read that the device has got.</summary>
+    /// <summary>A correction or a read that has been queued on the device.</summary>
     private readonly record struct Queued(StagedBlocks Blocks, long Ticket)
     {
         public StagedRead? Read { get; init; }
@@ -323,7 +334,7 @@ internal sealed class AsyncStaging
     }
 }
 
-/// <summary>The facts of a step whose window a device reads.</summary>
+/// <summary>The metadata of a step whose window is being read from the device.</summary>
 /// <param name="Window">The window.</param>
 /// <param name="Loss">The loss that is sent with it.</param>
 /// <param name="IsCorrected">Whether corrections came before the read, so that it has samples from before and after them.</param>

@@ -14,7 +14,7 @@ internal enum CommitOutcome
     /// <summary>The peer's model is an outlier.</summary>
     Rejected,
 
-    /// <summary>This worker's model has been replaced since the plan was made, or has overtaken the one to take over.</summary>
+    /// <summary>This worker's model was replaced after the plan was made, or has overtaken the model that was to replace it.</summary>
     Stale,
 
     /// <summary>Readers hold every snapshot, or the result is not finite.</summary>

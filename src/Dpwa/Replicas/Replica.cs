@@ -8,8 +8,9 @@ using Dpwa.Protocol;
 namespace Dpwa.Replicas;
 
 /// <summary>
-/// The shared state: the parameters that peers average with, separate from the live model. Only two things change it: an exchange, by
-/// <see cref="Commit"/>, and the training, by <see cref="Sync"/> or <see cref="PublishRead"/>. Each state is an immutable snapshot.
+/// Holds the <i>shared state</i>: the parameters that peers average with, kept separate from the live model as a series of
+/// immutable snapshots. Exchanges change it through <see cref="Commit"/>, and training through <see cref="Sync"/> or
+/// <see cref="PublishRead"/>.
 /// </summary>
 /// <param name="store">The memory of the snapshots.</param>
 /// <param name="clock">The worker's clock.</param>
@@ -17,19 +18,21 @@ namespace Dpwa.Replicas;
 /// <param name="now">Returns the worker's time.</param>
 internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPolicies policies, Func<TimeSpan> now) : IDisposable
 {
-    /// <summary>The first is held while the next state is written. The second, taken after it, only while it is published.</summary>
+    /// <summary>
+    /// _writer is held while the next snapshot is written. _publishing is taken after it, only to publish the snapshot.
+    /// </summary>
     private readonly Lock _writer = new(), _publishing = new();
     private readonly List<StreamingAverage> _averages = [];
     private readonly StepSampler _sampler = new(store.Layout);
     private ulong _lastSequence;
 
-    /// <summary>Each block as the live model last had it in common with the replica.</summary>
+    /// <summary>The version of each block that the live model was last synced with.</summary>
     private readonly Snapshot _synced = store.CreatePrivate();
 
-    /// <summary>The number of the last snapshot that does not continue the one before: after a takeover or a load.</summary>
+    /// <summary>The sequence number of the last snapshot that replaced the model, in a state transfer or a load.</summary>
     private ulong _replacedAt;
 
-    // Notes for the next sync.
+    // Flags for the next sync.
     private bool _replacesModel, _mayBeLoaded, _hasOptimizerUpdates, _isMerging;
     private volatile bool _hasRemoteUpdates;
     private bool _isDisposed;
@@ -38,13 +41,13 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>Whether the last steps were read by a device, which may have skipped blocks.</summary>
     private bool _isStaged;
 
-    /// <summary>The block for which the last correction had no room. The next begins there, so that all blocks get their turn.</summary>
+    /// <summary>The block at which the last correction ran out of space. The next one starts there, so that no block starves.</summary>
     private int _nextCorrected;
 
-    /// <summary>The state that peers get. The first one is a copy of the live model; until then and after the end, null.</summary>
+    /// <summary>The current shared state, or null before the first sync and after disposal.</summary>
     public Snapshot? Newest { get; private set; }
 
-    /// <summary>The blocks that the trainer has published last. The others may lack some of its steps.</summary>
+    /// <summary>The window that was published last. Blocks outside it may lack recent training steps.</summary>
     public CopyWindow Window
     {
         get
@@ -63,7 +66,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>The outer optimizer. Only tests may use it from outside.</summary>
     public OuterOptimizer Outer { get; } = new(store.Layout);
 
-    /// <summary>Called before a commit takes effect, for tests, with the peer's message, the own state and the next one, if any.</summary>
+    /// <summary>
+    /// Called before a commit takes effect, for tests, with the peer's message, this worker's state and the next one, if any.
+    /// </summary>
     public Action<ExchangePlan, MessageHeader, Snapshot?, Snapshot?>? Committing { get; set; }
 
     /// <summary>Called with each snapshot that peers get, for tests.</summary>
@@ -71,7 +76,10 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
     public ParameterLayout Layout => store.Layout;
 
-    /// <summary>Whether more has happened than steps and averages of the weights. Without the lock, it may be a step late.</summary>
+    /// <summary>
+    /// Whether a synchronous sync is required, as after a load or an update of optimizer state. It is read without the
+    /// lock, so it may lag by a step.
+    /// </summary>
     public bool NeedsSync => NeedsWholeModel || _hasOptimizerUpdates;
 
     /// <summary>The bytes that the samples take in each read of a device.</summary>
@@ -82,7 +90,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>Whether the next sync must cover the whole model.</summary>
     private bool NeedsWholeModel => Newest is null || _mayBeLoaded || _replacesModel;
 
-    /// <summary>Returns the state that peers get, with a lease; null if there is none.</summary>
+    /// <summary>Leases the current shared state. Returns null if there is none.</summary>
     public Snapshot? LeaseNewest()
     {
         lock (_publishing)
@@ -98,7 +106,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
     /// <summary>
     /// Returns a payload that averages a peer's snapshot with <paramref name="own"/> while it arrives; null if readers hold every snapshot.
-    /// A snapshot in shared memory is added to the newest state at once, which saves a pass if the trainer has published since.
+    /// A snapshot in shared memory is added to the newest state at once, which saves a pass if the training thread has published since.
     /// </summary>
     public StreamingAverage? TryBeginAverage(in ExchangePlan plan, Snapshot own, bool isInMemory)
     {
@@ -113,8 +121,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     }
 
     /// <summary>
-    /// Applies an exchange, wholly or not at all: <c>next ← newest + a·(theirs − own)</c>. Every model of a peer that enters the shared
-    /// state passes these checks.
+    /// Applies an exchange atomically: <c>next ← newest + a·(theirs − own)</c>. This is the only way for a peer's model to
+    /// enter the shared state, so all checks are here.
     /// </summary>
     /// <param name="plan">The plan.</param>
     /// <param name="payload">The peer's parameters, which have arrived intact and finite.</param>
@@ -153,7 +161,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         }
     }
 
-    /// <summary>Returns a plan for the trainer that always reads what the replica needs.</summary>
+    /// <summary>Creates a copy plan that always reads the sampled parameters.</summary>
     public CopyPlan CreatePlan()
     {
         var plan = new CopyPlan(Layout);
@@ -180,13 +188,13 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     }
 
     /// <summary>
-    /// Gives the planned blocks of the live model what exchanges have changed, <c>x ← x + (newest − synced)</c>, and publishes the result.
-    /// If readers hold every snapshot, the progress stays in the model until the next call.
+    /// Applies the updates from exchanges to the planned blocks of the live model, <c>x ← x + (newest − synced)</c>, and
+    /// publishes the result. If readers hold every snapshot, the training progress is published by a later call.
     /// </summary>
     /// <param name="model">The live model.</param>
-    /// <param name="plan">The blocks that are in host memory. It notes those that change.</param>
+    /// <param name="plan">The blocks that are in host memory. Those that change are marked in it.</param>
     /// <param name="loss">The loss that is sent with it.</param>
-    /// <returns>The result; null if a takeover has made the plan too small.</returns>
+    /// <returns>The result, or null if a state transfer now requires a plan for the whole model.</returns>
     public SyncResult? Sync(IParameterSet model, CopyPlan plan, double loss)
     {
         lock (_writer)
@@ -205,7 +213,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         }
     }
 
-    /// <summary>Returns the blocks of a buffer of a device, for <see cref="PublishRead"/> or for <see cref="WriteCorrection"/>.</summary>
+    /// <summary>Wraps a host buffer of a device, for <see cref="PublishRead"/> or <see cref="WriteCorrection"/>.</summary>
     public StagedBlocks CreateStaged(IDeviceQueue device, int index, bool isRead) =>
         new(Layout, device, index, isRead ? SampleBytes : 0, store.CreatePrivate());
 
@@ -225,7 +233,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
                 return true;
             _isStaged = true;
 
-            // The next state would lack the optimizer's, which the next sync needs.
+            // Do not publish while averaged optimizer state is waiting for a sync, because the new snapshot would drop it.
             Snapshot? next = blocks.Bytes > 0 && !_hasOptimizerUpdates ? store.TryWrite() : null;
             bool? isFinite = next is null ? null : ModelUpdate.AddProgress(blocks, Newest!, _synced, next);
             if (_sampler.Trained(blocks.Reserved) && isFinite != false && float.IsFinite(TensorPrimitives.Sum(_sampler.Step)))
@@ -246,8 +254,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     }
 
     /// <summary>
-    /// Appends what exchanges have changed to a correction, <c>newest − synced</c>. Returns true if it had no room for all; otherwise,
-    /// false.
+    /// Appends the updates from exchanges, <c>newest − synced</c>, to a correction. Returns true if some did not fit;
+    /// otherwise, false.
     /// </summary>
     /// <param name="correction">The correction.</param>
     /// <param name="tryClaim">Returns false for a block that is in another transfer.</param>
@@ -278,7 +286,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         }
     }
 
-    /// <summary>Notes that a device has added a correction to the live model, or never will.</summary>
+    /// <summary>Records that a device has added a correction to the live model, or never will.</summary>
     public void EndCorrection(StagedBlocks correction, bool isAdded)
     {
         lock (_writer)
@@ -286,8 +294,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     }
 
     /// <summary>
-    /// Replaces a live model that is not finite with the shared state. If that has no optimizer state, the optimizer starts again from
-    /// zeros, unless its own is finite.
+    /// Restores a non-finite live model from the shared state. If the shared state has no optimizer state, a non-finite
+    /// optimizer state is reset to zero.
     /// </summary>
     public void Recover(IParameterSet model, CopyPlan plan)
     {
@@ -296,7 +304,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             if (!Newest!.HasOptimizerState && ModelUpdate.ResetOptimizerIfNotFinite(model))
                 plan.MarkChanged(Layout.Range(withOptimizerState: true));
 
-            // The lost step stays counted. Its batch may be the cause, and would otherwise be read again for ever.
+            // Keep the lost step in the ledger. Its batch may have caused the NaN, and would otherwise be retried forever.
             clock.Synced(isReplaced: false);
             ReplaceModel(model, plan, withOptimizerState: true);
         }
@@ -329,7 +337,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     }
 
     /// <summary>
-    /// Notes that the program has loaded weights. Unless they have hardly changed, the next sync publishes them as they are.
+    /// Records that the program has loaded weights. Unless they have hardly changed, the next sync publishes them as they are.
     /// </summary>
     public void WeightsLoaded()
     {
@@ -338,15 +346,15 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     }
 
     /// <summary>
-    /// Publishes the live model for the final merge as it is, if the program has changed it a little since the last step, as a constraint
-    /// or a mask does. The last exchanges would undo that, so they are dropped if they are small. Returns false if a sync is needed
-    /// instead.
+    /// Publishes the live model unchanged for the final merge if the program has modified it slightly since the last step,
+    /// as a constraint or a mask does. Small pending updates from exchanges are dropped, because they would violate the
+    /// constraint. Returns false if a normal sync is needed instead.
     /// </summary>
     public bool TryPublishConstrained(IParameterSet model, double loss)
     {
         lock (_writer)
         {
-            // If the trainer copies windows, the other blocks differ by its last steps, and only the samples tell.
+            // With windows, most blocks differ by unpublished steps anyway, so only the samples can reveal a modification.
             if (NeedsWholeModel || ((Window.Level > 0 || _isStaged) && !_sampler.HasChanged(model)))
                 return false;
 
@@ -361,7 +369,10 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         }
     }
 
-    /// <summary>Lets the next sync replace the live model with the state, which only the final merge changes until then.</summary>
+    /// <summary>
+    /// Enters the final merge: only the merge changes the shared state from now on, and the next sync replaces the live
+    /// model with it.
+    /// </summary>
     public void BeginMerge()
     {
         lock (_writer)
@@ -372,7 +383,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         }
     }
 
-    /// <summary>Replaces the mean of the final merge with what a function writes for it. It stays if readers hold every snapshot.</summary>
+    /// <summary>
+    /// Replaces the final mean with the output of <paramref name="write"/>. Does nothing if readers hold every snapshot.
+    /// </summary>
     public void RewriteMean(Action<Snapshot, Snapshot> write)
     {
         lock (_writer)
@@ -398,8 +411,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     }
 
     /// <summary>
-    /// Publishes a peer's model in the memory in which it has arrived. If this worker's has gained more work during the transfer, it only
-    /// joins the peer's lineage, so that the two average from now on: on a slow network, each further takeover would be overtaken too.
+    /// Publishes a peer's model in place as the shared state. If this worker's model has overtaken it during the transfer,
+    /// the worker only joins the peer's lineage, so that the two average from now on. On a slow network, any further state
+    /// transfer would be overtaken too.
     /// </summary>
     private CommitResult Adopt(
         in ExchangePlan plan, Snapshot model, in MessageHeader theirs, Ledger ledger, Snapshot? own, in Encounter encounter)
@@ -419,7 +433,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
     private bool NeedsSameStartAs(in MessageHeader theirs) => Staleness.NeedSameStart(clock.Version, theirs.Version, policies.Options);
 
-    /// <summary>Averages in the memory of the peer's mean, which is judged first, so that the final merge needs no further copy.</summary>
+    /// <summary>Checks a peer's model and averages it in place, so that the final merge needs no extra copy.</summary>
     private CommitResult Merge(
         ExchangePlan plan, Snapshot mean, in MessageHeader theirs, Ledger ledger, Snapshot own, in Encounter encounter)
     {
@@ -484,7 +498,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         bool hasStepped = _sampler.Trained(_sampler.Of(model));
         _isStaged = false;
 
-        // The optimizer's state is always a mean of valid states. A difference added to it could leave a second moment of almost 0.
+        // Average the optimizer state instead of adding a difference, which could push a second moment to nearly 0.
         double optimizerFactor = !_hasOptimizerUpdates ? 0 : hasStepped ? 0.5 : 1;
         Snapshot? next = TryContinue(plan);
         bool isFinite = ModelUpdate.Sync(model, plan, Newest!, _synced, next, optimizerFactor);
@@ -505,7 +519,10 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         return new(isFinite && next is not null, isFinite);
     }
 
-    /// <summary>Returns a snapshot with memory for the planned blocks, and with the newest other blocks of the model; or null.</summary>
+    /// <summary>
+    /// Returns a snapshot with new memory for the planned blocks that shares all other blocks with the newest one, or null
+    /// if no memory is free.
+    /// </summary>
     private Snapshot? TryContinue(CopyPlan plan)
     {
         Snapshot? next = store.TryWrite();
@@ -520,7 +537,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         return next;
     }
 
-    /// <summary>Overwrites the live model, and its optimizer's state if that is wanted and shared.</summary>
+    /// <summary>
+    /// Overwrites the live model with the shared state, including the optimizer state if it is requested and available.
+    /// </summary>
     private void ReplaceModel(IParameterSet model, CopyPlan plan, bool withOptimizerState)
     {
         ModelRange range = Layout.Range(withOptimizerState && Newest!.HasOptimizerState);
@@ -530,7 +549,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         MarkSynced(plan: null);
     }
 
-    /// <summary>Notes that the live model has the newest version of the planned blocks, or of all.</summary>
+    /// <summary>Records that the live model has the newest version of the planned blocks, or of all.</summary>
     private void MarkSynced(CopyPlan? plan)
     {
         bool hasMore = false;

@@ -6,8 +6,8 @@ using Dpwa.Protocol;
 namespace Dpwa.Replicas;
 
 /// <summary>
-/// The history of a worker's model: its version, and the ledgers of the live model and of the shared state. These methods are the only
-/// ways in which they change, and each moves them as the weights have moved.
+/// The history of a worker's model: its version, and the ledgers of the live model and of the shared state. Each method
+/// mirrors one way in which the weights can change.
 /// </summary>
 /// <param name="incarnation">The worker's incarnation.</param>
 /// <param name="counter">The index of its step counter in a ledger.</param>
@@ -45,7 +45,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
             return message with { Version = _version, Round = (ulong)_round, Work = _shared.Work, Grace = (float)Grace };
     }
 
-    /// <summary>Gives a snapshot the history of the shared state.</summary>
+    /// <summary>Copies the version and the ledger of the shared state to a snapshot.</summary>
     public void Stamp(Snapshot next)
     {
         lock (_lock)
@@ -63,7 +63,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
         return copy;
     }
 
-    /// <summary>Notes the weights that the training starts from.</summary>
+    /// <summary>Records the weights that the training starts from.</summary>
     public void Begin(InitialWeights weights, bool isFirstWorker)
     {
         lock (_lock)
@@ -83,7 +83,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
         }
     }
 
-    /// <summary>Gives the live model a plan with the terms of a request, unless it has one.</summary>
+    /// <summary>Creates a plan from a request, unless the live model already has one with the same terms.</summary>
     public void EnsurePlan(PlanRequest request, int rank, int worldSize, int exchangeEvery)
     {
         lock (_lock)
@@ -120,28 +120,30 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
             _version = _version with { Loads = (byte)(_version.Loads + 1) };
     }
 
-    /// <summary>Notes that the live model has got what exchanges have brought, or has been replaced with the shared state.</summary>
+    /// <summary>
+    /// Records that the live model has received the updates from exchanges, or has been replaced with the shared state.
+    /// </summary>
     public void Synced(bool isReplaced)
     {
         lock (_lock)
             Combine(_live, _shared, isReplaced);
     }
 
-    /// <summary>Notes that the live model becomes the shared state.</summary>
+    /// <summary>Records that the live model becomes the shared state.</summary>
     public void Shared()
     {
         lock (_lock)
             _shared.CopyFrom(_live);
     }
 
-    /// <summary>Notes that the live model gets a correction from an earlier shared state.</summary>
+    /// <summary>Records that the live model gets a correction from an earlier shared state.</summary>
     public void Corrected(Ledger shared)
     {
         lock (_lock)
             _live.Join(shared);
     }
 
-    /// <summary>Notes that the shared state has got the progress of an earlier live model, whose ledger this changes.</summary>
+    /// <summary>Records that the progress of an earlier live model has been published. This modifies <paramref name="live"/>.</summary>
     public void Shared(Ledger live)
     {
         lock (_lock)
@@ -151,9 +153,9 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
         }
     }
 
-    /// <summary>Moves the history as an exchange has moved the shared state.</summary>
+    /// <summary>Updates the history after an exchange has changed the shared state.</summary>
     /// <param name="plan">The plan of the exchange.</param>
-    /// <param name="own">The version that the peer has got.</param>
+    /// <param name="own">The version that was sent to the peer.</param>
     /// <param name="theirs">The peer's message.</param>
     /// <param name="ledger">The ledger of the peer's model.</param>
     /// <param name="keepsSteps">true if the clock must not fall, because only the initial weights are replaced.</param>
@@ -168,7 +170,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
         }
     }
 
-    /// <summary>Moves the history as a pull has moved the live model.</summary>
+    /// <summary>Updates the history after a pull has changed the live model.</summary>
     public void Pulled(in ExchangePlan plan, in MessageHeader theirs, Ledger ledger)
     {
         lock (_lock)
@@ -179,14 +181,14 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
         }
     }
 
-    /// <summary>Founds the lineage that a peer founds when it has copied this worker's model, unless this worker has one.</summary>
+    /// <summary>Starts the same lineage as a peer that is copying this worker's model, unless this worker already has one.</summary>
     public void FoundLineage(in MessageHeader theirs)
     {
         lock (_lock)
             _version = _version with { Lineage = Joined(_version.Lineage, theirs) };
     }
 
-    /// <summary>Joins the lineage of a peer without taking over its model.</summary>
+    /// <summary>Joins a peer's lineage without copying its model.</summary>
     public void JoinLineage(in MessageHeader theirs)
     {
         lock (_lock)
@@ -209,7 +211,8 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
         (ModelVersion now, ModelVersion peer, double a) = (_version, theirs.Version, plan.Factor);
         bool isReplaced = a == 1 && plan.Action != ExchangeAction.Mix;
 
-        // On a slow link, exchanges overlap. Each moves the same clock, which would overshoot by half-way moves, and diverge.
+        // On a slow link, exchanges overlap and all adjust the same clock. With a factor of ½ each, it would overshoot and
+        // diverge.
         double clockFactor = plan.Limit == FragmentLimit.Link ? 1.0 / FragmentSizer.MaxOverlapping : a;
         _version = plan.Action switch
         {
@@ -231,9 +234,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
         Grace = 0;
     }
 
-    /// <summary>
-    /// Returns the lineage of both workers after an exchange. Their first one founds it, with the same result on both sides.
-    /// </summary>
+    /// <summary>Returns the lineage after an exchange. If there is none yet, both sides derive the same new one.</summary>
     private ushort Joined(ushort lineage, in MessageHeader theirs) =>
         lineage == 0 ? (ushort)(((incarnation + theirs.Incarnation) * 0x9E3779B97F4A7C15 >> 48) | 1) : lineage;
 }

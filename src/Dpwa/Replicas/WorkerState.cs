@@ -8,13 +8,13 @@ namespace Dpwa.Replicas;
 /// <param name="Round">The number of steps that have started, from 0 to 2^53. It determines local steps.</param>
 /// <param name="Weight">The push-sum weight of the parameters, above 0, without weight in flight, which is lost when a
 /// worker ends.</param>
-/// <param name="Run">The run's id, the model's ledger and the workers' counts, in Base64; empty if the checkpoint has none.</param>
+/// <param name="Run">The run's ID, the model's ledger and the workers' counts, in Base64; empty if the checkpoint has none.</param>
 internal sealed record WorkerState(double Clock, long Round, double Weight, string Run = "")
 {
     /// <summary>The largest valid round, far from an overflow.</summary>
     internal const ulong MaxRounds = 1UL << 53;
 
-    /// <summary>Returns what is invalid, or null.</summary>
+    /// <summary>Returns the reason why the state is invalid, or null.</summary>
     internal string? Problem() =>
         !double.IsFinite(Clock) || Clock < 0 ? $"the clock {Clock} is not a finite number ≥ 0"
         : Round is < 0 or > (long)MaxRounds ? $"the round {Round} is not from 0 to 2^53"

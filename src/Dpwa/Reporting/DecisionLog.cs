@@ -9,8 +9,8 @@ using Dpwa.Rpc;
 namespace Dpwa.Reporting;
 
 /// <summary>
-/// Makes the decisions of the policies visible: a line in the log when one changes, and a field of the status. Call it without a lock,
-/// because the user's logger may be slow.
+/// Reports the decisions of the policies, in the log when they change and in the status. Do not hold a lock when you call
+/// it, because the user's logger may be slow.
 /// </summary>
 internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, ReplicaClock clock, WorkerPolicies policies)
 {
@@ -84,7 +84,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
             Log.Once("undone")?.AveragingIsUndone();
     }
 
-    /// <summary>Reports an exchange that has arrived whole.</summary>
+    /// <summary>Reports an exchange whose transfer has completed.</summary>
     public void Exchanged(in ExchangePlan plan, in MessageHeader own, in MessageHeader theirs, in CommitResult result)
     {
         if (result.Outcome is CommitOutcome.Stale or CommitOutcome.Unwritable)
@@ -107,7 +107,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
         }
     }
 
-    /// <summary>Reports a model that has replaced this worker's, or has been averaged with it although it started elsewhere.</summary>
+    /// <summary>Reports a state transfer, or an average with a model that started from different weights.</summary>
     public void Met(ExchangeAction action, in MessageHeader own, in MessageHeader theirs)
     {
         bool hasOtherWeights = own.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
@@ -117,7 +117,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
             Log.Once("initial weights")?.DifferentInitialWeights(endpoint.NameOf(theirs.Sender));
     }
 
-    /// <summary>Explains why a model that has arrived whole was not averaged. The peer may have averaged.</summary>
+    /// <summary>Explains why a fully received model was not averaged. The peer may have applied its side of the exchange.</summary>
     public string WhyNotApplied(in MessageHeader theirs, in CommitResult result) => result.Outcome switch
     {
         CommitOutcome.Rejected =>
@@ -126,7 +126,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
         _ => "the average could not be written: readers hold every snapshot, or a value was not finite",
     };
 
-    /// <summary>Returns a ratio in words.</summary>
+    /// <summary>Formats a ratio for the log.</summary>
     public static string Times(double ratio) => ratio < 1e6 ? $"{ratio:0} times" : "millions of times";
 
     private static string Amplifying(double gain) =>

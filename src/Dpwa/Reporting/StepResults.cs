@@ -10,7 +10,7 @@ internal sealed class StepResults(RpcEndpoint endpoint)
     private UpdateResult? _own;
     private (IncomingResult Result, TimeSpan Age)? _incoming;
 
-    /// <summary>Notes an exchange that has changed this worker's state.</summary>
+    /// <summary>Records an exchange that has changed this worker's state.</summary>
     /// <param name="link">The connection, with the peer's last header.</param>
     /// <param name="factor">The mixing factor.</param>
     /// <param name="began">The time of the request.</param>
@@ -31,26 +31,26 @@ internal sealed class StepResults(RpcEndpoint endpoint)
         }
     }
 
-    /// <summary>Notes that a peer's model has replaced this worker's in the background.</summary>
+    /// <summary>Records that a peer's model has replaced this worker's in the background.</summary>
     public void TookOver(in MessageHeader theirs, TimeSpan began, long bytes) => Set(Of(theirs, factor: 1, began, bytes));
 
-    /// <summary>Notes the failure of this worker's last request.</summary>
+    /// <summary>Records the failure of this worker's last request.</summary>
     public void Failed(string? peer, in Failure failure, bool hasNeverMet = false)
     {
-        // Workers do not all start at the same moment.
+        // A peer that has never been reached may not have started yet, which is not a failure.
         bool hasNotStarted = hasNeverMet && failure.Kind == FailureKind.Unreachable;
         UpdateResult result = Nothing(hasNotStarted ? UpdateOutcome.NoPeer : failure.Outcome, failure.Sentence) with { Peer = peer };
 
-        // A step may see the end of two requests, and the one that has changed the model matters more.
+        // Two requests can end in one step. Report the one that changed the model.
         lock (_lock)
             _own = _own is { Outcome: UpdateOutcome.Averaged } ? _own : result;
     }
 
-    /// <summary>Notes a peer's model that was not averaged, although it has arrived.</summary>
+    /// <summary>Records a peer's model that was not averaged, although it has arrived.</summary>
     public void Rejected(in MessageHeader theirs, string reason) => Set(Rejection(theirs, reason));
 
-    /// <summary>Returns the result of the step, and forgets it.</summary>
-    /// <param name="isUnderWay">Whether an exchange was under way just before this call.</param>
+    /// <summary>Returns the result of the step and clears it.</summary>
+    /// <param name="isUnderWay">Whether an exchange was in progress just before this call.</param>
     public UpdateResult Take(bool isUnderWay)
     {
         lock (_lock)

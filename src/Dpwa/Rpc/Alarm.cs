@@ -1,7 +1,8 @@
 namespace Dpwa.Rpc;
 
 /// <summary>
-/// A pause that any thread can end early. Only one caller at a time may wait, and it never continues on the ringing thread.
+/// A delay that any thread can end early. It supports one waiter at a time, which never resumes on the thread that calls
+/// <see cref="Ring"/>.
 /// </summary>
 internal sealed class Alarm(RpcEndpoint endpoint)
 {

@@ -11,7 +11,8 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
 
     private readonly PendingEviction _eviction = new(endpoint);
 
-    // Accepted connections, each list in LRU order: without a request yet, from tools and unknown workers, and from members.
+    // Accepted connections, each list in LRU order: those without a request yet, those of tools and unknown workers, and
+    // those of peers.
     private readonly LinkedList<Link> _pending = [], _guests = [], _peers = [];
 
     // In the order in which this worker has opened them.
@@ -50,8 +51,8 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
     }
 
     /// <summary>
-    /// Notes a request. At the limit, the least recently used idle connection is evicted; that of a member last, and only for another
-    /// member. If all are in use, the new one is evicted.
+    /// Records a request. At the limit, the least recently used idle connection is evicted. A peer's connection is evicted
+    /// last, and only for another peer. If none is idle, the new connection is evicted.
     /// </summary>
     /// <returns>The connection that must be closed, or null.</returns>
     public Link? Used(Link link)

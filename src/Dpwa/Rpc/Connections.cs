@@ -6,7 +6,8 @@ using Dpwa.Protocol;
 namespace Dpwa.Rpc;
 
 /// <summary>
-/// The connections to peers. A peer behind a firewall takes full part: the others send their requests on the connection that it has opened.
+/// Manages the connections to peers. Requests can use a connection in either direction, so a peer behind a firewall can
+/// take part through the connections that it opens.
 /// </summary>
 internal sealed class Connections(RpcEndpoint endpoint)
 {
@@ -17,7 +18,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
     private readonly ConnectionLimits _limits = new(endpoint);
     private readonly RequestQueue _requests = new(endpoint);
 
-    // For each peer, the connection that this worker has opened, and the peer's on which it has asked last.
+    // For each peer, the outgoing connection, and the incoming connection on which it last sent a request.
     private readonly Dictionary<ulong, Link> _mine = [], _theirs = [];
     private Func<Link, ValueTask>? _answer;
     private Action<Link>? _notified;
@@ -47,7 +48,9 @@ internal sealed class Connections(RpcEndpoint endpoint)
         }
     }
 
-    /// <summary>Asks on an open connection, or else on a new one. If that fails in any way, it asks on the peer's.</summary>
+    /// <summary>
+    /// Sends a request on an open connection or a new one, and falls back to the peer's incoming connection if that fails.
+    /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     private async ValueTask<ResponseLease> AskOnAnyAsync(PeerRecord peer, MessageHeader request, Attached attached)
     {
@@ -71,7 +74,8 @@ internal sealed class Connections(RpcEndpoint endpoint)
         if (!hasFailed || Find(_theirs, peer.Id) is not { } theirs || theirs == open)
             return response;
 
-        // If the peer's connection has been silent too, the peer stands still, and asking there would only double the wait.
+        // If the incoming connection has been silent too, the peer is stalled, and retrying there would only double the
+        // wait.
         if (response.Failure.Kind == FailureKind.TimedOut && theirs.LastUsed <= began + (endpoint.Now - began) / 2)
             return response;
         peer.IsUnreachable = true;
@@ -120,8 +124,8 @@ internal sealed class Connections(RpcEndpoint endpoint)
     }
 
     /// <summary>
-    /// Returns an open connection on which to ask a peer; null if this worker should try to open one. If both ask at the same moment, one
-    /// must wait, so each pulls and pushes on its own connection if it can. Two workers that swap need only one.
+    /// Returns an open connection for a request to a peer, or null if this worker should open one. Simultaneous requests on
+    /// one connection collide, so pulls and pushes prefer their own. Swaps can share one.
     /// </summary>
     public Link? Find(PeerRecord peer, bool isForExchange = true)
     {
@@ -181,7 +185,9 @@ internal sealed class Connections(RpcEndpoint endpoint)
         return default;
     }
 
-    /// <summary>Passes on the heartbeat or goodbye of a peer. Anybody else's ends the connection; a request would be told why.</summary>
+    /// <summary>
+    /// Dispatches a peer's heartbeat or goodbye. One from an unknown sender closes the connection without an explanation.
+    /// </summary>
     private void Notified(Link link)
     {
         bool isExpected = endpoint.Misdirected(link.Theirs) is null && (link.Peer == 0 || link.Theirs.Sender == link.Peer);
@@ -193,7 +199,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
             link.Abort();
     }
 
-    /// <summary>Notes the sender of a request or a heartbeat as the peer of its connection.</summary>
+    /// <summary>Records the sender of a request or a heartbeat as the peer of its connection.</summary>
     private void Register(Link link)
     {
         // Otherwise, requests to two peers would share the connection.
@@ -235,8 +241,8 @@ internal sealed class Connections(RpcEndpoint endpoint)
     }
 
     /// <summary>
-    /// Ends this worker's connection to a peer after a swap, if it would only hold a thread on both sides. Other exchanges go one way, so
-    /// the peer may need the connection for the other.
+    /// Closes the outgoing connection after a swap if it is unlikely to be reused, to free a thread on both sides. With
+    /// one-way methods, the peer may still need it for the opposite direction.
     /// </summary>
     public void Finished(PeerRecord peer)
     {
@@ -263,7 +269,10 @@ internal sealed class Connections(RpcEndpoint endpoint)
             return links.GetValueOrDefault(peer) is { HasEnded: false } link ? link : null;
     }
 
-    /// <summary>Opens a connection. The caller then continues on its thread. A spare one yields to one that was opened meanwhile.</summary>
+    /// <summary>
+    /// Opens a connection, and resumes the caller on that connection's thread. A spare connection is closed if another was
+    /// opened in the meantime.
+    /// </summary>
     /// <exception cref="TransportException">The peer cannot be reached.</exception>
     private ValueTask<Link> ConnectAsync(PeerRecord peer, bool isSpare = false)
     {
@@ -358,7 +367,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
 
 /// <summary>The response of a peer. Its holder owns the connection for the transfer that follows.</summary>
 /// <param name="Link">The connection; null if there is no response.</param>
-/// <param name="Failure">The refusal or the failure; without a text if the peer has accepted.</param>
+/// <param name="Failure">The refusal or the failure; without a string if the peer has accepted.</param>
 /// <param name="Cause">The underlying exception, if any.</param>
 internal readonly record struct ResponseLease(Link? Link, Failure Failure, Exception? Cause = null) : IDisposable
 {

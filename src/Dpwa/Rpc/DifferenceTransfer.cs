@@ -5,8 +5,9 @@ using Dpwa.Model;
 namespace Dpwa.Rpc;
 
 /// <summary>
-/// Sends a range of a model to a worker that has a similar one, in three parts: all groups in the code of the <see cref="Lattice"/>; from
-/// the receiver, a bit for each group that it could not decode; and the raw values of those.
+/// Sends a range of a model to a worker that has a similar model, in three phases: the sender sends all groups encoded with
+/// the <see cref="Lattice"/>, the receiver replies with a bitmap of the groups that it could not decode, and the sender
+/// sends those as raw values.
 /// </summary>
 internal static class DifferenceTransfer
 {
@@ -25,8 +26,10 @@ internal static class DifferenceTransfer
     /// <param name="link">The connection, after the answer.</param>
     /// <param name="model">The snapshot.</param>
     /// <param name="range">The range.</param>
-    /// <param name="usualDistance">Returns for the index of a group how far the workers are apart, so that parameters may be rounded to a
-    /// small part of that; null if the receiver needs the exact values.</param>
+    /// <param name="usualDistance">
+    /// Returns the typical distance between workers for a group index, so that parameters can be rounded to a small
+    /// fraction of it. Pass null if the receiver needs exact values.
+    /// </param>
     /// <exception cref="TransportException">The connection has ended.</exception>
     public static async ValueTask SendAsync(Link link, Snapshot model, ModelRange range, Func<int, float>? usualDistance)
     {
@@ -34,7 +37,7 @@ internal static class DifferenceTransfer
         byte[] encoded = Encode(model, groups, QuantizedLayout.Of(model.Layout).GroupsOf(range).Start.Value, usualDistance);
         await link.Transfer.MoveAsync(new BytesPayload(encoded), incoming: null).ConfigureAwait(false);
 
-        // The buffers on the way may still hold much of it.
+        // Much of the data may still be queued in network buffers, so allow more time for the reply.
         link.Watchdog.Extend(link.Endpoint.Options.Timeout);
         Piece[] missed = Select(groups, new(await ReadAsync(link, (groups.Length + 7) / 8).ConfigureAwait(false)));
         byte[] raw = new byte[missed.Sum(group => group.Length)];
@@ -50,7 +53,7 @@ internal static class DifferenceTransfer
         link.Endpoint.Sent(link.Record, encoded.Length + raw.Length);
     }
 
-    /// <summary>Receives the range that a body expects. Returns the number of bytes that have crossed.</summary>
+    /// <summary>Receives the range that <paramref name="body"/> expects. Returns the number of bytes received.</summary>
     /// <param name="link">The connection, after the answer.</param>
     /// <param name="own">This worker's model.</param>
     /// <param name="body">The memory for the peer's.</param>
@@ -110,7 +113,7 @@ internal static class DifferenceTransfer
         return missed;
     }
 
-    /// <summary>Receives a part. If it is damaged, the two no longer agree on what follows, so the connection ends.</summary>
+    /// <summary>Receives one phase. If it is corrupt, the two sides are out of sync, so the connection is closed.</summary>
     private static async ValueTask<byte[]> ReadAsync(Link link, int length)
     {
         byte[] bytes = new byte[length];

@@ -1,8 +1,9 @@
 namespace Dpwa.Rpc;
 
 /// <summary>
-/// Keeps asynchronous work off the thread that has begun it. That thread is <i>dispatching</i> until it has returned from all its calls,
-/// and no wait ends before. Otherwise, a fast response would let the trainer's thread carry out a whole transfer.
+/// Keeps asynchronous work off the thread that started it. That thread is <i>dispatching</i> until its call stack has
+/// unwound, and no wait completes before then. Otherwise, a fast response would make the training thread run a whole
+/// transfer inline.
 /// </summary>
 internal sealed class Dispatcher
 {
@@ -23,8 +24,9 @@ internal sealed class Dispatcher
     }
 
     /// <summary>
-    /// The time for which a thread runs a continuation. If that begins another wait, the thread is dispatching until the scope ends.
-    /// Otherwise, the thread of one connection would carry out the transfer of another, and not hear its own peer.
+    /// The scope in which a thread runs a continuation. If the continuation starts another wait, the thread is dispatching
+    /// until the scope ends. Otherwise, one connection's thread could end up running another connection's transfer and stop
+    /// serving its own.
     /// </summary>
     internal readonly ref struct Continuation
     {
@@ -34,7 +36,7 @@ internal sealed class Dispatcher
         // In the simulator, scopes are nested.
         private readonly (Dispatcher? Owner, bool IsDispatching) _outer;
 
-        /// <summary>Begins a scope, once the thread that has begun the wait has returned from all its calls.</summary>
+        /// <summary>Enters the scope, after the thread that started the wait has finished dispatching.</summary>
         public Continuation(Dispatcher owner)
         {
             owner.WaitUntilDispatched();
@@ -58,7 +60,7 @@ internal sealed class Dispatcher
         }
     }
 
-    /// <summary>Begins the scope in which this thread ends a wait.</summary>
+    /// <summary>Enters the scope in which this thread completes a wait.</summary>
     public Continuation Continue() => new(this);
 
     /// <inheritdoc cref="Continuation.BeforeWait"/>

@@ -11,6 +11,6 @@ internal interface IEndpointOwner
     /// <summary>Answers the request that has just arrived on a link.</summary>
     ValueTask AnswerAsync(Link link);
 
-    /// <summary>Notes the heartbeat or goodbye that has just arrived on a link.</summary>
+    /// <summary>Records the heartbeat or goodbye that has just arrived on a link.</summary>
     void Notified(Link link);
 }

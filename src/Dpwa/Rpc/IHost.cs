@@ -16,7 +16,7 @@ internal interface IHost
     ValueTask<IDuplex> ConnectAsync(WorkerAddress peer);
 }
 
-/// <summary>A full-duplex byte stream. It is all that an exchange knows of a network.</summary>
+/// <summary>A full-duplex byte stream: the only abstraction of the network that an exchange uses.</summary>
 internal interface IDuplex : IDisposable
 {
     /// <summary>A description of the other side, for messages.</summary>
@@ -25,7 +25,7 @@ internal interface IDuplex : IDisposable
     /// <summary>The name that the peer has proved with its certificate; null if the connection is not encrypted.</summary>
     string? Identity { get; }
 
-    /// <summary>A number for the machine on the other side, so that a flood displaces its own connections first.</summary>
+    /// <summary>A key for the remote machine, so that a flood evicts its own connections first.</summary>
     ulong Source => 0;
 
     /// <summary>The progress of the TLS handshake of an accepted connection. May be read on any thread.</summary>
@@ -45,8 +45,8 @@ internal interface IDuplex : IDisposable
     ValueTask WhenReadableAsync();
 
     /// <summary>
-    /// Sends a part of one buffer and receives into a part of the other. Waits until at least one byte has moved. If none has, the
-    /// connection has ended.
+    /// Sends from one buffer and receives into the other, and waits until at least one byte has been transferred. A result
+    /// of zero bytes means that the connection has ended.
     /// </summary>
     /// <exception cref="TransportException">The peer was rejected when it sent its first bytes.</exception>
     ValueTask<Moved> MoveAsync(ReadOnlyMemory<byte> send, Memory<byte> receive);

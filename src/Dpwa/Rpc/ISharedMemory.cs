@@ -10,7 +10,7 @@ internal interface ISharedMemory
 
     /// <summary>Opens the memory of a peer. Returns null if that is not possible.</summary>
     /// <param name="ticket">The peer's ticket; untrusted.</param>
-    /// <param name="problem">The reason of a failure, as the rest of a sentence about the memory.</param>
+    /// <param name="problem">The reason for a failure, as the rest of a sentence about the memory.</param>
     IPeerMemory? TryOpen(ReadOnlySpan<byte> ticket, out string problem);
 }
 

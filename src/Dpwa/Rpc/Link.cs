@@ -12,14 +12,11 @@ namespace Dpwa.Rpc;
 /// that they agree on. If two requests collide, that of the side that has opened the connection wins.
 /// </summary>
 /// <remarks>
-/// One loop, <see cref="ServeAsync"/>, receives all headers. In a call of this worker,
-/// <list type="number">
-/// <item><see cref="AskAsync"/> sends the request and waits;</item>
-/// <item><see cref="ServeAsync"/> receives the response, resumes the caller of <see cref="AskAsync"/>, and waits itself;</item>
-/// <item>the caller moves the models (<see cref="PayloadTransfer"/>) and calls <see cref="Release"/>;</item>
-/// <item><see cref="ServeAsync"/> receives the next message.</item>
-/// </list>
-/// A heartbeat is no call. It is sent when the sender has none under way, and the loop receives it between any two.
+/// One loop, <see cref="ServeAsync"/>, receives all headers. In a call of this worker, <list type="number">
+/// <item><see cref="AskAsync"/> sends the request and waits;</item> <item><see cref="ServeAsync"/> receives the response,
+/// resumes the caller of <see cref="AskAsync"/>, and waits itself;</item> <item>the caller transfers the models
+/// (<see cref="PayloadTransfer"/>) and calls <see cref="Release"/>;</item> <item><see cref="ServeAsync"/> receives the next
+/// message.</item> </list> Heartbeats are not calls. They are sent and received between calls.
 /// </remarks>
 internal sealed class Link : IDisposable
 {
@@ -34,14 +31,14 @@ internal sealed class Link : IDisposable
     private byte[] _attachment = [];
     private int _agesLength;
 
-    // Heartbeats: the one that waits for the end of a call, and the ticks since one has had no reply, or −1.
+    // The heartbeat that is waiting for a call to end, and the number of ticks that a heartbeat has been unanswered, or −1.
     private (byte[] Message, bool ExpectsReply)? _notice;
     private int _silentTicks = -1;
 
-    /// <summary>Whether a body that has no receipt may still fill the socket's buffer, so that nothing else would fit.</summary>
+    /// <summary>Whether an unacknowledged body may still fill the socket buffer, so that a heartbeat would not fit.</summary>
     private bool _isDraining;
 
-    // A request of the peer that has lost a collision comes again. Offers wait for it, or those that fill a link would starve it.
+    // A peer's request that lost a collision is retried. Offers yield to it, because back-to-back offers would starve it.
     private bool _owesTurn;
     private TimeSpan _yieldsUntil;
 
@@ -56,7 +53,7 @@ internal sealed class Link : IDisposable
 
     /// <param name="duplex">The connection.</param>
     /// <param name="endpoint">This worker.</param>
-    /// <param name="peer">The id of the peer that this worker has connected to; 0 for an accepted connection, until its first
+    /// <param name="peer">The ID of the peer that this worker has connected to; 0 for an accepted connection, until its first
     /// request.</param>
     public Link(IDuplex duplex, RpcEndpoint endpoint, ulong peer = 0)
     {
@@ -97,7 +94,10 @@ internal sealed class Link : IDisposable
     /// <summary>Whether this worker has opened the connection.</summary>
     public bool IsMine { get; }
 
-    /// <summary>Whether this worker may ask on it. Then it stays with its peer, and no answer on it may wait for a request.</summary>
+    /// <summary>
+    /// Whether this worker may send requests on this connection. If so, its peer is fixed, and a response on it must never
+    /// wait for another request.
+    /// </summary>
     public bool CarriesOwnRequests { get => IsMine || field; set; }
 
     /// <summary>The peer's last message.</summary>
@@ -112,19 +112,22 @@ internal sealed class Link : IDisposable
     /// <summary>The ages of the blocks that follow the ledger of the peer's last offer; none if it has sent none.</summary>
     public ReadOnlySpan<byte> TheirBlockAges => TheirAttachment[^_agesLength..];
 
-    /// <summary>Whether the other side is a worker that expects heartbeats: it has been dialed, sent one, or answered.</summary>
+    /// <summary>
+    /// Whether the other side is a worker that expects heartbeats: this worker connected to it, or it has sent a heartbeat
+    /// or a response.
+    /// </summary>
     public bool TakesHeartbeats { get => Record is not null && (IsMine || field); private set; }
 
     /// <summary>The time at which the last heartbeat was sent.</summary>
     public TimeSpan NotifiedAt { get; private set; } = TimeSpan.MinValue;
 
-    /// <summary>Whether a call is moving a payload. The watchdog ends it unless the peer does its part.</summary>
+    /// <summary>Whether a call is transferring a payload. The watchdog aborts the call if the peer makes no progress.</summary>
     public bool IsTransferring => _transfer is not null && !HasEnded;
 
     /// <summary>Moves payloads, until the call has ended.</summary>
     public PayloadTransfer Transfer => _transfer ??= PayloadTransfer.Begin(this);
 
-    /// <summary>The place in a list of <see cref="ConnectionLimits"/>.</summary>
+    /// <summary>This connection's entry in a list of <see cref="ConnectionLimits"/>.</summary>
     public LinkedListNode<Link> ListNode { get; }
 
     public TimeSpan LastUsed { get; set; }
@@ -141,7 +144,7 @@ internal sealed class Link : IDisposable
     /// <summary>Whether the response to this worker's request has arrived, until <see cref="Release"/>.</summary>
     public bool HasAnswer { get; private set; }
 
-    /// <summary>Whether both have asked for an exchange, and the peer's takes place instead of this worker's.</summary>
+    /// <summary>Whether both sides sent an offer at the same time, and the peer's offer won.</summary>
     public bool IsAskedInstead { get; private set; }
 
     /// <summary>The error that has ended the connection; null until then, and if it was closed between two calls.</summary>
@@ -150,7 +153,7 @@ internal sealed class Link : IDisposable
     /// <summary>Whether the connection has ended in a call of this worker, whose caller reports the failure.</summary>
     public bool IsFailureKnown { get; private set; }
 
-    /// <summary>Whether no call is under way.</summary>
+    /// <summary>Whether no call is in progress.</summary>
     public bool IsFree => _state == LinkState.Free;
 
     public bool HasEnded => _state == LinkState.Ended;
@@ -171,7 +174,7 @@ internal sealed class Link : IDisposable
         // If two offers collide, one exchange is enough. Any other request is queued behind the peer's.
         (_responseTimeout, _queuesIfBusy) = (timeout, request.Type != MessageType.Offer);
 
-        // The next message may come in hours. The thread that has ended a call must not wait for it.
+        // The next message may not come for hours, so the receive loop must not resume on the thread that ends the call.
         _release ??= new(host: Endpoint.Host);
         _response ??= new();
         Endpoint.Dispatcher.BeforeWait();
@@ -230,7 +233,7 @@ internal sealed class Link : IDisposable
         ResumeCaller();
     }
 
-    /// <summary>Sends a heartbeat, now or after the call that is under way. A later one replaces it until then.</summary>
+    /// <summary>Sends a heartbeat, now or after the call that is in progress. A later one replaces it until then.</summary>
     public void Notify(byte[] message, bool expectsReply)
     {
         lock (_stateLock)
@@ -240,7 +243,7 @@ internal sealed class Link : IDisposable
         }
     }
 
-    /// <summary>Counts a tick. Returns the number of those in which a heartbeat has had no reply.</summary>
+    /// <summary>Counts a tick. Returns the number of ticks for which a heartbeat has been unanswered.</summary>
     public int CountSilentTick()
     {
         lock (_stateLock)
@@ -261,7 +264,7 @@ internal sealed class Link : IDisposable
         if (!IsAskedInstead)
             return;
 
-        // Now that it is known whether this worker takes part in the peer's exchange, it need not look for another one.
+        // Resume the caller only now, so that it knows whether the peer's offer was accepted before it tries another peer.
         IsAskedInstead = false;
         ResumeCaller();
     }
@@ -282,7 +285,7 @@ internal sealed class Link : IDisposable
     {
         if (moved == default)
         {
-            // ServeAsync may still receive the rest of the payload. That is no fault of the peer.
+            // ServeAsync may still receive the rest of the payload, which must not be blamed on the peer.
             IsFailureKnown = HasAnswer;
             throw Broken(isSilent: false);
         }
@@ -308,7 +311,7 @@ internal sealed class Link : IDisposable
         return HasEnded && (!_lingers || _isServed);
     }
 
-    /// <summary>Ends the connection, now or after the call that is under way.</summary>
+    /// <summary>Ends the connection, now or after the call that is in progress.</summary>
     public void Retire()
     {
         _isRetired = true;
@@ -326,7 +329,7 @@ internal sealed class Link : IDisposable
         Memory?.Dispose();
     }
 
-    /// <summary>Waits for the peer's next message, for hours if nobody asks. Returns false if the connection has ended.</summary>
+    /// <summary>Waits for the peer's next message, without a time limit. Returns false if the connection has ended.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     private async ValueTask<bool> ReceiveHeaderAsync()
     {
@@ -434,7 +437,7 @@ internal sealed class Link : IDisposable
                 TrySendRequest();
         }
 
-        // The two have opened their memory for an exchange that follows at once.
+        // Stay open after negotiating shared memory, because the exchange follows immediately.
         if (_isRetired && _theirs.Type != MessageType.Map)
             Retire();
     }

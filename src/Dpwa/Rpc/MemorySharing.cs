@@ -61,7 +61,7 @@ internal sealed class MemorySharing(RpcEndpoint endpoint)
         else if (link.Theirs.Reason is RefusalReason.NotShared or RefusalReason.Unsupported)
             link.WhyNoMemory = "the peer has none";
 
-        // For any other reason, it refuses an exchange too, and that refusal is reported.
+        // Any other refusal also applies to the exchange that follows, and is reported there.
         return default;
     }
 
@@ -74,7 +74,8 @@ internal sealed class MemorySharing(RpcEndpoint endpoint)
         string problem = failure.Text;
         IPeerMemory? opened = problem is null ? memory.TryOpen(theirs.AsSpan(), out problem) : null;
 
-        // If both have asked, they negotiate twice. If the connection ends now, this is disposed with it.
+        // If both sides sent a request, they negotiate twice. Assign the memory now, so that it is disposed if the
+        // connection ends.
         link.Memory?.Dispose();
         link.Memory = opened;
         bool canPeer = await link.Transfer.ConfirmAsync(opened is not null, changesPeer: false).ConfigureAwait(false);

@@ -79,7 +79,7 @@ internal static class MessageChecks
             : new(FailureKind.Protocol, $"{link.PeerName} sent an unexpected answer");
     }
 
-    /// <summary>Explains a refusal. The first one is part of any training, and allocates nothing.</summary>
+    /// <summary>Converts a refusal to a failure. <c>Busy</c> is routine, so that case allocates nothing.</summary>
     public static Failure OfRefusal(Link link, RefusalReason reason) => reason switch
     {
         RefusalReason.Busy => link.Busy,
@@ -92,7 +92,7 @@ internal static class MessageChecks
         RefusalReason.NotAPeer => new(FailureKind.NotAPeer, $"{link.PeerName} does not have this worker among its peers"),
         RefusalReason.WrongWorker => new(FailureKind.WrongWorker, $"another worker answers at the address of {link.PeerName}"),
 
-        // The connection on which the two had opened their memory has just ended.
+        // The connection on which shared memory was negotiated has just closed. The next attempt negotiates again.
         RefusalReason.NotShared when link is { Endpoint.Memory: not null, WhyNoMemory: null } => link.Busy,
         RefusalReason.NotShared => new(FailureKind.NotShared, $"{link.PeerName} accepts only shared memory, which the two do not have yet"),
         RefusalReason.Leaving => new(FailureKind.Leaving, $"{link.PeerName} is shutting down"),

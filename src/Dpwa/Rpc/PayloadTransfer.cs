@@ -129,8 +129,8 @@ internal sealed class PayloadTransfer
     }
 
     /// <summary>
-    /// Tells the peer whether its payload has arrived, and returns whether this worker's has. A side without the other's receipt does not
-    /// commit, but the other side may: no protocol can rule that out.
+    /// Exchanges receipts. Returns true if the peer could use this worker's payload. If a receipt is lost, one side may
+    /// commit without the other, which no protocol can rule out (the two generals' problem).
     /// </summary>
     /// <param name="isGood">Whether this worker can use the received payload.</param>
     /// <param name="changesPeer">Whether a model depends on the receipts, so that a missing one is reported.</param>

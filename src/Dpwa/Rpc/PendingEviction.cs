@@ -3,8 +3,8 @@ using System.Runtime.InteropServices;
 namespace Dpwa.Rpc;
 
 /// <summary>
-/// Chooses the pending connection that makes room for a new one, so that a flood displaces itself: the oldest of the most frequent
-/// source, in the most frequent stage of the handshake.
+/// Chooses the pending connection to evict, so that a flood evicts its own connections: the oldest one from the most
+/// frequent source, in the most frequent handshake stage.
 /// </summary>
 internal sealed class PendingEviction(RpcEndpoint endpoint)
 {
@@ -12,22 +12,23 @@ internal sealed class PendingEviction(RpcEndpoint endpoint)
     private const int FewPerSource = 8;
 
     /// <summary>
-    /// One in so many new connections displaces a handshake within its grace. Otherwise, a flood with the right timing would take each
-    /// place as soon as it is free.
+    /// One in this many new connections may evict a handshake during its grace period. Otherwise, a well-timed flood could
+    /// take every slot as soon as it is free.
     /// </summary>
     private const int AdmitOneIn = 3;
 
-    /// <summary>The time that a new connection has for its first message before its own source may displace it.</summary>
+    /// <summary>The grace period for a connection's first message, during which its own source cannot evict it.</summary>
     private static readonly TimeSpan FirstMessageGrace = TimeSpan.FromMilliseconds(100);
 
-    /// <summary>The same for a whole handshake. It also reduces the handshakes that a flood can cause in a second.</summary>
+    /// <summary>The grace period for a whole handshake. It also limits the rate of handshakes that a flood can cause.</summary>
     private static readonly TimeSpan HandshakeGrace = TimeSpan.FromMilliseconds(300);
 
     private readonly Dictionary<ulong, int> _bySource = [];
 
     /// <summary>
-    /// Returns the connection to evict. That is the new one if the chosen one has not had its time yet and its source has no more
-    /// connections than the new one's: otherwise, a fast flood would end every connection before its first request.
+    /// Returns the connection to evict. If the candidate is still in its grace period and its source is no more frequent
+    /// than the new connection's, the new one is evicted instead. Otherwise, a fast flood would end every connection before
+    /// its first request.
     /// </summary>
     /// <param name="pending">The pending connections from the oldest to the new one.</param>
     public Link Choose(LinkedList<Link> pending)

@@ -1,6 +1,6 @@
 namespace Dpwa.Rpc;
 
-/// <summary>Objects for reuse, for all workers of the process. One thread may rent an object, and another one return it.</summary>
+/// <summary>A thread-safe object pool that all workers in the process share.</summary>
 internal sealed class Pool<T>(Func<T> create)
     where T : class
 {

@@ -1,6 +1,6 @@
 namespace Dpwa.Rpc;
 
-/// <summary>Lets this worker's requests to a peer take turns, because a connection has room for only one.</summary>
+/// <summary>Serializes this worker's requests to each peer, because a connection carries one call at a time.</summary>
 internal sealed class RequestQueue(RpcEndpoint endpoint)
 {
     private readonly Lock _lock = new();
@@ -8,7 +8,7 @@ internal sealed class RequestQueue(RpcEndpoint endpoint)
     /// <summary>For each peer that is being asked, the callers that wait; null if there have been none.</summary>
     private readonly Dictionary<ulong, Queue<InlineSignal>?> _waiting = [];
 
-    /// <summary>Waits until the earlier calls to a peer have ended. Call <see cref="EndTurn"/> after the own one.</summary>
+    /// <summary>Waits until earlier calls to a peer have ended. Call <see cref="EndTurn"/> after your call.</summary>
     public ValueTask WaitForTurnAsync(ulong peer)
     {
         lock (_lock)

@@ -5,9 +5,9 @@ using System.Threading.Tasks.Sources;
 namespace Dpwa.Rpc;
 
 /// <summary>
-/// Builds async methods that keep their frames for the next call, so that a warm exchange allocates nothing. .NET's
-/// <see cref="PoolingAsyncValueTaskMethodBuilder{TResult}"/> keeps them for the thread and the core on which a method has ended, but an
-/// exchange begins on the trainer's thread and ends on that of a connection. The execution context does not flow.
+/// An async method builder that pools its state machines globally, so that a warm exchange allocates nothing. .NET's
+/// <see cref="PoolingAsyncValueTaskMethodBuilder{TResult}"/> pools per thread and core, which fails when a method starts on
+/// the training thread and ends on a connection's thread. The execution context does not flow.
 /// </summary>
 internal struct ReusingMethodBuilder<TResult>
 {
@@ -54,7 +54,7 @@ internal struct ReusingMethodBuilder<TResult>
         where TAwaiter : ICriticalNotifyCompletion
         where TMachine : IAsyncStateMachine => awaiter.UnsafeOnCompleted(FrameOf(ref machine).Continue);
 
-    /// <summary>Moves the machine, of which this builder is a part, from the stack into a frame when it first waits.</summary>
+    /// <summary>Moves the state machine, which contains this builder, from the stack to a pooled frame at its first await.</summary>
     private Frame FrameOf<TMachine>(ref TMachine machine)
         where TMachine : IAsyncStateMachine
     {
@@ -69,8 +69,8 @@ internal struct ReusingMethodBuilder<TResult>
     }
 
     /// <summary>
-    /// If a method ends just while its caller begins to wait, <see cref="ManualResetValueTaskSourceCore{TResult}"/> would run the
-    /// continuation on the thread pool, which the user's program may keep busy.
+    /// The pooled state of one call. It avoids <see cref="ManualResetValueTaskSourceCore{TResult}"/>, which queues the
+    /// continuation to the thread pool if completion races with the await. The user's program may keep that pool busy.
     /// </summary>
     private abstract class Frame : InlineSignal, IValueTaskSource<TResult>
     {

@@ -7,7 +7,7 @@ using Dpwa.Protocol;
 namespace Dpwa.Rpc;
 
 /// <summary>The response of a peer to a request, or the failure.</summary>
-/// <param name="Failure">The failure; without a text on success.</param>
+/// <param name="Failure">The failure; without a string on success.</param>
 /// <param name="Header">The header of the response.</param>
 /// <param name="Body">The body, leased and checked; null if there is none.</param>
 internal readonly record struct Response(Failure Failure, MessageHeader Header = default, IncomingPayload? Body = null)
@@ -17,7 +17,7 @@ internal readonly record struct Response(Failure Failure, MessageHeader Header =
     /// <summary>The underlying exception, if any.</summary>
     public Exception? Cause { get; init; }
 
-    /// <summary>The number of bytes of the body that have crossed.</summary>
+    /// <summary>The number of body bytes received.</summary>
     public long Bytes { get; init; }
 }
 
@@ -44,7 +44,7 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
     /// <param name="peer">The peer.</param>
     /// <param name="request">The request.</param>
     /// <param name="sink">For a fetch, the memory for the model.</param>
-    /// <param name="into">For a further fragment of a model, the body of the first one. A failure leaves it to the caller.</param>
+    /// <param name="into">For later fragments of a model, the body of the first one. The caller still owns it after a failure.</param>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<Response> AskAsync(PeerRecord peer, MessageHeader request, ModelSink? sink = null, IncomingPayload? into = null)
     {

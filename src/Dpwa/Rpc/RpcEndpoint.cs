@@ -65,12 +65,15 @@ internal sealed class RpcEndpoint
     /// <summary>The maximum duration of an exchange with all peers that are tried. It depends on the size of the model.</summary>
     public TimeSpan Deadline => Options.DeadlineFor(Layout?.PayloadLength ?? 0);
 
-    /// <summary>Whether an address was silent, so that this worker opens connections before it needs them.</summary>
+    /// <summary>
+    /// Whether a connection attempt has timed out, so that this worker now opens connections in the background before it
+    /// needs them.
+    /// </summary>
     public bool ConnectsAhead { get; set; }
 
     /// <summary>
-    /// Whether this worker would rather share a peer's connection than wait for an address that may be silent. Of two pushes that collide
-    /// on one connection, one is lost.
+    /// Whether this worker prefers a peer's incoming connection to a connection attempt that may time out. Push-sum does
+    /// not while it trains, because one of two colliding pushes would be lost.
     /// </summary>
     public bool AvoidsConnecting => IsEnding || (ConnectsAhead && Options.Exchange != ExchangeKind.PushSum);
 
@@ -87,7 +90,7 @@ internal sealed class RpcEndpoint
 
     /// <summary>Creates a message of this worker.</summary>
     /// <param name="type">The type.</param>
-    /// <param name="to">The id of the receiver.</param>
+    /// <param name="to">The ID of the receiver.</param>
     public MessageHeader Message(MessageType type, ulong to)
     {
         var message = new MessageHeader
@@ -116,10 +119,10 @@ internal sealed class RpcEndpoint
         Round = about.Round,
     };
 
-    /// <summary>Begins work in the background, and returns at its first wait. An exception of it is logged.</summary>
+    /// <summary>Starts work in the background, and returns at its first wait. An exception of it is logged.</summary>
     public void Start(Func<Task> work) => Dispatcher.Run((this, work), static state => _ = state.Item1.GuardAsync(state.work));
 
-    /// <summary>Notes that a model has been sent to a peer.</summary>
+    /// <summary>Records that a model has been sent to a peer.</summary>
     public void Sent(PeerRecord? peer, long bytes)
     {
         Interlocked.Add(ref _bytesSent, bytes);
@@ -136,7 +139,7 @@ internal sealed class RpcEndpoint
         : null;
 
     /// <summary>
-    /// Notes a message of a peer. If two processes use the sender's name or, as the sender says, this worker's, that is
+    /// Records a message of a peer. If two processes use the sender's name or, as the sender says, this worker's, that is
     /// reported once. Returns the sender's record, if it is a peer.
     /// </summary>
     public PeerRecord? MessageReceived(in MessageHeader message)
@@ -191,7 +194,7 @@ internal sealed class RpcEndpoint
             Connections.Drop(MessageHeader.IdOf(address.Name));
     }
 
-    /// <summary>Removes a worker. Returns whether it was known.</summary>
+    /// <summary>Removes a worker. Returns true if it was known.</summary>
     public bool RemovePeer(string name)
     {
         if (!Peers.Remove(name))
@@ -202,7 +205,7 @@ internal sealed class RpcEndpoint
     }
 
     /// <summary>
-    /// Shuts down: no new exchange starts, and the peers are told. Returns false if some are still under way: call it again then.
+    /// Shuts down: no new exchange starts, and the peers are told. Returns false if some are still in progress: call it again then.
     /// </summary>
     /// <param name="record">The last record, which the goodbye carries.</param>
     public bool TryClose(byte[] record)

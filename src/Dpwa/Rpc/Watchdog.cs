@@ -1,6 +1,6 @@
 namespace Dpwa.Rpc;
 
-/// <summary>Ends a connection on which the peer does not answer, sends too little, or needs too long for a whole call.</summary>
+/// <summary>Aborts a connection if the peer does not respond, sends too slowly, or exceeds the deadline of a call.</summary>
 internal sealed class Watchdog : IDisposable
 {
     /// <summary>The minimum number of bytes that must move within a timeout.</summary>
@@ -29,7 +29,7 @@ internal sealed class Watchdog : IDisposable
         ? $"{_endpoint.Deadline.TotalSeconds:0.###} s, the deadline of an exchange ('exchange_deadline_ms')"
         : $"{_timeout.TotalSeconds:0.###} s";
 
-    /// <summary>Sets a deadline: a peer that sends 64 KiB now and then must not hold this worker for hours.</summary>
+    /// <summary>Starts the deadline of a call, so that a peer that trickles data cannot hold this worker for hours.</summary>
     public void BeginCall(bool isAsking)
     {
         TimeSpan timeout = TimeoutOf(isAsking);
@@ -37,7 +37,7 @@ internal sealed class Watchdog : IDisposable
         Start(timeout);
     }
 
-    /// <summary>After a call, the peer may be silent for hours.</summary>
+    /// <summary>Stops the timeout, because a connection may be idle indefinitely between calls.</summary>
     public void EndCall()
     {
         _deadline = TimeSpan.MaxValue;
@@ -57,7 +57,7 @@ internal sealed class Watchdog : IDisposable
 
     public void Restart() => Start(_timeout);
 
-    /// <summary>Gives the peer more time for its next bytes, because it may still be receiving what buffers have taken.</summary>
+    /// <summary>Extends the timeout, because the peer may still be receiving data that is queued in network buffers.</summary>
     public void Extend(TimeSpan time) => Start(_timeout + time);
 
     public void Stop() => _timer.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);

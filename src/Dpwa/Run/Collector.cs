@@ -12,19 +12,23 @@ using Dpwa.StateTransfer;
 namespace Dpwa.Run;
 
 /// <summary>
-/// Downloads the last model of each peer that it can reach, makes their mean the shared state, and seals it. All models have the same
-/// weight, except for stale ones and outliers, which have none. If a link is slow, models cross as differences, and the mean is rounded.
+/// Computes the final mean: downloads the last model of each reachable peer, averages them into the shared state, and seals
+/// the result. Models have equal weights, and stale models and outliers are excluded. On a slow link, models are sent as
+/// differences, and the mean is rounded.
 /// </summary>
 internal sealed class Collector(
     RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ModelComparison comparison, DecisionLog decisions,
     bool mayRound)
 {
-    /// <summary>The downloads from a live peer that may fail before its model is left out; fewer if its address is silent.</summary>
+    /// <summary>
+    /// The number of download attempts before a live peer's model is excluded, and the lower number if connecting times
+    /// out.
+    /// </summary>
     private const int MaxAttempts = 8, MaxSilentAttempts = 2;
 
     private readonly List<string> _contributors = [endpoint.Name], _outliers = [], _stale = [];
 
-    /// <summary>null unless a model has crossed as differences.</summary>
+    /// <summary>The rounding of the mean, or null unless a model was sent as differences.</summary>
     private MeanRounding? _rounding;
 
     /// <summary>Returns the contents of the mean; null if this worker has shut down.</summary>
@@ -39,7 +43,8 @@ internal sealed class Collector(
             PeerRecord[] connected = [.. group.Where(peer => endpoint.Connections.IsConnected(peer.Id))];
             PeerRecord[] dialed = await Reachability.AmongAsync(endpoint, [.. group.Except(connected)]).ConfigureAwait(false);
 
-            // A peer that has been here before connects again when it hears that this worker collects.
+            // Include known peers that are not connected now, because they reconnect when they learn that this worker is
+            // collecting.
             foreach (PeerRecord peer in connected.Union(dialed).Union(group.Where(peer => peer.Incarnation != 0 && IsReady(peer))))
                 await CollectAsync(peer).ConfigureAwait(false);
         }
@@ -97,7 +102,7 @@ internal sealed class Collector(
             return;
         }
 
-        // A jump speaks only against this worker's own model, not against a mean with others.
+        // A local jump discredits only this worker's own model, not a mean that includes others.
         Encounter encounter = comparison.EncounterWith(theirs, theirs.Sender);
         bool isOwnModel = _contributors is [var only] && only == endpoint.Name;
         encounter = encounter with { HasJumped = encounter.HasJumped && isOwnModel, Majority = 1 - _contributors.Count };

@@ -3,23 +3,26 @@ using Dpwa.Membership;
 namespace Dpwa.Run;
 
 /// <summary>The next step of a worker that has finished.</summary>
-/// <param name="Stage">The stage to enter. The worker waits there, unless it is one of collecting, fetching and returning.</param>
+/// <param name="Stage">
+/// The stage to enter. The worker then waits, unless the stage is <c>Collecting</c>, <c>Fetching</c> or <c>Returned</c>.
+/// </param>
 /// <param name="Wanted">The sealed model to fetch.</param>
 /// <param name="Saves">Whether the worker takes on the saving.</param>
 internal readonly record struct EndStep(RunStage Stage, Seal Wanted = default, bool Saves = false);
 
 /// <summary>
-/// The end of a run, as a function of the record. Once nobody trains, one worker <i>collects</i> the models of its direct peers and
-/// <i>seals</i> their mean. The greatest seal that a live worker holds <i>spreads</i> to all, and one of them <i>saves</i> it.
+/// The state machine of the final merge, as a pure function of the record. When no worker is training any more, one worker
+/// <i>collects</i> the models of its direct peers and <i>seals</i> their mean, which marks it as final. The greatest seal
+/// that a live worker holds <i>spreads</i> to all workers, and one of them <i>saves</i> the model.
 /// </summary>
 internal static class EndRules
 {
     /// <summary>Returns the next step of this worker.</summary>
     /// <param name="record">The record.</param>
-    /// <param name="accepts">Returns whether this worker would replace its model with a sealed one.</param>
+    /// <param name="accepts">Returns true if this worker would replace its model with a sealed one.</param>
     public static EndStep Next(RecordView record, Func<Seal, bool> accepts)
     {
-        // A seal that only the dead hold is void, because nobody can deliver it.
+        // Ignore seals that only dead workers hold, because their models cannot be downloaded.
         Seal best = record.Live.Select(peer => peer.Seal).Where(seal => seal.Exists && accepts(seal)).DefaultIfEmpty().Max();
         return best > record.Self.Seal ? new(RunStage.Fetching, best)
             : record.Self.Seal.Exists ? Spread(record)
@@ -33,7 +36,7 @@ internal static class EndRules
             ? []
             : record.Live.Where(peer => peer.Stage == RunStage.Training);
 
-    /// <summary>Returns the worker that collects. It has met the most peers, so those behind a router are not left out.</summary>
+    /// <summary>Elects the collector: the worker that can reach the most peers, so that workers behind NAT are included.</summary>
     public static WorkerEntry CollectorIn(RecordView record) => record.Live
         .Where(peer => peer.Stage == RunStage.Ready)
         .Aggregate(record.Self, (best, peer) => peer.Reach > best.Reach || (peer.Reach == best.Reach && peer.Precedes(best)) ? peer : best);
@@ -48,7 +51,10 @@ internal static class EndRules
         return areAllReady && !isUnderWay && CollectorIn(record) == record.Self ? RunStage.Collecting : RunStage.Ready;
     }
 
-    /// <summary>A worker stays until all have the model and know the saver, because they may hear both only through it.</summary>
+    /// <summary>
+    /// Returns the next step of a worker with a sealed model. It stays until all peers have the model and know the saver,
+    /// because it may be their only route.
+    /// </summary>
     private static EndStep Spread(RecordView record)
     {
         WorkerEntry self = record.Self;

@@ -4,17 +4,18 @@ using Dpwa.Protocol;
 namespace Dpwa.Run;
 
 /// <summary>
-/// Notes for the workers that were absent when a run ended. One that returns later has no peer to tell it, and would train the rest alone.
-/// It finds its note if it runs in the same folder and has the same home, as on one machine and on most Slurm clusters.
+/// Marker files for the workers that were absent when a run ended. A worker that returns later has no peer to ask, and
+/// would otherwise finish the plan alone. It finds its marker if it has the same home and working directory, as on one
+/// machine and on most Slurm clusters.
 /// </summary>
-/// <param name="folder">The folder of the notes.</param>
-/// <param name="scope">The cluster and the working directory, which keep the notes of experiments apart.</param>
+/// <param name="folder">The folder of the marker files.</param>
+/// <param name="scope">The cluster name and the working directory, which separate the markers of different experiments.</param>
 internal sealed class EndedRuns(string folder, string scope)
 {
-    /// <summary>The maximum number of notes that a worker writes for one run.</summary>
+    /// <summary>The maximum number of markers that a worker writes for one run.</summary>
     private const int MaxNotes = 128;
 
-    /// <summary>Returns the notes in the user's data; null if the user has no home.</summary>
+    /// <summary>Returns the markers in the user's local application data, or null if the user has no home directory.</summary>
     public static EndedRuns? OfThisUser(DpwaOptions options)
     {
         string data = Environment.GetFolderPath(
@@ -22,7 +23,7 @@ internal sealed class EndedRuns(string folder, string scope)
         return data.Length == 0 ? null : new(Path.Combine(data, "dpwa", "ended"), $"{options.Cluster}\n{Environment.CurrentDirectory}");
     }
 
-    /// <summary>Leaves a note for each absent worker.</summary>
+    /// <summary>Writes a marker for each absent worker.</summary>
     public void Write(IEnumerable<string> absent, uint run, string saver)
     {
         foreach (string worker in absent.Take(MaxNotes))
@@ -35,9 +36,12 @@ internal sealed class EndedRuns(string folder, string scope)
         }
     }
 
-    /// <summary>Removes a worker's note. Returns the name of the saver if the note was about a run; otherwise, null.</summary>
+    /// <summary>
+    /// Deletes a worker's marker. Returns the name of the saver if the marker matches <paramref name="run"/>; otherwise,
+    /// null.
+    /// </summary>
     /// <param name="worker">The worker.</param>
-    /// <param name="run">The id of the run; null for any.</param>
+    /// <param name="run">The ID of the run; null for any.</param>
     public string? Take(string worker, uint? run)
     {
         string[] lines = [];
@@ -63,7 +67,7 @@ internal sealed class EndedRuns(string folder, string scope)
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            // Without its note, a worker warns that it trains alone.
+            // Markers are optional: without one, the worker only warns that it trains alone.
         }
     }
 

@@ -5,15 +5,18 @@ using Dpwa.Model;
 namespace Dpwa.Run;
 
 /// <summary>
-/// Rounds the final mean to a <see cref="Lattice"/>, so that it crosses a slow link exactly in 8 bits for each value. No value moves by
-/// more than 1/32 of the largest distance between the workers in its group. A group in which they agree stays as it is.
+/// Rounds the final mean to a <see cref="Lattice"/>, so that it can be sent losslessly in 8 bits per value over a slow
+/// link. No value moves by more than 1/32 of the largest distance between the workers in its group. Groups on which all
+/// workers agree are unchanged.
 /// </summary>
 internal sealed class MeanRounding(ParameterLayout layout)
 {
     private readonly ModelRange _model = layout.Range(withOptimizerState: false);
     private readonly float[] _distances = new float[QuantizedLayout.Of(layout).Count];
 
-    /// <summary>Notes how far away a model was, from the mean before and after it has become one of so many members.</summary>
+    /// <summary>
+    /// Records the distance of the model that was just added, from the mean before and after and the new number of models.
+    /// </summary>
     public void Added(Snapshot before, Snapshot after, int workers)
     {
         Span<float> first = stackalloc float[Quantizer.Group], second = stackalloc float[Quantizer.Group];

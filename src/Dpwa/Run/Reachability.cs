@@ -5,23 +5,23 @@ using Dpwa.Rpc;
 namespace Dpwa.Run;
 
 /// <summary>
-/// Finds the peers that this worker can reach directly. A live peer may be behind a router, and heard only through others.
+/// Finds the peers that this worker can reach directly. A live peer may be behind NAT, and heard only through others.
 /// </summary>
 internal static class Reachability
 {
     /// <summary>The number of peers that are tried at the same time, so that silent addresses cost one timeout together.</summary>
     public const int MaxAtOnce = 8;
 
-    /// <summary>Returns the number of peers that this worker has met, without those that are gone or no longer within its reach.</summary>
+    /// <summary>Returns the number of peers that this worker has met and can still reach.</summary>
     public static int Count(RpcEndpoint endpoint, RecordView record)
     {
-        // The table calls back under its lock, which must not wait for that of the connections.
+        // Collect this first: the callback runs under the peer table's lock, and must not take the connections' lock.
         HashSet<ulong> connected = [.. endpoint.Connections.All().Where(link => !link.HasEnded).Select(link => link.Peer)];
         return endpoint.Peers.CountMet(id => record.IsGone(id) || (endpoint.Peers.Record(id)!.IsUnreachable && !connected.Contains(id)));
     }
 
     /// <summary>
-    /// Opens again the connections that have broken in a small cluster. A worker behind a router still hears those peers through others,
+    /// Reopens broken connections in a small cluster. A worker behind NAT still gets those peers' heartbeats indirectly,
     /// but they could not download its model.
     /// </summary>
     public static async ValueTask ReconnectAsync(RpcEndpoint endpoint, RecordView record)
@@ -33,7 +33,7 @@ internal static class Reachability
         await AmongAsync(endpoint, [.. open.Where(peer => !endpoint.Connections.IsConnected(peer.Id))]).ConfigureAwait(false);
     }
 
-    /// <summary>Returns those of a few peers that accept a connection, or have connected meanwhile.</summary>
+    /// <summary>Returns the peers that accept a connection or have connected in the meantime.</summary>
     public static async ValueTask<PeerRecord[]> AmongAsync(RpcEndpoint endpoint, PeerRecord[] peers)
     {
         bool[] hasAccepted = new bool[peers.Length];

@@ -4,24 +4,30 @@ using Dpwa.Membership;
 namespace Dpwa.Run;
 
 /// <summary>
-/// The file or folder of a final model, which two savers may want after a partition. A hidden file beside it names the run and the seal.
-/// Both compare these under its lock, so the greatest model stays, and a lesser one gets another name instead of being lost.
+/// Arbitrates the path of the final model, which two workers may try to save after a partition. A locked, hidden file next
+/// to it records the run and the seal. The model with the greater seal keeps the path, and a worker with a lesser one saves
+/// under another name.
 /// </summary>
 /// <param name="worker">The name of this worker.</param>
-/// <param name="run">The id of its run.</param>
+/// <param name="run">The ID of its run.</param>
 /// <param name="seal">Its final model.</param>
 /// <param name="pause">Waits a moment.</param>
 internal sealed class ResultFile(string worker, uint run, Seal seal, Action pause)
 {
     private const int MaxLockAttempts = 500;
 
-    /// <summary>Whether a worker of the run lacks this model, so that it may save another. Otherwise, no hidden file is needed.</summary>
+    /// <summary>
+    /// Whether some worker of the run lacks this model and may save a different one. If not, no hidden file is needed.
+    /// </summary>
     public bool MayHaveRival { get; init; }
 
-    /// <summary>Whether this worker has met none of its peers, so that a model that is there may be theirs.</summary>
+    /// <summary>Whether this worker has met none of its peers, so that an existing file may be their model.</summary>
     public bool HasMetNobody { get; init; }
 
-    /// <summary>Returns a name beside a path to write to first. It keeps the extension, by which libraries choose a format.</summary>
+    /// <summary>
+    /// Returns a temporary path next to <paramref name="path"/>. It keeps the extension, because libraries choose the
+    /// format by it.
+    /// </summary>
     public string TemporaryFor(string path) => Sibling(path, $".{Path.GetFileNameWithoutExtension(Whole(path))}.{seal.Nonce:x8}-{worker}");
 
     /// <summary>Returns the path that this worker's model may replace: the given one, or a name beside it.</summary>
@@ -49,7 +55,7 @@ internal sealed class ResultFile(string worker, uint run, Seal seal, Action paus
 
     private static bool HasContent(string path) => File.Exists(path) || (Directory.Exists(path) && Directory.EnumerateFiles(path).Any());
 
-    /// <summary>An existing folder keeps its other entries, such as checkpoints.</summary>
+    /// <summary>Moves a file or folder. An existing folder keeps its other entries, such as checkpoints.</summary>
     private static void Move(string from, string to)
     {
         if (!Directory.Exists(from))

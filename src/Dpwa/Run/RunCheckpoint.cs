@@ -6,7 +6,7 @@ using Dpwa.Replicas;
 
 namespace Dpwa.Run;
 
-/// <summary>The state of a run in a checkpoint: its id, the model's lineage and ledger, and the counts of the workers.</summary>
+/// <summary>The state of a run in a checkpoint: its ID, the model's lineage and ledger, and the counts of the workers.</summary>
 internal static class RunCheckpoint
 {
     /// <summary>Returns the state that belongs to the live model.</summary>
@@ -19,7 +19,7 @@ internal static class RunCheckpoint
                 .Select(entry => (CountsOf(entry), 0)),
         ];
 
-        // An id that no peer knows identifies nothing, and training on from a final model is another run.
+        // Save the run ID only if peers share it and the run has not ended. Training on from a final model is a new run.
         bool continues = id.Standing is RunStanding.Shared or RunStanding.Restored;
         byte[] record = RecordFormat.Encode(new(counts, null, null)), bytes = new byte[8 + LedgerFormat.MaxBytes(ledger)];
         var writer = new WireWriter(bytes);
@@ -29,7 +29,7 @@ internal static class RunCheckpoint
         return new(clock.Version.Clock, clock.Round, clock.Weight, Convert.ToBase64String([.. bytes.AsSpan(0, writer.Length), .. record]));
     }
 
-    /// <summary>Returns what is invalid in a state, or null.</summary>
+    /// <summary>Returns the reason why a state is invalid, or null.</summary>
     public static string? ProblemOf(WorkerState state) =>
         state.Problem() ?? (state.Run.Length > 0 && TryDecode(state.Run) is null ? "its record of the run is damaged" : null);
 

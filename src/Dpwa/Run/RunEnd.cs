@@ -25,7 +25,7 @@ internal sealed record EndRequest(TimeSpan? Wait, bool IsLeaving = false)
 /// <param name="heartbeats">The record.</param>
 /// <param name="replica">The shared state.</param>
 /// <param name="method">The method of exchanging.</param>
-/// <param name="isExchanging">Returns whether an exchange or a takeover is under way.</param>
+/// <param name="isExchanging">Returns true if an exchange or a state transfer is in progress.</param>
 /// <param name="collector">Computes the mean, if this worker is elected.</param>
 /// <param name="seals">Fetches it otherwise.</param>
 internal sealed class RunEnd(
@@ -42,7 +42,7 @@ internal sealed class RunEnd(
 
     public SealTransfer Seals => seals;
 
-    /// <summary>Whether a collector has asked for this worker's model, so that its seal has considered it.</summary>
+    /// <summary>Whether a collector has requested this worker's model, so that its seal takes the model into account.</summary>
     public bool WasCollected { get; set; }
 
     /// <summary>Returns the final model; null if this worker has left, or the others have ended the run without it.</summary>
@@ -55,7 +55,8 @@ internal sealed class RunEnd(
             _earlier = [.. record.Live.Select(peer => peer.Seal), record.Saved?.Seal ?? default];
             Enter(new(RunStage.Finished));
 
-            // Finishing dials the dead once more, and the network may be back.
+            // Finishing triggers another connection attempt to dead peers. Give it time, because the network may have
+            // recovered.
             method.Accept(request.Relays);
             if (Array.Exists(record.Gone, peer => peer.Stage != RunStage.Left))
                 await endpoint.PauseAsync(heartbeats.Interval).ConfigureAwait(false);
@@ -74,7 +75,7 @@ internal sealed class RunEnd(
 
     private async ValueTask FollowRulesAsync(EndRequest request)
     {
-        // Peers that finish at the same moment need the time to say so.
+        // Wait at least one heartbeat interval, so that peers that finish at the same moment can announce it.
         TimeSpan? wait = request.Wait < heartbeats.Interval ? heartbeats.Interval : request.Wait;
         TimeSpan began = endpoint.Now, deadline = began + wait ?? TimeSpan.MaxValue;
         TimeSpan expectedUntil = began + (FailureDetector.Dead + 1) * heartbeats.Interval;
@@ -133,8 +134,9 @@ internal sealed class RunEnd(
     }
 
     /// <summary>
-    /// A sealed model must not replace a better one, as that of a group that was cut off and has stopped early would. It may lag a little
-    /// only if this worker had finished in time, and the collector could not reach it.
+    /// Returns true if a sealed model may replace this worker's. It must not have less progress, as the model of a
+    /// partitioned group that stopped early would. A small lag is allowed if this worker finished in time but the collector
+    /// could not reach it.
     /// </summary>
     private bool Accepts(Seal seal)
     {

@@ -8,7 +8,7 @@ namespace Dpwa.Run;
 /// <summary>Tells a worker that trains whether its run has ended, and warns before it trains on alone.</summary>
 /// <param name="endpoint">This worker.</param>
 /// <param name="heartbeats">The record.</param>
-/// <param name="notes">The notes of runs that have ended; null if there are none.</param>
+/// <param name="notes">The markers of runs that have ended, or null.</param>
 internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, EndedRuns? notes)
 {
     private readonly DataCheck _data = new(endpoint.Log.Visible);
@@ -29,7 +29,10 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
         }
     }
 
-    /// <summary>Looks for the run that a restarted worker has belonged to, once, after it has tried to reach its peers.</summary>
+    /// <summary>
+    /// Checks once whether a restarted worker's run has already ended. Call it after the worker has tried to reach its
+    /// peers.
+    /// </summary>
     public void Begin()
     {
         if (_hasBegun)
@@ -57,7 +60,7 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
         if (record.Live.Length > 0 || IsEnding)
             return;
 
-        // Peers that have said goodbye have been reported, and this worker would have heard of their seal.
+        // Ignore peers that shut down cleanly: they have been logged, and would have announced any final model.
         bool hasLostPeers = Array.Exists(record.Gone, static peer => peer is { Heartbeat: > 0, Stage: not RunStage.Left });
         if (hasLostPeers || _isAlone)
             FoundNobody(notes?.Take(endpoint.Name, heartbeats.Id.Value));

@@ -11,7 +11,7 @@ internal static class SaverElection
         if (record.Saved?.Seal >= record.Self.Seal)
             return null;
 
-        // A worker whose program has gone on without the task would never notice that it is elected.
+        // Skip peers that have returned to their programs without saving, because they would never notice their election.
         WorkerEntry saver = record.Self;
         foreach (WorkerEntry peer in record.Live.Where(peer => peer.Saves || peer.Stage is RunStage.Sealed or RunStage.Agreed))
             saver = peer.Seal >= record.Self.Seal && Beats(peer, saver) ? peer : saver;

@@ -45,7 +45,10 @@ internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, Result
     /// <summary>The record of this run. The worker's may belong to the next one by now.</summary>
     private RecordView Record => _isOver ? _record : heartbeats.View;
 
-    /// <summary>Waits until the model is saved, or it is this worker's turn. Returns false if neither happens within a limit.</summary>
+    /// <summary>
+    /// Waits until the model is saved or this worker is elected to save it. Returns false if <paramref name="limit"/>
+    /// expires first.
+    /// </summary>
     public bool TryAwaitTurn(TimeSpan limit)
     {
         if (IsOver || Saves)

@@ -11,7 +11,10 @@ using Dpwa.StateTransfer;
 
 namespace Dpwa.Run;
 
-/// <summary>Spreads the final model: holds this worker's, tells peers about it, and fetches a greater one from any holder.</summary>
+/// <summary>
+/// Distributes the final model: serves this worker's sealed model to peers, and downloads one with a greater seal from any
+/// peer that has it.
+/// </summary>
 internal sealed class SealTransfer(
     RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ModelComparison comparison, SnapshotServer server)
 {
@@ -33,7 +36,7 @@ internal sealed class SealTransfer(
     /// <summary>Returns true if a sealed model is an outlier, or has not arrived in time; otherwise, false.</summary>
     public bool HasDeclined(Seal seal) => _declined.Contains(seal);
 
-    /// <summary>Notes that the shared state is a sealed model, and tells the peers.</summary>
+    /// <summary>Records that the shared state is a sealed model, and tells the peers.</summary>
     public void Hold(SealedModel model)
     {
         _held = new(model, replica.Newest?.Sequence ?? 0);
@@ -59,7 +62,7 @@ internal sealed class SealTransfer(
         if (await ChooseHolderAsync(record, wanted).ConfigureAwait(false) is { } holder && await FetchAsync(holder).ConfigureAwait(false))
             return true;
 
-        // While no peer downloads, none of them will pass it on either.
+        // Give up if no peer is downloading either, because then no new source will appear.
         if (_attempts.Failures >= MaxFailures || endpoint.Now > _attempts.Since + endpoint.Deadline)
         {
             _declined.Add(wanted);
@@ -70,8 +73,8 @@ internal sealed class SealTransfer(
     }
 
     /// <summary>
-    /// One peer downloads at a time. Several would share the uplink until each is too slow to count as progress, and each peer that has the
-    /// model doubles the sources.
+    /// Serves one peer at a time. Concurrent downloads would share the uplink until all of them time out, and each
+    /// completed download adds a source.
     /// </summary>
     private bool TryGiveTurn(ulong peer, Seal seal)
     {
@@ -90,7 +93,7 @@ internal sealed class SealTransfer(
 
     private async ValueTask<PeerRecord?> ChooseHolderAsync(RecordView record, Seal wanted)
     {
-        // The record of a large cluster lacks most holders, so any connected peer that it lacks may be one.
+        // The record of a large cluster omits most workers, so any connected peer that is not in it may have the model.
         IEnumerable<ulong> unknown = endpoint.Connections.All().Select(link => link.Peer).Except(record.All.Select(entry => entry.Id));
         IEnumerable<ulong> ids = record.Live.Where(peer => peer.Seal == wanted).Select(peer => peer.Id).Concat(unknown);
         PeerRecord[] holders = [.. ids.Select(endpoint.Peers.Record).OfType<PeerRecord>()];
@@ -130,7 +133,10 @@ internal sealed class SealTransfer(
         return hasArrived;
     }
 
-    /// <summary>All workers must end alike, so a mean that has considered this worker's model is not judged again by its history.</summary>
+    /// <summary>
+    /// Commits a sealed model. A mean that already accounts for this worker's model gets a weaker outlier check, so that
+    /// all workers end with the same model.
+    /// </summary>
     private bool TryCommit(DownloadedModel model, SealedModel offered)
     {
         Encounter encounter = comparison.EncounterWith(model.Header, [.. offered.Contributors.Select(MessageHeader.IdOf)]) with

@@ -3,7 +3,7 @@ using Dpwa.Protocol;
 
 namespace Dpwa.Run;
 
-/// <summary>The contents of a final model, which travel with it.</summary>
+/// <summary>The metadata of a final model, which is sent with it.</summary>
 /// <param name="Seal">Its identity.</param>
 /// <param name="Contributors">The workers whose last models are in the mean.</param>
 /// <param name="Outliers">The workers whose models were left out as outliers.</param>
@@ -11,7 +11,7 @@ namespace Dpwa.Run;
 internal sealed record SealedModel(
     Seal Seal, IReadOnlyList<string> Contributors, IReadOnlyList<string> Outliers, IReadOnlyList<string> Stale)
 {
-    /// <summary>Whether the mean is rounded; see <see cref="MeanRounding"/>. Only then is it smaller as differences.</summary>
+    /// <summary>Whether the mean is rounded, which allows sending it as differences; see <see cref="MeanRounding"/>.</summary>
     public bool IsRounded { get; init; }
 
     /// <summary>Returns true if the collector has seen the model of a worker; otherwise, false.</summary>

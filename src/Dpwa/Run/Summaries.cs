@@ -3,7 +3,7 @@ using Dpwa.Progress;
 
 namespace Dpwa.Run;
 
-/// <summary>Writes the <see cref="RunSummary"/> from the ledger of the final model and the record.</summary>
+/// <summary>Builds the <see cref="RunSummary"/> from the final model's ledger and the record.</summary>
 internal static class Summaries
 {
     /// <summary>Returns the summary of a run.</summary>
@@ -55,7 +55,9 @@ internal static class Summaries
         }
     }
 
-    /// <summary>A rank's lane stands for its data. If it has never told their size, the mean of the others stands in.</summary>
+    /// <summary>
+    /// Counts samples for per-worker data sets. If a rank never reported its size, the mean size of the others is used.
+    /// </summary>
     private static (long Planned, long Read) OwnSamples(RecordView record, Ledger ledger)
     {
         WorkerEntry[] known = [.. record.All.Where(entry => entry.OwnSamples > 0)];

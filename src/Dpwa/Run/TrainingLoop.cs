@@ -13,14 +13,17 @@ namespace Dpwa.Run;
 /// </summary>
 internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, RunWatch watch, DataShard shard)
 {
-    /// <summary>The number of batches without a step that no gradient accumulation explains.</summary>
+    /// <summary>The number of batches without a step at which the loop throws. No gradient accumulation uses this many.</summary>
     private const int MaxWithoutStep = 10_000;
 
     private readonly Queue<DrawnBatch> _drawn = [];
     private readonly List<DrawnBatch> _consumed = [];
     private readonly Ledger _ledger = new();
 
-    /// <summary>The ledger with the pending batches, and the state that it is made for. A long pass without steps reuses it.</summary>
+    /// <summary>
+    /// The ledger including pending batches, and the state that it was computed for. It is cached for long passes without
+    /// steps.
+    /// </summary>
     private readonly Ledger _ahead = new();
     private (TrainingPlan Plan, long Work, long Samples)? _aheadOf;
     private readonly RemainingTime _remaining = new();
@@ -49,7 +52,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     /// <summary>Whether the model contains all samples that can still be read, as of the last step.</summary>
     public bool IsComplete { get; private set; }
 
-    /// <summary>Whether this worker has peers, but no rank among them, because workers come and go.</summary>
+    /// <summary>Whether this worker has peers but no rank, because it was discovered at run time without one.</summary>
     private bool HasNoRank => shard.WorldSize <= 1 && !IsAlone;
 
     private bool IsAlone => endpoint.Peers.Count == 0 && endpoint.Options.Discovery is null;
@@ -57,7 +60,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     /// <summary>Declares the program's plan. From now on, peers with other terms are refused.</summary>
     public void Begin(PlanRequest request)
     {
-        // Own data are counted by rank.
+        // Per-worker data sets are tracked by rank, so without a rank, samples can only be counted.
         request = request.Data == DataKind.Own && HasNoRank ? request with { Data = DataKind.Counted } : request;
         (Request, _selector, _position) = (request, new(request, HasNoRank ? -1 : shard.Rank, endpoint.Id), new());
         (IsComplete, _withoutStep) = (false, 0);
@@ -96,7 +99,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
         return batch;
     }
 
-    /// <summary>Notes that the present step trains on the oldest batch that has been drawn, if there is one.</summary>
+    /// <summary>Records that the present step trains on the oldest batch that has been drawn, if there is one.</summary>
     public void Consume()
     {
         if (_drawn.TryDequeue(out DrawnBatch? batch))
@@ -138,20 +141,20 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
         _remaining.Reached(_position.Value, endpoint.Now);
     }
 
-    /// <summary>A model that has come from a checkpoint or a peer may have no plan yet, or one of other terms.</summary>
+    /// <summary>Reads the live ledger. A model from a checkpoint or a peer may first need a plan with this program's terms.</summary>
     private void ReadLedger()
     {
         clock.EnsurePlan(Request!, shard.Rank, HasNoRank ? endpoint.Peers.WorkerCount : shard.WorldSize, endpoint.Options.ExchangeEvery);
         clock.LiveLedger(_ledger);
     }
 
-    /// <summary>With own data, the slowest worker that trains sets the pace. The data of a dead one stay unread.</summary>
+    /// <summary>Returns the progress with per-worker data sets: that of the slowest worker that is still training.</summary>
     private double CoverageOfSlowest()
     {
         RecordView record = heartbeats.ViewWithCounts();
         double own = shard.Rank < Plan.WorldSize ? InLedger(shard.Rank) : Reported(record.Self);
 
-        // A peer's own count ends the wait for it even if its models never arrive.
+        // Also use the count that a peer reports, so that the loop ends even if no exchange with it succeeds.
         return record.Live.Where(peer => peer.Stage == RunStage.Training)
             .Select(peer => Math.Max(InLedger(peer.Rank), Reported(peer)))
             .Append(own)

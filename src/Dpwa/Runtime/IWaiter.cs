@@ -12,10 +12,10 @@ internal interface IWaiter
     /// <summary>The clock that measures the limits.</summary>
     TimeProvider Time { get; }
 
-    /// <summary>Lets the waiting caller check its condition again.</summary>
+    /// <summary>Wakes the waiter, so that it checks its condition again.</summary>
     void Changed();
 
-    /// <summary>Does the same as <see cref="WaitAsync"/>, but returns only a completed task.</summary>
+    /// <summary>Like <see cref="WaitAsync"/>, but blocks and returns a completed task.</summary>
     ValueTask<bool> Block(Func<bool> holds, TimeSpan limit);
 
     /// <summary>Waits until a condition holds. Returns false if it does not within the limit.</summary>

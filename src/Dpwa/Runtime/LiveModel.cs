@@ -8,8 +8,8 @@ using Dpwa.Rpc;
 namespace Dpwa.Runtime;
 
 /// <summary>
-/// The model that the training thread changes. Publishes it, applies what peers contribute, and warns if it is unwell. Each method stages
-/// the parts that it needs.
+/// The model that the training thread updates. This class publishes it, applies the updates from peers, and warns about
+/// non-finite or untrained parameters. Each method stages the parts that it needs.
 /// </summary>
 /// <param name="endpoint">The worker's endpoint.</param>
 /// <param name="replica">Its shared state.</param>
@@ -28,7 +28,7 @@ internal sealed class LiveModel(
     private bool _warnedBatchNorm;
     private int _lostSteps;
 
-    /// <summary>The last loss that is a number. It is sent with the parameters.</summary>
+    /// <summary>The last finite loss, which is sent with the parameters.</summary>
     public double Loss { get; set => field = double.IsFinite(value) ? value : field; }
 
     /// <summary>Whether the program has changed the model after its last step, as a constraint does. Averaging would undo that.</summary>
@@ -49,15 +49,15 @@ internal sealed class LiveModel(
     private ushort Tick => (ushort)(clock.Version.Clock / endpoint.Options.ExchangeEvery % (ushort.MaxValue + 1));
 
     /// <summary>
-    /// Does the same as <see cref="Sync"/> after a step, in the background if the model's device can. Returns false if the model is not
-    /// finite, which then shows one or two steps later.
+    /// Syncs after a step, in the background if the device supports it. Returns false if the model is not finite. In the
+    /// background, that is detected one or two steps late.
     /// </summary>
     public bool Share()
     {
         if (staging is null)
             return Sync().IsFinite;
 
-        // Only the trainer can hide infinities.
+        // Constant infinities can be hidden only on the synchronous path.
         ushort? level = policies.NextBackgroundLevel(_infinities!.Tensor is null ? staging.Capacity : 0);
         bool isSuspect = staging.HasFoundNotFinite || (_lostSteps > 0 && level is not null);
         if (level is null || isSuspect || replica.NeedsSync || !staging.TryQueue(new(Tick, level.Value), Loss))
@@ -67,7 +67,10 @@ internal sealed class LiveModel(
         return true;
     }
 
-    /// <summary>Exchanges progress between the model and the shared state: in all blocks, or in those that are due or have news.</summary>
+    /// <summary>
+    /// Syncs the live model with the shared state: all blocks, or only the current window and the blocks that exchanges
+    /// have changed.
+    /// </summary>
     public SyncResult Sync(bool isWhole = false)
     {
         AwaitDevice();
@@ -136,7 +139,7 @@ internal sealed class LiveModel(
     /// </summary>
     public bool? TryPublishLast()
     {
-        // With local steps, a change since the last sync is training.
+        // With local steps, a change since the last sync is ordinary training and cannot be identified as a constraint.
         IsConstrained = endpoint.Options is { Exchange: ExchangeKind.Swap, ExchangeEvery: 1 } && TryPublishConstrained();
         if (IsConstrained)
             return true;
@@ -178,7 +181,7 @@ internal sealed class LiveModel(
 
     private bool TryPublishConstrained()
     {
-        // Without the samples of the last step, that would look like a constraint.
+        // If the last step was not sampled, its update would be mistaken for a constraint.
         if (staging is { HasSkippedStep: true })
             return false;
         AwaitDevice();

@@ -19,7 +19,8 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
     private double _beganAt;
 
     /// <summary>
-    /// The result of the background flow, and the one that the live model has got. They differ if a shutdown ends the wait.
+    /// The final model that the background task obtained, and the one applied to the live model. They differ if a shutdown
+    /// ends the wait.
     /// </summary>
     private SealedModel? _reached, _final;
     private Saving? _saving;
@@ -28,7 +29,8 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
     public bool IsActive => _isActive;
 
     /// <summary>
-    /// Whether the run is over for this worker, so that its next step begins another. That is not so if it has only left.
+    /// Whether the run has ended for this worker, so that its next step starts a new run. It is false if the worker only
+    /// left.
     /// </summary>
     public bool HasEndedRun { get; private set; }
 
@@ -51,7 +53,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
 
             (_endpoint.IsEnding, _reached, _final, _beganAt) = (true, null, null, worker.Clock.Version.Clock);
 
-            // The caller is about to save the model, so nothing that is wrong with it may throw here.
+            // The caller is about to save the model, so log instead of throwing.
             if (!hasModel)
                 _endpoint.Log.Visible.KeepsOwnModel($"{live.NotFiniteIn()} contains a NaN or an infinity");
             if (!hasModel || worker.Watch.EndedBy is not null)
@@ -89,7 +91,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
     {
         model.Replica.BeginMerge();
 
-        // Rounding could break a constraint, as averaging could. The published methods stay exact.
+        // Rounding could violate a constraint, just as averaging could. Pull and push-sum never round.
         RunEnd end = model.End = model.NewEnd(mayRound: request.Relays);
         _hasBegun = _isActive = true;
         _endpoint.Start(async () =>
@@ -108,7 +110,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
 
     private MergeResult End(bool endsRun)
     {
-        // The final model has replaced what earlier exchanges have brought.
+        // Discard the results of earlier exchanges, which the final model supersedes.
         model.Method.Accept(false);
         model.Results.Forget();
         (model.Method as Pull)?.Discard();
@@ -131,7 +133,10 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
         return Reported(new(_final.Contributors.Count(name => name != _endpoint.Name), missing) { Summary = summary, Saving = _saving });
     }
 
-    /// <summary>The record of a large cluster lacks most workers. Those that are in the mean then count as holding it.</summary>
+    /// <summary>
+    /// Returns the workers that have the final model. Contributors that a large cluster's record omits are assumed to have
+    /// it.
+    /// </summary>
     private static IEnumerable<string> Holders(RecordView record, SealedModel final) => record.All
         .Where(entry => entry.Seal == final.Seal).Select(entry => entry.Name)
         .Concat(final.Contributors.Except(record.All.Select(entry => entry.Name)));

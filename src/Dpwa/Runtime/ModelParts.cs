@@ -61,7 +61,7 @@ internal sealed class ModelParts
     public LateJoin NewLateJoin(AddressGossip? addresses) => new(_endpoint, addresses, _transfer, _clock, Decisions);
 
     /// <summary>Creates the end of a run.</summary>
-    /// <param name="mayRound">Whether models may cross slow links as differences, which rounds the mean.</param>
+    /// <param name="mayRound">Whether models may be sent as differences on slow links, which rounds the mean.</param>
     public RunEnd NewEnd(bool mayRound) => new(
         _endpoint,
         _heartbeats,

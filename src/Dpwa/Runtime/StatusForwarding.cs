@@ -5,7 +5,7 @@ using Dpwa.Rpc;
 
 namespace Dpwa.Runtime;
 
-/// <summary>Fetches the status of a peer for a tool that cannot reach it, such as <c>dpwa status</c> of a worker behind a router.</summary>
+/// <summary>Fetches the status of a peer for a tool that cannot reach it, such as <c>dpwa status</c> of a worker behind NAT.</summary>
 internal sealed class StatusForwarding(RpcEndpoint endpoint)
 {
     /// <summary>The number of requests that may wait for one peer. More would delay its exchanges.</summary>

@@ -9,8 +9,8 @@ using Dpwa.StateTransfer;
 namespace Dpwa.Runtime;
 
 /// <summary>
-/// The calls of the training loop, on sockets and in the simulator. Those that wait return null after their <c>limit</c>, and the next call
-/// continues.
+/// Implements the calls of the training loop, for real and simulated workers. Methods that wait return null when their
+/// <c>limit</c> expires, and the next call continues the wait.
 /// </summary>
 internal sealed class StepCoordinator : IDisposable
 {
@@ -70,7 +70,7 @@ internal sealed class StepCoordinator : IDisposable
     /// <summary>true if the next step publishes and may exchange; false if it is local (<c>exchange_every</c>).</summary>
     private bool ExchangesNext => (_clock.Round + 1) % _endpoint.Options.ExchangeEvery == 0;
 
-    /// <summary>Starts a step, and an exchange unless one is under way. A local step only increases the clock.</summary>
+    /// <summary>Starts a step, and an exchange unless one is in progress. A local step only increases the clock.</summary>
     public void UpdateSend(double loss)
     {
         Begin(hasStepped: false);
@@ -100,8 +100,9 @@ internal sealed class StepCoordinator : IDisposable
     }
 
     /// <summary>
-    /// Ends a step: takes over what peers have contributed to the shared state, or waits for a pull and averages with it. With non-IID
-    /// data, it may also wait for the next exchange. <paramref name="hasModel"/> may be false unless <see cref="WaitReadsModel"/>.
+    /// Ends a step: applies the updates from peers, or waits for a pull and averages with it. With non-IID data, it may
+    /// also wait for the next exchange. <paramref name="hasModel"/> may be false only if <see cref="WaitReadsModel"/> is
+    /// false.
     /// </summary>
     public async ValueTask<UpdateResult?> UpdateWaitAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel = true)
     {
@@ -175,7 +176,7 @@ internal sealed class StepCoordinator : IDisposable
             ShareProgress();
     }
 
-    /// <summary>Notes that the program has set the weights; see <see cref="DpwaConnection.WeightsLoaded"/>.</summary>
+    /// <summary>Records that the program has set the weights; see <see cref="DpwaConnection.WeightsLoaded"/>.</summary>
     public void WeightsLoaded()
     {
         if (_hasBegun)
@@ -198,7 +199,9 @@ internal sealed class StepCoordinator : IDisposable
         _parts.Replica.Dispose();
     }
 
-    /// <summary>Notes the weights that the training starts from, once. After a step, only an earlier hash tells.</summary>
+    /// <summary>
+    /// Records the hash of the initial weights, once. If a step has already changed them, the hash from creation is used.
+    /// </summary>
     private void Begin(bool hasStepped)
     {
         if (_hasBegun)
@@ -221,7 +224,7 @@ internal sealed class StepCoordinator : IDisposable
         return _parts.Results.Take(_parts.Exchange.IsUnderWay);
     }
 
-    /// <summary>Shares the progress of a step. Returns whether the model was not finite and has been replaced.</summary>
+    /// <summary>Shares the progress of a step. Returns true if the model was not finite and has been replaced.</summary>
     private bool ShareProgress()
     {
         // UpdateSend creates the shared state, because it may copy the model of a peer first.
@@ -231,8 +234,8 @@ internal sealed class StepCoordinator : IDisposable
     }
 
     /// <summary>
-    /// Begins the exchange of the next step already now if <see cref="Policies.TrainerWaitPolicy"/> says so. Returns how long the trainer
-    /// should wait for it; null if there is none.
+    /// Starts the next step's exchange early if <see cref="Policies.TrainerWaitPolicy"/> says so. Returns how long to wait
+    /// for it, or null if none was started.
     /// </summary>
     private TimeSpan? TryExchangeAhead()
     {

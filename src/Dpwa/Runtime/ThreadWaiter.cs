@@ -23,9 +23,9 @@ internal sealed class ThreadWaiter : IWaiter
     }
 
     /// <summary>
-    /// Does the same as <see cref="WaitAsync"/>, but blocks the thread. One of the pool waits for a task, because the pool then starts
-    /// another thread for the remaining work. Any other waits on a monitor, which allocates nothing and does not spin, so that a worker
-    /// with a single core leaves it to the exchange.
+    /// Like <see cref="WaitAsync"/>, but blocks. A thread-pool thread blocks on a task, so that the pool compensates with
+    /// another thread. Any other thread waits on a monitor, which neither allocates nor spins, and so leaves a single core
+    /// free for the exchange.
     /// </summary>
     public ValueTask<bool> Block(Func<bool> holds, TimeSpan limit)
     {
@@ -89,7 +89,7 @@ internal sealed class ThreadWaiter : IWaiter
         }
     }
 
-    /// <summary>Returns what is left of a limit, in whole milliseconds, because the system's waits ignore parts of them.</summary>
+    /// <summary>Returns the remaining time, rounded up to whole milliseconds because system waits truncate fractions.</summary>
     private static TimeSpan Left(TimeSpan limit, long start) => limit == Timeout.InfiniteTimeSpan
         ? limit
         : TimeSpan.FromMilliseconds(Math.Max(0, Math.Ceiling((limit - Stopwatch.GetElapsedTime(start)).TotalMilliseconds)));

@@ -3,8 +3,8 @@ using System.IO.Hashing;
 namespace Dpwa.Runtime;
 
 /// <summary>
-/// Finds out once whether most of the exchanged parameters never change, because nobody trains them. They would be sent in
-/// every exchange for nothing.
+/// Detects, once, whether most of the exchanged parameters never change. Untrained parameters waste bandwidth in every
+/// exchange.
 /// </summary>
 internal sealed class TrainingCheck(ParameterLayout layout)
 {
@@ -13,14 +13,14 @@ internal sealed class TrainingCheck(ParameterLayout layout)
 
     private const int MaxLooks = 50 * Looks;
 
-    /// <summary>Less is not worth a warning.</summary>
+    /// <summary>The minimum size in bytes that is worth a warning.</summary>
     private const long MinBytes = 1_000_000;
 
     private readonly ulong[] _hashes = new ulong[layout.Tensors.Length];
     private int _looks;
     private bool _isOver;
 
-    /// <summary>Counts a step. Returns true if the model should be looked at; otherwise, false.</summary>
+    /// <summary>Counts a step. Returns true if <see cref="Look"/> is due; otherwise, false.</summary>
     public bool Step()
     {
         _isOver |= layout.Range(withOptimizerState: false).Length < MinBytes;

@@ -16,22 +16,23 @@ internal sealed record WorkerStart
     /// <summary>Whether a launcher has restarted the process, or the process has left a run without a final merge.</summary>
     public bool IsReturning { get; init; }
 
-    /// <summary>Whether it is the second of these.</summary>
+    /// <summary>Whether this process left a run without a final merge and is now rejoining it.</summary>
     public bool IsRejoining { get; init; }
 
     /// <summary>Whether the worker only spreads addresses, and takes no part in a run.</summary>
     public bool IsLobby { get; init; }
 
-    /// <summary>The notes of runs that have ended; null for none.</summary>
+    /// <summary>The markers of runs that have ended, or null.</summary>
     public EndedRuns? EndedRuns { get; init; }
 }
 
 /// <summary>
-/// Remembers how the runs of a process have ended. After a final merge, the next connection begins a new run, such as the next fold of a
-/// cross-validation, although peers may still be in the last one. Without one, as after an exception, it rejoins its peers.
+/// Remembers how the earlier runs of this process ended. After a final merge, the next connection starts a new run, such as
+/// the next fold of a cross-validation, even if peers are still in the previous one. Without a final merge, as after an
+/// exception, it rejoins the previous run.
 /// </summary>
 /// <param name="isRestarted">Whether a launcher has restarted the process.</param>
-/// <param name="endedRuns">Returns the notes of runs that have ended.</param>
+/// <param name="endedRuns">Returns the markers of runs that have ended.</param>
 internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions, EndedRuns?>? endedRuns = null)
 {
     private static readonly string[] RestartCounts = ["DPWA_RESTART_COUNT", "SLURM_RESTART_COUNT", "TORCHELASTIC_RESTART_COUNT"];
@@ -56,10 +57,10 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
         };
     }
 
-    /// <summary>Notes that a worker's connection has been closed.</summary>
+    /// <summary>Records that a worker's connection has been closed.</summary>
     public void Closed(DpwaOptions options, WorkerAddress self, RunId run, bool hasMerged)
     {
-        // Without a fixed address or a common place, nobody can tell whether the next connection is the same worker.
+        // Without a fixed port or discovery, there is no way to tell whether the next connection is the same worker.
         if (self.Port != 0 || options.Discovery is not null)
             _next[Key(options, self)] = hasMerged ? (run.NextNumber, false) : (run.Number, true);
     }

@@ -45,7 +45,7 @@ internal static class WorkerListener
         }
     }
 
-    /// <summary>Tries whether a worker can listen now, and returns what must be disposed to free the address again.</summary>
+    /// <summary>Tests whether a worker can listen on its address. Dispose the result to free the address.</summary>
     /// <exception cref="DpwaBindException">The worker cannot listen now.</exception>
     public static IDisposable Try(IHost host, WorkerAddress self, DpwaOptions options) =>
         Explained(() => SocketListener.Listen(OnOwnPort(self), OpenSockets.Close), host, OnOwnPort(self), options);

@@ -39,7 +39,7 @@ internal sealed class WorkerParts
 
     public Heartbeats Heartbeats { get; }
 
-    /// <summary>Learns the addresses of the peers from each other; null if the options provide them in another way.</summary>
+    /// <summary>Discovers the addresses of peers by gossip, or null if the options use another discovery method.</summary>
     public AddressGossip? Addresses { get; }
 
     public RunWatch Watch { get; }
@@ -52,7 +52,7 @@ internal sealed class WorkerParts
     /// <inheritdoc cref="RequestHandler.Status"/>
     public Func<MessageHeader, byte[]>? Status { get => _handler.Status; set => _handler.Status = value; }
 
-    /// <summary>Begins to send heartbeats.</summary>
+    /// <summary>Starts to send heartbeats.</summary>
     public void Begin()
     {
         if (!Start.IsLobby)
@@ -66,7 +66,7 @@ internal sealed class WorkerParts
         return _handler.Model = new(Endpoint, Heartbeats, Clock, new(layout, memory), Start.IsRejoining, Waiter.Changed);
     }
 
-    /// <summary>Shuts down, and ends what is still under way.</summary>
+    /// <summary>Shuts down, and ends what is still in progress.</summary>
     public void Close()
     {
         if (!Endpoint.TryClose(Heartbeats.Close()))

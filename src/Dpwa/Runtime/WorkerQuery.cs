@@ -24,8 +24,8 @@ internal interface IWorkerQuery : IDisposable
 internal readonly record struct WorkerGreeting(string Name, double Clock, ulong Round, ulong Fingerprint);
 
 /// <summary>
-/// Asks a worker as its peers do, but for somebody who is no worker, such as the person at the command line. It keeps one connection, and
-/// opens a new one after a failure or cancellation.
+/// A client that queries a worker on behalf of a tool, such as <c>dpwa status</c>. It keeps one connection, and reconnects
+/// after a failure or cancellation.
 /// </summary>
 internal sealed class WorkerQuery : IWorkerQuery
 {
@@ -35,8 +35,8 @@ internal sealed class WorkerQuery : IWorkerQuery
     private ulong _incarnation;
     private ulong _after;
 
-    /// <param name="host">Opens connections. If the cluster uses encryption, it has an identity.</param>
-    /// <param name="identity">The name in that; empty if there is none.</param>
+    /// <param name="host">Opens connections, with an identity if the cluster uses encryption.</param>
+    /// <param name="identity">The name in that identity, or empty if there is none.</param>
     /// <param name="address">The worker.</param>
     /// <param name="options">The cluster.</param>
     public WorkerQuery(IHost host, string identity, WorkerAddress address, DpwaOptions options)
@@ -77,7 +77,7 @@ internal sealed class WorkerQuery : IWorkerQuery
     /// details.</exception>
     public async Task<WorkerGreeting> GreetAsync(CancellationToken ct = default)
     {
-        // Whoever listens there says who it is.
+        // Address the ping to any worker, so that a different worker at this address also reports its name.
         Response response = await AskAsync(_self.Message(MessageType.Ping, to: 0), ct).ConfigureAwait(false);
         using IPayload body = response.Body!;
         string name = UntrustedText.Printable(Encoding.UTF8.GetString(body.AsSpan()));
@@ -87,9 +87,9 @@ internal sealed class WorkerQuery : IWorkerQuery
             : throw new TransportException(new(FailureKind.WrongWorker, $"another worker answers at the address of {_address}: {name}"));
     }
 
-    /// <summary>Asks the worker for a free place in its training. Returns the place from 1; 0 if too few are free.</summary>
-    /// <param name="number">A random number. A request that is repeated with it gets the same place.</param>
-    /// <param name="needed">The number of places that the machine still needs, including this one.</param>
+    /// <summary>Requests a free rank from the worker. Returns the rank plus 1, or 0 if too few ranks are free.</summary>
+    /// <param name="number">A random number. A retry with the same number gets the same rank.</param>
+    /// <param name="needed">The number of ranks that the machine still needs, including this one.</param>
     /// <exception cref="TransportException">No worker answers, or a different one does; the failure has the details.</exception>
     public async Task<uint> AskForRankAsync(ulong number, int needed)
     {
@@ -105,7 +105,7 @@ internal sealed class WorkerQuery : IWorkerQuery
         _self.Connections.Drop(_worker.Id);
     }
 
-    /// <summary>Ends a request, so that it is not sent again on another connection.</summary>
+    /// <summary>Aborts the current request without retrying it on another connection.</summary>
     private void HangUp()
     {
         _self.IsClosing = true;
@@ -115,13 +115,13 @@ internal sealed class WorkerQuery : IWorkerQuery
     [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     private async Task<Response> AskAsync(MessageHeader request, CancellationToken ct)
     {
-        // Nobody else waits for the worker, so it has all the time for each answer.
+        // No training depends on this request, so allow the full timeout instead of the adaptive one.
         _self.IsClosing = false;
         _worker.ForgetEstimate();
         using CancellationTokenRegistration hangUp = ct.Register(HangUp);
         Response response = await _self.Client.AskAsync(_worker, request).ConfigureAwait(false);
 
-        // The answer comes on the thread of the connection, which the caller must not use.
+        // The response arrives on the connection's thread, which the caller must not block.
         await Task.Yield();
         if (response.IsSuccess)
             return response;

@@ -12,7 +12,7 @@ namespace Dpwa.Runtime;
 /// <summary>Runs the parts of a worker on a network, and reports its status.</summary>
 internal sealed class WorkerRuntime
 {
-    /// <summary>How long an exchange may take that is under way when the worker shuts down.</summary>
+    /// <summary>How long running exchanges may take to finish when the worker shuts down.</summary>
     private static readonly TimeSpan TimeToFinish = TimeSpan.FromMilliseconds(200);
 
     private readonly WorkerAddress _self;
@@ -149,7 +149,7 @@ internal sealed class WorkerRuntime
         byte[] record = Worker.Heartbeats.Close();
         _observed.Dispose();
 
-        // What is under way usually ends in a moment. Peers then know that this worker has left, instead of a failure.
+        // Let running calls finish, so that peers see a clean shutdown instead of a failure.
         long start = Waiter.Time.GetTimestamp();
         while (!_endpoint.TryClose(record) && Waiter.Time.GetElapsedTime(start) < TimeToFinish)
             await wait(static () => false, TimeToFinish / 40).ConfigureAwait(false);
@@ -159,8 +159,8 @@ internal sealed class WorkerRuntime
     }
 
     /// <summary>
-    /// Before and after the training there is no sketch: the distance between a model in training and a mean of the final merge says
-    /// nothing about either.
+    /// Answers a status request. A sketch is included only during training, because the distance between a model in
+    /// training and the final mean is meaningless.
     /// </summary>
     private byte[] StatusFor(MessageHeader request)
     {

@@ -16,8 +16,7 @@ internal sealed class ClusterKey
     private const int MinDifferent = 8;
     private const int MaxAttempts = 256;
 
-    // Anyone with the key can issue certificates, so an end of their validity would only lock out machines with a wrong
-    // clock.
+    // Anyone with the key can issue certificates, so an expiry date would only lock out machines with a wrong clock.
     private static readonly DateTimeOffset Always = DateTimeOffset.UnixEpoch;
     private static readonly DateTimeOffset Forever = new(9000, 1, 1, 0, 0, 0, TimeSpan.Zero);
 

@@ -8,17 +8,17 @@ using static System.Buffers.Binary.BinaryPrimitives;
 namespace Dpwa.Security;
 
 /// <summary>
-/// All that a machine needs to join a training, as one word: <c>dpwa1-</c> and the fields in base64url. It is as secret as the key, so only
-/// <see cref="Encode"/> shows that.
+/// The token that invites a machine to a run: <c>dpwa1-</c> followed by the fields in base64url. It contains the cluster
+/// key, so <see cref="ToString"/> does not reveal it.
 /// </summary>
 /// <param name="key">The cluster key.</param>
-/// <param name="workers">The number of workers of the training.</param>
+/// <param name="workers">The world size.</param>
 /// <param name="inviter">A worker that can be reached.</param>
 internal sealed class JoinToken(byte[] key, int workers, WorkerAddress inviter)
 {
     public const string Prefix = "dpwa1-";
 
-    // The key; the number of workers, the inviter's index and its port as u16; its host; the CRC-32 of all that.
+    // Layout: the key; the world size, the inviter's rank and its port as u16; its host; a CRC-32 of all of these.
     private const int KeyBytes = 16, HostOffset = KeyBytes + 3 * sizeof(ushort), MaxLength = 400;
 
     /// <summary>The cluster key in hexadecimal, as a key file has it.</summary>
@@ -36,7 +36,7 @@ internal sealed class JoinToken(byte[] key, int workers, WorkerAddress inviter)
     /// <summary>Returns a random key, in hexadecimal.</summary>
     public static string NewKey() => RandomNumberGenerator.GetHexString(2 * KeyBytes, lowercase: true);
 
-    /// <summary>Returns the token for a key in hexadecimal; null if that is not one of <see cref="NewKey"/>.</summary>
+    /// <summary>Returns the token for a hexadecimal key, or null if the key does not have the format of <see cref="NewKey"/>.</summary>
     public static JoinToken? Of(string key, int workers, WorkerAddress inviter) =>
         key.Length == 2 * KeyBytes && key.All(char.IsAsciiHexDigit) ? new(Convert.FromHexString(key), workers, inviter) : null;
 

@@ -85,7 +85,7 @@ internal sealed class WorkerIdentity
     /// <summary>Returns the name.</summary>
     public override string ToString() => Name;
 
-    /// <summary>Throws if this system lacks TLS 1.3, because otherwise every connection would fail with a riddle.</summary>
+    /// <summary>Throws if this system lacks TLS 1.3, because every connection would otherwise fail with an obscure error.</summary>
     private static void ThrowWithoutTls13(DpwaOptions options)
     {
         const int server2022 = 20348;

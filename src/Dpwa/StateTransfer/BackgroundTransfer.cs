@@ -10,13 +10,14 @@ using Dpwa.Rpc;
 namespace Dpwa.StateTransfer;
 
 /// <summary>
-/// Replaces stale weights with a model that is too large for one exchange. The training goes on meanwhile. At first, this worker does not
-/// exchange, because its model is about to be replaced. But the model may never arrive, so that lasts for one timeout at most.
+/// Runs a state transfer in the background if the model is too large for one exchange, while training continues. The worker
+/// suspends its exchanges, because its model is about to be replaced, but for at most one timeout, in case the transfer
+/// never completes.
 /// </summary>
 internal sealed class BackgroundTransfer(
     RpcEndpoint endpoint, ModelTransfer transfer, ReplicaClock clock, DecisionLog decisions, StepResults results)
 {
-    /// <summary>After a takeover that has failed, the next one from that peer waits so many times as long as it took.</summary>
+    /// <summary>After a failed state transfer, the next one from that peer is delayed by this multiple of its duration.</summary>
     private const int PauseFactor = 10;
 
     private readonly Lock _lock = new();
@@ -28,7 +29,7 @@ internal sealed class BackgroundTransfer(
     /// <summary>Whether a model is being fetched.</summary>
     public bool IsActive => Volatile.Read(ref _source) is not null;
 
-    /// <summary>Whether a takeover keeps this worker from making offers.</summary>
+    /// <summary>Whether a state transfer keeps this worker from making offers.</summary>
     public bool SuspendsRequests
     {
         get
@@ -40,21 +41,24 @@ internal sealed class BackgroundTransfer(
 
     private bool IsRecent => endpoint.Now < _plannedAt + endpoint.Options.Timeout;
 
-    /// <summary>Returns true if a takeover keeps this worker from accepting a peer's offer; otherwise, false.</summary>
+    /// <summary>Returns true if a state transfer keeps this worker from accepting a peer's offer; otherwise, false.</summary>
     public bool SuspendsAnswersTo(PeerRecord peer)
     {
         lock (_lock)
             return _source == peer || (_source is not null && IsRecent);
     }
 
-    /// <summary>Returns true if a takeover needs the connection to a peer; otherwise, false.</summary>
+    /// <summary>Returns true if a state transfer needs the connection to a peer; otherwise, false.</summary>
     public bool IsFrom(PeerRecord peer)
     {
         lock (_lock)
             return _source == peer || _planned?.Peer == peer;
     }
 
-    /// <summary>Notes that a peer's model should replace a version of this worker's, and what follows from it.</summary>
+    /// <summary>
+    /// Schedules a state transfer from a peer, to replace version <paramref name="own"/> of this worker's model and its
+    /// successors.
+    /// </summary>
     public void Plan(PeerRecord peer, in ModelVersion own)
     {
         lock (_lock)
@@ -64,7 +68,7 @@ internal sealed class BackgroundTransfer(
         }
     }
 
-    /// <summary>Begins the planned takeover, unless the model has changed its lineage since.</summary>
+    /// <summary>Starts the planned state transfer, unless the model has changed its lineage since.</summary>
     public void BeginIfPlanned()
     {
         (PeerRecord Peer, ModelVersion Own) planned;
@@ -98,7 +102,7 @@ internal sealed class BackgroundTransfer(
 
     private async Task<bool> TransferStateAsync(PeerRecord peer, byte loads)
     {
-        // Weights that the program loads meanwhile are not the ones that the decision was about.
+        // Cancel if the program loads weights in the meantime, because the decision applied to the old weights.
         bool IsWanted() => !endpoint.IsEnding && !endpoint.IsClosing && clock.Version.Loads == loads;
         (TimeSpan began, string name) = (endpoint.Now, endpoint.NameOf(peer.Id));
         var request = new DownloadRequest("to take it over", MessageHeader.Copy) { IsWanted = IsWanted };

@@ -17,13 +17,13 @@ internal sealed record DownloadRequest(string Purpose, uint Flags)
     /// <summary>The number of the snapshot; 0 for the newest.</summary>
     public ulong Sequence { get; init; }
 
-    /// <summary>Whether to fetch the optimizer's state too, if the peer has published it.</summary>
+    /// <summary>Whether to fetch the optimizer state too, if the peer has published it.</summary>
     public bool WithOptimizerState { get; init; }
 
-    /// <summary>A leased model from which the peer's differs little, so that only differences cross; null for raw values.</summary>
+    /// <summary>A leased model that is similar to the peer's, so that only differences are sent; null for raw values.</summary>
     public Snapshot? Similar { get; init; }
 
-    /// <summary>Returns whether the caller still wants the model.</summary>
+    /// <summary>Returns true if the caller still wants the model.</summary>
     public Func<bool> IsWanted { get; init; } = static () => true;
 
     /// <summary>Called after each fragment but the last.</summary>
@@ -31,7 +31,7 @@ internal sealed record DownloadRequest(string Purpose, uint Flags)
 }
 
 /// <summary>The result of a download.</summary>
-/// <param name="Failure">The failure; without a text on success.</param>
+/// <param name="Failure">The failure; without a string on success.</param>
 /// <param name="Header">The message that has brought the first fragment.</param>
 /// <param name="Body">The model; null after a failure.</param>
 /// <param name="Ledger">The work that it contains.</param>
@@ -44,16 +44,19 @@ internal sealed record DownloadedModel(
 }
 
 /// <summary>
-/// Fetches one version of a peer's model as a series of fragments. It resumes after a cut, and no time limit ends it while it makes
-/// progress. The caller gets the whole model or nothing.
+/// Downloads one version of a peer's model as a series of fragments. It resumes after a broken connection, and has no time
+/// limit while it makes progress. The caller gets the whole model or nothing.
 /// </summary>
 internal sealed class Download(
     RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, uint? fixedBudget, PeerRecord peer, DownloadRequest wanted)
 {
-    /// <summary>The limits of the first fragment in bytes, and how many times larger than the last one the next may be.</summary>
+    /// <summary>
+    /// The minimum size of a fragment and the maximum size of the first one, in bytes, and the maximum growth factor
+    /// between fragments.
+    /// </summary>
     private const int MinBytes = 64 * 1024, MaxFirstBytes = 256 * 1024, MaxGrowth = 8;
 
-    /// <summary>The time until the progress is first logged. Each further pause is longer by as much, up to a minute.</summary>
+    /// <summary>The time until progress is first logged. Each later interval is longer by the same amount, up to a minute.</summary>
     private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(3), MaxReportPause = TimeSpan.FromMinutes(1);
 
     private readonly ParameterLayout _layout = replica.Layout;
@@ -88,7 +91,7 @@ internal sealed class Download(
             }
         }
 
-        // The peer may now free its version, and its answer tells how old the copy is.
+        // The ping lets the peer release the snapshot, and its response shows how stale the copy is.
         Response pong = default;
         if ((request.Fragment != default || wanted.Flags == MessageHeader.Copy) && !endpoint.IsClosing)
             pong = await endpoint.Client.PingAsync(peer, MessageHeader.Copy).ConfigureAwait(false);
@@ -96,7 +99,10 @@ internal sealed class Download(
         return new(default, result.Header, body, _sink.Ledger, Math.Max(0, pong.Header.Work - _sink.Ledger.Work));
     }
 
-    /// <summary>Returns the failure of a download that is given up. If only its version is gone, another one may be worth a try.</summary>
+    /// <summary>
+    /// Returns the failure of an abandoned download. If the peer only dropped the snapshot, the failure is marked as
+    /// retryable.
+    /// </summary>
     private Failure Explain(in Failure last) => last.Kind switch
     {
         FailureKind.None => new(FailureKind.Leaving, "nobody waits for the model any more"),
@@ -114,7 +120,8 @@ internal sealed class Download(
     };
 
     /// <summary>
-    /// Returns the next fragment: as much as crosses in half a timeout, or in some round trips. Differences need at most half of the bytes.
+    /// Returns the next fragment, sized to take half a timeout or four round trips, whichever is longer. Differences take
+    /// at most half of the bytes.
     /// </summary>
     private ModelRange Next(int firstBlock, ModelRange all, long maxBytes)
     {

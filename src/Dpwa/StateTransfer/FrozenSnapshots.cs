@@ -4,15 +4,15 @@ using Dpwa.Rpc;
 namespace Dpwa.StateTransfer;
 
 /// <summary>
-/// Keeps the snapshot that a peer fetches in fragments, so that all of them are of one version, also after a cut. It has no lock: its owner
-/// serializes the calls.
+/// Pins the snapshots that peers download in fragments, so that all fragments are of one version, even after a
+/// reconnection. It has no lock: its owner serializes the calls.
 /// </summary>
 internal sealed class FrozenSnapshots(RpcEndpoint endpoint)
 {
-    /// <summary>Each version soon costs a copy of the model, because the training goes on.</summary>
+    /// <summary>The maximum number of pinned versions. As training continues, each one soon costs a full copy of the model.</summary>
     private const int MaxVersions = 2;
 
-    /// <summary>Anyone may fetch, under any name.</summary>
+    /// <summary>The maximum number of clients. It must be limited, because a client can fetch under any name.</summary>
     private const int MaxPeers = 64;
 
     private readonly List<(ulong Peer, Snapshot Snapshot, TimeSpan AskedAt)> _kept = [];
@@ -27,7 +27,7 @@ internal sealed class FrozenSnapshots(RpcEndpoint endpoint)
     /// <summary>Keeps a snapshot for a peer's next request. Returns false if others are fetching too many versions.</summary>
     public bool TryKeep(ulong peer, Snapshot snapshot)
     {
-        // Neither a peer that has fallen silent nor a stranger may keep members from their models.
+        // Evict stalled downloads and unknown clients first, so that they cannot block peers.
         if (IsFull(peer, snapshot))
         {
             Release(peer: null, askedBefore: endpoint.Now - 2 * endpoint.Options.Timeout);
@@ -46,7 +46,7 @@ internal sealed class FrozenSnapshots(RpcEndpoint endpoint)
     /// <summary>Releases the snapshot of a peer that needs it no more.</summary>
     public void Release(ulong peer) => Release(peer, TimeSpan.MinValue);
 
-    /// <summary>Releases what nobody will ask for: a fragment may take a deadline, and the peer retries for as long again.</summary>
+    /// <summary>Releases abandoned snapshots after two deadlines: one for a fragment, and one for the peer's retries.</summary>
     public void ReleaseExpired()
     {
         if (_kept.Count > 0)

@@ -44,11 +44,11 @@ internal sealed class LateJoin(
                     return copied;
                 why = failure.Text;
 
-                // One peer that is not ahead is enough to know that this worker is as far as the others.
+                // If one peer is not ahead, this worker is up to date.
                 if (failure.Kind == FailureKind.NothingNewer)
                     break;
 
-                // A peer that is busy has a model, and will have time for this worker.
+                // A busy peer has a model, so it is worth retrying.
                 bool mayRetry = failure.Kind is FailureKind.Closed or FailureKind.Broken or FailureKind.TimedOut or FailureKind.Checksum;
                 if (!isOptional && (failure.Kind == FailureKind.Busy || (mayRetry && ++failures[id] < MaxFailures)))
                 {
@@ -63,7 +63,7 @@ internal sealed class LateJoin(
         return new(null, 0, 0, 0, default, endpoint.IsClosing ? "this worker is shutting down" : why);
     }
 
-    /// <summary>Prefers connected peers if an address may be silent for a whole timeout.</summary>
+    /// <summary>Selects a random peer. If connection attempts may time out, connected peers are preferred.</summary>
     private ulong Choose(ICollection<ulong> peers)
     {
         ulong[] connected = [.. peers.Where(endpoint.Connections.IsConnected)];

@@ -13,14 +13,15 @@ internal sealed class ModelComparison(RpcEndpoint endpoint, Heartbeats heartbeat
 {
     public ClusterPace Pace => new(heartbeats.LiveWorkers, policies.Step);
 
-    /// <summary>Returns what an exchange with a peer does to one of this worker's models.</summary>
+    /// <summary>Decides whether an exchange is an average or a state transfer, and in which direction.</summary>
     public ExchangeAction Decide(in ModelVersion own, Ledger ownLedger, in MessageHeader theirs, Ledger theirLedger) =>
         Staleness.Decide(new(own, ownLedger, clock.Grace), new(theirs.Version, theirLedger, theirs.Grace), Pace, endpoint.Options);
 
     /// <summary>Returns the facts for the outlier filter about a model that includes those of some peers.</summary>
     public Encounter EncounterWith(in MessageHeader theirs, params ReadOnlySpan<ulong> peers)
     {
-        // A worker meets each peer once in so many steps, and others bring their models together meanwhile.
+        // Divide by the number of peers: a worker meets each one only that often, and other peers mix their models in
+        // between.
         (double own, long round) = (clock.Version.Clock, clock.Round);
         double apart = Math.Abs(theirs.Clock - own);
         foreach (ulong peer in peers)

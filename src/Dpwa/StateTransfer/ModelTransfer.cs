@@ -8,8 +8,8 @@ using Dpwa.Rpc;
 namespace Dpwa.StateTransfer;
 
 /// <summary>
-/// The one way in which a whole model of a peer gets into this worker: for a late join, for stale weights, and at the end of the run. It is
-/// downloaded, and then passes <see cref="Replica.Commit"/> like any exchange. The trainer gets it with its next sync.
+/// Downloads and commits a peer's whole model: for a late join, for a stale model, and in the final merge. The model passes
+/// through <see cref="Replica.Commit"/> like any exchange, and reaches the live model with the next sync.
 /// </summary>
 internal sealed class ModelTransfer(
     RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ReplicaClock clock, WorkerPolicies policies, ModelComparison comparison)
@@ -18,11 +18,13 @@ internal sealed class ModelTransfer(
     public ValueTask<DownloadedModel> DownloadAsync(PeerRecord peer, DownloadRequest request) =>
         new Download(endpoint, heartbeats, replica, policies.FixedBudget, peer, request).RunAsync();
 
-    /// <summary>Returns true if the link to a peer is so slow that a similar model should cross as differences; otherwise, false.</summary>
+    /// <summary>
+    /// Returns true if the link to a peer is so slow that a similar model should be sent as differences; otherwise, false.
+    /// </summary>
     public bool PrefersDifferencesFrom(PeerRecord peer) =>
         policies.PrefersDifferencesInMerge(peer.Speed) && DifferenceTransfer.Supports(replica.Layout) && !SharesMemoryWith(peer);
 
-    /// <summary>Returns true if a peer's model is read from its memory, so that nothing crosses a link; otherwise, false.</summary>
+    /// <summary>Returns true if a peer's model is read through shared memory; otherwise, false.</summary>
     public bool SharesMemoryWith(PeerRecord peer) => endpoint.Connections.Find(peer, isForExchange: false) is { Memory: not null };
 
     /// <summary>Replaces the shared state with a model that has arrived, unless it is an outlier or has been overtaken.</summary>

@@ -33,7 +33,8 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
 
         try
         {
-            // This worker trains on during a long copy. In separate lineages, the peer would then have to take over its model again.
+            // This worker keeps training during a long copy. Without a common lineage, the peer would then have to copy the
+            // model again.
             if (request is { Flags: MessageHeader.Copy, Sequence: 0 } && link.Record is not null)
                 clock.FoundLineage(request);
             ModelRange range = RangeOf(request, snapshot)!.Value;
@@ -48,7 +49,7 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
             };
             link.Answer(answer with { Lineage = answer.Lineage == 0 ? clock.Version.Lineage : answer.Lineage }, snapshot.Ledger);
 
-            // A model for the mean may be rounded. The sealed one must arrive exactly.
+            // An input to the final mean may be rounded, but the sealed model must arrive exactly.
             Func<int, float>? rounding = request.Flags == MessageHeader.Final ? usualDistance : null;
             if (asDifference)
                 await DifferenceTransfer.SendAsync(link, snapshot, range, rounding).ConfigureAwait(false);
@@ -110,7 +111,10 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
         }
     }
 
-    /// <summary>Strangers get only half of the places, so that those who stall never keep a member from its model.</summary>
+    /// <summary>
+    /// Returns true if another download may start. Unknown clients get only half of the slots, so that they cannot block
+    /// peers.
+    /// </summary>
     private bool MayServe(ulong sender, ulong snapshot) =>
         _serving.Count < endpoint.Options.MaxServes / (endpoint.Peers.Find(sender) is null ? 2.0 : 1)
         && (endpoint.Options.Exchange == ExchangeKind.Pull || _serving.Contains(snapshot) || _serving.Distinct().Count() < MaxVersions);

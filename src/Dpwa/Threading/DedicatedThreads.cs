@@ -32,7 +32,7 @@ internal static class DedicatedThreads
         }
         catch (OutOfMemoryException)
         {
-            // The system has no more threads. The thread pool may start the work later.
+            // No more threads can be created, so fall back to the thread pool.
             ThreadPool.UnsafeQueueUserWorkItem(static work => work(), work, preferLocal: false);
         }
     }

@@ -14,7 +14,9 @@ internal sealed class DedicatedTimers : TimeProvider
     private readonly LinkedList<Entry> _running = [];
     private readonly long _start = System.GetTimestamp();
 
-    /// <summary>When the thread next looks at the timers. Watchdogs are restarted all the time, and that must not wake it.</summary>
+    /// <summary>
+    /// The time at which the timer thread next wakes up. Postponing a timer, as watchdogs do constantly, must not wake it.
+    /// </summary>
     private TimeSpan _nextLook;
     private bool _hasStarted;
 

@@ -5,11 +5,12 @@ using Microsoft.Win32.SafeHandles;
 
 namespace Dpwa.Network.SharedMemory;
 
-/// <summary>
-/// A shared file that is mapped into this process. Its first page has the random number that identifies the file, and the number of
-/// each snapshot: 0 while it is not valid. A table for each snapshot follows, with the slots of its blocks, and then the slots. The garbage
-/// collector unmaps it. Call <see cref="Dispose"/> only if no snapshot is in use.
-/// </summary>
+/// <summary>A shared file that is mapped into this process.</summary>
+/// <remarks>
+/// The first page holds the nonce that identifies the file and the sequence number of each snapshot (0 while it is
+/// invalid). It is followed by each snapshot's table of slots, and then by the slots. The garbage collector unmaps the
+/// file. Call <see cref="Dispose"/> only if no snapshot is in use.
+/// </remarks>
 internal sealed unsafe class SharedMapping : IDisposable
 {
     private const int Page = 4096;
@@ -44,7 +45,7 @@ internal sealed unsafe class SharedMapping : IDisposable
 
     public static int ChunkLength(BlockGrid grid) => BlockPool.SlotsPerChunk(grid) * grid.Size;
 
-    /// <summary>Returns the number of a snapshot.</summary>
+    /// <summary>Returns the sequence number of a snapshot.</summary>
     public ref ulong Sequence(int index) => ref ((ulong*)_start)[1 + index];
 
     /// <summary>Returns the slots of a snapshot's blocks.</summary>
@@ -55,7 +56,7 @@ internal sealed unsafe class SharedMapping : IDisposable
         ? _chunks[chunk] = new Part(this, _start + OffsetOf(_grid, chunk), ChunkLength(_grid)).Memory
         : _chunks[chunk];
 
-    /// <summary>Returns the memory of a slot. Its number is untrusted: an invalid one stands for the first.</summary>
+    /// <summary>Returns the memory of a slot. The index is untrusted, so an invalid one is mapped to slot 0.</summary>
     public Memory<byte> Slot(int slot)
     {
         int perChunk = BlockPool.SlotsPerChunk(_grid);

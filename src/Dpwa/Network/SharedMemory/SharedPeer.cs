@@ -9,7 +9,7 @@ namespace Dpwa.Network.SharedMemory;
 /// <summary>Reads the snapshots of a peer on this host, see <see cref="SharedSnapshots"/>.</summary>
 internal sealed class SharedPeer : IPeerMemory
 {
-    /// <summary>The name of the file. It has no place in a directory; the system shows the name in <c>/proc</c>.</summary>
+    /// <summary>The name of the anonymous file, as it appears in <c>/proc</c>.</summary>
     public const string FileName = "dpwa";
 
     private readonly SharedMapping _mapping;
@@ -24,7 +24,7 @@ internal sealed class SharedPeer : IPeerMemory
     /// <summary>Opens a peer's memory. Returns null if that is not possible.</summary>
     /// <param name="bytes">The encoded ticket; untrusted.</param>
     /// <param name="layout">The layout of the model, which the peer shares.</param>
-    /// <param name="problem">The reason of a failure.</param>
+    /// <param name="problem">The reason for a failure.</param>
     [SupportedOSPlatform("linux")]
     public static SharedPeer? TryOpen(ReadOnlySpan<byte> bytes, ParameterLayout layout, out string problem)
     {
@@ -32,7 +32,7 @@ internal sealed class SharedPeer : IPeerMemory
         if (!SharedTicket.TryDecode(bytes, out SharedTicket ticket))
             return null;
 
-        // Look at the name first: to open a file can have effects, for example on devices.
+        // Check the name first, because opening an arbitrary file, such as a device, can have side effects.
         problem = "the peer runs on another host, in another container, or as another user";
         if (new FileInfo($"/proc/{ticket.Process}/fd/{ticket.Descriptor}").LinkTarget != $"/memfd:{FileName} (deleted)")
             return null;
@@ -70,7 +70,7 @@ internal sealed class SharedPeer : IPeerMemory
 
     public void Dispose() => _mapping.Dispose();
 
-    /// <summary>Returns the place of a snapshot, or −1. A number is never used twice, so it stays in its place.</summary>
+    /// <summary>Returns the index of the snapshot with a sequence number, or −1. Sequence numbers are never reused.</summary>
     private int Find(ulong sequence)
     {
         for (int index = 0; index < _snapshots.Length; index++)

@@ -48,7 +48,7 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
 
     /// <summary>Creates the memory. Returns null if the system does not provide it.</summary>
     /// <param name="layout">The layout of the model.</param>
-    /// <param name="problem">The reason of a failure.</param>
+    /// <param name="problem">The reason for a failure.</param>
     public static SharedSnapshots? TryCreate(ParameterLayout layout, out string problem)
     {
         problem = "";
@@ -102,6 +102,6 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
     /// <inheritdoc/>
     public void Free() => _mapping.Dispose();
 
-    /// <summary>No peer can open the memory any more. This process may still use it, until <see cref="Free"/>.</summary>
+    /// <summary>Prevents further peers from opening the memory. This process can still use it until <see cref="Free"/>.</summary>
     public void Dispose() => _file.Dispose();
 }

@@ -3,7 +3,7 @@ using System.Runtime.InteropServices;
 namespace Dpwa.Network.SharedMemory;
 
 /// <summary>The data that a peer needs to open a worker's shared memory.</summary>
-/// <param name="Process">The id of the process that has the file open.</param>
+/// <param name="Process">The ID of the process that has the file open.</param>
 /// <param name="Descriptor">The descriptor of the file in that process.</param>
 /// <param name="Nonce">The random number that identifies the file.</param>
 [StructLayout(LayoutKind.Sequential, Pack = 1)]
