@@ -10,7 +10,7 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
 {
     private readonly SplitLayout _segments = new(tensors);
 
-    /// <summary>The checked memory of the tensors that the present call may use.</summary>
+    /// <summary>The checked memory of the tensors that the current call may use.</summary>
     private readonly TensorMemory?[] _memory = new TensorMemory?[tensors.Count];
     private readonly nint[] _buffers = new nint[IDeviceQueue.Buffers];
     private NativeStaging* _staging;
@@ -23,7 +23,7 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     /// <summary>true if the caller has set a staging callback; otherwise, false.</summary>
     public bool HasStaging => _staging is not null;
 
-    /// <summary>true if the present call can read the model; otherwise, false.</summary>
+    /// <summary>true if the current call can read the model; otherwise, false.</summary>
     public bool IsAvailable => _arePassed || HasStaging;
 
     public bool CanQueue { get; private set; }
@@ -85,7 +85,7 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
 
     /// <summary>Sets the staging callback; null removes it.</summary>
     /// <exception cref="ArgumentException">The structure is incomplete, or does not match the model.</exception>
-    /// <exception cref="InvalidOperationException">The present callback has buffers, which other threads may be using.</exception>
+    /// <exception cref="InvalidOperationException">The current callback has buffers, which other threads may be using.</exception>
     public void SetStaging(NativeStaging* staging)
     {
         ThrowIfQueueing();
@@ -118,7 +118,10 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
         _arePassed = false;
     }
 
-    /// <summary>Lets the callback copy ranges. Returns them in terms of the caller's tensors; none if there was nothing to do.</summary>
+    /// <summary>
+    /// Calls the callback to copy ranges. Returns them as ranges of the caller's tensors, or none if there was nothing to
+    /// do.
+    /// </summary>
     private ReadOnlySpan<NativeRange> Stage(ReadOnlySpan<TensorRange> ranges, StagingRequest request)
     {
         if (!IsStaged || ranges.IsEmpty)

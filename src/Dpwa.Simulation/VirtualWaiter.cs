@@ -3,7 +3,7 @@ using Dpwa.Runtime;
 
 namespace Dpwa.Simulation;
 
-/// <summary>Lets a training loop wait in virtual time.</summary>
+/// <summary>Implements <see cref="IWaiter"/> in virtual time.</summary>
 internal sealed class VirtualWaiter(VirtualHost host) : IWaiter
 {
     private readonly InlineSignal _change = new();

@@ -142,7 +142,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         Copy(ranges, toHost: true);
     }
 
-    /// <summary>Lets the next load search the module for replaced tensors.</summary>
+    /// <summary>Makes the next load search the module for replaced tensors.</summary>
     internal void SearchNext() => _loads = 0;
 
     /// <summary>Copies all staged tensors back to the module, after <see cref="Load()"/>.</summary>
@@ -168,7 +168,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     private static Dictionary<string, Tensor> ByName(IEnumerable<(string Name, Tensor Tensor, TensorKind Kind)> tensors) =>
         tensors.DistinctBy(t => t.Name).ToDictionary(t => t.Name, t => t.Tensor, StringComparer.Ordinal);
 
-    /// <summary>Finds the present memory of the tensors in the ranges. Returns false if the module has replaced one of them.</summary>
+    /// <summary>Finds the current memory of the tensors in the ranges. Returns false if the module has replaced one of them.</summary>
     private bool TryRefresh(ReadOnlySpan<TensorRange> ranges)
     {
         int previous = -1;

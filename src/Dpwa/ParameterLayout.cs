@@ -18,8 +18,8 @@ namespace Dpwa;
 public sealed class ParameterLayout : IEquatable<ParameterLayout>
 {
     /// <summary>
-    /// The alignment of tensors in a payload, in bytes. It allows aligned vector instructions, and no element crosses a
-    /// block boundary.
+    /// The alignment of tensors in a payload, in bytes. It allows aligned vector instructions, and ensures that no element
+    /// spans two blocks.
     /// </summary>
     public const int Alignment = 64;
 

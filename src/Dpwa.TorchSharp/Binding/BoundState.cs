@@ -47,7 +47,7 @@ internal sealed class BoundState : IDisposable
     public bool IsStale(Tensor parameter) =>
         parameter.IsInvalid || _trained.Parameter.IsInvalid || parameter.Handle != _trained.Parameter.Handle;
 
-    /// <summary>Finds the present value.</summary>
+    /// <summary>Finds the current value.</summary>
     /// <param name="parameter">The tensor that the model has under the parameter's name now.</param>
     public void Refresh(Tensor parameter)
     {

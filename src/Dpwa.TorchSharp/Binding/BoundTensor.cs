@@ -29,7 +29,7 @@ internal sealed class BoundTensor : IDisposable
     public nint Address { get; private set; }
 
     /// <summary>
-    /// Finds the present memory of the tensor. Returns false if the module replaced it, and it must be bound again. Unless the tensor is
+    /// Finds the current memory of the tensor. Returns false if the module replaced it, and it must be bound again. Unless the tensor is
     /// staged, this takes less than 1 µs and allocates nothing.
     /// </summary>
     public bool TryRefresh()

@@ -60,7 +60,7 @@ internal sealed class SavedOptimizer
     public IEnumerable<LiveTensor> Tensors => _fields.Where(present => present.Value is not null).Select(present => present.AsTensor());
 
     /// <summary>
-    /// Returns the tensors to load, and refuses a file of another optimizer. Changes nothing: call
+    /// Returns the tensors to load, and rejects a file of another optimizer. Changes nothing: call
     /// <see cref="FinishLoading"/> after the tensors have been loaded.
     /// </summary>
     public IEnumerable<LiveTensor> Check(CheckpointFile file)

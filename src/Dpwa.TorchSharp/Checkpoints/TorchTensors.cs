@@ -69,7 +69,7 @@ internal static class TorchTensors
     }
 
     /// <summary>
-    /// Refuses a file with an invalid random state. Torch ends the process if it rejects one, and accepts some that make
+    /// Rejects a file with an invalid random state. Torch ends the process if it rejects one, and accepts some that make
     /// the Mersenne Twister read beyond its 624 numbers.
     /// </summary>
     public static void CheckRandom(CheckpointFile file)

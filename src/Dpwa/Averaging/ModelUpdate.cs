@@ -15,7 +15,7 @@ internal static class ModelUpdate
     public static bool UsesNonTemporalStores(long bytes) => bytes >= MinNonTemporalBytes;
 
     /// <summary>
-    /// Copies the model into a snapshot that nobody leases. Returns true if all values are finite; otherwise, false, and the
+    /// Copies the model into a snapshot that has no readers. Returns false if a value is not finite, in which case the
     /// snapshot must not be published.
     /// </summary>
     public static bool Publish(IParameterSet model, Snapshot snapshot)

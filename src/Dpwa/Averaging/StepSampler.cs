@@ -77,7 +77,7 @@ internal sealed class StepSampler
         return _now;
     }
 
-    /// <summary>Returns true if the samples have changed since they were last noted; otherwise, false.</summary>
+    /// <summary>Returns true if the samples have changed since they were last recorded; otherwise, false.</summary>
     public bool HasChanged(IParameterSet model) => !Of(model).SequenceEqual(_last);
 
     /// <summary>Records the change since the last call as a training step. Returns true if anything changed.</summary>

@@ -51,7 +51,7 @@ internal delegate void CopyElements(Span<byte> elements);
 /// <summary>A tensor of the running program that is saved to a checkpoint and loaded from it.</summary>
 /// <param name="Stored">The description in the file.</param>
 /// <param name="Save">Passes all elements to the function, in order and in any number of pieces.</param>
-/// <param name="Load">Lets the function replace all elements, in the same way.</param>
+/// <param name="Load">Passes buffers for all elements to the function to fill, in the same way.</param>
 internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save, Action<CopyElements> Load)
 {
     /// <summary>Returns the tensors of a parameter set, after its <see cref="IParameterSet.Load()"/>.</summary>

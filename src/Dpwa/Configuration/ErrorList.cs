@@ -12,7 +12,7 @@ internal readonly record struct SourceLocation(string? File, int Line, int Colum
 /// <summary>Collects errors, so that the user sees all of them at once.</summary>
 internal sealed class ErrorList
 {
-    // A file of 1 MiB can hold half a million errors; nobody reads them.
+    // A 1 MiB file can have half a million errors, so keep only the first ones.
     private const int Max = 100;
 
     private readonly List<ConfigurationError> errors = [];

@@ -65,8 +65,8 @@ internal sealed class Pull(
     }
 
     /// <summary>
-    /// Hands the fetched parameters to the training thread, which averages and disposes them. The clock becomes <c>c_i ← a·c_j + (1−a)·c_i</c>,
-    /// with the peer's clock at the time of publishing.
+    /// Hands the fetched parameters to the training thread, which averages and disposes them. The clock becomes <c>c_i ←
+    /// a·c_j + (1−a)·c_i</c>, where c_j is the peer's clock when it published them.
     /// </summary>
     public UpdateResult Take(double loss, out IncomingPayload? theirs)
     {

@@ -9,7 +9,7 @@ namespace Dpwa.Launchers;
 /// </summary>
 internal sealed class NameReservation : IDisposable
 {
-    // The lock is on a byte beyond the text, because Windows lets nobody read a locked range.
+    // Lock a byte beyond the text, because Windows does not allow reading a locked range.
     private const long LockedByte = 1 << 20;
 
     // The errors of Linux, macOS and Windows for a lock that another process holds.

@@ -10,7 +10,7 @@ internal enum RunStage : byte
     /// <summary>The worker has taken its last step, and keeps averaging with those that still train.</summary>
     Finished,
 
-    /// <summary>Nobody trains any more, and the worker's model no longer changes.</summary>
+    /// <summary>No worker is training any more, and this worker's model no longer changes.</summary>
     Ready,
 
     /// <summary>The worker downloads the models of its peers, and averages them.</summary>
@@ -75,7 +75,9 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// <summary>The process that has written the entry.</summary>
     public ulong Incarnation { get; init; }
 
-    /// <summary>A counter that rises with each tick and each change; 0 for a worker that has not been heard of in this run.</summary>
+    /// <summary>
+    /// A counter that increases with each tick and each change; 0 for a worker that has not sent a heartbeat in this run.
+    /// </summary>
     public long Heartbeat { get; init; }
 
     public RunStage Stage { get; init; }
@@ -100,7 +102,7 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// <summary>The samples of these steps, as far as a plan has counted them.</summary>
     public long Samples { get; init; }
 
-    /// <summary>With own data, the number of samples in all of the worker's epochs; otherwise, 0.</summary>
+    /// <summary>With per-worker data sets, the number of samples in all of the worker's epochs; otherwise, 0.</summary>
     public long OwnSamples { get; init; }
 
     public DataHashes Data { get; init; }

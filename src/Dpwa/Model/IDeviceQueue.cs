@@ -10,7 +10,7 @@ internal interface IDeviceQueue
     /// <summary>The number of host buffers.</summary>
     const int Buffers = 5;
 
-    /// <summary>Whether the present model can be staged in this way, as of the last <see cref="IParameterSet.Synchronize"/>.</summary>
+    /// <summary>Whether the current model can be staged in this way, as of the last <see cref="IParameterSet.Synchronize"/>.</summary>
     bool CanQueue { get; }
 
     /// <summary>The size of each buffer. Once the device has been able to queue, the buffers never change.</summary>
@@ -24,7 +24,7 @@ internal interface IDeviceQueue
     /// <summary>Returns a host buffer. Any thread may call it.</summary>
     Span<byte> Buffer(int index);
 
-    /// <summary>Queues transfers in their order. Returns false, and queues none, if that is not possible for the present model.</summary>
+    /// <summary>Queues transfers in their order. Returns false, and queues none, if that is not possible for the current model.</summary>
     /// <param name="transfers">The transfers. All reads have the same buffer, and the additions from one buffer are adjacent.</param>
     /// <param name="ticket">A number that rises with each call.</param>
     bool TryQueue(ReadOnlySpan<DeviceTransfer> transfers, long ticket);

@@ -24,7 +24,7 @@ internal readonly record struct ModelVersion
     public bool IsLoadedAfter(in ModelVersion other) => (sbyte)(Loads - other.Loads) > 0;
 }
 
-/// <summary>Hashes of the parameters that a training has started from. Both are 0 if it has resumed from a checkpoint.</summary>
+/// <summary>Hashes of the initial parameters. Both are 0 if training has resumed from a checkpoint.</summary>
 /// <param name="AtCreation">The hash when the worker was created, or when the program last said that it had loaded weights.</param>
 /// <param name="AtFirstStep">The hash at the first <c>UpdateSend</c>.</param>
 internal readonly record struct InitialWeights(uint AtCreation, uint AtFirstStep)

@@ -10,7 +10,7 @@ internal sealed class TerminalWriter(TextWriter terminal) : TextWriter(terminal.
 {
     public override Encoding Encoding => terminal.Encoding;
 
-    /// <summary>Lets the program's output survive a closed terminal. Files and pipes still report their errors.</summary>
+    /// <summary>Redirects terminal output through this class. Output to files and pipes still reports errors.</summary>
     public static void Protect()
     {
         if (!Console.IsOutputRedirected)

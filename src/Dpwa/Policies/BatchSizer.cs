@@ -1,8 +1,8 @@
 namespace Dpwa.Policies;
 
 /// <summary>
-/// Gives a straggler smaller batches, so that its steps take about as long as those of its peers. With non-IID data, the others would
-/// otherwise forget what only this worker has seen.
+/// Gives a straggler smaller batches, so that its steps take about as long as its peers' steps. With non-IID data, the
+/// model would otherwise forget the straggler's data.
 /// </summary>
 internal sealed class BatchSizer(bool isOn)
 {

@@ -24,7 +24,7 @@ internal sealed class FragmentFilter(OutlierFilter filter, int blocks)
 
     /// <summary>Judges a range that is about to be averaged.</summary>
     /// <param name="average">The range of both models.</param>
-    /// <param name="encounter">The facts about the peer.</param>
+    /// <param name="encounter">The context of the exchange.</param>
     /// <param name="squared">Receives the squared distance of the whole models, extrapolated from the range.</param>
     public Verdict Judge(StreamingAverage average, in Encounter encounter, out double squared)
     {

@@ -14,7 +14,7 @@ internal enum Verdict
     OwnIsOutlier,
 }
 
-/// <summary>The facts about a peer that may explain how far away its model is.</summary>
+/// <summary>The context of an exchange that may explain why a peer's model is far away.</summary>
 /// <param name="Peer">The ID of the peer.</param>
 /// <param name="StepsApart">The number of steps for which the two models have been trained without each other.</param>
 /// <param name="ClockRatio">The peer's clock divided by this worker's.</param>

@@ -3,13 +3,13 @@ using Dpwa.Progress;
 
 namespace Dpwa.Policies;
 
-/// <summary>The facts about a model that tell whether it is stale.</summary>
+/// <summary>The properties of a model that determine whether it is stale.</summary>
 /// <param name="Version">Its version.</param>
 /// <param name="Ledger">The work that it contains.</param>
 /// <param name="Grace">The extra lag, in steps, that is allowed because the model was just copied and aged during the transfer.</param>
 internal readonly record struct ModelHistory(ModelVersion Version, Ledger Ledger, double Grace = 0);
 
-/// <summary>The facts about a cluster that tell which lag is usual.</summary>
+/// <summary>The properties of a cluster that determine how much lag is normal.</summary>
 /// <param name="Workers">The number of live workers.</param>
 /// <param name="Step">The duration of this worker's steps; zero if it is not known.</param>
 internal readonly record struct ClusterPace(int Workers, TimeSpan Step);
@@ -21,7 +21,7 @@ internal readonly record struct ClusterPace(int Workers, TimeSpan Step);
 /// </summary>
 internal static class Staleness
 {
-    /// <summary>The number of steps by which workers may differ at the start of a training.</summary>
+    /// <summary>The number of steps by which workers may differ at the start of training.</summary>
     public const double FewSteps = 10;
 
     /// <summary>The lag in steps per worker that is always allowed, and the extra lag for each local step between exchanges.</summary>

@@ -1,8 +1,8 @@
 namespace Dpwa.Policies;
 
 /// <summary>
-/// Decides when the training thread waits for the network. With non-IID data, the next gradient should see the result of the next exchange, so
-/// the training thread waits for it if that takes at most 5 % of a step. Only the original's pull always waits.
+/// Decides when the training thread waits for the network. With non-IID data, the next gradient should include the result
+/// of the next exchange, so the thread waits if that takes at most 5 % of a step. Only a pull always waits.
 /// </summary>
 internal sealed class TrainerWaitPolicy(DpwaOptions options, StepTimer steps)
 {

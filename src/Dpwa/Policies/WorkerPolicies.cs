@@ -6,8 +6,8 @@ using Dpwa.Protocol;
 namespace Dpwa.Policies;
 
 /// <summary>
-/// The policies of one worker, behind one lock. A policy takes facts and returns a decision: it has no lock, does no I/O and changes no
-/// model. Only the two outlier filters are used directly, by the replica while it writes.
+/// The policies of one worker, behind one lock. A policy takes measurements and returns a decision: it has no lock, does no
+/// I/O and changes no model. Only the two outlier filters are used directly, by the replica while it writes.
 /// </summary>
 internal sealed class WorkerPolicies
 {
@@ -170,7 +170,7 @@ internal sealed class WorkerPolicies
         }
     }
 
-    /// <summary>Returns the present decisions.</summary>
+    /// <summary>Returns the current decisions.</summary>
     public PolicyState StateIn(long round)
     {
         lock (_lock)

@@ -6,7 +6,7 @@ namespace Dpwa.Progress;
 /// them while the owner reads others. <c>default</c> means no plan.
 /// </summary>
 /// <param name="Terms">The terms of the run.</param>
-/// <param name="Total">The number of samples of all epochs. With own data, <see cref="WholeShare"/> for each rank.</param>
+/// <param name="Total">The number of samples of all epochs. With per-worker data sets, <see cref="WholeShare"/> for each rank.</param>
 /// <param name="WorldSize">
 /// The world size of the <i>founder</i>, the worker that created the plan. Checkpoints keep it, so a run can resume with
 /// any world size.

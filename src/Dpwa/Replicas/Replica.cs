@@ -129,7 +129,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <param name="theirs">The peer's message.</param>
     /// <param name="ledger">The ledger of the peer's model.</param>
     /// <param name="own">The snapshot for which the plan was made; null if a late worker has published none.</param>
-    /// <param name="encounter">The facts for the outlier filter.</param>
+    /// <param name="encounter">The context for the outlier filter.</param>
     public CommitResult Commit(
         in ExchangePlan plan, IncomingPayload payload, in MessageHeader theirs, Ledger ledger, Snapshot? own, in Encounter encounter)
     {
@@ -358,7 +358,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             if (NeedsWholeModel || ((Window.Level > 0 || _isStaged) && !_sampler.HasChanged(model)))
                 return false;
 
-            // A larger change may be a jump, which a sync notes.
+            // A larger change may be a jump, which a normal sync detects.
             double changed = ModelDistance.Between(model, _synced).Squared;
             bool isConstrained = changed > 0 && policies.Outliers.IsSmallChange(changed)
                 && policies.Outliers.IsSmallChange(ModelDistance.Between(Newest!, _synced).Squared);

@@ -23,12 +23,12 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
     /// <summary>Whether this worker has loaded weights, and has not warned since that a peer has not.</summary>
     private bool _hasLoaded;
 
-    /// <summary>Whether this process has left a training without a final merge, which this worker now rejoins.</summary>
+    /// <summary>Whether this process left a run without a final merge, and is now rejoining it.</summary>
     public bool IsRejoining { get; init; }
 
     private WorkerLog Log => endpoint.Log.Visible;
 
-    /// <summary>Returns the present decisions.</summary>
+    /// <summary>Returns the current decisions.</summary>
     public WorkerDecisions Status()
     {
         (PolicyState state, string[] rejected) = (policies.StateIn(clock.Round), endpoint.Peers.Rejected());

@@ -367,7 +367,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
 
 /// <summary>The response of a peer. Its holder owns the connection for the transfer that follows.</summary>
 /// <param name="Link">The connection; null if there is no response.</param>
-/// <param name="Failure">The refusal or the failure; without a string if the peer has accepted.</param>
+/// <param name="Failure">The refusal or the failure, or <c>default</c> if the peer has accepted.</param>
 /// <param name="Cause">The underlying exception, if any.</param>
 internal readonly record struct ResponseLease(Link? Link, Failure Failure, Exception? Cause = null) : IDisposable
 {

@@ -163,7 +163,7 @@ internal sealed class Link : IDisposable
     /// Otherwise, the peer is asking this worker, or the connection has ended. Only one request may be pending.
     /// </summary>
     /// <param name="request">The request.</param>
-    /// <param name="attached">The facts about the model that it offers, if any.</param>
+    /// <param name="attached">The ledger and block ages of the offered model, if any.</param>
     /// <param name="timeout">The timeout for the response.</param>
     public ValueTask AskAsync(in MessageHeader request, Attached attached, TimeSpan timeout)
     {

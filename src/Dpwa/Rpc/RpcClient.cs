@@ -7,7 +7,7 @@ using Dpwa.Protocol;
 namespace Dpwa.Rpc;
 
 /// <summary>The response of a peer to a request, or the failure.</summary>
-/// <param name="Failure">The failure; without a string on success.</param>
+/// <param name="Failure">The failure, or <c>default</c> on success.</param>
 /// <param name="Header">The header of the response.</param>
 /// <param name="Body">The body, leased and checked; null if there is none.</param>
 internal readonly record struct Response(Failure Failure, MessageHeader Header = default, IncomingPayload? Body = null)

@@ -44,7 +44,10 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     /// <summary>The plan, as of the last call of <see cref="Continues"/>.</summary>
     public TrainingPlan Plan => _ledger.Plan;
 
-    /// <summary>The number of steps that each worker would take if all were like the founder; with own data, like this one.</summary>
+    /// <summary>
+    /// The number of steps per worker at the founder's batch size. With per-worker data sets, the number of this worker's
+    /// steps.
+    /// </summary>
     public long PlannedSteps => !Plan.Exists ? 0 : (long)Math.Ceiling(Request!.Data == DataKind.Own
         ? (double)Request.SamplesOfAllEpochs / Request.Batch
         : (double)Plan.Total / Plan.WorldSize / Plan.Batch);
@@ -99,7 +102,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
         return batch;
     }
 
-    /// <summary>Records that the present step trains on the oldest batch that has been drawn, if there is one.</summary>
+    /// <summary>Records that the current step trains on the oldest batch that has been drawn, if there is one.</summary>
     public void Consume()
     {
         if (_drawn.TryDequeue(out DrawnBatch? batch))
@@ -107,7 +110,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     }
 
     /// <summary>Forgets the batches that no step will train on, so that their samples are drawn again.</summary>
-    /// <param name="includingConsumed">true to forget those of the present step too, as after a pass that only evaluates.</param>
+    /// <param name="includingConsumed">true to forget those of the current step too, as after a pass that only evaluates.</param>
     public void Discard(bool includingConsumed)
     {
         _drawn.Clear();

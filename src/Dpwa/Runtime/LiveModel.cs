@@ -135,7 +135,8 @@ internal sealed class LiveModel(
     }
 
     /// <summary>
-    /// Publishes the last model of a training. Returns false if it is not finite, and null if readers hold every snapshot at the moment.
+    /// Publishes the last model of a run. Returns false if it is not finite, and null if readers currently hold every
+    /// snapshot.
     /// </summary>
     public bool? TryPublishLast()
     {

@@ -69,7 +69,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
         return End(endsRun: _final is not null || !request.IsLeaving);
     }
 
-    /// <summary>Lets a worker train again after a final merge, as a new run. Does nothing otherwise.</summary>
+    /// <summary>Starts a new run if the worker trains again after a final merge. Does nothing otherwise.</summary>
     public void Resume()
     {
         if (!_endpoint.IsEnding)

@@ -55,7 +55,7 @@ internal sealed class ModelParts
 
     public StepExchange Exchange { get; }
 
-    /// <summary>The end of the present run; null while this worker trains.</summary>
+    /// <summary>The end of the current run; null while this worker trains.</summary>
     public RunEnd? End { get; set; }
 
     public LateJoin NewLateJoin(AddressGossip? addresses) => new(_endpoint, addresses, _transfer, _clock, Decisions);

@@ -2,7 +2,7 @@ using System.Diagnostics;
 
 namespace Dpwa.Runtime;
 
-/// <summary>Lets a real thread wait for its worker.</summary>
+/// <summary>Implements <see cref="IWaiter"/> for real threads.</summary>
 internal sealed class ThreadWaiter : IWaiter
 {
     private readonly object _monitor = new();

@@ -31,7 +31,7 @@ internal sealed record DownloadRequest(string Purpose, uint Flags)
 }
 
 /// <summary>The result of a download.</summary>
-/// <param name="Failure">The failure; without a string on success.</param>
+/// <param name="Failure">The failure, or <c>default</c> on success.</param>
 /// <param name="Header">The message that has brought the first fragment.</param>
 /// <param name="Body">The model; null after a failure.</param>
 /// <param name="Ledger">The work that it contains.</param>

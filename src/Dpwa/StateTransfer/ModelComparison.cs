@@ -8,7 +8,7 @@ using Dpwa.Rpc;
 
 namespace Dpwa.StateTransfer;
 
-/// <summary>Gathers the facts about a peer's model for <see cref="Staleness"/> and for the <see cref="OutlierFilter"/>.</summary>
+/// <summary>Collects the inputs about a peer's model for <see cref="Staleness"/> and the <see cref="OutlierFilter"/>.</summary>
 internal sealed class ModelComparison(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, WorkerPolicies policies)
 {
     public ClusterPace Pace => new(heartbeats.LiveWorkers, policies.Step);
@@ -17,7 +17,7 @@ internal sealed class ModelComparison(RpcEndpoint endpoint, Heartbeats heartbeat
     public ExchangeAction Decide(in ModelVersion own, Ledger ownLedger, in MessageHeader theirs, Ledger theirLedger) =>
         Staleness.Decide(new(own, ownLedger, clock.Grace), new(theirs.Version, theirLedger, theirs.Grace), Pace, endpoint.Options);
 
-    /// <summary>Returns the facts for the outlier filter about a model that includes those of some peers.</summary>
+    /// <summary>Returns the outlier filter's context for a model that includes the models of <paramref name="peers"/>.</summary>
     public Encounter EncounterWith(in MessageHeader theirs, params ReadOnlySpan<ulong> peers)
     {
         // Divide by the number of peers: a worker meets each one only that often, and other peers mix their models in
