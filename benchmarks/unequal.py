@@ -71,7 +71,8 @@ def duration(steps):
 if __name__ == "__main__":
     if len(sys.argv) > 1:
         sys.exit(work(int(sys.argv[1])))
-    print("| | equal workers | one five times slower | ratio | steps per worker | spread of finish times | distinct final models |\n" + "|---" * 7 + "|")
+    print("| | equal workers | one five times slower | ratio | steps per worker | spread of finish times | distinct final models |")
+    print("|---" * 7 + "|")
     for language, command in (("C#", build()), ("Python", [sys.executable, Path(__file__).resolve()])):
         (equal, _), (unequal, models) = measure(command, 1), measure(command, 5)
         ends = [times[-1] for times in unequal]
