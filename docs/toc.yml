@@ -48,5 +48,5 @@
 - { name: Adding a policy, href: adding-a-policy.md }
 - { name: Wire protocol, href: protocol.md }
 - { name: Shared-memory protocol, href: protocol-shared-memory.md }
-- { name: Golden frames, href: ../tests/vectors/README.md }
+- { name: Protocol test vectors, href: ../tests/vectors/README.md }
 - { name: Benchmarks, href: ../benchmarks/README.md }
