@@ -18,6 +18,6 @@ sed "s/^trainer.train()/$pause\n&/" examples/pytorch/trainer.py > "$work/example
 dpwa init --workers 3 --config "$work/dpwa.yaml" > /dev/null
 
 LANG=C.UTF-8 "${terminal[@]}" new-session -d -x 112 -y 30 -c "$work" "dpwa run --no-pin -- python examples/pytorch/trainer.py; sleep 60"
-until "${terminal[@]}" capture-pane -e -p > "$work/screen" && grep -qE '[5-9][0-9] %.* of the run' "$work/screen"; do sleep 0.5; done
+until "${terminal[@]}" capture-pane -e -p > "$work/screen" && grep -qE '[5-9][0-9]%.* of the run' "$work/screen"; do sleep 0.5; done
 python docs/images/terminal.py "$work/screen" docs/images/run.svg "Three Trainers under dpwa run, each with one progress bar"
 echo "Wrote docs/images/run.svg."

@@ -83,7 +83,7 @@ class WheelOnly(unittest.TestCase):
         self.assertIn("clusterKey", self.dpwa("cert --cluster-key cluster.key"))
 
     def wait_for_exchanges(self):
-        until(lambda: all(node["exchanges"] for node in self.dpwa("status", code=None)["nodes"]))
+        until(lambda: all(node["exchanges"] for node in self.dpwa("status", code=None)["workers"]))
 
     def test_a_run_is_watched_recorded_and_ended_by_a_signal(self):
         self.configure()
@@ -93,7 +93,7 @@ class WheelOnly(unittest.TestCase):
         self.assertEqual(SITE / "dpwa" / "bin" / "dpwa", Path(f"/proc/{run.pid}/exe").resolve())
         self.assertNotIn("coreclr", Path(f"/proc/{run.pid}/maps").read_text())
 
-        nodes = self.dpwa("status --timeout 60")["nodes"]
+        nodes = self.dpwa("status --timeout 60")["workers"]
         self.assertEqual([("running", "none")] * 2, [(node["state"], node["decisions"]["fragmentLimit"]) for node in nodes])
         self.assertTrue(self.dpwa("check --running --timeout 60")["ok"])
         self.assertEqual(2, self.dpwa("top --rounds 1 --timeout 60")["running"])
@@ -116,12 +116,12 @@ class WheelOnly(unittest.TestCase):
         self.assertIsNone(update["notKept"])
         self.assertEqual([update["run"]], [run["id"] for run in json.loads(read(url + "api/cluster"))["runs"]])
         self.assertTrue(json.loads(read(f"{url}api/runs/{update['run']}?points=10"))["times"])
-        until(lambda: 'dpwa_up{dpwa_node="w2"} 1' in read(url + "metrics"))
+        until(lambda: 'dpwa_up{dpwa_worker="w2"} 1' in read(url + "metrics"))
         dashboard.terminate()
         self.assertEqual(0, dashboard.wait(TIMEOUT))
 
         self.assertEqual(update["run"], self.dpwa("dashboard --export report.html")["run"])
-        self.assertIn('"nodes":["w1","w2"]', (self.folder / "report.html").read_text())
+        self.assertIn('"workers":["w1","w2"]', (self.folder / "report.html").read_text())
 
     def test_a_run_in_the_background_is_stopped(self):
         self.configure()
@@ -141,7 +141,7 @@ class WheelOnly(unittest.TestCase):
         self.assertGreater(report["exchange_ms"]["median"], 0)
 
     def test_simulate_learns_but_does_not_plot(self):
-        rounds = self.dpwa("simulate --nodes 4 --rounds 5")["rounds"]
+        rounds = self.dpwa("simulate --workers 4 --rounds 5")["rounds"]
         self.assertLess(rounds[-1]["loss"], rounds[0]["loss"])
         self.assertIn(".NET tool", self.execute("dpwa", "simulate", "--plot", "loss.svg", code=2).stderr)
 

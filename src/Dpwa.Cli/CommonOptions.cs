@@ -22,7 +22,7 @@ internal static class CommonOptions
     public static Option<string> Choice(string name, string description, string usual, params string[] words) =>
         new Option<string>(name) { Description = description, DefaultValueFactory = _ => usual }.AcceptOnlyFromAmong(words);
 
-    public static Option<bool> JsonOption(string description = "Report as JSON.") => Flag("--json", description);
+    public static Option<bool> JsonOption(string description = "Print the result as JSON.") => Flag("--json", description);
 
     public static Option<string> Config(string description) =>
         new("--config", "-c") { Description = description, HelpName = "FILE", DefaultValueFactory = _ => RunPlan.DefaultConfig };
@@ -33,15 +33,16 @@ internal static class CommonOptions
     /// </summary>
     public static Option<string> RunningConfig() => new("--config", "-c")
     {
-        Description = "The configuration.",
+        Description = "Configuration file.",
         HelpName = "FILE",
         DefaultValueFactory = _ => RunDirectory.ConfigToShow(RunDirectory.DefaultPath) ?? RunFile.Newest("") ?? RunPlan.DefaultConfig,
     };
 
     public static Option<double> AnswerTimeout() =>
-        Value("--timeout", "SECONDS", "The number of seconds that a worker has to answer.", 2.0).AtLeast(0.001).AtMostADay();
+        Value("--timeout", "SECONDS", "Time to wait for each worker's response.", 2.0).AtLeast(0.001).AtMostADay();
 
-    public static Option<string> Logs() => Value("--logs", "DIR", "The log directory of the run.", RunDirectory.DefaultPath);
+    public static Option<string> Logs() =>
+        Value("--logs", "DIR", "Log directory, which also identifies the run.", RunDirectory.DefaultPath);
 
     /// <summary>Returns the values of an option that can be repeated and whose values can be separated by commas.</summary>
     public static IReadOnlyList<string> GetList(this ParseResult arguments, Option<string[]> option) =>

@@ -10,18 +10,18 @@ internal static class DpwaCommandLine
 {
     // A RootCommand would have the name of this program's file instead of what users type.
     public static Command Create(IReadOnlyList<string> arguments) => new(
-        "dpwa", "Distributed training with pair-wise averaging: sets up, runs, watches and stops workers, and simulates thousands of them.")
+        "dpwa", "Launch, monitor and simulate distributed training with gossip averaging.")
     {
         new HelpOption { Recursive = true, Action = new HelpWithExamples() },
         new VersionOption(),
-        new InitCommand(),
-        new CheckCommand(),
         new RunCommand(arguments),
         new InviteCommand(),
         new StopCommand(),
         new StatusCommand(),
         new TopCommand(),
         new DashboardCommand(),
+        new InitCommand(),
+        new CheckCommand(),
         new CertCommand(),
         new BenchCommand(arguments),
         new SimulateCommand(),
@@ -29,12 +29,18 @@ internal static class DpwaCommandLine
 
     private sealed class HelpWithExamples : SynchronousCommandLineAction
     {
-        private static readonly string[] General = ["dpwa init --workers 4", "dpwa run -- dotnet out/MyTraining.dll"];
+        private static readonly string[] General =
+            ["dpwa run --workers 2 -- python train.py", "dpwa run --workers 2 -- dotnet out/MyTraining.dll", "dpwa top"];
 
         public override int Invoke(ParseResult parseResult)
         {
-            int result = new HelpAction().Invoke(parseResult);
             TextWriter output = parseResult.InvocationConfiguration.Output;
+            using var help = new StringWriter();
+            parseResult.InvocationConfiguration.Output = help;
+            int result = new HelpAction().Invoke(parseResult);
+
+            // The generated usage line would put the options after the command, where they belong to the user's program.
+            output.Write(help.ToString().Replace("run <COMMAND>... [options]", "run [options] -- <COMMAND>...", StringComparison.Ordinal));
             output.WriteLine("Examples:");
             foreach (string example in (parseResult.CommandResult.Command as DpwaCommand)?.Examples ?? General)
                 output.WriteLine($"  {example}");

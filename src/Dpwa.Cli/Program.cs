@@ -18,7 +18,7 @@ if (OperatingSystem.IsWindows())
 // Usually an unset variable of a shell. No option of this command has an empty value; the worker's own arguments may.
 if (args.TakeWhile(argument => argument != "--").Contains(""))
 {
-    Screen.PrintErrors("An argument is empty. Is a variable of your shell not set?");
+    Screen.PrintErrors("An argument is empty. Check for an unset shell variable.");
     return ExitCode.Usage;
 }
 

@@ -6,12 +6,12 @@ namespace Dpwa.Cli;
 
 internal static class RunningCluster
 {
-    /// <summary>Returns true if <c>dpwa run</c> has written a worker into the configuration of a joined training as its own.</summary>
-    public static bool IsHere(WorkerAddress node) => node is { Listen: not null, ListenPort: not null };
+    /// <summary>Returns true if <c>dpwa run</c> has written a worker into the configuration of an invited run as its own.</summary>
+    public static bool IsHere(WorkerAddress worker) => worker is { Listen: not null, ListenPort: not null };
 
-    /// <summary>Returns a worker of a joined training with its address from here. That of a router often works only from outside.</summary>
-    public static WorkerAddress FromHere(WorkerAddress node) =>
-        IsHere(node) ? node with { Host = "127.0.0.1", Port = node.ListenPort!.Value } : node;
+    /// <summary>Returns a worker of an invited run with its address from here. That of a router often works only from outside.</summary>
+    public static WorkerAddress FromHere(WorkerAddress worker) =>
+        IsHere(worker) ? worker with { Host = "127.0.0.1", Port = worker.ListenPort!.Value } : worker;
 
     /// <summary>
     /// Reads the configuration. If workers discover each other at run time, the result contains the workers that are
@@ -24,19 +24,19 @@ internal static class RunningCluster
     {
         if (path == RunPlan.DefaultConfig && !File.Exists(path))
         {
-            throw new LaunchException($"No run is active in {Environment.CurrentDirectory}, and there is no {path}. If a training runs, "
-                + "change to its folder or use --config; 'dpwa init' writes a configuration.");
+            throw new LaunchException($"No run is active in {Environment.CurrentDirectory}, and there is no {path}. "
+                + "Change to the run's directory, pass --config, or create a configuration with 'dpwa init'.");
         }
 
         var options = DpwaOptions.Load(path);
-        if (options.Discovery is not { } members) return options;
-        if (members.Gossip is not null) return options with { Workers = [.. options.Workers.Select(FromHere)] };
+        if (options.Discovery is not { } discovery) return options;
+        if (discovery.Gossip is not null) return options with { Workers = [.. options.Workers.Select(FromHere)] };
         try
         {
-            IReadOnlyList<WorkerAddress> workers = await IDiscovery.Of(members).ReadAsync(ct);
+            IReadOnlyList<WorkerAddress> workers = await IDiscovery.Of(discovery).ReadAsync(ct);
             return workers.Count > 0 || mayBeEmpty
                 ? options with { Workers = workers }
-                : throw new LaunchException($"{path}: no worker is running by {members}.");
+                : throw new LaunchException($"{path}: no running worker was found (discovery: {discovery}).");
         }
         catch (SocketException e) when (mayBeEmpty && e.SocketErrorCode is SocketError.HostNotFound or SocketError.NoData)
         {
@@ -45,7 +45,7 @@ internal static class RunningCluster
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or SocketException)
         {
-            throw new LaunchException($"{path}: cannot find the workers by {members}: {e.Message}.", e);
+            throw new LaunchException($"{path}: cannot list the workers (discovery: {discovery}): {e.Message}.", e);
         }
     }
 }

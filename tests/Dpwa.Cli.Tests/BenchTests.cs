@@ -42,7 +42,7 @@ public sealed class BenchTests : CommandTest
 
         Assert.Equal(0, dpwa.ExitCode);
         Assert.Contains("2 workers exchange 400.0 kB in 7 tensors: method ad-psgd", dpwa.OutputText);
-        foreach (string row in new[] { "exchange in the background", "training blocked", "step takes longer by" })
+        foreach (string row in new[] { "exchange in the background", "training blocked", "step time overhead" })
             Assert.Matches($@"\| {row} +\| +-?[\d.,]+ ms \| +-?[\d.,]+ ms \|", dpwa.OutputText);
     }
 
@@ -58,7 +58,7 @@ public sealed class BenchTests : CommandTest
         await Signals.SendAsync(signal, isWorker ? workers[1] : dpwa.Id);
 
         Assert.NotEqual(0, await dpwa.ExitCodeAsync());
-        if (isWorker) Assert.Contains("w2 ended before the measurement was complete", dpwa.ErrorText);
+        if (isWorker) Assert.Contains("w2 exited before the benchmark finished", dpwa.ErrorText);
         foreach (int worker in workers) await Signals.EndOfAsync(worker);
     }
 

@@ -11,14 +11,14 @@ public sealed class CertCommandTests : CommandTest
     private const UnixFileMode OwnerOnly = UnixFileMode.UserRead | UnixFileMode.UserWrite;
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task Two_nodes_exchange_and_are_checked_by_the_certificates_of_the_folder()
+    public async Task Two_workers_exchange_and_are_checked_by_the_certificates_of_the_folder()
     {
         Configure(1, 2);
         Command cert = await DpwaAsync("cert", "certs");
 
         Assert.True(cert.ExitCode == 0, cert.ErrorText);
-        Assert.Contains("Do not copy certs/authority.key", cert.OutputText.Replace('\\', '/'));
-        Assert.Contains("add 'tls: certs' to dpwa.yaml.", cert.OutputText);
+        Assert.Contains("Keep certs/authority.key private", cert.OutputText.Replace('\\', '/'));
+        Assert.Contains("Add 'tls: certs' to dpwa.yaml.", cert.OutputText);
         await using DpwaConnection w1 = Start("w1");
         w1.UpdateSend([3], loss: 1);
         await using DpwaConnection w2 = Start("w2");
@@ -30,10 +30,10 @@ public sealed class CertCommandTests : CommandTest
         Configure(PortOf(w1), PortOf(w2), "tls: certs\n");
         Command asOperator = await DpwaAsync("check", "--running", "--timeout", "60");
         foreach (string gone in new[] { "operator.key", "w1.key" }) File.Delete(Folder[Path.Combine("certs", gone)]);
-        Command asNode = await DpwaAsync("check", "--running", "--timeout", "60");
+        Command asWorker = await DpwaAsync("check", "--running", "--timeout", "60");
         File.Delete(Folder[Path.Combine("certs", "w2.key")]);
         Command asNobody = await DpwaAsync("check");
-        Assert.Equal((0, 0, 2), (asOperator.ExitCode, asNode.ExitCode, asNobody.ExitCode));
+        Assert.Equal((0, 0, 2), (asOperator.ExitCode, asWorker.ExitCode, asNobody.ExitCode));
         Assert.Contains("this machine has neither the operator's certificate and key nor a worker's", asNobody.ErrorText);
         Assert.DoesNotContain(w1.Peers, peer => peer.Name == "operator");
     }
@@ -41,9 +41,10 @@ public sealed class CertCommandTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task Check_says_why_it_is_not_let_in()
     {
-        await using var node = new DpwaConnection("w1", new DpwaOptions { Workers = [new("w1", "127.0.0.1", 0)] });
+        await using var worker = new DpwaConnection("w1", new DpwaOptions { Workers = [new("w1", "127.0.0.1", 0)] });
         Command made = await DpwaAsync("cert", "--cluster-key", "cluster.key");
-        Folder.Write("dpwa.yaml", $"nodes: [{{name: w1, host: 127.0.0.1, port: {PortOf(node)}}}]\ncluster_key: {{file: cluster.key}}\n");
+        Folder.Write(
+            "dpwa.yaml", $"workers: [{{name: w1, host: 127.0.0.1, port: {PortOf(worker)}}}]\ncluster_key: {{file: cluster.key}}\n");
 
         Command check = await DpwaAsync("check", "--timeout", "60", "--json");
 
@@ -96,7 +97,7 @@ public sealed class CertCommandTests : CommandTest
         Configure(1, 2);
         Command first = await DpwaAsync("cert", "certs", "--days", "10");
         Dictionary<string, string> before = Files();
-        Folder.Write("dpwa.yaml", "nodes: [{name: w1, host: 127.0.0.1, port: 1}, {name: w3, host: 127.0.0.1, port: 2}]\n");
+        Folder.Write("dpwa.yaml", "workers: [{name: w1, host: 127.0.0.1, port: 1}, {name: w3, host: 127.0.0.1, port: 2}]\n");
         Command second = await DpwaAsync("cert", "certs", "--json");
         Dictionary<string, string> between = Files();
         Command renewed = await DpwaAsync("cert", "certs", "--renew");
@@ -125,16 +126,16 @@ public sealed class CertCommandTests : CommandTest
     [InlineData("a/b")]
     public async Task A_name_that_is_no_file_is_refused_and_nothing_is_made(string name)
     {
-        Folder.Write("dpwa.yaml", $"nodes: [{{name: {name}, host: 127.0.0.1, port: 1}}]\n");
+        Folder.Write("dpwa.yaml", $"workers: [{{name: {name}, host: 127.0.0.1, port: 1}}]\n");
         Command cert = await DpwaAsync("cert", "certs");
 
         Assert.Equal(2, cert.ExitCode);
-        Assert.Contains($"The name of the worker '{name}' cannot be used as a file name.", cert.ErrorText);
+        Assert.Contains($"The worker name '{name}' cannot be used as a file name.", cert.ErrorText);
         Assert.False(Directory.Exists(Folder["certs"]));
     }
 
     private void Configure(int first, int second, string tls = "") => Folder.Write(
-        "dpwa.yaml", $"nodes: [{{name: w1, host: 127.0.0.1, port: {first}}}, {{name: w2, host: 127.0.0.1, port: {second}}}]\n{tls}");
+        "dpwa.yaml", $"workers: [{{name: w1, host: 127.0.0.1, port: {first}}}, {{name: w2, host: 127.0.0.1, port: {second}}}]\n{tls}");
 
     private DpwaConnection Start(string name) => new(name, new DpwaOptions
     {
@@ -146,5 +147,5 @@ public sealed class CertCommandTests : CommandTest
     private Dictionary<string, string> Files() =>
         Directory.GetFiles(Folder["certs"]).ToDictionary(file => Path.GetFileName(file), File.ReadAllText, StringComparer.Ordinal);
 
-    private static int PortOf(DpwaConnection node) => ((IPEndPoint)node.ListenEndPoint).Port;
+    private static int PortOf(DpwaConnection worker) => ((IPEndPoint)worker.ListenEndPoint).Port;
 }

@@ -26,7 +26,7 @@ public sealed class CommandLineTests : CommandTest
     [InlineData("'--workers' as expected a number", "init", "--workers", "many")]
     [InlineData("--workers must be at least 1", "init", "--workers", "0")]
     [InlineData("between 1 and 65535", "init", "--workers", "2147483647")]
-    [InlineData("is not a host name", "init", "--host", "x, port: 1 } #")]
+    [InlineData("is not a valid host name", "init", "--host", "x, port: 1 } #")]
     [InlineData("no-such-file.yaml", "status", "--config", "no-such-file.yaml")]
     [InlineData("--timeout must be at least 0.001", "status", "--timeout", "0")]
     [InlineData("--timeout must be at most 86400 seconds", "check", "--timeout", "1e10")]
@@ -36,14 +36,14 @@ public sealed class CommandLineTests : CommandTest
     [InlineData("", "run")]
     [InlineData("", "run", "sh")]
     [InlineData("", "run", "--worker", "2", "--", "sh")]
-    [InlineData("There is no dpwa.yaml here", "run", "--", "sh")]
+    [InlineData("There is no dpwa.yaml in this directory", "run", "--", "sh")]
     [InlineData("Cannot find the program 'no-such-program'", "run", "--config", "two.yaml", "--", "no-such-program")]
     [InlineData("chmod +x", "run", "--config", "two.yaml", "--", "./two.yaml")]
-    [InlineData("2 workers on this machine, but --workers asks for 3", "run", "--config", "two.yaml", "--workers", "3", "--", "true")]
+    [InlineData("2 workers on this machine, but --workers is 3", "run", "--config", "two.yaml", "--workers", "3", "--", "true")]
     [InlineData("20000", "run", "--workers", "20000", "--", "sh")]
     [InlineData("--grace must", "run", "--workers", "1", "--grace", "5e6", "--", "sh")]
     [InlineData("--names and --workers", "run", "--names", "w1", "--workers", "2", "--", "true")]
-    [InlineData("--names has no name", "run", "--names", ",", "--", "true")]
+    [InlineData("--names requires at least one", "run", "--names", ",", "--", "true")]
     [InlineData("did you mean 'w1'", "run", "--config", "two.yaml", "--names", "w11", "--", "true")]
     [InlineData("An argument is empty", "run", "--names", "", "--", "true")]
     [InlineData("--grace must", "stop", "--grace", "1e300")]
@@ -51,8 +51,8 @@ public sealed class CommandLineTests : CommandTest
     [InlineData("--days must", "cert", "certs", "--days", "0")]
     [InlineData("", "cert", "certs", "--cluster-key", "cluster.key")]
     [InlineData("--force", "cert", "certs", "--force")]
-    [InlineData("'dpwa dashboard' stores them", "dashboard", "--export", "report.html")]
-    [InlineData("--run has no effect without --export", "dashboard", "--config", "two.yaml", "--run", "1")]
+    [InlineData("recorded only while 'dpwa dashboard' is running", "dashboard", "--export", "report.html")]
+    [InlineData("--run requires --export", "dashboard", "--config", "two.yaml", "--run", "1")]
     [InlineData("not 'nowhere'", "dashboard", "--config", "two.yaml", "--listen", "nowhere")]
     [InlineData("not 'http://gpu1'", "dashboard", "--name", "http://gpu1")]
     [InlineData("missing.yaml", "dashboard", "missing.yaml")]
@@ -75,15 +75,15 @@ public sealed class CommandLineTests : CommandTest
     [InlineData("--partition: '9-a", "simulate", "--partition", "1-8@1-2", "--partition", "9-a@1-2")]
     [InlineData("workers 9 to 80 of 16", "simulate", "--partition", "1-8@1-2", "--partition", "9-80@1-2")]
     [InlineData("--plot: ", "simulate", "--plot", "a.jpg")]
-    [InlineData("no folder no/such/folder", "simulate", "--plot", "no/such/folder/a.png")]
+    [InlineData("no/such/folder does not exist", "simulate", "--plot", "no/such/folder/a.png")]
     [InlineData("--json and --csv", "simulate", "--json", "--csv")]
     [InlineData("--data requires", "simulate", "--problem", "quadratic", "--data", "two.csv")]
     [InlineData("no.csv", "simulate", "--data", "no.csv")]
     [InlineData("samples", "simulate", "--data", "two.csv")]
-    [InlineData("memory", "simulate", "--nodes", "20000", "--dim", "10000000")]
+    [InlineData("memory", "simulate", "--workers", "20000", "--dim", "10000000")]
     public async Task A_mistake_is_told_in_words_and_ends_with_2(string told, params string[] arguments)
     {
-        Folder.Write("two.yaml", "nodes: [{name: w1, host: 127.0.0.1, port: 23700}, {name: w2, host: 127.0.0.1, port: 23701}]\n");
+        Folder.Write("two.yaml", "workers: [{name: w1, host: 127.0.0.1, port: 23700}, {name: w2, host: 127.0.0.1, port: 23701}]\n");
         Folder.Write("two.csv", "a,b\n1,0\n2,1\n");
 
         Command dpwa = await DpwaAsync(arguments);

@@ -10,7 +10,7 @@ public sealed class SimulateTests : CommandTest
     {
         string[] some =
         [
-            "--nodes", "64", "--rounds", "10", "--failure-rate", "0.05", "--latency", "lognormal:1:0.5",
+            "--workers", "64", "--rounds", "10", "--failure-rate", "0.05", "--latency", "lognormal:1:0.5",
             "--bandwidth", "lognormal:1Mbit:0.5", "--seed",
         ];
         await using DpwaProcess process = await DpwaProcess.RunAsync(Folder.Location, ["simulate", .. some, "7", "--json"]);
@@ -24,15 +24,16 @@ public sealed class SimulateTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task The_answer_has_the_start_and_every_round_and_workers_agree_as_theory_says()
     {
-        string[] consensus = ["--problem", "consensus", "--nodes", "512", "--rounds", "16", "--repeat", "2", "--method", "dpwa"];
+        string[] consensus = ["--problem", "consensus", "--workers", "512", "--rounds", "16", "--repeat", "2", "--method", "dpwa"];
         JsonElement answer = (await RunAsync(consensus))[0];
 
         Assert.Equal(
             ("dpwa", "random", 512),
-            (answer.GetProperty("method").GetString(), answer.GetProperty("topology").GetString(), answer.GetProperty("workers").GetInt32()));
+            (answer.GetProperty("method").GetString(), answer.GetProperty("topology").GetString(),
+                answer.GetProperty("workers").GetInt32()));
         Assert.True(answer.GetProperty("seconds").GetDouble() > 0 && answer.GetProperty("peak_rss_mb").GetDouble() > 1);
         Assert.Equal(Enumerable.Range(0, 17).Select(round => (double)round), Course(answer, "round"));
-        Assert.Equal(Enumerable.Range(0, 17).Select(round => 64.0 * round), Course(answer, "bytes_per_node"));
+        Assert.Equal(Enumerable.Range(0, 17).Select(round => 64.0 * round), Course(answer, "bytes_per_worker"));
         Assert.All(Course(answer, "loss"), loss => Assert.True(loss >= 0));
 
         // 512 normally distributed values: the variance is 1 at the start, and less than 1e-4 after about 14 rounds.
@@ -44,7 +45,7 @@ public sealed class SimulateTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task Methods_are_compared_as_json_table_csv_and_plot()
     {
-        string[] compared = ["--problem", "quadratic", "--nodes", "8", "--stragglers", "1x10", "--method", "dpwa,all-reduce"];
+        string[] compared = ["--problem", "quadratic", "--workers", "8", "--stragglers", "1x10", "--method", "dpwa,all-reduce"];
         JsonElement[] runs = await RunAsync([.. compared, "--plot", "a.png"]);
         Command table = await DpwaAsync(["simulate", .. compared, "--plot", "a.svg"]);
         Command csv = await DpwaAsync(["simulate", .. compared, "--rounds", "3", "--csv"]);
@@ -53,12 +54,12 @@ public sealed class SimulateTests : CommandTest
         Assert.Equal([7.1, 0.8], runs.Select(run => Math.Round(run.GetProperty("steps_per_second").GetDouble(), 2)));
         Assert.Matches(@"\| dpwa +\| +random \| +7\.10 \|", table.OutputText);
         Assert.Matches(@"\| all-reduce +\| +all \| +0\.800 \|", table.OutputText);
-        Assert.Equal("method,topology,round,time_s,consensus_distance,bytes_per_node,loss,worker_loss", csv.Output.All[0]);
+        Assert.Equal("method,topology,round,time_s,consensus_distance,bytes_per_worker,loss,worker_loss", csv.Output.All[0]);
         Assert.Equal(9, csv.Output.All.Count);
         Assert.StartsWith("all-reduce,all,3,", csv.Output.All[^1], StringComparison.Ordinal);
         Assert.Equal([0x89, (byte)'P', (byte)'N', (byte)'G'], File.ReadAllBytes(Folder["a.png"])[..4]);
         string svg = File.ReadAllText(Folder["a.svg"]);
-        Assert.All(["dpwa, random", "all-reduce", "loss of the average model", "virtual time (s)", "</svg>"], part =>
+        Assert.All(["dpwa, random", "all-reduce", "loss of the averaged model", "simulated time (s)", "</svg>"], part =>
             Assert.Contains(part, svg));
     }
 
@@ -68,7 +69,7 @@ public sealed class SimulateTests : CommandTest
         IEnumerable<string> lines = Enumerable.Range(0, 60).Select(i => $"{i % 3 * 5 + i % 2},{10 - i % 3 * 5},{i % 3}");
         Folder.Write("data.csv", $"a,b,target\n{string.Join('\n', lines)}\n");
 
-        double[] losses = Course((await RunAsync("--data", "data.csv", "--nodes", "4", "--rounds", "80", "--non-iid"))[0], "loss");
+        double[] losses = Course((await RunAsync("--data", "data.csv", "--workers", "4", "--rounds", "80", "--non-iid"))[0], "loss");
 
         Assert.Equal(Math.Log(3), losses[0], 1e-6);
         Assert.True(losses[^1] < losses[0] / 1.5, $"{losses[^1]}");
@@ -77,10 +78,10 @@ public sealed class SimulateTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task Two_partitions_separate_three_workers()
     {
-        string[] one = ["--nodes", "3", "--rounds", "5", "--partition", "1-1@0-100"];
+        string[] one = ["--workers", "3", "--rounds", "5", "--partition", "1-1@0-100"];
 
-        Assert.True(Course((await RunAsync(one))[0], "bytes_per_node")[^1] > 0);
-        Assert.Equal(0, Course((await RunAsync([.. one, "--partition", "2-2@0-100"]))[0], "bytes_per_node")[^1]);
+        Assert.True(Course((await RunAsync(one))[0], "bytes_per_worker")[^1] > 0);
+        Assert.Equal(0, Course((await RunAsync([.. one, "--partition", "2-2@0-100"]))[0], "bytes_per_worker")[^1]);
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
@@ -99,7 +100,7 @@ public sealed class SimulateTests : CommandTest
     public async Task A_plot_that_cannot_be_written_ends_with_1()
     {
         Directory.CreateDirectory(Folder["a.png"]);
-        Command dpwa = await DpwaAsync("simulate", "--nodes", "2", "--rounds", "1", "--plot", "a.png");
+        Command dpwa = await DpwaAsync("simulate", "--workers", "2", "--rounds", "1", "--plot", "a.png");
 
         Assert.Equal(1, dpwa.ExitCode);
         Assert.Contains("Cannot write", dpwa.ErrorText);

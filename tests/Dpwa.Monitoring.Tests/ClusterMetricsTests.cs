@@ -16,22 +16,22 @@ public sealed partial class ClusterMetricsTests
     {
         WorkerStatus other = Status("w2") with { Round = 7, Loss = null, Samples = null, Sketch = [3, 0] };
         Dictionary<string, double> samples = await Scrape(Status("w1"), other);
-        Assert.Equal(100, samples["""dpwa_steps_total{dpwa_node="w1"}"""]);
-        Assert.Equal(7, samples["""dpwa_steps_total{dpwa_node="w2"}"""]);
-        Assert.Equal(0.25, samples["""dpwa_loss{dpwa_node="w1"}"""]);
-        Assert.DoesNotContain("""dpwa_loss{dpwa_node="w2"}""", samples.Keys);
-        Assert.DoesNotContain("""dpwa_samples_total{dpwa_node="w2"}""", samples.Keys);
-        Assert.Equal(90, samples["""dpwa_exchanges_total{dpwa_node="w1",dpwa_outcome="averaged"}"""]);
-        Assert.Equal(3, samples["""dpwa_exchanges_total{dpwa_node="w1",dpwa_outcome="timed_out"}"""]);
-        Assert.Equal(1.5, samples["""dpwa_blocked_time_seconds_total{dpwa_node="w1"}"""]);
-        Assert.Equal(1000, samples["""dpwa_network_io_bytes_total{dpwa_node="w1",network_io_direction="receive"}"""]);
-        Assert.Equal(500, samples["""dpwa_network_io_bytes_total{dpwa_node="w1",network_io_direction="transmit"}"""]);
-        Assert.Equal(1, samples["""dpwa_peers{dpwa_node="w1",dpwa_peer_state="backing_off"}"""]);
-        Assert.Equal(0, samples["""dpwa_peers{dpwa_node="w1",dpwa_peer_state="left"}"""]);
+        Assert.Equal(100, samples["""dpwa_steps_total{dpwa_worker="w1"}"""]);
+        Assert.Equal(7, samples["""dpwa_steps_total{dpwa_worker="w2"}"""]);
+        Assert.Equal(0.25, samples["""dpwa_loss{dpwa_worker="w1"}"""]);
+        Assert.DoesNotContain("""dpwa_loss{dpwa_worker="w2"}""", samples.Keys);
+        Assert.DoesNotContain("""dpwa_samples_total{dpwa_worker="w2"}""", samples.Keys);
+        Assert.Equal(90, samples["""dpwa_exchanges_total{dpwa_worker="w1",dpwa_outcome="averaged"}"""]);
+        Assert.Equal(3, samples["""dpwa_exchanges_total{dpwa_worker="w1",dpwa_outcome="timed_out"}"""]);
+        Assert.Equal(1.5, samples["""dpwa_blocked_time_seconds_total{dpwa_worker="w1"}"""]);
+        Assert.Equal(1000, samples["""dpwa_network_io_bytes_total{dpwa_worker="w1",network_io_direction="receive"}"""]);
+        Assert.Equal(500, samples["""dpwa_network_io_bytes_total{dpwa_worker="w1",network_io_direction="transmit"}"""]);
+        Assert.Equal(1, samples["""dpwa_peers{dpwa_worker="w1",dpwa_peer_state="backing_off"}"""]);
+        Assert.Equal(0, samples["""dpwa_peers{dpwa_worker="w1",dpwa_peer_state="left"}"""]);
         Assert.Equal(1, samples["dpwa_consensus_distance"]);
 
         // After a restart, counters start again, as Prometheus expects.
-        Assert.Equal(1, (await Scrape(Status("w1") with { Round = 1 }))["""dpwa_steps_total{dpwa_node="w1"}"""]);
+        Assert.Equal(1, (await Scrape(Status("w1") with { Round = 1 }))["""dpwa_steps_total{dpwa_worker="w1"}"""]);
     }
 
     [Fact]
@@ -44,24 +44,24 @@ public sealed partial class ClusterMetricsTests
             Running(Status("w3") with { Peers = [new("w2", "", 400, PeerState.Available, null, 0, 0, 0, 0)] }));
         Dictionary<string, double> samples = await Scrape(view);
         Assert.Equal(
-            [("""dpwa_score{dpwa_node="w2"}""", 400), ("""dpwa_up{dpwa_node="w2"}""", 0)],
+            [("""dpwa_score{dpwa_worker="w2"}""", 400), ("""dpwa_up{dpwa_worker="w2"}""", 0)],
             samples
                 .Where(sample => sample.Key.Contains("\"w2\"", StringComparison.Ordinal))
                 .Select(sample => (sample.Key, sample.Value))
                 .Order());
-        Assert.Equal(1, samples["""dpwa_up{dpwa_node="w1"}"""]);
+        Assert.Equal(1, samples["""dpwa_up{dpwa_worker="w1"}"""]);
     }
 
     [Fact]
     public async Task The_number_of_series_does_not_grow_with_the_pairs()
     {
         string[] names = [.. Enumerable.Range(0, 64).Select(i => $"w{i}")];
-        IEnumerable<WorkerStatus> nodes = names.Select(name =>
+        IEnumerable<WorkerStatus> workers = names.Select(name =>
             Status(name) with
             {
                 Peers = [.. names.Where(n => n != name).Select(n => new PeerStatus(n, "", 1000, PeerState.Available, null, 0, 0, 0, 0))],
             });
-        Assert.InRange((await Scrape([.. nodes])).Count, 64 * 10, 64 * 30);
+        Assert.InRange((await Scrape([.. workers])).Count, 64 * 10, 64 * 30);
     }
 
     /// <summary>A status comes from an untrusted worker. It must neither add lines nor make a scrape fail.</summary>
@@ -78,7 +78,7 @@ public sealed partial class ClusterMetricsTests
             Peers = [new("x\"} 1\nfake_metric 1\n", "", double.NaN, (PeerState)99, null, -5, long.MaxValue, 0, 0)],
         };
         Dictionary<string, double> samples = await Scrape(Status("w1"), evil);
-        Assert.Equal(100, samples["""dpwa_steps_total{dpwa_node="w1"}"""]);
+        Assert.Equal(100, samples["""dpwa_steps_total{dpwa_worker="w1"}"""]);
         Assert.DoesNotContain(samples.Keys, k => k.StartsWith("fake", StringComparison.Ordinal));
     }
 
@@ -116,7 +116,7 @@ public sealed partial class ClusterMetricsTests
         ];
     }
 
-    internal static NodeView Running(WorkerStatus status) =>
+    internal static WorkerView Running(WorkerStatus status) =>
         new(new(status.Name, "127.0.0.1", 1), WatchState.Running, Views.Start) { Status = status };
 
     internal static async Task<string> Text(ClusterView view)
@@ -145,7 +145,8 @@ public sealed partial class ClusterMetricsTests
         Peers = [new("w2", "127.0.0.1:1", 900, PeerState.BackingOff, "w2 hung up", 1000, 500, 90, 8)],
     };
 
-    private static Task<Dictionary<string, double>> Scrape(params WorkerStatus[] nodes) => Scrape(Views.At(0, [.. nodes.Select(Running)]));
+    private static Task<Dictionary<string, double>> Scrape(params WorkerStatus[] workers) =>
+        Scrape(Views.At(0, [.. workers.Select(Running)]));
 
     private static async Task<Dictionary<string, double>> Scrape(ClusterView view) =>
         (await Text(view))

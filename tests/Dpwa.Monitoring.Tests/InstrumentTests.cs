@@ -104,7 +104,7 @@ public sealed partial class InstrumentTests
 
         private void Record(Instrument instrument, ReadOnlySpan<KeyValuePair<string, object?>> tags)
         {
-            Assert.Equal("dpwa.node", tags[0].Key);
+            Assert.Equal("dpwa.worker", tags[0].Key);
             Workers.Add((string)tags[0].Value!);
             string[] others = [.. tags[1..].ToArray().Select(t => t.Key)];
             Attributes[instrument.Name] = string.Join(", ", others);

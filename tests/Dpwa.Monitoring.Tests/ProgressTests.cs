@@ -8,7 +8,7 @@ public sealed class ProgressTests
     [Fact]
     public void The_progress_is_that_of_the_furthest_worker_that_answers()
     {
-        NodeView dead = With("w3", 0.9, 1) with { State = WatchState.NotAnswering };
+        WorkerView dead = With("w3", 0.9, 1) with { State = WatchState.NotAnswering };
 
         Assert.Equal(new(0.5, 60), Views.At(0, With("w1", 0.2, 400), With("w2", 0.5, 60), dead).Progress);
     }
@@ -21,12 +21,12 @@ public sealed class ProgressTests
     public void A_program_without_a_plan_has_no_progress() => Assert.Null(Views.At(0, Views.Running("w1")).Progress);
 
     [Theory]
-    [InlineData(0.29, null, "29 %", null)]
-    [InlineData(0.999, 4.0, "99 %", "a few seconds left")]
-    [InlineData(0.5, 42.0, "50 %", "about 40 s left")]
-    [InlineData(0.5, 58.0, "50 %", "about 1 min left")]
-    [InlineData(0.5, 9_000.0, "50 %", "about 2.5 h left")]
-    [InlineData(0.001, 259_200.0, "0 %", "about 3 days left")]
+    [InlineData(0.29, null, "29%", null)]
+    [InlineData(0.999, 4.0, "99%", "a few seconds left")]
+    [InlineData(0.5, 42.0, "50%", "about 40 s left")]
+    [InlineData(0.5, 58.0, "50%", "about 1 min left")]
+    [InlineData(0.5, 9_000.0, "50%", "about 2.5 h left")]
+    [InlineData(0.001, 259_200.0, "0%", "about 3 days left")]
     public void The_figures_are_rounded(double done, double? seconds, string percent, string? left)
     {
         var progress = new RunProgress(done, seconds);
@@ -44,9 +44,9 @@ public sealed class ProgressTests
     public void A_status_with_an_impossible_progress_is_rejected(double done, double seconds, bool isValid) =>
         Assert.Equal(isValid, WorkerStatus.TryDecode(With("w1", done, seconds).Status!.Encode()) is not null);
 
-    private static NodeView With(string name, double done, double seconds, WorkerPhase phase = WorkerPhase.Training)
+    private static WorkerView With(string name, double done, double seconds, WorkerPhase phase = WorkerPhase.Training)
     {
-        NodeView node = Views.Running(name);
-        return node with { Status = node.Status! with { Progress = done, SecondsLeft = seconds, Phase = phase } };
+        WorkerView worker = Views.Running(name);
+        return worker with { Status = worker.Status! with { Progress = done, SecondsLeft = seconds, Phase = phase } };
     }
 }

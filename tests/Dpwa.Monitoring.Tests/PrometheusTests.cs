@@ -47,7 +47,7 @@ public sealed class PrometheusTests
         Assert.Equal(3, await Count(http, "dpwa_up == 1", ct));
         Assert.Equal(3, await Count(http, "dpwa_exchanges_total{dpwa_outcome=\"averaged\"} > 0", ct));
         foreach (string query in ClusterMetricsTests.GrafanaQueries().Where(q => !q.StartsWith("label_values(", StringComparison.Ordinal)))
-            Assert.True(await Count(http, query.Replace("$node", ".*", StringComparison.Ordinal), ct) > 0, $"no answer: {query}");
+            Assert.True(await Count(http, query.Replace("$worker", ".*", StringComparison.Ordinal), ct) > 0, $"no answer: {query}");
 
         await File.WriteAllTextAsync(folder.File("metrics"), await ClusterMetricsTests.Text(View(workers)), ct);
         using var promtool = Process.Start("sh", ["-c", $"promtool check metrics < {folder.File("metrics")}"]);
@@ -56,7 +56,7 @@ public sealed class PrometheusTests
     }
 
     private static ClusterView View(Workers workers) =>
-        Views.At(0, [.. workers.Connections.Select((node, i) => ClusterMetricsTests.Running(node.Status with { Sketch = [i, 1] }))]);
+        Views.At(0, [.. workers.Connections.Select((worker, i) => ClusterMetricsTests.Running(worker.Status with { Sketch = [i, 1] }))]);
 
     /// <summary>Returns the number of series that a query finds; −1 while the server is not ready.</summary>
     private static async Task<int> Count(HttpClient http, string query, CancellationToken ct)

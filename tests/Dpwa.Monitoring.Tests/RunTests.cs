@@ -47,10 +47,10 @@ public sealed partial class RunTests : IDisposable
         Assert.Equal(1, Add(3, Views.Running("w1"), Views.Running("w2", life: 2, step: 7)).GetProperty("run").GetInt64());
         Assert.Equal(
             [
-                ("w2", ClusterEventKind.Silent, "w2 stopped answering: refused"),
-                ("w2", ClusterEventKind.Started, "w2 restarted (process 1)"),
+                ("w2", ClusterEventKind.Silent, "w2 stopped responding: refused"),
+                ("w2", ClusterEventKind.Started, "w2 restarted (pid 1)"),
             ],
-            History.Events.Select(what => (what.Node, what.Kind, what.Text)));
+            History.Events.Select(what => (what.Worker, what.Kind, what.Text)));
     }
 
     [Fact]
@@ -62,7 +62,7 @@ public sealed partial class RunTests : IDisposable
         Assert.Empty(Add(1, Views.Running("w1"), Views.Running("w2")).GetProperty("decisions").EnumerateArray());
         Assert.Equal(
             [("w2", ClusterEventKind.DecisionWarning, rejects), ("w2", ClusterEventKind.Recovered, "w1 accepts the model of w2 again")],
-            History.Events.Select(what => (what.Node, what.Kind, what.Text)));
+            History.Events.Select(what => (what.Worker, what.Kind, what.Text)));
     }
 
     [Fact]
@@ -106,7 +106,7 @@ public sealed partial class RunTests : IDisposable
         Add(0, Views.Running("w1", loss: 1, news: first), Views.Running("w2", loss: 2));
         Restart("w0", "w1", "w2");
         // The first answer contains the last exchanges again. Of the worker's clock, they were a minute ago.
-        NodeView again = Views.Running("w1", loss: 4, news: [.. first, Views.Averaged(3, "w2") with { At = Views.Start.AddSeconds(60) }]);
+        WorkerView again = Views.Running("w1", loss: 4, news: [.. first, Views.Averaged(3, "w2") with { At = Views.Start.AddSeconds(60) }]);
         again = again with { Status = again.Status! with { Now = Views.Start.AddSeconds(60) } };
         JsonElement update = Add(
             60,
@@ -116,7 +116,8 @@ public sealed partial class RunTests : IDisposable
         Assert.Equal(
             (1, 60.0, "running running notAnswering"),
             (update.GetProperty("run").GetInt64(), update.GetProperty("t").GetDouble(), States(update)));
-        Assert.Equal(["w1: 1, 4", "w2: 2, ", "w0: , 3"], History.Workers.Select(node => $"{node.Name}: {string.Join(", ", node.Loss)}"));
+        Assert.Equal(
+            ["w1: 1, 4", "w2: 2, ", "w0: , 3"], History.Workers.Select(worker => $"{worker.Name}: {string.Join(", ", worker.Loss)}"));
         Assert.Equal([new("w1", "w0", 1, 0), new("w2", "w1", 3, 0)], History.Edges);
     }
 
@@ -193,7 +194,7 @@ public sealed partial class RunTests : IDisposable
     [Fact]
     public void Two_dashboards_cannot_write_to_one_file() =>
         Assert.Contains(
-            "Another dashboard uses", Assert.Throws<LaunchException>(() => RunStore.Open(Data)).Message, StringComparison.Ordinal);
+            "Another dashboard is using", Assert.Throws<LaunchException>(() => RunStore.Open(Data)).Message, StringComparison.Ordinal);
 
     [Theory]
     [InlineData("CREATE TABLE note (text TEXT)", "does not contain runs")]
@@ -239,7 +240,7 @@ public sealed partial class RunTests : IDisposable
         Assert.Equal([0, 4], run.Times);
         Assert.Equal(
             ["w2: 1, 2; 10, 20", "w1: , 3; , 30"],
-            run.Workers.Select(node => $"{node.Name}: {string.Join(", ", node.Loss)}; {string.Join(", ", node.Clock)}"));
+            run.Workers.Select(worker => $"{worker.Name}: {string.Join(", ", worker.Loss)}; {string.Join(", ", worker.Clock)}"));
         Assert.Equal([6, 7], run.Cluster["averaged"]);
         Assert.Equal([new("w1", "w2", 13, 1)], run.Edges);
         Assert.Equal("w1 started", Assert.Single(run.Events).Text);
@@ -253,16 +254,16 @@ public sealed partial class RunTests : IDisposable
         string html = ReportWriter.Write(new(Data), 1)!;
         Assert.Equal(3, Script().Count(html));
         Assert.DoesNotMatch(Address(), html);
-        Assert.Contains("\"text\":\"w2 stopped answering: \\u003C/script\\u003E", html, StringComparison.Ordinal);
+        Assert.Contains("\"text\":\"w2 stopped responding: \\u003C/script\\u003E", html, StringComparison.Ordinal);
         Assert.Null(ReportWriter.Write(new(Data), 2));
     }
 
     /// <summary>Returns the update as the page gets it.</summary>
-    private JsonElement Add(double seconds, params NodeView[] nodes) =>
-        JsonSerializer.SerializeToElement(_recorder.Add(Views.At(seconds, nodes)), PageFiles.Json);
+    private JsonElement Add(double seconds, params WorkerView[] workers) =>
+        JsonSerializer.SerializeToElement(_recorder.Add(Views.At(seconds, workers)), PageFiles.Json);
 
     private static string States(JsonElement update) =>
-        string.Join(' ', update.GetProperty("workers").EnumerateArray().Select(node => node.GetProperty("state").GetString()));
+        string.Join(' ', update.GetProperty("workers").EnumerateArray().Select(worker => worker.GetProperty("state").GetString()));
 
     private void Restart(params string[] workers)
     {

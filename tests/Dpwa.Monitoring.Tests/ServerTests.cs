@@ -150,7 +150,7 @@ public sealed class ServerTests : IDisposable
             Ct);
         using HttpResponseMessage answer = await Ask(server, path: "metrics");
         Assert.Equal("text/plain; version=0.0.4; charset=utf-8", answer.Content.Headers.ContentType!.ToString());
-        Assert.Contains("dpwa_steps_total{dpwa_node=\"w1\"} 8\n", await answer.Content.ReadAsStringAsync(Ct), StringComparison.Ordinal);
+        Assert.Contains("dpwa_steps_total{dpwa_worker=\"w1\"} 8\n", await answer.Content.ReadAsStringAsync(Ct), StringComparison.Ordinal);
     }
 
     [Fact(Timeout = Limit)]
@@ -164,7 +164,7 @@ public sealed class ServerTests : IDisposable
         using HttpResponseMessage answer = await Ask(server, path: "api/cluster");
         Assert.Equal(HttpStatusCode.InternalServerError, answer.StatusCode);
         Assert.Contains(
-            "does not exist, so there are no stored runs", await answer.Content.ReadAsStringAsync(Ct), StringComparison.Ordinal);
+            "There are no stored runs", await answer.Content.ReadAsStringAsync(Ct), StringComparison.Ordinal);
     }
 
     [Fact]

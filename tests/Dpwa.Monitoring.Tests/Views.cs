@@ -7,9 +7,9 @@ internal static class Views
 {
     public static readonly DateTimeOffset Start = new(2026, 5, 1, 12, 0, 0, TimeSpan.Zero);
 
-    public static ClusterView At(double seconds, params NodeView[] nodes) => new(Start.AddSeconds(seconds), nodes);
+    public static ClusterView At(double seconds, params WorkerView[] workers) => new(Start.AddSeconds(seconds), workers);
 
-    public static NodeView Running(string name, ulong life = 1, long step = 1, double? loss = 1, params ExchangeRecord[] news) =>
+    public static WorkerView Running(string name, ulong life = 1, long step = 1, double? loss = 1, params ExchangeRecord[] news) =>
         new(new(name, "127.0.0.1", 1), WatchState.Running, Start)
         {
             Status = new()
@@ -30,7 +30,7 @@ internal static class Views
         };
 
     /// <summary>Returns a worker that has answered before, in its first life, but does not answer now.</summary>
-    public static NodeView Silent(string name, string why = "connection refused") =>
+    public static WorkerView Silent(string name, string why = "connection refused") =>
         Running(name) with
         {
             State = WatchState.NotAnswering,
@@ -39,8 +39,8 @@ internal static class Views
             Failure = new(FailureKind.Unreachable, why),
         };
 
-    public static NodeView Deciding(this NodeView node, WorkerDecisions decisions) =>
-        node with { Status = node.Status! with { Decisions = decisions } };
+    public static WorkerView Deciding(this WorkerView worker, WorkerDecisions decisions) =>
+        worker with { Status = worker.Status! with { Decisions = decisions } };
 
     public static ExchangeRecord Averaged(long number, string peer) =>
         new(number, Start, number, UpdateOutcome.Averaged, peer, 0.5, 100, 0, null);

@@ -29,12 +29,12 @@ internal sealed class Workers : IAsyncDisposable
         ];
         for (int i = 0; i < count; i++)
             Connections[i].UpdateSend(_values[i], 1);
-        foreach (DpwaConnection node in Connections)
+        foreach (DpwaConnection worker in Connections)
         {
             for (int i = 0; i < count; i++)
             {
-                if (node != Connections[i])
-                    node.AddPeer(new WorkerAddress($"w{i + 1}", "127.0.0.1", ((IPEndPoint)Connections[i].ListenEndPoint).Port));
+                if (worker != Connections[i])
+                    worker.AddPeer(new WorkerAddress($"w{i + 1}", "127.0.0.1", ((IPEndPoint)Connections[i].ListenEndPoint).Port));
             }
         }
     }
@@ -44,23 +44,23 @@ internal sealed class Workers : IAsyncDisposable
     /// <summary>Runs steps of each worker until it has averaged, one worker after the other.</summary>
     public void Average()
     {
-        foreach ((DpwaConnection node, float[] values) in Connections.Zip(_values))
+        foreach ((DpwaConnection worker, float[] values) in Connections.Zip(_values))
         {
-            node.AddSamples(10);
-            Exchanges.UntilAveragedAsync(node, values).GetAwaiter().GetResult();
+            worker.AddSamples(10);
+            Exchanges.UntilAveragedAsync(worker, values).GetAwaiter().GetResult();
         }
     }
 
     /// <summary>Averages in a loop with a plan, until each worker has estimated the time left, so that it has every metric.</summary>
     public void AverageWithPlan()
     {
-        _plans ??= [.. Connections.Select(node => node.Steps(1_000_000_000).GetEnumerator())];
+        _plans ??= [.. Connections.Select(worker => worker.Steps(1_000_000_000).GetEnumerator())];
         do
         {
             Assert.All(_plans, plan => Assert.True(plan.MoveNext()));
             Average();
         }
-        while (Connections.Any(node => node.Status.SecondsLeft is null));
+        while (Connections.Any(worker => worker.Status.SecondsLeft is null));
     }
 
     public async ValueTask DisposeAsync() => await Task.WhenAll(Connections.Select(n => n.DisposeAsync().AsTask()));

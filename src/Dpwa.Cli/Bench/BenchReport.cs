@@ -4,7 +4,7 @@ using Spectre.Console;
 
 namespace Dpwa.Cli.Bench;
 
-/// <summary>The options of <c>dpwa bench</c>. Method, transport and codec are words of the configuration.</summary>
+/// <summary>The options of <c>dpwa bench</c>. Method, transport and codec use the configuration's spelling.</summary>
 internal sealed record BenchSettings(
     string Method, string Transport, string Codec, long Bytes, int Tensors, int Workers, double TrainMs, int Steps)
 {
@@ -27,7 +27,7 @@ internal sealed record Spread(double Median, double P99)
 /// The results of all workers, as <c>--json</c> prints them. Programs rely on these names, and <c>docs/cli.md</c> explains
 /// them.
 /// </summary>
-/// <param name="workers">The parts that each worker has measured. The first is without training, if that is possible.</param>
+/// <param name="workers">The measurements of each worker, by phase. The first phase has no training, if the method allows that.</param>
 internal sealed class BenchReport(BenchSettings settings, IReadOnlyList<List<StepMeasures>> workers)
 {
     private readonly StepMeasures[] _all = [.. workers.SelectMany(parts => parts)];
@@ -60,17 +60,17 @@ internal sealed class BenchReport(BenchSettings settings, IReadOnlyList<List<Ste
         console.WriteLine(
             $"{Workers} workers exchange {Numbers.Bytes(Bytes)} in {Screen.Plural(Tensors, "tensor")}: "
             + $"method {Method}, transport {Transport}, codec {Codec}" + (TrainMs > 0 ? $", steps of {TrainMs} ms" : ""));
-        Table table = Screen.Table("per step", "median", "99 %");
+        Table table = Screen.Table("per step", "median", "p99");
         Add(settings.IsBackground ? "exchange in the background" : "exchange", ExchangeMs);
         if (TrainMs > 0) Add("training blocked", BlockedMs);
-        if (TrainMs > 0) Add("step takes longer by", LostMs);
+        if (TrainMs > 0) Add("step time overhead", LostMs);
         table.AddRow("CPU time", $"{Numbers.Show(CpuMs)} ms");
         table.AddRow("received", Numbers.Bytes(PayloadBytes * ReceivedPerStep));
         if (MbPerS is { } speed) table.AddRow("throughput", $"{Numbers.Bytes(speed * 1e6)}/s");
         console.Write(table);
         if (FailedExchanges > 0)
             console.MarkupLineInterpolated(
-                $"[red]Failed exchanges, which are not timed: {FailedExchanges}.[/] The last failure: {LastFailure}");
+                $"[red]{Screen.Plural(FailedExchanges, "exchange")} failed (excluded from the timings).[/] Last error: {LastFailure}");
 
         void Add(string name, Spread? ms) => table.AddRow(name, $"{Numbers.Show(ms?.Median)} ms", $"{Numbers.Show(ms?.P99)} ms");
     }

@@ -13,8 +13,7 @@ namespace Dpwa.Cli.Bench;
 /// <summary>The measurements of a worker, in milliseconds.</summary>
 internal sealed record StepMeasures
 {
-    // For each step: the whole, the part in UpdateSend and UpdateWait, and the time until the peer's parameters were there,
-    // where it is known.
+    // For each step: its total time, the time in UpdateSend and UpdateWait, and the transfer time of the peer's parameters, if known.
     public List<double> Step { get; init; } = [];
     public List<double> Blocked { get; init; } = [];
     public List<double> Transfer { get; init; } = [];
@@ -28,7 +27,7 @@ internal sealed record StepMeasures
     public List<double> CpuAlone { get; init; } = [];
     public List<double> AllocatedBytes { get; init; } = [];
 
-    // How often parameters have arrived, and how often not. Failed steps are not timed.
+    // The numbers of successful and failed transfers. Failed steps are not timed.
     public long Received { get; set; }
     public long PayloadBytes { get; set; }
     public int Failed { get; set; }
@@ -36,8 +35,8 @@ internal sealed record StepMeasures
 }
 
 /// <summary>
-/// One worker of <c>dpwa bench</c>, in its own process. Where it has to wait for the others, it writes a word to its
-/// standard output, and then reads the words of all workers from its standard input.
+/// One worker of <c>dpwa bench</c>, in its own process. At a barrier, it writes a word to standard output and then reads the
+/// words of all workers from standard input.
 /// </summary>
 internal sealed class BenchWorker(BenchSettings settings, int index)
 {
@@ -83,7 +82,7 @@ internal sealed class BenchWorker(BenchSettings settings, int index)
             Transport = Enum.Parse<TransportChoice>(settings.Transport.Replace("_", "", StringComparison.Ordinal), ignoreCase: true),
             Codec = Enum.Parse<PayloadCodec>(settings.Codec, ignoreCase: true),
 
-            // The figures are those of whole models. Without training between them, the steps would leave time only for fragments.
+            // Measure whole models. With such short steps, the engine would otherwise send only fragments.
             Policies = new() { Fragments = false },
 
             // Otherwise, the library would warn that nothing is learned.
@@ -102,7 +101,7 @@ internal sealed class BenchWorker(BenchSettings settings, int index)
     /// <summary>Alternates blocks of steps with and without exchanges, so that disturbances affect both.</summary>
     private StepMeasures Measure(DpwaConnection connection, long trainingRounds)
     {
-        // With room for all steps, so that measuring allocates nothing.
+        // Preallocated, so that measuring allocates nothing.
         var measures = new StepMeasures { Step = new(settings.Steps), Blocked = new(settings.Steps), Transfer = new(settings.Steps) };
         int size = Math.Max(1, settings.Steps / Blocks);
         for (int done = 0; done < settings.Steps; done += size)
@@ -117,7 +116,7 @@ internal sealed class BenchWorker(BenchSettings settings, int index)
             Meet("trained");
         }
 
-        if (measures.Step.Count == 0) throw new LaunchException($"No exchange succeeded. The last failure: {measures.LastFailure}.");
+        if (measures.Step.Count == 0) throw new LaunchException($"No exchange succeeded. Last error: {measures.LastFailure}.");
         return measures;
 
         void Exchange(int steps)
@@ -192,7 +191,7 @@ internal sealed class BenchWorker(BenchSettings settings, int index)
 
         if (!result.HasFailed && result.Outcome is not UpdateOutcome.NoPeer) _lastSuccess = end;
         else if (Stopwatch.GetElapsedTime(_lastSuccess, end) > Hopeless)
-            throw new LaunchException($"No exchange has succeeded for {Hopeless.TotalSeconds} seconds. The last failure: {result.Reason}.");
+            throw new LaunchException($"No exchange has succeeded for {Hopeless.TotalSeconds} seconds. Last error: {result.Reason}.");
         return (result, Milliseconds(start, end), Milliseconds(start, sent) + Milliseconds(trained, end));
     }
 

@@ -47,7 +47,7 @@ internal static class BenchWorkers
             int ended = Array.IndexOf(lines, line);
             await workers[ended].WaitForExitAsync(ct);
             string why = ExitCodes.Describe(workers[ended].ExitCode);
-            throw new LaunchException($"w{ended + 1} ended before the measurement was complete: {why}.");
+            throw new LaunchException($"w{ended + 1} exited before the benchmark finished: {why}.");
         }
 
         return (await Task.WhenAll(lines))!;

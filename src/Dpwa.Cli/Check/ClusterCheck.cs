@@ -10,7 +10,7 @@ using Dpwa.Runtime;
 namespace Dpwa.Cli.Check;
 
 /// <summary>The state of a worker, as docs/cli.md describes it.</summary>
-internal enum NodeState
+internal enum CheckState
 {
     Running,
     OtherModel,
@@ -23,24 +23,24 @@ internal enum NodeState
     CannotListen,
 }
 
-internal sealed record NodeReport(
-    WorkerAddress Node, NodeState State, IReadOnlyList<IPAddress> Addresses, bool IsLocal, IReadOnlyList<string> Advice)
+internal sealed record WorkerReport(
+    WorkerAddress Endpoint, CheckState State, IReadOnlyList<IPAddress> Addresses, bool IsLocal, IReadOnlyList<string> Advice)
 {
     public WorkerGreeting? Greeting { get; init; }
 
     /// <summary>true if something is wrong. A worker that has not been started is not a problem.</summary>
-    public bool IsProblem => State is not (NodeState.Running or NodeState.NotRunning or NodeState.NoPort);
+    public bool IsProblem => State is not (CheckState.Running or CheckState.NotRunning or CheckState.NoPort);
 }
 
 /// <summary>Checks from this machine whether each worker can be reached, and says how to fix problems.</summary>
-/// <param name="probe">Connects to the workers, as <see cref="NodeProbe.ProbeAsync"/> does.</param>
+/// <param name="probe">Connects to the workers, as <see cref="WorkerProbe.ProbeAsync"/> does.</param>
 internal sealed class ClusterCheck(
     IHostLookup hosts, Func<WorkerAddress, IPEndPoint, CancellationToken, Task<ProbeResult>> probe, PortCheck ports)
 {
     /// <summary>Checks all workers in parallel, and returns a report for each, in the same order.</summary>
-    public async Task<IReadOnlyList<NodeReport>> RunAsync(IReadOnlyList<WorkerAddress> nodes, CancellationToken ct = default)
+    public async Task<IReadOnlyList<WorkerReport>> RunAsync(IReadOnlyList<WorkerAddress> workers, CancellationToken ct = default)
     {
-        NodeReport[] reports = await Task.WhenAll(nodes.Select(node => CheckAsync(node, ct)));
+        WorkerReport[] reports = await Task.WhenAll(workers.Select(worker => CheckAsync(worker, ct)));
         reports = [.. reports.Select(report => CompareAddresses(report, reports))];
         bool hasOtherMachines = reports.Any(report => report is { IsLocal: false, Addresses.Count: > 0 });
         return CompareModels([.. reports.Select(report => hasOtherMachines && IsOnlyHere(report.Addresses) ? report with
@@ -48,98 +48,104 @@ internal sealed class ClusterCheck(
             Advice =
             [
                 .. report.Advice,
-                $"'{report.Node.Host}' means this machine only, so workers on other machines cannot reach it. "
-                + "Use the name or address by which they know this machine.",
+                $"Workers on other machines cannot reach it, because '{report.Endpoint.Host}' is a loopback address. "
+                + "Use this machine's network name or IP address.",
             ],
         } : report)]);
     }
 
-    /// <summary>Checks the workers of a joined training, many of which can be reached only through a peer.</summary>
-    public async Task<IReadOnlyList<NodeReport>> RunAsync(ClusterView view, CancellationToken ct = default) =>
+    /// <summary>Checks the workers of an invited run, many of which can be reached only through a peer.</summary>
+    public async Task<IReadOnlyList<WorkerReport>> RunAsync(ClusterView view, CancellationToken ct = default) =>
         CompareModels(await Task.WhenAll(view.Workers.Select(async seen => seen switch
         {
             { State: WatchState.Running, Through: { } peer, Status: { } status } =>
-                new NodeReport(seen.Node, NodeState.Running, [], IsLocal: false, [$"It answers through {peer}, as behind a router."])
+                new WorkerReport(seen.Endpoint, CheckState.Running, [], IsLocal: false,
+                    [$"This worker is reachable only through {peer}. It is probably behind NAT."])
                 {
                     Greeting = new(status.Name, status.Clock, (ulong)status.Round, status.Fingerprint),
                 },
-            { State: WatchState.Left } => new(seen.Node, NodeState.NotRunning, [], IsLocal: false, []),
-            { State: not WatchState.Running, Node.HasAddress: false } =>
-                new(seen.Node, NodeState.NotRunning, [], IsLocal: false, ["It has not joined yet. 'dpwa invite' prints the line for it."]),
-            { Failure.IsAway: true, IsAbsent: false } => new(seen.Node, NodeState.TimedOut, [], IsLocal: false,
-                ["It answers neither here nor through a peer. If it has failed, run its line again: it gets its place back."]),
-            _ => await CheckAsync(seen.Node, ct),
+            { State: WatchState.Left } => new(seen.Endpoint, CheckState.NotRunning, [], IsLocal: false, []),
+            { State: not WatchState.Running, Endpoint.HasAddress: false } =>
+                new(seen.Endpoint, CheckState.NotRunning, [], IsLocal: false,
+                    ["This worker has not joined yet. Run 'dpwa invite' to print the join command."]),
+            { Failure.IsAway: true, IsAbsent: false } => new(seen.Endpoint, CheckState.TimedOut, [], IsLocal: false,
+                [
+                    "This worker does not respond, directly or through a peer. "
+                    + "If it has crashed, run the join command again on its machine to rejoin with the same rank.",
+                ]),
+            _ => await CheckAsync(seen.Endpoint, ct),
         })));
 
-    private async Task<NodeReport> CheckAsync(WorkerAddress node, CancellationToken ct)
+    private async Task<WorkerReport> CheckAsync(WorkerAddress worker, CancellationToken ct)
     {
-        IReadOnlyList<IPAddress>? addresses = await hosts.ResolveAsync(node.Host, ct);
+        IReadOnlyList<IPAddress>? addresses = await hosts.ResolveAsync(worker.Host, ct);
         if (addresses is null or [])
         {
             string advice = addresses is null
-                ? $"Cannot look up the host '{node.Host}' because no name server answers. "
+                ? $"Cannot resolve the host '{worker.Host}': the DNS lookup failed. "
                     + "Check the network and the DNS settings of this machine, or use an IP address."
-                : $"Unknown host '{node.Host}'. Correct the name, use an IP address, or add the host to DNS or to the hosts file.";
-            return new(node, NodeState.Unresolved, [], IsLocal: false, [advice]);
+                : $"Unknown host '{worker.Host}'. Correct the name, use an IP address, or add the host to DNS or to the hosts file.";
+            return new(worker, CheckState.Unresolved, [], IsLocal: false, [advice]);
         }
 
         bool isLocal = addresses.Any(hosts.IsOwn);
-        if (node.Port == 0)
+        if (worker.Port == 0)
         {
-            const string advice = "Its port is 0, which means a random port that other workers cannot find. Set a fixed port.";
-            return new(node, NodeState.NoPort, addresses, isLocal, [advice]);
+            const string advice = "Port 0 selects a random port, so other workers cannot find this worker. Set a fixed port.";
+            return new(worker, CheckState.NoPort, addresses, isLocal, [advice]);
         }
 
-        ProbeResult found = await ProbeAsync(node, addresses, ct);
-        if (found.Outcome is ProbeOutcome.Refused && isLocal && ports.FindProblems([node]) is [var problem])
+        ProbeResult found = await ProbeAsync(worker, addresses, ct);
+        if (found.Outcome is ProbeOutcome.Refused && isLocal && ports.FindProblems([worker]) is [var problem])
         {
             // The worker may have started since the first probe.
-            found = await ProbeAsync(node, addresses, ct);
+            found = await ProbeAsync(worker, addresses, ct);
             if (found.Outcome is ProbeOutcome.Refused)
-                return new(node, NodeState.CannotListen, addresses, isLocal, [Sentence(problem, node)]);
+                return new(worker, CheckState.CannotListen, addresses, isLocal, [Sentence(problem, worker)]);
         }
 
-        NodeState state = found.Outcome switch
+        CheckState state = found.Outcome switch
         {
-            ProbeOutcome.Running => NodeState.Running,
-            ProbeOutcome.Stranger => NodeState.Stranger,
-            ProbeOutcome.Refused => NodeState.NotRunning,
-            ProbeOutcome.Silent or ProbeOutcome.TimedOut => NodeState.TimedOut,
-            _ => NodeState.Unreachable,
+            ProbeOutcome.Running => CheckState.Running,
+            ProbeOutcome.Stranger => CheckState.Stranger,
+            ProbeOutcome.Refused => CheckState.NotRunning,
+            ProbeOutcome.Silent or ProbeOutcome.TimedOut => CheckState.TimedOut,
+            _ => CheckState.Unreachable,
         };
-        string?[] texts = [found.Failure is { } failure ? $"{failure.Text.TrimEnd('.')}." : null, Advice(node, found)];
-        return new(node, state, addresses, isLocal, [.. texts.OfType<string>()]) { Greeting = found.Greeting };
+        string?[] texts = [found.Failure is { } failure ? $"{failure.Text.TrimEnd('.')}." : null, Advice(worker, found)];
+        return new(worker, state, addresses, isLocal, [.. texts.OfType<string>()]) { Greeting = found.Greeting };
     }
 
     // A worker may not listen on all addresses of its host, which may even include another machine's. Use the best
     // result.
-    private async Task<ProbeResult> ProbeAsync(WorkerAddress node, IReadOnlyList<IPAddress> addresses, CancellationToken ct)
+    private async Task<ProbeResult> ProbeAsync(WorkerAddress worker, IReadOnlyList<IPAddress> addresses, CancellationToken ct)
     {
-        ProbeResult[] found = await Task.WhenAll(addresses.Select(address => probe(node, new(address, node.Port), ct)));
+        ProbeResult[] found = await Task.WhenAll(addresses.Select(address => probe(worker, new(address, worker.Port), ct)));
         return found.MinBy(result => result.Outcome)!;
     }
 
-    private static string? Advice(WorkerAddress node, ProbeResult found)
+    private static string? Advice(WorkerAddress worker, ProbeResult found)
     {
-        string place = node.Address;
+        string address = worker.Address;
         return (found.Outcome, found.Failure?.Kind) switch
         {
             (ProbeOutcome.Running or ProbeOutcome.Refused, _) => null,
-            (ProbeOutcome.Silent, _) => $"{place} accepts connections but does not answer. Is the worker suspended, "
-                + "is its machine very busy (then try a longer --timeout), or does another program listen there?",
-            (ProbeOutcome.TimedOut, _) => $"No answer from {place}. Is the machine running, and does its firewall allow port {node.Port}?",
-            (ProbeOutcome.Unreachable, _) => $"Cannot reach {node.Host}. Is its address correct, and is this machine in the same network?",
-            (_, FailureKind.OtherCluster) => $"Another cluster uses {place}. Use other ports for one of the clusters, "
-                + "or set the same 'cluster' for all workers of one cluster.",
-            (_, FailureKind.WrongWorker) => "Names or addresses differ between configurations. Use the same file for all workers, "
-                + $"and check which worker was started at {place}.",
-            (_, FailureKind.NotAuthenticated) => $"This machine and the worker at {place} need matching certificates "
-                + "or the same cluster key. 'dpwa cert' creates them.",
+            (ProbeOutcome.Silent, _) => $"{address} accepts connections but does not respond. The worker may be suspended or "
+                + "overloaded (try a longer --timeout), or another program may be using the port.",
+            (ProbeOutcome.TimedOut, _) =>
+                $"The connection to {address} timed out. Check that the machine is up and its firewall allows port {worker.Port}.",
+            (ProbeOutcome.Unreachable, _) => $"Cannot reach {worker.Host}. Check the address, and that this machine has a route to it.",
+            (_, FailureKind.OtherCluster) => $"A worker of another cluster is using {address}. Give the two clusters different ports, "
+                + "or set the same 'cluster' value on all workers that belong together.",
+            (_, FailureKind.WrongWorker) => "The workers' configurations disagree on names or addresses. Use the same file for all "
+                + $"workers, and check which worker was started at {address}.",
+            (_, FailureKind.NotAuthenticated) => $"This machine and the worker at {address} need matching certificates "
+                + "or the same cluster key. Create them with 'dpwa cert'.",
             // A worker closes connections that use another protocol version, and those beyond its maximum.
-            (_, FailureKind.Closed) => $"Another program listens at {place}, or a worker that runs another version of Dpwa "
-                + "or has reached its maximum number of connections.",
-            _ => $"Another program or another version of Dpwa listens at {place}. Stop it, give this worker another port, "
-                + "or install the same version everywhere.",
+            (_, FailureKind.Closed) => $"Either another program is listening at {address}, or the worker runs a different version of Dpwa "
+                + "or has reached its connection limit.",
+            _ => $"Another program or a different version of Dpwa is listening at {address}. Stop it, give this worker another port, "
+                + "or install the same version on all machines.",
         };
     }
 
@@ -147,18 +153,19 @@ internal sealed class ClusterCheck(
     /// Marks a worker that cannot listen because another one has its address and port, such as <c>localhost</c> and
     /// <c>127.0.0.1</c>.
     /// </summary>
-    private static NodeReport CompareAddresses(NodeReport report, IEnumerable<NodeReport> all)
+    private static WorkerReport CompareAddresses(WorkerReport report, IEnumerable<WorkerReport> all)
     {
-        if (report.State is NodeState.Running or NodeState.NoPort) return report;
-        NodeReport? duplicate = all.FirstOrDefault(other => other != report && other.Node.Port == report.Node.Port && IsSameHost(other));
+        if (report.State is CheckState.Running or CheckState.NoPort) return report;
+        WorkerReport? duplicate =
+            all.FirstOrDefault(other => other != report && other.Endpoint.Port == report.Endpoint.Port && IsSameHost(other));
         return duplicate is null ? report : report with
         {
-            State = NodeState.CannotListen,
-            Advice = [$"It has the same address and port as {duplicate.Node.Name}. Give one of them another port."],
+            State = CheckState.CannotListen,
+            Advice = [$"This worker has the same address and port as {duplicate.Endpoint.Name}. Give one of them another port."],
         };
 
         // Two machines may have one address in common, such as that of Docker's network.
-        bool IsSameHost(NodeReport other)
+        bool IsSameHost(WorkerReport other)
         {
             int shared = other.Addresses.Intersect(report.Addresses).Count();
             return shared > 0 && shared == Math.Min(other.Addresses.Count, report.Addresses.Count);
@@ -169,10 +176,10 @@ internal sealed class ClusterCheck(
     /// Marks running workers whose model differs from that of the others, because they reject each other in every
     /// exchange. Without a majority, the model of the first worker counts.
     /// </summary>
-    private static IReadOnlyList<NodeReport> CompareModels(IReadOnlyList<NodeReport> reports)
+    private static IReadOnlyList<WorkerReport> CompareModels(IReadOnlyList<WorkerReport> reports)
     {
         // OrderBy is stable. A worker without a model yet has the fingerprint 0.
-        NodeReport[][] models =
+        WorkerReport[][] models =
         [
             .. from report in reports
                where report.Greeting is { Fingerprint: not 0 }
@@ -181,12 +188,12 @@ internal sealed class ClusterCheck(
                select model.ToArray(),
         ];
         if (models.Length < 2) return reports;
-        string others = Screen.Names([.. models[0].Select(report => report.Node.Name)]);
-        string advice = $"Its model differs from that of {others}, so they cannot average. "
+        string others = Screen.Names([.. models[0].Select(report => report.Endpoint.Name)]);
+        string advice = $"This worker's model differs from that of {others}, so they cannot average their parameters. "
             + "Start all workers with the same program and settings.";
         var differing = models[1..].SelectMany(model => model).ToHashSet();
         return [.. reports.Select(report => differing.Contains(report)
-            ? report with { State = NodeState.OtherModel, Advice = [.. report.Advice, advice] }
+            ? report with { State = CheckState.OtherModel, Advice = [.. report.Advice, advice] }
             : report)];
     }
 
@@ -194,11 +201,11 @@ internal sealed class ClusterCheck(
     private static bool IsOnlyHere(IReadOnlyList<IPAddress> addresses) =>
         addresses.Count > 0 && addresses.All(IPAddress.IsLoopback) && !addresses.Contains(SocketListener.DebianOwnName);
 
-    private static string Sentence(string problem, WorkerAddress node)
+    private static string Sentence(string problem, WorkerAddress worker)
     {
-        // The output shows the place in the file anyway.
-        string place = $"{node.Source}: ";
-        string text = problem.StartsWith(place, StringComparison.Ordinal) ? problem[place.Length..] : problem;
+        // The output already starts with the file and line.
+        string source = $"{worker.Source}: ";
+        string text = problem.StartsWith(source, StringComparison.Ordinal) ? problem[source.Length..] : problem;
         return $"{char.ToUpperInvariant(text[0])}{text[1..].TrimEnd('.')}.";
     }
 }
@@ -225,16 +232,16 @@ internal sealed record ProbeResult(ProbeOutcome Outcome, WorkerGreeting? Greetin
 
 /// <summary>Tests addresses with the workers' own protocol, so the answer tells which worker it is.</summary>
 /// <param name="timeout">The time that a worker has to answer, including the connection.</param>
-internal sealed class NodeProbe(Operator me, DpwaOptions options, TimeSpan timeout)
+internal sealed class WorkerProbe(Operator me, DpwaOptions options, TimeSpan timeout)
 {
     /// <summary>Tests whether a worker answers at an address. Network failures are returned, not thrown.</summary>
-    public async Task<ProbeResult> ProbeAsync(WorkerAddress node, IPEndPoint endpoint, CancellationToken ct)
+    public async Task<ProbeResult> ProbeAsync(WorkerAddress worker, IPEndPoint endpoint, CancellationToken ct)
     {
         using var late = new CancellationTokenSource(timeout);
         using var either = CancellationTokenSource.CreateLinkedTokenSource(late.Token, ct);
         try
         {
-            WorkerAddress there = node with { Host = endpoint.Address.ToString(), Port = endpoint.Port };
+            WorkerAddress there = worker with { Host = endpoint.Address.ToString(), Port = endpoint.Port };
             using WorkerQuery query = me.Query(there, options);
             return new(ProbeOutcome.Running, await query.GreetAsync(either.Token).WaitAsync(ct));
         }

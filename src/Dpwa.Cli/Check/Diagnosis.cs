@@ -29,7 +29,7 @@ internal enum FindingKind
 }
 
 /// <param name="IsProblem">true if exchanges fail or will fail; false if the finding is only a warning.</param>
-internal sealed record Finding(string Node, FindingKind Kind, bool IsProblem, string Text);
+internal sealed record Finding(string Worker, FindingKind Kind, bool IsProblem, string Text);
 
 /// <summary>Finds problems from what running workers report, and suggests solutions.</summary>
 internal static class Diagnosis
@@ -43,14 +43,14 @@ internal static class Diagnosis
 
     /// <summary>Returns all findings, in the order of the workers.</summary>
     /// <param name="view">The same workers in the same order, with their last exchanges; null if none is running.</param>
-    public static IReadOnlyList<Finding> Examine(DpwaOptions options, IReadOnlyList<NodeReport> reports, ClusterView? view)
+    public static IReadOnlyList<Finding> Examine(DpwaOptions options, IReadOnlyList<WorkerReport> reports, ClusterView? view)
     {
         var found = reports.Where(report => report.IsLocal).SelectMany(report => Identity(options, report)).ToList();
         if (view is not null)
         {
-            IReadOnlyList<NodeLink> links = Links.Of(view);
+            IReadOnlyList<WorkerLink> links = Links.Of(view);
             IEnumerable<Finding?> seen = reports.Zip(
-                view.Workers, (report, node) => report.Greeting is null ? OnlyHere(report, view) : NoStatus(node));
+                view.Workers, (report, worker) => report.Greeting is null ? OnlyHere(report, view) : NoStatus(worker));
             found.AddRange(seen.OfType<Finding>());
             found.AddRange([.. DuplicateNames(view), .. Versions(view), .. Clocks(view)]);
 
@@ -60,25 +60,25 @@ internal static class Diagnosis
             found.AddRange(Decisions(view));
         }
 
-        var places = reports.Select((report, place) => (report.Node.Name, place)).ToDictionary(StringComparer.Ordinal);
-        return [.. found.OrderBy(finding => places[finding.Node])];
+        var indexes = reports.Select((report, index) => (report.Endpoint.Name, index)).ToDictionary(StringComparer.Ordinal);
+        return [.. found.OrderBy(finding => indexes[finding.Worker])];
     }
 
     /// <summary>Returns a finding for each worker whose name two processes use. Any worker can notice this.</summary>
     public static IEnumerable<Finding> DuplicateNames(ClusterView view)
     {
-        var duplicateNames = view.Running.SelectMany(node => node.Status!.DuplicateNames).ToHashSet(StringComparer.Ordinal);
-        return from node in view.Workers
-               let name = node.Node.Name
+        var duplicateNames = view.Running.SelectMany(worker => worker.Status!.DuplicateNames).ToHashSet(StringComparer.Ordinal);
+        return from worker in view.Workers
+               let name = worker.Endpoint.Name
                where duplicateNames.Contains(name)
                select new Finding(name, FindingKind.DuplicateName, IsProblem: true,
-                   $"Two processes run as {name}. Stop one of them, or give it its own name (DPWA_NAME).");
+                   $"Two processes are running as {name}. Stop one of them, or give it a different name with DPWA_NAME.");
     }
 
     /// <summary>Checks the certificate of <c>tls</c>, or the secret of <c>cluster_key</c>, of a worker of this machine.</summary>
-    private static IEnumerable<Finding> Identity(DpwaOptions options, NodeReport report)
+    private static IEnumerable<Finding> Identity(DpwaOptions options, WorkerReport report)
     {
-        string name = report.Node.Name;
+        string name = report.Endpoint.Name;
         try
         {
             // Certificates that are derived from a cluster key do not expire: each process creates its own.
@@ -87,71 +87,72 @@ internal static class Diagnosis
             return
             [
                 Warning(name, FindingKind.Identity,
-                    $"Its certificate or its authority's certificate expires on {identity.ValidUntil:yyyy-MM-dd}. Create a new one "
-                    + "before that date ('dpwa cert FOLDER --renew'), copy it to the worker's machine and restart the worker."),
+                    $"This worker's certificate or its CA certificate expires on {identity.ValidUntil:yyyy-MM-dd}. Renew it with "
+                    + "'dpwa cert FOLDER --renew', copy the new files to the worker's machine, and restart the worker."),
             ];
         }
         catch (DpwaConfigurationException e)
         {
             // A running worker has already read its key, and needs the file only after a restart.
             bool isRunning = report.Greeting is not null;
-            string who = isRunning ? "After a restart, it" : "It";
-            return e.Errors.Select(error =>
-                new Finding(name, FindingKind.Identity, !isRunning, $"{who} cannot prove its identity: {error}."));
+            string consequence = isRunning ? "will fail to authenticate after a restart" : "cannot authenticate";
+            return e.Errors.Select(error => new Finding(name, FindingKind.Identity, !isRunning, $"This worker {consequence}: {error}."));
         }
     }
 
-    private static Finding? NoStatus(NodeView node) => node.Failure is not { } failure ? null
-        : Warning(node.Node.Name, FindingKind.NoStatus, $"It answers, but does not report its status: {failure.Sentence.TrimEnd('.')}.");
+    private static Finding? NoStatus(WorkerView worker) => worker.Failure is not { } failure ? null
+        : Warning(worker.Endpoint.Name, FindingKind.NoStatus,
+            $"This worker is reachable but does not report its status: {failure.Sentence.TrimEnd('.')}.");
 
     /// <summary>
     /// Finds a worker that other workers can reach but this machine cannot. The cause is the network between them and
     /// this machine.
     /// </summary>
-    private static Finding? OnlyHere(NodeReport report, ClusterView view)
+    private static Finding? OnlyHere(WorkerReport report, ClusterView view)
     {
         // If a port of this machine refuses connections, nothing listens on it.
-        if (report is { IsLocal: true, State: NodeState.NotRunning or NodeState.CannotListen }) return null;
-        string name = report.Node.Name;
+        if (report is { IsLocal: true, State: CheckState.NotRunning or CheckState.CannotListen }) return null;
+        string name = report.Endpoint.Name;
         (string Name, TimeSpan Ago)[] others = (
-            from node in view.Running
-            where node.Status!.Peers.Any(peer => peer.Name == name && peer.LastError is null)
-            let last = node.News.LastOrDefault(exchange => exchange.Peer == name && exchange.Outcome is UpdateOutcome.Averaged)
-            let ago = node.Status!.Now - last.At
+            from worker in view.Running
+            where worker.Status!.Peers.Any(peer => peer.Name == name && peer.LastError is null)
+            let last = worker.News.LastOrDefault(exchange => exchange.Peer == name && exchange.Outcome is UpdateOutcome.Averaged)
+            let ago = worker.Status!.Now - last.At
             where last.Peer is not null && ago < Recently
-            select (node.Node.Name, Ago: ago)).ToArray();
+            select (worker.Endpoint.Name, Ago: ago)).ToArray();
         if (others.Length == 0) return null;
-        string who = $"{Screen.Names([.. others.Select(other => other.Name)])} {(others.Length == 1 ? "exchanges" : "exchange")}";
-        return Warning(name, FindingKind.OnlyHere, $"{who} with it, most recently {others.Min(other => other.Ago).TotalSeconds:0.#} s ago, "
-            + "but this machine cannot reach it. If it has not just stopped, check the route from here, firewalls, "
-            + $"and which address {report.Node.Host} has on this machine.");
+        string peers = Screen.Names([.. others.Select(other => other.Name)]);
+        return Warning(name, FindingKind.OnlyHere,
+            $"This machine cannot reach the worker, although {peers} exchanged with it "
+            + $"{others.Min(other => other.Ago).TotalSeconds:0.#} s ago. Unless it has just exited, check the route and the firewalls, "
+            + $"and which address {report.Endpoint.Host} resolves to on this machine.");
     }
 
     private static IEnumerable<Finding> Versions(ClusterView view)
     {
         // OrderBy is stable: without a majority, the version of the first worker counts.
-        IGrouping<string, NodeView>[] versions =
-            [.. view.Running.GroupBy(node => node.Status!.Version).OrderByDescending(version => version.Count())];
+        IGrouping<string, WorkerView>[] versions =
+            [.. view.Running.GroupBy(worker => worker.Status!.Version).OrderByDescending(version => version.Count())];
         if (versions.Length < 2) return [];
-        string[] most = [.. versions[0].Select(node => node.Node.Name)];
+        string[] most = [.. versions[0].Select(worker => worker.Endpoint.Name)];
         string others = $"{Screen.Names(most)} {(most.Length == 1 ? "runs" : "run")} {versions[0].Key}";
         return from version in versions.Skip(1)
-               from node in version
-               select Warning(node.Node.Name, FindingKind.Version,
-                   $"It runs Dpwa {version.Key}, but {others}. Install the same version everywhere.");
+               from worker in version
+               select Warning(worker.Endpoint.Name, FindingKind.Version,
+                   $"This worker runs Dpwa {version.Key}, but {others}. Install the same version on all machines.");
     }
 
     private static IEnumerable<Finding> Clocks(ClusterView view)
     {
-        foreach (NodeView node in view.Running)
+        foreach (WorkerView worker in view.Running)
         {
             // The comparison may be wrong by half of the round trip.
-            if (node is not { ClockOffset: { } offset, RoundTrip: { } roundTrip }) continue;
+            if (worker is not { ClockOffset: { } offset, RoundTrip: { } roundTrip }) continue;
             if (offset.Duration() - roundTrip / 2 < ClockTolerance) continue;
             string apart = $"{offset.Duration().TotalSeconds:N1} s {(offset > TimeSpan.Zero ? "ahead of" : "behind")}";
-            yield return Warning(node.Node.Name, FindingKind.Clock,
-                $"Its clock is {apart} this machine's clock (±{roundTrip.TotalSeconds / 2:0.###} s). Times in logs cannot be compared, "
-                + "and certificates may seem expired or not yet valid. Synchronize both clocks over the network (NTP).");
+            yield return Warning(worker.Endpoint.Name, FindingKind.Clock,
+                $"This worker's system clock is {apart} this machine's (±{roundTrip.TotalSeconds / 2:0.###} s). Log timestamps will not "
+                + "match, and certificates may appear expired or not yet valid. Synchronize both clocks with NTP.");
         }
     }
 
@@ -162,33 +163,36 @@ internal static class Diagnosis
     /// </summary>
     private static IEnumerable<Finding> Configurations(ClusterView view)
     {
-        const string remedy = "Was it started with another configuration? "
-            + "Use the same file for all workers, and restart those that have an older one.";
-        foreach (NodeView node in view.Running)
+        const string remedy = "It may have been started with a different configuration. "
+            + "Use the same file for all workers, and restart those that loaded an older version.";
+        foreach (WorkerView worker in view.Running)
         {
-            ILookup<string, PeerStatus> known = node.Status!.Peers.ToLookup(peer => peer.Name, StringComparer.Ordinal);
-            WorkerAddress[] others = [.. view.Workers.Select(other => other.Node).Where(other => other.Name != node.Node.Name)];
+            ILookup<string, PeerStatus> known = worker.Status!.Peers.ToLookup(peer => peer.Name, StringComparer.Ordinal);
+            WorkerAddress[] others = [.. view.Workers.Select(other => other.Endpoint).Where(other => other.Name != worker.Endpoint.Name)];
             string[] missing = [.. others.Select(other => other.Name).Where(name => !known.Contains(name))];
             if (missing.Length > 0)
-                yield return Warning(node.Node.Name, FindingKind.Configuration, $"It does not know {Screen.Names(missing)}. {remedy}");
+            {
+                yield return Warning(worker.Endpoint.Name, FindingKind.Configuration,
+                    $"This worker's peer list does not include {Screen.Names(missing)}. {remedy}");
+            }
             foreach (WorkerAddress other in others)
             {
-                string place = other.Address;
+                string address = other.Address;
                 string? expected = known[other.Name].FirstOrDefault()?.Endpoint;
-                if (other.Port == 0 || string.IsNullOrEmpty(expected) || expected == place) continue;
-                yield return Warning(node.Node.Name, FindingKind.Configuration,
-                    $"It expects {other.Name} at {expected}, but in this configuration the address is {place}. {remedy}");
+                if (other.Port == 0 || string.IsNullOrEmpty(expected) || expected == address) continue;
+                yield return Warning(worker.Endpoint.Name, FindingKind.Configuration,
+                    $"This worker expects {other.Name} at {expected}, but this configuration says {address}. {remedy}");
             }
         }
     }
 
     private static IEnumerable<Finding> NotFinite(ClusterView view) =>
-        from node in view.Running
-        let times = node.Status!.ModelReplacements
+        from worker in view.Running
+        let times = worker.Status!.ModelReplacements
         where times > 0
-        select Warning(node.Node.Name, FindingKind.NotFinite,
-            $"Its parameters contained a NaN or an infinity {(times == 1 ? "once" : $"{times:N0} times")}, and it continued from "
-            + "the other workers' shared state. If this happens again, lower its learning rate, "
+        select Warning(worker.Endpoint.Name, FindingKind.NotFinite,
+            $"This worker's parameters became NaN or infinite {(times == 1 ? "once" : $"{times:N0} times")} and were restored from "
+            + "the shared state. If this happens again, lower the learning rate, "
             + "and reset the optimizer's momentum whenever UpdateResult.ModelWasReplaced is true.");
 
     /// <summary>Finds workers for which more than half of the last exchanges failed. Older failures do not count.</summary>
@@ -196,19 +200,20 @@ internal static class Diagnosis
     {
         const int enough = 20;
         if (view.Running.Count() < 2) yield break;
-        foreach (NodeView node in view.Running)
+        foreach (WorkerView worker in view.Running)
         {
-            int failed = node.News.Count(exchange => exchange.Outcome.IsFailure());
-            int tried = failed + node.News.Count(exchange => exchange.Outcome is UpdateOutcome.Averaged);
+            int failed = worker.News.Count(exchange => exchange.Outcome.IsFailure());
+            int tried = failed + worker.News.Count(exchange => exchange.Outcome is UpdateOutcome.Averaged);
             if (tried < enough || failed * 2 <= tried) continue;
-            string last = node.LastFailure?.Reason is { } reason ? $" The last failure: {reason.TrimEnd('.')}." : "";
-            yield return Warning(node.Node.Name, FindingKind.Failing, $"Of its last {tried:N0} exchanges, {failed:N0} failed.{last}");
+            string last = worker.LastFailure?.Reason is { } reason ? $" Last error: {reason.TrimEnd('.')}." : "";
+            yield return Warning(
+                worker.Endpoint.Name, FindingKind.Failing, $"{failed:N0} of this worker's last {tried:N0} exchanges failed.{last}");
         }
     }
 
     private static IEnumerable<Finding> Decisions(ClusterView view) =>
         from decision in ClusterDecision.Of(view)
-        select Warning(decision.Node, FindingKind.Decision, $"{decision.Text}. {decision.Advice}".TrimEnd());
+        select Warning(decision.Worker, FindingKind.Decision, $"{decision.Text}. {decision.Advice}".TrimEnd());
 
-    private static Finding Warning(string node, FindingKind kind, string text) => new(node, kind, IsProblem: false, text);
+    private static Finding Warning(string worker, FindingKind kind, string text) => new(worker, kind, IsProblem: false, text);
 }

@@ -8,27 +8,27 @@ namespace Dpwa.Cli.Commands;
 internal sealed class BenchCommand : DpwaCommand
 {
     private readonly IReadOnlyList<string> _all;
-    private readonly Option<string> _size = Value("--size", "SIZE", "The size of the model, such as 45MB (10⁶) or 64MiB (2²⁰).", "45MB");
-    private readonly Option<int> _tensors = Value("--tensors", "N", "The number of float32 tensors of the model.", 60).AtLeast(1);
-    private readonly Option<int> _workers = Value("--workers", "N", "The number of workers on this machine.", 2).AtLeast(2);
+    private readonly Option<string> _size = Value("--size", "SIZE", "Model size, such as 45MB or 64MiB.", "45MB");
+    private readonly Option<int> _tensors = Value("--tensors", "N", "Number of float32 tensors in the model.", 60).AtLeast(1);
+    private readonly Option<int> _workers = Value("--workers", "N", "Number of workers.", 2).AtLeast(2);
     private readonly Option<string> _method = Choice(
         "--method",
-        "ad-psgd: exchanges run in the background of a training step. dpwa: every step pulls and waits.",
+        "Gossip method. ad-psgd exchanges in the background; dpwa pulls a peer's parameters and waits in every step.",
         "ad-psgd", "ad-psgd", "dpwa");
-    private readonly Option<string> _transport = Choice("--transport", "The transport.", "auto", "auto", "shared_memory", "tcp");
+    private readonly Option<string> _transport = Choice("--transport", "Transport to measure.", "auto", "auto", "shared_memory", "tcp");
     private readonly Option<string> _codec =
-        Choice("--codec", "What crosses a network: whole models, or their difference.", "float32", "float32", "difference");
+        Choice("--codec", "Wire format: full parameters, or quantized differences.", "float32", "float32", "difference");
     private readonly Option<double> _trainMs =
-        Value("--train-ms", "MS", "The duration of a training step, which keeps the CPU busy.", 100.0).AtLeast(0).AtMost(3_600_000);
+        Value("--train-ms", "MS", "Duration of a simulated, CPU-bound training step.", 100.0).AtLeast(0).AtMost(3_600_000);
     private readonly Option<int> _steps =
-        Value("--steps", "N", "The number of steps that each worker measures, after a warm-up.", 50).AtLeast(1).AtMost(100_000);
+        Value("--steps", "N", "Number of steps to measure on each worker, after a warm-up.", 50).AtLeast(1).AtMost(100_000);
     private readonly Option<bool> _json = JsonOption();
     private readonly Option<int?> _worker = new("--worker") { Hidden = true };
 
     public BenchCommand(IReadOnlyList<string> all)
         : base(
             "bench",
-            "Measures how long exchanges between workers on this machine take, and how much they slow down training.",
+            "Measure exchange time and training overhead on this machine.",
             "dpwa bench",
             "dpwa bench --size 200MB --workers 4 --transport tcp --json",
             "dpwa bench --method dpwa --train-ms 0")
@@ -38,16 +38,16 @@ internal sealed class BenchCommand : DpwaCommand
         _size.Validators.Add(result =>
         {
             if (result.Tokens is [{ Value: var size }] && Quantity.ParseBytes(size) is null)
-                result.AddError($"--size: '{size}' is not a size such as 45MB, 1GB, 64MiB or 4096.");
+                result.AddError($"--size: '{size}' is not a valid size. Use a value such as 45MB, 1GB, 64MiB or 4096.");
         });
         Validators.Add(result =>
         {
             bool isShared = result.GetResult(_transport) is { Tokens: [{ Value: "shared_memory" }] };
             if (isShared && result.GetResult(_codec) is { Tokens: [{ Value: not "float32" }] })
-                result.AddError("--codec cannot be combined with --transport shared_memory, which encodes nothing.");
+                result.AddError("--codec cannot be combined with --transport shared_memory, which does not encode parameters.");
             bool isPull = result.GetResult(_method) is { Tokens: [{ Value: "dpwa" }] };
             if (isPull && result.GetResult(_codec) is { Tokens: [{ Value: "difference" }] })
-                result.AddError("--codec difference requires --method ad-psgd, whose workers send each other their difference.");
+                result.AddError("--codec difference requires --method ad-psgd.");
         });
     }
 
@@ -65,7 +65,7 @@ internal sealed class BenchCommand : DpwaCommand
         try
         {
             IReadOnlyList<List<StepMeasures>> measures = await Screen.ShowWorkAsync(
-                "measuring", isJson, _ => BenchWorkers.RunAsync(_all, settings.Workers, ct));
+                "Running the benchmark", isJson, _ => BenchWorkers.RunAsync(_all, settings.Workers, ct));
             var report = new BenchReport(settings, measures);
             if (isJson) Json.Print(Json.Of(report, MeasureJsonTypes.Default.BenchReport)!);
             else report.PrintTable();
@@ -81,9 +81,9 @@ internal sealed class BenchCommand : DpwaCommand
     private static void ThrowIfUnfit(BenchSettings settings)
     {
         if (settings is { IsBackground: true, TrainMs: 0 })
-            throw new LaunchException("--train-ms 0 requires --method dpwa, because ad-psgd exchanges in the background of training.");
+            throw new LaunchException("--train-ms 0 requires --method dpwa, because ad-psgd overlaps exchanges with training.");
         if (settings.Bytes / sizeof(float) < settings.Tensors)
-            throw new LaunchException($"{settings.Bytes} bytes are too few for {settings.Tensors} tensors. Change --size or --tensors.");
+            throw new LaunchException($"Cannot split {settings.Bytes} bytes into {settings.Tensors} tensors. Change --size or --tensors.");
 
         // The model, and three snapshots of it.
         double needed = 4.0 * settings.Workers * settings.Bytes;
@@ -92,7 +92,7 @@ internal sealed class BenchCommand : DpwaCommand
         {
             throw new LaunchException(
                 $"The model is too large: {settings.Workers} workers need about {Numbers.Bytes(needed)}, "
-                + $"and this machine has {Numbers.Bytes(available)} of memory. Choose a smaller --size.");
+                + $"but this machine has only {Numbers.Bytes(available)} of memory. Choose a smaller --size.");
         }
     }
 

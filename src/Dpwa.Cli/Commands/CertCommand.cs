@@ -14,23 +14,23 @@ internal sealed class CertCommand : DpwaCommand
 
     private readonly Argument<string?> _folder = new("folder")
     {
-        Description = "The folder of the authority and the certificates.",
+        Description = "Output directory for the certificate authority (CA) and the workers' certificates.",
         Arity = ArgumentArity.ZeroOrOne,
     };
 
-    private readonly Option<string> _config = Config("The configuration. Each of its workers gets a certificate.");
+    private readonly Option<string> _config = Config("Configuration file. Each worker in it gets a certificate.");
     private readonly Option<int> _days =
-        Value("--days", "N", "The number of days that certificates are valid.", 365).AtLeast(1).AtMost(MaxDays);
-    private readonly Option<bool> _renew = Flag("--renew", "Replace existing certificates and keys too. The authority stays.");
+        Value("--days", "N", "Validity period of new certificates, in days.", 365).AtLeast(1).AtMost(MaxDays);
+    private readonly Option<bool> _renew = Flag("--renew", "Replace existing certificates and keys. The CA is kept.");
     private readonly Option<string?> _clusterKey =
-        Value<string?>("--cluster-key", "FILE", "Write a secret that all workers share, for 'cluster_key', instead of certificates.");
-    private readonly Option<bool> _force = Flag("--force", "Overwrite the file of --cluster-key if it exists.");
+        Value<string?>("--cluster-key", "FILE", "Write a shared key for the 'cluster_key' setting instead of certificates.");
+    private readonly Option<bool> _force = Flag("--force", "Overwrite the --cluster-key file if it exists.");
     private readonly Option<bool> _json = JsonOption();
 
     public CertCommand()
         : base(
             "cert",
-            "Creates the certificates or the shared secret for encryption.",
+            "Create a shared key or TLS certificates for encryption.",
             "dpwa cert certs",
             "dpwa cert certs --config cluster.yaml --renew --days 90",
             "dpwa cert --cluster-key cluster.key")
@@ -43,7 +43,7 @@ internal sealed class CertCommand : DpwaCommand
             bool hasKey = result.GetResult(_clusterKey) is not null;
             if (folder?.StartsWith('-') == true) result.AddError($"Unknown option '{folder}'.");
             else if (folder is not null == hasKey)
-                result.AddError("Specify a folder for certificates, or a file for a shared secret with --cluster-key.");
+                result.AddError("Specify either a directory for certificates or --cluster-key FILE for a shared key.");
             if (result.GetResult(_force) is { Implicit: false } && !hasKey)
                 result.AddError("--force requires --cluster-key. To replace certificates, use --renew.");
         });
@@ -62,8 +62,8 @@ internal sealed class CertCommand : DpwaCommand
         if (!overwrite && File.Exists(file))
         {
             throw new LaunchException(
-                $"{file} already exists. Workers with the old key could not exchange with workers that get a new one. "
-                + "Choose another name, or overwrite the file with --force.");
+                $"{file} already exists. Choose another name, or pass --force to overwrite it. "
+                + "Workers that still use the old key cannot connect to workers that use the new one.");
         }
 
         TextFile.Write(file, $"{RandomNumberGenerator.GetHexString(64, lowercase: true)}\n", TextFile.Secret);
@@ -73,9 +73,10 @@ internal sealed class CertCommand : DpwaCommand
             return;
         }
 
-        Console.Out.WriteLine(
-            $"Wrote {file}, a random key of 256 bits. Copy it to every machine, and let only its owner read it (chmod 600).");
-        Console.Out.WriteLine($"Next:  add 'cluster_key: {{file: {file}}}' to the configuration of all workers.");
+        Console.Out.WriteLine($"Wrote a random 256-bit key to {file}.");
+        Screen.PrintNextSteps(
+            $"Copy {file} to every machine, and make it readable only by its owner (chmod 600).",
+            $"Add 'cluster_key: {{file: {file}}}' to the configuration of all workers.");
     }
 
     private void Fill(ParseResult arguments)
@@ -86,13 +87,13 @@ internal sealed class CertCommand : DpwaCommand
         if (options.Workers.Count == 0)
         {
             throw new LaunchException(
-                $"{config} has no list of workers, so their names are not known, and they cannot get certificates. "
-                + "Use a secret that all share: dpwa cert --cluster-key cluster.key");
+                $"Cannot create certificates, because {config} does not list the workers' names. "
+                + "Use a shared key instead: dpwa cert --cluster-key cluster.key");
         }
 
         var folder = new CertificateFolder(path, TimeProvider.System);
         IReadOnlyList<CertificateReport> all = folder.Fill(
-            options.Workers.Select(node => node.Name), arguments.GetValue(_days), arguments.GetValue(_renew));
+            options.Workers.Select(worker => worker.Name), arguments.GetValue(_days), arguments.GetValue(_renew));
         (CertificateReport authority, CertificateReport[] certificates) = (all[0], all.Skip(1).ToArray());
         if (arguments.GetValue(_json))
         {
@@ -106,7 +107,7 @@ internal sealed class CertCommand : DpwaCommand
             return;
         }
 
-        string verb = authority.IsNew ? "Created" : "Used";
+        string verb = authority.IsNew ? "Created" : "Reused";
         Console.Out.WriteLine($"{verb} the certificate authority {authority.Certificate}, valid until {Date(authority.Until)}.");
         foreach (IGrouping<(bool IsNew, string Until), CertificateReport> group in
             certificates.GroupBy(report => (report.IsNew, Until: Date(report.Until))))
@@ -117,12 +118,12 @@ internal sealed class CertCommand : DpwaCommand
 
         if (certificates.Any(report => report.Until < TimeProvider.System.GetUtcNow().AddDays(SoonDays)))
             Console.Out.WriteLine($"Some certificates expire in less than {SoonDays} days. Replace them with --renew.");
-        Console.Out.WriteLine($"Do not copy {folder.AuthorityKey}: anyone who has it can join the cluster under any name.");
-        Console.Out.WriteLine($"Next:  copy authority.pem, NAME.pem and NAME.key from {path} to the machine of each worker.");
-        if (options.Tls is not null) return;
+        Console.Out.WriteLine($"Keep {folder.AuthorityKey} private: anyone who has it can join the cluster under any name.");
+
         // The configuration needs the path relative to its own folder.
         string relative = Path.GetRelativePath(Path.GetDirectoryName(Path.GetFullPath(config))!, Path.GetFullPath(path));
-        Console.Out.WriteLine($"       add 'tls: {relative}' to {config}.");
+        string copy = $"Copy authority.pem, NAME.pem and NAME.key from {path} to each worker's machine.";
+        Screen.PrintNextSteps(options.Tls is null ? [copy, $"Add 'tls: {relative}' to {config}."] : [copy]);
     }
 
     private static string Date(DateTimeOffset time) => time.ToString("yyyy-MM-dd", CultureInfo.InvariantCulture);

@@ -25,16 +25,16 @@ internal sealed class CertificateFolder(string path, TimeProvider time)
     /// <param name="renew">true to replace existing certificates and keys too. The authority stays, so old certificates
     /// remain valid until they expire.</param>
     /// <returns>All certificates, the authority's first.</returns>
-    /// <exception cref="LaunchException">A worker's name is no valid file name, a key is missing, or a file cannot be
+    /// <exception cref="LaunchException">A worker's name is not a valid file name, a key is missing, or a file cannot be
     /// written.</exception>
     /// <exception cref="DpwaConfigurationException">An existing file is invalid.</exception>
-    public IReadOnlyList<CertificateReport> Fill(IEnumerable<string> nodes, int days, bool renew)
+    public IReadOnlyList<CertificateReport> Fill(IEnumerable<string> workers, int days, bool renew)
     {
-        string[] names = [.. nodes, WorkerAddress.Operator];
+        string[] names = [.. workers, WorkerAddress.Operator];
         string[] errors =
         [
-            .. names.Where(IsNoFile).Select(name => $"The name of the worker '{name}' cannot be used as a file name. "
-                + "Rename the worker, or set the files of each worker ('tls: {authority: …, certificate: …, key: …}')."),
+            .. names.Where(IsNoFile).Select(name => $"The worker name '{name}' cannot be used as a file name. "
+                + "Rename the worker, or set its files explicitly with 'tls: {authority: …, certificate: …, key: …}'."),
         ];
         if (errors.Length > 0) throw new LaunchException(string.Join(Environment.NewLine, errors));
         DateTimeOffset now = time.GetUtcNow();
@@ -64,7 +64,7 @@ internal sealed class CertificateFolder(string path, TimeProvider time)
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw new LaunchException($"Cannot create the folder {path}: {e.Message}", e);
+            throw new LaunchException($"Cannot create the directory {path}: {e.Message}", e);
         }
     }
 
@@ -81,7 +81,7 @@ internal sealed class CertificateFolder(string path, TimeProvider time)
         if (!File.Exists(CertificateOf(name))) return false;
         if (File.Exists(KeyOf(name))) return true;
         string remedy = name == Authority
-            ? "Run this command where the authority's key is stored, or use another folder to create a new authority."
+            ? "Run this command where the authority's key is stored, or use another directory to create a new authority."
             : "Restore the key, or replace both with --renew.";
         throw new LaunchException($"{CertificateOf(name)} exists, but its key {KeyOf(name)} is missing. {remedy}");
     }

@@ -16,13 +16,13 @@ internal sealed class CheckCommand : DpwaCommand
 {
     private readonly Option<string> _path = RunningConfig();
     private readonly Option<double> _timeout = AnswerTimeout();
-    private readonly Option<bool> _running = Flag("--running", "Fail unless every worker is running.");
+    private readonly Option<bool> _running = Flag("--running", "Exit with 1 unless every worker is running.");
     private readonly Option<bool> _json = JsonOption();
 
     public CheckCommand()
         : base(
             "check",
-            "Checks a configuration, its workers and the links between them, and says how to fix problems.",
+            "Validate a configuration and diagnose problems with workers and connections.",
             "dpwa check",
             "dpwa check --config cluster.yaml --running --json")
     {
@@ -35,41 +35,44 @@ internal sealed class CheckCommand : DpwaCommand
         DpwaOptions options = await RunningCluster.LoadAsync(path, ct, mayBeEmpty: true);
         var timeout = TimeSpan.FromSeconds(arguments.GetValue(_timeout));
         var me = Operator.Of(options, timeout);
-        var probe = new NodeProbe(me, options, timeout);
+        var probe = new WorkerProbe(me, options, timeout);
         var check = new ClusterCheck(new SystemHostLookup(timeout), probe.ProbeAsync, new(me.Host, options));
-        (IReadOnlyList<NodeReport> reports, ClusterView? view) = options.Discovery?.Gossip is null
+        (IReadOnlyList<WorkerReport> reports, ClusterView? view) = options.Discovery?.Gossip is null
             ? await CheckListedAsync(check, me, options, ct)
             : await CheckJoinedAsync(check, options, timeout, ct);
         IReadOnlyList<Finding> findings = Diagnosis.Examine(options, reports, view);
         bool mustRun = arguments.GetValue(_running);
         bool isRight = !reports.Any(report => report.IsProblem) && !findings.Any(finding => finding.IsProblem)
-            && (!mustRun || (reports.Count > 0 && reports.All(report => report.State is NodeState.Running)));
+            && (!mustRun || (reports.Count > 0 && reports.All(report => report.State is CheckState.Running)));
         if (arguments.GetValue(_json)) PrintJson(path, options, isRight, reports, view, findings);
         else PrintText(path, options, reports, view, findings);
         return isRight ? ExitCode.Ok : ExitCode.Failed;
     }
 
     /// <summary>Probes the workers, and gets the status of those that answer; the others would only cause more timeouts.</summary>
-    private static async Task<(IReadOnlyList<NodeReport>, ClusterView?)> CheckListedAsync(
+    private static async Task<(IReadOnlyList<WorkerReport>, ClusterView?)> CheckListedAsync(
         ClusterCheck check, Operator me, DpwaOptions options, CancellationToken ct)
     {
-        IReadOnlyList<NodeReport> reports = await check.RunAsync(options.Workers, ct);
-        WorkerAddress[] there = [.. reports.Where(report => report.Greeting is not null).Select(report => report.Node)];
+        IReadOnlyList<WorkerReport> reports = await check.RunAsync(options.Workers, ct);
+        WorkerAddress[] there = [.. reports.Where(report => report.Greeting is not null).Select(report => report.Endpoint)];
         if (there.Length == 0) return (reports, null);
-        using var watch = new ClusterWatch(there, node => me.Query(node, options), me.Timeout, TimeProvider.System)
+        using var watch = new ClusterWatch(there, worker => me.Query(worker, options), me.Timeout, TimeProvider.System)
         {
             WithSketches = false,
         };
         ClusterView view = await AskTwiceAsync(watch, ct);
-        var asked = view.Workers.ToDictionary(node => node.Node.Name, StringComparer.Ordinal);
+        var asked = view.Workers.ToDictionary(worker => worker.Endpoint.Name, StringComparer.Ordinal);
         return (reports, view with
         {
-            Workers = [.. options.Workers.Select(node => asked.GetValueOrDefault(node.Name) ?? new(node, WatchState.Waiting, view.At))],
+            Workers =
+            [
+                .. options.Workers.Select(worker => asked.GetValueOrDefault(worker.Name) ?? new(worker, WatchState.Waiting, view.At)),
+            ],
         });
     }
 
     /// <summary>Gets the status first, because a worker that answers through a peer is as good as one that can be reached.</summary>
-    private static async Task<(IReadOnlyList<NodeReport>, ClusterView?)> CheckJoinedAsync(
+    private static async Task<(IReadOnlyList<WorkerReport>, ClusterView?)> CheckJoinedAsync(
         ClusterCheck check, DpwaOptions options, TimeSpan timeout, CancellationToken ct)
     {
         using var watch = ClusterWatch.Open(options, timeout, withSketches: false);
@@ -83,31 +86,32 @@ internal sealed class CheckCommand : DpwaCommand
     private static async Task<ClusterView> AskTwiceAsync(ClusterWatch watch, CancellationToken ct)
     {
         ClusterView first = await watch.AskAsync(ct), second = await watch.AskAsync(ct);
-        IEnumerable<NodeView> nodes = first.Workers.Zip(second.Workers, (before, now) => now with { News = [.. before.News, .. now.News] });
-        return second with { Workers = [.. nodes] };
+        IEnumerable<WorkerView> workers =
+            first.Workers.Zip(second.Workers, (before, now) => now with { News = [.. before.News, .. now.News] });
+        return second with { Workers = [.. workers] };
     }
 
     private static void PrintJson(
         string path,
         DpwaOptions options,
         bool isRight,
-        IReadOnlyList<NodeReport> reports,
+        IReadOnlyList<WorkerReport> reports,
         ClusterView? view,
         IReadOnlyList<Finding> findings) => Json.Print(new JsonObject
         {
             ["config"] = path,
             ["ok"] = isRight,
             ["topology"] = Json.Word(options.Topology),
-            ["workers"] = Json.Array(reports.Select((report, place) => ToJson(report, view?.Workers[place]))),
+            ["workers"] = Json.Array(reports.Select((report, index) => ToJson(report, view?.Workers[index]))),
             ["links"] = Json.Array((view is null ? [] : Links.Of(view)).Select(ToJson)),
             ["findings"] = Json.Of(findings, JsonTypes.Default.Findings),
         });
 
-    private static JsonObject ToJson(NodeReport report, NodeView? seen) => new()
+    private static JsonObject ToJson(WorkerReport report, WorkerView? seen) => new()
     {
-        ["name"] = report.Node.Name,
-        ["host"] = report.Node.Host,
-        ["port"] = report.Node.Port,
+        ["name"] = report.Endpoint.Name,
+        ["host"] = report.Endpoint.Host,
+        ["port"] = report.Endpoint.Port,
         ["state"] = Json.Word(report.State),
         ["clock"] = report.Greeting?.Clock,
         ["step"] = report.Greeting?.Round,
@@ -120,7 +124,7 @@ internal sealed class CheckCommand : DpwaCommand
         ["advice"] = Json.Array(report.Advice),
     };
 
-    private static JsonObject ToJson(NodeLink link) => new()
+    private static JsonObject ToJson(WorkerLink link) => new()
     {
         ["from"] = link.From,
         ["to"] = link.To,
@@ -135,12 +139,12 @@ internal sealed class CheckCommand : DpwaCommand
     };
 
     private static void PrintText(
-        string path, DpwaOptions options, IReadOnlyList<NodeReport> reports, ClusterView? view, IReadOnlyList<Finding> findings)
+        string path, DpwaOptions options, IReadOnlyList<WorkerReport> reports, ClusterView? view, IReadOnlyList<Finding> findings)
     {
         IAnsiConsole console = Screen.Create();
         if (reports.Count == 0)
         {
-            console.MarkupLineInterpolated($"[green]{path} is valid[/]. Workers find each other by {options.Discovery!}. None is running.");
+            console.MarkupLineInterpolated($"[green]{path} is valid[/]. No running worker was found (discovery: {options.Discovery!}).");
             return;
         }
 
@@ -148,13 +152,13 @@ internal sealed class CheckCommand : DpwaCommand
         console.MarkupLineInterpolated($"[green]{path} is valid[/]: {Screen.Plural(reports.Count, "worker")}, method {method}.");
         Table table = new Table().Border(Screen.Border).AddColumns("worker", "address", "resolves to", "machine", "state")
             .AddColumn(new TableColumn("clock").RightAligned()).AddColumn(new TableColumn("steps").RightAligned()).AddColumn("model");
-        foreach (NodeReport report in reports)
+        foreach (WorkerReport report in reports)
         {
             table.AddRow(
-                new Text(report.Node.Name),
-                new Text(report.Node.Address),
+                new Text(report.Endpoint.Name),
+                new Text(report.Endpoint.Address),
                 new Text(string.Join(", ", report.Addresses)),
-                new Text(report.Addresses.Count == 0 ? "" : report.IsLocal ? "this one" : "another"),
+                new Text(report.Addresses.Count == 0 ? "" : report.IsLocal ? "local" : "remote"),
                 new Markup(Describe(report.State)),
                 new Text(report.Greeting?.Clock.ToString("0.##", CultureInfo.InvariantCulture) ?? ""),
                 new Text(report.Greeting?.Round.ToString(CultureInfo.InvariantCulture) ?? ""),
@@ -164,20 +168,20 @@ internal sealed class CheckCommand : DpwaCommand
         console.Write(table);
         // A larger table does not fit a terminal. Problems are also reported in words.
         if (view?.Running.Count() <= 8 && Links.Of(view) is { Count: > 0 } links)
-            console.Write(Links.Table(links, [.. view.Running.Select(node => node.Node.Name)]));
-        if (reports.All(report => report.State is NodeState.NotRunning or NodeState.NoPort))
+            console.Write(Links.Table(links, [.. view.Running.Select(worker => worker.Endpoint.Name)]));
+        if (reports.All(report => report.State is CheckState.NotRunning or CheckState.NoPort))
             console.WriteLine($"No worker is running. Start them with 'dpwa run{RunPlan.ConfigOption(path)} -- COMMAND'.");
-        foreach (NodeReport report in reports)
+        foreach (WorkerReport report in reports)
         {
             foreach (string advice in report.Advice) Print(report, report.IsProblem, advice);
-            foreach (Finding finding in findings.Where(finding => finding.Node == report.Node.Name))
+            foreach (Finding finding in findings.Where(finding => finding.Worker == report.Endpoint.Name))
                 Print(report, finding.IsProblem, finding.Text);
         }
 
-        void Print(NodeReport report, bool isProblem, string text)
+        void Print(WorkerReport report, bool isProblem, string text)
         {
-            string place = $"{(options.Discovery?.Gossip is null ? $"{report.Node.Source ?? path}: " : "")}{report.Node.Name}:";
-            console.MarkupLineInterpolated($"[{(isProblem ? "red" : "yellow")}]{place}[/] {text}");
+            string prefix = $"{(options.Discovery?.Gossip is null ? $"{report.Endpoint.Source ?? path}: " : "")}{report.Endpoint.Name}:";
+            console.MarkupLineInterpolated($"[{(isProblem ? "red" : "yellow")}]{prefix}[/] {text}");
         }
     }
 
@@ -185,16 +189,16 @@ internal sealed class CheckCommand : DpwaCommand
     private static string? Model(WorkerGreeting greeting) =>
         greeting.Fingerprint == 0 ? null : greeting.Fingerprint.ToString("x16", CultureInfo.InvariantCulture);
 
-    private static string Describe(NodeState state) => state switch
+    private static string Describe(CheckState state) => state switch
     {
-        NodeState.Running => "[green]running[/]",
-        NodeState.OtherModel => "[red]different model[/]",
-        NodeState.Stranger => "[red]not this worker[/]",
-        NodeState.NotRunning => "not running",
-        NodeState.NoPort => "port chosen at start",
-        NodeState.Unresolved => "[red]unknown host[/]",
-        NodeState.TimedOut => "[red]no answer[/]",
-        NodeState.Unreachable => "[red]unreachable[/]",
+        CheckState.Running => "[green]running[/]",
+        CheckState.OtherModel => "[red]different model[/]",
+        CheckState.Stranger => "[red]wrong process[/]",
+        CheckState.NotRunning => "not running",
+        CheckState.NoPort => "no fixed port",
+        CheckState.Unresolved => "[red]unknown host[/]",
+        CheckState.TimedOut => "[red]not responding[/]",
+        CheckState.Unreachable => "[red]unreachable[/]",
         _ => "[red]cannot listen[/]",
     };
 }

@@ -15,25 +15,25 @@ internal sealed class DashboardCommand : DpwaCommand
     private readonly Option<string> _path = RunningConfig();
     private readonly Option<string> _listen = Value(
         "--listen", "ADDRESS",
-        "The address to listen on, or 0.0.0.0 for all addresses of this machine. Other machines need a token to open the page.",
+        "IP address to listen on, or 0.0.0.0 for all interfaces. Unless it is a loopback address, the page requires an access token.",
         "127.0.0.1");
     private readonly Option<int> _port =
-        Value("--port", "PORT", "The port; 0 picks a free one.", DashboardOptions.DefaultPort).AtLeast(0).AtMost(65_535);
+        Value("--port", "PORT", "Port to listen on; 0 picks a free port.", DashboardOptions.DefaultPort).AtLeast(0).AtMost(65_535);
     private readonly Option<string[]> _names =
-        Value<string[]>("--name", "NAME,NAME", "Additional host names under which browsers may open the page.");
+        Value<string[]>("--name", "NAME,NAME", "Additional host names that browsers may use to open the page.");
     private readonly Option<string?> _data =
-        Value<string?>("--data", "FILE", "The file that stores the runs. [default: .dpwa/runs.db beside the configuration]");
+        Value<string?>("--data", "FILE", "SQLite file that stores the run history. [default: .dpwa/runs.db next to the configuration]");
     private readonly Option<double> _interval =
-        Value("--interval", "SECONDS", "The number of seconds between two queries of a worker.", 1.0).AtLeast(0.1).AtMostADay();
+        Value("--interval", "SECONDS", "Time between updates.", 1.0).AtLeast(0.1).AtMostADay();
     private readonly Option<string?> _export =
-        Value<string?>("--export", "FILE.html", "Write a stored run to one HTML file that opens anywhere, and exit.");
-    private readonly Option<long?> _run = Value<long?>("--run", "NUMBER", "The number of the run to export. [default: the last]");
-    private readonly Option<bool> _json = JsonOption("Report the address as JSON.");
+        Value<string?>("--export", "FILE.html", "Export a stored run as a self-contained HTML file, and exit.");
+    private readonly Option<long?> _run = Value<long?>("--run", "NUMBER", "Run to export. [default: the most recent]");
+    private readonly Option<bool> _json = JsonOption("Print the URL as JSON.");
 
     public DashboardCommand()
         : base(
             "dashboard",
-            "Shows the workers live in the browser, and stores their runs.",
+            "Monitor the workers in a browser and record the run history.",
             "dpwa dashboard",
             "dpwa dashboard --config cluster.yaml --listen 0.0.0.0 --name gpu1.example",
             "dpwa dashboard --export report.html")
@@ -42,13 +42,13 @@ internal sealed class DashboardCommand : DpwaCommand
         {
             IEnumerable<string> names = result.Tokens.SelectMany(token => token.Value.Split(',', StringSplitOptions.TrimEntries));
             foreach (string name in names.Where(name => Uri.CheckHostName(name) is UriHostNameType.Unknown))
-                result.AddError($"--name needs a host name such as gpu1.example, not '{name}'.");
+                result.AddError($"--name must be a host name such as gpu1.example, not '{name}'.");
         });
         AddOptions(_path, _listen, _port, _names, _data, _interval, _export, _run, _json);
         Validators.Add(result =>
         {
             if (result.GetResult(_run) is not null && result.GetResult(_export) is null)
-                result.AddError("--run has no effect without --export: the dashboard shows every stored run.");
+                result.AddError("--run requires --export. The live dashboard already lists all stored runs.");
         });
     }
 
@@ -68,7 +68,7 @@ internal sealed class DashboardCommand : DpwaCommand
         var settings = new DashboardOptions
         {
             Title = path,
-            Workers = [.. WorkerNames.AllWorkers(options).Select(node => node.Name)],
+            Workers = [.. WorkerNames.AllWorkers(options).Select(worker => worker.Name)],
             Data = data,
             Listen = Address(arguments.GetRequiredValue(_listen)),
             Port = arguments.GetValue(_port),
@@ -82,7 +82,7 @@ internal sealed class DashboardCommand : DpwaCommand
         }
         else
         {
-            Console.Out.WriteLine($"The dashboard of {path} is at {server.Address}");
+            Console.Out.WriteLine($"The dashboard for {path} is running at {server.Address}");
             Console.Out.WriteLine($"Runs are stored in {data}. Press Ctrl-C to stop the dashboard; the workers keep running.");
         }
 
@@ -101,7 +101,7 @@ internal sealed class DashboardCommand : DpwaCommand
             ?? throw new LaunchException($"There is no run {run} in {data}. Stored runs: {others}.");
         TextFile.Write(file, page);
         if (asJson) Json.Print(new JsonObject { ["run"] = run, ["file"] = file });
-        else Console.Out.WriteLine($"Wrote run {run} to {file}. Any browser can open it.");
+        else Console.Out.WriteLine($"Exported run {run} to {file}.");
         return ExitCode.Ok;
     }
 
@@ -109,6 +109,6 @@ internal sealed class DashboardCommand : DpwaCommand
     {
         if (text is "localhost") return IPAddress.Loopback;
         if (IPAddress.TryParse(text, out IPAddress? address)) return address;
-        throw new LaunchException($"--listen needs an IP address, such as 0.0.0.0 or 10.0.0.3, not '{text}'.");
+        throw new LaunchException($"--listen must be an IP address, such as 0.0.0.0 or 10.0.0.3, not '{text}'.");
     }
 }

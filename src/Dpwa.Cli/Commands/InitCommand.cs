@@ -8,18 +8,19 @@ namespace Dpwa.Cli.Commands;
 
 internal sealed class InitCommand : DpwaCommand
 {
-    private readonly Option<string> _path = Config("The file to write.");
-    private readonly Option<int?> _workers = Value<int?>("--workers", "N", "The number of workers. [default: one per core]").AtLeast(1);
-    private readonly Option<string> _host = Value("--host", "HOST", "The host of the workers.", ConfigurationTemplate.DefaultHost);
+    private readonly Option<string> _path = Config("Configuration file to create.");
+    private readonly Option<int?> _workers = Value<int?>("--workers", "N", "Number of workers. [default: one per CPU]").AtLeast(1);
+    private readonly Option<string> _host =
+        Value("--host", "HOST", "Host name or IP address of the workers.", ConfigurationTemplate.DefaultHost);
     private readonly Option<int> _port =
-        Value("--port", "PORT", "The port of the first worker. The others get the ports after it.", ConfigurationTemplate.DefaultFirstPort);
+        Value("--port", "PORT", "Port of the first worker. The others use consecutive ports.", ConfigurationTemplate.DefaultFirstPort);
     private readonly Option<bool> _force = Flag("--force", "Overwrite the file if it exists.");
     private readonly Option<bool> _json = JsonOption();
 
     public InitCommand()
         : base(
             "init",
-            "Writes a commented configuration with one worker per core.",
+            "Create a configuration file.",
             "dpwa init",
             "dpwa init --config cluster.yaml --workers 4 --host trainer1 --port 24000")
     {
@@ -45,11 +46,10 @@ internal sealed class InitCommand : DpwaCommand
         else
         {
             string config = RunPlan.ConfigOption(path);
-            Console.Out.WriteLine($"Wrote {path}: {Screen.Plural(workers, "worker")} on {template.Host}, first port {template.FirstPort}.");
-            Console.Out.WriteLine($"Next:  dpwa check{config}");
-            Console.Out.WriteLine($"       dpwa run{config} -- COMMAND");
-            Console.Out.WriteLine("Workers find their name in DPWA_NAME and this file in DPWA_CONFIG. "
-                + "COMMAND may also contain {name} and {config}.");
+            string ports = workers == 1 ? $"port {template.FirstPort}" : $"ports {template.FirstPort}-{template.FirstPort + workers - 1}";
+            Console.Out.WriteLine($"Created {path} with {Screen.Plural(workers, "worker")} on {template.Host}, {ports}.");
+            Screen.PrintNextSteps(
+                $"Check the configuration:  dpwa check{config}", $"Start the workers:        dpwa run{config} -- python train.py");
         }
 
         return Task.FromResult(ExitCode.Ok);

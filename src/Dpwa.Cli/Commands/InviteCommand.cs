@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.Text.Json.Nodes;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
@@ -12,13 +11,13 @@ internal sealed class InviteCommand : DpwaCommand
 {
     private readonly Option<string> _logs = Logs();
     private readonly Option<HostAndPort?> _address =
-        HostAndPort.Option("--address", "Where the new machine reaches this one. [default: as in 'dpwa run']");
+        HostAndPort.Option("--address", "Address at which the new machine can reach this one. [default: the address of the run]");
     private readonly Option<bool> _json = JsonOption();
 
     public InviteCommand()
         : base(
             "invite",
-            "Prints the line with which another machine joins the training of this one. Any machine that it can reach may invite it.",
+            "Print the command that lets another machine join the current run.",
             "dpwa invite",
             "dpwa invite --address 203.0.113.5:40123")
     {
@@ -29,12 +28,12 @@ internal sealed class InviteCommand : DpwaCommand
     {
         string logs = arguments.GetRequiredValue(_logs);
         JoinToken token = TokenOf(RunDirectory.ConfigInUse(logs), arguments.GetValue(_address))
-            ?? throw new LaunchException($"No run that was started with --invite or --join uses {logs}. To begin a training, "
-                + "use 'dpwa run --invite --workers N -- COMMAND'.");
+            ?? throw new LaunchException($"No run started with --invite or --join is using {logs}. "
+                + "Start one with 'dpwa run --invite --workers N -- COMMAND'.");
         RunRecord? run = RunDirectory.ActiveRun(logs);
-        var line = new JoinLine(token, run?.Command ?? ["COMMAND"], run?.GpusPerWorker);
-        if (arguments.GetValue(_json)) Json.Print(new JsonObject { ["token"] = token.Encode(), ["line"] = line.Text });
-        else line.Print();
+        var invitation = new Invitation(token, run?.Command ?? ["COMMAND"], run?.GpusPerWorker);
+        if (arguments.GetValue(_json)) Json.Print(invitation.ToJson());
+        else invitation.Print();
         return Task.FromResult(ExitCode.Ok);
     }
 

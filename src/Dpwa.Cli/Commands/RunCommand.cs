@@ -19,46 +19,46 @@ internal sealed class RunCommand : DpwaCommand
     private readonly IReadOnlyList<string> _all;
     private readonly Argument<string[]> _command = new("COMMAND")
     {
-        Description = "The program and its arguments, after '--'. {name}, {config} and {index} in them are replaced for each "
-            + "worker. The variables DPWA_NAME, DPWA_CONFIG, DPWA_RANK and DPWA_WORLD_SIZE have the same.",
+        Description = "Training program and its arguments, after '--'. The placeholders {name}, {rank} and {config} are replaced for "
+            + "each worker, which also gets the environment variables DPWA_NAME, DPWA_RANK, DPWA_WORLD_SIZE and DPWA_CONFIG.",
         Arity = ArgumentArity.OneOrMore,
     };
     private readonly Option<string?> _config = new("--config", "-c")
     {
-        Description = "The configuration. [default: dpwa.yaml if it exists; otherwise a temporary one with --workers workers]",
+        Description = "Configuration file. [default: dpwa.yaml if it exists; otherwise generated from --workers]",
         HelpName = "FILE",
     };
     private readonly Option<int?> _workers = Value<int?>(
-        "--workers", "N", "The number of workers; with --invite, on all machines. [default: all workers of this machine]").AtLeast(1);
+        "--workers", "N",
+        "Number of workers to start. With --invite, the total across all machines. [default: all local workers in the configuration]")
+        .AtLeast(1);
     private readonly Option<string[]> _names = Value<string[]>(
-        "--names", "w1,w2", "The workers to start, whatever their hosts are; with --join, the places of a machine that is lost.");
+        "--names", "w1,w2", "Start only these workers, regardless of their hosts. With --join, replace these workers of a lost machine.");
     private readonly Option<int?> _gpus = Value<int?>(
         "--gpus-per-worker", "N",
-        "The number of GPUs that each worker gets for itself, such as one for each rank of torchrun. [default: one, which workers share "
-        + "if there are too few]").AtLeast(1);
+        "Number of GPUs to reserve for each worker, such as one per torchrun rank. [default: 1, shared if there are too few]").AtLeast(1);
     private readonly JoinOptions _joining;
     private readonly Option<bool> _detach = Flag("--detach", "Run in the background. Use 'dpwa stop' to end the run.");
     private readonly Option<bool> _background = new("--background") { Hidden = true };
     private readonly Option<string> _logs = Logs();
     private readonly Option<string> _restart =
-        Choice("--restart", "Restart workers that failed, after 1, 2, 4 … 30 seconds.", "never", "never", OnFailure);
+        Choice("--restart", "Restart policy for failed workers. The delay doubles from 1 s up to 30 s.", "never", "never", OnFailure);
     private readonly Option<double?> _grace = Value<double?>(
         "--grace", "SECONDS",
-        "The number of seconds that workers have to shut down before they are killed. [default: 120, or 600 under a scheduler, "
-        + "which kills them itself]").AtLeast(0).AtMostADay();
-    private readonly Option<bool> _noPin = Flag("--no-pin", "Let workers run on all CPUs instead of giving each one its own.");
+        "Time that workers get to shut down before they are killed. [default: 120, or 600 under a scheduler]").AtLeast(0).AtMostADay();
+    private readonly Option<bool> _noPin = Flag("--no-pin", "Do not pin each worker to its own CPUs.");
     private readonly Option<string> _logFormat = Choice(
         "--log-format",
-        "The format of events and of the workers' output: text, or one JSON object per line. Workers find it in DPWA_LOG_FORMAT.",
+        "Output format: text, or one JSON object per line.",
         "text", "text", Json);
-    private readonly Option<bool> _json = JsonOption("Short for --log-format json.");
+    private readonly Option<bool> _json = JsonOption("Same as --log-format json.");
 
     public RunCommand(IReadOnlyList<string> all)
         : base(
             "run",
-            "Starts the workers of this machine, shows and logs their output, and stops them together.",
-            "dpwa run -- dotnet out/MyTraining.dll",
-            "dpwa run --workers 4 --restart on-failure -- python train.py",
+            "Launch and supervise the workers on this machine.",
+            "dpwa run --workers 2 -- python train.py",
+            "dpwa run --workers 4 --restart on-failure -- dotnet out/MyTraining.dll",
             "dpwa run --invite --workers 3 -- python train.py",
             "dpwa run --workers 2 --gpus-per-worker 4 -- torchrun --standalone --nproc-per-node 4 train.py",
             "dpwa run --config cluster.yaml --detach -- ./train")
@@ -73,7 +73,8 @@ internal sealed class RunCommand : DpwaCommand
             if (_joining.Problem(result) is { } problem) result.AddError(problem);
             if (result.GetResult(_names) is not { Implicit: false } names) return;
             if (result.GetResult(_workers) is { Implicit: false }) result.AddError("--names and --workers cannot be combined.");
-            if (names.Tokens.All(token => token.Value.Trim(' ', ',').Length == 0)) result.AddError("--names has no name.");
+            if (names.Tokens.All(token => token.Value.Trim(' ', ',').Length == 0))
+                result.AddError("--names requires at least one worker name.");
         });
     }
 
@@ -88,15 +89,15 @@ internal sealed class RunCommand : DpwaCommand
 
         JoinRequest? joining = _joining.Request(arguments);
         RunRequest request = Request(arguments, isJoining: joining is not null);
-        bool isUnderScheduler = request.Place is not null || RunDirectory.SchedulerTask(Environment.GetEnvironmentVariable).Length > 0;
+        bool isUnderScheduler = request.Launched is not null || RunDirectory.SchedulerTask(Environment.GetEnvironmentVariable).Length > 0;
         TimeSpan grace = arguments.GetValue(_grace) is { } seconds ? TimeSpan.FromSeconds(seconds)
             : isUnderScheduler ? WorkerGroup.SchedulerGrace : WorkerGroup.DefaultGrace;
         using var directory = RunDirectory.Claim(RunDirectory.OfTask(arguments.GetRequiredValue(_logs)), grace, request.Names);
-        using RunFile? runFile = request.Place is { } place ? RunFile.TryWrite(place.RunFile, place.Options) : null;
-        using JoinedTraining? training = joining is null ? null : await JoinAsync(joining, request, directory);
+        using RunFile? runFile = request.Launched is { } launched ? RunFile.TryWrite(launched.RunFile, launched.Options) : null;
+        using JoinedRun? joined = joining is null ? null : await JoinAsync(joining, request, directory);
         RunPlan plan = await RunPlan.MakeAsync(
-            training is null ? request : request with { Config = training.Config, Names = training.Names }, directory, ct);
-        plan = plan with { Notes = [.. plan.Notes, .. training?.Notes ?? []] };
+            joined is null ? request : request with { Config = joined.Config, Names = joined.Names }, directory, ct);
+        plan = plan with { Notes = [.. plan.Notes, .. joined?.Notes ?? []] };
         using var claims = new WorkerClaims(plan);
         Action<LaunchEvent> show = Output(arguments);
         using var group = new WorkerGroup(plan.Workers, what => show(what))
@@ -105,14 +106,14 @@ internal sealed class RunCommand : DpwaCommand
             RestartDelay = arguments.GetValue(_restart) == OnFailure ? FirstDelay : null,
             Grace = grace,
             IsUnderScheduler = isUnderScheduler,
-            FirstRestartCount = training?.EarlierStarts ?? 0,
-            OnStart = restartCount => training?.RecordStart(restartCount),
+            FirstRestartCount = joined?.EarlierStarts ?? 0,
+            OnStart = restartCount => joined?.RecordStart(restartCount),
             RunId = directory.Record.RunId,
             Record = directory.Record.ToJson(),
         };
         using CancellationTokenRegistration marking = group.Stopping.Register(directory.MarkStopping);
         using var signals = new StopSignals(group);
-        if (training?.Invitation is { } token) show(new RunInvites(new(token, request.Command, request.GpusPerWorker)));
+        if (joined?.Invitation is { } token) show(new RunInvites(new(token, request.Command, request.GpusPerWorker)));
         if (inBackground)
         {
             show(new RunPlanned(plan));
@@ -124,33 +125,33 @@ internal sealed class RunCommand : DpwaCommand
 
         group.Raise(new RunPlanned(plan));
         bool showsProgress = !inBackground && !AsJson(arguments) && Footer.OnTerminal() is not null;
-        IReadOnlyList<WorkerResult> results = await RunWorkersAsync(group, training, showsProgress ? plan : null);
+        IReadOnlyList<WorkerResult> results = await RunWorkersAsync(group, joined, showsProgress ? plan : null);
 
         // A run that was stopped has not done its work: a shell loop must end, and Kubernetes must replace the pod.
         return results.All(result => result.IsSuccess) ? ExitCode.Ok : signals.ExitCode ?? ExitCode.Failed;
     }
 
-    private static Task<JoinedTraining> JoinAsync(JoinRequest joining, RunRequest request, RunDirectory directory)
+    private static Task<JoinedRun> JoinAsync(JoinRequest joining, RunRequest request, RunDirectory directory)
     {
-        // A typing error must not cost a place.
+        // Validate first, so that a typo does not use up a rank.
         RunPlan.FindProgram(request.Command[0]);
-        GpuList.Own().Check(joining.Local ?? 1, request.GpusPerWorker, request.Command);
+        request.Gpus.Check(joining.Local ?? 1, request.GpusPerWorker, request.Command);
         directory.UseCommand(request.Command, request.GpusPerWorker);
-        return JoinedTraining.EnterAsync(joining, request.Command, request.Config, directory);
+        return JoinedRun.EnterAsync(joining, request.Command, request.Config, directory);
     }
 
     /// <param name="watched">The workers to ask for the progress of the run; null if it is not shown.</param>
-    private static async Task<IReadOnlyList<WorkerResult>> RunWorkersAsync(WorkerGroup group, JoinedTraining? training, RunPlan? watched)
+    private static async Task<IReadOnlyList<WorkerResult>> RunWorkersAsync(WorkerGroup group, JoinedRun? joined, RunPlan? watched)
     {
-        if (training is not null) await training.MeetAsync(text => group.Raise(new RunWaits(text)), group.Stopping);
+        if (joined is not null) await joined.MeetAsync(text => group.Raise(new RunWaits(text)), group.Stopping);
         using var ended = new CancellationTokenSource();
         var helpers = Task.WhenAll(
-            training?.RememberAsync(ended.Token) ?? Task.CompletedTask,
+            joined?.RememberAsync(ended.Token) ?? Task.CompletedTask,
             watched is null ? Task.CompletedTask : ProgressWatch.RunAsync(watched, what => group.Raise(what), ended.Token));
         IReadOnlyList<WorkerResult> results = await group.RunAsync();
         await ended.CancelAsync();
         await helpers;
-        if (results.All(result => result.IsSuccess)) training?.Finish();
+        if (results.All(result => result.IsSuccess)) joined?.Finish();
         return results;
     }
 
@@ -163,7 +164,7 @@ internal sealed class RunCommand : DpwaCommand
         string first = result.Tokens[0].Value;
         result.AddError(
             first.Contains(JoinToken.Prefix, StringComparison.Ordinal) ? "The token must come directly after --join."
-            : first.StartsWith('-') ? $"There is no option '{first}'."
+            : first.StartsWith('-') ? $"Unknown option '{first}'."
             : $"Put '--' before the command: dpwa run -- {first} …");
     }
 
@@ -176,14 +177,15 @@ internal sealed class RunCommand : DpwaCommand
         string? config = arguments.GetValue(_config);
         int? workers = isJoining ? null : arguments.GetValue(_workers);
         IReadOnlyList<string> names = isJoining ? [] : arguments.GetList(_names);
-        // A scheduler has assigned a place to this process, unless the user selects workers.
-        WorkerInfo? place = isJoining || workers is not null || names.Count > 0 ? null : WorkerInfo.FindLaunched(new()
+        // A scheduler has assigned a rank to this process, unless the user selects workers.
+        WorkerInfo? launched = isJoining || workers is not null || names.Count > 0 ? null : WorkerInfo.FindLaunched(new()
         {
             Variable = name => name == WorkerInfo.FileVariable && config is not null ? config : Environment.GetEnvironmentVariable(name),
         });
         string[] command = arguments.GetRequiredValue(_command);
-        return new(command, config, place, workers, names, Pin: !arguments.GetValue(_noPin), AsJson(arguments))
+        return new(command, config, launched, workers, names, Pin: !arguments.GetValue(_noPin), AsJson(arguments))
         {
+            Gpus = GpuList.Own(),
             GpusPerWorker = arguments.GetValue(_gpus),
         };
     }

@@ -12,87 +12,86 @@ namespace Dpwa.Cli.Commands;
 internal sealed class SimulateCommand : DpwaCommand
 {
     private readonly Option<string> _problem =
-        Choice("--problem", "The problem to solve.", "logistic", "consensus", "logistic", "quadratic");
+        Choice("--problem", "Optimization problem to simulate.", "logistic", "consensus", "logistic", "quadratic");
     private readonly Option<int?> _dim = Value<int?>(
         "--dim", "N",
-        "The number of parameters; for logistic without --data, the number of features. [default: 1; logistic: 16]")
+        "Number of parameters, or of features for logistic without --data. [default: 1; logistic: 16]")
         .AtLeast(1).AtMost(10_000_000);
-    private readonly Option<int> _nodes = Value("--nodes", "N", "The number of workers.", 16).AtLeast(1).AtMost(SimulationPlan.MaxWorkers);
+    private readonly Option<int> _workers = Value("--workers", "N", "Number of workers.", 16).AtLeast(1).AtMost(SimulationPlan.MaxWorkers);
     private readonly Option<string[]> _method = Value<string[]>(
         "--method", "NAME,NAME",
-        $"Gossip methods to compare: {string.Join(", ", GossipMethods.Names)}; and all-reduce, the synchronous baseline. "
+        $"Methods to compare: {string.Join(", ", GossipMethods.Names)}, or all-reduce (the synchronous baseline). "
         + "[default: ad-psgd]");
     private readonly Option<string[]> _topology =
-        Value<string[]>("--topology", "NAME,NAME", "Topologies to compare, each with each method. [default: the method's own]");
+        Value<string[]>("--topology", "NAME,NAME", "Topologies to compare, each with every method. [default: depends on the method]");
     private readonly Option<string[]> _set = Value<string[]>(
         "--set", "KEY=VALUE",
-        "A key of the configuration and its value, for example fetch_probability=0.5. Repeat the option for more keys.");
+        "Override a configuration key, such as fetch_probability=0.5. Can be repeated.");
     private readonly Option<int> _rounds = Value(
         "--rounds", "N",
-        "The number of rounds. A round is one step, or one second of virtual time.",
+        "Number of rounds. A round is one step, or one second of virtual time.",
         50).AtLeast(1).AtMost(1_000_000);
     private readonly Option<int> _repeat =
-        Value("--repeat", "N", "The number of repetitions with other seeds. Results are means.", 1).AtLeast(1).AtMost(100_000);
-    private readonly Option<int> _seed = Value("--seed", "N", "The seed of everything random.", 1);
+        Value("--repeat", "N", "Number of runs with different seeds. Results are averaged.", 1).AtLeast(1).AtMost(100_000);
+    private readonly Option<int> _seed = Value("--seed", "N", "Random seed.", 1);
     private readonly Option<double> _failureRate =
-        Value("--failure-rate", "P", "The chance that two workers cannot reach each other in a round.", 0.0).AtLeast(0).AtMost(1);
+        Value("--failure-rate", "P", "Probability that two workers cannot reach each other in a round.", 0.0).AtLeast(0).AtMost(1);
     private readonly Option<double> _loss =
-        Value("--loss", "P", "The chance that a message is lost, which the sender notices only by a timeout.", 0.0).AtLeast(0).AtMost(1);
+        Value("--loss", "P", "Probability that a message is lost, so that its sender times out.", 0.0).AtLeast(0).AtMost(1);
     private readonly Option<Distribution?> _latency = SimulateValues.Parsed(
         "--latency", "MS", "1, uniform:1:5 or lognormal:1:0.5",
-        "The latency of a message in milliseconds: 1, uniform:1:5 or lognormal:MEDIAN:SIGMA. [default: 1]",
+        "Message latency in milliseconds: a constant, uniform:MIN:MAX or lognormal:MEDIAN:SIGMA. [default: 1]",
         SimulateValues.Latency);
     private readonly Option<Distribution?> _bandwidth = SimulateValues.Parsed(
         "--bandwidth", "RATE", "1Gbit, uniform:10Mbit:1Gbit or lognormal:100Mbit:0.5",
-        "The bandwidth of each worker's link in each direction: 1Gbit, or uniform:10Mbit:1Gbit or lognormal:MEDIAN:SIGMA, "
-        + "drawn once per worker. [default: unlimited]",
+        "Bandwidth of each worker in each direction: a constant such as 1Gbit, uniform:MIN:MAX or lognormal:MEDIAN:SIGMA. "
+        + "Sampled once per worker. [default: unlimited]",
         SimulateValues.Bandwidth);
     private readonly Option<int> _perHost = Value(
         "--per-host", "N",
-        "The number of workers on each machine. They share its --bandwidth, and exchange on the machine without it.",
+        "Number of workers per machine. They share its --bandwidth; exchanges within a machine do not use it.",
         1).AtLeast(1).AtMost(SimulationPlan.MaxWorkers);
     private readonly Option<Stragglers?> _stragglers = SimulateValues.Parsed(
-        "--stragglers", "KxF", "1x10, for one worker that needs ten times as long",
-        "K workers need F times as long for a step, for example 1x10.",
+        "--stragglers", "KxF", "1x10 (one worker is ten times slower)",
+        "Make K workers F times slower, such as 1x10.",
         SimulateValues.Slow);
     private readonly Option<Churn?> _churn = SimulateValues.Parsed(
-        "--churn", "RATE:ROUNDS", "0.01 or 0.01:3, a chance and a number of rounds",
-        "The chance that a worker dies in a round, and the number of rounds until it returns with the model it had, for example 0.01:3.",
+        "--churn", "RATE:ROUNDS", "0.01 or 0.01:3 (probability:rounds)",
+        "Probability that a worker crashes in a round, and the number of rounds until it restarts with its last model, such as 0.01:3.",
         SimulateValues.Deaths);
     private readonly Option<NetworkPartition[]?> _partition = SimulateValues.ParsedList(
-        "--partition", "A-B@R-S", "1-256@10-20, workers and rounds",
-        "Workers A to B (from 1) and the others cannot reach each other from round R to round S, for example 1-256@10-20. "
-        + "Repeat the option for more partitions.",
+        "--partition", "A-B@R-S", "1-256@10-20 (workers@rounds)",
+        "Isolate workers A to B (numbered from 1) from the others during rounds R to S, such as 1-256@10-20. Can be repeated.",
         SimulateValues.Partition);
     private readonly Option<double?> _lr =
-        Value<double?>("--lr", "RATE", "The learning rate. [default: 0.1; logistic: 0.5]").AtLeast(0).AtMost(1e6);
+        Value<double?>("--lr", "RATE", "Learning rate. [default: 0.1; logistic: 0.5]").AtLeast(0).AtMost(1e6);
     private readonly Option<double> _noise = Value(
         "--noise", "SIGMA",
-        "quadratic: the standard deviation of the noise in a gradient's coordinates.",
+        "Standard deviation of the gradient noise (quadratic only).",
         1.0).AtLeast(0).AtMost(1e6);
     private readonly Option<double> _curvature =
-        Value("--curvature", "C", "quadratic: the curvature; 0 for noise only.", 1.0).AtLeast(0).AtMost(1e6);
-    private readonly Option<int> _batch = Value("--batch", "N", "logistic: the batch size.", 16).AtLeast(1).AtMost(100_000);
+        Value("--curvature", "C", "Curvature of the loss; 0 leaves only noise (quadratic only).", 1.0).AtLeast(0).AtMost(1e6);
+    private readonly Option<int> _batch = Value("--batch", "N", "Batch size (logistic only).", 16).AtLeast(1).AtMost(100_000);
     private readonly Option<string?> _data = Value<string?>(
         "--data", "FILE",
-        "logistic: a CSV file with a header, then one sample per line with its label last. [default: synthetic samples]");
-    private readonly Option<bool> _nonIid = Flag("--non-iid", "Give each worker different data: few labels, or its own optimum.");
+        "CSV file with a header and one sample per line, label last (logistic only). [default: synthetic data]");
+    private readonly Option<bool> _nonIid = Flag("--non-iid", "Use non-IID data: each worker gets only a few labels, or its own optimum.");
     private readonly Option<bool> _json = JsonOption();
-    private readonly Option<bool> _csv = Flag("--csv", "Report as CSV, one line per round.");
+    private readonly Option<bool> _csv = Flag("--csv", "Print the results as CSV, one row per round.");
     private readonly Option<string?> _plot =
-        Value<string?>("--plot", "FILE", "Draw the loss over time into a .png or .svg file; for consensus, the consensus distance.");
+        Value<string?>("--plot", "FILE", "Plot the loss (or, for consensus, the consensus distance) to a .png or .svg file.");
 
     public SimulateCommand()
         : base(
             "simulate",
-            "Simulates gossip methods with up to thousands of workers in one process, with the production code on virtual time.",
+            "Simulate gossip training with up to thousands of workers in one process.",
             "dpwa simulate",
-            "dpwa simulate --nodes 512 --rounds 20 --repeat 10 --failure-rate 0.01 --json",
-            "dpwa simulate --problem quadratic --nodes 8 --stragglers 1x10 --method dpwa,all-reduce",
-            "dpwa simulate --problem logistic --non-iid --nodes 32 --method dpwa,all-reduce --bandwidth 10Mbit --plot compared.svg")
+            "dpwa simulate --workers 512 --rounds 20 --repeat 10 --failure-rate 0.01 --json",
+            "dpwa simulate --problem quadratic --workers 8 --stragglers 1x10 --method dpwa,all-reduce",
+            "dpwa simulate --problem logistic --non-iid --workers 32 --method dpwa,all-reduce --bandwidth 10Mbit --plot compared.svg")
     {
         AddOptions(
-            _problem, _dim, _nodes, _method, _topology, _set, _rounds, _repeat, _seed, _failureRate, _loss, _latency, _bandwidth,
+            _problem, _dim, _workers, _method, _topology, _set, _rounds, _repeat, _seed, _failureRate, _loss, _latency, _bandwidth,
             _perHost, _stragglers, _churn, _partition, _lr, _noise, _curvature, _batch, _data, _nonIid,
             _json, _csv, _plot);
         Validators.Add(result =>
@@ -104,26 +103,26 @@ internal sealed class SimulateCommand : DpwaCommand
             if (!SimulationPlot.IsAvailable)
             {
                 result.AddError(
-                    "--plot needs the .NET tool Dpwa.Cli, because the command in the Python package has no graphics library. "
-                    + "Install the tool, or use --csv and draw the values yourself.");
+                    "--plot is not available in the Python package, which has no plotting library. "
+                    + "Install the .NET tool Dpwa.Cli, or use --csv and plot the values yourself.");
             }
             else if (Path.GetExtension(plot).ToLowerInvariant() is not (".png" or ".svg"))
                 result.AddError($"--plot: '{plot}' must end in .png or .svg.");
             else if (Path.GetDirectoryName(plot) is { Length: > 0 } folder && !Directory.Exists(folder))
-                result.AddError($"--plot: there is no folder {folder}.");
+                result.AddError($"--plot: the directory {folder} does not exist.");
         });
     }
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
         IReadOnlyList<PlannedSimulation> plans = SimulationPlan.Of(
-            arguments.GetValue(_nodes), arguments.GetList(_method), arguments.GetList(_topology), arguments.GetValue(_set) ?? [],
+            arguments.GetValue(_workers), arguments.GetList(_method), arguments.GetList(_topology), arguments.GetValue(_set) ?? [],
             Settings(arguments));
         bool isQuiet = arguments.GetValue(_json) || arguments.GetValue(_csv);
         IReadOnlyList<SimulationReport> reports;
         try
         {
-            reports = await Screen.ShowWorkAsync("simulating", isQuiet, show =>
+            reports = await Screen.ShowWorkAsync("Simulating", isQuiet, show =>
                 Task.Run(() => SimulationPlan.Run(plans, plan => show(plan.Name), ct), ct));
         }
         catch (SimulationDivergedException e)

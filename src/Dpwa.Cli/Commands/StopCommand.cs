@@ -11,11 +11,12 @@ internal sealed class StopCommand : DpwaCommand
     private readonly Option<string> _logs = Logs();
     private readonly Option<double?> _grace = Value<double?>(
         "--grace", "SECONDS",
-        "The number of seconds before the run is killed, fewer than in 'dpwa run'. [default: as in 'dpwa run']").AtLeast(0).AtMostADay();
+        "Time to wait before killing the workers; 0 kills them immediately. [default and maximum: the run's --grace]")
+        .AtLeast(0).AtMostADay();
     private readonly Option<bool> _json = JsonOption();
 
     public StopCommand()
-        : base("stop", "Stops a run and all processes that it has started.", "dpwa stop", "dpwa stop --logs dpwa-logs --grace 2")
+        : base("stop", "Stop a run and all of its processes.", "dpwa stop", "dpwa stop --logs dpwa-logs --grace 2")
     {
         AddOptions(_logs, _grace, _json);
     }
@@ -35,10 +36,10 @@ internal sealed class StopCommand : DpwaCommand
 
     private static string Describe(StopOutcome outcome, string logs, int? processId) => outcome switch
     {
-        StopOutcome.Stopped => $"Stopped the run (process {processId}). Its logs are in {logs}.",
-        StopOutcome.Forced => $"Killed the run (process {processId}). Its logs are in {logs}.",
-        StopOutcome.CleanedUp => $"The run (process {processId}) was killed earlier. Stopped the processes that it had left.",
-        _ when processId is null => $"No run uses {logs}, so there is nothing to stop. Was the run started with another --logs?",
-        _ => $"The run in {logs} (process {processId}) has already ended.",
+        StopOutcome.Stopped => $"Stopped the run (pid {processId}). Its logs are in {logs}.",
+        StopOutcome.Forced => $"Killed the run (pid {processId}). Its logs are in {logs}.",
+        StopOutcome.CleanedUp => $"The run (pid {processId}) had already been killed. Stopped its remaining processes.",
+        _ when processId is null => $"No run is using {logs}. If the run was started with --logs, pass the same directory here.",
+        _ => $"The run in {logs} (pid {processId}) has already ended.",
     };
 }

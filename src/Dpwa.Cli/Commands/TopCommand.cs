@@ -11,18 +11,18 @@ internal sealed class TopCommand : DpwaCommand
 {
     private readonly Option<string> _path = RunningConfig();
     private readonly Option<double> _interval =
-        Value("--interval", "SECONDS", "The number of seconds between two updates.", 1.0).AtLeast(0.1).AtMostADay();
-    private readonly Option<int> _rounds = Value<int>("--rounds", "N", "The number of updates before it exits; 0: never.").AtLeast(0);
+        Value("--interval", "SECONDS", "Time between updates.", 1.0).AtLeast(0.1).AtMostADay();
+    private readonly Option<int> _rounds = Value<int>("--rounds", "N", "Exit after N updates. [default: run until interrupted]").AtLeast(0);
     // With the default, a worker that stops answering delays one update at most.
     private readonly Option<double?> _timeout = Value<double?>(
         "--timeout", "SECONDS",
-        "The number of seconds that a worker has to answer. [default: as --interval, from 0.5 to 2]").AtLeast(0.001).AtMostADay();
-    private readonly Option<bool> _json = JsonOption("Report as JSON, one line per update.");
+        "Time to wait for each worker's response. [default: --interval, clamped to 0.5-2]").AtLeast(0.001).AtMostADay();
+    private readonly Option<bool> _json = JsonOption("Print one JSON object per update.");
 
     public TopCommand()
         : base(
             "top",
-            "Shows the workers live in the terminal. Press q to exit.",
+            "Monitor the workers live in the terminal (press q to quit).",
             "dpwa top",
             "dpwa top --config cluster.yaml --interval 0.5",
             "dpwa top --rounds 60 --json > minute.jsonl")

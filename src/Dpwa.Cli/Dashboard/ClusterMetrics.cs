@@ -13,7 +13,7 @@ internal static class ClusterMetrics
 {
     public const string ContentType = "text/plain; version=0.0.4; charset=utf-8";
 
-    private const string Node = "dpwa_node";
+    private const string WorkerLabel = "dpwa_worker";
 
     /// <summary>Writes the metrics; none before the first update.</summary>
     public static Task WriteAsync(ClusterView? view, Stream output, CancellationToken ct = default)
@@ -21,13 +21,15 @@ internal static class ClusterMetrics
         CollectorRegistry registry = Metrics.NewCustomRegistry();
         MetricFactory factory = Metrics.WithCustomRegistry(registry);
         if (view is null) return registry.CollectAndExportAsTextAsync(output, ct);
-        Gauge up = factory.CreateGauge("dpwa_up", "1 if the worker answers; otherwise, 0.", Node);
-        foreach (NodeView node in view.Workers) up.WithLabels(node.Node.Name).Set(node.State is WatchState.Running ? 1 : 0);
+        Gauge up = factory.CreateGauge("dpwa_up", "1 if the worker responds; otherwise, 0.", WorkerLabel);
+        foreach (WorkerView worker in view.Workers)
+            up.WithLabels(worker.Endpoint.Name).Set(worker.State is WatchState.Running ? 1 : 0);
         foreach (StatusMetric metric in StatusMetric.All.Where(metric => !metric.IsOfPeers)) Add(factory, metric, view);
 
-        Gauge score = factory.CreateGauge("dpwa_score", "The worker's lowest flow-control score among its peers, from 10 to 1000.", Node);
+        Gauge score = factory.CreateGauge(
+            "dpwa_score", "The lowest flow-control score that any peer gives the worker, from 10 to 1000.", WorkerLabel);
         ILookup<string, PeerStatus> opinions = ClusterView.OpinionsOf(view.Workers);
-        foreach (string name in view.Workers.Select(node => node.Node.Name).Where(opinions.Contains))
+        foreach (string name in view.Workers.Select(worker => worker.Endpoint.Name).Where(opinions.Contains))
             score.WithLabels(name).Set(opinions[name].Min(peer => peer.Score));
 
         const string apart = "The root mean square distance between the workers' parameters and their average, estimated from sketches.";
@@ -46,7 +48,7 @@ internal static class ClusterMetrics
 
     private static void Add(MetricFactory factory, StatusMetric metric, ClusterView view)
     {
-        string[] labels = metric.Attribute is { } attribute ? [Node, Label(attribute)] : [Node];
+        string[] labels = metric.Attribute is { } attribute ? [WorkerLabel, Label(attribute)] : [WorkerLabel];
         Action<string[], double> set;
         if (metric.Kind is StatusMetricKind.Counter)
         {
@@ -59,10 +61,10 @@ internal static class ClusterMetrics
             set = (values, value) => gauge.WithLabels(values).Set(value);
         }
 
-        foreach (NodeView node in view.Running)
+        foreach (WorkerView worker in view.Running)
         {
-            foreach (StatusReading reading in metric.Read(node.Status!, maxPeers: 0))
-                set(reading.Attribute is { } value ? [node.Node.Name, value] : [node.Node.Name], reading.Value);
+            foreach (StatusReading reading in metric.Read(worker.Status!, maxPeers: 0))
+                set(reading.Attribute is { } value ? [worker.Endpoint.Name, value] : [worker.Endpoint.Name], reading.Value);
         }
     }
 

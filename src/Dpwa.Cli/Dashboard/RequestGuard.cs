@@ -57,7 +57,7 @@ internal sealed class RequestGuard(DashboardOptions options)
         {
             return (
                 StatusCodes.Status421MisdirectedRequest,
-                $"Unknown host name '{host}'. Open the address that 'dpwa dashboard' printed, or start it with --name {host}.");
+                $"Unknown host name '{host}'. Open the URL that 'dpwa dashboard' printed, or start it with --name {host}.");
         }
 
         if (IsFromElsewhere(request)) return (StatusCodes.Status403Forbidden, "Requests from other sites are not allowed.");
@@ -66,7 +66,7 @@ internal sealed class RequestGuard(DashboardOptions options)
         if (_token is null || tokens.Any(IsRight)) return null;
         return (
             StatusCodes.Status401Unauthorized,
-            "A token is required. Open the address that 'dpwa dashboard' printed when it started; it ends with the token.");
+            "An access token is required. Open the URL that 'dpwa dashboard' printed at startup, which includes the token.");
     }
 
     /// <summary>

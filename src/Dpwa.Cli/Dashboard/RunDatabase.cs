@@ -52,8 +52,8 @@ internal static class RunDatabase
         if (!create && !File.Exists(path))
         {
             throw new LaunchException(
-                $"{path} does not exist, so there are no stored runs. 'dpwa dashboard' stores them while it is running. "
-                + "To read another file, use --data.");
+                $"There are no stored runs: {path} does not exist. Runs are recorded only while 'dpwa dashboard' is running. "
+                + "To read another file, pass --data.");
         }
 
         var connection = new SqliteConnection(new SqliteConnectionStringBuilder

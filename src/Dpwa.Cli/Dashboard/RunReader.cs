@@ -27,23 +27,23 @@ internal sealed class RunReader(string path)
         var times = new List<double>();
         Dictionary<string, List<float?>> cluster =
             RunStore.ClusterColumns.ToDictionary(column => column, _ => new List<float?>(), StringComparer.Ordinal);
-        var nodes = summary.Workers.ToDictionary(name => name, name => new NodeSeries(name, [], []), StringComparer.Ordinal);
+        var workers = summary.Workers.ToDictionary(name => name, name => new WorkerSeries(name, [], []), StringComparer.Ordinal);
         foreach ((long time, string worker, float?[] values) in
             connection.Rows($"{RunStore.MergedPoints} ORDER BY time, worker", Point, run, width))
         {
             if (worker.Length > 0)
             {
-                (nodes[worker].Loss[^1], nodes[worker].Clock[^1]) = (values[1], values[^1]);
+                (workers[worker].Loss[^1], workers[worker].Clock[^1]) = (values[1], values[^1]);
                 continue;
             }
 
             // The figures of the whole cluster come first, and begin a point.
             times.Add(time / 1000.0);
             foreach ((string column, float? value) in RunStore.ClusterColumns.Zip(values)) cluster[column].Add(value);
-            foreach (NodeSeries node in nodes.Values)
+            foreach (WorkerSeries series in workers.Values)
             {
-                node.Loss.Add(null);
-                node.Clock.Add(null);
+                series.Loss.Add(null);
+                series.Clock.Add(null);
             }
         }
 
@@ -53,7 +53,7 @@ internal sealed class RunReader(string path)
         List<ClusterEvent> events = connection.Rows(
             "SELECT at, worker, kind, text FROM event WHERE run = $0 ORDER BY id",
             row => new ClusterEvent(Time(row, 0), row.GetString(1), (ClusterEventKind)row.GetInt32(2), row.GetString(3)), run);
-        return new(summary, width / 1000.0, times, [.. nodes.Values], cluster, edges, events);
+        return new(summary, width / 1000.0, times, [.. workers.Values], cluster, edges, events);
     }
 
     internal static List<StoredRun> Runs(SqliteConnection connection) => connection.Rows(
@@ -88,12 +88,12 @@ internal sealed record RunHistory(
     StoredRun Run,
     double Width,
     IReadOnlyList<double> Times,
-    IReadOnlyList<NodeSeries> Workers,
+    IReadOnlyList<WorkerSeries> Workers,
     IReadOnlyDictionary<string, List<float?>> Cluster,
     IReadOnlyList<Edge> Edges,
     IReadOnlyList<ClusterEvent> Events);
 
-internal sealed record NodeSeries(string Name, List<float?> Loss, List<float?> Clock);
+internal sealed record WorkerSeries(string Name, List<float?> Loss, List<float?> Clock);
 
 /// <summary>The number of exchanges in which one worker received another's parameters, or failed to.</summary>
 internal sealed record Edge(string From, string To, long Averaged, long Failed);

@@ -18,7 +18,7 @@ internal sealed class RunRecorder
 
     private readonly RunStore _store;
     private readonly string _title;
-    private readonly Dictionary<string, int> _places;
+    private readonly Dictionary<string, int> _indexes;
     private readonly ClusterEvents _events = new();
     private readonly List<RunUpdate> _unwritten = [];
     private readonly Dictionary<string, ulong> _incarnations = [];
@@ -32,7 +32,7 @@ internal sealed class RunRecorder
     public RunRecorder(RunStore store, string title, IReadOnlyList<string> workers)
     {
         (_store, _title) = (store, title);
-        _places = workers.Select((name, place) => (name, place)).ToDictionary(StringComparer.Ordinal);
+        _indexes = workers.Select((name, index) => (name, index)).ToDictionary(StringComparer.Ordinal);
         if (store.Last() is var (run, incarnations)) (_run, _started, _incarnations) = (run.Id, run.Started, incarnations);
     }
 
@@ -48,19 +48,19 @@ internal sealed class RunRecorder
         // The first answer of a worker contains exchanges of the past. Include those of the last second.
         double watched = (view.At - (_watched ??= view.At)).TotalSeconds + 1;
         Exchange[] exchanges = (
-            from node in view.Running
-            from exchange in node.News
+            from worker in view.Running
+            from exchange in worker.News
             let isAveraged = exchange.Outcome is UpdateOutcome.Averaged
             // In other steps there was no exchange, or it has not ended yet.
             where isAveraged || exchange.Outcome.IsFailure()
-            let ago = (node.Status!.Now - exchange.At).TotalSeconds
+            let ago = (worker.Status!.Now - exchange.At).TotalSeconds
             where ago <= watched
-            select new Exchange(exchange.Peer ?? "", node.Node.Name, isAveraged, Math.Round(Math.Max(0, ago), 3))).ToArray();
+            select new Exchange(exchange.Peer ?? "", worker.Endpoint.Name, isAveraged, Math.Round(Math.Max(0, ago), 3))).ToArray();
         int averaged = exchanges.Count(exchange => exchange.Ok);
         var cluster = new ClusterPoint(
             view.Running.Count(), view.MeanLoss, view.ConsensusDistance, view.ClockSpread,
             view.StepsPerSecond, view.SamplesPerSecond, view.BytesInPerSecond, averaged, exchanges.Length - averaged);
-        Exchange[] known = exchanges.Where(exchange => _places.ContainsKey(exchange.From) && exchange.From != exchange.To).ToArray();
+        Exchange[] known = exchanges.Where(exchange => _indexes.ContainsKey(exchange.From) && exchange.From != exchange.To).ToArray();
         string? trouble = _hasRun ? Store(new(view, cluster, known, events)) : null;
         return new()
         {
@@ -81,14 +81,15 @@ internal sealed class RunRecorder
     private void ChooseRun(ClusterView view)
     {
         if (!view.Running.Any()) return;
-        if (!view.Running.Any(node => _incarnations.TryGetValue(node.Node.Name, out ulong known) && known == node.Status!.Incarnation))
+        if (!view.Running.Any(worker =>
+            _incarnations.TryGetValue(worker.Endpoint.Name, out ulong known) && known == worker.Status!.Incarnation))
         {
             (_run, _started) = (null, view.At);
             _incarnations.Clear();
             _unwritten.Clear();
         }
 
-        foreach (NodeView node in view.Running) _incarnations[node.Node.Name] = node.Status!.Incarnation;
+        foreach (WorkerView worker in view.Running) _incarnations[worker.Endpoint.Name] = worker.Status!.Incarnation;
         _hasRun = true;
     }
 
@@ -96,12 +97,12 @@ internal sealed class RunRecorder
     /// Corrects the state of a worker that does not answer: it may have died while no dashboard watched, or have
     /// answered only in an earlier run.
     /// </summary>
-    private NodeView InThisRun(NodeView node) => (node.State, _hasRun && _incarnations.ContainsKey(node.Node.Name)) switch
+    private WorkerView InThisRun(WorkerView worker) => (worker.State, _hasRun && _incarnations.ContainsKey(worker.Endpoint.Name)) switch
     {
-        (WatchState.Waiting, true) => node with { State = WatchState.NotAnswering },
-        (WatchState.NotAnswering, false) => node with { State = WatchState.Waiting, Status = null },
-        (WatchState.Left, false) => node with { Status = null },
-        _ => node,
+        (WatchState.Waiting, true) => worker with { State = WatchState.NotAnswering },
+        (WatchState.NotAnswering, false) => worker with { State = WatchState.Waiting, Status = null },
+        (WatchState.Left, false) => worker with { Status = null },
+        _ => worker,
     };
 
     /// <summary>
@@ -114,7 +115,7 @@ internal sealed class RunRecorder
         _unwritten.Add(update);
         try
         {
-            _run ??= _store.Begin(_title, _places.Keys, _started);
+            _run ??= _store.Begin(_title, _indexes.Keys, _started);
             _store.Write(_run.Value, _unwritten);
             _unwritten.Clear();
             return null;
@@ -126,31 +127,31 @@ internal sealed class RunRecorder
     }
 
     private JsonObject ForPage(Exchange exchange) =>
-        new() { ["from"] = _places[exchange.From], ["to"] = _places[exchange.To], ["ok"] = exchange.Ok, ["ago"] = exchange.Ago };
+        new() { ["from"] = _indexes[exchange.From], ["to"] = _indexes[exchange.To], ["ok"] = exchange.Ok, ["ago"] = exchange.Ago };
 
     private static JsonObject ForPage(RunProgress progress) =>
         new() { ["done"] = progress.Done, ["percent"] = progress.Percent, ["timeLeft"] = progress.TimeLeft };
 
-    private static JsonObject ForPage(NodeView node) => new()
+    private static JsonObject ForPage(WorkerView worker) => new()
     {
-        ["name"] = node.Node.Name,
-        ["state"] = Json.Word(node.State),
-        ["condition"] = node.Condition,
-        ["step"] = node.Status?.Round,
-        ["clock"] = node.Status?.Clock,
-        ["loss"] = node.Status?.Loss,
-        ["steps"] = node.StepsPerSecond,
-        ["samples"] = node.SamplesPerSecond,
-        ["bytes"] = node.BytesInPerSecond,
-        ["averaged"] = node.Status?.Averaged,
-        ["failed"] = node.Status?.Failed,
-        ["score"] = node.Score,
-        ["error"] = node.State switch
+        ["name"] = worker.Endpoint.Name,
+        ["state"] = Json.Word(worker.State),
+        ["condition"] = worker.Condition,
+        ["step"] = worker.Status?.Round,
+        ["clock"] = worker.Status?.Clock,
+        ["loss"] = worker.Status?.Loss,
+        ["steps"] = worker.StepsPerSecond,
+        ["samples"] = worker.SamplesPerSecond,
+        ["bytes"] = worker.BytesInPerSecond,
+        ["averaged"] = worker.Status?.Averaged,
+        ["failed"] = worker.Status?.Failed,
+        ["score"] = worker.Score,
+        ["error"] = worker.State switch
         {
-            WatchState.Running => node.LastFailure?.Reason ?? node.LastFailure?.Outcome.ToString(),
+            WatchState.Running => worker.LastFailure?.Reason ?? worker.LastFailure?.Outcome.ToString(),
             WatchState.Left => null,
-            WatchState.Waiting when node.IsAbsent => null,
-            _ => node.Failure?.Text,
+            WatchState.Waiting when worker.IsAbsent => null,
+            _ => worker.Failure?.Text,
         },
     };
 }

@@ -36,7 +36,7 @@ internal sealed class RunStore : IDisposable
     private RunStore(SqliteConnection connection, FileStream claimed) => (_connection, _lock) = (connection, claimed);
 
     /// <summary>Opens the file, or creates it and its folder.</summary>
-    /// <exception cref="LaunchException">The file cannot be written, is no file with runs, or is used by another dashboard.</exception>
+    /// <exception cref="LaunchException">The file cannot be written, is not a run database, or is used by another dashboard.</exception>
     public static RunStore Open(string path)
     {
         FileStream? claimed = null;
@@ -49,7 +49,7 @@ internal sealed class RunStore : IDisposable
         }
         catch (IOException e) when (claimed is null && File.Exists($"{path}.lock"))
         {
-            throw new LaunchException($"Another dashboard uses {path}. Open its page, or choose another file with --data.", e);
+            throw new LaunchException($"Another dashboard is using {path}. Open its page, or choose another file with --data.", e);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
@@ -106,7 +106,7 @@ internal sealed class RunStore : IDisposable
             {
                 _connection.Run(
                     "INSERT INTO event (run, at, worker, kind, text) VALUES ($0, $1, $2, $3, $4)",
-                    run, what.At.ToUnixTimeMilliseconds(), what.Node, (int)what.Kind, what.Text);
+                    run, what.At.ToUnixTimeMilliseconds(), what.Worker, (int)what.Kind, what.Text);
             }
 
             if (++_sinceMerge >= MaxPoints) Merge(run);
@@ -148,9 +148,9 @@ internal sealed class RunStore : IDisposable
         _connection.Run(
             $"INSERT OR REPLACE INTO point ({Columns}) VALUES ($0, $1, '', $2, $3, $4, $5, $6, $7, $8, $9, $10, NULL)",
             run, time, all.Running, all.Loss, all.Consensus, all.Spread, all.Steps, all.Samples, all.Bytes, all.Averaged, all.Failed);
-        foreach (NodeView node in update.View.Running)
+        foreach (WorkerView worker in update.View.Running)
         {
-            (string name, WorkerStatus status) = (node.Node.Name, node.Status!);
+            (string name, WorkerStatus status) = (worker.Endpoint.Name, worker.Status!);
             _connection.Run(
                 "INSERT OR REPLACE INTO point (run, time, worker, loss, clock) VALUES ($0, $1, $2, $3, $4)",
                 run, time, name, status.Loss, status.Clock);

@@ -16,13 +16,13 @@ internal sealed record HostAndPort(string Host, int? Port)
         {
             HostAndPort? address = TryParse(result.Tokens[0].Value);
             if (address is null)
-                result.AddError($"{name} must be a host that others can connect to, and optionally a port, such as 203.0.113.5:23700.");
+                result.AddError($"{name} must be a reachable host with an optional port, such as 203.0.113.5:23700.");
             return address;
         },
     };
 
     /// <summary>Returns a worker at this address. It keeps its port if this address has none.</summary>
-    public WorkerAddress Of(WorkerAddress node) => node with { Host = Host, Port = Port ?? node.Port };
+    public WorkerAddress Of(WorkerAddress worker) => worker with { Host = Host, Port = Port ?? worker.Port };
 
     internal static HostAndPort? TryParse(string text)
     {

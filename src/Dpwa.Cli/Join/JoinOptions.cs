@@ -9,11 +9,11 @@ using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Join;
 
-/// <summary>The request to begin a training that other machines can join, or to join one.</summary>
-/// <param name="Token">The token of the training to join; null to invite.</param>
+/// <summary>The request to start a run that other machines can join, or to join one.</summary>
+/// <param name="Token">The token of the run to join; null to invite.</param>
 /// <param name="Workers">The number of workers on all machines.</param>
 /// <param name="Local">The number of workers on this machine.</param>
-/// <param name="Names">The places to take over; empty for this machine's earlier ones, or free ones.</param>
+/// <param name="Names">The workers to replace; empty to use this machine's earlier ranks, or free ones.</param>
 /// <param name="Wait">How long to wait for the other machines.</param>
 internal sealed record JoinRequest(JoinToken? Token, int Workers, int? Local, IReadOnlyList<string> Names, TimeSpan Wait)
 {
@@ -27,7 +27,7 @@ internal sealed record JoinRequest(JoinToken? Token, int Workers, int? Local, IR
     public HostAndPort? Via { get; init; }
 }
 
-/// <summary>The options of <c>dpwa run</c> for a training whose machines join with a token.</summary>
+/// <summary>The options of <c>dpwa run</c> for a run whose machines join with a token.</summary>
 /// <param name="workers">The option for the number of workers.</param>
 /// <param name="names">The option for the workers to start.</param>
 internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
@@ -36,26 +36,26 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
     private const double UsualWait = 300;
 
     private readonly Option<bool> _invite =
-        Flag("--invite", "Begin a training of --workers workers, and print the line with which other machines join it.");
+        Flag("--invite", "Start a multi-machine run, and print a token that other machines use to join. Requires --workers.");
     private readonly Option<string?> _join = new("--join")
     {
-        Description = $"Join a training with its token, with a file that contains it, or without a value with {TokenVariable}.",
+        Description = $"Join a run. Takes a token or a file that contains it; without a value, reads {TokenVariable}.",
         HelpName = "TOKEN",
         Arity = ArgumentArity.ZeroOrOne,
     };
     private readonly Option<int?> _local =
-        Value<int?>("--local", "N", "With --invite or --join: the number of workers on this machine. [default: 1]").AtLeast(1);
+        Value<int?>("--local", "N", "Number of workers on this machine (with --invite or --join). [default: 1]").AtLeast(1);
     private readonly Option<HostAndPort?> _address = HostAndPort.Option(
-        "--address", "With --invite or --join: where others reach this machine. [default: the address of its network card]");
+        "--address", "Address at which other machines can reach this one (with --invite or --join). [default: detected]");
     private readonly Option<int?> _port = Value<int?>(
         "--port", "PORT",
-        "With --invite or --join: the port to listen on. "
-            + $"[default: that of --address, or {ConfigurationTemplate.DefaultFirstPort} with --invite]")
+        "Port to listen on (with --invite or --join). "
+            + $"[default: the port of --address, {ConfigurationTemplate.DefaultFirstPort} with --invite, or a free port]")
         .AtLeast(1).AtMost(IPEndPoint.MaxPort);
     private readonly Option<HostAndPort?> _via =
-        HostAndPort.Option("--via", "With --join: an address to use instead of that in the token, such as the end of a tunnel.");
+        HostAndPort.Option("--via", "Connect to this address instead of the one in the token, such as a tunnel (with --join).");
     private readonly Option<double?> _wait = Value<double?>(
-        "--wait", "SECONDS", $"With --invite or --join: how long to wait for the other machines before training. [default: {UsualWait}]")
+        "--wait", "SECONDS", $"Time to wait for all workers to join (with --invite or --join). [default: {UsualWait}]")
         .AtLeast(0).AtMostADay();
 
     public Option[] All => [_invite, _join, _local, _address, _port, _via, _wait];
@@ -67,11 +67,11 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         return (Has(_invite), Has(_join)) switch
         {
             (true, true) => "--invite and --join cannot be combined. To invite from a machine that has joined, run 'dpwa invite' there.",
-            (true, _) when !Has(workers) => "--invite needs --workers, the number of workers on all machines together.",
-            (true, _) when Has(_via) => "--via needs --join. To put another address into the token, use --address.",
-            (_, true) when Has(workers) => "--join takes the number of workers from the token. For several on this machine, use --local.",
+            (true, _) when !Has(workers) => "--invite requires --workers, the total number of workers on all machines.",
+            (true, _) when Has(_via) => "--via requires --join. To put another address into the token, use --address.",
+            (_, true) when Has(workers) => "--workers cannot be combined with --join. To start several workers here, use --local.",
             (_, true) when Has(names) && Has(_local) => "--names and --local cannot be combined.",
-            (false, false) when All.FirstOrDefault(Has) is { } option => $"{option.Name} needs --invite or --join.",
+            (false, false) when All.FirstOrDefault(Has) is { } option => $"{option.Name} requires --invite or --join.",
             _ => null,
         };
     }
@@ -91,9 +91,9 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         int count = token?.Workers ?? arguments.GetValue(workers)!.Value;
         (int? local, IReadOnlyList<string> chosen) = (arguments.GetValue(_local), [.. arguments.GetList(names).Distinct()]);
         if (count > WorkerNames.MaxWorkers) throw new LaunchException($"--invite supports at most {WorkerNames.MaxWorkers} workers.");
-        if (local > count) throw new LaunchException($"--local is {local}, but the whole training has only {count} workers.");
+        if (local > count) throw new LaunchException($"--local is {local}, but the whole run has only {count} workers.");
         if (chosen.FirstOrDefault(name => WorkerNames.IndexOf(name, count) is null) is { } unknown)
-            throw new LaunchException($"The workers of this training are named w1 to w{count}, not {Words.Quote(unknown)}.");
+            throw new LaunchException($"Unknown worker {Words.Quote(unknown)}. The workers of this run are named w1 to w{count}.");
         return new(token, count, local, chosen, TimeSpan.FromSeconds(arguments.GetValue(_wait) ?? UsualWait))
         {
             Address = arguments.GetValue(_address),
@@ -107,7 +107,7 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         if (argument is null)
         {
             return string.IsNullOrWhiteSpace(variable)
-                ? throw new LaunchException($"--join needs the token from the first machine, a file with it, or {TokenVariable}.")
+                ? throw new LaunchException($"--join requires a token. Pass it directly, in a file, or in {TokenVariable}.")
                 : JoinToken.Parse(variable);
         }
 
@@ -115,7 +115,7 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         OwnArguments.Hide(argument);
         return argument.TrimStart().StartsWith(JoinToken.Prefix, StringComparison.Ordinal)
             ? JoinToken.Parse(argument)
-            : throw new LaunchException($"The value of --join is neither a file nor a token, which begins with '{JoinToken.Prefix}'. "
-                + "Copy the line that the first machine has printed; 'dpwa invite' prints it again there.");
+            : throw new LaunchException($"The value of --join is neither a file nor a token (tokens start with '{JoinToken.Prefix}'). "
+                + "Run 'dpwa invite' on the first machine to print the token again.");
     }
 }

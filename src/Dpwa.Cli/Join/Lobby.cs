@@ -7,14 +7,14 @@ using Microsoft.Extensions.Logging;
 namespace Dpwa.Cli.Join;
 
 /// <summary>
-/// Stands in for a machine's workers until all machines are there: a worker without a model, which gives away places and spreads addresses.
-/// Otherwise, a short training would be over before the user has pasted the line, and nobody could join while a program loads its model.
+/// Stands in for a machine's workers until all machines have joined: a worker without a model that assigns ranks and shares addresses.
+/// Without it, a short run could end before the user has pasted the token, and nobody could join while a program loads its model.
 /// </summary>
 internal sealed class Lobby : IAsyncDisposable
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
 
-    /// <summary>The time in which the other machines hear that the last one has come.</summary>
+    /// <summary>The time that the other machines need to learn that the last one has joined.</summary>
     private static readonly TimeSpan TimeToSpread = TimeSpan.FromSeconds(1.5);
 
     private readonly LoggerFactory _silent = new();
@@ -23,7 +23,7 @@ internal sealed class Lobby : IAsyncDisposable
     private readonly AddressGossip _addresses;
     private readonly IReadOnlyList<WorkerAddress> _own;
 
-    /// <param name="options">The training.</param>
+    /// <param name="options">The run's options.</param>
     /// <param name="own">The workers of this machine. The first one's port is used.</param>
     /// <exception cref="DpwaBindException">That port is in use.</exception>
     public Lobby(DpwaOptions options, IReadOnlyList<WorkerAddress> own)
@@ -35,13 +35,13 @@ internal sealed class Lobby : IAsyncDisposable
         _addresses.Announce(own);
     }
 
-    /// <summary>Raised in <see cref="WaitAsync"/> for each worker that comes.</summary>
+    /// <summary>Raised in <see cref="WaitAsync"/> for each worker that joins.</summary>
     public event Action? Arrived;
 
     /// <summary>The workers, with the addresses that are known.</summary>
     public IReadOnlyList<WorkerAddress> Workers => _endpoint.Peers.Workers;
 
-    /// <summary>Waits until all workers have come or some train already, and reports each one that comes.</summary>
+    /// <summary>Waits until all workers have joined or training has started, and reports each worker that joins.</summary>
     /// <param name="longest">The time after which the training begins without the others.</param>
     /// <param name="inviter">The worker in the token, if this machine has joined with one. Then it must find some worker.</param>
     /// <param name="say">Receives the messages for the user.</param>
@@ -49,7 +49,7 @@ internal sealed class Lobby : IAsyncDisposable
     /// <exception cref="LaunchException">This machine has joined with a token, and no worker answers.</exception>
     public async Task WaitAsync(TimeSpan longest, WorkerAddress? inviter, Action<string> say, CancellationToken ct)
     {
-        HashSet<string> present = [.. _own.Select(node => node.Name)];
+        HashSet<string> present = [.. _own.Select(worker => worker.Name)];
         int workers = Workers.Count;
         bool hasSaidWait = false;
         while (present.Count < workers && !_addresses.HasMetTraining && !ct.IsCancellationRequested)
@@ -61,15 +61,15 @@ internal sealed class Lobby : IAsyncDisposable
                 throw Admission.Explain(failure, inviter);
             if (isOver)
             {
-                say($"Starting with {present.Count} of {workers} workers. The others can still join.");
+                say($"The run starts with {present.Count} of {workers} workers. The others can still join later.");
                 return;
             }
 
             if (!hasSaidWait && _endpoint.Now > TimeToSpread)
             {
                 if (inviter is not null && _addresses.FailureToMeet is not null)
-                    say($"Nobody answers at {inviter.Address} yet. If the training is over, press Ctrl-C.");
-                say($"Waiting for the other machines, for up to {longest.TotalSeconds:0} s. With --wait 0, the training begins at once.");
+                    say($"{inviter.Address} is not responding yet. If the run has already ended, press Ctrl-C.");
+                say($"Waiting up to {longest.TotalSeconds:0} s for the other workers to join. Pass --wait 0 to start immediately.");
                 hasSaidWait = true;
             }
 
@@ -77,7 +77,7 @@ internal sealed class Lobby : IAsyncDisposable
             foreach (string name in _addresses.Announced.Where(present.Add).Where(_ => !_addresses.HasMetTraining))
             {
                 Arrived?.Invoke();
-                say($"{name} is there: {present.Count} of {workers} workers.");
+                say($"{name} joined ({present.Count} of {workers} workers).");
             }
         }
 

@@ -28,7 +28,7 @@ namespace Dpwa.Cli.Output;
 [JsonSerializable(typeof(IReadOnlyList<StoredRun>), TypeInfoPropertyName = "Runs")]
 [JsonSerializable(typeof(JsonObject))]
 [JsonSerializable(typeof(List<StepMeasures>))]
-[JsonSerializable(typeof(PlaceRecord))]
+[JsonSerializable(typeof(SavedRunRecord))]
 [JsonSerializable(typeof(RunHistory))]
 [JsonSerializable(typeof(RunRecord))]
 [JsonSerializable(typeof(string[]))]

@@ -35,6 +35,13 @@ internal static class Screen
         return status.StartAsync(first, context => work(text => context.Status(Markup.Escape(text))));
     }
 
+    /// <summary>Prints a numbered list of what the user should do next.</summary>
+    public static void PrintNextSteps(params IEnumerable<string> steps)
+    {
+        Console.Out.WriteLine($"{Environment.NewLine}Next steps:");
+        foreach ((int i, string step) in steps.Index()) Console.Out.WriteLine($"  {i + 1}. {step}");
+    }
+
     public static void PrintErrors(params IEnumerable<string> errors)
     {
         foreach (string error in errors) Console.Error.WriteLine(Ansi.OnError.Colour(error, Ansi.Red));

@@ -14,39 +14,40 @@ internal sealed record ConfigurationTemplate(int Workers, string Host, int First
     /// <exception cref="LaunchException">A value is invalid.</exception>
     public string Render()
     {
-        if (Workers < 1) throw new LaunchException($"{Workers} workers are too few: at least 1.");
+        if (Workers < 1) throw new LaunchException($"The number of workers must be at least 1, not {Workers}.");
         long last = (long)FirstPort + Workers - 1;
         if (FirstPort < 1 || last > 65_535)
-            throw new LaunchException($"The ports {FirstPort} to {last} are not all between 1 and 65535: choose another first port.");
-        if (Uri.CheckHostName(Host) is UriHostNameType.Unknown) throw new LaunchException($"'{Host}' is not a host name or an address.");
+            throw new LaunchException($"Ports {FirstPort} to {last} are not all between 1 and 65535. Choose another --port.");
+        if (Uri.CheckHostName(Host) is UriHostNameType.Unknown)
+            throw new LaunchException($"'{Host}' is not a valid host name or IP address.");
 
         // IPv6 addresses contain colons, so they need quotes in YAML.
         string host = Uri.CheckHostName(Host) is UriHostNameType.IPv6 ? $"\"{Host}\"" : Host;
         int width = $"w{Workers},".Length;
-        IEnumerable<string> nodes = Enumerable.Range(0, Workers)
+        IEnumerable<string> workers = Enumerable.Range(0, Workers)
             .Select(i => $"  - {{ name: {$"w{i + 1},".PadRight(width)} host: {host}, port: {FirstPort + i} }}\n");
 
         return $$"""
-            # Dpwa: every worker trains its own model and averages it with a random peer in the background.
-            # All workers read the same file; each one is told its name.
-            # 'dpwa check' tells whether the file is valid, 'dpwa run -- COMMAND' starts the workers on this machine.
+            # Dpwa configuration. All workers read the same file.
+            # Validate it with 'dpwa check', and start the workers with 'dpwa run -- COMMAND'.
 
-            # host and port: where peers reach the worker. For several machines, give each worker the name or the address of its machine,
-            # copy the file to all of them and start 'dpwa run' on each: it starts the workers whose host is that machine.
-            # If a machine does not have that address itself (behind NAT, in a container), add listen: 0.0.0.0 to its workers.
+            # The workers, in rank order, and the addresses at which their peers reach them.
+            # For several machines, set each worker's host, copy this file to every machine, and start
+            # 'dpwa run' on each one. It launches the workers whose host is that machine.
+            # If a machine is behind NAT or in a container, add 'listen: 0.0.0.0' to its workers.
             workers:
-            {{string.Concat(nodes)}}
-            # Without encryption, anyone who can reach a worker's port can read the model and join the cluster. Where others can reach
-            # the ports, let all workers share a secret ('dpwa cert --cluster-key cluster.key' makes one), or give them certificates (tls).
+            {{string.Concat(workers)}}
+            # Without encryption, anyone who can reach a worker's port can read the model and join the run.
+            # On a shared network, create a key with 'dpwa cert --cluster-key cluster.key' and uncomment:
             # cluster_key: {file: cluster.key}
 
-            # Gossip averaging: no worker waits for another one, and slow or stopped workers hold nobody back.
-            # docs/methods.md has the other methods, and says what each is good for.
+            # The gossip method. With ad-psgd, workers average with a random peer in the background, so a
+            # slow or failed worker does not block the others. See docs/methods.md for the alternatives.
             method: ad-psgd
 
             {{Default("codec")}}
             {{Default("timeout_ms")}}
-            # All other keys have good defaults: see docs/configuration.md.
+            # See docs/configuration.md for all other keys.
 
             """.ReplaceLineEndings("\n");
     }
@@ -57,7 +58,7 @@ internal sealed record ConfigurationTemplate(int Workers, string Host, int First
     {
         string text = Render();
         if (!overwrite && File.Exists(path))
-            throw new LaunchException($"{path} already exists. Choose another name, or overwrite it with --force.");
+            throw new LaunchException($"{path} already exists. Choose another name, or pass --force to overwrite it.");
         TextFile.Write(path, text);
     }
 

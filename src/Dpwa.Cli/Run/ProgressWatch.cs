@@ -14,9 +14,9 @@ internal static class ProgressWatch
         try
         {
             DpwaOptions options = await RunningCluster.LoadAsync(plan.Config, ct, mayBeEmpty: true);
-            WorkerAddress[] own = [.. options.Workers.Where(node => plan.Workers.Any(worker => worker.Name == node.Name))];
+            WorkerAddress[] own = [.. options.Workers.Where(worker => plan.Workers.Any(started => started.Name == worker.Name))];
             var me = Operator.Of(options, Interval);
-            using var watch = new ClusterWatch(own, node => me.Query(node, options), Interval, TimeProvider.System)
+            using var watch = new ClusterWatch(own, worker => me.Query(worker, options), Interval, TimeProvider.System)
             {
                 WithSketches = false,
             };

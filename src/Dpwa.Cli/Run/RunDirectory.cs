@@ -65,21 +65,21 @@ internal sealed class RunDirectory : IDisposable
         if (other is { IsElsewhere: true })
         {
             RunDirectory own = Claim(OwnPart(path), grace);
-            own.Note ??= $"A run on {other.Machine} logs to {path}; this one logs to {own.Location}.";
+            own.Note ??= $"A run on {other.Machine} is using {path}, so this one logs to {own.Location}.";
             return own;
         }
 
         if (names.Count > 0 && ConfigInUse(path) is { } config)
         {
             RunDirectory own = Claim(Path.Combine(path, JoinedPrefix + FileName(string.Join('-', names))), grace);
-            own.Note ??= $"Joining the run that logs to {path}; the logs of this one are in {own.Location}.";
+            own.Note ??= $"These workers join the run in {path}, and log to {own.Location}.";
             own.JoinedConfig = config;
             return own;
         }
 
-        string process = other is null ? "" : $" (process {other.Supervisor.Id})";
-        throw new LaunchException($"Another run{process} is using {path}: stop it with 'dpwa stop{StopOption(path)}', "
-            + "or give this one another directory with --logs.");
+        string process = other is null ? "" : $" (pid {other.Supervisor.Id})";
+        throw new LaunchException($"Another run{process} is using {path}. Stop it with 'dpwa stop{StopOption(path)}', "
+            + "or choose another directory with --logs.");
     }
 
     /// <summary>
@@ -97,10 +97,10 @@ internal sealed class RunDirectory : IDisposable
     /// </summary>
     public static string Find(string path)
     {
-        string[] places = [OwnPart(OfTask(path)), OfTask(path), OwnPart(path), path];
-        // A run whose supervisor was killed may have left a record in one of the other places.
-        return places.FirstOrDefault(place => RunRecord.Read(place) is { IsElsewhere: false, IsOver: false })
-            ?? places.FirstOrDefault(place => RunRecord.Read(place) is not null) ?? path;
+        string[] candidates = [OwnPart(OfTask(path)), OfTask(path), OwnPart(path), path];
+        // A run whose supervisor was killed may have left a record in one of the other directories.
+        return candidates.FirstOrDefault(folder => RunRecord.Read(folder) is { IsElsewhere: false, IsOver: false })
+            ?? candidates.FirstOrDefault(folder => RunRecord.Read(folder) is not null) ?? path;
     }
 
     /// <summary>Returns the directories of the runs that have joined the one in <paramref name="path"/>.</summary>
@@ -235,8 +235,8 @@ internal sealed class RunDirectory : IDisposable
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException && !RunState.IsLocked(e))
         {
-            Note ??= $"Cannot write to {Location}: {LogFile.Reason(e)}. The workers train without logs until that works. "
-                + "Use --logs for another directory.";
+            Note ??= $"Cannot write to {Location}: {LogFile.Reason(e)}. Training continues without log files until it is writable. "
+                + "Choose another directory with --logs.";
         }
     }
 

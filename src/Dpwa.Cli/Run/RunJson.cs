@@ -27,8 +27,8 @@ internal static class RunJson
             ["workers"] = Json.Array(plan.Workers.Select(worker => worker.Name)),
             ["notes"] = Json.Array(plan.Notes),
         }),
-        RunInvites { Line: var line } => (Information, "invites", new() { ["token"] = line.Token.Encode(), ["line"] = line.Text }),
-        RunWaits waits => (Information, "waits", new() { ["text"] = waits.Text }),
+        RunInvites invites => (Information, "invitation", invites.Invitation.ToJson()),
+        RunWaits waits => (Information, "waiting", new() { ["text"] = waits.Text }),
         RunDetached { Directory: var directory } =>
             (Information, "background", new() { ["supervisor"] = directory.Record.Supervisor.Id, ["log"] = directory.SupervisorLog }),
         WorkerStarted started => (Information, "started", new()
@@ -39,13 +39,13 @@ internal static class RunJson
             ["restarts"] = started.Restarts,
         }),
         WorkerOutput output => (output.IsError ? Warning : Information, "output", Describe(output)),
-        OutputMissing missing => (Warning, "outputMissing", new() { ["lines"] = missing.Lines, ["why"] = missing.Why }),
+        OutputMissing missing => (Warning, "outputMissing", new() { ["lines"] = missing.Lines, ["reason"] = missing.Why }),
         LogIncomplete log => (Warning, "logIncomplete", new()
         {
             ["worker"] = log.Worker,
             ["logFile"] = log.LogFile,
             ["lines"] = log.Lines,
-            ["why"] = log.Why,
+            ["reason"] = log.Why,
         }),
         WorkerExited exited => (exited.Outcome is WorkerOutcome.Failed or WorkerOutcome.Killed ? Error : Information, "exited", new()
         {

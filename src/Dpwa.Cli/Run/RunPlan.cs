@@ -11,11 +11,19 @@ using Dpwa.Security;
 namespace Dpwa.Cli.Run;
 
 /// <summary>The options of <c>dpwa run</c> that say what to start.</summary>
-/// <param name="Place">This process's place among the tasks of a scheduler, in which one worker is started; null to start
-/// the workers of this machine.</param>
+/// <param name="Launched">The worker that a scheduler has assigned to this process; null to start the workers of this machine.</param>
 internal sealed record RunRequest(
-    IReadOnlyList<string> Command, string? Config, WorkerInfo? Place, int? Workers, IReadOnlyList<string> Names, bool Pin, bool JsonLogs)
+    IReadOnlyList<string> Command,
+    string? Config,
+    WorkerInfo? Launched,
+    int? Workers,
+    IReadOnlyList<string> Names,
+    bool Pin,
+    bool JsonLogs)
 {
+    /// <summary>The GPUs that the workers may use. They are listed only once, because that may have to start <c>nvidia-smi</c>.</summary>
+    public required GpuList Gpus { get; init; }
+
     /// <summary>The number of GPUs that each worker needs for itself; null for one, which workers may share.</summary>
     public int? GpusPerWorker { get; init; }
 
@@ -36,9 +44,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     /// <summary>Returns the full path of a program.</summary>
     /// <exception cref="LaunchException">There is no such program.</exception>
     public static string FindProgram(string program) => Programs.Find(program) ?? throw new LaunchException(File.Exists(program)
-        ? $"'{program}' is not a program that can be started: make it one with 'chmod +x', "
-            + $"or start it with its interpreter, such as 'bash {program}'."
-        : $"Cannot find the program '{program}': is it installed and on the PATH?");
+        ? $"'{program}' is not executable. Run 'chmod +x {program}', or start it with its interpreter, such as 'python' or 'bash'."
+        : $"Cannot find the program '{program}'. Check that it is installed and on the PATH.");
 
     /// <summary>
     /// Reads the configuration and finds the workers of this machine. Also checks that each worker can listen on its
@@ -50,7 +57,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     {
         request = request with { Command = [FindProgram(request.Command[0]), .. request.Command.Skip(1)] };
         List<string> notes = directory.Note is null ? [] : [directory.Note];
-        if (request.Place is { } place) return InPlace(request, place, directory, notes);
+        if (request.Launched is { } launched) return UnderScheduler(request, launched, directory, notes);
 
         string file = FindConfig(request, directory, notes);
         string config = Path.GetFullPath(file);
@@ -61,30 +68,30 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         // If some workers failed at once, the others would train alone, on a part of the data.
         IReadOnlyList<string> problems = new PortCheck(new SocketHost(options, identity: null), options).FindProblems(chosen);
         if (problems.Count > 0) throw new LaunchException(string.Join(Environment.NewLine, problems));
-        foreach (WorkerAddress node in chosen) WorkerIdentity.Load(options, node.Name)?.Certificate.TargetCertificate.Dispose();
+        foreach (WorkerAddress worker in chosen) WorkerIdentity.Load(options, worker.Name)?.Certificate.TargetCertificate.Dispose();
 
         // Workers that join others get the share that they would have had among them.
         WorkerAddress[] beside = directory.JoinedConfig is null
             ? chosen
-            : [.. options.Workers.Where(node => chosen.Any(own => own.Host == node.Host))];
+            : [.. options.Workers.Where(worker => chosen.Any(own => own.Host == worker.Host))];
         IReadOnlyList<CpuSet> cpus = Affinity.Own().ShareOut(beside.Length);
-        var gpus = GpuList.Own();
+        GpuList gpus = request.Gpus;
         gpus.Check(beside.Length, request.GpusPerWorker, request.Command);
         if (gpus.Describe(beside.Length, request.GpusPerWorker) is { } shared) notes.Add(shared);
-        string[] names = [.. WorkerNames.AllWorkers(options).Select(node => node.Name)];
+        string[] names = [.. WorkerNames.AllWorkers(options).Select(worker => worker.Name)];
         IReadOnlyList<string> logs = directory.WorkerLogs(names);
-        return new(config, [.. chosen.Select(Place)], notes);
+        return new(config, [.. chosen.Select(Spec)], notes);
 
-        WorkerSpec Place(WorkerAddress node)
+        WorkerSpec Spec(WorkerAddress worker)
         {
-            int share = beside.IndexOf(node);
-            int index = names.IndexOf(node.Name);
+            int share = beside.IndexOf(worker);
+            int rank = names.IndexOf(worker.Name);
             // More threads than CPUs slow down every tensor operation.
             int threads = Affinity.Threads(cpus[share], beside.Length);
-            return Worker(request, config, node.Name, index, names.Length, threads, gpus.For(share, request.GpusPerWorker)) with
+            return Worker(request, config, worker.Name, rank, names.Length, threads, gpus.For(share, request.GpusPerWorker)) with
             {
                 Cpus = request.Pin && Affinity.IsSupported ? cpus[share] : null,
-                LogFile = logs[index],
+                LogFile = logs[rank],
             };
         }
     }
@@ -93,9 +100,9 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     /// Plans a single worker for a process that a scheduler has started. The scheduler's CPUs and limits stay in
     /// effect.
     /// </summary>
-    private static RunPlan InPlace(RunRequest request, WorkerInfo place, RunDirectory directory, List<string> notes)
+    private static RunPlan UnderScheduler(RunRequest request, WorkerInfo launched, RunDirectory directory, List<string> notes)
     {
-        DpwaOptions options = place.Options;
+        DpwaOptions options = launched.Options;
         // A worker that trains alone listens on any port, but 'dpwa status' has to know it.
         if (options is { Discovery: null, Workers: [{ Port: 0 } only] })
             options = options with { Workers = [only with { Port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random()) }] };
@@ -111,42 +118,43 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         }
 
         directory.UseConfig(config);
-        notes.Add($"{place.Description}. Watch the run with 'dpwa top'.");
-        string? gpu = GpusInPlace(request, place, notes);
-        int? threads = Affinity.ThreadsInPlace(Math.Max(1, place.LocalCount)) ?? (request.Ranks > 1 ? Environment.ProcessorCount : null);
-        WorkerSpec worker = Worker(request, config, place.Name, place.Shard.Rank, place.Shard.WorldSize, threads, gpu);
-        return new(config, [worker with { LogFile = directory.WorkerLogs([place.Name])[0] }], notes);
+        notes.Add($"{launched.Description}. Monitor the run with 'dpwa top'.");
+        string? gpu = GpusUnderScheduler(request, launched, notes);
+        int? threads = Affinity.ThreadsUnderScheduler(Math.Max(1, launched.LocalCount))
+            ?? (request.Ranks > 1 ? Environment.ProcessorCount : null);
+        WorkerSpec worker = Worker(request, config, launched.Name, launched.Shard.Rank, launched.Shard.WorldSize, threads, gpu);
+        return new(config, [worker with { LogFile = directory.WorkerLogs([launched.Name])[0] }], notes);
     }
 
     /// <summary>Returns the GPUs of a scheduler's task; null if there is nothing to choose from.</summary>
-    private static string? GpusInPlace(RunRequest request, WorkerInfo place, List<string> notes)
+    private static string? GpusUnderScheduler(RunRequest request, WorkerInfo launched, List<string> notes)
     {
-        var gpus = GpuList.Own();
+        GpuList gpus = request.Gpus;
         (int count, int? perWorker) = (gpus.Devices.Count, request.GpusPerWorker);
 
         // A scheduler shows a task either its own GPUs, or those of all tasks on the machine.
         bool areOwn = count == perWorker && Environment.GetEnvironmentVariable(GpuList.Variable) is not null;
-        gpus.Check(areOwn ? 1 : Math.Max(place.LocalCount, place.LocalRank + 1), perWorker, request.Command);
+        gpus.Check(areOwn ? 1 : Math.Max(launched.LocalCount, launched.LocalRank + 1), perWorker, request.Command);
         if (count == 0 && gpus.Describe(workers: 1, perWorker) is { } none) notes.Add(none);
         if (count <= 1) return null;
-        string? own = gpus.For(place.LocalRank, perWorker);
+        string? own = gpus.For(launched.LocalRank, perWorker);
         notes.Add($"This worker uses {(perWorker > 1 ? "GPUs" : "GPU")} {own} of {count}.");
         return own;
     }
 
-    /// <summary>Returns a worker that finds its place in its arguments and its environment.</summary>
-    private static WorkerSpec Worker(RunRequest request, string config, string name, int index, int count, int? threads, string? gpu)
+    /// <summary>Returns a worker with its name, rank and configuration in its arguments and environment.</summary>
+    private static WorkerSpec Worker(RunRequest request, string config, string name, int rank, int worldSize, int? threads, string? gpu)
     {
         var environment = new Dictionary<string, string?>(StringComparer.Ordinal)
         {
             [WorkerInfo.NameVariable] = name,
             [WorkerInfo.FileVariable] = config,
-            ["DPWA_RANK"] = $"{index}",
-            ["DPWA_WORLD_SIZE"] = $"{count}",
+            ["DPWA_RANK"] = $"{rank}",
+            ["DPWA_WORLD_SIZE"] = $"{worldSize}",
         };
         if (request.JsonLogs) environment["DPWA_LOG_FORMAT"] = "json";
         if (gpu is not null) environment[GpuList.Variable] = gpu;
-        // The worker inherits the variables of a torchrun that has started this process, but is no rank of an island.
+        // The worker inherits the variables of a torchrun that has started this process, but is not a rank of an island.
         if (Environment.GetEnvironmentVariable(Torchrun.RunVariable) is not null) environment["DPWA_ISLAND"] = "0";
         // libtorch, OpenMP and MKL all read this variable. The user's own value applies.
         const string threadsVariable = "OMP_NUM_THREADS";
@@ -157,7 +165,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         string Fill(string argument) => argument
             .Replace("{name}", name, StringComparison.Ordinal)
             .Replace("{config}", config, StringComparison.Ordinal)
-            .Replace("{index}", $"{index}", StringComparison.Ordinal);
+            .Replace("{rank}", $"{rank}", StringComparison.Ordinal);
     }
 
     private static string FindConfig(RunRequest request, RunDirectory directory, List<string> notes)
@@ -166,16 +174,15 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         if (File.Exists(DefaultConfig)) return DefaultConfig;
         if (request.Workers is not { } count)
         {
-            throw new LaunchException($"There is no {DefaultConfig} here: write one with 'dpwa init', name one with --config, "
-                + "or say how many workers to run here with --workers.");
+            throw new LaunchException($"There is no {DefaultConfig} in this directory. Pass --workers N to run N local workers, "
+                + "create a configuration with 'dpwa init', or pass one with --config.");
         }
 
         int first = FreePorts.FindRange(IPAddress.Loopback, count, new Random());
         string path = directory.TemporaryConfig;
         new ConfigurationTemplate(count, ConfigurationTemplate.DefaultHost, first).Write(path, overwrite: true);
         string workers = Screen.Plural(count, "worker");
-        notes.Add($"There is no {DefaultConfig} here: made {directory.ConfigCopy} with {workers} on free ports of this machine, "
-            + $"from {first} on.");
+        notes.Add($"There is no {DefaultConfig}, so this run uses a generated configuration with {workers}: {directory.ConfigCopy}");
         return path;
     }
 
@@ -190,29 +197,29 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
 
         if (options.Workers.Count == 0)
         {
-            throw new LaunchException($"{config} has 'discovery' but no list of workers to start. Start each worker yourself, with its "
-                + "position in DPWA_RANK and the number of workers in DPWA_WORLD_SIZE, or use Slurm, mpirun or Kubernetes.");
+            throw new LaunchException($"{config} uses 'discovery' and has no list of workers to start. Launch the workers with Slurm, "
+                + "mpirun or Kubernetes, or start each one yourself with DPWA_RANK and DPWA_WORLD_SIZE set.");
         }
 
-        var machine = new OwnNodes(new SystemHostLookup(), TimeProvider.System, Console.Error.WriteLine);
+        var machine = new LocalWorkers(new SystemHostLookup(), TimeProvider.System, Console.Error.WriteLine);
         (IReadOnlyList<WorkerAddress> local, IReadOnlyList<WorkerAddress> others, IReadOnlyList<WorkerAddress> unknown) =
             await machine.FindAsync(options.Workers, ct);
-        string unknownHosts = OwnNodes.Some([.. unknown.Select(node => $"{node.Host} of {node.Name}")]);
+        string unknownHosts = LocalWorkers.Some([.. unknown.Select(worker => $"{worker.Name} on {worker.Host}")]);
         if (local.Count == 0)
         {
-            string why = unknown.Count == 0 ? "" : $" (unknown: {unknownHosts})";
-            throw new LaunchException($"{config}: no worker's host is this machine{why}; name the workers to start here with --names.");
+            string why = unknown.Count == 0 ? "" : $" (unknown hosts: {unknownHosts})";
+            throw new LaunchException($"{config} has no worker on this machine{why}. Select the workers to start with --names.");
         }
 
         int all = options.Workers.Count;
-        string otherNames = OwnNodes.Some([.. others.Select(node => node.Name)]);
+        string otherNames = LocalWorkers.Some([.. others.Select(worker => worker.Name)]);
         if (others.Count > 0)
-            notes.Add($"{others.Count} of {all} workers belong to other machines, and are not started here: {otherNames}.");
+            notes.Add($"{others.Count} of {all} workers belong to other machines and are not started here: {otherNames}.");
         if (unknown.Count > 0)
             notes.Add($"{unknown.Count} of {all} workers are not started because their hosts are unknown: {unknownHosts}.");
         int count = request.Workers ?? local.Count;
         if (count <= local.Count) return [.. local.Take(count)];
-        throw new LaunchException($"{config} has {Screen.Plural(local.Count, "worker")} on this machine, but --workers asks for {count}: "
-            + "add some to 'workers', or leave --workers out.");
+        throw new LaunchException($"{config} has {Screen.Plural(local.Count, "worker")} on this machine, but --workers is {count}. "
+            + "Add workers to the file, or omit --workers.");
     }
 }

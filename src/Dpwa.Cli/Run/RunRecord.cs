@@ -23,7 +23,7 @@ internal sealed record RunRecord(string RunId, ProcessIdentity Supervisor, doubl
     public string? Logs { get; init; }
 
     /// <summary>
-    /// Gets the path of the configuration, relative to the log directory, because machines may see both in different places; null
+    /// Gets the path of the configuration, relative to the log directory, because machines may mount both at different paths; null
     /// while the run is starting.
     /// </summary>
     public string? Config { get; init; }
@@ -34,10 +34,10 @@ internal sealed record RunRecord(string RunId, ProcessIdentity Supervisor, doubl
     /// <summary>Gets the full path of the generated configuration of which <see cref="Config"/> is a copy; otherwise, null.</summary>
     public string? GeneratedConfig { get; init; }
 
-    /// <summary>Gets the command for the line of <c>dpwa invite</c>; null unless machines join this run with a token.</summary>
+    /// <summary>Gets the training command for <c>dpwa invite</c>; null unless machines join this run with a token.</summary>
     public IReadOnlyList<string>? Command { get; init; }
 
-    /// <summary>Gets the value of <c>--gpus-per-worker</c> for that line; null if it was not given.</summary>
+    /// <summary>Gets the value of <c>--gpus-per-worker</c> for <c>dpwa invite</c>; null if it was not given.</summary>
     public int? GpusPerWorker { get; init; }
 
     /// <summary>Gets whether the run is on another machine. Then only that machine knows whether it still runs.</summary>
@@ -52,7 +52,7 @@ internal sealed record RunRecord(string RunId, ProcessIdentity Supervisor, doubl
     [JsonIgnore]
     public bool IsStopping => File.Exists(StoppingFile);
 
-    /// <summary>Gets the path of the file that exists while the run is stopping; null if it has no place for one.</summary>
+    /// <summary>Gets the path of the file that exists while the run is stopping; null if the run has no state folder.</summary>
     [JsonIgnore]
     public string? StoppingFile => State is null ? null : Path.Combine(State, $"stopping-{RunId}");
 

@@ -39,8 +39,8 @@ internal static class RunStopper
         StopOutcome outcome = StopOutcome.Stopped;
         if (!run.IsOver && grace > most)
         {
-            throw new LaunchException($"The workers of this run are killed {most.TotalSeconds:0.#} seconds after they were asked to stop. "
-                + "'dpwa stop --grace' can only shorten that: use 'dpwa run --grace' for more.");
+            throw new LaunchException($"--grace cannot exceed the run's grace period of {most.TotalSeconds:0.#} s. "
+                + "For a longer one, pass --grace to 'dpwa run'.");
         }
 
         if (grace != TimeSpan.Zero && (!run.IsOver || processes.CountAlive() > 0))
@@ -78,7 +78,7 @@ internal static class RunStopper
         }
         else if (Libc.Kill(run.Supervisor.Id, signal is PosixSignal.SIGQUIT ? Libc.SigQuit : Libc.SigTerm) != 0 && run.Supervisor.IsAlive)
         {
-            throw new LaunchException($"Cannot stop the run (process {run.Supervisor.Id}): it belongs to another user.");
+            throw new LaunchException($"Cannot stop the run (pid {run.Supervisor.Id}): it belongs to another user.");
         }
 
         return await ProcessTree.WaitAsync(() => !run.Supervisor.IsAlive, limit);

@@ -19,9 +19,9 @@ internal sealed class RunText
 
     private readonly Ansi _out = Ansi.OnOutput;
     private readonly Ansi _error = Ansi.OnError;
-    private readonly Dictionary<string, int> _places = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, int> _indexes = new(StringComparer.Ordinal);
     private readonly char _bar = !Console.IsOutputRedirected && Console.OutputEncoding.CodePage == Utf8 ? '│' : '|';
-    private readonly SortedDictionary<(int Place, bool IsError), string[]> _bars = [];
+    private readonly SortedDictionary<(int Index, bool IsError), string[]> _bars = [];
     private readonly Dictionary<string, DateTimeOffset> _barShownAt = new(StringComparer.Ordinal);
     private readonly Footer? _footer = Footer.OnTerminal();
     private RunProgress? _progress;
@@ -36,7 +36,7 @@ internal sealed class RunText
                 ShowSometimes(bars);
                 break;
             case WorkerBars bars:
-                _bars[(_places.GetValueOrDefault(bars.Worker), bars.IsError)] = [.. bars.Bars.Select(bar => Line(bars.Worker, bar))];
+                _bars[(_indexes.GetValueOrDefault(bars.Worker), bars.IsError)] = [.. bars.Bars.Select(bar => Line(bars.Worker, bar))];
                 break;
             case RunProgressed progressed:
                 _progress = progressed.Progress;
@@ -56,18 +56,18 @@ internal sealed class RunText
         switch (what)
         {
             case RunPlanned { Plan: var plan }:
-                foreach (WorkerSpec worker in plan.Workers) _places[worker.Name] = _places.Count;
+                foreach (WorkerSpec worker in plan.Workers) _indexes[worker.Name] = _indexes.Count;
                 _width = Math.Max(Us.Length, plan.Workers.Max(worker => worker.Name.Length));
                 foreach (string note in plan.Notes) Say(note);
                 break;
             case RunDetached { Directory: var directory }:
                 int supervisor = directory.Record.Supervisor.Id;
-                Say($"{Screen.Plural(_places.Count, "worker")} will run in the background, supervised by process {supervisor}.");
-                Say($"To follow: {(OperatingSystem.IsWindows() ? "Get-Content -Wait" : "tail -f")} {directory.SupervisorLog}");
-                Say($"To stop:   dpwa stop{RunDirectory.StopOption(directory.Location)}");
+                Say($"The run continues in the background with {Screen.Plural(_indexes.Count, "worker")} (supervisor pid {supervisor}).");
+                Say($"Follow its output:  {(OperatingSystem.IsWindows() ? "Get-Content -Wait" : "tail -f")} {directory.SupervisorLog}");
+                Say($"Stop it:            dpwa stop{RunDirectory.StopOption(directory.Location)}");
                 break;
-            case RunInvites { Line: var line }:
-                line.Print();
+            case RunInvites invites:
+                invites.Invitation.Print();
                 Console.Out.WriteLine();
                 break;
             case WorkerOutput output:
@@ -87,23 +87,25 @@ internal sealed class RunText
     private static string Describe(LaunchEvent what) => what switch
     {
         RunWaits waits => waits.Text,
-        OutputMissing missing => $"{Screen.Plural(missing.Lines, "line")} of output missing here: {missing.Why}",
-        LogIncomplete { Lines: { } lines } log => $"{Screen.Plural(lines, "line")} of {log.Worker} missing from {log.LogFile}: {log.Why}",
-        LogIncomplete log => $"{log.Worker} trains on, but lines are missing from {log.LogFile}: {log.Why}",
-        WorkerStarted { Restarts: 0, Cpus: { } cpus } started => $"{started.Worker} started: process {started.ProcessId}, CPU {cpus}",
-        WorkerStarted { Restarts: 0 } started => $"{started.Worker} started: process {started.ProcessId}",
-        WorkerStarted started => $"{started.Worker} started again (restart {started.Restarts}): process {started.ProcessId}",
-        WorkerExited { Outcome: WorkerOutcome.Killed } exited => $"{exited.Worker} was ended by force",
-        WorkerExited exited => $"{exited.Worker} {Describe(exited.Outcome, exited.ExitCode)}",
-        WorkerLeftProcesses { Processes: 1 } left => $"{left.Worker} left 1 process behind: ending them too",
-        WorkerLeftProcesses left => $"{left.Worker} left {left.Processes} processes behind: ending them too",
-        WorkerRestarting again => $"{again.Worker} will be started again in {Numbers.Duration(again.Delay)} (restart {again.Restarts})",
-        GroupStopping { Running: 0 } => "stopping",
-        GroupStopping stopping => $"stopping {Screen.Plural(stopping.Running, "worker")}: waiting up to "
-            + $"{stopping.Grace.TotalSeconds:0.#} s for a clean exit (--grace). Press Ctrl-C to kill now.",
+        OutputMissing missing => $"The console dropped {Screen.Plural(missing.Lines, "line")} of output: {missing.Why}.",
+        LogIncomplete { Lines: { } lines } log =>
+            $"{log.LogFile} is missing {Screen.Plural(lines, "line")} of {log.Worker}'s output: {log.Why}.",
+        LogIncomplete log => $"{log.Worker} is still training, but its output cannot be written to {log.LogFile}: {log.Why}.",
+        WorkerStarted { Restarts: 0, Cpus: { } cpus } started =>
+            $"{started.Worker} started (pid {started.ProcessId}, {(cpus.Count == 1 ? "CPU" : "CPUs")} {cpus}).",
+        WorkerStarted { Restarts: 0 } started => $"{started.Worker} started (pid {started.ProcessId}).",
+        WorkerStarted started => $"{started.Worker} started again (pid {started.ProcessId}, restart {started.Restarts}).",
+        WorkerExited { Outcome: WorkerOutcome.Killed } exited => $"{exited.Worker} was killed.",
+        WorkerExited exited => $"{exited.Worker} {Describe(exited.Outcome, exited.ExitCode)}.",
+        WorkerLeftProcesses { Processes: 1 } left => $"{left.Worker} left 1 process running, which will be stopped.",
+        WorkerLeftProcesses left => $"{left.Worker} left {left.Processes} processes running, which will be stopped.",
+        WorkerRestarting again => $"{again.Worker} will restart in {Numbers.Duration(again.Delay)} (restart {again.Restarts}).",
+        GroupStopping { Running: 0 } => "The run is stopping.",
+        GroupStopping stopping => $"The run is stopping. Waiting up to {stopping.Grace.TotalSeconds:0.#} s (--grace) for "
+            + $"{Screen.Plural(stopping.Running, "worker")} to exit. Press Ctrl-C to kill {(stopping.Running == 1 ? "it" : "them")} now.",
         GroupStillStopping waiting =>
-            $"still waiting for {string.Join(", ", waiting.Workers)} to save and exit: {waiting.Left.TotalSeconds:0} s left",
-        GroupKilling killing => $"ending by force: {string.Join(", ", killing.Workers)}",
+            $"The run is still waiting for {string.Join(", ", waiting.Workers)} to exit ({waiting.Left.TotalSeconds:0} s left).",
+        GroupKilling killing => $"The run is killing {string.Join(", ", killing.Workers)}.",
         _ => $"{what}",
     };
 
@@ -111,7 +113,7 @@ internal sealed class RunText
     {
         WorkerOutcome.Succeeded => "finished",
         WorkerOutcome.Stopped => "stopped",
-        WorkerOutcome.Killed => "ended by force",
+        WorkerOutcome.Killed => "killed",
         _ => $"failed: {ExitCodes.Describe(exitCode)}",
     };
 
@@ -151,12 +153,12 @@ internal sealed class RunText
     }
 
     private string Line(string worker, string text) =>
-        $"{_out.Colour(worker.PadRight(_width), Ansi.ForIndex(_places.GetValueOrDefault(worker)))} {_bar} {_out.Foreign(text)}";
+        $"{_out.Colour(worker.PadRight(_width), Ansi.ForIndex(_indexes.GetValueOrDefault(worker)))} {_bar} {_out.Foreign(text)}";
 
     private void Write(WorkerOutput output)
     {
         (Ansi colours, TextWriter to) = output.IsError ? (_error, Console.Error) : (_out, Console.Out);
-        string name = colours.Colour(output.Worker.PadRight(_width), Ansi.ForIndex(_places.GetValueOrDefault(output.Worker)));
+        string name = colours.Colour(output.Worker.PadRight(_width), Ansi.ForIndex(_indexes.GetValueOrDefault(output.Worker)));
         string bar = output.IsError ? colours.Colour($"{_bar}", Ansi.Red) : $"{_bar}";
         to.WriteLine($"{name} {bar} {colours.Foreign(output.Text)}");
     }

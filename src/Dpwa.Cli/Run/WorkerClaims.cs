@@ -29,7 +29,7 @@ internal sealed class WorkerClaims : IDisposable
             catch (SocketException e) when (e.SocketErrorCode is SocketError.AddressAlreadyInUse)
             {
                 Dispose();
-                throw new LaunchException($"Another run has started worker '{worker.Name}' of {plan.Config}. "
+                throw new LaunchException($"Another run has already started worker '{worker.Name}' of {plan.Config}. "
                     + "Stop that run, or select other workers with --names.");
             }
         }

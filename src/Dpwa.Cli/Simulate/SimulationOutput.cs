@@ -18,7 +18,7 @@ internal static class SimulationOutput
 
     public static void PrintCsv(IReadOnlyList<SimulationReport> reports)
     {
-        Console.Out.WriteLine("method,topology,round,time_s,consensus_distance,bytes_per_node,loss,worker_loss");
+        Console.Out.WriteLine("method,topology,round,time_s,consensus_distance,bytes_per_worker,loss,worker_loss");
         foreach ((PlannedSimulation plan, SimulationResult result, double _, double _) in reports)
         {
             foreach (RoundFigures figures in result.Rounds)
@@ -36,14 +36,14 @@ internal static class SimulationOutput
     {
         IAnsiConsole console = Screen.Create();
         SimulationSettings settings = reports[0].Plan.Settings;
-        string repeated = settings.Repeat > 1 ? $", means of {settings.Repeat} repetitions" : "";
+        string repeated = settings.Repeat > 1 ? $", mean of {settings.Repeat} runs" : "";
         string problem = settings.Problem.Kind.ToString().ToLowerInvariant();
         string workers = Screen.Plural(settings.Options.Workers.Count, "worker");
-        console.WriteLine($"{workers}, problem {problem}, {Screen.Plural(settings.Rounds, "round")}{repeated}");
+        console.WriteLine($"{workers}, {problem} problem, {Screen.Plural(settings.Rounds, "round")}{repeated}");
         foreach (SimulationReport report in reports) console.Write(Course(report));
         console.Write(Summary(reports));
-        console.MarkupLine("[dim]consensus distance: Σ‖x − mean‖² over workers; loss: of the average model on all data; "
-            + "times are virtual unless marked as real[/]");
+        console.MarkupLine("[dim]Consensus distance is Σ‖x − mean‖² over all workers. Loss is that of the averaged model "
+            + "on all data. Times are simulated, except for wall time.[/]");
     }
 
     private static JsonObject Of(SimulationReport report) => new()
@@ -63,7 +63,7 @@ internal static class SimulationOutput
         ["round"] = figures.Round,
         ["time_s"] = figures.Time,
         ["consensus_distance"] = Finite(figures.ConsensusDistance),
-        ["bytes_per_node"] = figures.BytesPerWorker,
+        ["bytes_per_worker"] = figures.BytesPerWorker,
         ["loss"] = Finite(figures.Loss),
         ["worker_loss"] = Finite(figures.WorkerLoss),
     };
@@ -73,7 +73,7 @@ internal static class SimulationOutput
 
     private static Table Course(SimulationReport report)
     {
-        Table table = Screen.Table("round", "time", "consensus distance", "bytes per worker", "loss", "workers' loss");
+        Table table = Screen.Table("round", "time", "consensus distance", "bytes per worker", "loss", "mean worker loss");
         table.Title(Markup.Escape(report.Plan.Name));
         IReadOnlyList<RoundFigures> rounds = report.Result.Rounds;
         int rows = Math.Min(MaxRows, rounds.Count - 1);
@@ -97,7 +97,7 @@ internal static class SimulationOutput
         // They agree from the start if they began with equal parameters.
         int?[] agreements = [.. reports.Select(report => report.Result.RoundsUntil(Together))];
         bool begunApart = agreements.Any(round => round != 0);
-        string[] figures = ["topology", "steps per second", "loss", "bytes per worker", "real time", "variance < 1e-4"];
+        string[] figures = ["topology", "steps per second", "loss", "bytes per worker", "wall time", "variance < 1e-4"];
         if (!begunApart) figures = figures[..^1];
         Table table = Screen.Table("method", figures);
         foreach ((SimulationReport report, int? agreement) in reports.Zip(agreements))
@@ -111,7 +111,7 @@ internal static class SimulationOutput
                 Short(last.Loss),
                 Numbers.Bytes(last.BytesPerWorker),
                 $"{Numbers.Show(report.Seconds)} s",
-                agreement is { } round ? $"round {round}" : "not yet",
+                agreement is { } round ? $"round {round}" : "not reached",
             ];
             table.AddRow(cells[..(figures.Length + 1)]);
         }

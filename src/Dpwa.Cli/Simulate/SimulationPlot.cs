@@ -33,8 +33,8 @@ internal static class SimulationPlot
         using var plot = new Plot();
         plot.Add.Palette = Palette.FromColors(Colours);
         plot.Title($"{settings.Options.Workers.Count} workers, {settings.Problem.Kind.ToString().ToLowerInvariant()}");
-        plot.XLabel("virtual time (s)");
-        plot.YLabel(learns ? "loss of the average model" : "consensus distance Σ‖x − mean‖²");
+        plot.XLabel("simulated time (s)");
+        plot.YLabel(learns ? "loss of the averaged model" : "consensus distance Σ‖x − mean‖²");
 
         double[] all =
         [.. reports.SelectMany(report => report.Result.Rounds).Select(Value).Where(value => value > 0 && double.IsFinite(value))];

@@ -3,10 +3,10 @@ using Dpwa.Cli.Output;
 namespace Dpwa.Cli.Watch;
 
 /// <summary>A decision with all workers that have made it, so that a large cluster needs only one line for it.</summary>
-/// <param name="Node">The worker that it concerns most: the rejected one, or else the first that has made it.</param>
+/// <param name="Worker">The worker that it concerns most: the rejected one, or else the first that has made it.</param>
 /// <param name="Advice">The sentence that says what to do if the decision costs trained work; otherwise, null.</param>
 internal sealed record ClusterDecision(
-    DecisionKind Kind, string Topic, string Node, IReadOnlyList<string> Workers, string Text, string? Advice)
+    DecisionKind Kind, string Topic, string Worker, IReadOnlyList<string> Workers, string Text, string? Advice)
 {
     private const int MaxCount = 100;
 
@@ -14,7 +14,7 @@ internal sealed record ClusterDecision(
 
     /// <summary>Returns the present decisions of the running workers.</summary>
     public static IReadOnlyList<ClusterDecision> Of(ClusterView view) =>
-        Group(from node in view.Running from decision in Decision.Of(node, view) select (node.Node.Name, decision), view);
+        Group(from worker in view.Running from decision in Decision.Of(worker, view) select (worker.Endpoint.Name, decision), view);
 
     /// <summary>Groups equal decisions, and describes them or their end.</summary>
     public static IReadOnlyList<ClusterDecision> Group(
@@ -37,7 +37,7 @@ internal sealed record ClusterDecision(
                 ? $"All {workers.Length} workers"
                 : Screen.Names(workers);
             bool isOne = workers.Length == 1;
-            bool isAboutPeer = decision.Kind is DecisionKind.Rejection && view.Workers.Any(node => node.Node.Name == decision.Peer);
+            bool isAboutPeer = decision.Kind is DecisionKind.Rejection && view.Workers.Any(worker => worker.Endpoint.Name == decision.Peer);
             string text = hasEnded ? decision.DescribeEnd(names, isOne) : decision.Describe(names, isOne);
             return new(
                 decision.Kind, decision.Topic, isAboutPeer ? decision.Peer! : workers[0], workers, text, hasEnded ? null : decision.Advice);

@@ -9,7 +9,7 @@ internal enum ClusterEventKind
     // A worker answers again, others exchange with it again, or a decision has ended.
     Recovered,
     Left,
-    // Other workers fail to exchange with a worker that answers this process.
+    // Other workers fail to exchange with a worker that responds to this process.
     Failing,
     Silent,
     Decision,
@@ -18,7 +18,7 @@ internal enum ClusterEventKind
 }
 
 /// <summary>A change between two updates.</summary>
-internal sealed record ClusterEvent(DateTimeOffset At, string Node, ClusterEventKind Kind, string Text)
+internal sealed record ClusterEvent(DateTimeOffset At, string Worker, ClusterEventKind Kind, string Text)
 {
     public bool IsBad => Kind is ClusterEventKind.Failing or ClusterEventKind.Silent;
 }
@@ -42,40 +42,42 @@ internal sealed class ClusterEvents
     {
         (ClusterView? before, _before) = (_before, view);
         if (before is null) return _decisions.Next(view);
-        IEnumerable<ClusterEvent> ofNodes = before.Workers.Zip(view.Workers).SelectMany(pair => OfNode(pair.First, pair.Second, view.At));
-        return [.. ofNodes, .. OfLinks(before, view), .. _decisions.Next(view)];
+        IEnumerable<ClusterEvent> ofWorkers =
+            before.Workers.Zip(view.Workers).SelectMany(pair => OfWorker(pair.First, pair.Second, view.At));
+        return [.. ofWorkers, .. OfLinks(before, view), .. _decisions.Next(view)];
     }
 
-    private static IEnumerable<ClusterEvent> OfNode(NodeView before, NodeView after, DateTimeOffset at)
+    private static IEnumerable<ClusterEvent> OfWorker(WorkerView before, WorkerView after, DateTimeOffset at)
     {
-        string name = after.Node.Name;
+        string name = after.Endpoint.Name;
         if (after.State is WatchState.Running && !IsSameLife(before, after))
         {
             string what = before.Status is null || before.State is WatchState.Left ? "started" : "restarted";
-            yield return new(at, name, ClusterEventKind.Started, $"{name} {what} (process {after.Status!.Process})");
+            yield return new(at, name, ClusterEventKind.Started, $"{name} {what} (pid {after.Status!.Process})");
         }
         else if (after.State is WatchState.Running)
         {
-            if (before.State is not WatchState.Running) yield return new(at, name, ClusterEventKind.Recovered, $"{name} answers again");
+            if (before.State is not WatchState.Running)
+                yield return new(at, name, ClusterEventKind.Recovered, $"{name} is responding again");
         }
         else if (before.State != after.State)
         {
             yield return after.State is WatchState.Left
-                ? new(at, name, ClusterEventKind.Left, $"{name} has ended")
-                : new(at, name, ClusterEventKind.Silent, $"{name} stopped answering: {after.Failure?.Text}");
+                ? new(at, name, ClusterEventKind.Left, $"{name} exited")
+                : new(at, name, ClusterEventKind.Silent, $"{name} stopped responding: {after.Failure?.Text}");
         }
     }
 
     private IEnumerable<ClusterEvent> OfLinks(ClusterView before, ClusterView after)
     {
         // Workers outside the configuration are not queried, so only the reports of their peers count.
-        var away = before.Workers.Concat(after.Workers).Where(node => node.State is not WatchState.Running)
-            .Select(node => node.Node.Name).ToHashSet(StringComparer.Ordinal);
+        var away = before.Workers.Concat(after.Workers).Where(worker => worker.State is not WatchState.Running)
+            .Select(worker => worker.Endpoint.Name).ToHashSet(StringComparer.Ordinal);
         List<(string Asker, string Peer, string? Error)> changes = [];
-        foreach ((NodeView first, NodeView second) in
+        foreach ((WorkerView first, WorkerView second) in
             before.Workers.Zip(after.Workers).Where(pair => pair.Second.State is WatchState.Running))
         {
-            string asker = second.Node.Name;
+            string asker = second.Endpoint.Name;
             if (!IsSameLife(first, second))
             {
                 // A peer that was missing when the worker started may be there now.
@@ -107,5 +109,5 @@ internal sealed class ClusterEvents
         }
     }
 
-    private static bool IsSameLife(NodeView before, NodeView after) => before.Status?.Incarnation == after.Status!.Incarnation;
+    private static bool IsSameLife(WorkerView before, WorkerView after) => before.Status?.Incarnation == after.Status!.Incarnation;
 }

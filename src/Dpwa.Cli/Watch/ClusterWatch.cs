@@ -11,15 +11,15 @@ namespace Dpwa.Cli.Watch;
 /// </summary>
 internal sealed class ClusterWatch : IDisposable
 {
-    private readonly IReadOnlyList<WatchedNode> _nodes;
+    private readonly IReadOnlyList<WatchedWorker> _workers;
     private readonly TimeSpan _timeout;
     private readonly TimeProvider _time;
 
     /// <param name="timeout">The time that a worker has to answer, including the connection. No update takes
     /// longer.</param>
-    public ClusterWatch(IReadOnlyList<WorkerAddress> nodes, Func<WorkerAddress, IWorkerQuery> query, TimeSpan timeout, TimeProvider time)
+    public ClusterWatch(IReadOnlyList<WorkerAddress> workers, Func<WorkerAddress, IWorkerQuery> query, TimeSpan timeout, TimeProvider time)
     {
-        _nodes = [.. nodes.Select(node => new WatchedNode(node, query(node), time))];
+        _workers = [.. workers.Select(worker => new WatchedWorker(worker, query(worker), time))];
         (_timeout, _time) = (timeout, time);
     }
 
@@ -34,7 +34,7 @@ internal sealed class ClusterWatch : IDisposable
     public static ClusterWatch Open(DpwaOptions options, TimeSpan timeout, bool withSketches = true)
     {
         var me = Operator.Of(options, timeout);
-        return new(WorkerNames.AllWorkers(options), node => me.Query(node, options), timeout, TimeProvider.System)
+        return new(WorkerNames.AllWorkers(options), worker => me.Query(worker, options), timeout, TimeProvider.System)
         {
             WithSketches = withSketches,
             QueryThrough = options.Discovery?.Gossip is null ? null : (peer, subject) => me.Query(peer, options, subject),
@@ -44,14 +44,15 @@ internal sealed class ClusterWatch : IDisposable
     /// <summary>Queries all workers once, and returns when each has answered or timed out.</summary>
     public async Task<ClusterView> AskAsync(CancellationToken ct = default)
     {
-        NodeView[] views = await Task.WhenAll(_nodes.Select(node => node.AskAsync(WithSketches, _timeout, ct)));
-        NodeView[] reached = [.. views.Where(view => view is { State: WatchState.Running, Through: null })];
-        views = await Task.WhenAll(_nodes.Zip(views, (node, view) => AskThroughPeersAsync(node, view, reached, ct)));
+        WorkerView[] views = await Task.WhenAll(_workers.Select(worker => worker.AskAsync(WithSketches, _timeout, ct)));
+        WorkerView[] reached = [.. views.Where(view => view is { State: WatchState.Running, Through: null })];
+        views = await Task.WhenAll(_workers.Zip(views, (worker, view) => AskThroughPeersAsync(worker, view, reached, ct)));
         ILookup<string, PeerStatus> opinions = ClusterView.OpinionsOf(views);
-        return new(_time.GetUtcNow(), [.. _nodes.Zip(views, (node, view) =>
+        return new(_time.GetUtcNow(), [.. _workers.Zip(views, (worker, view) =>
         {
-            IEnumerable<PeerStatus> seen = opinions[view.Node.Name];
-            NodeView known = view.State is not WatchState.Running && seen.Any(peer => peer.State is PeerState.Left) ? node.HasLeft() : view;
+            IEnumerable<PeerStatus> seen = opinions[view.Endpoint.Name];
+            bool hasLeft = view.State is not WatchState.Running && seen.Any(peer => peer.State is PeerState.Left);
+            WorkerView known = hasLeft ? worker.HasLeft() : view;
             return known with { Score = known.State is WatchState.Waiting ? null : seen.Average(peer => (double?)peer.Score) };
         })]);
     }
@@ -67,26 +68,26 @@ internal sealed class ClusterWatch : IDisposable
 
     public void Dispose()
     {
-        foreach (WatchedNode node in _nodes) node.Dispose();
+        foreach (WatchedWorker worker in _workers) worker.Dispose();
     }
 
     /// <summary>Asks a worker that has not answered through its peers: it may be behind a router. Returns the view that results.</summary>
-    private async Task<NodeView> AskThroughPeersAsync(WatchedNode node, NodeView view, NodeView[] reached, CancellationToken ct)
+    private async Task<WorkerView> AskThroughPeersAsync(WatchedWorker worker, WorkerView view, WorkerView[] reached, CancellationToken ct)
     {
         const int maxPeers = 3;
         if (QueryThrough is null || view.State is WatchState.Running) return view;
-        foreach (NodeView peer in reached.OrderByDescending(IsInTouch).Take(maxPeers))
+        foreach (WorkerView peer in reached.OrderByDescending(IsInTouch).Take(maxPeers))
         {
-            if (await node.TryRouteAsync(peer.Node.Name, () => QueryThrough(peer.Node, view.Node), _timeout, ct))
-                return await node.AskAsync(WithSketches, _timeout, ct);
+            if (await worker.TryRouteAsync(peer.Endpoint.Name, () => QueryThrough(peer.Endpoint, view.Endpoint), _timeout, ct))
+                return await worker.AskAsync(WithSketches, _timeout, ct);
         }
 
         // The address of a worker behind a router may be that of any machine here, even of this one.
-        if (view is not { IsAbsent: true, Node.HasAddress: true } || RunningCluster.IsHere(view.Node)) return view;
-        string text = $"{view.Node} answers neither here nor through a peer; if it is behind a router, it may still train";
+        if (view is not { IsAbsent: true, Endpoint.HasAddress: true } || RunningCluster.IsHere(view.Endpoint)) return view;
+        string text = $"{view.Endpoint} does not respond, directly or through a peer; if it is behind NAT, it may still be training";
         return view with { IsAbsent = false, Failure = new(FailureKind.TimedOut, text) };
 
-        bool IsInTouch(NodeView peer) =>
-            peer.Status!.Peers.Any(seen => seen.Name == view.Node.Name && seen is { Exchanges: > 0, LastError: null });
+        bool IsInTouch(WorkerView peer) =>
+            peer.Status!.Peers.Any(seen => seen.Name == view.Endpoint.Name && seen is { Exchanges: > 0, LastError: null });
     }
 }

@@ -7,7 +7,7 @@ namespace Dpwa.Cli.Watch;
 internal enum DecisionKind
 {
     Rejection,
-    Takeover,
+    StateTransfer,
     Isolation,
     NonIid,
     Waiting,
@@ -18,7 +18,7 @@ internal enum DecisionKind
 }
 
 /// <summary>A decision that a worker has made by itself. All commands and the dashboard use these words for it.</summary>
-/// <param name="Peer">The peer whose model is rejected or was taken over; null for the other kinds.</param>
+/// <param name="Peer">The peer whose model is rejected or was copied; null for the other kinds.</param>
 internal sealed record Decision(DecisionKind Kind, string? Peer = null)
 {
     // A faulty worker could report any number of names.
@@ -29,7 +29,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
 
     private static readonly TimeSpan StartupSkew = TimeSpan.FromSeconds(5);
 
-    /// <summary>The worker's step after a takeover.</summary>
+    /// <summary>The worker's step after a state transfer.</summary>
     public long Step { get; init; }
 
     public long DiscardedSteps { get; init; }
@@ -48,7 +48,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
     public string Topic => Kind switch
     {
         DecisionKind.Rejection => "outlier",
-        DecisionKind.Takeover => "takeover",
+        DecisionKind.StateTransfer => "state transfer",
         DecisionKind.Isolation => "loading",
         DecisionKind.Fragments or DecisionKind.OuterOptimizer => "fragments",
         _ => "non-IID",
@@ -58,21 +58,28 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
     public string? Advice => Kind switch
     {
         DecisionKind.Rejection => "Check its data and its learning rate.",
-        DecisionKind.Takeover when DiscardedSteps >= Staleness.FewSteps => "To average instead, set 'bootstrap: none'.",
+        DecisionKind.StateTransfer when DiscardedSteps >= Staleness.FewSteps => "To average instead, set 'bootstrap: none'.",
         DecisionKind.Fragments when StepsPerAverage >= AveragingRate.TooManySteps => $"{AveragingRate.Advice}.",
         _ => null,
     };
 
     /// <summary>Returns the present decisions of a running worker.</summary>
-    public static IEnumerable<Decision> Of(NodeView node, ClusterView view)
+    public static IEnumerable<Decision> Of(WorkerView worker, ClusterView view)
     {
-        WorkerDecisions made = node.Status!.Decisions;
+        WorkerDecisions made = worker.Status!.Decisions;
         foreach (string peer in made.RejectedPeers.Distinct(StringComparer.Ordinal).Take(MaxRejected))
             yield return new(DecisionKind.Rejection, peer);
 
-        // In most healthy runs, a worker starts a moment after the first one and copies its model. That is no news.
-        if (made.TookOverFrom is { } source && (made.DiscardedSteps >= Staleness.FewSteps || HasJoinedLate(node, view)))
-            yield return new(DecisionKind.Takeover, source) { Step = made.TookOverAtRound, DiscardedSteps = (long)made.DiscardedSteps };
+        // In most healthy runs, a worker starts a moment after the first one and copies its model. That is not worth reporting.
+        if (made.TookOverFrom is { } source && (made.DiscardedSteps >= Staleness.FewSteps || HasJoinedLate(worker, view)))
+        {
+            yield return new(DecisionKind.StateTransfer, source)
+            {
+                Step = made.TookOverAtRound,
+                DiscardedSteps = (long)made.DiscardedSteps,
+            };
+        }
+
         if (made.IsIsolated) yield return new(DecisionKind.Isolation);
         if (made.IsNonIid) yield return new(DecisionKind.NonIid);
         if (made.WaitsForExchanges) yield return new(DecisionKind.Waiting);
@@ -90,20 +97,20 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         return Kind switch
         {
             DecisionKind.Rejection => $"{workers} reject{s} the model of {Peer} as an outlier",
-            DecisionKind.Takeover => $"{workers} took over the model of {Peer} at step {Numbers.Count(Step)}, and discarded "
-                + (DiscardedSteps <= 0 ? "no steps" : DiscardedSteps == 1 ? "1 step" : $"{Numbers.Count(DiscardedSteps)} steps"),
-            DecisionKind.Isolation => $"{workers} loaded weights, and average{s} only with peers that have loaded too",
-            DecisionKind.NonIid => $"{workers} see{s} signs of non-IID data",
-            DecisionKind.Waiting => $"{workers} wait{s} for short exchanges",
-            DecisionKind.OptimizerState => $"{workers} average{s} the optimizer state too",
-            DecisionKind.Fragments => $"{workers} average{s} the whole model once in {Numbers.Count(StepsPerAverage)} steps, because "
+            DecisionKind.StateTransfer => $"{workers} copied the model of {Peer} at step {Numbers.Count(Step)}"
+                + (DiscardedSteps <= 0 ? "" : $", discarding {Numbers.Count(DiscardedSteps)} local step{(DiscardedSteps == 1 ? "" : "s")}"),
+            DecisionKind.Isolation => $"{workers} loaded new weights and average{s} only with peers that did the same",
+            DecisionKind.NonIid => $"{workers} detect{s} non-IID data",
+            DecisionKind.Waiting => $"{workers} wait{s} for fast exchanges to finish",
+            DecisionKind.OptimizerState => $"{workers} also average{s} the optimizer state",
+            DecisionKind.Fragments => $"{workers} average{s} the full model once every {Numbers.Count(StepsPerAverage)} steps, because "
                 + AveragingRate.Reason(Limit),
             DecisionKind.OuterOptimizer => FormattableString.Invariant($"{workers} run{s} the outer optimizer with a gain of {Gain:0.#}"),
-            _ => $"{workers} take{s} smaller batches of {Numbers.Count(BatchSize)} to keep up with faster peers",
+            _ => $"{workers} reduce{s} the batch size to {Numbers.Count(BatchSize)} to keep up with faster peers",
         };
     }
 
-    /// <summary>Returns the sentence for the end of the decision. A takeover has none.</summary>
+    /// <summary>Returns the sentence for the end of the decision. A state transfer has none.</summary>
     public string DescribeEnd(string workers, bool isOne)
     {
         string s = isOne ? "s" : "";
@@ -111,15 +118,15 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         {
             DecisionKind.Rejection => $"{workers} accept{s} the model of {Peer} again",
             DecisionKind.Isolation => $"{workers} average{s} with all peers again",
-            DecisionKind.NonIid => $"{workers} no longer see{s} signs of non-IID data",
+            DecisionKind.NonIid => $"{workers} no longer detect{s} non-IID data",
             DecisionKind.Waiting => $"{workers} no longer wait{s} for exchanges",
             DecisionKind.OptimizerState => $"{workers} no longer average{s} the optimizer state",
-            DecisionKind.Fragments => $"{workers} average{s} the whole model in each exchange again",
+            DecisionKind.Fragments => $"{workers} average{s} the full model in each exchange again",
             DecisionKind.OuterOptimizer => $"{workers} no longer run{s} the outer optimizer",
-            _ => $"{workers} take{s} batches of the usual size again",
+            _ => $"{workers} use{s} the full batch size again",
         };
     }
 
-    private static bool HasJoinedLate(NodeView node, ClusterView view) =>
-        view.Running.Any(other => other.Uptime > node.Uptime + StartupSkew);
+    private static bool HasJoinedLate(WorkerView worker, ClusterView view) =>
+        view.Running.Any(other => other.Uptime > worker.Uptime + StartupSkew);
 }

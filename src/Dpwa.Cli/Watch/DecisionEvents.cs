@@ -17,15 +17,15 @@ internal sealed class DecisionEvents
     public IReadOnlyList<ClusterEvent> Next(ClusterView view)
     {
         List<(string, Decision)> begun = [], ended = [];
-        foreach (NodeView node in view.Running)
+        foreach (WorkerView worker in view.Running)
         {
-            Dictionary<Decision, DateTimeOffset> seen = SeenOf(node);
+            Dictionary<Decision, DateTimeOffset> seen = SeenOf(worker);
             HashSet<Decision> present = [];
-            foreach (Decision decision in Decision.Of(node, view))
+            foreach (Decision decision in Decision.Of(worker, view))
             {
                 // These figures follow the speed of peers and links. Only their first value is an event.
                 Decision key = decision with { BatchSize = 0, StepsPerAverage = 0, Limit = default, Gain = 0 };
-                if (!seen.ContainsKey(key)) begun.Add((node.Node.Name, decision));
+                if (!seen.ContainsKey(key)) begun.Add((worker.Endpoint.Name, decision));
                 present.Add(key);
                 seen[key] = view.At;
             }
@@ -34,7 +34,8 @@ internal sealed class DecisionEvents
             {
                 if (decision.Kind >= DecisionKind.NonIid && view.At - seen[decision] < Debounce) continue;
                 seen.Remove(decision);
-                if (decision.Kind is not DecisionKind.Takeover && !HasLeft(decision.Peer, node)) ended.Add((node.Node.Name, decision));
+                if (decision.Kind is not DecisionKind.StateTransfer && !HasLeft(decision.Peer, worker))
+                    ended.Add((worker.Endpoint.Name, decision));
             }
         }
 
@@ -45,16 +46,16 @@ internal sealed class DecisionEvents
                 Event(one, one.IsWarning ? ClusterEventKind.DecisionWarning : ClusterEventKind.Decision)),
         ];
 
-        ClusterEvent Event(ClusterDecision decision, ClusterEventKind kind) => new(view.At, decision.Node, kind, decision.Text);
+        ClusterEvent Event(ClusterDecision decision, ClusterEventKind kind) => new(view.At, decision.Worker, kind, decision.Text);
     }
 
     /// <summary>A peer that has shut down is no longer listed as rejected, but its model has not been accepted.</summary>
-    private static bool HasLeft(string? peer, NodeView node) =>
-        node.Status!.Peers.Any(known => known.Name == peer && known.State is PeerState.Left);
+    private static bool HasLeft(string? peer, WorkerView worker) =>
+        worker.Status!.Peers.Any(known => known.Name == peer && known.State is PeerState.Left);
 
-    private Dictionary<Decision, DateTimeOffset> SeenOf(NodeView node)
+    private Dictionary<Decision, DateTimeOffset> SeenOf(WorkerView worker)
     {
-        (string name, ulong incarnation) = (node.Node.Name, node.Status!.Incarnation);
+        (string name, ulong incarnation) = (worker.Endpoint.Name, worker.Status!.Incarnation);
         if (!_workers.TryGetValue(name, out Reported? reported) || reported.Incarnation != incarnation)
             _workers[name] = reported = new(incarnation, []);
         return reported.Seen;

@@ -6,14 +6,14 @@ namespace Dpwa.Cli.Watch;
 /// <summary>Lays out decisions for <c>dpwa status</c> and <c>dpwa top</c>: each topic once, and its sentences beside it.</summary>
 internal static class DecisionLines
 {
-    private const int TopicWidth = 10;
+    private const int Gap = 2;
     private static readonly Style Warning = new(Color.Yellow), Note = new(Color.Aqua), Dim = new(decoration: Decoration.Dim);
 
     /// <summary>Returns the decisions with their advice. Long sentences wrap.</summary>
     public static IRenderable Full(IReadOnlyList<ClusterDecision> decisions)
     {
         var grid = new Grid();
-        grid.AddColumn(new GridColumn { Width = TopicWidth, NoWrap = true, Padding = new(0, 0, 0, 0) });
+        grid.AddColumn(new GridColumn { Width = TopicWidth(decisions), NoWrap = true, Padding = new(0, 0, 0, 0) });
         grid.AddColumn(new GridColumn { Padding = new(0, 0, 0, 0) });
         foreach ((int i, ClusterDecision decision) in decisions.Index())
         {
@@ -25,14 +25,20 @@ internal static class DecisionLines
     }
 
     /// <summary>Returns exactly one line for each decision, without advice.</summary>
-    public static IEnumerable<IRenderable> Short(IReadOnlyList<ClusterDecision> decisions, int width) =>
-        width <= TopicWidth + 1 ? [] : decisions.Select((decision, i) => Topic(decisions, i).Append(
-            decision.Text.Length <= width - TopicWidth ? decision.Text : $"{decision.Text[..(width - TopicWidth - 1)]}…"));
+    public static IEnumerable<IRenderable> Short(IReadOnlyList<ClusterDecision> decisions, int width)
+    {
+        int room = width - TopicWidth(decisions);
+        return room <= 1 ? [] : decisions.Select((decision, i) => Topic(decisions, i).Append(
+            decision.Text.Length <= room ? decision.Text : $"{decision.Text[..(room - 1)]}…"));
+    }
+
+    private static int TopicWidth(IReadOnlyList<ClusterDecision> decisions) =>
+        decisions.Select(decision => decision.Topic.Length).DefaultIfEmpty().Max() + Gap;
 
     private static Paragraph Topic(IReadOnlyList<ClusterDecision> decisions, int index)
     {
         ClusterDecision decision = decisions[index];
         bool isRepeated = index > 0 && decisions[index - 1].Topic == decision.Topic && !decision.IsWarning;
-        return new((isRepeated ? "" : decision.Topic).PadRight(TopicWidth), decision.IsWarning ? Warning : Note);
+        return new((isRepeated ? "" : decision.Topic).PadRight(TopicWidth(decisions)), decision.IsWarning ? Warning : Note);
     }
 }

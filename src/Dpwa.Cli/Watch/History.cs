@@ -15,10 +15,10 @@ internal sealed class History
         // Drop large data that no curve needs. The consensus distance is already computed.
         _views.Add(view with { Workers = [.. view.Workers.Select(Small)] });
 
-        static NodeView Small(NodeView node) => node with
+        static WorkerView Small(WorkerView worker) => worker with
         {
             News = [],
-            Status = node.Status is { } status ? status with { Sketch = [], Exchanges = [], Peers = [] } : null,
+            Status = worker.Status is { } status ? status with { Sketch = [], Exchanges = [], Peers = [] } : null,
         };
     }
 
@@ -26,11 +26,11 @@ internal sealed class History
     public string Draw(Func<ClusterView, double?> value, int width, bool isRate) => Draw([_views.Select(value)], width, isRate)[0];
 
     /// <summary>Draws a value of some workers with the same scale, so that they can be compared.</summary>
-    public string[] Draw(Func<NodeView, double?> value, IEnumerable<int> nodes, int width, bool isRate)
+    public string[] Draw(Func<WorkerView, double?> value, IEnumerable<int> workers, int width, bool isRate)
     {
-        return Draw([.. nodes.Select(i => _views.Select(view => Of(view.Workers[i])))], width, isRate);
+        return Draw([.. workers.Select(i => _views.Select(view => Of(view.Workers[i])))], width, isRate);
 
-        double? Of(NodeView node) => node.State is WatchState.Running ? value(node) : null;
+        double? Of(WorkerView worker) => worker.State is WatchState.Running ? value(worker) : null;
     }
 
     private static string[] Draw(IEnumerable<double?>[] rows, int width, bool isRate)

@@ -5,7 +5,7 @@ using Dpwa.Security;
 
 namespace Dpwa.Cli.Watch;
 
-/// <summary>The person at the command line, who asks workers but is none. It has a certificate of its own if they encrypt.</summary>
+/// <summary>The identity with which the CLI queries workers. It is not a worker, and has its own certificate if they use TLS.</summary>
 /// <param name="Host">Opens connections.</param>
 /// <param name="Name">The name in the certificate; empty if there is none.</param>
 /// <param name="Timeout">The time that a worker has to answer.</param>
@@ -20,9 +20,9 @@ internal sealed record Operator(IHost Host, string Name, TimeSpan Timeout)
         return new(new SocketHost(options with { Timeout = timeout }, identity), identity?.Name ?? "", timeout);
     }
 
-    /// <param name="node">The worker to ask.</param>
+    /// <param name="worker">The worker to ask.</param>
     /// <param name="options">The cluster.</param>
     /// <param name="subject">The peer whose status the worker should fetch; null for its own.</param>
-    public WorkerQuery Query(WorkerAddress node, DpwaOptions options, WorkerAddress? subject = null) =>
-        new(Host, Name, node, options with { Timeout = Timeout }) { Subject = subject?.Name };
+    public WorkerQuery Query(WorkerAddress worker, DpwaOptions options, WorkerAddress? subject = null) =>
+        new(Host, Name, worker, options with { Timeout = Timeout }) { Subject = subject?.Name };
 }

@@ -15,10 +15,10 @@ internal sealed class Rates
 
     /// <summary>Returns a view with the rates up to a new answer.</summary>
     /// <param name="at">The time of the answer, on a monotonic clock.</param>
-    public NodeView Apply(NodeView view, TimeSpan at)
+    public WorkerView Apply(WorkerView view, TimeSpan at)
     {
         WorkerStatus status = view.Status!;
-        // Before the training, a worker may take over the step of a checkpoint or a peer. Afterwards it only waits.
+        // Before the training, a worker may adopt the step count of a checkpoint or a peer. Afterwards it only waits.
         if (status.Phase is not WorkerPhase.Training)
         {
             _answers.Clear();
@@ -35,10 +35,10 @@ internal sealed class Rates
         double seconds = (at - before.At).TotalSeconds;
         return before.Status is null || seconds <= 0 ? ByExchanges(view) : view with
         {
-            StepsPerSecond = PerSecond(node => node.Round),
-            SamplesPerSecond = status.Samples is null ? null : PerSecond(node => node.Samples ?? 0),
-            BytesInPerSecond = PerSecond(node => node.Peers.Sum(peer => peer.BytesReceived)),
-            BytesOutPerSecond = PerSecond(node => node.Peers.Sum(peer => peer.BytesSent)),
+            StepsPerSecond = PerSecond(worker => worker.Round),
+            SamplesPerSecond = status.Samples is null ? null : PerSecond(worker => worker.Samples ?? 0),
+            BytesInPerSecond = PerSecond(worker => worker.Peers.Sum(peer => peer.BytesReceived)),
+            BytesOutPerSecond = PerSecond(worker => worker.Peers.Sum(peer => peer.BytesSent)),
         };
 
         double PerSecond(Func<WorkerStatus, long> of) => Math.Max(0, of(status) - of(before.Status)) / seconds;
@@ -48,7 +48,7 @@ internal sealed class Rates
     /// Estimates the rates from the first answer: the times and steps of the last exchanges, and the mean number of
     /// samples per step.
     /// </summary>
-    private static NodeView ByExchanges(NodeView view)
+    private static WorkerView ByExchanges(WorkerView view)
     {
         WorkerStatus status = view.Status!;
         if (status.Exchanges.Count == 0) return view;

@@ -24,8 +24,8 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
         { } s => Invariant($"about {s / 86400:#,0.#} days left"),
     };
 
-    /// <summary>The part that is done, rounded down, such as <c>42 %</c>.</summary>
-    public string Percent => Invariant($"{Math.Floor(100 * (decimal)Done):0} %");
+    /// <summary>The part that is done, rounded down, such as <c>42%</c>.</summary>
+    public string Percent => Invariant($"{Math.Floor(100 * (decimal)Done):0}%");
 
     /// <summary>Returns the progress of the model that is furthest ahead, which the others soon have too; null without a plan.</summary>
     public static RunProgress? Of(IEnumerable<WorkerStatus> workers)

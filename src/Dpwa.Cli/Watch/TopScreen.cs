@@ -77,7 +77,7 @@ internal sealed class TopScreen : IDisposable
             Text.Empty,
             width < NarrowestFigures ? Text.Empty : Figures(view, width),
             Text.Empty,
-            NodeTable.Build(view, rows, width, _history),
+            WorkerTable.Build(view, rows, width, _history),
         ];
         if (hidden > 0) lines.Add(new Markup($"[dim]and {Screen.Plural(hidden, "more worker")}[/]"));
         lines.AddRange(decisions);
@@ -101,8 +101,8 @@ internal sealed class TopScreen : IDisposable
 
     private IRenderable Title(ClusterView view, int width)
     {
-        string colour = view.Workers.Any(node => node.State is WatchState.NotAnswering) ? "red"
-            : view.Workers.All(node => node.State is WatchState.Running) ? "green"
+        string colour = view.Workers.Any(worker => worker.State is WatchState.NotAnswering) ? "red"
+            : view.Workers.All(worker => worker.State is WatchState.Running) ? "green"
             : "default";
         var title = new Markup($"[bold]dpwa top[/]  {Markup.Escape(_config)}  [{colour}]{view.Headline}[/]");
         var hint = new Markup($"[dim]{Time(view.At)}  q to quit[/]");

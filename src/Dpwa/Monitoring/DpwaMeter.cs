@@ -125,7 +125,7 @@ internal static class DpwaMeter
         Size.Record(bytes, of);
     }
 
-    private static KeyValuePair<string, object?> Of(string worker) => new("dpwa.node", worker);
+    private static KeyValuePair<string, object?> Of(string worker) => new("dpwa.worker", worker);
 
     private static IEnumerable<Measurement<double>> Measured(StatusMetric metric, WorkerStatus status) =>
         metric

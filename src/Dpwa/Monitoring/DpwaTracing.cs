@@ -22,7 +22,7 @@ internal static class DpwaTracing
             "dpwa.exchange", ActivityKind.Client, parentContext: default, tags: null, links: null, startTime: began);
         if (activity is null)
             return;
-        activity.SetTag("dpwa.node", worker);
+        activity.SetTag("dpwa.worker", worker);
         activity.SetTag("dpwa.outcome", OutcomeNames.Of(result.Outcome));
         activity.SetTag("dpwa.peer", result.Peer);
         activity.SetTag("dpwa.waited", result.Waited.TotalSeconds);

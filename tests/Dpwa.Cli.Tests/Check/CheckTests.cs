@@ -26,24 +26,24 @@ public sealed class CheckTests : CommandTest
         await using OneAnswer web = new(http), half = new(http[..20]), closes = new([]);
         await using OneAnswer newer = new(Pong(clock: 1, version: 200)), broken = new(Pong(clock: double.NaN, version: null));
         int free = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
-        (string Name, string Place, string State, string Advice)[] workers =
+        (string Name, string Address, string State, string Advice)[] workers =
         [
             // It listens at one of the addresses of this name.
             ("up", $"host: localhost, port: {PortOf(up.ListenEndPoint)}", "running", ""),
-            ("wrong", At(other.ListenEndPoint), "stranger", "Names or addresses differ between configurations."),
-            ("theirs", At(theirs.ListenEndPoint), "stranger", "Another cluster uses"),
+            ("wrong", At(other.ListenEndPoint), "stranger", "configurations disagree on names or addresses."),
+            ("theirs", At(theirs.ListenEndPoint), "stranger", "A worker of another cluster is using"),
             ("web", At(web.EndPoint), "stranger", "another protocol"),
             ("half", At(half.EndPoint), "stranger", "in the middle of an exchange"),
-            ("closes", At(closes.EndPoint), "stranger", "has reached its maximum number of connections"),
+            ("closes", At(closes.EndPoint), "stranger", "has reached its connection limit"),
             ("newer", At(newer.EndPoint), "stranger", "version 200 of the protocol"),
-            ("broken", At(broken.EndPoint), "stranger", "Another program or another version of Dpwa listens"),
+            ("broken", At(broken.EndPoint), "stranger", "Another program or a different version of Dpwa is listening"),
             ("down", $"host: 127.0.0.1, port: {free}", "notRunning", ""),
             ("elsewhere", $"host: localhost, port: {free + 1}, listen: 192.0.2.1", "cannotListen", "is not an address of this machine"),
             ("lost", "host: no-such-host.invalid, port: 1", "unresolved", "host 'no-such-host.invalid'"),
         ];
         Folder.Write(
             "dpwa.yaml",
-            $"cluster: ours\nnodes:\n{string.Concat(workers.Select(worker => $"  - {{name: {worker.Name}, {worker.Place}}}\n"))}");
+            $"cluster: ours\nworkers:\n{string.Concat(workers.Select(worker => $"  - {{name: {worker.Name}, {worker.Address}}}\n"))}");
 
         Command check = await DpwaAsync("check", "--timeout", "60", "--json");
 
@@ -52,7 +52,7 @@ public sealed class CheckTests : CommandTest
         JsonElement[] reports = answer.GetProperty("workers").EnumerateArray().ToArray();
         Assert.All(workers.Zip(reports), pair =>
         {
-            ((string Name, string Place, string State, string Advice) worker, JsonElement report) = pair;
+            ((string Name, string Address, string State, string Advice) worker, JsonElement report) = pair;
             Assert.Equal((worker.Name, worker.State), (report.GetProperty("name").GetString(), report.GetProperty("state").GetString()));
             string advice = string.Join(' ', report.GetProperty("advice").EnumerateArray());
             Assert.Equal(worker.Advice.Length == 0, advice.Length == 0);
@@ -63,14 +63,14 @@ public sealed class CheckTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task The_table_shows_how_far_a_worker_is_and_all_can_be_required_to_run()
     {
-        await using var node = new DpwaConnection("up", Ours with { Cluster = "" });
-        Folder.Write("dpwa.yaml", $"nodes:\n  - {{name: up, {At(node.ListenEndPoint)}}}\n");
+        await using var worker = new DpwaConnection("up", Ours with { Cluster = "" });
+        Folder.Write("dpwa.yaml", $"workers:\n  - {{name: up, {At(worker.ListenEndPoint)}}}\n");
 
         Command before = await DpwaAsync("check", "--running", "--timeout", "60");
-        node.UpdateSend([1, 2, 3], loss: 1);
-        node.UpdateSend([1, 2, 3], loss: 1);
+        worker.UpdateSend([1, 2, 3], loss: 1);
+        worker.UpdateSend([1, 2, 3], loss: 1);
         Command after = await DpwaAsync("check", "--running", "--timeout", "60");
-        await node.DisposeAsync();
+        await worker.DisposeAsync();
         Command late = await DpwaAsync("check", "--running");
 
         Assert.Equal((0, 0, 1), (before.ExitCode, after.ExitCode, late.ExitCode));
@@ -86,12 +86,12 @@ public sealed class CheckTests : CommandTest
         await DpwaAsync("cert", "--cluster-key", "cluster.key");
         using var silent = new TcpListener(IPAddress.Loopback, 0);
         silent.Start();
-        Folder.Write("dpwa.yaml", $"{encryption}nodes:\n  - {{name: silent, {At(silent.LocalEndpoint)}}}\n");
+        Folder.Write("dpwa.yaml", $"{encryption}workers:\n  - {{name: silent, {At(silent.LocalEndpoint)}}}\n");
 
         Command check = await DpwaAsync("check", "--timeout", "1");
 
         Assert.Equal(1, check.ExitCode);
-        Assert.Contains("accepts connections but does not answer", check.OutputText);
+        Assert.Contains("accepts connections but does not respond", check.OutputText);
         int asked = 0;
         for (; silent.Pending(); asked++) (await silent.AcceptSocketAsync(TestContext.Current.CancellationToken)).Dispose();
         Assert.Equal(1, asked);
@@ -100,7 +100,7 @@ public sealed class CheckTests : CommandTest
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task Every_error_of_a_file_has_its_line()
     {
-        Folder.Write("bad.yaml", "nodes:\n  - {name: w1, host: localhost, port: 99999}\nfetch_probabilty: 1\n");
+        Folder.Write("bad.yaml", "workers:\n  - {name: w1, host: localhost, port: 99999}\nfetch_probabilty: 1\n");
 
         Command check = await DpwaAsync("check", "--config", "bad.yaml");
 

@@ -16,13 +16,14 @@ public sealed class ClusterCheckTests
 
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData(
-        ProbeOutcome.TimedOut, "::1", "No answer from [::1]:24002. Is the machine running, and does its firewall allow port 24002?")]
+        ProbeOutcome.TimedOut, "::1",
+        "The connection to [::1]:24002 timed out. Check that the machine is up and its firewall allows port 24002.")]
     [InlineData(ProbeOutcome.Unreachable, "::1", "Cannot reach ::1.")]
     [InlineData(ProbeOutcome.Running, "nowhere", "Unknown host 'nowhere'.")]
-    [InlineData(ProbeOutcome.Running, "offline", "Cannot look up the host 'offline' because no name server answers.")]
+    [InlineData(ProbeOutcome.Running, "offline", "Cannot resolve the host 'offline': the DNS lookup failed.")]
     public async Task A_machine_that_cannot_be_reached_is_a_problem_with_an_advice(object found, string host, string advice)
     {
-        NodeReport report = Assert.Single(await CheckAsync((ProbeOutcome)found, "", There with { Host = host }));
+        WorkerReport report = Assert.Single(await CheckAsync((ProbeOutcome)found, "", There with { Host = host }));
 
         Assert.True(report.IsProblem);
         Assert.StartsWith(advice, Assert.Single(report.Advice));
@@ -33,7 +34,7 @@ public sealed class ClusterCheckTests
     {
         WorkerAddress here = There with { Name = "here", Host = "localhost" };
 
-        Assert.Contains("means this machine only", Assert.Single((await CheckAsync(ProbeOutcome.Running, "", here, There))[0].Advice));
+        Assert.Contains("is a loopback address", Assert.Single((await CheckAsync(ProbeOutcome.Running, "", here, There))[0].Advice));
         Assert.Empty((await CheckAsync(ProbeOutcome.Running, "", here))[0].Advice);
         // Debian maps the machine's own name to 127.0.1.1.
         Assert.Empty((await CheckAsync(ProbeOutcome.Running, "", here with { Host = "debian" }, There))[0].Advice);
@@ -44,9 +45,9 @@ public sealed class ClusterCheckTests
     {
         WorkerAddress here = There with { Name = "here", Host = "localhost" }, again = here with { Name = "again", Host = "::1" };
 
-        IReadOnlyList<NodeReport> reports = await CheckAsync(ProbeOutcome.Stranger, "", here, again, here with { Port = 1 });
+        IReadOnlyList<WorkerReport> reports = await CheckAsync(ProbeOutcome.Stranger, "", here, again, here with { Port = 1 });
 
-        Assert.Equal([NodeState.CannotListen, NodeState.CannotListen, NodeState.Stranger], reports.Select(report => report.State));
+        Assert.Equal([CheckState.CannotListen, CheckState.CannotListen, CheckState.Stranger], reports.Select(report => report.State));
         Assert.Contains("the same address and port as again.", Assert.Single(reports[0].Advice));
         Assert.Contains("the same address and port as here.", Assert.Single(reports[1].Advice));
     }
@@ -56,11 +57,11 @@ public sealed class ClusterCheckTests
     [InlineData("75", "b", "a")]
     public async Task The_worker_whose_model_differs_from_most_or_from_the_first_is_a_problem(string models, string differs, string others)
     {
-        IReadOnlyList<NodeReport> reports = await CheckAsync(
+        IReadOnlyList<WorkerReport> reports = await CheckAsync(
             ProbeOutcome.Running, models, [.. "abcd".Take(models.Length).Select(name => There with { Name = $"{name}" })]);
 
-        NodeReport problem = Assert.Single(reports, report => report.IsProblem);
-        Assert.Equal((differs, NodeState.OtherModel), (problem.Node.Name, problem.State));
+        WorkerReport problem = Assert.Single(reports, report => report.IsProblem);
+        Assert.Equal((differs, CheckState.OtherModel), (problem.Endpoint.Name, problem.State));
         Assert.Contains($"differs from that of {others},", Assert.Single(problem.Advice));
     }
 
@@ -87,15 +88,15 @@ public sealed class ClusterCheckTests
 
     /// <param name="found">What each worker answers.</param>
     /// <param name="models">A digit for the model of each worker from a; 0 if it has none yet.</param>
-    /// <param name="nodes">The workers.</param>
-    private static Task<IReadOnlyList<NodeReport>> CheckAsync(ProbeOutcome found, string models, params WorkerAddress[] nodes)
+    /// <param name="workers">The workers.</param>
+    private static Task<IReadOnlyList<WorkerReport>> CheckAsync(ProbeOutcome found, string models, params WorkerAddress[] workers)
     {
         var host = new SocketHost(new DpwaOptions(), identity: null);
-        return new ClusterCheck(new Hosts(), Probe, new(host, new())).RunAsync(nodes, TestContext.Current.CancellationToken);
+        return new ClusterCheck(new Hosts(), Probe, new(host, new())).RunAsync(workers, TestContext.Current.CancellationToken);
 
-        Task<ProbeResult> Probe(WorkerAddress node, IPEndPoint at, CancellationToken ct) => Task.FromResult(new ProbeResult(
+        Task<ProbeResult> Probe(WorkerAddress worker, IPEndPoint at, CancellationToken ct) => Task.FromResult(new ProbeResult(
             found,
-            models.Length == 0 ? null : new WorkerGreeting(node.Name, Clock: 1, Round: 1, (ulong)(models[node.Name[0] - 'a'] - '0'))));
+            models.Length == 0 ? null : new WorkerGreeting(worker.Name, Clock: 1, Round: 1, (ulong)(models[worker.Name[0] - 'a'] - '0'))));
     }
 
     private sealed class Hosts : IHostLookup

@@ -14,18 +14,18 @@ public sealed class DiagnosisTests
     private static readonly string[] Names = ["w1", "w2", "w3", "w4"];
     private static readonly FakeTimeProvider Time = new();
 
-    private readonly Dictionary<string, NodeView> _nodes = [];
-    private readonly Dictionary<string, NodeReport> _reports = [];
+    private readonly Dictionary<string, WorkerView> _workers = [];
+    private readonly Dictionary<string, WorkerReport> _reports = [];
 
     public DiagnosisTests()
     {
         foreach (string name in Names)
         {
-            var node = new WorkerAddress(name, $"host-{name}", 45_000);
-            _reports[name] = new(node, NodeState.Running, [], IsLocal: false, []) { Greeting = new WorkerGreeting(name, 1, 1, 7) };
-            _nodes[name] = new(node, WatchState.Running, Time.GetUtcNow())
+            var worker = new WorkerAddress(name, $"host-{name}", 45_000);
+            _reports[name] = new(worker, CheckState.Running, [], IsLocal: false, []) { Greeting = new WorkerGreeting(name, 1, 1, 7) };
+            _workers[name] = new(worker, WatchState.Running, Time.GetUtcNow())
             {
-                Status = FakeNode.Fresh(name, Time) with { SnapshotBytes = 10_000_000 },
+                Status = FakeWorker.Fresh(name, Time) with { SnapshotBytes = 10_000_000 },
                 ClockOffset = TimeSpan.Zero,
                 RoundTrip = TimeSpan.FromMilliseconds(2),
             };
@@ -52,22 +52,22 @@ public sealed class DiagnosisTests
     {
         Change("w1", status => status with { DuplicateNames = ["w2"] });
         Change("w2", status => status with { DuplicateNames = ["w2"], Version = "2.0.0", ModelReplacements = 3 });
-        _nodes["w2"] = _nodes["w2"] with { ClockOffset = TimeSpan.FromSeconds(-75) };
+        _workers["w2"] = _workers["w2"] with { ClockOffset = TimeSpan.FromSeconds(-75) };
         // The clock of w3 may be right, because its answer has taken long.
-        _nodes["w3"] = _nodes["w3"] with { ClockOffset = TimeSpan.FromSeconds(2.5), RoundTrip = TimeSpan.FromSeconds(2) };
+        _workers["w3"] = _workers["w3"] with { ClockOffset = TimeSpan.FromSeconds(2.5), RoundTrip = TimeSpan.FromSeconds(2) };
 
         Check(
-            ("w2", true, "Two processes run as w2. Stop one of them, or give it its own name (DPWA_NAME)."),
-            ("w2", false, "It runs Dpwa 2.0.0, but w1, w3 and w4 run 1.0.0. Install the same version everywhere."),
-            ("w2", false, "Its clock is 75.0 s behind this machine's clock (±0.001 s)."),
-            ("w2", false, "Its parameters contained a NaN or an infinity 3 times, and it continued from the other workers' shared state."));
+            ("w2", true, "Two processes are running as w2. Stop one of them, or give it a different name with DPWA_NAME."),
+            ("w2", false, "This worker runs Dpwa 2.0.0, but w1, w3 and w4 run 1.0.0. Install the same version on all machines."),
+            ("w2", false, "This worker's system clock is 75.0 s behind this machine's (±0.001 s)."),
+            ("w2", false, "This worker's parameters became NaN or infinite 3 times and were restored from the shared state."));
     }
 
     [Theory]
     [InlineData(
         "w1, w2 and w4",
-        "No other worker can reach it. Is host-w3 its address in their network too, and does its firewall allow port 45000?")]
-    [InlineData("w1", "The opposite direction works. Does the firewall of w3's machine allow port 45000?")]
+        "No other worker can reach it. Check that host-w3 is a valid address on their network, and that its firewall allows port 45000.")]
+    [InlineData("w1", "The opposite direction works. Check that the firewall on w3's machine allows port 45000.")]
     public void A_worker_that_can_be_reached_in_one_direction_only_has_a_firewall(string askers, string advice)
     {
         // The other workers see w3 as available, because it can connect to them. That none of them can connect to it
@@ -84,7 +84,8 @@ public sealed class DiagnosisTests
         Fail("w1", "w2", FailureKind.ConnectTimedOut);
         Fail("w2", "w1", FailureKind.Unreachable);
 
-        const string advice = "Check what is between the two: the route, firewalls, and whether the address means another machine there.";
+        const string advice =
+            "Check the route and the firewalls between the two machines, and that the address resolves to the same machine on both.";
         Check(("w1", true, Failed("w2", 3, advice)), ("w2", true, Failed("w1", 3, advice)));
     }
 
@@ -98,7 +99,7 @@ public sealed class DiagnosisTests
         Check(
             ("w3", true, Failed("w1", 3, "Build the same model, with the same filters and the same method, in every worker.")),
             ("w3", true, Failed("w2", 3, "The opposite direction works.")),
-            ("w3", true, Failed("w4", 3, "It answers this machine. Does it hang at times, or is its machine or the network overloaded?")));
+            ("w3", true, Failed("w4", 3, "It does respond to this machine, so it may hang intermittently")));
     }
 
     [Fact]
@@ -120,9 +121,9 @@ public sealed class DiagnosisTests
     {
         Fail("w1", "w2", FailureKind.Unreachable, times: 1);
         foreach (string asker in (string[])["w1", "w2", "w4"]) Fail(asker, "w3", FailureKind.Unreachable);
-        _nodes["w3"] = _nodes["w3"] with { State = WatchState.NotAnswering };
+        _workers["w3"] = _workers["w3"] with { State = WatchState.NotAnswering };
 
-        Check(("w2", false, "It is running, but w1 failed to exchange with it: it is so. Workers retry automatically."));
+        Check(("w2", false, "This worker is running, but w1 failed to exchange with it: it is so. Workers retry automatically."));
     }
 
     [Fact]
@@ -132,25 +133,26 @@ public sealed class DiagnosisTests
         Change("w1", status => status with { Peers = [.. status.Peers.Where(peer => peer.Name != "w4")] });
         See("w2", "w3", peer => peer with { Endpoint = "10.0.0.3:45002" });
         var failure = new Failure(FailureKind.Protocol, "w3 runs an older version");
-        _nodes["w3"] = _nodes["w3"] with { State = WatchState.NotAnswering, Failure = failure };
+        _workers["w3"] = _workers["w3"] with { State = WatchState.NotAnswering, Failure = failure };
 
         Check(
-            ("w1", false, "It does not know w4. Was it started with another configuration?"),
-            ("w2", false, "It expects w3 at 10.0.0.3:45002, but in this configuration the address is host-w3:45000."),
-            ("w3", false, "It answers, but does not report its status: w3 runs an older version; install the same version of Dpwa on all"),
-            ("w4", false, "It receives parameters from w1 at 2.0 MB/s, while half of the links reach 100.0 MB/s or more. "
-                + "A model of 10.0 MB takes 5 s."));
+            ("w1", false, "This worker's peer list does not include w4. It may have been started with a different configuration."),
+            ("w2", false, "This worker expects w3 at 10.0.0.3:45002, but this configuration says host-w3:45000."),
+            ("w3", false, "This worker is reachable but does not report its status: w3 runs an older version; "
+                + "install the same version of Dpwa on all"),
+            ("w4", false, "This worker receives parameters from w1 at only 2.0 MB/s (median of all links: 100.0 MB/s), "
+                + "so sending the 10.0 MB model takes 5 s."));
     }
 
     [Theory]
-    [InlineData(9, 12, "Of its last 21 exchanges, 12 failed. The last failure: w1 is slow.")]
+    [InlineData(9, 12, "12 of this worker's last 21 exchanges failed. Last error: w1 is slow.")]
     [InlineData(12, 9, null)]
     [InlineData(9, 10, null)]
     public void A_worker_whose_last_exchanges_mostly_failed_is_reported(int averaged, int failed, string? text)
     {
         // The counts over the worker's lifetime say the opposite of its last exchanges.
         Change("w2", status => status with { Outcomes = text is null ? [0, 0, 1000] : [1000] });
-        _nodes["w2"] = _nodes["w2"] with
+        _workers["w2"] = _workers["w2"] with
         {
             News =
             [
@@ -165,17 +167,21 @@ public sealed class DiagnosisTests
     }
 
     [Theory]
-    [InlineData(NodeState.TimedOut, false, true)]
-    [InlineData(NodeState.NotRunning, false, true)]
-    [InlineData(NodeState.NotRunning, true, false)]
+    [InlineData(CheckState.TimedOut, false, true)]
+    [InlineData(CheckState.NotRunning, false, true)]
+    [InlineData(CheckState.NotRunning, true, false)]
     public void A_worker_that_others_reach_is_not_blamed_if_this_machine_does_not(object state, bool isLocal, bool isFound)
     {
-        _nodes["w3"] = new(_nodes["w3"].Node, WatchState.NotAnswering, Time.GetUtcNow());
-        _reports["w3"] = _reports["w3"] with { State = (NodeState)state, IsLocal = isLocal, Greeting = null };
+        _workers["w3"] = new(_workers["w3"].Endpoint, WatchState.NotAnswering, Time.GetUtcNow());
+        _reports["w3"] = _reports["w3"] with { State = (CheckState)state, IsLocal = isLocal, Greeting = null };
         foreach ((string? name, double ago) in ((string, double)[])[("w1", 12), ("w2", 0.5), ("w4", 61)])
-            _nodes[name] = _nodes[name] with { News = [Exchange("w3", UpdateOutcome.TimedOut), Exchange("w3", ago: ago), Exchange("w1")] };
+        {
+            ExchangeRecord[] news = [Exchange("w3", UpdateOutcome.TimedOut), Exchange("w3", ago: ago), Exchange("w1")];
+            _workers[name] = _workers[name] with { News = news };
+        }
 
-        const string text = "w1 and w2 exchange with it, most recently 0.5 s ago, but this machine cannot reach it.";
+
+        const string text = "This machine cannot reach the worker, although w1 and w2 exchanged with it 0.5 s ago.";
         Check(isFound ? [("w3", false, text)] : []);
 
         foreach (string name in (string[])["w1", "w2", "w4"]) Fail(name, "w3", FailureKind.Closed, times: 1);
@@ -190,36 +196,36 @@ public sealed class DiagnosisTests
         new CertificateFolder(folder.Location, time).Fill(["w1"], days: 30, renew: false);
         var options = new DpwaOptions
         {
-            Workers = [.. _reports.Values.Select(report => report.Node)],
+            Workers = [.. _reports.Values.Select(report => report.Endpoint)],
             Tls = new(folder["authority.pem"], folder["{name}.pem"], folder["{name}.key"]),
             TimeProvider = time,
         };
         foreach (string name in (string[])["w1", "w2", "w3"])
             _reports[name] = _reports[name] with { IsLocal = true, Greeting = name == "w3" ? _reports[name].Greeting : null };
 
-        Assert.Equal(["w2", "w3"], Diagnosis.Examine(options, [.. _reports.Values], null).Select(finding => finding.Node));
+        Assert.Equal(["w2", "w3"], Diagnosis.Examine(options, [.. _reports.Values], null).Select(finding => finding.Worker));
         time.Advance(TimeSpan.FromDays(20));
         IReadOnlyList<Finding> found = Diagnosis.Examine(options, [.. _reports.Values], null);
 
-        Assert.Equal([("w1", false), ("w2", true), ("w3", false)], found.Select(finding => (finding.Node, finding.IsProblem)));
+        Assert.Equal([("w1", false), ("w2", true), ("w3", false)], found.Select(finding => (finding.Worker, finding.IsProblem)));
         Assert.Contains("'dpwa cert FOLDER --renew'", found[0].Text);
-        Assert.Matches("^It cannot prove its identity: .*w2.pem", found[1].Text);
-        Assert.StartsWith("After a restart, it cannot prove its identity: ", found[2].Text);
+        Assert.Matches("^This worker cannot authenticate: .*w2.pem", found[1].Text);
+        Assert.StartsWith("This worker will fail to authenticate after a restart: ", found[2].Text);
     }
 
     /// <summary>Compares all findings. Their texts may be longer than these.</summary>
-    private void Check(params (string Node, bool IsProblem, string Text)[] expected)
+    private void Check(params (string Worker, bool IsProblem, string Text)[] expected)
     {
         IReadOnlyList<Finding> found = Diagnosis.Examine(new(), [.. _reports.Values], View());
         Assert.Equal(
-            expected.Select(finding => (finding.Node, finding.IsProblem)), found.Select(finding => (finding.Node, finding.IsProblem)));
+            expected.Select(finding => (finding.Worker, finding.IsProblem)), found.Select(finding => (finding.Worker, finding.IsProblem)));
         Assert.All(found.Zip(expected), pair => Assert.StartsWith(pair.Second.Text, pair.First.Text));
     }
 
     private static string Failed(string who, int times, string advice) =>
-        $"It is running, but {who} failed to exchange with it {times} times in a row: it is so. {advice}";
+        $"This worker is running, but {who} failed to exchange with it {times} times in a row: it is so. {advice}";
 
-    private ClusterView View() => new(Time.GetUtcNow(), [.. _nodes.Values]);
+    private ClusterView View() => new(Time.GetUtcNow(), [.. _workers.Values]);
 
     private static ExchangeRecord Exchange(string peer, UpdateOutcome outcome = UpdateOutcome.Averaged, double ago = 0) =>
         new(1, Time.GetUtcNow().AddSeconds(-ago), 1, outcome, peer, 0, 0, 1, null);
@@ -234,10 +240,10 @@ public sealed class DiagnosisTests
             Latency = TimeSpan.FromMilliseconds(1),
             Throughput = 1e8,
         };
-        PeerStatus seen = _nodes[from].Status!.Peers.FirstOrDefault(peer => peer.Name == to) ?? well;
+        PeerStatus seen = _workers[from].Status!.Peers.FirstOrDefault(peer => peer.Name == to) ?? well;
         Change(from, status => status with { Peers = [.. status.Peers.Where(peer => peer.Name != to), change(seen)] });
     }
 
     private void Change(string name, Func<WorkerStatus, WorkerStatus> change) =>
-        _nodes[name] = _nodes[name] with { Status = change(_nodes[name].Status!) };
+        _workers[name] = _workers[name] with { Status = change(_workers[name].Status!) };
 }

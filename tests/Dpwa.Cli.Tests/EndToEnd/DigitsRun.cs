@@ -30,9 +30,9 @@ internal static class DigitsRun
     public static async Task<JsonElement[]> RunAsync(TemporaryFolder folder, string setting, int pause, int steps = 600)
     {
         int port = FreePorts.FindRange(IPAddress.Loopback, Workers, new Random());
-        string nodes = string.Concat(
+        string workers = string.Concat(
             Enumerable.Range(0, Workers).Select(i => $"  - {{name: w{i + 1}, host: 127.0.0.1, port: {port + i}}}\n"));
-        folder.Write("dpwa.yaml", $"nodes:\n{nodes}{setting}\ntransport: tcp\nseed: 1\ntimeout_ms: 60000\n");
+        folder.Write("dpwa.yaml", $"workers:\n{workers}{setting}\ntransport: tcp\nseed: 1\ntimeout_ms: 60000\n");
 
         // The pause makes the run last several seconds, so a worker that a busy machine starts late still finds the
         // others.

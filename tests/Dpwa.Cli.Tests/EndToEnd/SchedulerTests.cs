@@ -24,7 +24,7 @@ public sealed class SchedulerTests : CommandTest
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData("cluster_key: {file: cluster.key}", "/cluster.key\"")]
     [InlineData("tls: certs", "/certs/authority.pem\"")]
-    public async Task A_worker_in_a_place_finds_the_keys_beside_the_configuration(string setting, string path)
+    public async Task An_invited_worker_finds_the_keys_beside_the_configuration(string setting, string path)
     {
         Folder.Write("dpwa.yaml", setting);
 

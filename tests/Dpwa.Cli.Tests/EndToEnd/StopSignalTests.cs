@@ -72,7 +72,7 @@ public sealed class StopSignalTests : CommandTest
         }
 
         int port = FreePorts.FindRange(IPAddress.Loopback, 1, new Random());
-        string config = Folder.Write("dpwa.yaml", $"nodes: [{{name: w1, host: 127.0.0.1, port: {port}}}]");
+        string config = Folder.Write("dpwa.yaml", $"workers: [{{name: w1, host: 127.0.0.1, port: {port}}}]");
         return DpwaProcess.StartCommand(
             Folder.Location,
             new() { ["DPWA_NAME"] = "w1", ["DPWA_CONFIG"] = config },

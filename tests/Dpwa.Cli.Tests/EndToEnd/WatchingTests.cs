@@ -19,12 +19,12 @@ public sealed class WatchingTests : CommandTest
         JsonElement status = await JsonAsync("status");
         Assert.Equal(2, status.GetProperty("running").GetInt32());
         Assert.True(status.GetProperty("consensusDistance").GetDouble() >= 0);
-        Assert.All(status.GetProperty("workers").EnumerateArray(), node =>
+        Assert.All(status.GetProperty("workers").EnumerateArray(), worker =>
         {
-            Assert.Equal("running", node.GetProperty("state").GetString());
-            Assert.NotEqual(0, node.GetProperty("exchanges").GetInt64());
-            Assert.NotEqual(0, node.GetProperty("bytesIn").GetInt64());
-            Assert.InRange(node.GetProperty("score").GetDouble(), 10, 1000);
+            Assert.Equal("running", worker.GetProperty("state").GetString());
+            Assert.NotEqual(0, worker.GetProperty("exchanges").GetInt64());
+            Assert.NotEqual(0, worker.GetProperty("bytesIn").GetInt64());
+            Assert.InRange(worker.GetProperty("score").GetDouble(), 10, 1000);
         });
 
         Command table = await RunAsync("status");
@@ -35,9 +35,10 @@ public sealed class WatchingTests : CommandTest
         JsonElement check = await JsonAsync("check", "--running");
         Assert.Equal(["w1 to w2", "w2 to w1"], check.GetProperty("links").EnumerateArray().Select(link =>
             $"{link.GetProperty("from")} to {link.GetProperty("to")}"));
-        JsonElement[] nodes = check.GetProperty("workers").EnumerateArray().ToArray();
-        Assert.All(nodes, node => Assert.NotEqual(0, node.GetProperty("step").GetInt64()));
-        Assert.Single(nodes.Select(node => (node.GetProperty("model").GetString()!, node.GetProperty("version").GetString()!)).Distinct());
+        JsonElement[] workers = check.GetProperty("workers").EnumerateArray().ToArray();
+        Assert.All(workers, worker => Assert.NotEqual(0, worker.GetProperty("step").GetInt64()));
+        Assert.Single(
+            workers.Select(worker => (worker.GetProperty("model").GetString()!, worker.GetProperty("version").GetString()!)).Distinct());
 
         long[] steps =
         [.. (await TopAsync("--rounds", "3", "--json")).Select(line =>
@@ -58,7 +59,7 @@ public sealed class WatchingTests : CommandTest
         Assert.Equal(2, run.Output.All.Count(line => line.EndsWith("| ended", StringComparison.Ordinal)));
         Command late = await RunAsync("status", "--config", "dpwa-logs/dpwa-run.yaml");
         Assert.Equal(1, late.ExitCode);
-        Assert.Contains("No worker is running: the run has ended, or has not started yet.", late.OutputText);
+        Assert.Contains("No worker is running: the run has ended or has not started yet.", late.OutputText);
     }
 
     private Task<Command> RunAsync(params string[] arguments) => DpwaAsync([.. arguments, "--timeout", "60"]);

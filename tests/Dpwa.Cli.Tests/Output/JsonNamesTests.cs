@@ -26,7 +26,7 @@ public sealed class JsonNamesTests : CommandTest
         };
         Folder.Write(
             "dpwa.yaml",
-            $"nodes:\n{string.Concat(options.Workers.Select(w => $"  - {{name: {w.Name}, host: {w.Host}, port: {w.Port}}}\n"))}  "
+            $"workers:\n{string.Concat(options.Workers.Select(w => $"  - {{name: {w.Name}, host: {w.Host}, port: {w.Port}}}\n"))}  "
                 + $"- {{name: w4, host: 127.0.0.1, port: {port + 3}}}\n"
         );
         await using var one = new DpwaConnection("w1", options);

@@ -46,14 +46,14 @@ public sealed partial class OutputTests : CommandTest
     {
         await using var web = new OneAnswer([]);
         string config = Folder.Write(
-            $"{new string('x', 200)}.yaml", $"nodes:\n  - {{name: w1, host: 127.0.0.1, port: {((IPEndPoint)web.EndPoint).Port}}}\n");
+            $"{new string('x', 200)}.yaml", $"workers:\n  - {{name: w1, host: 127.0.0.1, port: {((IPEndPoint)web.EndPoint).Port}}}\n");
 
         Command check = await DpwaAsync("check", "--config", config, "--timeout", "60");
 
         Assert.Contains(check.Output.All, line =>
             line.StartsWith(config, StringComparison.Ordinal)
             && line.EndsWith(
-                "or a worker that runs another version of Dpwa or has reached its maximum number of connections.", StringComparison.Ordinal)
+                "or the worker runs a different version of Dpwa or has reached its connection limit.", StringComparison.Ordinal)
         );
     }
 
@@ -84,11 +84,11 @@ public sealed partial class OutputTests : CommandTest
     [InlineData("0.5", "--interval", "0.1")]
     [InlineData("2", "--interval", "5")]
     [InlineData("0.2", "--interval", "5", "--timeout", "0.2")]
-    public async Task Top_waits_for_a_node_as_long_as_a_round_unless_it_is_told(string seconds, params string[] arguments)
+    public async Task Top_waits_for_a_worker_as_long_as_a_round_unless_it_is_told(string seconds, params string[] arguments)
     {
         using var silent = new TcpListener(IPAddress.Loopback, 0);
         silent.Start();
-        Folder.Write("dpwa.yaml", $"nodes: [{{name: w1, host: 127.0.0.1, port: {((IPEndPoint)silent.LocalEndpoint).Port}}}]\n");
+        Folder.Write("dpwa.yaml", $"workers: [{{name: w1, host: 127.0.0.1, port: {((IPEndPoint)silent.LocalEndpoint).Port}}}]\n");
 
         await using DpwaProcess top = await DpwaProcess.RunAsync(Folder.Location, ["top", "--json", "--rounds", "1", .. arguments]);
 

@@ -11,11 +11,11 @@ public sealed class InviteTests : CommandTest
     private readonly int _port = FreePorts.FindRange(IPAddress.Any, 1, new Random());
 
     [Theory]
-    [InlineData("--invite", "--invite needs --workers")]
-    [InlineData("--invite --workers 2 --local 3", "the whole training has only 2 workers")]
-    [InlineData("--invite --workers 2 --address 0.0.0.0", "--address must be a host that others can connect to")]
+    [InlineData("--invite", "--invite requires --workers")]
+    [InlineData("--invite --workers 2 --local 3", "the whole run has only 2 workers")]
+    [InlineData("--invite --workers 2 --address 0.0.0.0", "--address must be a reachable host")]
     [InlineData("--invite --workers 2 --join", "run 'dpwa invite' there")]
-    [InlineData("--port 23700", "--port needs --invite or --join")]
+    [InlineData("--port 23700", "--port requires --invite or --join")]
     [InlineData("--join", "DPWA_TOKEN")]
     [InlineData("--join --no-pin dpwa1-secret", "The token must come directly after --join.")]
     [InlineData("--join token.txt", "neither a file nor a token")]
@@ -35,27 +35,27 @@ public sealed class InviteTests : CommandTest
         Command run = await RunAsync("machine", "--join", NewToken(), "--wait", "0");
 
         Assert.Equal(2, run.ExitCode);
-        Assert.Contains($"Does its firewall allow port {_port}?", run.ErrorText);
+        Assert.Contains($"Check that its firewall allows port {_port}.", run.ErrorText);
         Assert.Empty(Directory.GetFiles(Folder.Location, "key", SearchOption.AllDirectories));
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task A_training_admits_only_its_own_token_and_only_as_many_as_it_has_places()
+    public async Task A_run_admits_only_its_own_token_and_only_as_many_workers_as_it_has_ranks()
     {
         await using DpwaProcess first = Start("first", "--invite", "--workers", "3", "--address", $"127.0.0.1:{_port}", "--wait", "0");
         string token = await TokenAsync(first);
         await first.Output.FirstAsync(line => line.Contains("has share 1 of 3"));
 
-        Assert.Contains("The token is of another training", (await RunAsync("stranger", "--join", NewToken())).ErrorText);
-        Assert.Contains("Fewer than 3 of the 3 places", (await RunAsync("large", "--join", token, "--local", "3")).ErrorText);
+        Assert.Contains("The token does not belong to the run", (await RunAsync("stranger", "--join", NewToken())).ErrorText);
+        Assert.Contains("fewer than 3 of its 3 ranks", (await RunAsync("large", "--join", token, "--local", "3")).ErrorText);
         Command byFile = await RunAsync("second", "--join", Folder.Write("token.txt", $"{token}\n"));
-        Assert.Contains("This machine runs w2 of 3 workers.", byFile.OutputText);
+        Assert.Contains("This machine runs w2 (1 of 3 workers).", byFile.OutputText);
         Dictionary<string, string> variables = new(Home("third")) { ["DPWA_TOKEN"] = token };
         Command byVariable = await Command.RunAsync(Folder.Location, variables, "run", "--logs", "third", "--join", "--", "env");
         Assert.Contains("DPWA_NAME=w3", byVariable.OutputText);
         Assert.DoesNotContain(token, byVariable.OutputText);
-        Assert.Contains("All 3 places of this training are taken", (await RunAsync("fourth", "--join", token)).ErrorText);
-        Assert.Contains("This machine runs w2 of 3 workers, as before", (await RunAsync("second", "--join", token)).OutputText);
+        Assert.Contains("all 3 ranks are taken", (await RunAsync("fourth", "--join", token)).ErrorText);
+        Assert.Contains("This machine rejoins as w2 (1 of 3 workers).", (await RunAsync("second", "--join", token)).OutputText);
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
@@ -67,7 +67,7 @@ public sealed class InviteTests : CommandTest
         {
             token = await TokenAsync(first);
             await using DpwaProcess second = Start("second", "--join", token);
-            await first.Output.FirstAsync(line => line.Contains("w2 is there"));
+            await first.Output.FirstAsync(line => line.Contains("w2 joined"));
         }
 
         await using DpwaProcess again = Start("first", invite);
@@ -87,13 +87,13 @@ public sealed class InviteTests : CommandTest
         {
             (string same, output) = await InviteAsync(script);
             Assert.Equal(token, same);
-            Assert.Contains("Rejoining the unfinished training", output);
+            Assert.Contains("Rejoining the unfinished run", output);
             Assert.Contains($"| count {count}", output);
         }
 
         (string other, output) = await InviteAsync($"{script} # another");
         Assert.NotEqual(token, other);
-        Assert.Contains("Beginning a new training with a new token, because the previous one had another command", output);
+        Assert.Contains("Starting a new run with a new token, because the previous one used a different command", output);
         Assert.Contains("| count 0", output);
 
         Folder.Write("succeed", "");
@@ -119,7 +119,7 @@ public sealed class InviteTests : CommandTest
         Command again = await RunAsync("second", "--join", token, "--wait", "0");
 
         Assert.Equal(2, again.ExitCode);
-        Assert.Contains("The training of this token has already completed", again.ErrorText);
+        Assert.Contains("The run of this token has already completed", again.ErrorText);
         Assert.False(File.Exists(Folder["started"]));
         Assert.Empty(Directory.GetFiles(Folder["second-data"], "key", SearchOption.AllDirectories));
     }

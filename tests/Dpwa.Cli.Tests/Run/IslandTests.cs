@@ -30,8 +30,8 @@ public sealed class IslandTests : CommandTest
         Assert.Equal(ranks, Torchrun.RanksOf(command.Split(' ')));
 
     [Theory(Timeout = TestLimits.Milliseconds)]
-    [InlineData("a,b,c,d,e", "w1 has [a,b]", "w2 has [c,d]", "4 GPUs of 5 are used: 2 for each worker.")]
-    [InlineData("-1", "w1 has [-1]", "w2 has [-1]", "Found no GPU")]
+    [InlineData("a,b,c,d,e", "w1 has [a,b]", "w2 has [c,d]", "The run uses 4 of 5 GPUs, 2 per worker.")]
+    [InlineData("-1", "w1 has [-1]", "w2 has [-1]", "No GPU was found")]
     public async Task Each_worker_gets_its_own_GPUs(string visible, string first, string second, string note)
     {
         Command run = await RunAsync(Visible(visible), "--workers 2 --gpus-per-worker 2", SayGpus);
@@ -40,8 +40,8 @@ public sealed class IslandTests : CommandTest
     }
 
     [Theory(Timeout = TestLimits.Milliseconds)]
-    [InlineData("--workers 2 --gpus-per-worker 2", "needs 4 GPUs for 2 workers on this machine, but found only 3")]
-    [InlineData("--invite --workers 2 --gpus-per-worker 4", "needs 4 GPUs for 1 worker")]
+    [InlineData("--workers 2 --gpus-per-worker 2", "requires 4 GPUs for 2 workers, but this machine has only 3")]
+    [InlineData("--invite --workers 2 --gpus-per-worker 4", "requires 4 GPUs for 1 worker")]
     [InlineData("--workers 1", "Add '--gpus-per-worker 2'")]
     public async Task Nothing_starts_if_a_rank_would_have_no_GPU(string options, string error)
     {
@@ -67,7 +67,7 @@ public sealed class IslandTests : CommandTest
     [InlineData("1(x2)", 0, "0,1,2,3", "node2-0 has [0,1,2,3]")]
     [InlineData("2(x2)", 1, "0,1,2,3,4,5,6,7", "node2-1 has [4,5,6,7]")]
     [InlineData("2(x2)", 1, "4,5,6,7", "node2-1 has [4,5,6,7]")]
-    [InlineData("2(x2)", 0, "0,1,2,3,4,5", "needs 8 GPUs for 2 workers")]
+    [InlineData("2(x2)", 0, "0,1,2,3,4,5", "requires 8 GPUs for 2 workers")]
     public async Task A_task_of_Slurm_is_one_worker(string tasks, int local, string visible, string said)
     {
         Dictionary<string, string> variables = new(Visible(visible))
@@ -116,7 +116,7 @@ public sealed class IslandTests : CommandTest
 
         Command run = await RunAsync(variables, "--workers 1 --gpus-per-worker 2", "true");
 
-        Assert.Contains("2 GPUs of 2 are used", run.OutputText);
+        Assert.Contains("The run uses 2 of 2 GPUs", run.OutputText);
     }
 
     [Theory(Timeout = TestLimits.Milliseconds)]

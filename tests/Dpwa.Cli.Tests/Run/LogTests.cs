@@ -54,7 +54,7 @@ public sealed partial class LogTests : CommandTest
 
         Assert.Equal(0, dpwa.ExitCode);
         Assert.True(File.Exists(Folder["w1.finished"]));
-        Assert.Contains("10000 lines of w1 missing from dpwa-logs/w1.log: No space left on device", dpwa.OutputText);
+        Assert.Contains("dpwa-logs/w1.log is missing 10000 lines of w1's output: No space left on device", dpwa.OutputText);
         Assert.Equal(10000, File.ReadLines(Folder["dpwa-logs/w2.log"]).Count());
     }
 
@@ -69,7 +69,7 @@ public sealed partial class LogTests : CommandTest
         Command dpwa = await RunAsync("echo a; echo b");
 
         Assert.Equal(0, dpwa.ExitCode);
-        Assert.Contains("2 lines of w1 missing from dpwa-logs/w1.log: the disk does not answer", dpwa.OutputText);
+        Assert.Contains("dpwa-logs/w1.log is missing 2 lines of w1's output: the disk is not responding", dpwa.OutputText);
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
@@ -157,6 +157,6 @@ public sealed partial class LogTests : CommandTest
         return Folder[name];
     }
 
-    [GeneratedRegex(@"^dpwa \| (\d+) lines? of output missing here: ")]
+    [GeneratedRegex(@"^dpwa \| The console dropped (\d+) lines? of output: ")]
     private static partial Regex Missing();
 }

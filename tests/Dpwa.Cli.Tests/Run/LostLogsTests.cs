@@ -9,7 +9,7 @@ public sealed class LostLogsTests : CommandTest
 {
     // Fails once when the file 'crash' appears, and then needs its configuration again.
     private const string Script = """
-        grep -q nodes $DPWA_CONFIG && echo start $DPWA_RESTART_COUNT
+        grep -q workers $DPWA_CONFIG && echo start $DPWA_RESTART_COUNT
         until [ -e crash ]; do sleep 0.05; done; rm crash; exit 1
         """;
 
@@ -48,7 +48,7 @@ public sealed class LostLogsTests : CommandTest
         Command status = await Command.RunAsync(Folder.Location, home, "status", "--timeout", "60");
         Assert.Contains("The workers are starting", status.OutputText);
         if (invites) Assert.Contains("--join", (await Command.RunAsync(Folder.Location, home, "invite")).OutputText);
-        Assert.Contains($"Stopped the run (process {run.Id})", (await Command.RunAsync(Folder.Location, home, "stop")).OutputText);
+        Assert.Contains($"Stopped the run (pid {run.Id})", (await Command.RunAsync(Folder.Location, home, "stop")).OutputText);
         Assert.Equal(143, await run.ExitCodeAsync());
         if (!File.Exists(Logs)) Assert.Contains("start 1", File.ReadLines(Path.Combine(Logs, "w1.log")));
     }

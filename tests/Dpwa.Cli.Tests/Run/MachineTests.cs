@@ -29,7 +29,7 @@ public sealed class MachineTests : CommandTest
     [InlineData(1, 3, "0 0 0", "3 workers share 1 GPU.")]
     [InlineData(2, 3, "0 1 0", "3 workers share 2 GPUs.")]
     [InlineData(3, 3, "0 1 2", "Each worker has its own GPU (0, 1, 2).")]
-    [InlineData(8, 3, "0 1 2", "3 GPUs of 8 are used: one for each worker (see --gpus-per-worker).")]
+    [InlineData(8, 3, "0 1 2", "The run uses 3 of 8 GPUs, one per worker. Pass --gpus-per-worker to use more.")]
     public void Each_worker_gets_a_GPU_and_they_share_when_there_are_fewer(int gpus, int workers, string given, string? sentence)
     {
         var list = GpuList.First(gpus);
@@ -71,7 +71,7 @@ public sealed class MachineTests : CommandTest
         using (var directory = RunDirectory.Claim(Folder.Location, TimeSpan.Zero))
         {
             Assert.Equal(Folder[Environment.MachineName], directory.Location);
-            Assert.StartsWith("A run on node01 logs to", directory.Note);
+            Assert.StartsWith("A run on node01 is using", directory.Note);
             Assert.Equal(directory.Location, RunDirectory.Find(Folder.Location));
             Assert.Null(TryClaim());
         }
@@ -106,7 +106,7 @@ public sealed class MachineTests : CommandTest
         TestLimits.NeedsLinux();
         var first = new WorkerClaims(Plan("w1", "w2"));
         LaunchException error = Assert.Throws<LaunchException>(() => new WorkerClaims(Plan("w0", "w2")));
-        Assert.Contains("Another run has started worker 'w2'", error.Message);
+        Assert.Contains("Another run has already started worker 'w2'", error.Message);
 
         // A worker that has failed can be started again by its name.
         first.Release("w2");

@@ -18,7 +18,7 @@ public sealed class RunTests : CommandTest
         const string script = "echo $0 $1 $2; echo $DPWA_NAME $DPWA_CONFIG $DPWA_RANK $DPWA_WORLD_SIZE; "
             + "echo format=$DPWA_LOG_FORMAT.; read line || echo no input";
 
-        Command dpwa = await RunAsync("--", "sh", "-c", script, "--name={name}", "{config}", "{index}");
+        Command dpwa = await RunAsync("--", "sh", "-c", script, "--name={name}", "{config}", "{rank}");
 
         Assert.Equal(0, dpwa.ExitCode);
         foreach ((string? name, int index) in new[] { ("w1", 0), ("w2", 1) })
@@ -48,7 +48,7 @@ public sealed class RunTests : CommandTest
         TestLimits.NeedsLinux();
         WriteConfig(3);
 
-        Command dpwa = await RunAsync("--", "sh", "-c", "echo trouble >&2; case {index} in 1) exit 3 ;; 2) kill -s SEGV $$ ;; esac");
+        Command dpwa = await RunAsync("--", "sh", "-c", "echo trouble >&2; case {rank} in 1) exit 3 ;; 2) kill -s SEGV $$ ;; esac");
 
         Assert.Equal(1, dpwa.ExitCode);
         Assert.Equal(["w1   | trouble", "w2   | trouble", "w3   | trouble"], dpwa.Error.All.Order());
@@ -65,15 +65,15 @@ public sealed class RunTests : CommandTest
         TestLimits.NeedsLinux();
         // The log directory may be one of the user's.
         Directory.CreateDirectory(Folder["exp1"]);
-        Folder.Write("exp1/dpwa.yaml", "nodes: []  # mine");
+        Folder.Write("exp1/dpwa.yaml", "workers: []  # mine");
 
         Command dpwa = await RunAsync(
             "--workers", "3", "--logs", "exp1", "--", "sh", "-c", "test -f $DPWA_CONFIG && echo $DPWA_WORLD_SIZE");
 
         Assert.Equal(0, dpwa.ExitCode);
-        Assert.Contains("There is no dpwa.yaml here: made exp1/dpwa-run.yaml", dpwa.OutputText);
+        Assert.Contains("a generated configuration with 3 workers: exp1/dpwa-run.yaml", dpwa.OutputText);
         Assert.Equal(["3"], Of(dpwa, "w3"));
-        Assert.Equal("nodes: []  # mine", File.ReadAllText(Folder["exp1/dpwa.yaml"]));
+        Assert.Equal("workers: []  # mine", File.ReadAllText(Folder["exp1/dpwa.yaml"]));
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
@@ -82,14 +82,14 @@ public sealed class RunTests : CommandTest
         TestLimits.NeedsLinux();
         int port = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
         Folder.Write("dpwa.yaml", $"""
-            nodes:
+            workers:
               - {"{"}name: far, host: 192.0.2.1, port: 24000{"}"}
               - {"{"}name: near, host: localhost, port: {port}{"}"}
               - {"{"}name: also, host: 127.0.0.1, port: {port + 1}{"}"}
             """);
 
         Command all = await RunAsync("--", "sh", "-c", "echo $DPWA_RANK of $DPWA_WORLD_SIZE");
-        Assert.Contains("1 of 3 workers belong to other machines, and are not started here: far.", all.OutputText);
+        Assert.Contains("1 of 3 workers belong to other machines and are not started here: far.", all.OutputText);
         Assert.Equal(["1 of 3"], Of(all, "near"));
         Assert.Equal(["2 of 3"], Of(all, "also"));
         Assert.Empty(Of(all, "far"));
@@ -101,11 +101,11 @@ public sealed class RunTests : CommandTest
 
     /// <summary>If some workers failed at once, the others would train alone, on a part of the data.</summary>
     [Theory(Timeout = TestLimits.Milliseconds)]
-    [InlineData("nodes: [{name: w1, host: 127.0.0.1, port: FREE},\n{name: w2, host: 127.0.0.1, port: TAKEN}]", "dpwa.yaml:2:")]
+    [InlineData("workers: [{name: w1, host: 127.0.0.1, port: FREE},\n{name: w2, host: 127.0.0.1, port: TAKEN}]", "dpwa.yaml:2:")]
     [InlineData(
-        "nodes: [{name: w1, host: 127.0.0.1, port: FREE}, {name: w2, host: localhost, port: FREE}]",
+        "workers: [{name: w1, host: 127.0.0.1, port: FREE}, {name: w2, host: localhost, port: FREE}]",
         "worker 'w2' has the same address and port as 'w1'")]
-    [InlineData("{nodes: [{name: w1, host: 127.0.0.1, port: FREE}], tls: certs}", "authority.pem: the file does not exist")]
+    [InlineData("{workers: [{name: w1, host: 127.0.0.1, port: FREE}], tls: certs}", "authority.pem: the file does not exist")]
     public async Task No_worker_starts_if_one_of_them_could_not(string config, string reason)
     {
         TestLimits.NeedsLinux();
@@ -135,8 +135,8 @@ public sealed class RunTests : CommandTest
 
         Assert.Equal(0, dpwa.ExitCode);
         Assert.Contains("w1 failed: exit code 4", dpwa.OutputText);
-        Assert.Contains("w1 will be started again in 1 s (restart 1)", dpwa.OutputText);
-        Assert.Contains("w1 started again (restart 1)", dpwa.OutputText);
+        Assert.Contains("w1 will restart in 1 s (restart 1)", dpwa.OutputText);
+        Assert.Matches(@"w1 started again \(pid \d+, restart 1\)", dpwa.OutputText);
         Assert.Equal(["life", "life"], File.ReadAllLines(Folder["dpwa-logs/w1.log"]));
     }
 

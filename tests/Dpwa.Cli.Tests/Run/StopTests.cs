@@ -82,7 +82,7 @@ public sealed class StopTests : IAsyncDisposable
     }
 
     [Theory(Timeout = TestLimits.Milliseconds)]
-    [InlineData("sleep 1000 & echo child $!", "w1 left 1 process behind: ending them too")]
+    [InlineData("sleep 1000 & echo child $!", "w1 left 1 process running, which will be stopped.")]
     [InlineData("setsid sh -c 'echo child $$; touch begun; exec sleep 1000' & until [ -e begun ]; do sleep 0.01; done", "w1 finished")]
     public async Task What_a_worker_leaves_behind_when_it_ends_by_itself_is_ended(string script, string told)
     {
@@ -181,23 +181,23 @@ public sealed class StopTests : IAsyncDisposable
 
         Command second = await Command.RunAsync(_folder.Location, "run", "--workers", "1", "--", "true");
         Assert.Equal(2, second.ExitCode);
-        Assert.Contains($"Another run (process {supervisor})", second.ErrorText);
+        Assert.Contains($"Another run (pid {supervisor})", second.ErrorText);
 
         // The run would kill workers that are still saving, whatever 'dpwa stop' waits for.
         Command late = await StopAsync("--grace", "2000");
         Assert.Equal(2, late.ExitCode);
-        Assert.Contains("killed 1000 seconds after", late.ErrorText);
+        Assert.Contains("grace period of 1000 s", late.ErrorText);
 
         Command stop = await StopAsync();
         Assert.Equal(0, stop.ExitCode);
-        Assert.Contains($"Stopped the run (process {supervisor})", stop.OutputText);
+        Assert.Contains($"Stopped the run (pid {supervisor})", stop.OutputText);
         Assert.False(Signals.IsAlive(supervisor));
         Assert.Contains("saved", File.ReadLines(Path.Combine(Logs, "w1.log")));
         Assert.Contains("w1   | saved", File.ReadAllText(Path.Combine(Logs, "dpwa-run.log")));
 
         Command again = await StopAsync();
         Assert.Equal(1, again.ExitCode);
-        Assert.Contains("nothing to stop", again.ErrorText);
+        Assert.Contains("No run is using", again.ErrorText);
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
@@ -209,7 +209,7 @@ public sealed class StopTests : IAsyncDisposable
 
         Command stop = await StopAsync();
 
-        Assert.Contains($"Stopped the run (process {supervisor})", stop.OutputText);
+        Assert.Contains($"Stopped the run (pid {supervisor})", stop.OutputText);
         Assert.False(Signals.IsAlive(supervisor));
     }
 
@@ -221,7 +221,7 @@ public sealed class StopTests : IAsyncDisposable
         await using DpwaProcess dpwa = await DpwaProcess.RunAsync(_folder.Location, "run", "--detach", "--", "sh");
 
         Assert.Equal(2, dpwa.ExitCode);
-        Assert.Contains("There is no dpwa.yaml here", dpwa.ErrorText);
+        Assert.Contains("There is no dpwa.yaml in this directory", dpwa.ErrorText);
         Assert.Null(RunRecord.Read(Logs));
     }
 
@@ -236,8 +236,8 @@ public sealed class StopTests : IAsyncDisposable
         Command stop = await StopAsync("--grace", "0");
 
         Assert.Equal(0, stop.ExitCode);
-        Assert.Contains("was killed earlier.", stop.OutputText);
-        Assert.Contains("nothing to stop", (await StopAsync()).ErrorText);
+        Assert.Contains("had already been killed.", stop.OutputText);
+        Assert.Contains("No run is using", (await StopAsync()).ErrorText);
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]

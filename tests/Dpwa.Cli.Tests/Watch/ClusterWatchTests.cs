@@ -8,7 +8,7 @@ public sealed class ClusterWatchTests : IDisposable
     private static readonly TimeSpan Second = TimeSpan.FromSeconds(1);
 
     private readonly FakeCluster _cluster = new(3);
-    private readonly FakeNode _w1, _w2, _w3;
+    private readonly FakeWorker _w1, _w2, _w3;
 
     public ClusterWatchTests() => (_w1, _w2, _w3) = (_cluster.Workers[0], _cluster.Workers[1], _cluster.Workers[2]);
 
@@ -46,7 +46,7 @@ public sealed class ClusterWatchTests : IDisposable
         }
 
         _w1.Status = _w1.Status! with { Samples = 180 * 32 };
-        NodeView view = (await _cluster.AskAsync()).Workers[0];
+        WorkerView view = (await _cluster.AskAsync()).Workers[0];
 
         Assert.Equal(2, view.StepsPerSecond!.Value, 0.05);
         Assert.Equal(64, view.SamplesPerSecond!.Value, 1.6);
@@ -65,14 +65,14 @@ public sealed class ClusterWatchTests : IDisposable
         await NextAsync();
         _w1.Status = null;
         await NextAsync();
-        NodeView gone = (await NextAsync()).Workers[0];
+        WorkerView gone = (await NextAsync()).Workers[0];
         Assert.Equal(
             (WatchState.NotAnswering, start + 3 * Second, start + 2 * Second, 50L),
             (gone.State, gone.Since, gone.AnsweredAt, gone.Status!.Round));
         Assert.Equal((null, null), (gone.StepsPerSecond, gone.BytesInPerSecond));
 
-        _w1.Status = FakeNode.Fresh("w1", _cluster.Time, incarnation: 2);
-        NodeView back = (await NextAsync()).Workers[0];
+        _w1.Status = FakeWorker.Fresh("w1", _cluster.Time, incarnation: 2);
+        WorkerView back = (await NextAsync()).Workers[0];
         Assert.Equal((WatchState.Running, start + 5 * Second, 0L, null), (back.State, back.Since, back.Status!.Round, back.StepsPerSecond));
     }
 
@@ -86,18 +86,18 @@ public sealed class ClusterWatchTests : IDisposable
         ClusterView view = await NextAsync();
         Assert.Equal(
             [(WatchState.Running, null), (WatchState.Running, 900d), (WatchState.Left, 600d)],
-            view.Workers.Select(node => (node.State, node.Score)));
+            view.Workers.Select(worker => (worker.State, worker.Score)));
 
         // The others leave too, and their goodbye is heard once.
         _w1.IsLeaving = _w2.IsLeaving = true;
         foreach (ClusterView next in (ClusterView[])[await NextAsync(), await NextAsync()])
         {
             Assert.Equal((true, "The run has ended"), (next.HasEnded, next.Headline));
-            Assert.All(next.Workers, node => Assert.Equal("ended", node.Condition));
+            Assert.All(next.Workers, worker => Assert.Equal("exited", worker.Condition));
             Assert.Equal(view.At, next.Workers[2].Since);
         }
 
-        _w1.Status = FakeNode.Fresh("w1", _cluster.Time, incarnation: 2);
+        _w1.Status = FakeWorker.Fresh("w1", _cluster.Time, incarnation: 2);
         Assert.Equal(WatchState.Running, (await NextAsync()).Workers[0].State);
         _w1.Status = null;
         Assert.Equal(WatchState.NotAnswering, (await NextAsync()).Workers[0].State);
@@ -114,8 +114,8 @@ public sealed class ClusterWatchTests : IDisposable
         _cluster.Time.Advance(2 * Second);
 
         ClusterView view = await asking;
-        Assert.Equal(new Failure(FailureKind.TimedOut, "w2 at 127.0.0.1:24000 did not answer within 2 s"), view.Workers[1].Failure);
-        Assert.Equal([WatchState.Running, WatchState.NotAnswering, WatchState.Running], view.Workers.Select(node => node.State));
+        Assert.Equal(new Failure(FailureKind.TimedOut, "w2 at 127.0.0.1:24000 did not respond within 2 s"), view.Workers[1].Failure);
+        Assert.Equal([WatchState.Running, WatchState.NotAnswering, WatchState.Running], view.Workers.Select(worker => worker.State));
         _w2.IsSuspended = false;
         Assert.Equal(WatchState.Running, (await NextAsync()).Workers[1].State);
     }
@@ -128,12 +128,12 @@ public sealed class ClusterWatchTests : IDisposable
         Assert.Equal([1, 2], (await NextAsync()).Workers[0].News.Select(exchange => exchange.Number));
         _w1.Exchange("w2");
 
-        NodeView view = (await NextAsync()).Workers[0];
+        WorkerView view = (await NextAsync()).Workers[0];
 
         Assert.Equal((3, "w3 is slow"), (Assert.Single(view.News).Number, view.LastFailure?.Reason));
         _w1.Status = null;
         Assert.Empty((await NextAsync()).Workers[0].News);
-        _w1.Status = FakeNode.Fresh("w1", _cluster.Time, incarnation: 2);
+        _w1.Status = FakeWorker.Fresh("w1", _cluster.Time, incarnation: 2);
         Assert.Null((await NextAsync()).Workers[0].LastFailure);
     }
 
@@ -142,7 +142,7 @@ public sealed class ClusterWatchTests : IDisposable
     {
         (_w1.Takes, _w1.Ahead) = (TimeSpan.FromMilliseconds(200), TimeSpan.FromMinutes(-1));
 
-        NodeView view = (await NextAsync()).Workers[0];
+        WorkerView view = (await NextAsync()).Workers[0];
 
         Assert.Equal((TimeSpan.FromMinutes(-1), TimeSpan.FromMilliseconds(200)), (view.ClockOffset, view.RoundTrip));
     }
@@ -150,10 +150,10 @@ public sealed class ClusterWatchTests : IDisposable
     [Fact]
     public async Task The_distance_is_between_running_workers_with_the_most_common_model()
     {
-        (FakeNode Node, ulong Model, float At, double Clock, double Loss)[] all =
+        (FakeWorker Worker, ulong Model, float At, double Clock, double Loss)[] all =
         [(_w1, 1, 1, 10, 1), (_w2, 1, 4, 12.5, 3), (_w3, 2, 100, 11, 2)];
-        foreach ((FakeNode? node, ulong model, float at, double clock, double loss) in all)
-            node.Status = node.Status! with { Fingerprint = model, Sketch = [at, 0], Clock = clock, Loss = loss };
+        foreach ((FakeWorker? worker, ulong model, float at, double clock, double loss) in all)
+            worker.Status = worker.Status! with { Fingerprint = model, Sketch = [at, 0], Clock = clock, Loss = loss };
 
         ClusterView view = await NextAsync();
         Assert.Equal((1.5, 2.5, 2), (view.ConsensusDistance!.Value, view.ClockSpread!.Value, view.MeanLoss!.Value));
@@ -170,7 +170,7 @@ public sealed class ClusterWatchTests : IDisposable
         Set(_w2, WorkerPhase.Training, step: 900);
         Set(_w3, WorkerPhase.Merging, step: 1000);
         ClusterView view = await NextAsync();
-        Assert.Equal(["starting", "running", "merging"], view.Workers.Select(node => node.Condition));
+        Assert.Equal(["starting", "running", "merging"], view.Workers.Select(worker => worker.Condition));
         Assert.Equal("3 of 3 workers running, 1 waiting in the final merge", view.Headline);
         Assert.Null(view.ClockSpread);
 
@@ -180,22 +180,23 @@ public sealed class ClusterWatchTests : IDisposable
         view = await NextAsync();
         Assert.Equal((2, null, 97), (view.Workers[0].StepsPerSecond, view.Workers[2].StepsPerSecond, view.ClockSpread));
 
-        static void Set(FakeNode node, WorkerPhase phase, long step) =>
-            node.Status = node.Status! with { Phase = phase, Round = step, Clock = step };
+        static void Set(FakeWorker worker, WorkerPhase phase, long step) =>
+            worker.Status = worker.Status! with { Phase = phase, Round = step, Clock = step };
     }
 
     [Fact]
     public async Task The_last_loss_stays_until_the_next_run()
     {
-        foreach ((FakeNode? node, double loss) in _cluster.Workers.Zip([0.1, 0.2, 0.6])) node.Status = node.Status! with { Loss = loss };
-        foreach (FakeNode node in _cluster.Workers)
+        foreach ((FakeWorker? worker, double loss) in _cluster.Workers.Zip([0.1, 0.2, 0.6]))
+            worker.Status = worker.Status! with { Loss = loss };
+        foreach (FakeWorker worker in _cluster.Workers)
         {
             Assert.Equal(0.3, (await NextAsync()).MeanLoss!.Value, 1e-9);
-            node.IsLeaving = true;
+            worker.IsLeaving = true;
         }
 
         Assert.Equal(0.3, (await NextAsync()).MeanLoss!.Value, 1e-9);
-        _w1.Status = FakeNode.Fresh("w1", _cluster.Time, incarnation: 2);
+        _w1.Status = FakeWorker.Fresh("w1", _cluster.Time, incarnation: 2);
         Assert.Null((await NextAsync()).MeanLoss);
     }
 
@@ -215,7 +216,7 @@ public sealed class ClusterWatchTests : IDisposable
         await stop.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(async () => await next);
         _cluster.Dispose();
-        Assert.All(_cluster.Workers, node => Assert.True(node.IsDisposed));
+        Assert.All(_cluster.Workers, worker => Assert.True(worker.IsDisposed));
     }
 
     private Task<ClusterView> NextAsync()

@@ -31,12 +31,12 @@ public sealed class DecisionTests : IDisposable
         Assert.Equal(
             [
                 ("w3", true, "w1 and w2 reject the model of w3 as an outlier"),
-                ("w3", true, "w3 took over the model of w1 at step 1,200, and discarded 85 steps"),
-                ("w4", false, "w4 loaded weights, and averages only with peers that have loaded too"),
-                ("w1", false, "All 4 workers see signs of non-IID data"),
-                ("w1", false, "w1 and w2 wait for short exchanges"),
-                ("w1", false, "All 4 workers average the optimizer state too"),
-                ("w4", false, "w4 takes smaller batches of 8 to keep up with faster peers"),
+                ("w3", true, "w3 copied the model of w1 at step 1,200, discarding 85 local steps"),
+                ("w4", false, "w4 loaded new weights and averages only with peers that did the same"),
+                ("w1", false, "All 4 workers detect non-IID data"),
+                ("w1", false, "w1 and w2 wait for fast exchanges to finish"),
+                ("w1", false, "All 4 workers also average the optimizer state"),
+                ("w4", false, "w4 reduces the batch size to 8 to keep up with faster peers"),
             ],
             await ShownAsync());
     }
@@ -50,8 +50,8 @@ public sealed class DecisionTests : IDisposable
         Decide(new() { StepsPerAverage = 1 }, 3);
         Assert.Equal(
             [
-                ("w1", false, "w1 and w2 average the whole model once in 8 steps, because copying more would slow the training down"),
-                ("w3", true, "w3 averages the whole model once in 130 steps, because the link carries no more"),
+                ("w1", false, "w1 and w2 average the full model once every 8 steps, because copying more would slow the training down"),
+                ("w3", true, "w3 averages the full model once every 130 steps, because the link carries no more"),
             ],
             await ShownAsync());
     }
@@ -83,26 +83,26 @@ public sealed class DecisionTests : IDisposable
 
         Assert.Equal(
             [
-                "outlier   w1 rejects the model of w3 as an outlier. Check its data and its learning rate.",
-                "non-IID   w1 sees signs of non-IID data.",
-                "          w1 waits for short exchanges.",
+                "outlier  w1 rejects the model of w3 as an outlier. Check its data and its learning rate.",
+                "non-IID  w1 detects non-IID data.",
+                "         w1 waits for fast exchanges to finish.",
             ],
             output.ToString().Split('\n')[6..9].Select(line => line.TrimEnd()));
     }
 
     [Fact]
-    public async Task The_takeover_of_a_restarted_worker_is_one_event_and_no_warning()
+    public async Task The_state_transfer_of_a_restarted_worker_is_one_event_and_no_warning()
     {
         await ExpectAsync();
         _cluster.Time.Advance(TimeSpan.FromMinutes(1));
-        _cluster.Workers[1].Status = FakeNode.Fresh("w2", _cluster.Time, incarnation: 2);
+        _cluster.Workers[1].Status = FakeWorker.Fresh("w2", _cluster.Time, incarnation: 2);
         Decide(new() { TookOverFrom = "w1", TookOverAtRound = 600 }, 1);
         await ExpectAsync(
-            (Started, "w2 restarted (process 100)"),
-            (ClusterEventKind.Decision, "w2 took over the model of w1 at step 600, and discarded no steps"));
+            (Started, "w2 restarted (pid 100)"),
+            (ClusterEventKind.Decision, "w2 copied the model of w1 at step 600"));
         await ExpectAsync();
         Decide(new() { TookOverFrom = "w3", TookOverAtRound = 700, DiscardedSteps = 690 }, 1);
-        await ExpectAsync((DecisionWarning, "w2 took over the model of w3 at step 700, and discarded 690 steps"));
+        await ExpectAsync((DecisionWarning, "w2 copied the model of w3 at step 700, discarding 690 local steps"));
     }
 
     [Fact]
@@ -121,7 +121,7 @@ public sealed class DecisionTests : IDisposable
     public async Task A_remedy_that_keeps_changing_is_one_event_until_it_has_been_off_for_a_while()
     {
         Decide(new() { SmallerBatch = 8 }, 0);
-        await ExpectAsync((ClusterEventKind.Decision, "w1 takes smaller batches of 8 to keep up with faster peers"));
+        await ExpectAsync((ClusterEventKind.Decision, "w1 reduces the batch size to 8 to keep up with faster peers"));
         foreach (int? size in (int?[])[null, 9, null, 7, null])
         {
             _cluster.Time.Advance(TimeSpan.FromSeconds(20));
@@ -130,14 +130,14 @@ public sealed class DecisionTests : IDisposable
         }
 
         _cluster.Time.Advance(TimeSpan.FromSeconds(20));
-        await ExpectAsync((Recovered, "w1 takes batches of the usual size again"));
+        await ExpectAsync((Recovered, "w1 uses the full batch size again"));
     }
 
     [Fact]
     public async Task Invented_names_cause_a_limited_number_of_sentences_about_the_worker_that_reports_them()
     {
         Decide(new() { RejectedPeers = [.. Enumerable.Range(0, 1000).Select(i => $"x{i}")] }, 1);
-        Assert.Equal(Enumerable.Repeat("w2", 100), (await ShownAsync()).Select(decision => decision.Node));
+        Assert.Equal(Enumerable.Repeat("w2", 100), (await ShownAsync()).Select(decision => decision.Worker));
     }
 
     private void Decide(WorkerDecisions decisions, params int[] workers)
@@ -145,8 +145,8 @@ public sealed class DecisionTests : IDisposable
         foreach (int i in workers) _cluster.Workers[i].Status = _cluster.Workers[i].Status! with { Decisions = decisions };
     }
 
-    private async Task<(string Node, bool IsWarning, string Text)[]> ShownAsync() =>
-        [.. ClusterDecision.Of(await _cluster.AskAsync()).Select(decision => (decision.Node, decision.IsWarning, decision.Text))];
+    private async Task<(string Worker, bool IsWarning, string Text)[]> ShownAsync() =>
+        [.. ClusterDecision.Of(await _cluster.AskAsync()).Select(decision => (decision.Worker, decision.IsWarning, decision.Text))];
 
     private async Task ExpectAsync(params (ClusterEventKind, string)[] expected) =>
         Assert.Equal(expected, _events.Next(await _cluster.AskAsync()).Select(what => (what.Kind, what.Text)));

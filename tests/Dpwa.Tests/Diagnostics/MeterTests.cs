@@ -122,7 +122,7 @@ public class MeterTests
 
         private void Record(Instrument instrument, double value, ReadOnlySpan<KeyValuePair<string, object?>> tags)
         {
-            Assert.Equal("dpwa.node", tags[0].Key);
+            Assert.Equal("dpwa.worker", tags[0].Key);
             if ((string?)tags[0].Value == "w1")
                 _recorded.AddOrUpdate((instrument.Name, tags.Length > 1 ? (string?)tags[1].Value : null), (1, value), (_, before) =>
                     (before.Times + 1, before.Sum + value));

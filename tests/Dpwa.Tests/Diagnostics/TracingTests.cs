@@ -83,7 +83,7 @@ public class TracingTests
             ActivitySource.AddActivityListener(_listener);
         }
 
-        public IEnumerable<Activity> Of(string node) => _ended.Where(a => (string?)a.GetTagItem("dpwa.node") == node);
+        public IEnumerable<Activity> Of(string node) => _ended.Where(a => (string?)a.GetTagItem("dpwa.worker") == node);
 
         public void Dispose() => _listener.Dispose();
     }

@@ -28,7 +28,7 @@ public sealed partial class PageTests(Chromium chromium) : IClassFixture<Chromiu
         // One round per second: the previous one, the one that was in progress, and the one that detects the failure.
         Assert.InRange(await cluster.RoundsUntilAsync("w3", "notAnswering", TestContext.Current.CancellationToken), 1, 3);
         await page.WaitForSelectorAsync("tr[data-worker=w3][data-state=notAnswering]");
-        ILocator died = page.Locator("#events li[data-kind=silent]", new() { HasText = "w3 stopped answering" });
+        ILocator died = page.Locator("#events li[data-kind=silent]", new() { HasText = "w3 stopped responding" });
         await Expect(died.First).ToBeVisibleAsync();
         await Expect(page.Locator("#tiles div").First.Locator("dd").First).ToHaveTextAsync("3 of 4");
         await Picture(page, "dashboard-light");
@@ -67,7 +67,7 @@ public sealed partial class PageTests(Chromium chromium) : IClassFixture<Chromiu
         IPage report = await chromium.OpenAsync($"file://{file}", _complaints, height: 1480);
         await report.WaitForSelectorAsync("#live[data-state=report]");
         Assert.Equal(4, await report.Locator("tbody tr").CountAsync());
-        Assert.Contains("w2 stopped answering", await report.Locator("#events").InnerTextAsync(), StringComparison.Ordinal);
+        Assert.Contains("w2 stopped responding", await report.Locator("#events").InnerTextAsync(), StringComparison.Ordinal);
         Assert.Empty(_complaints);
     }
 

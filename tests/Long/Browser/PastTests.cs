@@ -20,7 +20,7 @@ public sealed class PastTests(Chromium chromium) : IClassFixture<Chromium>
         using var folder = new TemporaryFolder();
         await using DashboardServer server = await Start(folder);
         IPage page = await chromium.OpenAsync(server.Address.AbsoluteUri, _complaints);
-        await Expect(page.Locator("#notice")).ToContainTextAsync("No worker answers yet");
+        await Expect(page.Locator("#notice")).ToContainTextAsync("No worker has responded yet");
         await Expect(page.Locator("#live")).ToHaveTextAsync("Waiting for workers");
         await Expect(page.Locator("tr[data-state=waiting]")).ToHaveCountAsync(2);
         await Expect(page.Locator("#loss .empty")).ToHaveTextAsync("No loss reported yet.");
@@ -76,7 +76,7 @@ public sealed class PastTests(Chromium chromium) : IClassFixture<Chromium>
         IPage page = await chromium.OpenAsync(server.Address.AbsoluteUri, _complaints);
         await Watch(server, 0, 1);
         await Expect(page.Locator("#live")).ToHaveTextAsync("Live");
-        NodeView[] left = [.. new[] { "w1", "w2" }.Select(name => Views.Silent(name) with { State = WatchState.Left })];
+        WorkerView[] left = [.. new[] { "w1", "w2" }.Select(name => Views.Silent(name) with { State = WatchState.Left })];
         await server.WatchAsync(
             new[] { Views.At(2, Views.Running("w1"), Views.Running("w2")), Views.At(3, left) }.ToAsyncEnumerable(),
             TestContext.Current.CancellationToken);
@@ -97,7 +97,7 @@ public sealed class PastTests(Chromium chromium) : IClassFixture<Chromium>
         await Expect(page.Locator("#live")).ToHaveTextAsync("Live");
         await Expect(page.Locator("#decisions")).ToBeHiddenAsync();
 
-        NodeView w1 = Views.Running("w1").Deciding(new() { RejectedPeers = ["w2"], IsNonIid = true, WaitsForExchanges = true });
+        WorkerView w1 = Views.Running("w1").Deciding(new() { RejectedPeers = ["w2"], IsNonIid = true, WaitsForExchanges = true });
         await server.WatchAsync(new[] { Views.At(1, w1, Views.Running("w2")) }.ToAsyncEnumerable(), TestContext.Current.CancellationToken);
         await Expect(page.Locator("#decisions dt")).ToHaveTextAsync(["outlier", "non-IID"]);
         await Expect(page.Locator("#decisions dt.warning + dd")).ToContainTextAsync("w1 rejects the model of w2");

@@ -34,11 +34,12 @@ public class FirewallTests
         {
             Assert.Equal(kind, Link(report, from, to).GetProperty("failureKind").GetString());
             JsonElement problem = Assert.Single(report.GetProperty("findings").EnumerateArray(), finding =>
-                finding.GetProperty("isProblem").GetBoolean() && finding.GetProperty("node").GetString() == to);
+                finding.GetProperty("isProblem").GetBoolean() && finding.GetProperty("worker").GetString() == to);
             Assert.Equal("link", problem.GetProperty("kind").GetString());
             Assert.Matches(
-                $@"^It is running, but {from} failed to exchange with it [\d,]+ times in a row: {to} at .* {error}.*\. "
-                    + "Check what is between the two: the route, firewalls, and whether the address means another machine there\\.$",
+                $@"^This worker is running, but {from} failed to exchange with it [\d,]+ times in a row: {to} at .* {error}.*\. "
+                    + "Check the route and the firewalls between the two machines, "
+                    + "and that the address resolves to the same machine on both\\.$",
                 problem.GetProperty("text").GetString());
         }
     }

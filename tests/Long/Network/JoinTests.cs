@@ -140,7 +140,7 @@ public class JoinTests
     private static async Task CrashAndEndAsync(Machines machines, Users users, DpwaProcess[] runs, Func<Task<DpwaProcess>> restart)
     {
         await machines.KillAllAsync("w3");
-        Assert.Contains("answers neither here nor through a peer", await users.RunAsync("w2", "dpwa status", exitCode: 1));
+        Assert.Contains("does not respond, directly or through a peer", await users.RunAsync("w2", "dpwa status", exitCode: 1));
         DpwaProcess again = await restart();
         await SeeAsync(again, "has share 3 of 3");
         await SeeAsync(again, "knows all");

@@ -43,7 +43,7 @@ internal static class Affinity
     /// Returns the number of threads for one of several workers that a scheduler has started on this machine; null if
     /// the worker can use all its CPUs, for example because the scheduler has given it its own.
     /// </summary>
-    public static int? ThreadsInPlace(int workers)
+    public static int? ThreadsUnderScheduler(int workers)
     {
         const string online = "/sys/devices/system/cpu/online";
         CpuSet machine = File.Exists(online) ? CpuSet.Parse(File.ReadAllText(online).Trim()) : All();

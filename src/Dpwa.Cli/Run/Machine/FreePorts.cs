@@ -22,7 +22,7 @@ internal static class FreePorts
             if (AreFree(address, start, count)) return start;
         }
 
-        throw new IOException($"Found no {count} free ports in a row between {First} and {End - 1} at {address}.");
+        throw new IOException($"Cannot find {count} consecutive free ports between {First} and {End - 1} on {address}.");
     }
 
     /// <summary>Returns true if <paramref name="count"/> ports from <paramref name="first"/> on are free; otherwise, false.</summary>

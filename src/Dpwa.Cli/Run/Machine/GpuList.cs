@@ -11,7 +11,7 @@ internal sealed record GpuList(IReadOnlyList<string> Devices)
     /// <summary>The environment variable that tells CUDA which GPUs a process may use.</summary>
     public const string Variable = "CUDA_VISIBLE_DEVICES";
 
-    // A driver that hangs must not keep a training on CPUs from starting.
+    // A driver that hangs must not keep a CPU-only run from starting.
     private static readonly TimeSpan DriverTimeout = TimeSpan.FromSeconds(20);
 
     /// <summary>Returns the GPUs that a scheduler or the user has selected, or all GPUs of this machine.</summary>
@@ -34,8 +34,8 @@ internal sealed record GpuList(IReadOnlyList<string> Devices)
     {
         if (Devices.Count > 0 && Devices.Count < (long)workers * perWorker)
         {
-            throw new LaunchException($"--gpus-per-worker {perWorker} needs {(long)workers * perWorker} GPUs for "
-                + $"{Screen.Plural(workers, "worker")} on this machine, but found only {Devices.Count} ({string.Join(", ", Devices)}). "
+            throw new LaunchException($"--gpus-per-worker {perWorker} requires {(long)workers * perWorker} GPUs for "
+                + $"{Screen.Plural(workers, "worker")}, but this machine has only {Devices.Count} ({string.Join(", ", Devices)}). "
                 + "Start fewer workers here, or give each one fewer GPUs.");
         }
 
@@ -60,11 +60,11 @@ internal sealed record GpuList(IReadOnlyList<string> Devices)
     /// </summary>
     public string? Describe(int workers, int? perWorker) => Devices.Count switch
     {
-        0 => perWorker is null ? null : "Found no GPU on this machine, so --gpus-per-worker assigns none.",
-        var count when perWorker > 1 => $"{workers * perWorker} GPUs of {count} are used: {perWorker} for each worker.",
+        0 => perWorker is null ? null : "No GPU was found on this machine, so --gpus-per-worker is ignored.",
+        var count when perWorker > 1 => $"The run uses {workers * perWorker} of {count} GPUs, {perWorker} per worker.",
         var count when count < workers => $"{workers} workers share {Gpus(count)}.",
         var count when count == workers => workers == 1 ? null : $"Each worker has its own GPU ({string.Join(", ", Devices)}).",
-        var count => $"{Gpus(workers)} of {count} {(workers == 1 ? "is" : "are")} used: one for each worker (see --gpus-per-worker).",
+        var count => $"The run uses {workers} of {count} GPUs, one per worker. Pass --gpus-per-worker to use more.",
     };
 
     private static string Gpus(int count) => count == 1 ? "1 GPU" : $"{count} GPUs";

@@ -10,13 +10,13 @@ internal sealed class PortCheck(IHost host, DpwaOptions options)
     /// Returns one sentence for each worker that cannot listen, with its line in the configuration. An unknown host name is
     /// not a problem, because the worker waits until it is known.
     /// </summary>
-    public IReadOnlyList<string> FindProblems(IEnumerable<WorkerAddress> nodes)
+    public IReadOnlyList<string> FindProblems(IEnumerable<WorkerAddress> workers)
     {
         // All listen at the same time, because two workers may have the same port under different names of this machine.
-        var listeners = new List<(IDisposable Listener, WorkerAddress Node)>();
+        var listeners = new List<(IDisposable Listener, WorkerAddress Endpoint)>();
         try
         {
-            return [.. nodes.Select(node => FindProblem(node, listeners)).OfType<string>()];
+            return [.. workers.Select(worker => FindProblem(worker, listeners)).OfType<string>()];
         }
         finally
         {
@@ -24,18 +24,18 @@ internal sealed class PortCheck(IHost host, DpwaOptions options)
         }
     }
 
-    private string? FindProblem(WorkerAddress node, List<(IDisposable Listener, WorkerAddress Node)> listeners)
+    private string? FindProblem(WorkerAddress worker, List<(IDisposable Listener, WorkerAddress Endpoint)> listeners)
     {
         try
         {
-            listeners.Add((WorkerListener.Try(host, node, options), node));
+            listeners.Add((WorkerListener.Try(host, worker, options), worker));
             return null;
         }
         catch (DpwaBindException e)
         {
-            if (WorkerListener.MayPass(node, e)) return null;
-            WorkerAddress? other = listeners.Find(open => open.Node.Port == node.Port).Node;
-            return other is null ? e.Message : $"{node.Source}: worker '{node.Name}' has the same address and port as '{other.Name}'.";
+            if (WorkerListener.MayPass(worker, e)) return null;
+            WorkerAddress? other = listeners.Find(open => open.Endpoint.Port == worker.Port).Endpoint;
+            return other is null ? e.Message : $"{worker.Source}: worker '{worker.Name}' has the same address and port as '{other.Name}'.";
         }
     }
 }

@@ -4,13 +4,14 @@ using System.Globalization;
 
 namespace Dpwa.Cli.Run.Processes;
 
-/// <param name="Started">The start time: an id of the last boot, and the clock ticks since then.</param>
-internal readonly record struct ProcessEntry(int Id, int Parent, int Session, bool IsAlive, string Started);
+/// <param name="StartTicks">The start time, in clock ticks since the last boot.</param>
+internal readonly record struct ProcessEntry(int Id, int Parent, int Session, bool IsAlive, long StartTicks);
 
 /// <summary>Reads Linux's <c>/proc</c>. On other systems the table is empty.</summary>
 internal static class ProcessTable
 {
-    private static readonly string Boot = Read("/proc/sys/kernel/random/boot_id").Trim();
+    /// <summary>The id of the last boot, which makes a start time unique across reboots.</summary>
+    public static string Boot { get; } = Read("/proc/sys/kernel/random/boot_id").Trim();
 
     public static bool IsSupported { get; } = OperatingSystem.IsLinux() && File.Exists("/proc/self/stat");
 
@@ -39,7 +40,7 @@ internal static class ProcessTable
     {
         // The start time is field 22.
         if (StatFields(id) is not { Length: > 0 } fields) return null;
-        return new(id, Number(1), Number(3), fields[0] is not ("Z" or "X"), $"{Boot}/{fields[19]}");
+        return new(id, Number(1), Number(3), fields[0] is not ("Z" or "X"), long.Parse(fields[19], CultureInfo.InvariantCulture));
 
         int Number(int field) => int.Parse(fields[field], CultureInfo.InvariantCulture);
     }
@@ -93,7 +94,8 @@ internal sealed record ProcessIdentity(int Id, string Started)
     /// <summary>Returns the identity of the running process with this id; null if there is none.</summary>
     public static ProcessIdentity? Of(int id)
     {
-        if (ProcessTable.IsSupported) return ProcessTable.Find(id) is { IsAlive: true } entry ? new(id, entry.Started) : null;
+        if (ProcessTable.IsSupported)
+            return ProcessTable.Find(id) is { IsAlive: true } entry ? new(id, $"{ProcessTable.Boot}/{entry.StartTicks}") : null;
         try
         {
             using var process = Process.GetProcessById(id);

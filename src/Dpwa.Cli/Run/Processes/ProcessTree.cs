@@ -58,8 +58,11 @@ internal abstract class ProcessTree
 /// </summary>
 internal sealed class SessionTree(int leader, string runId, string worker) : ProcessTree
 {
-    // Some programs take a second signal for impatience, so nobody gets one.
+    // Some programs treat a second signal as a request to exit without saving, so each process gets only one.
     private readonly HashSet<int> _asked = [];
+
+    // 0 if the leader has already exited, so that no process is ruled out by its age.
+    private readonly long _startTicks = ProcessTable.Find(leader)?.StartTicks ?? 0;
 
     public override void Signal(int signal)
     {
@@ -110,6 +113,10 @@ internal sealed class SessionTree(int leader, string runId, string worker) : Pro
 
     private bool BelongsToRank(ProcessEntry process)
     {
+        // Reading environments in every poll is slow, and a rank cannot be older than its worker. The worker's command does not rule
+        // out ranks, because a script may start torchrun.
+        if (process.StartTicks < _startTicks) return false;
+
         string[] variables = ProcessTable.Variables(process.Id);
         return variables.Contains($"{WorkerGroup.RunIdVariable}={runId}", StringComparer.Ordinal)
             && variables.Contains($"{WorkerInfo.NameVariable}={worker}", StringComparer.Ordinal)

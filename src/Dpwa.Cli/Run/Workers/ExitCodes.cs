@@ -18,7 +18,7 @@ internal static class ExitCodes
     public static string Describe(int exitCode) => exitCode switch
     {
         _ when OperatingSystem.IsWindows() => exitCode < 0 ? $"exit code 0x{exitCode:X8}" : $"exit code {exitCode}",
-        126 => "exit code 126 (the program cannot be run)",
+        126 => "exit code 126 (not executable)",
         127 => "exit code 127 (program not found)",
         128 + 1 => "SIGHUP",
         128 + 2 => "SIGINT",

@@ -13,10 +13,10 @@ internal abstract record LaunchEvent
 
 internal sealed record RunPlanned(RunPlan Plan) : LaunchEvent;
 
-/// <summary>The line for other machines. It is shown only where the user has started the run, never in a log.</summary>
-internal sealed record RunInvites(JoinLine Line) : LaunchEvent;
+/// <summary>The join command for other machines. It is shown only on the user's console, never in a log.</summary>
+internal sealed record RunInvites(Invitation Invitation) : LaunchEvent;
 
-/// <summary>News from the wait for other machines.</summary>
+/// <summary>A progress message while the run waits for other machines.</summary>
 internal sealed record RunWaits(string Text) : LaunchEvent;
 
 /// <summary>The run continues in the background.</summary>

@@ -4,7 +4,7 @@ namespace Dpwa.Cli.Run.Workers;
 
 /// <summary>
 /// Hands lines to a disk, a terminal or a pager on a thread of its own, so that no worker ever waits for it. If it is too
-/// slow or fails, lines are left out, and their number is written in their place.
+/// slow or fails, lines are dropped, and a message reports how many.
 /// </summary>
 internal sealed class LineQueue<T>
 {
@@ -19,7 +19,7 @@ internal sealed class LineQueue<T>
     private int _leftOut, _failed, _unwritten;
 
     /// <param name="write">Writes lines. It may block or throw an <see cref="IOException"/>. The first call has no lines.</param>
-    /// <param name="gap">Returns what stands in place of a number of missing lines, with the reason.</param>
+    /// <param name="gap">Returns the message for a number of dropped lines and the reason.</param>
     public LineQueue(Action<IReadOnlyList<T>> write, Func<int, string, T> gap)
     {
         (_write, _gap) = (write, gap);
@@ -43,7 +43,7 @@ internal sealed class LineQueue<T>
             if (mayBeLeftOut && _queue.Reader.Count >= room)
             {
                 _leftOut += lines.Count;
-                Trouble = "it was not written in time";
+                Trouble = "writing could not keep up";
                 return;
             }
 

@@ -129,7 +129,7 @@ internal sealed class WorkerGroup : IDisposable
 
     public void Raise(params IReadOnlyList<LaunchEvent> events)
     {
-        // A console that is behind would only show states of a bar that are long over.
+        // A console that is behind would only show outdated states of a bar.
         if (events[0] is not (WorkerBars { Bars.Count: > 0 } or RunProgressed) || _events.Unwritten < MaxBehind)
             _events.Add(events, mayBeLeftOut: events[0] is WorkerOutput);
     }

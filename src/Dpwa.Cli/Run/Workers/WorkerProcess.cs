@@ -1,6 +1,7 @@
 using System.ComponentModel;
 using System.Diagnostics;
 using System.Text;
+using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
 
@@ -13,7 +14,7 @@ namespace Dpwa.Cli.Run.Workers;
 internal sealed record WorkerSpec(
     string Name, IReadOnlyList<string> Command, Dictionary<string, string?> Environment, CpuSet? Cpus = null, string? LogFile = null);
 
-/// <summary>One worker of a group: its process and what that leaves behind, its log, and its restarts.</summary>
+/// <summary>One worker of a group: its process and leftover child processes, its log, and its restarts.</summary>
 internal sealed class WorkerProcess
 {
     private const int ProgramNotFound = 127;
@@ -49,7 +50,7 @@ internal sealed class WorkerProcess
         var file = new LogFile(spec.LogFile);
         _log = new(
             lines => file.Write(string.Concat(lines.Select(line => $"{line}\n"))),
-            (lines, why) => $"\n[dpwa] lines missing here: {lines} ({why})");
+            (lines, why) => $"\n[dpwa] This log is missing {Screen.Plural(lines, "line")} here: {why}.");
     }
 
     public string Name => _spec.Name;
@@ -178,7 +179,7 @@ internal sealed class WorkerProcess
         return (process, tree);
     }
 
-    /// <summary>Returns false if the worker is not to be restarted.</summary>
+    /// <summary>Returns false if the worker should not be restarted.</summary>
     private async Task<bool> WaitForRestartAsync(int inRow, int restart)
     {
         if (_group.RestartDelay is not { } first || _group.Stopping.IsCancellationRequested) return false;
@@ -209,6 +210,6 @@ internal sealed class WorkerProcess
         // A disk that hangs must not delay the end of the run. Its thread ends with this process.
         await Task.WhenAny(_log.CompleteAsync(), Task.Delay(DiskTimeout));
         if (_log.Unwritten > 0)
-            _group.Raise(new LogIncomplete(Name, _spec.LogFile!, _log.Unwritten, _log.Trouble ?? "the disk does not answer"));
+            _group.Raise(new LogIncomplete(Name, _spec.LogFile!, _log.Unwritten, _log.Trouble ?? "the disk is not responding"));
     }
 }

@@ -29,25 +29,25 @@ export class Charts {
     ];
     const each = (of) => (value, i) => value / of.widths[i];
     this.#charts.loss.set([...this.#losses(run, selected), ...this.#beside(other, "loss")], from, to, "No loss reported yet.");
-    this.#charts.consensus.set(one("consensus", accent), from, to, "Needs two workers in training.");
-    this.#charts.spread.set(one("spread", series[3]), from, to, "Needs two workers in training.");
+    this.#charts.consensus.set(one("consensus", accent), from, to, "Requires at least two training workers.");
+    this.#charts.spread.set(one("spread", series[3]), from, to, "Requires at least two training workers.");
     this.#charts.throughput.set(one(rate, series[2]), from, to, "No data yet.");
     const failed = run.failed + (other?.failed ?? 0);
     this.#charts.failures.set(failed > 0 ? one("failed", bad, each) : [], from, to, "No exchange has failed.");
     const sub = (id, text) => (document.getElementById(id).textContent = text);
     sub("throughput-sub", `${run.hasSamples ? "Samples" : "Steps"} per second, all workers`);
-    sub("loss-sub", run.workers.size > COLOURS ? `Each of ${run.workers.size} workers, and their mean` : "Each worker");
+    sub("loss-sub", run.workers.size > COLOURS ? `Per worker (${run.workers.size}), and the mean` : "Per worker");
   }
 
   #losses(run, selected) {
     const workers = [...run.workers.values()];
     const { series, text } = this.#colours;
     const isMany = workers.length > COLOURS;
-    const lines = workers.map((node, i) => ({
-      name: node.name, points: run.points(node.loss), colour: isMany ? series[node.name === selected ? 1 : 0] : series[i],
-      width: node.name === selected ? 3 : isMany ? 1 : 1.8,
-      opacity: selected ? (node.name === selected ? 1 : 0.2) : isMany ? 0.3 : 1,
-      isQuiet: isMany && node.name !== selected, isFront: node.name === selected,
+    const lines = workers.map((worker, i) => ({
+      name: worker.name, points: run.points(worker.loss), colour: isMany ? series[worker.name === selected ? 1 : 0] : series[i],
+      width: worker.name === selected ? 3 : isMany ? 1 : 1.8,
+      opacity: selected ? (worker.name === selected ? 1 : 0.2) : isMany ? 0.3 : 1,
+      isQuiet: isMany && worker.name !== selected, isFront: worker.name === selected,
     }));
     return isMany ? [...lines, { name: "mean", points: run.points(run.cluster.loss), colour: text, width: 2 }] : lines;
   }

@@ -40,7 +40,7 @@ export class Graph {
   /** Draws workers ({ name, state }) and past exchanges ({ from, to, averaged, failed }). */
   set(workers, edges, selected) {
     this.#empty.textContent = workers.length === 0 ? "No workers." : "";
-    this.#names = workers.map((node) => node.name);
+    this.#names = workers.map((worker) => worker.name);
     const known = new Set(this.#names);
     const isMany = workers.length > FEW;
     const most = Math.max(1, ...edges.map((edge) => edge.averaged));
@@ -49,7 +49,7 @@ export class Graph {
       source: edge.from, target: edge.to, value: edge.averaged,
       lineStyle: { color: accent, width: 0.6 + 1.4 * (edge.averaged / most), opacity: (isMany ? 0.08 : 0.16) + 0.14 * (edge.averaged / most) },
     }));
-    const data = workers.map((node, i) => this.#node(node, i, isMany, selected));
+    const data = workers.map((worker, i) => this.#worker(worker, i, isMany, selected));
     this.#chart.setOption({
       animation: false,
       tooltip: {
@@ -117,19 +117,19 @@ export class Graph {
   }
 
   // Clockwise, starting at the top.
-  #place(i) {
+  #position(i) {
     const angle = (2 * Math.PI * i) / this.#names.length - Math.PI / 2;
     return { x: Math.round(1000 * Math.cos(angle)), y: Math.round(1000 * Math.sin(angle)) };
   }
 
-  #node({ name, state, condition, colour: own }, i, isMany, selected) {
+  #worker({ name, state, condition, colour: own }, i, isMany, selected) {
     const { series, bad, soft, card, text, font } = this.#colours;
     const isInside = !isMany && this.#isShort();
     const isDown = state === "notAnswering";
     const isHollow = state === "waiting" || state === "left";
     const colour = isDown ? bad : state === "waiting" ? soft : series[own];
     return {
-      name, ...this.#place(i), condition, symbol: isDown ? "roundRect" : "circle", symbolSize: this.#size(),
+      name, ...this.#position(i), condition, symbol: isDown ? "roundRect" : "circle", symbolSize: this.#size(),
       itemStyle: { color: isHollow ? card : colour, borderColor: name === selected ? text : isHollow ? colour : card, borderWidth: isHollow || name === selected ? 2.5 : 2 },
       label: {
         show: true, position: isInside ? "inside" : isMany ? undefined : "bottom", fontFamily: font, fontSize: this.#names.length > 32 ? 9 : 12, fontWeight: isInside ? 600 : 400,

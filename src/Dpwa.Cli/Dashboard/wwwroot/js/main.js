@@ -15,7 +15,7 @@ import { Workers } from "./workers.js";
 
 const find = (id) => document.getElementById(id);
 const [tiles, decisions, charts, events] = [new Tiles(), new Decisions(), new Charts(), new Events()];
-const [graph, workers] = [new Graph("exchanges", select), new Workers(select)];
+const [graph, table] = [new Graph("exchanges", select), new Workers(select)];
 let cluster = { title: "", workers: [], runs: [], interval: 1 };
 let run = nothing(), other = null, selected = null;
 // The number of the live run, and whether the page switches to new runs.
@@ -32,7 +32,7 @@ function nothing(started) {
 }
 
 const isPast = () => run.id !== current || source.isReport;
-const isAny = (state) => run.last?.workers.some((node) => node.state === state) ?? false;
+const isAny = (state) => run.last?.workers.some((worker) => worker.state === state) ?? false;
 const hasEnded = () => isAny("left") && !isAny("running") && !isAny("notAnswering");
 const load = async (id) => new Run(await source.history(id, innerWidth < 700 || cluster.workers.length > 16 ? 300 : 600));
 
@@ -40,22 +40,22 @@ const load = async (id) => new Run(await source.history(id, innerWidth < 700 || 
  * Returns the workers with their current state, or with their last state in a past run. Each worker keeps its colour,
  * even if the configuration has changed.
  */
-function nodesOf() {
+function shownWorkers() {
   const last = (values) => values.findLast((value) => value !== null) ?? null;
-  const workers = !isPast() && run.last ? run.last.workers : [...run.workers.values()].map((node) => ({ name: node.name, state: run.id === null ? "waiting" : "past", condition: "", clock: last(node.clock), loss: last(node.loss) }));
-  const places = new Map([...run.workers.keys()].map((name, place) => [name, place]));
-  return workers.map((node) => ({ ...node, colour: places.size > COLOURS ? 0 : places.get(node.name) }));
+  const workers = !isPast() && run.last ? run.last.workers : [...run.workers.values()].map((worker) => ({ name: worker.name, state: run.id === null ? "waiting" : "past", condition: "", clock: last(worker.clock), loss: last(worker.loss) }));
+  const indexes = new Map([...run.workers.keys()].map((name, index) => [name, index]));
+  return workers.map((worker) => ({ ...worker, colour: indexes.size > COLOURS ? 0 : indexes.get(worker.name) }));
 }
 
 function show() {
-  const workers = nodesOf();
+  const workers = shownWorkers();
   showProgress(isPast() ? null : run.last?.progress);
   tiles.set(run, workers, isPast() || hasEnded());
   decisions.set(isPast() ? [] : run.last?.decisions ?? []);
   charts.set(run, other, Number(find("span").value), selected);
   graph.set(workers, [...run.edges.values()], selected);
-  workers.set(workers, selected, run.hasSamples);
-  const none = workers.length === 1 ? "A worker alone has none" : "No exchanges yet";
+  table.set(workers, selected, run.hasSamples);
+  const none = workers.length === 1 ? "A single worker has no peers" : "No exchanges yet";
   find("exchanges-sub").textContent = run.averaged + run.failed === 0 ? none : `${count(run.averaged)} averaged, ${count(run.failed)} failed`;
   say();
 }
@@ -68,7 +68,7 @@ function standing() {
   if (current === null) return ["waiting", "Waiting for workers"];
   if (isPast()) return ["past", "Past run"];
   if (run.last === null) return ["waiting", "Connecting"];
-  return hasEnded() ? ["past", "Run has ended"] : ["waiting", "No worker answers"];
+  return hasEnded() ? ["past", "Run has ended"] : ["waiting", "No worker is responding"];
 }
 
 function say() {
@@ -76,7 +76,7 @@ function say() {
   if (find("live").dataset.state !== state) find("live").dataset.state = state;
   if (find("live").textContent !== text) find("live").textContent = text;
   const notice = trouble || (run.last?.notKept && `The run cannot be stored at the moment: ${run.last.notKept}.`)
-    || (run.id === null && state !== "live" ? "No worker answers yet. The run appears here as soon as you start its workers, for example with “dpwa run”." : "");
+    || (run.id === null && state !== "live" ? "No worker has responded yet. The run will appear here once you start its workers, for example with “dpwa run”." : "");
   find("notice").hidden = notice === "";
   if (find("notice").textContent !== notice) find("notice").textContent = notice;
 }

@@ -10,7 +10,7 @@ export class Run {
     this.times = history.times;
     this.widths = history.times.map(() => history.width);
     this.cluster = history.cluster;
-    this.workers = new Map(history.workers.map((node) => [node.name, node]));
+    this.workers = new Map(history.workers.map((worker) => [worker.name, worker]));
     this.edges = new Map(history.edges.map((edge) => [`${edge.from}→${edge.to}`, edge]));
     this.events = history.events;
     this.last = null;
@@ -60,11 +60,11 @@ export class Run {
     this.widths.push(Math.min(Math.max(before ? tick.t - before.t : 1, 0.5), 10));
     this.times.push(tick.t);
     for (const name of CLUSTER) this.cluster[name].push(tick.cluster[name]);
-    for (const node of tick.workers) {
-      const series = this.workers.get(node.name) ?? this.#join(node.name);
-      const runs = node.state === "running";
-      series.loss.push(runs ? node.loss : null);
-      series.clock.push(runs ? node.clock : null);
+    for (const worker of tick.workers) {
+      const series = this.workers.get(worker.name) ?? this.#join(worker.name);
+      const runs = worker.state === "running";
+      series.loss.push(runs ? worker.loss : null);
+      series.clock.push(runs ? worker.clock : null);
     }
     if (this.id === null && this.isFull) this.#forget();
   }

@@ -22,16 +22,16 @@ export class Tiles {
   set(run, workers, isPast) {
     const known = (name) => run.cluster[name].filter((value) => value !== null);
     const now = (name) => (isPast ? known(name).at(-1) : run.cluster[name].at(-1)) ?? null;
-    // Of a run that has ended, the last rate says little: its slowest worker was alone then.
+    // For a finished run, show the mean: at the very end, only the slowest worker was still training.
     const mean = (values) => values.reduce((sum, value) => sum + value, 0) / values.length;
     const rate = (name) => (isPast && known(name).length > 0 ? mean(known(name)) : now(name));
     const maximum = (name) => (known(name).length === 0 ? "" : `maximum ${number(Math.max(...known(name)))}`);
     const c = run.cluster;
     const running = isPast ? Math.max(0, ...c.running) : now("running") ?? 0;
-    const silent = workers.filter((node) => node.state === "notAnswering").map((node) => node.name);
+    const silent = workers.filter((worker) => worker.state === "notAnswering").map((worker) => worker.name);
     const [failed, averaged] = isPast ? [run.failed, run.averaged] : [this.#recent(run, c.failed), this.#recent(run, c.averaged)];
-    const merging = workers.filter((node) => node.condition === "merging").length;
-    const more = silent.length > 0 ? `no answer: ${silent.join(", ")}`
+    const merging = workers.filter((worker) => worker.condition === "merging").length;
+    const more = silent.length > 0 ? `not responding: ${silent.join(", ")}`
       : isPast ? "during the run"
       : merging > 0 ? `${merging} in the final merge`
       : running === workers.length && running > 0 ? "all running" : "";

@@ -18,23 +18,23 @@ export class Workers {
     const head = hasSamples ? "Samples/s" : "Steps/s";
     write(document.getElementById("rate-head"), head);
     for (const [name, row] of this.#rows) {
-      if (workers.some((node) => node.name === name)) continue;
+      if (workers.some((worker) => worker.name === name)) continue;
       row.remove();
       this.#rows.delete(name);
     }
-    for (const [i, node] of workers.entries()) {
-      const row = this.#row(node.name);
+    for (const [i, worker] of workers.entries()) {
+      const row = this.#row(worker.name);
       if (this.#body.rows[i] !== row) this.#body.insertBefore(row, this.#body.rows[i]);
-      const colour = `var(--s${node.colour})`;
+      const colour = `var(--s${worker.colour})`;
       if (row.style.getPropertyValue("--color") !== colour) row.style.setProperty("--color", colour);
-      if (row.dataset.state !== node.state) row.dataset.state = node.state;
+      if (row.dataset.state !== worker.state) row.dataset.state = worker.state;
       const button = row.querySelector("button");
-      const isSelected = String(node.name === selected);
+      const isSelected = String(worker.name === selected);
       if (button.ariaPressed !== isSelected) button.ariaPressed = isSelected;
       row.cells[5].dataset.label = head;
       const values = [
-        node.condition, count(node.step), number(node.clock), number(node.loss), number(hasSamples ? node.samples : node.steps), bytes(node.bytes), count(node.averaged), count(node.failed), count(node.score),
-        node.error ?? "",
+        worker.condition, count(worker.step), number(worker.clock), number(worker.loss), number(hasSamples ? worker.samples : worker.steps), bytes(worker.bytes), count(worker.averaged), count(worker.failed), count(worker.score),
+        worker.error ?? "",
       ];
       values.forEach((value, column) => write(row.cells[column + 1], value));
     }

@@ -14,7 +14,7 @@ internal enum WatchState
 
 /// <summary>The state of one worker after an update.</summary>
 /// <param name="Since">The time when the worker entered this state, by the clock of this machine, UTC.</param>
-internal sealed record NodeView(WorkerAddress Node, WatchState State, DateTimeOffset Since)
+internal sealed record WorkerView(WorkerAddress Endpoint, WatchState State, DateTimeOffset Since)
 {
     // The last answer, and when it came by the clock of this machine, UTC.
     public WorkerStatus? Status { get; init; }
@@ -34,13 +34,13 @@ internal sealed record NodeView(WorkerAddress Node, WatchState State, DateTimeOf
         { State: WatchState.Running, Status.Phase: WorkerPhase.Merging } => "merging",
         { State: WatchState.Running, Status.Phase: WorkerPhase.Merged } => "merged",
         { State: WatchState.Running } => "running",
-        { State: WatchState.Left } => "ended",
+        { State: WatchState.Left } => "exited",
         { State: WatchState.Waiting, IsAbsent: true } => "not running",
-        { IsAbsent: true } => "no answer",
+        { IsAbsent: true } => "not responding",
         { Failure.Kind: FailureKind.Unreachable } => "unreachable",
-        { Failure.Kind: FailureKind.NotAuthenticated } => "no access",
+        { Failure.Kind: FailureKind.NotAuthenticated } => "auth failed",
         { Failure.Kind: FailureKind.WrongWorker or FailureKind.OtherCluster or FailureKind.Protocol } => "wrong worker",
-        _ => "no answer",
+        _ => "not responding",
     };
 
     /// <summary>The exchanges since the last query. A worker keeps 512, so some are missing if it made more.</summary>

@@ -2,13 +2,13 @@ using Dpwa.Cli.Tests.Support;
 
 namespace Dpwa.Cli.Tests.EndToEnd;
 
-/// <summary>Tests worker processes that want the same name in one members folder.</summary>
-public sealed class MembersFolderTests : CommandTest
+/// <summary>Tests worker processes that want the same name in one discovery folder.</summary>
+public sealed class DiscoveryFolderTests : CommandTest
 {
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task A_second_experiment_is_refused_but_a_killed_worker_comes_back_at_once()
     {
-        Folder.Write("dpwa.yaml", "members: {folder: members}");
+        Folder.Write("dpwa.yaml", "discovery: {folder: members}");
         await using (DpwaProcess first = Start())
         {
             await first.Output.FirstAsync(line => line.Contains("has share"));

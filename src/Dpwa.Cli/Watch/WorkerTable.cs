@@ -8,7 +8,7 @@ namespace Dpwa.Cli.Watch;
 /// Builds a table with one row for each worker. In narrow terminals, the least important columns are omitted; in wide
 /// ones, curves are added.
 /// </summary>
-internal static class NodeTable
+internal static class WorkerTable
 {
     private const int Padding = 2, ShortestCurve = 8, LongestCurve = 40;
     private static readonly Style Good = new(Color.Green), Bad = new(Color.Red), Drawn = new(Color.Aqua);
@@ -17,27 +17,28 @@ internal static class NodeTable
     // The second argument is the priority; 0 is the most important column.
     private static readonly Column[] Columns =
     [
-        new("worker", 0, node => node.Node.Name, IsLeft: true),
-        new("state", 1, node => node.Condition, IsLeft: true),
-        new("step", 2, node => Numbers.Count(node.Status?.Round)),
-        new("clock", 8, node => node.Status?.Clock.ToString("#,0.0", CultureInfo.InvariantCulture) ?? Numbers.Unknown),
-        new("loss", 3, node => Numbers.Show(node.Status?.Loss)) { Curve = node => node.Status?.Loss },
-        new("steps/s", 4, node => Numbers.Show(node.StepsPerSecond)) { Curve = node => node.StepsPerSecond, IsRate = true },
-        new("samples/s", 7, node => Numbers.Show(node.SamplesPerSecond)) { IsOptional = true },
-        new("ok", 5, node => Numbers.Count(node.Status?.Averaged)),
-        new("failed", 6, node => Numbers.Count(node.Status?.Failed)),
-        new("NaN", 9, node => node.Status?.ModelReplacements is { } times ? Numbers.Count(times) : Numbers.Unknown) { IsOptional = true },
-        new("in", 10, node => Numbers.Bytes(node.BytesIn)),
+        new("worker", 0, worker => worker.Endpoint.Name, IsLeft: true),
+        new("state", 1, worker => worker.Condition, IsLeft: true),
+        new("step", 2, worker => Numbers.Count(worker.Status?.Round)),
+        new("clock", 8, worker => worker.Status?.Clock.ToString("#,0.0", CultureInfo.InvariantCulture) ?? Numbers.Unknown),
+        new("loss", 3, worker => Numbers.Show(worker.Status?.Loss)) { Curve = worker => worker.Status?.Loss },
+        new("steps/s", 4, worker => Numbers.Show(worker.StepsPerSecond)) { Curve = worker => worker.StepsPerSecond, IsRate = true },
+        new("samples/s", 7, worker => Numbers.Show(worker.SamplesPerSecond)) { IsOptional = true },
+        new("averaged", 5, worker => Numbers.Count(worker.Status?.Averaged)),
+        new("failed", 6, worker => Numbers.Count(worker.Status?.Failed)),
+        new("NaN", 9, worker => Numbers.Count(worker.Status?.ModelReplacements)) { IsOptional = true },
+        new("received", 10, worker => Numbers.Bytes(worker.BytesIn)),
         // Peers that read shared memory do not report it, so the number may be unknown.
-        new("out", 11, node => Numbers.Bytes(node.BytesOut is 0 ? null : node.BytesOut)) { IsOptional = true },
-        new("score", 9, node => node.Score is { } score ? score.ToString("0", CultureInfo.InvariantCulture) : Numbers.Unknown),
+        new("sent", 11, worker => Numbers.Bytes(worker.BytesOut is 0 ? null : worker.BytesOut)) { IsOptional = true },
+        new("score", 9, worker => worker.Score is { } score ? score.ToString("0", CultureInfo.InvariantCulture) : Numbers.Unknown),
     ];
 
     /// <param name="history">The data for curves; null for a table without curves.</param>
     public static Table Build(ClusterView view, IReadOnlyList<int> rows, int width, History? history = null)
     {
-        NodeView[] nodes = rows.Select(row => view.Workers[row]).ToArray();
-        var shown = Columns.Where(column => !column.IsOptional || view.Workers.Any(node => column.Text(node) != Numbers.Unknown)).ToList();
+        WorkerView[] workers = rows.Select(row => view.Workers[row]).ToArray();
+        List<Column> shown =
+            [.. Columns.Where(column => !column.IsOptional || view.Workers.Any(worker => column.Text(worker) != Numbers.Unknown))];
         while (shown.Count > 2 && shown.Sum(Width) > width) shown.Remove(shown.MaxBy(column => column.Priority)!);
         Column[] curves = shown.Where(column => history is not null && column.Curve is not null).ToArray();
         int length = curves.Length == 0 ? 0 : Math.Min((width - shown.Sum(Width)) / curves.Length - Padding, LongestCurve);
@@ -47,27 +48,27 @@ internal static class NodeTable
         foreach (Column column in shown)
         {
             Add(column.Header, column.IsLeft, Width(column) - Padding);
-            cells.Add(([.. nodes.Select(column.Text)], null));
+            cells.Add(([.. workers.Select(column.Text)], null));
             if (length < ShortestCurve || !curves.Contains(column)) continue;
             Add("", isLeft: true, length);
             cells.Add((history!.Draw(column.Curve!, rows, length, column.IsRate), Drawn));
         }
 
-        for (int i = 0; i < nodes.Length; i++)
+        for (int i = 0; i < workers.Length; i++)
         {
-            NodeView node = nodes[i];
-            table.AddRow(cells.Select((cell, at) => new Text(cell.Texts[i], node.State switch
+            WorkerView worker = workers[i];
+            table.AddRow(cells.Select((cell, at) => new Text(cell.Texts[i], worker.State switch
             {
                 WatchState.Running => at == 1 ? Good : cell.Style,
                 WatchState.Left => Gone,
-                WatchState.Waiting when node.IsAbsent => Gone,
+                WatchState.Waiting when worker.IsAbsent => Gone,
                 _ => at < 2 ? Bad : Gone,
             })));
         }
 
         return table;
 
-        int Width(Column column) => nodes.Select(node => column.Text(node).Length).Append(column.Header.Length).Max() + Padding;
+        int Width(Column column) => workers.Select(worker => column.Text(worker).Length).Append(column.Header.Length).Max() + Padding;
 
         void Add(string header, bool isLeft, int columnWidth) => table.AddColumn(new TableColumn(new Text(header, Gone))
         {
@@ -78,9 +79,9 @@ internal static class NodeTable
         });
     }
 
-    private sealed record Column(string Header, int Priority, Func<NodeView, string> Text, bool IsLeft = false)
+    private sealed record Column(string Header, int Priority, Func<WorkerView, string> Text, bool IsLeft = false)
     {
-        public Func<NodeView, double?>? Curve { get; init; }
+        public Func<WorkerView, double?>? Curve { get; init; }
 
         public bool IsRate { get; init; }
 

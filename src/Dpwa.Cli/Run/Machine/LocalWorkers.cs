@@ -3,13 +3,13 @@ using Dpwa.Runtime;
 
 namespace Dpwa.Cli.Run.Machine;
 
-/// <summary>The workers of a configuration, grouped by machine. Unknown are those whose host is.</summary>
-internal sealed record NodePlaces(
+/// <summary>The workers of a configuration, grouped by machine. Unknown lists those whose host cannot be resolved.</summary>
+internal sealed record WorkerLocations(
     IReadOnlyList<WorkerAddress> Here, IReadOnlyList<WorkerAddress> Elsewhere, IReadOnlyList<WorkerAddress> Unknown);
 
 /// <summary>Finds the workers that belong to this machine.</summary>
 /// <param name="say">Receives a message for the user if a host is unknown.</param>
-internal sealed class OwnNodes(IHostLookup hosts, TimeProvider time, Action<string> say)
+internal sealed class LocalWorkers(IHostLookup hosts, TimeProvider time, Action<string> say)
 {
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
 
@@ -19,31 +19,32 @@ internal sealed class OwnNodes(IHostLookup hosts, TimeProvider time, Action<stri
     /// </summary>
     /// <exception cref="LaunchException">An address of a worker may belong to several machines, and each of them would
     /// start the worker.</exception>
-    public async Task<NodePlaces> FindAsync(IReadOnlyList<WorkerAddress> nodes, CancellationToken ct = default)
+    public async Task<WorkerLocations> FindAsync(IReadOnlyList<WorkerAddress> workers, CancellationToken ct = default)
     {
-        Dictionary<string, IReadOnlyList<IPAddress>> addresses = await ResolveAsync(nodes, ct);
-        var here = nodes.Where(node => Of(node).Any(IsOnlyHere)).ToHashSet();
+        Dictionary<string, IReadOnlyList<IPAddress>> addresses = await ResolveAsync(workers, ct);
+        var here = workers.Where(worker => Of(worker).Any(IsOnlyHere)).ToHashSet();
 
         // For example, every machine with Docker has the address 172.17.0.1.
-        var ambiguous = nodes.Except(here).Where(node => Of(node) is { Count: > 0 } all && all.All(hosts.IsOwn)).ToList();
-        if (ambiguous.Count > 0 && nodes.Except(ambiguous).Any(node => !Of(node).Any(IPAddress.IsLoopback)))
+        var ambiguous = workers.Except(here).Where(worker => Of(worker) is { Count: > 0 } all && all.All(hosts.IsOwn)).ToList();
+        if (ambiguous.Count > 0 && workers.Except(ambiguous).Any(worker => !Of(worker).Any(IPAddress.IsLoopback)))
             throw new LaunchException(string.Join(Environment.NewLine, ambiguous.Select(Explain)));
 
         here.UnionWith(ambiguous);
-        var unknown = nodes.Where(node => Of(node).Count == 0).ToList();
-        return new([.. nodes.Where(here.Contains)], [.. nodes.Except(here).Except(unknown)], unknown);
+        var unknown = workers.Where(worker => Of(worker).Count == 0).ToList();
+        return new([.. workers.Where(here.Contains)], [.. workers.Except(here).Except(unknown)], unknown);
 
-        IReadOnlyList<IPAddress> Of(WorkerAddress node) => addresses.GetValueOrDefault(node.Host, []);
+        IReadOnlyList<IPAddress> Of(WorkerAddress worker) => addresses.GetValueOrDefault(worker.Host, []);
         bool IsOnlyHere(IPAddress address) => hosts.IsOwn(address) && hosts.VirtualBridgeOf(address) is null;
-        string Explain(WorkerAddress node) => $"{(node.Source is null ? "" : $"{node.Source}: ")}{node.Host} is the address of "
-            + $"{hosts.VirtualBridgeOf(Of(node)[0])}, which other machines may have too: each of them would start {node.Name}. "
-            + "Use the address of a network card, or name the workers to start here with --names.";
+        string Explain(WorkerAddress worker) => $"{(worker.Source is null ? "" : $"{worker.Source}: ")}{worker.Host} is the address of "
+            + $"{hosts.VirtualBridgeOf(Of(worker)[0])}, a virtual bridge. Other machines may have the same address and would also start "
+            + $"{worker.Name}. Use the address of a physical interface, or select this machine's workers with --names.";
     }
 
-    private async Task<Dictionary<string, IReadOnlyList<IPAddress>>> ResolveAsync(IReadOnlyList<WorkerAddress> nodes, CancellationToken ct)
+    private async Task<Dictionary<string, IReadOnlyList<IPAddress>>> ResolveAsync(
+        IReadOnlyList<WorkerAddress> workers, CancellationToken ct)
     {
         var known = new Dictionary<string, IReadOnlyList<IPAddress>>(StringComparer.OrdinalIgnoreCase);
-        string[] unknown = [.. nodes.Select(node => node.Host).Distinct(StringComparer.OrdinalIgnoreCase)];
+        string[] unknown = [.. workers.Select(worker => worker.Host).Distinct(StringComparer.OrdinalIgnoreCase)];
         long start = time.GetTimestamp();
         for (bool isFirst = true; ; isFirst = false)
         {
@@ -60,8 +61,8 @@ internal sealed class OwnNodes(IHostLookup hosts, TimeProvider time, Action<stri
             if (isFound || unknown.Length == 0 || time.GetElapsedTime(start) >= WorkerListener.OwnNameTimeout) return known;
             if (isFirst)
             {
-                say($"Unknown host{(unknown.Length == 1 ? "" : "s")}: {Some(unknown)}. Trying again for "
-                    + $"{WorkerListener.OwnNameTimeout.TotalSeconds} s. To start workers at once, name them with --names.");
+                say($"Cannot resolve the host{(unknown.Length == 1 ? "" : "s")} {Some(unknown)}. Retrying for up to "
+                    + $"{WorkerListener.OwnNameTimeout.TotalSeconds} s. To skip the wait, select this machine's workers with --names.");
             }
 
             await Task.Delay(Pause, time, ct);

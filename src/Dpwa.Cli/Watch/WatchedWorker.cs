@@ -5,18 +5,18 @@ using Dpwa.Runtime;
 namespace Dpwa.Cli.Watch;
 
 /// <summary>Queries one worker repeatedly and keeps its last answer.</summary>
-internal sealed class WatchedNode(WorkerAddress node, IWorkerQuery query, TimeProvider time) : IDisposable
+internal sealed class WatchedWorker(WorkerAddress worker, IWorkerQuery query, TimeProvider time) : IDisposable
 {
     private readonly Rates _rates = new();
     private readonly long _start = time.GetTimestamp();
     private Task? _asking;
-    private NodeView? _last;
+    private WorkerView? _last;
 
     /// <summary>The peer through which the worker has answered last; null if it is asked directly.</summary>
     private (string Peer, IWorkerQuery Query)? _route;
 
     /// <summary>Queries the worker once. Network failures are part of the returned view.</summary>
-    public async Task<NodeView> AskAsync(bool withSketch, TimeSpan timeout, CancellationToken ct)
+    public async Task<WorkerView> AskAsync(bool withSketch, TimeSpan timeout, CancellationToken ct)
     {
         using var late = new CancellationTokenSource(timeout, time);
         using var either = CancellationTokenSource.CreateLinkedTokenSource(late.Token, ct);
@@ -38,11 +38,11 @@ internal sealed class WatchedNode(WorkerAddress node, IWorkerQuery query, TimePr
             ct.ThrowIfCancellationRequested();
             // This side closed the connection because there was no answer.
             Failure failure = late.IsCancellationRequested
-                ? new(FailureKind.TimedOut, $"{node} did not answer within {timeout.TotalSeconds:0.###} s")
+                ? new(FailureKind.TimedOut, $"{worker} did not respond within {timeout.TotalSeconds:0.###} s")
                 : ((TransportException)e).Failure;
-            bool isAbsent = !node.HasAddress || e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused };
+            bool isAbsent = !worker.HasAddress || e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused };
             if (_route is var (peer, _))
-                (failure, isAbsent) = (new(FailureKind.TimedOut, $"{node} no longer answers through {peer}"), false);
+                (failure, isAbsent) = (new(FailureKind.TimedOut, $"{worker} no longer responds through {peer}"), false);
             Route(null);
             return Failed(failure) with { IsAbsent = isAbsent };
         }
@@ -52,7 +52,7 @@ internal sealed class WatchedNode(WorkerAddress node, IWorkerQuery query, TimePr
     public async Task<bool> TryRouteAsync(string peer, Func<IWorkerQuery> through, TimeSpan timeout, CancellationToken ct)
     {
         // A query returns each exchange only once, so the test needs one of its own.
-        using var test = new WatchedNode(node, through(), time);
+        using var test = new WatchedWorker(worker, through(), time);
         if (await test.AskAsync(withSketch: false, timeout, ct) is { Status: null }) return false;
         Route((peer, through()));
         return true;
@@ -61,7 +61,7 @@ internal sealed class WatchedNode(WorkerAddress node, IWorkerQuery query, TimePr
     /// <summary>
     /// Marks the worker as shut down because its peers say so. This is remembered, because the peers may shut down too.
     /// </summary>
-    public NodeView HasLeft() =>
+    public WorkerView HasLeft() =>
         _last = _last!.State is WatchState.Left ? _last : _last with { State = WatchState.Left, Since = time.GetUtcNow() };
 
     public void Dispose()
@@ -79,14 +79,14 @@ internal sealed class WatchedNode(WorkerAddress node, IWorkerQuery query, TimePr
         _route = route;
     }
 
-    private NodeView Answered(WorkerStatus status, DateTimeOffset asked, TimeSpan roundTrip)
+    private WorkerView Answered(WorkerStatus status, DateTimeOffset asked, TimeSpan roundTrip)
     {
         DateTimeOffset now = time.GetUtcNow();
         bool isSameLife = _last?.Status?.Incarnation == status.Incarnation;
         IEnumerable<ExchangeRecord?> failures =
             status.Exchanges.Where(exchange => exchange.Outcome.IsFailure()).Select(exchange => (ExchangeRecord?)exchange);
         return _last = _rates.Apply(
-            new(node, WatchState.Running, _last is { State: WatchState.Running } && isSameLife ? _last.Since : now)
+            new(worker, WatchState.Running, _last is { State: WatchState.Running } && isSameLife ? _last.Since : now)
             {
                 Status = status,
                 AnsweredAt = now,
@@ -99,12 +99,12 @@ internal sealed class WatchedNode(WorkerAddress node, IWorkerQuery query, TimePr
             time.GetElapsedTime(_start));
     }
 
-    private NodeView Failed(Failure failure)
+    private WorkerView Failed(Failure failure)
     {
         // A worker that has shut down stays in that state while nothing listens at its address.
         bool hasLeft = failure.Kind is FailureKind.Leaving || (_last is { State: WatchState.Left } && failure.IsAway);
         WatchState state = hasLeft ? WatchState.Left : _last?.Status is null ? WatchState.Waiting : WatchState.NotAnswering;
-        return _last = new(node, state, _last?.State == state ? _last.Since : time.GetUtcNow())
+        return _last = new(worker, state, _last?.State == state ? _last.Since : time.GetUtcNow())
         {
             Status = _last?.Status,
             AnsweredAt = _last?.AnsweredAt,

@@ -9,7 +9,7 @@ namespace Dpwa.Cli.Tests.Run;
 /// Tests which workers <c>dpwa run</c> recognizes as its own, on a machine with the address 10.0.0.1, the name gpu1,
 /// and Docker.
 /// </summary>
-public class OwnNodesTests
+public class LocalWorkersTests
 {
     private readonly FakeTimeProvider _time = new();
     private readonly Lines<string> _said = new();
@@ -23,10 +23,10 @@ public class OwnNodesTests
     [InlineData("172.17.0.1 localhost", "172.17.0.1 localhost")]
     public async Task Workers_belong_to_the_machine_that_alone_has_their_address(string hosts, string here)
     {
-        NodePlaces places = await FindAsync(hosts);
+        WorkerLocations found = await FindAsync(hosts);
 
-        Assert.Equal(here, string.Join(' ', places.Here.Select(node => node.Host)));
-        Assert.Equal(hosts.Split(' ').Length, places.Here.Count + places.Elsewhere.Count);
+        Assert.Equal(here, string.Join(' ', found.Here.Select(worker => worker.Host)));
+        Assert.Equal(hosts.Split(' ').Length, found.Here.Count + found.Elsewhere.Count);
         Assert.Empty(_said.All);
     }
 
@@ -38,18 +38,19 @@ public class OwnNodesTests
         LaunchException refused = await Assert.ThrowsAsync<LaunchException>(() => FindAsync(hosts));
 
         Assert.StartsWith(
-            "172.17.0.1 is the address of docker0, which other machines may have too: each of them would start w1.", refused.Message);
+            "172.17.0.1 is the address of docker0, a virtual bridge. Other machines may have the same address and would also start w1.",
+            refused.Message);
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task A_name_that_is_not_known_yet_is_waited_for()
     {
-        Task<NodePlaces> finding = FindAsync("late gpu2");
+        Task<WorkerLocations> finding = FindAsync("late gpu2");
         string line = await _said.FirstAsync(_ => true);
         _machine.Names["late"] = "10.0.0.1";
         await PassAsync(finding);
 
-        Assert.StartsWith("Unknown host: late. Trying again for 60 s.", line);
+        Assert.StartsWith("Cannot resolve the host late. Retrying for up to 60 s.", line);
         Assert.Equal("late", Assert.Single((await finding).Here).Host);
         Assert.Single(_said.All);
     }
@@ -57,13 +58,13 @@ public class OwnNodesTests
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task A_name_that_stays_unknown_is_not_taken_for_another_machine()
     {
-        Task<NodePlaces> finding = FindAsync("gpu1 never gpu2");
+        Task<WorkerLocations> finding = FindAsync("gpu1 never gpu2");
         await PassAsync(finding);
-        NodePlaces places = await finding;
+        WorkerLocations found = await finding;
 
         Assert.Equal(
             ("gpu1", "gpu2", "never"),
-            (Assert.Single(places.Here).Host, Assert.Single(places.Elsewhere).Host, Assert.Single(places.Unknown).Host));
+            (Assert.Single(found.Here).Host, Assert.Single(found.Elsewhere).Host, Assert.Single(found.Unknown).Host));
     }
 
     private async Task PassAsync(Task finding)
@@ -75,8 +76,8 @@ public class OwnNodesTests
         }
     }
 
-    private Task<NodePlaces> FindAsync(string hosts) =>
-        new OwnNodes(_machine, _time, _said.Add).FindAsync(
+    private Task<WorkerLocations> FindAsync(string hosts) =>
+        new LocalWorkers(_machine, _time, _said.Add).FindAsync(
             [.. hosts.Split(' ').Select((host, i) => new WorkerAddress($"w{i + 1}", host, 24_000 + i))],
             TestContext.Current.CancellationToken);
 

@@ -13,14 +13,14 @@ internal sealed class FakeCluster : IDisposable
 
     public FakeCluster(int workers)
     {
-        Workers = [.. Enumerable.Range(1, workers).Select(i => new FakeNode($"w{i}", Time))];
-        _watch = new([.. Workers.Select(node => node.Node)],
-            node => Workers.Single(fake => fake.Node == node), TimeSpan.FromSeconds(2), Time);
+        Workers = [.. Enumerable.Range(1, workers).Select(i => new FakeWorker($"w{i}", Time))];
+        _watch = new([.. Workers.Select(worker => worker.Endpoint)],
+            worker => Workers.Single(fake => fake.Endpoint == worker), TimeSpan.FromSeconds(2), Time);
     }
 
     public FakeTimeProvider Time { get; } = new();
 
-    public FakeNode[] Workers { get; }
+    public FakeWorker[] Workers { get; }
 
     public Task<ClusterView> AskAsync() => _watch.AskAsync(TestContext.Current.CancellationToken);
 
@@ -30,11 +30,11 @@ internal sealed class FakeCluster : IDisposable
 }
 
 /// <summary>A worker that gives the answers that a test sets.</summary>
-internal sealed class FakeNode(string name, FakeTimeProvider time) : IWorkerQuery
+internal sealed class FakeWorker(string name, FakeTimeProvider time) : IWorkerQuery
 {
     private long _exchanges, _told;
 
-    public WorkerAddress Node { get; } = new(name, "127.0.0.1", 24_000);
+    public WorkerAddress Endpoint { get; } = new(name, "127.0.0.1", 24_000);
 
     /// <summary>The worker's current status; null if it is not running.</summary>
     public WorkerStatus? Status { get; set; } = Fresh(name, time);
@@ -112,13 +112,13 @@ internal sealed class FakeNode(string name, FakeTimeProvider time) : IWorkerQuer
         if (IsLeaving)
         {
             (Status, IsLeaving) = (null, false);
-            return Task.FromException<WorkerStatus>(new TransportException(new(FailureKind.Leaving, $"{Node} has shut down")));
+            return Task.FromException<WorkerStatus>(new TransportException(new(FailureKind.Leaving, $"{Endpoint} has shut down")));
         }
 
         if (Status is not { } status)
             return Task.FromException<WorkerStatus>(
                 new TransportException(
-                    new(FailureKind.Unreachable, $"{Node} cannot be reached: nothing listens there"),
+                    new(FailureKind.Unreachable, $"{Endpoint} cannot be reached: nothing listens there"),
                     new SocketException((int)SocketError.ConnectionRefused)));
         DateTimeOffset now = time.GetUtcNow() + Takes / 2 + Ahead;
         time.Advance(Takes);

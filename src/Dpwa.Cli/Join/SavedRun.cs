@@ -5,13 +5,13 @@ using Dpwa.Security;
 
 namespace Dpwa.Cli.Join;
 
-/// <summary>The facts that a machine needs to get its place in a training back.</summary>
-/// <param name="Cluster">The name of the training.</param>
+/// <summary>The state that a machine needs to rejoin a run with the same ranks.</summary>
+/// <param name="Cluster">The name of the run.</param>
 /// <param name="Workers">The number of its workers.</param>
 /// <param name="Machine">The name of this machine. Several may share a home folder.</param>
 /// <param name="Logs">The full path of the run's log directory.</param>
-/// <param name="HasInvited">Whether the training was begun here.</param>
-internal sealed record PlaceRecord(string Cluster, int Workers, string Machine, string Logs, bool HasInvited)
+/// <param name="HasInvited">Whether the run was started here.</param>
+internal sealed record SavedRunRecord(string Cluster, int Workers, string Machine, string Logs, bool HasInvited)
 {
     /// <summary>The names of this machine's workers.</summary>
     public string[] Names { get; init; } = [];
@@ -22,58 +22,58 @@ internal sealed record PlaceRecord(string Cluster, int Workers, string Machine, 
     /// <summary>The last known addresses of the workers, as they tell them to each other.</summary>
     public string Addresses { get; init; } = "";
 
-    /// <summary>The program and its arguments with which this machine has entered the training.</summary>
+    /// <summary>The program and its arguments with which this machine joined the run.</summary>
     public string[] Command { get; init; } = [];
 
     /// <summary>The restart count for the next start of this machine's workers; 0 if they have never started.</summary>
     public int Starts { get; init; }
 
-    /// <summary>Whether all workers of this machine have completed the training. The key is deleted then.</summary>
+    /// <summary>Whether all workers of this machine have completed the run. The key is deleted then.</summary>
     public bool IsFinished { get; init; }
 }
 
 /// <summary>
-/// A folder with a <see cref="PlaceRecord"/> and the cluster key, which one run at a time can use. It is in the user's own data, because
-/// people commit their project folder, or copy it to the next machine.
+/// A folder with a <see cref="SavedRunRecord"/> and the cluster key, which one process at a time can use. It is in the user's data
+/// directory, because project folders get committed or copied to other machines.
 /// </summary>
-internal sealed class SavedPlace : IDisposable
+internal sealed class SavedRun : IDisposable
 {
-    /// <summary>The time after which the place of a training that was never resumed is deleted.</summary>
+    /// <summary>The time after which a saved run that was never resumed is deleted.</summary>
     private static readonly TimeSpan Lifetime = TimeSpan.FromDays(30);
 
     private readonly FileStream _lock;
     private readonly Lock _gate = new();
 
-    private SavedPlace(string folder, FileStream held, PlaceRecord record) => (Folder, _lock, Record) = (folder, held, record);
+    private SavedRun(string folder, FileStream held, SavedRunRecord record) => (Folder, _lock, Record) = (folder, held, record);
 
     public string Folder { get; }
 
-    public PlaceRecord Record { get; private set; }
+    public SavedRunRecord Record { get; private set; }
 
     public string KeyFile => Path.Combine(Folder, "key");
 
     private static string Root => RunState.UserData
-        ?? throw new LaunchException("This user has no folder for the key of a training. Set XDG_DATA_HOME to a private one.");
+        ?? throw new LaunchException("There is no user data directory for the run's key. Set XDG_DATA_HOME to a private directory.");
 
-    /// <summary>Returns the stored places of this machine, the most recently used one first.</summary>
-    public static IEnumerable<(string Folder, PlaceRecord Record)> All() =>
+    /// <summary>Returns the saved runs of this machine, the most recently used one first.</summary>
+    public static IEnumerable<(string Folder, SavedRunRecord Record)> All() =>
         from folder in Directory.Exists(Root) ? Directory.GetDirectories(Root) : []
         let record = Read(folder)
         where record?.Machine == Environment.MachineName
         orderby File.GetLastWriteTimeUtc(RecordFile(folder)) descending
         select (folder, record);
 
-    /// <summary>Reserves an earlier place of this machine that no run uses: if possible, that of the same log directory.</summary>
-    /// <returns>The place; null if none fits.</returns>
-    public static SavedPlace? TryResume(string logs, Func<PlaceRecord, bool> fits) =>
-        All().Where(place => fits(place.Record))
-            .OrderByDescending(place => place.Record.Logs == logs)
-            .Select(place => TryLock(place.Folder) is { } held ? new SavedPlace(place.Folder, held, place.Record) : null)
-            .FirstOrDefault(place => place is not null);
+    /// <summary>Reserves a saved run that no process is using, preferably one with the same log directory.</summary>
+    /// <returns>The saved run; null if none fits.</returns>
+    public static SavedRun? TryResume(string logs, Func<SavedRunRecord, bool> fits) =>
+        All().Where(saved => fits(saved.Record))
+            .OrderByDescending(saved => saved.Record.Logs == logs)
+            .Select(saved => TryLock(saved.Folder) is { } held ? new SavedRun(saved.Folder, held, saved.Record) : null)
+            .FirstOrDefault(saved => saved is not null);
 
-    /// <summary>Stores a new place with its key.</summary>
+    /// <summary>Stores a new run with its key.</summary>
     /// <exception cref="LaunchException">The files cannot be written.</exception>
-    public static SavedPlace Create(PlaceRecord record, string key)
+    public static SavedRun Create(SavedRunRecord record, string key)
     {
         string folder = Path.Combine(Root, $"{record.Cluster}-{Guid.NewGuid().ToString("N")[..6]}");
         try
@@ -83,13 +83,13 @@ internal sealed class SavedPlace : IDisposable
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw new LaunchException($"Cannot store the training's key in {Root}: {e.Message} Set XDG_DATA_HOME to another folder.", e);
+            throw new LaunchException($"Cannot store the run's key in {Root}: {e.Message} Set XDG_DATA_HOME to another directory.", e);
         }
 
-        var place = new SavedPlace(folder, TryLock(folder) ?? throw new LaunchException($"Cannot lock {folder}."), record);
-        place.WriteKey(key);
-        place.Save(same => same);
-        return place;
+        var saved = new SavedRun(folder, TryLock(folder) ?? throw new LaunchException($"Cannot lock {folder}."), record);
+        saved.WriteKey(key);
+        saved.Save(same => same);
+        return saved;
     }
 
     /// <exception cref="DpwaConfigurationException">The file is missing, or others can read it.</exception>
@@ -102,17 +102,17 @@ internal sealed class SavedPlace : IDisposable
 
     /// <summary>Changes the record and stores it. This method is thread-safe.</summary>
     /// <exception cref="LaunchException">The file cannot be written.</exception>
-    public void Save(Func<PlaceRecord, PlaceRecord> change)
+    public void Save(Func<SavedRunRecord, SavedRunRecord> change)
     {
         lock (_gate)
         {
-            PlaceRecord record = change(Record);
-            TextFile.Write(RecordFile(Folder), JsonSerializer.Serialize(record, JsonTypes.Default.PlaceRecord));
+            SavedRunRecord record = change(Record);
+            TextFile.Write(RecordFile(Folder), JsonSerializer.Serialize(record, JsonTypes.Default.SavedRunRecord));
             Record = record;
         }
     }
 
-    /// <summary>Deletes the place and its key.</summary>
+    /// <summary>Deletes the saved run and its key.</summary>
     public void Delete()
     {
         _lock.Dispose();
@@ -121,13 +121,13 @@ internal sealed class SavedPlace : IDisposable
 
     public void Dispose() => _lock.Dispose();
 
-    private static string RecordFile(string folder) => Path.Combine(folder, "place.json");
+    private static string RecordFile(string folder) => Path.Combine(folder, "joined.json");
 
-    private static PlaceRecord? Read(string folder)
+    private static SavedRunRecord? Read(string folder)
     {
         try
         {
-            PlaceRecord? record = JsonSerializer.Deserialize(File.ReadAllText(RecordFile(folder)), JsonTypes.Default.PlaceRecord);
+            SavedRunRecord? record = JsonSerializer.Deserialize(File.ReadAllText(RecordFile(folder)), JsonTypes.Default.SavedRunRecord);
             bool isComplete = record is { Names: not null, Addresses: not null, Command: not null };
             return isComplete && (record!.IsFinished || File.Exists(Path.Combine(folder, "key"))) ? record : null;
         }

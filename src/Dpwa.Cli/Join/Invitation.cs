@@ -1,14 +1,15 @@
 using System.Net;
+using System.Text.Json.Nodes;
 using Dpwa.Launchers;
 using Dpwa.Security;
 
 namespace Dpwa.Cli.Join;
 
-/// <summary>The line with which another machine joins a training. It contains the key, so it must never get into a log.</summary>
+/// <summary>The command that another machine runs to join. Its token contains the key, so it must never be written to a log.</summary>
 /// <param name="Token">The token.</param>
 /// <param name="Command">The program and its arguments, as the user has typed them.</param>
 /// <param name="GpusPerWorker">The number of GPUs that the command needs; null if the user has not given one.</param>
-internal sealed record JoinLine(JoinToken Token, IReadOnlyList<string> Command, int? GpusPerWorker)
+internal sealed record Invitation(JoinToken Token, IReadOnlyList<string> Command, int? GpusPerWorker)
 {
     private static readonly IPNetwork[] Private =
         [.. new[] { "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7" }.Select(IPNetwork.Parse)];
@@ -16,30 +17,32 @@ internal sealed record JoinLine(JoinToken Token, IReadOnlyList<string> Command, 
     public string Text =>
         $"dpwa run --join {Token.Encode()}{(GpusPerWorker is null ? "" : $" --gpus-per-worker {GpusPerWorker}")} -- {Format(Command)}";
 
-    /// <summary>The sentences that follow the line: where it leads, and who can use it.</summary>
+    /// <summary>The notes that follow the command: which address it connects to, and how to handle the token.</summary>
     public IEnumerable<string> Advice
     {
         get
         {
             (string host, string address) = (Token.Inviter.Host, Token.Inviter.Address);
             yield return OwnAddress.IsLoopback(host)
-                ? $"The line leads to {address}, so other machines need a tunnel to this one there."
+                ? $"Workers will connect to {address}, a loopback address, so other machines need a tunnel to this one."
                 : IPAddress.TryParse(host, out IPAddress? number) && Private.Any(network => network.Contains(number))
-                ? $"The line leads to {address}, which works only within this network. For another address, use --address."
-                : $"The line leads to {address}. That port must be open; the other machines need none.";
-            yield return "It contains the key of the training, so treat it like a password.";
+                ? $"Workers will connect to {address}, which is reachable only from this network. Pass --address to change it."
+                : $"Workers will connect to {address}. That port must be open; the other machines need no open port.";
+            yield return "The token contains the run's secret key, so treat it like a password.";
             if (GpusPerWorker is not null)
-                yield return "On a machine with another number of GPUs, change that number in the line.";
+                yield return "On a machine with a different number of GPUs, adjust --gpus-per-worker and the number of ranks.";
         }
     }
 
     /// <summary>Returns a command as a user would type it.</summary>
     public static string Format(IEnumerable<string> command) => string.Join(' ', command.Select(Quote));
 
-    /// <summary>Prints the line by itself, so that it is easy to copy.</summary>
+    public JsonObject ToJson() => new() { ["token"] = Token.Encode(), ["command"] = Text };
+
+    /// <summary>Prints the command on a line of its own, so that it is easy to copy.</summary>
     public void Print()
     {
-        Console.Out.WriteLine($"Run this on each other machine:{Environment.NewLine}");
+        Console.Out.WriteLine($"To join this run, enter the following on each of the other machines:{Environment.NewLine}");
         Console.Out.WriteLine($"  {Text}{Environment.NewLine}");
         foreach (string sentence in Advice) Console.Out.WriteLine(sentence);
     }

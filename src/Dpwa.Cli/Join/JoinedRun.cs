@@ -1,5 +1,6 @@
 using System.Net;
 using System.Text;
+using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
@@ -13,26 +14,26 @@ using Dpwa.Security;
 namespace Dpwa.Cli.Join;
 
 /// <summary>
-/// This machine's part of a training that machines join with a token. It finds the places of the machine's workers, and writes the
-/// configuration with which they and <c>dpwa status</c> find the others.
+/// This machine's part of a run that machines join with a token. It reserves ranks for the local workers, and writes the
+/// configuration with which they and <c>dpwa status</c> find their peers.
 /// </summary>
-internal sealed class JoinedTraining : IDisposable
+internal sealed class JoinedRun : IDisposable
 {
     private static readonly TimeSpan RememberEvery = TimeSpan.FromSeconds(2);
 
     private readonly JoinRequest _request;
-    private readonly SavedPlace _place;
+    private readonly SavedRun _saved;
     private readonly RunDirectory _directory;
     private readonly DpwaOptions _settings;
     private WorkerAddress[] _own = [];
 
-    private JoinedTraining(JoinRequest request, SavedPlace place, DpwaOptions settings, RunDirectory directory)
+    private JoinedRun(JoinRequest request, SavedRun saved, DpwaOptions settings, RunDirectory directory)
     {
-        (_request, _place, _directory, EarlierStarts) = (request, place, directory, place.Record.Starts);
+        (_request, _saved, _directory, EarlierStarts) = (request, saved, directory, saved.Record.Starts);
         _settings = settings with
         {
-            Cluster = place.Record.Cluster,
-            ClusterKey = new(place.KeyFile),
+            Cluster = saved.Record.Cluster,
+            ClusterKey = new(saved.KeyFile),
             Tls = null,
             Discovery = new() { Gossip = request.Workers },
             Workers = [],
@@ -43,16 +44,16 @@ internal sealed class JoinedTraining : IDisposable
     /// <summary>The path of the configuration of this machine's workers.</summary>
     public string Config => _directory.TemporaryConfig;
 
-    /// <summary>The number of times that earlier runs have started this machine's workers in this training.</summary>
+    /// <summary>The number of times that earlier launches have started this machine's workers in this run.</summary>
     public int EarlierStarts { get; }
 
-    public IReadOnlyList<string> Names => _place.Record.Names;
+    public IReadOnlyList<string> Names => _saved.Record.Names;
 
     /// <summary>Messages for the user about what was decided.</summary>
     public List<string> Notes { get; } = [];
 
     /// <summary>The token for other machines if this one invites; otherwise, null.</summary>
-    public JoinToken? Invitation => _request.Token is null ? JoinToken.Of(_place.ReadKey(), _request.Workers, _own[0]) : null;
+    public JoinToken? Invitation => _request.Token is null ? JoinToken.Of(_saved.ReadKey(), _request.Workers, _own[0]) : null;
 
     private WorkerAddress? Inviter => _request.Token?.Inviter is { } inviter ? _request.Via?.Of(inviter) ?? inviter : null;
 
@@ -62,42 +63,42 @@ internal sealed class JoinedTraining : IDisposable
         get
         {
             IEnumerable<WorkerAddress> known =
-                AddressList.TryDecode(Encoding.UTF8.GetBytes(_place.Record.Addresses), _request.Workers) ?? [];
+                AddressList.TryDecode(Encoding.UTF8.GetBytes(_saved.Record.Addresses), _request.Workers) ?? [];
             IEnumerable<WorkerAddress> all = [.. _own, .. new[] { Inviter }.OfType<WorkerAddress>(), .. known];
             return _settings with
             {
-                Workers = [.. all.DistinctBy(node => node.Name).DistinctBy(node => node.Address, StringComparer.OrdinalIgnoreCase)
-                    .OrderBy(node => WorkerNames.IndexOf(node.Name, _request.Workers))],
+                Workers = [.. all.DistinctBy(worker => worker.Name).DistinctBy(worker => worker.Address, StringComparer.OrdinalIgnoreCase)
+                    .OrderBy(worker => WorkerNames.IndexOf(worker.Name, _request.Workers))],
             };
         }
     }
 
-    /// <summary>Takes this machine's places, which may need the inviter's answer, and writes the configuration.</summary>
+    /// <summary>Reserves this machine's ranks, which may need the inviter's answer, and writes the configuration.</summary>
     /// <param name="request">The request.</param>
     /// <param name="command">The program of the workers, and its arguments.</param>
     /// <param name="file">The user's configuration, whose other settings apply; null for the default one, if it exists.</param>
     /// <param name="directory">The log directory of the run.</param>
     /// <exception cref="LaunchException">This machine cannot take part.</exception>
     /// <exception cref="DpwaConfigurationException">The user's configuration is invalid.</exception>
-    public static async Task<JoinedTraining> EnterAsync(
+    public static async Task<JoinedRun> EnterAsync(
         JoinRequest request, IReadOnlyList<string> command, string? file, RunDirectory directory)
     {
         file ??= File.Exists(RunPlan.DefaultConfig) ? RunPlan.DefaultConfig : null;
         DpwaOptions settings = file is null ? new() : ConfigurationReader.Load(file, workers: []);
-        (SavedPlace place, string? note) = PlaceChoice.Make(request, command, directory.Record.Logs!);
-        var training = new JoinedTraining(request, place, settings, directory);
-        if (note is not null) training.Notes.Add(note);
-        if (file is not null) training.Notes.Add($"The settings in {file} apply, except those for workers and encryption.");
+        (SavedRun saved, string? note) = RunChoice.Make(request, command, directory.Record.Logs!);
+        var joined = new JoinedRun(request, saved, settings, directory);
+        if (note is not null) joined.Notes.Add(note);
+        if (file is not null) joined.Notes.Add($"This run uses the settings in {file}, except for its workers and encryption.");
         try
         {
-            if (place.Record.IsFinished) await training.ReopenAsync();
-            await training.TakePlacesAsync();
-            return training;
+            if (saved.Record.IsFinished) await joined.ReopenAsync();
+            await joined.TakeRanksAsync();
+            return joined;
         }
         catch
         {
-            if (place.Record.Names.Length == 0) place.Delete();
-            place.Dispose();
+            if (saved.Record.Names.Length == 0) saved.Delete();
+            saved.Dispose();
             throw;
         }
     }
@@ -108,7 +109,7 @@ internal sealed class JoinedTraining : IDisposable
     {
         await using var lobby = new Lobby(Options, _own);
 
-        // After a crash, this machine must not give away the places of those that have come.
+        // Save each arrival, so that this machine does not assign the same rank again after a crash.
         lobby.Arrived += () => Remember(lobby.Workers);
         await lobby.WaitAsync(_request.Wait, Inviter, say, ct);
         Remember(lobby.Workers);
@@ -137,37 +138,37 @@ internal sealed class JoinedTraining : IDisposable
     /// <summary>Stores that a worker starts, so that the restart count continues if this machine rejoins.</summary>
     public void RecordStart(int restartCount)
     {
-        if (restartCount >= _place.Record.Starts)
-            BestEffort.Run(() => _place.Save(place => place with { Starts = Math.Max(place.Starts, restartCount + 1) }));
+        if (restartCount >= _saved.Record.Starts)
+            BestEffort.Run(() => _saved.Save(saved => saved with { Starts = Math.Max(saved.Starts, restartCount + 1) }));
     }
 
-    /// <summary>Stores that this machine has completed the training, so that it does not train it again by mistake.</summary>
+    /// <summary>Stores that this machine has completed the run, so that it does not train again by mistake.</summary>
     public void Finish()
     {
-        BestEffort.Run(() => _place.Save(place => place with { IsFinished = true }));
-        _place.DeleteKey();
+        BestEffort.Run(() => _saved.Save(saved => saved with { IsFinished = true }));
+        _saved.DeleteKey();
     }
 
-    public void Dispose() => _place.Dispose();
+    public void Dispose() => _saved.Dispose();
 
-    /// <summary>Rejoins a training that this machine has completed, if the inviter still runs it, for example after a failure.</summary>
-    /// <exception cref="LaunchException">The training is over.</exception>
+    /// <summary>Rejoins a run that this machine has completed, if the inviter still runs it, for example after a failure.</summary>
+    /// <exception cref="LaunchException">The run is over.</exception>
     private async Task ReopenAsync()
     {
-        _place.WriteKey(_request.Token!.Key);
+        _saved.WriteKey(_request.Token!.Key);
         if (!await Admission.AnswersAsync(_settings, Inviter!))
         {
-            _place.DeleteKey();
-            throw new LaunchException("The training of this token has already completed: this machine's workers have finished, and it "
-                + $"no longer runs at {Inviter!.Address}. To train again, run 'dpwa run --invite' and join with the new token.");
+            _saved.DeleteKey();
+            throw new LaunchException("The run of this token has already completed: this machine's workers have finished, and "
+                + $"{Inviter!.Address} no longer responds. To train again, run 'dpwa run --invite' and join with the new token.");
         }
 
-        _place.Save(place => place with { IsFinished = false });
+        _saved.Save(saved => saved with { IsFinished = false });
     }
 
-    private async Task TakePlacesAsync()
+    private async Task TakeRanksAsync()
     {
-        string[] earlier = _place.Record.Names;
+        string[] earlier = _saved.Record.Names;
         int count = _request.Names.Count > 0 ? _request.Names.Count : _request.Local ?? Math.Max(1, earlier.Length);
         int port = ChoosePort(count);
         string[] names = [.. _request.Names.Count > 0 ? _request.Names : earlier.Take(count)];
@@ -177,48 +178,48 @@ internal sealed class JoinedTraining : IDisposable
                 ? await Admission.AskAsync(_settings, inviter, needed: count - names.Length, _request.Wait, Console.Error.WriteLine)
                 : Enumerable.Range(0, count).Select(WorkerNames.NameOf).Except(names).First()];
 
-            // The place is taken now, whatever becomes of the next one.
-            _place.Save(place => place with { Names = names });
+            // This rank is now reserved, even if the next request fails.
+            _saved.Save(saved => saved with { Names = names });
         }
 
-        _place.Save(place => place with { Names = names, Port = port });
+        _saved.Save(saved => saved with { Names = names, Port = port });
         var first = new WorkerAddress("", OwnAddress.Find(), port) { Listen = LaunchEnvironment.AllAddresses };
         first = _request.Address?.Of(first) ?? first;
         _own = [.. names.Select((name, i) => first with { Name = name, Port = first.Port + i, ListenPort = port + i })];
         WriteConfig();
 
-        string who = $"This machine runs {string.Join(", ", names)} of {_request.Workers} workers";
-        Notes.Add(earlier.Length == 0 ? $"{who}." : $"{who}, as before it was stopped.");
+        string share = $"{string.Join(", ", names)} ({names.Length} of {Screen.Plural(_request.Workers, "worker")})";
+        Notes.Add(earlier.Length == 0 ? $"This machine runs {share}." : $"This machine rejoins as {share}.");
     }
 
-    /// <summary>Returns the first of so many ports on which the workers can listen.</summary>
+    /// <summary>Returns the first of <paramref name="count"/> consecutive ports on which the workers can listen.</summary>
     /// <exception cref="LaunchException">The user has chosen one that is in use.</exception>
     private int ChoosePort(int count)
     {
         int? chosen = _request.Port ?? _request.Address?.Port ?? (_request.Token is null ? ConfigurationTemplate.DefaultFirstPort : null);
-        int port = chosen ?? _place.Record.Port;
+        int port = chosen ?? _saved.Record.Port;
         if (Math.Max(port, _request.Address?.Port ?? 0) + count - 1 > IPEndPoint.MaxPort)
-            throw new LaunchException($"{count} workers need {count} ports in a row, so choose a lower one.");
+            throw new LaunchException($"The port is too high: {count} workers need {count} consecutive ports. Choose a lower port.");
         if (port > 0 && FreePorts.AreFree(IPAddress.Any, port, count)) return port;
         return chosen is null
             ? FreePorts.FindRange(IPAddress.Any, count, new Random())
-            : throw new LaunchException($"Port {port}{(count > 1 ? $" or one of the next {count - 1}" : "")} of this machine is in use or "
-                + "not allowed. Stop the other program, or choose another port with --port.");
+            : throw new LaunchException($"Cannot listen on port {port}{(count > 1 ? $" or one of the next {count - 1}" : "")}: it is in "
+                + "use or not permitted. Stop the program that uses it, or choose another port with --port.");
     }
 
-    private void Remember(IEnumerable<WorkerAddress> nodes)
+    private void Remember(IEnumerable<WorkerAddress> workers)
     {
-        string addresses = Encoding.UTF8.GetString(AddressList.Encode(nodes.Where(node => !Names.Contains(node.Name))));
-        if (addresses == _place.Record.Addresses) return;
+        string addresses = Encoding.UTF8.GetString(AddressList.Encode(workers.Where(worker => !Names.Contains(worker.Name))));
+        if (addresses == _saved.Record.Addresses) return;
         try
         {
-            _place.Save(place => place with { Addresses = addresses });
+            _saved.Save(saved => saved with { Addresses = addresses });
             WriteConfig();
             _directory.CopyConfig();
         }
         catch (LaunchException)
         {
-            // The training needs neither file at this moment, and the next change tries again.
+            // The run needs neither file at this moment, and the next change tries again.
         }
     }
 
