@@ -101,7 +101,7 @@ echo "== Encryption: Windows 10 lacks TLS 1.3"
 run key.log "$dpwa" cert --cluster-key cluster.key
 echo 'cluster_key: { file: cluster.key }' >> dpwa.yaml
 if timeout 300 "$wine" "$dpwa" status > tls.log 2>&1 < /dev/null; then fail "dpwa status with cluster_key" tls.log; fi
-grep 'has TLS 1.3 only on' tls.log || fail "the message about TLS" tls.log
+grep 'requires TLS 1.3, which .NET supports only on' tls.log || fail "the message about TLS" tls.log
 
 # In Wine 8, .NET still hangs or crashes now and then when xunit calls a test. Only that is repeated, no test that fails.
 test_class() {

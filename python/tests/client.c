@@ -82,7 +82,7 @@ int main(int argc, char **argv) {
   own.bytes = 8;
   EXPECT(dpwa_update_send(worker[0], NULL, 0, 0, -1) == DPWA_ARGUMENT && strstr(dpwa_error(), "'a' had 24 bytes"));
   own.fails = 1;
-  EXPECT(dpwa_update_send(worker[0], NULL, 0, 0, -1) == DPWA_STATE && strstr(dpwa_error(), "callback has failed"));
+  EXPECT(dpwa_update_send(worker[0], NULL, 0, 0, -1) == DPWA_STATE && strstr(dpwa_error(), "callback failed"));
   EXPECT(dpwa_set_staging(worker[0], NULL) == DPWA_OK && dpwa_update_send(worker[0], NULL, 0, 0, -1) == DPWA_TENSORS);
 
   /* Invalid use. */

@@ -294,7 +294,7 @@ class Optimizers(unittest.TestCase):
         net = nn.Linear(3, 2)
         for name, base, arguments in ("AdamW", torch.optim.Optimizer, [{}]), ("Quantized", torch.optim.Adam, []):
             line, = self.warnings(net, type(name, (base,), {"step": step})(net.parameters(), *arguments))
-            self.assertRegex(line, f"cannot use the state of the optimizer .*{name}.*model_was_replaced")
+            self.assertRegex(line, f"does not support the state of the optimizer .*{name}.*model_was_replaced")
 
     def test_an_optimizer_of_copies_is_named_once(self):
         net = nn.Linear(3, 2)
@@ -702,7 +702,7 @@ class Callbacks(unittest.TestCase):
 
         def handler():
             saved.append(self.worker.state_dict())
-            with self.assertRaisesRegex(RuntimeError, "In a signal handler, set a flag"):
+            with self.assertRaisesRegex(RuntimeError, "In a signal handler, only set a flag"):
                 self.worker.final_merge()
             self.worker.close()
             sys.exit()

@@ -145,7 +145,7 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
 
         if (_staging->Answer == StagingAnswer.Done || (_staging->Answer, request) is (StagingAnswer.Refused, StagingRequest.Queue))
             return _staging->Answer == StagingAnswer.Done;
-        throw new InvalidOperationException($"The staging callback has failed to {request.ToString().ToLowerInvariant()} the tensors.");
+        throw new InvalidOperationException($"The staging callback failed to {request.ToString().ToLowerInvariant()} the tensors.");
     }
 
     private void Reserve(int ranges)
@@ -169,7 +169,7 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     private void CheckCount(TensorMemory* memory, int count)
     {
         if (memory is null || count != tensors.Count)
-            throw new ArgumentException($"The worker exchanges {tensors.Count} tensors, but got {(memory is null ? 0 : count)}.");
+            throw new ArgumentException($"Expected {tensors.Count} tensors, but got {(memory is null ? 0 : count)}.");
     }
 
     private void Accept(int index, TensorMemory memory)

@@ -43,7 +43,7 @@ internal static unsafe class CallerWorker
         var parsed = DpwaOptions.Parse(config);
         return Texts.Read(options.Name) is { } name
             ? (name, parsed)
-            : throw new ArgumentException("The name of the worker is missing. It is needed with a configuration that is no file.");
+            : throw new ArgumentException("The worker name is missing. It is required when the configuration is not read from a file.");
     }
 
     private static WorkerInfo Launched(in NativeOptions options)

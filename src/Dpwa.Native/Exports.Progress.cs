@@ -77,7 +77,7 @@ internal static unsafe partial class Exports
         ArgumentNullException.ThrowIfNull(length);
         PlanRequest request = loop.Request!;
         if (request.Samples == 0)
-            throw new InvalidOperationException("The plan has no data set.");
+            throw new InvalidOperationException("The plan has no dataset.");
         if (*length < request.Batch)
             throw new ArgumentException($"A batch has {request.Batch} indices, but the buffer has room for {*length}.");
         int[] batch = (own.Order ??= new(request.Samples)).IndicesOf(loop.Draw(request.Batch));

@@ -134,8 +134,9 @@ internal sealed unsafe class NativeWorker : IDisposable
     {
         if (_call.IsHeldByCurrentThread)
         {
-            throw new InvalidOperationException("The worker is copying tensors for another call on this thread. "
-                + "In a signal handler, set a flag, and use the worker after the step.");
+            throw new InvalidOperationException(
+                "The worker cannot be used while it is copying tensors on the same thread. In a signal handler, only set a flag, and check "
+                    + "it after the step.");
         }
     }
 

@@ -32,8 +32,9 @@ internal unsafe struct NativePlan
 
     private readonly string? Problem() =>
         Data is < (int)DataKind.Divided or > (int)DataKind.Counted || Unit is not ((int)LengthUnit.Steps or (int)LengthUnit.Epochs)
-            ? "The plan's kind of data or its unit is unknown."
-        : Data == (int)DataKind.Own && Unit == (int)LengthUnit.Steps ? "A plan with own data needs a number of epochs."
+            ? "The plan has an unknown data kind or length unit."
+        : Data == (int)DataKind.Own && Unit == (int)LengthUnit.Steps ? "If each worker has its own data, the length must be given in "
+            + "epochs."
         : !double.IsFinite(Length) || Length < 0 ? "The number of epochs or steps must be finite and at least 0."
         : Samples < (Data == (int)DataKind.Counted && Unit == (int)LengthUnit.Steps ? 0 : 1) ? "The number of samples must be at least 1."
         : Batch < 1 ? "The batch size must be at least 1."

@@ -32,7 +32,7 @@ internal static unsafe class SavedState
         {
             return reader.ReadUInt32() == Version
                 ? new(reader.ReadDouble(), reader.ReadInt64(), reader.ReadDouble(), reader.ReadString())
-                : throw new ArgumentException("The saved state is damaged, or from another version of Dpwa.");
+                : throw new ArgumentException("The saved state is corrupted, or was written by a different version of Dpwa.");
         }
         catch (Exception e) when (e is IOException or FormatException)
         {

@@ -118,7 +118,7 @@ internal sealed class EventQueue
     public void ThrowIfElsewhere()
     {
         if (Environment.CurrentManagedThreadId != _thread)
-            Environment.FailFast("Some work of a simulated worker runs on another thread than the simulation.");
+            Environment.FailFast("A simulated worker ran code outside the simulation's thread.");
     }
 
     private static long InstantOf(TimeSpan time, EventPhase phase) => checked(time.Ticks * Phases + (int)phase);

@@ -22,7 +22,7 @@ internal sealed class VirtualWaiter(VirtualHost host) : IWaiter
         while (!holds() && Events.Now < end)
         {
             if (!Events.RunNext())
-                throw new SimulationException($"{host.Description} waits forever: the simulation has no more events.");
+                throw new SimulationException($"The simulation is deadlocked: {host.Description} is waiting, but no events are left.");
         }
 
         return new(holds());

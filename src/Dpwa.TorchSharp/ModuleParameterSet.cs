@@ -251,7 +251,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
             // Peers may still train this tensor, so its last values stay available to them. A tensor that is now tied to
             // another one does not count as removed.
             if (now is not null || (_net.get_parameter(info.Name) ?? _net.get_buffer(info.Name)) is null)
-                changes.Add(now is null ? $"{info.Name} (removed)" : $"{info.Name} (another shape)");
+                changes.Add(now is null ? $"{info.Name} (removed)" : $"{info.Name} (shape changed)");
             isBound = false;
             _tensors[i] = _tensors[i] with { Tensor = _bound[i].Elements.alias().DetachFromDisposeScope() };
         }

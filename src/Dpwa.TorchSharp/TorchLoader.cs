@@ -68,7 +68,7 @@ public static partial class TorchLoader
         {
             int at = library.IndexOf(newer);
             if (at < 0 || library.LastIndexOf(newer) != at)
-                throw new InvalidDataException("This version of TorchSharp is not known.");
+                throw new InvalidDataException("This version of TorchSharp is not supported.");
             older.CopyTo(library[at..]);
         }
     }

@@ -34,7 +34,7 @@ public sealed record DiscoveryOptions
     public override string ToString() => this switch
     {
         { Folder: { } folder } => $"the folder {folder}",
-        { Dns: { } name } => $"the name {name}",
+        { Dns: { } name } => $"the DNS name {name}",
         { Gossip: not null } => "gossip",
         _ => $"the command '{Command}'",
     };

@@ -106,7 +106,8 @@ public static class DpwaCheckpoint
     {
         ArgumentNullException.ThrowIfNull(connection);
         return connection.ParameterSet
-            ?? throw new InvalidOperationException("This connection has no parameter set: use the overload that takes the parameters.");
+            ?? throw new InvalidOperationException(
+                "This connection was created without a parameter set. Use the overload that takes the parameters.");
     }
 
     private static LiveTensor Flat(Memory<float> parameters)

@@ -28,7 +28,7 @@ internal static class ElementTypes
         ElementType.Float32 => 4,
         ElementType.Float64 => 8,
         ElementType.Float16 or ElementType.BFloat16 => 2,
-        _ => throw new ArgumentOutOfRangeException(nameof(type), type, "not an element type"),
+        _ => throw new ArgumentOutOfRangeException(nameof(type), type, "Unknown element type."),
     };
 
     /// <summary>Returns the largest relative error of rounding to the type.</summary>

@@ -106,33 +106,33 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
     public string Advice => Kind switch
     {
         FailureKind.Unreachable =>
-            "check that it is running and that no firewall blocks its port ('dpwa check' tests the connection); it is retried "
-                + "automatically",
-        FailureKind.Closed => "it was stopped or has crashed: see its log; it is retried automatically",
+            "Check that the peer is running and that no firewall blocks its port ('dpwa check' tests this). It is retried automatically",
+        FailureKind.Closed => "The peer was stopped or has crashed; check its log. It is retried automatically",
         FailureKind.Broken =>
-            "its process or the network failed: if it happens again, see its log and check the network; it is retried automatically",
+            "The peer's process or the network failed. If this happens again, check its log and the network. It is retried automatically",
         FailureKind.TimedOut =>
-            "check whether it hangs, or its machine or the network is overloaded ('dpwa check' measures it); if it is only slow, raise "
-                + "'timeout_ms'",
-        FailureKind.Protocol => "install the same version of Dpwa on all workers, and check that no other program listens on its port",
-        FailureKind.Checksum => "if it happens again, test the memory and the network of that machine",
-        FailureKind.NotFinite => "its training has diverged: check its loss and lower its learning rate",
-        FailureKind.BadState => "its training has diverged, or it passes something other than the loss to UpdateSend: check its loss",
-        FailureKind.OtherModel => "build the same model, with the same filters and the same method, in every worker",
+            "Check whether the peer hangs, or whether its machine or the network is overloaded. If it is only slow, raise 'timeout_ms'",
+        FailureKind.Protocol =>
+            "Install the same version of Dpwa on all workers, and check that no other program listens on the peer's port",
+        FailureKind.Checksum => "If this happens again, test the memory and the network of that machine",
+        FailureKind.NotFinite => "The peer's training has diverged. Check its loss and lower its learning rate",
+        FailureKind.BadState =>
+            "The peer's training has diverged, or it passes something other than the loss to UpdateSend. Check its loss",
+        FailureKind.OtherModel => "Use the same model, the same include and exclude patterns, and the same method in every worker",
         FailureKind.OtherCluster =>
-            "give all workers of one cluster the same 'cluster', and workers of different clusters different ports",
+            "Set the same 'cluster' for all workers that train together, and use different ports for different clusters",
         FailureKind.NotAPeer =>
-            "add this worker under 'workers' in the peer's configuration, or with AddPeer; if it was removed on purpose, stop it",
-        FailureKind.WrongWorker => "use the same configuration for all workers, and check which one was started there",
+            "Add this worker under 'workers' in the peer's configuration, or with AddPeer. If it was removed on purpose, stop it",
+        FailureKind.WrongWorker => "Use the same configuration for all workers, and check which worker was started at that address",
         FailureKind.NotReady =>
-            "this is normal if it has just started: it publishes with its first UpdateSend; otherwise, check whether its parameters "
-                + "are finite",
-        FailureKind.Leaving => "this is normal if its training has ended; otherwise, restart it, and it is retried automatically",
+            "This is normal until the peer has taken its first step. If it persists, check that the peer's parameters are finite",
+        FailureKind.Leaving => "This is normal if the peer has finished training. Otherwise, restart it, and it will rejoin automatically",
         FailureKind.ConnectTimedOut =>
-            "check that its machine is running and that no firewall drops packets to its port ('dpwa check' tests the connection); it "
-                + "is retried automatically",
-        FailureKind.NoRoute => "this is normal if it has not joined yet, or if both are behind a router and exchange with a third worker",
-        FailureKind.NotShared => "use 'transport: auto' to fall back to TCP where shared memory is unavailable",
+            "Check that the peer's machine is up and that no firewall drops packets to its port ('dpwa check' tests this). It is retried "
+                + "automatically",
+        FailureKind.NoRoute =>
+            "This is normal if the peer has not joined yet, or if both workers are behind NAT and exchange through a third one",
+        FailureKind.NotShared => "Set 'transport: auto' to fall back to TCP where shared memory is unavailable",
         _ => "",
     };
 
@@ -143,7 +143,7 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         Kind is FailureKind.NotReady or FailureKind.Busy or FailureKind.Leaving or FailureKind.NothingNewer or FailureKind.NoRoute;
 
     /// <summary>The failure and its remedy, in one sentence.</summary>
-    public string Sentence => Advice.Length == 0 ? Text : $"{Text}; {Advice}";
+    public string Sentence => Advice.Length == 0 ? Text : $"{Text}. {Advice}";
 
     /// <summary>true if the peer sent data that a healthy worker never sends; otherwise, false.</summary>
     public bool IsBadPayload => Kind is FailureKind.Protocol or FailureKind.Checksum or FailureKind.NotFinite or FailureKind.BadState;

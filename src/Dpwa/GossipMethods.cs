@@ -55,7 +55,7 @@ public static class GossipMethods
     /// <exception cref="ArgumentException">No method has this name.</exception>
     public static DpwaOptions Options(string method) => Names.Contains(method)
         ? new() { Method = method }
-        : throw new ArgumentException($"No method is named '{method}'; the methods are {string.Join(", ", Names)}.", nameof(method));
+        : throw new ArgumentException($"Unknown method '{method}'. The available methods are {string.Join(", ", Names)}.", nameof(method));
 
     /// <summary>Returns the settings of a method. An unknown name gets the default's, and validation reports it.</summary>
     internal static (ExchangeKind Exchange, double FetchProbability) SettingsOf(string method) => method switch

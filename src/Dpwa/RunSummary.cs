@@ -129,8 +129,8 @@ public sealed record RunSummary
         RunOutcome.Finished => "The run has ended.",
         RunOutcome.Stopped => $"{StoppedBy} stopped the run{AtProgress}: {StopReason!.TrimEnd('.')}.",
         RunOutcome.Incomplete => $"The run ended{AtProgress}, because {WhyIncomplete}.",
-        RunOutcome.Left => $"This worker has left the run{AtProgress}, without the final model.",
-        _ => $"The run had already ended, and {SavedBy} has saved its model.",
+        RunOutcome.Left => $"This worker left the run{AtProgress}, without the final model.",
+        _ => $"The run had already ended, and {SavedBy} has saved the final model.",
     };
 
     /// <summary>Whether samples are unread because a worker with its own data set is missing.</summary>
@@ -143,11 +143,12 @@ public sealed record RunSummary
     internal bool HasLostFinalModel { get; init; }
 
     private string WhyIncomplete =>
-        HasLostOwnData ? "the own data of missing workers stay unread"
-        : HasLostFinalModel ? "the workers with the complete model were gone before they had passed it on"
-        : "all live workers had left their loops or were shut down";
+        HasLostOwnData ? "the data of the missing workers was not fully read"
+        : HasLostFinalModel ? "the workers that held the complete model exited before they could send it"
+        : "all remaining workers left their training loops or were shut down";
 
-    private string AtProgress => PlannedSamples == 0 ? "" : Text($" at {Math.Floor(100.0 * SamplesRead / PlannedSamples)} % of its plan");
+    private string AtProgress => PlannedSamples == 0 ? "" : Text(
+        $" at {Math.Floor(100.0 * SamplesRead / PlannedSamples)} % of the planned training");
 
     /// <summary>Returns the summary as multi-line text, as it appears in the log.</summary>
     public override string ToString()
@@ -164,6 +165,7 @@ public sealed record RunSummary
         }
 
         AppendWorkers(text);
+        AppendUnattributed(text);
         if (SavedBy is not null)
             text.Append(SavedTo is null ? $"\n  {SavedBy} saves the final model." : $"\n  {SavedBy} saves the final model to {SavedTo}.");
         return text.ToString();
@@ -176,11 +178,11 @@ public sealed record RunSummary
     private static string InWords(Contribution contribution) => contribution switch
     {
         Contribution.Merged => "in the final model",
-        Contribution.Gone => "gone before the end",
-        Contribution.NotCollected => "left out: still training, or out of reach",
+        Contribution.Gone => "exited before the end",
+        Contribution.NotCollected => "left out: still training or unreachable",
         Contribution.Stale => "left out: its weights were stale",
         Contribution.Outlier => "left out as an outlier",
-        _ => "never took part",
+        _ => "never joined",
     };
 
     /// <summary>If there are many workers, those that are missing in the result are listed first.</summary>
@@ -208,5 +210,15 @@ public sealed record RunSummary
             text.Append(Text($"\n  and {Workers.Count - MaxListed:N0} more workers"));
 
         int Width(int column) => rows.Max(row => row[column].Length);
+    }
+
+    /// <summary>Explains why the counts of the workers add up to less than the total, as they can after a resume.</summary>
+    private void AppendUnattributed(StringBuilder text)
+    {
+        long missing = SamplesRead - Workers.Sum(worker => worker.Samples);
+        if (missing <= 0 || Workers.Count > MaxListed)
+            return;
+        string unit = CountsSteps ? "steps" : "samples";
+        text.Append(Text($"\n  These counts omit {missing:N0} {unit} from before a resume, or from just before a worker exited."));
     }
 }

@@ -106,12 +106,14 @@ public sealed class WorkerInfo
         LaunchedTask.ThrowIfOthers(here);
         if (here.Text("SLURM_ARRAY_TASK_ID") is not null)
         {
-            return Alone("training alone: the tasks of a Slurm array are separate runs, "
-                + $"unless {LaunchEnvironment.WorldSizeVariable} is $SLURM_ARRAY_TASK_COUNT");
+            return Alone(
+                "This worker is training alone: the tasks of a Slurm array are separate runs, unless "
+                    + $"{LaunchEnvironment.WorldSizeVariable} is $SLURM_ARRAY_TASK_COUNT");
         }
 
         if (file is null)
-            return Alone($"training alone: there is no {DefaultFile} here, and {FileVariable} is not set");
+            return Alone(
+                $"This worker is training alone: there is no {DefaultFile} in the working directory, and {FileVariable} is not set");
         var options = DpwaOptions.Load(file);
         return options switch
         {
@@ -119,8 +121,8 @@ public sealed class WorkerInfo
             { Discovery: null, Workers: [var only] } => InFile(only.Name, options, file),
             _ => throw ErrorList.Fatal(
                 new(file, 0, 0),
-                $"the file has {WorkerNames.AllWorkers(options).Count} workers, and nothing says which one this is; "
-                + $"start them with 'dpwa run -- COMMAND', or {LaunchEnvironment.ToTrainAlone}"),
+                $"the file lists {WorkerNames.AllWorkers(options).Count} workers, but the rank of this one is not set; start them with "
+                    + $"'dpwa run -- COMMAND', or {LaunchEnvironment.ToTrainAlone}"),
         };
     }
 
@@ -171,12 +173,12 @@ public sealed class WorkerInfo
     private static WorkerInfo Numbered((Rank Rank, string By) number, string? file, LaunchEnvironment here)
     {
         Rank rank = number.Rank;
-        string called = $"this is worker {rank.Index} of {rank.Count} by {number.By}";
+        string called = $"this worker has rank {rank.Index} and world size {rank.Count} (from {number.By})";
         if (file is null)
         {
-            throw ErrorList.Fatal(default, $"{called}, but nothing says where the others are; "
-                + $"write {DefaultFile} with 'workers' or 'discovery', start them with 'dpwa run' or torchrun, "
-                + $"or {LaunchEnvironment.ToTrainAlone}");
+            throw ErrorList.Fatal(default,
+                $"{called}, but the addresses of its peers are unknown; write {DefaultFile} with 'workers' or 'discovery', start them with "
+                    + $"'dpwa run' or torchrun, or {LaunchEnvironment.ToTrainAlone}");
         }
 
         var options = DpwaOptions.Load(file);
@@ -184,7 +186,7 @@ public sealed class WorkerInfo
             return Discovered(WorkerNames.NameOf(rank.Index), ShardOf(rank), options, file, here);
         IReadOnlyList<WorkerAddress> workers = WorkerNames.AllWorkers(options);
         if (workers.Count != rank.Count)
-            throw ErrorList.Fatal(new(file, 0, 0), $"the file has {workers.Count} workers, but {called}");
+            throw ErrorList.Fatal(new(file, 0, 0), $"the file lists {workers.Count} workers, but {called}");
         WorkerAddress own = workers[rank.Index];
         return own.HasAddress ? InFile(own.Name, options, file) : Discovered(own.Name, ShardOf(rank), options, file, here);
     }
@@ -207,7 +209,7 @@ public sealed class WorkerInfo
             Workers = task.Index == 0 ? [first with { Listen = LaunchEnvironment.AllAddresses }] : [first, here.OwnWorker(name)],
             Discovery = new() { Gossip = task.Count },
         };
-        string description = $"{task.By}: worker {name}, {task.Index + 1} of {task.Count}; the workers meet at {first.Address}";
+        string description = $"{Introduce(name, task.Index, task.Count, task.By)}. The rendezvous address is {first.Address}";
         return new(name, options, new(task.Index, task.Count), description) { RunFile = task.LocalRank == 0 ? task.RunFile : null };
     }
 
@@ -237,8 +239,8 @@ public sealed class WorkerInfo
                 ? null
                 : (options.Discovery ?? new DiscoveryOptions { Folder = task.Folder }) with { Workers = task.Count },
         };
-        string others = options.Discovery is null ? "" : $"; the others are found by {options.Discovery}";
-        string description = $"{task.By}: worker {task.Name}, {task.Index + 1} of {task.Count}{others}";
+        string others = options.Discovery is null ? "" : $". It finds its peers through {options.Discovery}";
+        string description = $"{Introduce(task.Name, task.Index, task.Count, task.By)}{others}";
         return new(task.Name, options, new(task.Index, task.Count), description)
         {
             RunFile = task.Index == 0 || task.Workers is null ? task.RunFile : null,
@@ -255,17 +257,20 @@ public sealed class WorkerInfo
         };
         options =
             options with { Workers = [own, .. options.Workers], Discovery = options.Discovery! with { Workers = shard?.WorldSize ?? 0 } };
-        string description = $"worker {own.Name} in {file}; the others are found by {options.Discovery}";
+        string description = $"This worker is {own.Name} (from {file}). It finds its peers through {options.Discovery}";
         return new(own.Name, options, shard ?? DataShard.OfAll(own.Name), description);
     }
 
     private static WorkerInfo InFile(string name, DpwaOptions options, string file)
     {
         var shard = DataShard.Of(options, name);
-        return new(name, options, shard, $"worker {name}, {shard.Rank + 1} of {shard.WorldSize} in {file}");
+        return new(name, options, shard, Introduce(name, shard.Rank, shard.WorldSize, file));
     }
 
-    private static WorkerInfo AloneByCount() => Alone($"training alone: {LaunchEnvironment.WorldSizeVariable} is 1");
+    private static string Introduce(string name, int rank, int worldSize, string source) =>
+        $"This worker is {name}, with rank {rank} and world size {worldSize} (from {source})";
+
+    private static WorkerInfo AloneByCount() => Alone($"This worker is training alone: {LaunchEnvironment.WorldSizeVariable} is 1");
 
     private static WorkerInfo Alone(string description) =>
         new("w1", GossipMethods.Options("ad-psgd") with { Workers = [new("w1", "127.0.0.1", 0)] }, new(0, 1), description);

@@ -34,7 +34,7 @@ public sealed class CertCommandTests : CommandTest
         File.Delete(Folder[Path.Combine("certs", "w2.key")]);
         Command asNobody = await DpwaAsync("check");
         Assert.Equal((0, 0, 2), (asOperator.ExitCode, asWorker.ExitCode, asNobody.ExitCode));
-        Assert.Contains("this machine has neither the operator's certificate and key nor a worker's", asNobody.ErrorText);
+        Assert.Contains("this machine has no certificate and key for the operator or for a worker", asNobody.ErrorText);
         Assert.DoesNotContain(w1.Peers, peer => peer.Name == "operator");
     }
 
@@ -50,7 +50,8 @@ public sealed class CertCommandTests : CommandTest
 
         JsonElement report = JsonDocument.Parse(check.OutputText).RootElement.GetProperty("workers")[0];
         Assert.Equal((1, "stranger"), (check.ExitCode, report.GetProperty("state").GetString()));
-        Assert.Contains("it has neither 'tls' nor 'cluster_key', but this side encrypts", $"{report.GetProperty("advice")}");
+        Assert.Contains(
+            "has neither 'tls' nor 'cluster_key', but the local configuration requires encryption", $"{report.GetProperty("advice")}");
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]

@@ -20,7 +20,8 @@ public sealed class BufferTests
         foreach (string name in new[] { "mask", "bank", "queue", "teacher_weight", "running_means" })
             Assert.Equal((1, 3), (Value(mine, name), Value(theirs, name)));
         Assert.Contains(
-            "averaged: mask, bank, queue, teacher_weight, running_means. To average one that learns, such as a codebook, name it",
+            "own values: mask, bank, queue, teacher_weight, running_means. By default, only running means and variances are averaged. To "
+                + "average a learned buffer such as a codebook, name it",
             Assert.Single(pair.Log),
             StringComparison.Ordinal);
     }
@@ -50,7 +51,7 @@ public sealed class BufferTests
         using Bag net = WithBuffers(1);
         DpwaTorchOptions options = new() { Include = ["*", pattern] };
         Assert.Contains(
-            "it must have floating-point elements, and the pattern must not end with '*'",
+            "only if it has a floating-point type, and the pattern does not end with '*'",
             Assert.Throws<DpwaConfigurationException>(() => new ModuleParameterSet(net, options)).Message,
             StringComparison.Ordinal);
     }

@@ -28,7 +28,7 @@ public sealed class ChangedModelTests : IDisposable
         pair.Average();
         pair.Merge();
         Assert.Contains(
-            "extra.weight (new), extra.bias (new). Create the adapter when the model is complete",
+            "extra.weight (new), extra.bias (new). Finish building the model before you create the adapter",
             Assert.Single(pair.Log),
             StringComparison.Ordinal);
         Assert.Equal(_theirs.Value("body.weight"), _mine.Value("body.weight"));
@@ -79,7 +79,7 @@ public sealed class ChangedModelTests : IDisposable
         _mine.Head.weight = new Parameter(zeros(5, 2));
         pair.Average();
         pair.Merge();
-        Assert.Contains("head.weight (another shape)", Assert.Single(pair.Log), StringComparison.Ordinal);
+        Assert.Contains("head.weight (shape changed)", Assert.Single(pair.Log), StringComparison.Ordinal);
         Assert.Equal(0, _mine.Value("head.weight"));
         Assert.Equal(_theirs.Value("head.bias"), _mine.Value("head.bias"));
     }
@@ -129,7 +129,7 @@ public sealed class ChangedModelTests : IDisposable
         pair.Average();
         pair.Merge();
         Assert.Equal(2, _mine.Value("body.weight"));
-        Assert.Contains("the model has replaced its parameters: body.weight", Assert.Single(pair.Log), StringComparison.Ordinal);
+        Assert.Contains("these parameters were replaced in the model: body.weight", Assert.Single(pair.Log), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -155,7 +155,7 @@ public sealed class ChangedModelTests : IDisposable
         Assert.Equal(from == 1 && !isExcluded ? 1 : 0, pair.Log.Count);
         pair.Merge();
         Assert.Equal(isExcluded ? 0 : 1, pair.Log.Count);
-        Assert.All(pair.Log, line => Assert.Contains("but they change: head.weight, head.bias", line, StringComparison.Ordinal));
+        Assert.All(pair.Log, line => Assert.Contains("but their values change: head.weight, head.bias", line, StringComparison.Ordinal));
     }
 
     [Fact]

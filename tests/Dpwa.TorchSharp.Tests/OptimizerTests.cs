@@ -156,7 +156,7 @@ public sealed class OptimizerTests : IDisposable
     public void An_optimizer_whose_state_is_unknown_is_named_once()
     {
         using var optimizer = new Lion(_net.parameters());
-        Assert.Matches("cannot use the state of the optimizer .*Lion", Assert.Single(WarningsOf(_net, optimizer)));
+        Assert.Matches("does not support the state of the optimizer .*Lion", Assert.Single(WarningsOf(_net, optimizer)));
     }
 
     [Theory]

@@ -88,7 +88,7 @@ internal sealed class LabelledData
             string[] cells = line.Split(',');
             columns = columns == 0 ? cells.Length : columns;
             if (cells.Length != columns || columns < 2)
-                throw Wrong($"the line has {cells.Length} columns, but all lines need the same number, at least two");
+                throw Wrong($"the line has {cells.Length} columns, but all lines must have the same number of columns, and at least two");
             foreach (string cell in cells.AsSpan(..^1))
             {
                 if (!float.TryParse(cell, NumberStyles.Float, CultureInfo.InvariantCulture, out float value) || !float.IsFinite(value))
@@ -97,7 +97,7 @@ internal sealed class LabelledData
             }
 
             if (!int.TryParse(cells[^1], NumberStyles.None, CultureInfo.InvariantCulture, out int label) || label >= maxLabels)
-                throw Wrong($"the label '{cells[^1]}' in the last column is not a whole number from 0 to {maxLabels - 1}");
+                throw Wrong($"the label '{cells[^1]}' in the last column is not an integer from 0 to {maxLabels - 1}");
             labels.Add(label);
         }
 

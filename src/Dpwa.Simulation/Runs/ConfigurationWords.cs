@@ -24,12 +24,12 @@ internal sealed class ConfigurationWords(IReadOnlyList<WorkerAddress> workers)
     {
         int equals = pair.IndexOf('=', StringComparison.Ordinal);
         if (equals <= 0 || pair.AsSpan().ContainsAny('\n', '\r'))
-            throw Wrong(word, "use a key of the configuration and a value, such as fetch_probability=0.5");
+            throw Wrong(word, "expected a configuration key and a value, such as fetch_probability=0.5");
         string key = pair[..equals].Trim();
         if (OnlyByOption.FirstOrDefault(IsKey) is { } option)
             throw Wrong(word, $"use the option --{option}, which applies to all simulations");
         if (WithoutEffect.Any(IsKey))
-            throw Wrong(word, $"{key} has no effect in a simulation; leave it out");
+            throw Wrong(word, $"{key} has no effect in a simulation; remove it");
         if (ByOptionToo.Contains(key)
             && _lines.Exists(line => line.Key == key && line.Word.StartsWith($"--{key} ", StringComparison.Ordinal)))
             throw Wrong(word, $"both this and --{key} set the {key}; remove one of them");

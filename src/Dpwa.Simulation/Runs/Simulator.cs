@@ -36,7 +36,7 @@ internal static class Simulator
         int workers = settings.Options.Workers.Count;
         CheckMemory(workers, settings.Problem);
         if (settings.Stragglers is { } slow && slow.Count > workers)
-            throw new SimulationException($"{slow.Count} stragglers are not possible with {workers} workers.");
+            throw new SimulationException($"Cannot simulate {slow.Count} stragglers with only {workers} workers.");
         NetworkPartition? wrong =
             settings.Network.Partitions.FirstOrDefault(p => p.First < 0 || p.Last < p.First || p.Last >= workers || p.To <= p.From);
         if (wrong is not null)

@@ -69,8 +69,8 @@ public sealed class TrainingSimulation
             options = options with { Workers = [.. trainers.Select((_, i) => new WorkerAddress($"w{i + 1}", "virtual", i + 1))] };
         if (options.Workers.Count != trainers.Count)
             throw new ArgumentException(
-                $"The options list {options.Workers.Count} workers, but there are {trainers.Count} trainers. Options without workers fit "
-                    + "any number of trainers.",
+                $"The options list {options.Workers.Count} workers, but there are {trainers.Count} trainers. Leave the list of workers "
+                    + "empty to use any number of trainers.",
                 nameof(settings));
         options = options with { Seed = settings.Seed };
         options.Validate();
@@ -182,7 +182,7 @@ public sealed class TrainingSimulation
             if (_cluster is null)
                 StepTogether();
             else if (!_cluster.RunNext())
-                throw new SimulationException("The workers wait forever: the simulation has no more events.");
+                throw new SimulationException("The simulation is deadlocked: the workers are waiting, but no events are left.");
         }
     }
 

@@ -75,8 +75,9 @@ internal sealed class SavedOptimizer
             && name.EndsWith(".parameters", StringComparison.Ordinal));
         if (groups != _parameters.Count || _parameters.Any(group => file.Texts.GetValueOrDefault(group.Key) != group.Value))
         {
-            file.Refuse("its optimizer has other parameters, or has them in another order or other groups. "
-                + "Before you load, unfreeze the layers that were trained when it was saved, and create the same optimizer for them");
+            file.Refuse(
+                "its optimizer has different parameters, or a different order or grouping of them. Before loading, unfreeze the layers "
+                    + "that were trainable when it was saved, and create the same optimizer for them");
         }
 
         foreach (Option option in _options)
@@ -84,7 +85,7 @@ internal sealed class SavedOptimizer
             if (option.TryParse(file.Texts.GetValueOrDefault(option.Name), out object? value))
                 _changes.Add(() => option.Set(value));
             else
-                file.Refuse($"it has no usable '{option.Name}'");
+                file.Refuse($"it has no valid '{option.Name}'");
         }
 
         // The optimizer may have state that the file lacks, or the reverse, if only one of them has taken a step.

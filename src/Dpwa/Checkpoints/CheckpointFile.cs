@@ -37,7 +37,7 @@ internal sealed class CheckpointFile : IDisposable
         }
         catch (Exception e) when (e is FileNotFoundException or DirectoryNotFoundException)
         {
-            throw new DpwaCheckpointException($"There is no checkpoint '{path}'.", e);
+            throw new DpwaCheckpointException($"The checkpoint '{path}' does not exist.", e);
         }
         catch (Exception e) when (IsOfTheSystem(e))
         {
@@ -142,7 +142,7 @@ internal sealed class CheckpointFile : IDisposable
             throw new DpwaCheckpointException(
                 file is { IsInPlace: true }
                     ? $"The checkpoint '{path}' has been written, but may be lost after a power failure: {e.Message}"
-                    : $"The checkpoint '{path}' could not be written: {e.Message} An earlier file is unchanged.",
+                    : $"The checkpoint '{path}' could not be written: {e.Message} Any previous checkpoint at this path is unchanged.",
                 e,
                 isTransient: true);
         }
@@ -164,22 +164,22 @@ internal sealed class CheckpointFile : IDisposable
         foreach (StoredTensor expected in tensors.Select(tensor => tensor.Stored))
         {
             if (!left.Remove(expected.Name, out StoredTensor? stored))
-                Refuse($"it has no tensor '{expected.Name}', expected {expected.Form}");
+                Refuse($"missing tensor '{expected.Name}' (expected {expected.Form})");
             else if (stored != expected)
-                Refuse($"its tensor '{expected.Name}' is {stored.Form}, expected {expected.Form}");
+                Refuse($"tensor '{expected.Name}' is {stored.Form}, expected {expected.Form}");
         }
 
         foreach (StoredTensor tensor in left.Values)
         {
             if (!skipsReserved || !tensor.Name.StartsWith(Reserved, StringComparison.Ordinal))
-                Refuse($"it has a tensor that would not be loaded: {tensor}");
+                Refuse($"unexpected tensor {tensor}");
         }
 
         if (_problems.Count > 0)
         {
             string more = _problems.Count > MaxProblems ? $"; and {_problems.Count - MaxProblems} more" : "";
             string problems = string.Join("; ", _problems.Take(MaxProblems).Select(UntrustedText.Printable));
-            throw new DpwaCheckpointException($"The checkpoint '{_path}' does not fit: {problems}{more}. Nothing was changed.");
+            throw new DpwaCheckpointException($"The checkpoint '{_path}' cannot be loaded: {problems}{more}. Nothing was changed.");
         }
 
         foreach (LiveTensor tensor in tensors)
@@ -205,10 +205,10 @@ internal sealed class CheckpointFile : IDisposable
         {
             var back = CheckpointHeader.Parse(json, header.Tensors.Sum(tensor => tensor.ByteLength));
             if (json.Length > MaxHeader)
-                throw new FormatException($"has {json.Length} bytes of names and texts; the maximum is {MaxHeader}");
+                throw new FormatException($"has {json.Length} bytes of names and metadata; the maximum is {MaxHeader}");
             if (!back.Tensors.SequenceEqual(header.Tensors)
                 || header.Texts.Any(text => back.Texts.GetValueOrDefault(text.Key) != text.Value))
-                throw new FormatException("has a name or a text that is not Unicode");
+                throw new FormatException("has a name or a note that is not valid Unicode");
         }
         catch (FormatException e)
         {
@@ -224,8 +224,8 @@ internal sealed class CheckpointFile : IDisposable
         _file.ReadExactly(start);
         ulong length = BinaryPrimitives.ReadUInt64LittleEndian(start);
         if (length > MaxHeader)
-            throw new FormatException($"has a header of {length} bytes, more than the maximum of {MaxHeader}: "
-                + "it is damaged, or not a safetensors file");
+            throw new FormatException(
+                $"has a header of {length} bytes, more than the maximum of {MaxHeader}: it is corrupted, or not a safetensors file");
         long dataLength = _file.Length - start.Length - (long)length;
         if (dataLength < 0)
             throw new FormatException($"is incomplete: its header has {length} bytes, but the file contains {_file.Length - start.Length}");
@@ -248,7 +248,7 @@ internal sealed class CheckpointFile : IDisposable
         _file.ReadExactly(stored);
         return hash.GetHashAndReset().AsSpan().SequenceEqual(stored)
             ? header
-            : throw new FormatException("is damaged: its SHA-256 checksum does not match its content");
+            : throw new FormatException("is corrupted: its SHA-256 checksum does not match its content");
     }
 
     private void Fill(Span<byte> elements)

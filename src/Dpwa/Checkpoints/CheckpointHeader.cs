@@ -70,9 +70,9 @@ internal sealed record CheckpointHeader(ImmutableArray<StoredTensor> Tensors, IR
         }
 
         if (!texts.TryGetValue(VersionKey, out string? version))
-            throw new FormatException("was not saved by this library");
+            throw new FormatException("was not saved by Dpwa");
         if (version != Version)
-            throw new FormatException($"has version {version} of the format, but this library reads version {Version}");
+            throw new FormatException($"has format version {version}, but this version of Dpwa reads version {Version}");
 
         // Tensors without elements share an offset with the next one.
         tensors = [.. tensors.OrderBy(tensor => (tensor.Begin, tensor.End))];
@@ -94,7 +94,7 @@ internal sealed record CheckpointHeader(ImmutableArray<StoredTensor> Tensors, IR
     }
 
     private static string TextOf(JsonProperty text) =>
-        text.Value.GetString() ?? throw new FormatException($"the text '{text.Name}' is null");
+        text.Value.GetString() ?? throw new FormatException($"the metadata entry '{text.Name}' is null");
 
     private static (StoredTensor Tensor, long Begin, long End) ParseTensor(JsonProperty entry)
     {

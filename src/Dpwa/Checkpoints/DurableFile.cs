@@ -25,7 +25,7 @@ internal sealed partial class DurableFile : IDisposable
     public DurableFile(string path, UnixFileMode? mode = null)
     {
         _path = TargetOf(Path.GetFullPath(path));
-        _folder = Path.GetDirectoryName(_path) ?? throw new IOException("it names a folder, not a file");
+        _folder = Path.GetDirectoryName(_path) ?? throw new IOException("the path is a folder, not a file");
         Directory.CreateDirectory(_folder);
         RemoveUnfinished(Path.GetFileName(_path));
 

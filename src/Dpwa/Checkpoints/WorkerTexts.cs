@@ -30,7 +30,7 @@ internal static class WorkerTexts
             return state;
         }
 
-        file.Refuse("it has no worker's state (load it without the worker, which then starts at clock 0)");
+        file.Refuse("it contains no worker state (to load only the model, do not pass the worker, which then starts at step 0)");
         return new(0, 0, 1);
     }
 }

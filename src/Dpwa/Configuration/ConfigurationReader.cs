@@ -30,11 +30,11 @@ internal static class ConfigurationReader
         ArgumentNullException.ThrowIfNull(yaml);
         var start = new SourceLocation(file, 1, 1);
         if (yaml.Length > MaxLength)
-            throw ErrorList.Fatal(start, $"the configuration is larger than {MaxLength / 1024} KiB; is this the right file?");
+            throw ErrorList.Fatal(start, $"the configuration file is larger than {MaxLength / 1024} KiB; is this the right file?");
 
         // The parser would ignore everything after it.
         if (yaml.Contains('\0', StringComparison.Ordinal))
-            throw ErrorList.Fatal(start, "this is not text: it contains a NUL character");
+            throw ErrorList.Fatal(start, "this is not a text file: it contains a NUL character");
 
         var errors = new ErrorList();
         YamlValue document = YamlReader.Read(file, yaml.TrimStart('\uFEFF'));
@@ -67,7 +67,7 @@ internal static class ConfigurationReader
         if (document is YamlMap map)
             return map.Entries;
         if (document is not YamlList list)
-            throw ErrorList.Fatal(document.Location, $"a configuration is a map such as 'workers: …', but this is {document}");
+            throw ErrorList.Fatal(document.Location, $"the configuration must be a map such as 'workers: …', but is {document}");
 
         List<YamlEntry> entries = [];
         foreach (YamlValue item in list.Items)
@@ -76,7 +76,7 @@ internal static class ConfigurationReader
             if (item is YamlMap { Entries: [var entry] })
                 entries.Add(entry);
             else
-                errors.Add(item.Location, "an item of this list must be one key and its value; write '- ' before each key");
+                errors.Add(item.Location, "each item of this list must have exactly one key; write '- ' before each key");
         }
 
         return entries;
@@ -94,7 +94,7 @@ internal static class ConfigurationReader
     {
         var location = new SourceLocation(path, 0, 0);
         if (Directory.Exists(path))
-            throw ErrorList.Fatal(location, "this is a directory; name the configuration file in it");
+            throw ErrorList.Fatal(location, "this is a directory; pass the path of the configuration file in it");
         try
         {
             // Devices and pipes have no length, so read up to the limit.
@@ -104,11 +104,11 @@ internal static class ConfigurationReader
         }
         catch (DecoderFallbackException)
         {
-            throw ErrorList.Fatal(location, "this is not text: configuration files are UTF-8");
+            throw ErrorList.Fatal(location, "the file is not valid UTF-8");
         }
         catch (Exception e) when (e is FileNotFoundException or DirectoryNotFoundException)
         {
-            throw ErrorList.Fatal(location, $"there is no such file (the full path is {Words.Quote(Path.GetFullPath(path))})");
+            throw ErrorList.Fatal(location, $"the file does not exist (the full path is {Words.Quote(Path.GetFullPath(path))})");
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or ArgumentException)
         {

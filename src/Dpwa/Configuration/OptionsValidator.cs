@@ -46,18 +46,18 @@ internal static class OptionsValidator
             yield return (factor, $"{factor} applies only to the method dpwa; remove it, or set 'method: dpwa'");
 
         if (o.Codec == PayloadCodec.Difference && o.Exchange != ExchangeKind.Swap)
-            yield return ("codec", "the codec difference applies only to the method ad-psgd; use 'codec: auto'");
+            yield return ("codec", "'codec: difference' requires the method ad-psgd; use 'codec: auto'");
         if (o is { Transport: TransportChoice.SharedMemory, Exchange: ExchangeKind.PushSum })
-            yield return ("transport", "shared_memory does not apply to push-sum; use 'transport: auto'");
+            yield return ("transport", "the method gosgd does not support shared_memory; use 'transport: auto'");
         if (o.Discovery is { } m && new object?[] { m.Gossip, m.Folder, m.Dns, m.Command }.Count(source => source is not null) != 1)
             yield return ("discovery", "discovery needs exactly one of gossip, folder, dns and command");
         if (o.Discovery?.Gossip is { } workers
             && o.Workers.FirstOrDefault(worker => WorkerNames.IndexOf(worker.Name, workers) is null) is { } other)
             yield return ("workers", $"with 'gossip: {workers}', the workers are named w1 to w{workers}, not {Words.Quote(other.Name)}");
         if (o.ClusterKey is { } key && key.File is null == key.Environment is null)
-            yield return ("cluster_key", "cluster_key needs either a file or an environment variable");
+            yield return ("cluster_key", "cluster_key needs exactly one of file and environment");
         if (o is { Tls: not null, ClusterKey: not null })
-            yield return ("cluster_key", "tls and cluster_key cannot be combined: give only one of them");
+            yield return ("cluster_key", "tls and cluster_key cannot be combined; remove one of them");
         if (o is not { Tls: null, ClusterKey: null } && o.Workers.Any(worker => worker.Name == WorkerAddress.Operator))
             yield return ("workers",
                 $"with tls or cluster_key, no worker may be named '{WorkerAddress.Operator}': 'dpwa check' uses that name");

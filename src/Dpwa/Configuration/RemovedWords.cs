@@ -8,16 +8,16 @@ namespace Dpwa.Configuration;
 internal static partial class RemovedWords
 {
     private const string OwnRule = "remove this line; to choose peers yourself, write a GossipRule (docs/methods.md)";
-    private const string LearnsFaster = "remove this line; the default learns faster";
-    private const string SavesTraffic = "remove this line; slow networks get an eighth of the traffic now";
+    private const string LearnsFaster = "remove this line; the default method converges faster";
+    private const string SavesTraffic = "remove this line; on slow networks, parameters are now compressed automatically";
 
     private static readonly Dictionary<string, string> Advice = new(StringComparer.Ordinal)
     {
         ["apply"] = "remove this line; gossip averaging always keeps the whole training step",
         ["exchange"] = "set 'method' instead: ad-psgd for swap, dpwa for pull, gosgd for push_sum",
         ["graph"] = OwnRule,
-        ["max_delta_norm"] = "remove this line; a peer whose model is suddenly far away is now always rejected",
-        ["outer"] = "remove this line; the outer optimizer starts by itself on slow links, and 'outer_gain' sets its gain",
+        ["max_delta_norm"] = "remove this line; outliers are now rejected automatically",
+        ["outer"] = "remove this line; the outer optimizer starts automatically on slow links, and 'outer_gain' sets its gain",
         ["quarantine"] = "remove this line; invalid parameters are always rejected",
         ["selector"] = OwnRule,
         ["subset"] = SavesTraffic,
@@ -42,7 +42,7 @@ internal static partial class RemovedWords
     /// Returns the advice for a name in the removed range syntax, such as <c>w{0..3}</c>, or null for any other name.
     /// </summary>
     public static string? AdviceForName(string name) =>
-        Range().IsMatch(name) ? $"{Words.Quote(name)} no longer stands for several workers: list each of them" : null;
+        Range().IsMatch(name) ? $"{Words.Quote(name)} is no longer expanded to several workers; list each worker separately" : null;
 
     [GeneratedRegex(@"\{\d+\.\.\d+\}", RegexOptions.CultureInvariant)]
     private static partial Regex Range();

@@ -69,14 +69,14 @@ internal abstract class ValueSetting<T>(string key, string meaning) : Setting<T>
     protected abstract string? Fault(string text);
 
     private string? RemovedValue(string text) =>
-        RemovedWords.AdviceFor($"{Key}: {text}") is { } advice ? $"no longer has the value '{text}': {advice}" : null;
+        RemovedWords.AdviceFor($"{Key}: {text}") is { } advice ? $"no longer supports '{text}': {advice}" : null;
 }
 
 internal sealed class TextSetting<T>(
     string key, Func<T, string?> get, Func<T, string, T> set, Func<string, string?> fault, string meaning = "")
     : ValueSetting<T>(key, meaning)
 {
-    public override string Expected => "a text";
+    public override string Expected => "a string";
 
     protected override string? Get(T options) => get(options);
 
@@ -97,7 +97,7 @@ internal sealed class NumberSetting<T>(
         {
             string from = min > int.MinValue ? $" from {min}" : "";
             string to = max < int.MaxValue ? $" to {max}" : "";
-            return (IsWhole ? "a whole number" : "a number") + from + to;
+            return (IsWhole ? "an integer" : "a number") + from + to;
         }
     }
 
@@ -135,7 +135,7 @@ internal class WordSetting(
     protected override DpwaOptions Set(DpwaOptions options, string text) => set(options, text);
 
     protected override string? Fault(string text) =>
-        words.Contains(text) ? null : $"is {Words.Quote(text)}, which is unknown{Words.Suggest(text, words)}";
+        words.Contains(text) ? null : $"has the unknown value {Words.Quote(text)}{Words.Suggest(text, words)}";
 }
 
 /// <summary>One of several words, which stand for the values of an enumeration in their order.</summary>

@@ -24,37 +24,36 @@ internal static class Settings
                 new NumberSetting<DiscoveryOptions>("port", 1, 65_535, o => o.Port, (o, v) => o with { Port = (int)v }) { IsWhole = true },
                 new TextSetting<DiscoveryOptions>("command", o => o.Command, (o, v) => o with { Command = v }, TextRules.NotEmpty)),
             new(), o => o.Discovery, (o, v) => o with { Discovery = v },
-            "Where workers find each other at run time, instead of a list.")
+            "How workers find each other at run time, if you cannot list them in advance.")
         { Default = "none", More = "#discovery" },
         new WordSetting("method", GossipMethods.Names, o => o.Method, (o, v) => o with { Method = v },
-            "A published method. It sets other keys, unless the file does.")
+            "The averaging algorithm.")
         { Default = "`ad-psgd`", More = "methods.md" },
         new NumberSetting<DpwaOptions>("fetch_probability", 0, 1, o => o.FetchProbability, (o, v) => o with { FetchProbability = v },
-            "The chance that a step starts an exchange."),
+            "The probability that a step starts an exchange."),
         new NumberSetting<DpwaOptions>("exchange_every", 1, int.MaxValue, o => o.ExchangeEvery, (o, v) => o with { ExchangeEvery = (int)v },
-            "Exchange at every n-th step only.")
+            "Exchange only every n steps, and train locally in between.")
         { IsWhole = true },
         new NumberSetting<DpwaOptions>("timeout_ms", 1, DayInMs, o => o.Timeout.TotalMilliseconds, (o, v) => o with { Timeout = Time(v) },
-            "The timeout of one network operation, in milliseconds.")
+            "The timeout for a single network operation, in milliseconds.")
         { More = "#timeouts" },
         new NumberSetting<DpwaOptions>(
             "exchange_deadline_ms", 1, 10 * DayInMs,
             o => o.ExchangeDeadline?.TotalMilliseconds, (o, v) => o with { ExchangeDeadline = Time(v) },
-            "The timeout of a whole exchange, with all peers that are tried.")
+            "The timeout for a whole exchange, including retries with other peers, in milliseconds.")
         {
             Default = "10 × `timeout_ms` or more",
             More = "#timeouts",
         },
         new EnumSetting<TransportChoice>(
             "transport", ["auto", "tcp", "shared_memory"], o => o.Transport, (o, v) => o with { Transport = v },
-            "How parameters travel. `auto`: shared memory within a host, TCP otherwise.")
+            "How parameters are transferred. `auto` uses shared memory within a machine and TCP otherwise.")
         { More = "#transport" },
         new EnumSetting<PayloadCodec>("codec", ["auto", "float32", "difference"], o => o.Codec, (o, v) => o with { Codec = v },
-            "What crosses a network in an exchange: whole models, or only their difference. `auto`: the difference if the network is slow.")
+            "Whether to send full-precision parameters or quantized differences. `auto` quantizes on slow links.")
         { More = "#codec" },
         new EnumSetting<BootstrapSource>("bootstrap", ["none", "peer", "first"], o => o.Bootstrap, (o, v) => o with { Bootstrap = v },
-            "Whether a worker that joins late takes over the model of a peer. With `first`, all also start from the weights of the "
-                + "first worker.")
+            "With `peer`, a worker that joins late copies a peer's model. With `first`, all workers also start from the weights of rank 0.")
         { More = "decisions.md#takeover" },
         new MapSetting<DpwaOptions, PolicyOptions>(
             "policies", "a map such as {outlier_filter: off}",
@@ -70,28 +69,28 @@ internal static class Settings
                 Switch("outer_optimizer", o => o.OuterOptimizer, (o, v) => o with { OuterOptimizer = v }),
                 Switch("async_staging", o => o.AsyncStaging, (o, v) => o with { AsyncStaging = v })),
             new(), o => o.Policies, (o, v) => o with { Policies = v },
-            "Switches for the decisions that a worker makes by itself.")
+            "Turns individual automatic decisions on or off.")
         { Default = "all on", More = "decisions.md" },
         new NumberSetting<DpwaOptions>("outer_gain", 1, 5, o => o.OuterGain, (o, v) => o with { OuterGain = v },
-            "The factor by which the outer optimizer multiplies averaged progress.")
+            "The factor by which the outer optimizer scales the averaged update.")
         { Default = "automatic, 1.3 to 4", More = "decisions.md#outer-optimizer" },
         new MapSetting<DpwaOptions, ClusterKeySource>(
-            "cluster_key", "{file: PATH} or {environment: VARIABLE}, which has the key",
+            "cluster_key", "{file: PATH} or {environment: VARIABLE}",
             new(
                 new TextSetting<ClusterKeySource>("file", o => o.File, (o, v) => o with { File = v }, TextRules.NotEmpty),
                 new TextSetting<ClusterKeySource>(
                     "environment", o => o.Environment, (o, v) => o with { Environment = v }, TextRules.NotEmpty)),
             new(), o => o.ClusterKey, (o, v) => o with { ClusterKey = v },
-            "Encryption with one secret for all workers.")
+            "Encrypts all connections, using one secret key that all workers share.")
         { IsSecret = true, Default = "none", More = "encryption.md" },
         new MapSetting<DpwaOptions, TlsOptions>(
-            "tls", "a folder of 'dpwa cert', or {authority: PATH, certificate: PATH, key: PATH}",
+            "tls", "a folder created by 'dpwa cert', or {authority: PATH, certificate: PATH, key: PATH}",
             new(
                 TlsFile("authority", o => o.Authority, (o, v) => o with { Authority = v }),
                 TlsFile("certificate", o => o.Certificate, (o, v) => o with { Certificate = v }),
                 TlsFile("key", o => o.Key, (o, v) => o with { Key = v })),
             new("", "", ""), o => o.Tls, (o, v) => o with { Tls = v },
-            "Encryption with a certificate for each worker.")
+            "Encrypts all connections, using a certificate for each worker.")
         {
             Default = "none",
             More = "encryption.md",
@@ -99,29 +98,29 @@ internal static class Settings
         },
         new TextSetting<DpwaOptions>(
             "cluster", o => o.Cluster, (o, v) => o with { Cluster = v }, text => text.Length == 0 ? null : TextRules.Name(text),
-            "The name of the cluster. Workers of another one are rejected.")
+            "A name for this group of workers. Connections from workers with a different name are rejected.")
         { Default = "empty" },
         new NumberSetting<DpwaOptions>("seed", int.MinValue, int.MaxValue, o => o.Seed, (o, v) => o with { Seed = (int)v },
-            "The seed of random draws, the same for all workers.")
+            "The seed for random choices such as peer selection.")
         { IsWhole = true, Default = "random" },
         new EnumSetting<Topology>("topology", ["random", "hosts"], o => o.Topology, (o, v) => o with { Topology = v },
-            "Which peers a worker exchanges with.")
+            "How a worker chooses its peers. `hosts` prefers peers on the same machine.")
         { More = "methods.md#which-peers" },
         new NumberSetting<DpwaOptions>("max_serves", 1, int.MaxValue, o => o.MaxServes, (o, v) => o with { MaxServes = (int)v },
-            "How many peers may fetch parameters from a worker at a time. Clients that are not its peers get half of these.")
+            "The maximum number of concurrent downloads from one worker. Clients that are not its peers can use only half of them.")
         { IsWhole = true },
         new NumberSetting<DpwaOptions>(
             "max_connections", 1, int.MaxValue, o => o.MaxConnections, (o, v) => o with { MaxConnections = (int)v },
-            "How many incoming connections a worker keeps. The idlest is closed first.")
+            "The maximum number of incoming connections. Beyond it, the connection that has been idle longest is closed.")
         { IsWhole = true },
         new WordSetting("interpolation", ["constant", "clock", "loss"], o => o.Interpolation, (o, v) => o with { Interpolation = v },
-            "How the mixing factor is computed.")
+            "How the method `dpwa` computes the mixing factor.")
         { More = "methods.md#dpwa" },
         new MapSetting<DpwaOptions, DpwaOptions>(
             "constant", "a map such as {value: 0.5}",
             new(new NumberSetting<DpwaOptions>("value", 0, 1, o => o.ConstantValue, (o, v) => o with { ConstantValue = v })),
             new(), o => o, (_, v) => v,
-            "The mixing factor of `interpolation: constant`, from 0 to 1.")
+            "The mixing factor for `interpolation: constant`, from 0 to 1.")
         {
             // The Python library's sample writes 0 for "no settings". With the constant method, that would look like a factor.
             Short = (o, text) => text is null || (text == "0" && o.Interpolation != "constant") ? o : null,
@@ -130,7 +129,7 @@ internal static class Settings
         WithoutSettings("loss"),
         new NumberSetting<DpwaOptions>(
             "divergence_threshold", 0, double.MaxValue, o => o.DivergenceThreshold, (o, v) => o with { DivergenceThreshold = v },
-            "Below this loss, the mixing factor is multiplied by loss ÷ threshold. 0: off."));
+            "With the method `dpwa`, a loss below this threshold scales the mixing factor by loss ÷ threshold. 0 disables this."));
 
     /// <summary>Returns the options as a file that contains every key.</summary>
     public static string Write(DpwaOptions options) => string.Concat(Table.Write(options).Select(line => line + "\n"));

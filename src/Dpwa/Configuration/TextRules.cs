@@ -19,9 +19,9 @@ internal static class TextRules
         if (string.IsNullOrWhiteSpace(value))
             return "is empty";
         if (value.Trim() != value)
-            return $"{Words.Quote(value)} begins or ends with white space";
+            return $"{Words.Quote(value)} starts or ends with whitespace";
         if (!value.EnumerateRunes().All(UntrustedText.IsPrintable))
-            return $"{Words.Quote(value)} has control characters or others that cannot be shown";
+            return $"{Words.Quote(value)} contains unprintable characters";
         return Encoding.UTF8.GetByteCount(value) > MaxBytes ? $"{Words.Quote(value)} is longer than {MaxBytes} bytes" : null;
     }
 
@@ -32,6 +32,6 @@ internal static class TextRules
         bool isAddress = IPAddress.TryParse(value, out _) && !value.StartsWith('[');
         return isAddress || !value.Any(c => c is '/' or ':' or '[' or ' ')
             ? null
-            : $"{Words.Quote(value)} must be only a host name or an address, without a scheme, a port or brackets";
+            : $"{Words.Quote(value)} must be a host name or an IP address, without a scheme, a port or brackets";
     }
 }

@@ -1,7 +1,7 @@
 namespace Dpwa.Configuration;
 
 /// <summary>The workers, a list of maps.</summary>
-internal sealed class WorkersSetting() : Setting<DpwaOptions>("workers", "The workers of the cluster.")
+internal sealed class WorkersSetting() : Setting<DpwaOptions>("workers", "The name and address of each worker.")
 {
     private const string Example = "{name: w1, host: 10.0.0.1, port: 23700}";
 

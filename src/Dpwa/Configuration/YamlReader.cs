@@ -87,7 +87,7 @@ internal sealed class YamlReader
         YamlValue root = Value(depth: 1);
         parser.Consume<DocumentEnd>();
         if (parser.Accept<DocumentStart>(out DocumentStart? second))
-            throw ErrorList.Fatal(At(second.Start), "a second document starts here; a configuration has only one");
+            throw ErrorList.Fatal(At(second.Start), "a second YAML document starts here; the file must contain only one");
         return root;
     }
 
@@ -103,7 +103,7 @@ internal sealed class YamlReader
         if (depth > MaxDepth)
             throw ErrorList.Fatal(location, $"this is nested more than {MaxDepth} levels deep");
         if (!start.Tag.IsEmpty)
-            throw ErrorList.Fatal(location, "a configuration has no tags; remove the word that begins with '!'");
+            throw ErrorList.Fatal(location, "YAML tags are not supported; remove the word that starts with '!'");
 
         YamlValue value = start switch
         {
@@ -121,7 +121,7 @@ internal sealed class YamlReader
     {
         SourceLocation location = At(alias.Start);
         if (!anchors.TryGetValue(alias.Value, out (YamlValue Value, long Size) anchor))
-            throw ErrorList.Fatal(location, $"no value before this one has the anchor {Words.Quote("&" + alias.Value)}");
+            throw ErrorList.Fatal(location, $"undefined YAML anchor {Words.Quote("&" + alias.Value)}");
         Count(anchor.Size, location);
         return anchor.Value with { Location = location };
     }
@@ -142,7 +142,7 @@ internal sealed class YamlReader
         {
             SourceLocation location = At(parser.Current!.Start);
             if (!parser.TryConsume<Scalar>(out Scalar? key))
-                throw ErrorList.Fatal(location, "a key must be a word; a text with brackets needs quotes");
+                throw ErrorList.Fatal(location, "a key must be a plain string; put quotes around values that contain brackets");
             YamlValue value = Value(depth + 1);
             if (key.Value == "<<")
                 merged.AddRange(value is YamlList list ? list.Items : [value]);
@@ -156,7 +156,7 @@ internal sealed class YamlReader
         foreach (YamlValue value in merged)
         {
             if (value is not YamlMap map)
-                throw ErrorList.Fatal(value.Location, $"'<<' takes over the keys of a map, but this is {value}");
+                throw ErrorList.Fatal(value.Location, $"the merge key '<<' requires a map, but this is {value}");
             entries.AddRange(map.Entries.Where(entry => known.Add(entry.Key)));
         }
 
@@ -167,7 +167,7 @@ internal sealed class YamlReader
     {
         values += more;
         if (values > MaxValues)
-            throw ErrorList.Fatal(location, $"with its aliases, this file has more than {MaxValues} values");
+            throw ErrorList.Fatal(location, $"the file has more than {MaxValues} values after its aliases are expanded");
     }
 
     private SourceLocation At(Mark mark) => new(file, (int)mark.Line, (int)mark.Column);

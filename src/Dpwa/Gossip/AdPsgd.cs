@@ -25,8 +25,8 @@ internal sealed class AdPsgd(
     // Progress published during the transfer is added in a second pass, which would round 16-bit values twice.
     private readonly bool _averagesOnArrival = replica.Layout.Tensors.All(tensor => tensor.Type.Size() > 2);
 
-    private static readonly Failure AlreadyExchanging = new(FailureKind.Busy, "the last exchange with the peer has not ended yet");
-    private static readonly Failure TakingOver = new(FailureKind.Busy, "one of the two workers takes over the other's model first");
+    private static readonly Failure AlreadyExchanging = new(FailureKind.Busy, "the previous exchange with the peer is still in progress");
+    private static readonly Failure TakingOver = new(FailureKind.Busy, "a state transfer between the two workers must finish first");
 
     /// <summary>A test hook, called after each commit attempt with the peer's message and the snapshot that was sent.</summary>
     public Action<MessageHeader, Snapshot, CommitOutcome>? Decided { get; set; }
@@ -160,7 +160,7 @@ internal sealed class AdPsgd(
         if (failure.Text is not null)
             return failure;
         if (!isConfirmed)
-            return new(FailureKind.Checksum, $"{link.PeerName} could not use the parameters: they were damaged in transit");
+            return new(FailureKind.Checksum, $"{link.PeerName} could not use the parameters: they were corrupted in transit");
 
         MessageHeader before = clock.Stamp(default(MessageHeader));
         Encounter encounter = comparison.EncounterWith(link.Theirs, link.Peer) with { MayBeFurther = codec is { Fit: not Fit.Fits } };
@@ -262,7 +262,8 @@ internal sealed class AdPsgd(
             return plan;
         link.Abort();
         throw new TransportException(
-            new(FailureKind.Protocol, $"{link.PeerName} sends a difference, a range or optimizer state that this worker has not offered"));
+            new(FailureKind.Protocol,
+                $"{link.PeerName} sent a difference, a fragment or optimizer state that this worker did not request"));
     }
 
     private MessageHeader Offer(PeerRecord peer, Snapshot own)

@@ -50,14 +50,15 @@ internal sealed class MixingFactor(RpcEndpoint endpoint, ReplicaClock replicaClo
         if (!UsesLoss || IsUsable(loss))
             return null;
         string user = endpoint.Options.Interpolation == "loss" ? "interpolation 'loss'" : "divergence_threshold";
-        string problem = $"the loss is {loss}, but {user} needs a finite number of 0 or more: this step has no exchange";
+        string problem = $"the loss is {loss}, but {user} needs a finite, non-negative number, so this step has no exchange";
         endpoint.Log.Once("loss")?.FactorFailed(problem);
         return problem;
     }
 
     /// <summary>Returns a failure if a peer's loss cannot be used.</summary>
     public Failure JudgeLossOf(MessageHeader header) => UsesLoss && !IsUsable(header.Loss)
-        ? new(FailureKind.BadState, $"{endpoint.Describe(header.Sender)} has the loss {header.Loss}, which is not a finite number ≥ 0")
+        ? new(FailureKind.BadState,
+            $"{endpoint.Describe(header.Sender)} reported the loss {header.Loss}, which must be finite and non-negative")
         : default;
 
     /// <summary>

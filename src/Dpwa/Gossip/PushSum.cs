@@ -66,7 +66,7 @@ internal sealed class PushSum(RpcEndpoint endpoint, Replica replica, ReplicaCloc
         // A worker that is much faster than its peers would otherwise give away all of its weight, and the next push would replace its
         // model. After a while it asks again, because the peer may have given its weight to others.
         if (clock.Weight * MaxShare < peer.Weight && endpoint.Now < peer.AnsweredAt + endpoint.Options.Timeout)
-            return new(FailureKind.Busy, "the peer has much more weight than this worker, so it gives first; this is normal");
+            return new(FailureKind.Busy, "the peer has a much larger push-sum weight, so it sends first; this is normal");
 
         // A fast peer's weight falls between contacts, so the first offer is often too heavy. Retry once with its current
         // weight.

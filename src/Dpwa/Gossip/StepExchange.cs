@@ -19,8 +19,8 @@ internal sealed class StepExchange(
     RpcEndpoint endpoint, IExchange method, ReplicaClock clock, WorkerPolicies policies, StepResults results, Action ended)
 {
     private const string NoPeers =
-        "there are no peers: this worker is the only one in its configuration; add others under 'workers' or with AddPeer";
-    private const string NoneConnected = "no peer is connected yet: connections are being opened in the background";
+        "this worker has no peers, because it is the only one in its configuration. Add others under 'workers' or with AddPeer";
+    private const string NoneConnected = "no peer is connected yet; connections are being opened in the background";
     private const string NoneAvailable = "no peer is available: all are down or waiting to be retried";
 
     private readonly GossipRule _rule =
@@ -79,7 +79,7 @@ internal sealed class StepExchange(
     /// </summary>
     private Failure Explain(PeerRecord peer, in Failure failure) =>
         endpoint.Options.Discovery?.Gossip is not null && peer is { HasAccepted: false, IsUnreachable: true }
-            ? new(FailureKind.NoRoute, $"there is no connection with {endpoint.NameOf(peer.Id)}: {failure.Text}")
+            ? new(FailureKind.NoRoute, $"there is no connection to {endpoint.NameOf(peer.Id)}: {failure.Text}")
             : failure;
 
     /// <summary>
@@ -166,7 +166,7 @@ internal sealed class StepExchange(
             return failure;
         using IncomingPayload body = response.Body!;
         string difference = ParameterLayout.TryDecode(body.AsSpan(), out ParameterLayout? theirs)
-            ? endpoint.Layout!.FirstDifference(theirs!) ?? "the layouts agree but their fingerprints do not"
+            ? endpoint.Layout!.FirstDifference(theirs!) ?? "the tensors match, but the fingerprints differ"
             : "its layout cannot be read";
         return new(FailureKind.OtherModel, $"{endpoint.Describe(peer.Id)} runs another model: {UntrustedText.Printable(difference)}");
     }
@@ -240,7 +240,7 @@ internal sealed class StepExchange(
         catch (Exception e)
         {
             // An exception of the user's rule fails this exchange, not the worker.
-            why = $"the rule {_rule.GetType().Name} failed: {e.Message}; there are no exchanges until it is fixed";
+            why = $"the rule {_rule.GetType().Name} failed: {e.Message}; exchanges are skipped until it is fixed";
             endpoint.Log.Once("rule")?.FactorFailed(why);
             return null;
         }
@@ -250,29 +250,47 @@ internal sealed class StepExchange(
     {
         if (failure.Kind is FailureKind.Busy)
             return;
-        Failure before = peer.LastFailure;
-        bool isFirstOfKind = false, hasRecovered = false;
+        bool isFirstOfKind = false;
         if (failure.Kind == FailureKind.None)
         {
-            hasRecovered = peer.Succeeded(endpoint.Now);
+            peer.Succeeded(endpoint.Now);
         }
         else
         {
             isFirstOfKind = peer.Failed(endpoint.Now, failure, cost, endpoint.Peers.NextRandom());
-            _whyNoneIsAvailable = $"{NoneAvailable}; the last failure: {failure.Sentence}";
+            _whyNoneIsAvailable = $"{NoneAvailable}. Last failure: {failure.Sentence}";
         }
 
         if (failure.Kind == FailureKind.TimedOut)
             peer.TimedOut(endpoint.Options.Timeout);
 
-        if (isFirstOfKind && peer.MayBeStarting(endpoint.Now, failure))
-            endpoint.Log.PeerHasNotStarted(endpoint.NameOf(peer.Id), failure.Text);
-        else if (isFirstOfKind && failure.IsNormal)
-            endpoint.Log.PeerNotAvailable(endpoint.NameOf(peer.Id), failure.Kind, failure.Sentence);
-        else if (isFirstOfKind)
-            endpoint.Log.PeerFailed(endpoint.NameOf(peer.Id), failure.Kind, failure.Sentence);
-        else if (hasRecovered && !before.IsNormal)
+        if (isFirstOfKind)
+        {
+            LogFailure(peer, failure);
+        }
+        else if (failure.Kind == FailureKind.None && peer.HasWarning)
+        {
+            peer.HasWarning = false;
             endpoint.Log.PeerRecovered(endpoint.NameOf(peer.Id));
+        }
+    }
+
+    private void LogFailure(PeerRecord peer, in Failure failure)
+    {
+        string name = endpoint.NameOf(peer.Id);
+        if (peer.MayBeStarting(endpoint.Now, failure))
+        {
+            endpoint.Log.PeerHasNotStarted(name, failure.Text);
+        }
+        else if (failure.IsNormal)
+        {
+            endpoint.Log.PeerNotAvailable(name, failure.Kind, failure.Sentence);
+        }
+        else
+        {
+            peer.HasWarning = true;
+            endpoint.Log.PeerFailed(name, failure.Kind, failure.Sentence);
+        }
     }
 
     private void Failed(PeerRecord? peer, in Failure failure)

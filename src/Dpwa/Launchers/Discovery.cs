@@ -78,8 +78,8 @@ internal sealed class FolderDiscovery(string path) : IDiscovery
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
                 throw LaunchEnvironment.Wrong(
-                    $"the workers find each other in the folder {path}, but this one cannot write to it: {e.Message} "
-                    + "Start all workers in a folder that they share and can write to, or name one with 'discovery' in dpwa.yaml");
+                    $"cannot write to the discovery folder {path}: {e.Message} Start all workers in a shared, writable folder, or set one "
+                        + "with 'discovery' in dpwa.yaml");
             }
         }
     }
@@ -126,8 +126,8 @@ internal sealed class FolderDiscovery(string path) : IDiscovery
 
         // Another process has deleted this worker's file in the same way, so two processes are using the name.
         return wasRemoved && others.Length > 0
-            ? $"another worker is also called {self.Name}, at {others[0].Address}. "
-                + "Give each worker a name of its own, or each run a folder of its own"
+            ? $"another worker is also called {self.Name}, at {others[0].Address}. Give each worker a unique name, or each run its own "
+                + "folder"
             : null;
     }
 
@@ -214,7 +214,7 @@ internal sealed class CommandDiscovery(string command) : IDiscovery
             Task.WaitAll([printed, errors, DedicatedThreads.RunAsync(() => process.WaitForExit(CommandTimeout * 2))], limit.Token);
             (string output, string problem) = (printed.Result, errors.Result.Trim());
             if (process.ExitCode != 0)
-                throw new IOException($"it ended with exit code {process.ExitCode}{(problem.Length == 0 ? "" : $": {problem}")}");
+                throw new IOException($"it exited with code {process.ExitCode}{(problem.Length == 0 ? "" : $": {problem}")}");
             WorkerAddress[] workers = [.. output.Split('\n', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries)
                 .Select(ParseLine)];
             return workers.CountBy(worker => worker.Name).FirstOrDefault(name => name.Value > 1) is { Key: { } twice }
@@ -223,7 +223,7 @@ internal sealed class CommandDiscovery(string command) : IDiscovery
         }
         catch (OperationCanceledException e) when (!ct.IsCancellationRequested)
         {
-            throw new IOException($"it did not end within {CommandTimeout.TotalSeconds:0} s", e);
+            throw new IOException($"it did not finish within {CommandTimeout.TotalSeconds:0} s", e);
         }
         finally
         {

@@ -116,8 +116,9 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
                 // After all workers have been seen once, a missing one is normal: it has finished or is restarting.
                 haveMet |= found >= Math.Max(_workers, 2);
                 if (!haveMet && _time.GetElapsedTime(start) > DiscoveryTimeout)
-                    problem = $"{(_workers == 0 ? "no other worker was" : $"only {found} of {_workers} workers were")} there after "
-                        + $"{DiscoveryTimeout.TotalSeconds:0} s. Have all started, and can all reach it?";
+                    problem =
+                        $"{(_workers == 0 ? "no other worker was" : $"only {found} of {_workers} workers were")} found within "
+                            + $"{DiscoveryTimeout.TotalSeconds:0} s. Check that all workers have started and can access it";
             }
             catch (Exception e)
             {

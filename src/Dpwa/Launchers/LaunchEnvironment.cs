@@ -96,7 +96,7 @@ internal sealed record LaunchEnvironment
         int workers = Number(count, because: index);
         return worker < workers
             ? new(worker, workers)
-            : throw Wrong($"{NameOf(index)} is {worker} (counted from 0), but {NameOf(count)} is {workers}");
+            : throw Wrong($"{NameOf(index)} is {worker}, but must be less than {NameOf(count)}, which is {workers}");
     }
 
     /// <summary>Returns this worker's address for a run with discovery. The worker listens on any free port.</summary>
@@ -113,7 +113,7 @@ internal sealed record LaunchEnvironment
         Wrong($"{NameOf(because)} is set, but {variable} is not");
 
     private DpwaConfigurationException NoNumber(string variable, string text) =>
-        Wrong($"{NameOf(variable)} must be a whole number from 0, but is {Words.Quote(text)}");
+        Wrong($"{NameOf(variable)} must be a non-negative integer, but is {Words.Quote(text)}");
 
     public static DpwaConfigurationException Wrong(string message) => ErrorList.Fatal(default, message);
 

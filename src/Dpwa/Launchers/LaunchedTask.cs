@@ -84,8 +84,8 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         if (task is { Count: > 1 } && here.Number(LaunchEnvironment.WorldSizeVariable) is { } workers && workers != task.Count)
         {
             throw LaunchEnvironment.Wrong(
-                $"{here.NameOf(LaunchEnvironment.WorldSizeVariable)} is {workers}, but {task.By} has started {task.Count} workers; "
-                + "leave the variable out, or set it to 1 to train alone");
+                $"{here.NameOf(LaunchEnvironment.WorldSizeVariable)} is {workers}, but {task.By} has started {task.Count} workers; unset "
+                    + "the variable, or set it to 1 to train alone");
         }
 
         return task;
@@ -116,8 +116,9 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     {
         if (here.Text("SLURM_STEP_NODELIST") is null && here.Number("SLURM_NTASKS") is > 1 and var tasks)
         {
-            throw LaunchEnvironment.Wrong($"this Slurm job has room for {tasks} workers, but only this one was started; "
-                + $"start them all with 'srun', or with 'dpwa run' if they are on one machine, or {LaunchEnvironment.ToTrainAlone}");
+            throw LaunchEnvironment.Wrong(
+                $"this Slurm job has {tasks} tasks, but only this worker was started; start them all with 'srun', or with 'dpwa run' if "
+                    + $"they are on one machine, or {LaunchEnvironment.ToTrainAlone}");
         }
 
         (string, string) own = (LaunchEnvironment.RankVariable, LaunchEnvironment.WorldSizeVariable);
@@ -125,15 +126,17 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         {
             if (here.Number(count) is > 1 and var workers && here.Text(index) is null)
             {
-                throw LaunchEnvironment.Wrong($"{count} is {workers}, but {index} is not set, so that nothing says which worker this is; "
-                    + $"set it, or {LaunchEnvironment.ToTrainAlone}");
+                throw LaunchEnvironment.Wrong(
+                    $"{count} is {workers}, but {index} is not set, so the rank of this worker is unknown; set it, or "
+                        + $"{LaunchEnvironment.ToTrainAlone}");
             }
         }
 
         if (here.Text("PMIX_RANK") is { } rank && here.Text("SLURM_STEP_NUM_TASKS") is null && Find(here) is null)
         {
-            throw LaunchEnvironment.Wrong($"PMIX_RANK is {rank}, but nothing says how many workers there are; "
-                + $"set {LaunchEnvironment.RankVariable} and {LaunchEnvironment.WorldSizeVariable}, or {LaunchEnvironment.ToTrainAlone}");
+            throw LaunchEnvironment.Wrong(
+                $"PMIX_RANK is {rank}, but the world size is unknown; set {LaunchEnvironment.RankVariable} and "
+                    + $"{LaunchEnvironment.WorldSizeVariable}, or {LaunchEnvironment.ToTrainAlone}");
         }
     }
 
@@ -185,7 +188,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
             ?? throw LaunchEnvironment.Wrong($"{because} is set, but SLURM_STEP_TASKS_PER_NODE is not"))];
         if (hosts.Length != tasks.Length)
             throw LaunchEnvironment.Wrong(
-                $"SLURM_STEP_NODELIST has {hosts.Length} machines, but SLURM_STEP_TASKS_PER_NODE has {tasks.Length}");
+                $"SLURM_STEP_NODELIST has {hosts.Length} nodes, but SLURM_STEP_TASKS_PER_NODE has {tasks.Length}");
         if (worker >= hosts.Length || local >= tasks[worker])
             throw LaunchEnvironment.Wrong($"SLURM_NODEID is {worker} and SLURM_LOCALID is {local}, "
                 + "but SLURM_STEP_TASKS_PER_NODE has no such task");
@@ -234,32 +237,34 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         if (here.Number("JOB_COMPLETION_INDEX") is not { } index)
             return null;
         int workers = here.Number(LaunchEnvironment.WorldSizeVariable)
-            ?? throw LaunchEnvironment.Wrong("a Kubernetes Job does not tell its pods how many they are; "
-                + "set DPWA_WORLD_SIZE in the pod template to the Job's 'completions', or to 1 if each pod trains alone");
+            ?? throw LaunchEnvironment.Wrong(
+                "the world size is unknown, because Kubernetes does not pass it to the pods of a Job; set DPWA_WORLD_SIZE in the pod "
+                    + "template to the Job's 'completions', or to 1 if each pod trains alone");
         int jobs = here.Number("DPWA_JOB_COUNT") ?? 1, pods = workers / Math.Max(jobs, 1);
         if (pods * jobs != workers)
             throw LaunchEnvironment.Wrong(
-                $"DPWA_WORLD_SIZE is {workers}, which {jobs} jobs (DPWA_JOB_COUNT) cannot share out equally; set "
-                + "it to the number of all pods of the JobSet");
+                $"DPWA_WORLD_SIZE is {workers}, which is not divisible by the {jobs} jobs (DPWA_JOB_COUNT); set it to the total number of "
+                    + "pods in the JobSet");
         if (index >= pods)
-            throw LaunchEnvironment.Wrong($"JOB_COMPLETION_INDEX is {index} (counted from 0), but "
-                + $"{(jobs == 1 ? "DPWA_WORLD_SIZE is" : "the pods of each job are")} {pods}");
+            throw LaunchEnvironment.Wrong(
+                $"JOB_COMPLETION_INDEX is {index} (zero-based), but {(jobs == 1 ? "DPWA_WORLD_SIZE is" : "the number of pods per job is")} "
+                    + $"{pods}");
 
         // The kubelet writes the pod's full name into /etc/hosts: digits-2.digits.default.svc.cluster.local.
         string own = FullName(here);
         string[] parts = own.Split('.', 2);
         if (parts.Length < 2 || WithoutNumber(parts[0], index) is not { } job)
             throw LaunchEnvironment.Wrong(
-                $"the other pods cannot find this one, which is called {Words.Quote(own)}; give the pod template a "
-                + "'subdomain' and create a headless Service of that name");
+                $"the other pods cannot resolve this pod's host name {Words.Quote(own)}; give the pod template a 'subdomain' and create a "
+                    + "headless Service of that name");
         if (jobs == 1)
             return Pods(job, index, [.. Enumerable.Range(0, pods).Select(i => $"{job}-{i}")]);
 
         // The jobs of a JobSet are numbered too: digits-worker-1-2 is pod 2 of job 1.
         int number = Enumerable.Range(0, jobs).Where(i => WithoutNumber(job, i) is not null).DefaultIfEmpty(-1).First();
         if (number < 0)
-            throw LaunchEnvironment.Wrong($"this pod's job is called {Words.Quote(job)}, which is none of the {jobs} jobs of a JobSet "
-                + "(DPWA_JOB_COUNT)");
+            throw LaunchEnvironment.Wrong(
+                $"this pod's job is called {Words.Quote(job)}, which is not one of the {jobs} jobs of a JobSet (DPWA_JOB_COUNT)");
         string set = WithoutNumber(job, number)!;
         return Pods(set, number * pods + index, [.. Enumerable.Range(0, workers).Select(i => $"{set}-{i / pods}-{i % pods}")]);
 

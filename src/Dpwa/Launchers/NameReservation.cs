@@ -133,6 +133,7 @@ internal sealed class NameReservation : IDisposable
     }
 
     private static DpwaConfigurationException Taken(string folder, string name, string owner) => LaunchEnvironment.Wrong(
-        $"a worker named {Words.Quote(name)} is already running {owner}, and uses the members folder {folder}. Two experiments in one "
-        + "folder would average their models. Give each experiment its own folder in 'discovery', or stop the other worker");
+        $"a worker named {Words.Quote(name)} is already running {owner}, and uses the discovery folder {folder}. Two experiments that "
+            + "share a folder would average each other's models. Give each experiment its own folder in 'discovery', or stop the other "
+            + "worker");
 }

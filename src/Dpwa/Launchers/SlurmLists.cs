@@ -17,7 +17,7 @@ internal static partial class SlurmLists
     {
         string[] names = [.. Name().Matches(text).Select(match => match.Value)];
         if (string.Join(',', names) != text || names.Length == 0)
-            throw LaunchEnvironment.Wrong($"SLURM_STEP_NODELIST is {Words.Quote(text)}, which is not a list of machines");
+            throw LaunchEnvironment.Wrong($"SLURM_STEP_NODELIST is {Words.Quote(text)}, which is not a valid node list");
         return names.SelectMany(Expand);
     }
 
@@ -56,7 +56,7 @@ internal static partial class SlurmLists
     private static int Number(string digits) =>
         int.TryParse(digits, NumberStyles.None, CultureInfo.InvariantCulture, out int number) && number <= MaxNumber
         ? number
-        : throw LaunchEnvironment.Wrong($"Slurm's list of machines has the number {digits}, which is too large");
+        : throw LaunchEnvironment.Wrong($"Slurm's node list contains the number {digits}, which is too large");
 
     [GeneratedRegex(@"(?:[^\[\],]|\[[0-9,-]+\])+")]
     private static partial Regex Name();

@@ -36,7 +36,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     private readonly SortedDictionary<ulong, WorkerAddress> _announced = [];
     private byte[] _list = [];
     private TimeSpan _pause = MinPause;
-    private Failure _lastFailure = new(FailureKind.Unreachable, "nobody has joined");
+    private Failure _lastFailure = new(FailureKind.Unreachable, "no other worker has joined");
     private bool _hasMet, _hasFailed;
 
     /// <summary>Whether the first attempts to reach a peer are still in progress.</summary>
@@ -152,7 +152,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
             foreach (PeerRecord peer in ChoosePeers())
                 endpoint.Start(() => SwapAsync(peer));
             if (FailureToMeet is { } failure && endpoint.Now > LongSearch && endpoint.Peers.Count > 0)
-                endpoint.Log.Visible.Once("no members")?.DiscoveryFailed("gossip", $"{failure.Text}. This worker keeps trying");
+                endpoint.Log.Visible.Once("no members")?.DiscoveryFailed("gossip", $"{failure.Text}. It will keep trying");
             await endpoint.PauseAsync(NextPause()).ConfigureAwait(false);
         }
     }
@@ -245,7 +245,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         int length = BitConverter.ToInt32(await ReceiveAsync(link, sizeof(int)).ConfigureAwait(false));
         if (length <= 0 || length > AddressList.MaxBytes(workers)
             || AddressList.TryDecode(await ReceiveAsync(link, length).ConfigureAwait(false), workers) is not { } addresses)
-            throw Abort(link, new(FailureKind.Protocol, $"{link.PeerName} sent a list of addresses that does not fit {workers} workers"));
+            throw Abort(link, new(FailureKind.Protocol, $"{link.PeerName} sent an address list that is invalid for {workers} workers"));
         lock (_lock)
             Announce([.. addresses.Where(worker => IsNews(worker, from: link.Peer))]);
     }

@@ -22,7 +22,7 @@ internal static unsafe class FiniteCopy
         ElementType.Float64 => Copy<ulong>(source, destination, FiniteBits.Float64Exponent, nonTemporal),
         ElementType.Float16 => Copy<ushort>(source, destination, FiniteBits.Float16Exponent, nonTemporal),
         ElementType.BFloat16 => Copy<ushort>(source, destination, FiniteBits.BFloat16Exponent, nonTemporal),
-        _ => throw new ArgumentOutOfRangeException(nameof(type), type, "not an element type"),
+        _ => throw new ArgumentOutOfRangeException(nameof(type), type, "Unknown element type."),
     };
 
     public static bool IsFinite(ReadOnlySpan<byte> values, ElementType type) => type switch
@@ -31,7 +31,7 @@ internal static unsafe class FiniteCopy
         ElementType.Float64 => FiniteBits.AreFinite<ulong>(values, FiniteBits.Float64Exponent),
         ElementType.Float16 => FiniteBits.AreFinite<ushort>(values, FiniteBits.Float16Exponent),
         ElementType.BFloat16 => FiniteBits.AreFinite<ushort>(values, FiniteBits.BFloat16Exponent),
-        _ => throw new ArgumentOutOfRangeException(nameof(type), type, "not an element type"),
+        _ => throw new ArgumentOutOfRangeException(nameof(type), type, "Unknown element type."),
     };
 
     /// <summary>

@@ -12,7 +12,7 @@ internal sealed unsafe class FlatVector : IParameterSet
     public ParameterLayout Layout => _layout ?? throw new InvalidOperationException("No vector has been passed yet.");
 
     public Span<byte> Segment(int index) => _values is null
-        ? throw new InvalidOperationException("The vector belongs to a call that has ended.")
+        ? throw new InvalidOperationException("The parameter vector can be used only during the call that passed it.")
         : new((byte*)_values + Layout.Offset(index), checked((int)Layout.Tensors[index].ByteLength));
 
     /// <summary>Sets the memory for one call.</summary>
@@ -20,7 +20,7 @@ internal sealed unsafe class FlatVector : IParameterSet
     public void Use(float* parameters, int length)
     {
         if (length == 0)
-            throw new ArgumentException("The vector of parameters is empty.", nameof(parameters));
+            throw new ArgumentException("The parameter vector is empty.", nameof(parameters));
         _layout ??= ParameterLayout.Flat(length);
         if (_layout.Elements != length)
             throw new ArgumentException(

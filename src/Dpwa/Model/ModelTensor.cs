@@ -66,7 +66,7 @@ internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, lo
     public string? Problem =>
         FrameworkProblem is not null ? FrameworkProblem
         : Element is null ? $"has elements of type {Type}, which Dpwa cannot exchange"
-        : Shape.Zip(Strides).Any(d => d.First > 1 && d.Second == 0) ? "is expanded: several of its elements share one place in memory"
+        : Shape.Zip(Strides).Any(d => d.First > 1 && d.Second == 0) ? "is expanded: several of its elements share the same memory location"
         : null;
 
     /// <summary>Returns the description for the layout, before large tensors are split.</summary>

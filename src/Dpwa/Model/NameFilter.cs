@@ -36,7 +36,7 @@ internal sealed class NameFilter(IReadOnlyList<string> include, IReadOnlyList<st
         Check("Include", include, names);
         Check("Exclude", exclude, [.. names, .. ownBuffers, .. frozen]);
         if (errors.Count == 0 && !names.Any(Accepts))
-            errors.Add(new(null, 0, 0, $"The filters leave no tensor to exchange. The model has: {List(names)}."));
+            errors.Add(new(null, 0, 0, $"The include and exclude patterns leave no tensor to exchange. The model has: {List(names)}."));
         if (errors.Count != 0)
             throw new DpwaConfigurationException(errors);
 
@@ -45,8 +45,8 @@ internal sealed class NameFilter(IReadOnlyList<string> include, IReadOnlyList<st
             foreach (string pattern in patterns.Where(p => !all.Any(n => Matches(p, n))))
             {
                 string problem = ownBuffers.FirstOrDefault(n => Matches(pattern, n)) is { } buffer
-                    ? $"matches only buffers that are not averaged, such as '{buffer}'. To average a buffer, it must have floating-point "
-                        + "elements, and the pattern must not end with '*'"
+                    ? $"matches only buffers that are not averaged, such as '{buffer}'. A buffer is averaged only if it has a "
+                        + "floating-point type, and the pattern does not end with '*'"
                     : $"matches no tensor of the model. It has: {List(names)}";
                 errors.Add(new(null, 0, 0, $"{side} '{pattern}' {problem}."));
             }

@@ -53,11 +53,12 @@ internal static class DpwaMeter
         new() { HistogramBucketBoundaries = Seconds });
 
     private static readonly Counter<long> Skipped = Meter.CreateCounter<long>(
-        "dpwa.publish.skipped", "{publish}", "The number of steps that could not publish, by reason.");
+        "dpwa.publish.skipped", "{publish}", "The number of steps whose parameters could not be shared, by reason.");
     private static readonly Counter<long> Rejected = Meter.CreateCounter<long>(
         "dpwa.clients.rejected", "{connection}", "The number of incoming connections that were rejected, by kind of failure.");
     private static readonly Counter<long> OneSided = Meter.CreateCounter<long>(
-        "dpwa.swaps.one_sided", "{swap}", "The number of swaps that this worker had accepted but could not apply; the peer may have.");
+        "dpwa.swaps.one_sided", "{swap}",
+            "The number of exchanges that this worker accepted but could not apply, although the peer may have applied them.");
     private static readonly Counter<long> Outliers = Meter.CreateCounter<long>(
         "dpwa.mixes.limited", "{mix}", "The number of times that a peer's model was rejected as an outlier.");
 

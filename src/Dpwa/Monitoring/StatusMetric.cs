@@ -52,10 +52,10 @@ internal sealed class StatusMetric
             "{replacement}",
             "The number of times that the parameters were not finite and were replaced by the workers' shared state.",
             s => s.ModelReplacements ?? 0),
-        Gauge("dpwa.clock", "{step}", "The clock of the method: it increases by 1 with each step and is averaged with the peer's.", s =>
+        Gauge("dpwa.clock", "{step}", "The model's step counter, which increases by 1 with each step and is averaged with the peer's.", s =>
             s.Clock),
-        Gauge("dpwa.progress", null, "The progress of all workers through the plan, from 0 to 1.", s => s.Progress),
-        Gauge("dpwa.remaining.time", "s", "The estimated time until the plan is complete.", s => s.SecondsLeft),
+        Gauge("dpwa.progress", null, "The progress of the whole run, from 0 to 1.", s => s.Progress),
+        Gauge("dpwa.remaining.time", "s", "The estimated time until the run is complete.", s => s.SecondsLeft),
         Gauge("dpwa.loss", null, "The loss of the last batch.", s => s.Loss),
         Gauge("dpwa.snapshot.size", "By", "The size of a snapshot.", s => s.SnapshotBytes),
         new(

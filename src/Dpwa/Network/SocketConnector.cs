@@ -28,7 +28,7 @@ internal static class SocketConnector
         }
         catch (Exception e) when (e is SocketException or OperationCanceledException)
         {
-            string why = e is SocketException { SocketErrorCode: SocketError.ConnectionRefused } ? "nothing listens there" : e.Message;
+            string why = e is SocketException { SocketErrorCode: SocketError.ConnectionRefused } ? "connection refused" : e.Message;
             throw new TransportException(new(FailureKind.Unreachable, $"{worker} cannot be reached: {why}"), e);
         }
     }

@@ -61,7 +61,7 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
             throw new TransportException(
                 duplex is null
                     ? new(FailureKind.ConnectTimedOut, $"{peer} did not accept a connection {time}")
-                    : new(FailureKind.TimedOut, $"{peer} accepted a connection but did not encrypt it {time}"),
+                    : new(FailureKind.TimedOut, $"{peer} accepted the connection but did not complete the TLS handshake {time}"),
                 e);
         }
     }

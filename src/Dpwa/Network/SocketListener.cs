@@ -169,26 +169,26 @@ internal sealed class SocketListener : IDisposable
         catch (SocketException e)
         {
             throw new DpwaBindException(
-                $"{Location(worker)}worker '{worker.Name}': the host '{host}' cannot be resolved: {e.Message}; use an address, or add 'listen: "
-                    + "0.0.0.0'",
+                $"{Where(worker)}worker '{worker.Name}': cannot resolve the host '{host}': {e.Message}; use an IP address, or add "
+                    + "'listen: 0.0.0.0'",
                 e);
         }
     }
 
-    private static string Explain(WorkerAddress worker, string host, IPAddress address, SocketError error) => Location(worker) + error switch
+    private static string Explain(WorkerAddress worker, string host, IPAddress address, SocketError error) => Where(worker) + error switch
     {
         SocketError.AddressAlreadyInUse =>
             $"worker '{worker.Name}': port {worker.Port} of {host} is in use; " + (worker.Port < FirstOutgoingPort
                 ? "stop the other program, or choose another port"
-                : $"choose one below {FirstOutgoingPort}, because systems use higher ones for outgoing connections"),
+                : $"choose a port below {FirstOutgoingPort}, because the system uses higher ports for outgoing connections"),
         SocketError.AddressNotAvailable =>
-                $"worker '{worker.Name}': {host} ({address}) is not an address of this machine; add 'listen: 0.0.0.0' to the worker if peers "
-                    + "reach it at that address",
+            $"worker '{worker.Name}': {host} ({address}) is not an address of this machine; add 'listen: 0.0.0.0' to the worker if "
+                + "peers reach it at that address",
         SocketError.AddressFamilyNotSupported =>
             $"worker '{worker.Name}': cannot listen on {address} because this machine has no IPv6; use 'listen: 0.0.0.0'",
-        SocketError.AccessDenied => $"worker '{worker.Name}': this user may not listen on port {worker.Port}; choose one above 1023",
+        SocketError.AccessDenied => $"worker '{worker.Name}': permission denied for port {worker.Port}; choose a port above 1023",
         _ => $"worker '{worker.Name}': cannot listen on {host}:{worker.Port}: {error}",
     };
 
-    private static string Location(WorkerAddress worker) => worker.Source is null ? "" : $"{worker.Source}: ";
+    private static string Where(WorkerAddress worker) => worker.Source is null ? "" : $"{worker.Source}: ";
 }

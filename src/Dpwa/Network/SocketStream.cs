@@ -44,7 +44,7 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
     public bool TryFlush()
     {
         if (!socket.TrySend(_written.WrittenSpan[_flushed..], out int sent))
-            throw new IOException("the connection has ended");
+            throw new IOException("the connection is closed");
         _flushed += sent;
         if (Unsent > 0)
             return false;

@@ -66,9 +66,7 @@ internal sealed class TlsHandshake(
             throw new TransportException(
                 stream.IsPlain ? IdentityFailures.Told(remote, IdentityFault.Encrypted)
                 : e is AuthenticationException ? Failed(e)
-                : new(
-                    FailureKind.Closed,
-                    $"{remote} closed the connection during the TLS handshake ({e.Message}); does it have 'tls' or 'cluster_key', too?"),
+                : new(FailureKind.Closed, $"{remote} closed the connection during the TLS handshake"),
                 e);
         }
     }
@@ -118,7 +116,7 @@ internal sealed class TlsHandshake(
         if (first == FirstByte)
             return;
         if (first != Plain)
-            throw new TransportException(new(FailureKind.Protocol, $"{remote} uses another protocol"));
+            throw new TransportException(new(FailureKind.Protocol, $"{remote} does not speak the Dpwa protocol"));
         socket.TrySend(IdentityFailures.Message(IdentityFault.NotEncrypted, identity.Name), out _);
         socket.Linger();
         throw new TransportException(IdentityFailures.Found(remote, IdentityFault.NotEncrypted));

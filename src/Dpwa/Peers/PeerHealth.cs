@@ -63,14 +63,12 @@ internal sealed class PeerHealth
     /// <summary>Whether two processes with this peer's name have recently sent messages to this worker.</summary>
     public bool HasDuplicateName(TimeSpan now) => _returns >= MinReturnsOfDuplicate && now < _returnedAt + DuplicateNameMemory;
 
-    /// <summary>Records a successful exchange. Returns true if the peer had failed before.</summary>
-    public bool Succeeded(TimeSpan now)
+    /// <summary>Records a successful exchange.</summary>
+    public void Succeeded(TimeSpan now)
     {
-        bool hasRecovered = LastFailure.Kind != FailureKind.None;
         (_score, _scoredAt) = (Math.Min(MaxScore, Score(now) + Reward), now);
         (LastFailure, FailuresInARow, _kindsReported) = (default, 0, 0);
         EndBackOff();
-        return hasRecovered;
     }
 
     /// <summary>

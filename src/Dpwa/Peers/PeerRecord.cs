@@ -8,8 +8,10 @@ namespace Dpwa.Peers;
 /// </summary>
 internal sealed class PeerRecord(ulong id)
 {
+    /// <summary>The time that workers may need to load their libraries and data before they are reachable.</summary>
+    public static readonly TimeSpan TimeToStart = TimeSpan.FromMinutes(1);
+
     private static readonly PeerHealth None = new();
-    private static readonly TimeSpan TimeToStart = TimeSpan.FromMinutes(1);
 
     private readonly Lock _lock = new();
     private PeerHealth? _health;
@@ -81,6 +83,9 @@ internal sealed class PeerRecord(ulong id)
     /// <summary>Whether the peer's last model was rejected as an outlier.</summary>
     public bool IsRejected { get; set; }
 
+    /// <summary>Whether a failure of this peer was logged as a warning, so that its recovery should be logged too.</summary>
+    public bool HasWarning { get; set; }
+
     /// <summary>The number of the exchange in which the peer was last tried. An exchange tries each peer once.</summary>
     public ulong TriedIn { get; set; }
 
@@ -129,11 +134,11 @@ internal sealed class PeerRecord(ulong id)
             _bytesSent += bytes;
     }
 
-    /// <summary>Records a successful exchange. Returns true if the peer had failed before.</summary>
-    public bool Succeeded(TimeSpan now)
+    /// <summary>Records a successful exchange.</summary>
+    public void Succeeded(TimeSpan now)
     {
         lock (_lock)
-            return _health is not null && _health.Succeeded(now);
+            _health?.Succeeded(now);
     }
 
     /// <inheritdoc cref="PeerHealth.Failed"/>

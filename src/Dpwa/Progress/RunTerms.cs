@@ -42,17 +42,17 @@ internal readonly record struct RunTerms(DataKind Data, LengthUnit Unit, int Sam
     /// </summary>
     public string DifferenceOf(in RunTerms peer) =>
         Data != peer.Data ? $"{peer.DataInWords}, but this worker {DataInWords}"
-        : Samples != peer.Samples ? Invariant($"has a data set of {peer.Samples:N0} samples, but this worker one of {Samples:N0}")
-        : $"trains for {peer.LengthInWords}, but this worker for {LengthInWords}";
+        : Samples != peer.Samples ? Invariant($"has a dataset of {peer.Samples:N0} samples, but this worker has {Samples:N0}")
+        : $"trains for {peer.LengthInWords}, but this worker trains for {LengthInWords}";
 
     private string LengthInWords =>
         Invariant($"{Length:#,0.###} {(Unit == LengthUnit.Epochs ? "epoch" : "step")}{(Length == 1 ? "" : "s")}");
 
     private string DataInWords => Data switch
     {
-        DataKind.Divided => "divides a common data set",
-        DataKind.Own => "trains on its own data set",
-        _ => "chooses its samples itself",
+        DataKind.Divided => "shards a common dataset",
+        DataKind.Own => "trains on its own dataset",
+        _ => "selects its own samples",
     };
 
     private static string Invariant(FormattableString text) => text.ToString(CultureInfo.InvariantCulture);

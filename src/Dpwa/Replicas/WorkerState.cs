@@ -16,8 +16,8 @@ internal sealed record WorkerState(double Clock, long Round, double Weight, stri
 
     /// <summary>Returns the reason why the state is invalid, or null.</summary>
     internal string? Problem() =>
-        !double.IsFinite(Clock) || Clock < 0 ? $"the clock {Clock} is not a finite number ≥ 0"
-        : Round is < 0 or > (long)MaxRounds ? $"the round {Round} is not from 0 to 2^53"
-        : !double.IsFinite(Weight) || Weight <= 0 ? $"the weight {Weight} is not a finite number > 0"
+        !double.IsFinite(Clock) || Clock < 0 ? $"the clock {Clock} must be finite and non-negative"
+        : Round is < 0 or > (long)MaxRounds ? $"the round {Round} must be between 0 and 2^53"
+        : !double.IsFinite(Weight) || Weight <= 0 ? $"the weight {Weight} must be finite and positive"
         : null;
 }

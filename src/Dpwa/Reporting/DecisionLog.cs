@@ -62,7 +62,9 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
         bool isNonIid = state.IsNonIid;
         if (_nonIid.Changes(isNonIid, round))
             Log.DataDistribution(
-                isNonIid ? "the data seem to be non-IID: each worker's steps go another way" : "non-IID data are no longer evident");
+                isNonIid ? "The workers' data seem to be non-IID, because their updates consistently point in different "
+                    + "directions" : "The workers' data no longer appear to be "
+                    + "non-IID");
         if (_waits.Changes(state.Waits, round))
             endpoint.Log.Switched(_waits.Verb, "waiting for short exchanges", "wait_for_exchange");
         if (_optimizerState.Changes(_averagesOptimizerState, round))
@@ -70,7 +72,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
         if (_smallerBatches.Changes(state.SmallerBatch is not null, round))
             Log.SwitchedForModel(_smallerBatches.Verb, "taking smaller batches than its faster peers", "smaller_batches");
         if (_quantizes.Changes(state.Quantizes, round))
-            endpoint.Log.CodecChanged(_quantizes.IsOn ? "quantized differences" : "raw values");
+            endpoint.Log.CodecChanged(_quantizes.IsOn ? "quantized differences" : "unquantized parameters");
         if (_staging.Changes(state.StagesAsynchronously, round))
             endpoint.Log.Switched(_staging.Verb, "copying its model from the device in the background", "async_staging");
         ReportFragments(state, round);
@@ -122,15 +124,15 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
     {
         CommitOutcome.Rejected =>
             $"the model of {endpoint.NameOf(theirs.Sender)} is an outlier, {Times(result.TimesUsual)} further away than usual",
-        CommitOutcome.Stale => "this worker's model has been replaced meanwhile, or has overtaken the peer's",
-        _ => "the average could not be written: readers hold every snapshot, or a value was not finite",
+        CommitOutcome.Stale => "this worker's model was replaced or overtook the peer's during the exchange",
+        _ => "the average could not be written, because all snapshots are in use or a value was not finite",
     };
 
     /// <summary>Formats a ratio for the log.</summary>
     public static string Times(double ratio) => ratio < 1e6 ? $"{ratio:0} times" : "millions of times";
 
     private static string Amplifying(double gain) =>
-        FormattableString.Invariant($"its outer optimizer with a gain of {gain:0.#}, because each value is averaged only every few steps");
+        FormattableString.Invariant($"its outer optimizer with a gain of {gain:0.#}, because parameters are averaged only every few steps");
 
     private void ReportFragments(in PolicyState rate, long round)
     {

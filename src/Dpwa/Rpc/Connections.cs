@@ -86,7 +86,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
     private async ValueTask<ResponseLease> AskOnAsync(Link link, PeerRecord peer, MessageHeader request, Attached attached)
     {
         if (endpoint.IsClosing && !link.IsUsed)
-            return new(null, new(FailureKind.Leaving, "nobody waits for the answer any more"));
+            return new(null, new(FailureKind.Leaving, "the request was canceled"));
         TimeSpan asked = endpoint.Now;
         await link.AskAsync(request, attached, peer.Estimate.ResponseTimeout(endpoint.Options.Timeout)).ConfigureAwait(false);
         return ResponseOn(link, peer, request, asked);
@@ -204,7 +204,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
     {
         // Otherwise, requests to two peers would share the connection.
         if (link.CarriesOwnRequests && link.Theirs.Sender != link.Peer)
-            throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent a request in the name of another worker"));
+            throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent a request under another worker's name"));
         link.Record = endpoint.MessageReceived(link.Theirs);
         Link? evicted;
         lock (_lock)

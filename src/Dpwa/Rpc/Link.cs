@@ -86,10 +86,10 @@ internal sealed class Link : IDisposable
 
     /// <summary>The failure of a request to a busy peer. That happens often, so the text is cached.</summary>
     public Failure Busy => new(
-        FailureKind.Busy, _busy ??= $"{PeerName} is busy; this is normal: it is exchanging at this moment, or has finished its training");
+        FailureKind.Busy, _busy ??= $"{PeerName} is busy with another exchange or has finished training; this is normal");
 
     /// <summary>The failure of a transfer for which this worker has no memory.</summary>
-    public Failure NoMemory => new(FailureKind.Busy, $"slow readers hold the memory for the model of {PeerName}");
+    public Failure NoMemory => new(FailureKind.Busy, $"slow clients are using all the buffers needed for the model of {PeerName}");
 
     /// <summary>Whether this worker has opened the connection.</summary>
     public bool IsMine { get; }
@@ -483,7 +483,7 @@ internal sealed class Link : IDisposable
         (false, true) => new(FailureKind.Closed, $"{Duplex.Remote} closed the connection"),
         (false, false) => new(FailureKind.Broken, $"{Duplex.Remote} closed the connection in the middle of an exchange"),
         _ when !IsMine && !IsUsed && IsFree => new(FailureKind.TimedOut, "a client connected but sent no complete request"),
-        (true, true) => new(FailureKind.TimedOut, $"{Duplex.Remote} did not answer within {Watchdog.ExpiredLimit}"),
-        (true, false) => new(FailureKind.TimedOut, $"{Duplex.Remote} was too slow within {Watchdog.ExpiredLimit}"),
+        (true, true) => new(FailureKind.TimedOut, $"{Duplex.Remote} did not respond within {Watchdog.ExpiredLimit}"),
+        (true, false) => new(FailureKind.TimedOut, $"{Duplex.Remote} did not finish the transfer within {Watchdog.ExpiredLimit}"),
     });
 }

@@ -17,7 +17,7 @@ internal sealed class MemorySharing(RpcEndpoint endpoint)
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<Failure> AgreeAsync(PeerRecord peer)
     {
-        string? problem = "this worker has none";
+        string? problem = "it is not enabled on this worker";
         if (endpoint.Memory is not null)
         {
             Link? link = endpoint.Connections.Find(peer);
@@ -59,7 +59,7 @@ internal sealed class MemorySharing(RpcEndpoint endpoint)
         if (answer.Failure.Text is null)
             await OpenAsync(link, endpoint.Memory!).ConfigureAwait(false);
         else if (link.Theirs.Reason is RefusalReason.NotShared or RefusalReason.Unsupported)
-            link.WhyNoMemory = "the peer has none";
+            link.WhyNoMemory = "it is not enabled on the peer";
 
         // Any other refusal also applies to the exchange that follows, and is reported there.
         return default;
@@ -82,6 +82,6 @@ internal sealed class MemorySharing(RpcEndpoint endpoint)
         if (opened is not null && canPeer)
             return;
         opened?.Dispose();
-        (link.Memory, link.WhyNoMemory) = (null, opened is null ? problem : "the peer cannot open that of this worker");
+        (link.Memory, link.WhyNoMemory) = (null, opened is null ? problem : "the peer cannot open this worker's memory");
     }
 }

@@ -12,12 +12,12 @@ internal static class MessageChecks
     {
         HeaderFault fault = MessageHeader.TryRead(bytes, out MessageHeader header);
         if (fault == HeaderFault.Checksum)
-            throw Wrong(FailureKind.Checksum, "sent a header that was damaged in transit");
+            throw Wrong(FailureKind.Checksum, "sent a header that was corrupted in transit");
         if (fault == HeaderFault.OtherVersion)
             throw Wrong(
-                FailureKind.Protocol, $"uses version {bytes[4]} of the protocol, but this worker version {MessageHeader.CurrentVersion}");
+                FailureKind.Protocol, $"uses protocol version {bytes[4]}, but this worker uses version {MessageHeader.CurrentVersion}");
         if (fault != HeaderFault.None)
-            throw Wrong(FailureKind.Protocol, "uses another protocol");
+            throw Wrong(FailureKind.Protocol, "does not speak the Dpwa protocol");
         if (header is { Type: MessageType.Refusal, Reason: RefusalReason.NotAuthenticated })
             throw new TransportException(IdentityFailures.Told(from.Remote, (IdentityFault)header.Flags));
         if (from.Identity is { } name && header.Sender != MessageHeader.IdOf(name))
@@ -31,15 +31,15 @@ internal static class MessageChecks
         if (header.AttachmentLength > (isNotice || HasLedger(header.Type) ? Attachment.MaxBytes : 0))
             throw Wrong(FailureKind.Protocol, $"sent an attachment of {header.AttachmentLength:N0} bytes, which is too long");
         if (header.BodyLength > 0 && (hasNoBody || isNotice || header.Type.IsRequest()))
-            throw Wrong(FailureKind.Protocol, $"sent a body of {header.BodyLength:N0} bytes where none belongs");
+            throw Wrong(FailureKind.Protocol, $"sent a body of {header.BodyLength:N0} bytes in a message that must not have one");
         if (!(double.IsFinite(header.Clock) && header.Clock >= 0))
-            throw Wrong(FailureKind.BadState, $"has the clock {header.Clock}, which is not a finite number ≥ 0");
+            throw Wrong(FailureKind.BadState, $"reported the clock {header.Clock}, which must be finite and non-negative");
         if (!(float.IsFinite(header.Work) && header.Work >= 0))
-            throw Wrong(FailureKind.BadState, $"has the work {header.Work}, which is not a finite number ≥ 0");
+            throw Wrong(FailureKind.BadState, $"reported the step count {header.Work}, which must be finite and non-negative");
         if (!(float.IsFinite(header.Grace) && header.Grace >= 0 && Enum.IsDefined(header.Run.Standing)))
             throw Wrong(FailureKind.Protocol, "sent an invalid header");
         if (!(double.IsFinite(header.Weight) && header.Weight > 0))
-            throw Wrong(FailureKind.BadState, $"has the weight {header.Weight}, which is not a finite number > 0");
+            throw Wrong(FailureKind.BadState, $"reported the weight {header.Weight}, which must be finite and positive");
         return header;
 
         TransportException Wrong(FailureKind kind, string what) => new(new(kind, $"{from.Remote} {what}"));
@@ -51,7 +51,7 @@ internal static class MessageChecks
     public static int ReadAttachment(Link link, ReadOnlySpan<byte> attachment)
     {
         if (!attachment.IsEmpty && !Attachment.IsIntact(attachment))
-            throw new TransportException(new(FailureKind.Checksum, $"{link.Duplex.Remote} sent a message that was damaged in transit"));
+            throw new TransportException(new(FailureKind.Checksum, $"{link.Duplex.Remote} sent a message that was corrupted in transit"));
         if (!HasLedger(link.Theirs.Type))
             return 0;
 
@@ -76,27 +76,28 @@ internal static class MessageChecks
         bool isForThisWorker = link.Endpoint.Misdirected(link.Theirs) is null;
         return isForThisWorker && link.Theirs.Request == request.Request && link.Theirs.Type.Answers(request.Type)
             ? default
-            : new(FailureKind.Protocol, $"{link.PeerName} sent an unexpected answer");
+            : new(FailureKind.Protocol, $"{link.PeerName} sent an unexpected response");
     }
 
     /// <summary>Converts a refusal to a failure. <c>Busy</c> is routine, so that case allocates nothing.</summary>
     public static Failure OfRefusal(Link link, RefusalReason reason) => reason switch
     {
         RefusalReason.Busy => link.Busy,
-        RefusalReason.NothingNewer => new(FailureKind.NothingNewer, "the peer has nothing new"),
+        RefusalReason.NothingNewer => new(FailureKind.NothingNewer, "the peer has no newer parameters"),
         RefusalReason.OtherRun or RefusalReason.OtherTerms => OfOtherRun(link, link.Endpoint.Message(MessageType.Ping, to: 0), link.Theirs),
-        RefusalReason.NotReady => new(FailureKind.NotReady, $"{link.PeerName} has published nothing yet"),
+        RefusalReason.NotReady => new(FailureKind.NotReady, $"{link.PeerName} has not shared any parameters yet"),
         RefusalReason.Isolated => new(FailureKind.Busy, "only one of the two workers has loaded weights, so they do not average yet"),
         RefusalReason.OtherModel => new(FailureKind.OtherModel, $"{link.PeerName} runs another model"),
-        RefusalReason.OtherCluster => new(FailureKind.OtherCluster, $"{link.PeerName} belongs to another cluster"),
-        RefusalReason.NotAPeer => new(FailureKind.NotAPeer, $"{link.PeerName} does not have this worker among its peers"),
-        RefusalReason.WrongWorker => new(FailureKind.WrongWorker, $"another worker answers at the address of {link.PeerName}"),
+        RefusalReason.OtherCluster => new(FailureKind.OtherCluster, $"{link.PeerName} belongs to a different cluster"),
+        RefusalReason.NotAPeer => new(FailureKind.NotAPeer, $"{link.PeerName} does not list this worker as a peer"),
+        RefusalReason.WrongWorker => new(FailureKind.WrongWorker, $"a different worker is listening at the address of {link.PeerName}"),
 
         // The connection on which shared memory was negotiated has just closed. The next attempt negotiates again.
         RefusalReason.NotShared when link is { Endpoint.Memory: not null, WhyNoMemory: null } => link.Busy,
-        RefusalReason.NotShared => new(FailureKind.NotShared, $"{link.PeerName} accepts only shared memory, which the two do not have yet"),
+        RefusalReason.NotShared => new(FailureKind.NotShared,
+            $"{link.PeerName} accepts only shared memory, which is not set up between the two workers yet"),
         RefusalReason.Leaving => new(FailureKind.Leaving, $"{link.PeerName} is shutting down"),
-        _ => new(FailureKind.Protocol, $"{link.PeerName} does not support this exchange: all workers of a cluster need the same 'method'"),
+        _ => new(FailureKind.Protocol, $"{link.PeerName} does not support this kind of exchange; all workers must use the same 'method'"),
     };
 
     /// <summary>Explains why a peer is not in this worker's run. Between the runs of a sweep, that is normal for a while.</summary>
@@ -105,15 +106,15 @@ internal static class MessageChecks
         if (own.Run.HasOtherNumberThan(theirs.Run))
         {
             return (sbyte)(theirs.Run.Number - own.Run.Number) > 0
-                ? new(FailureKind.Leaving, $"{link.PeerName} has ended this run, and trains the next model of its program")
-                : new(FailureKind.NotReady, $"{link.PeerName} still trains an earlier model of its program");
+                ? new(FailureKind.Leaving, $"{link.PeerName} has finished this run and is training the next model in its program")
+                : new(FailureKind.NotReady, $"{link.PeerName} is still training an earlier model in its program");
         }
 
         return theirs.Run.Standing == RunStanding.Sealed || own.Run.Standing == RunStanding.Sealed
-            ? new(FailureKind.NotReady, $"{link.PeerName} and this worker belong to different runs, of which one has ended")
+            ? new(FailureKind.NotReady, $"{link.PeerName} and this worker belong to different runs, one of which has ended")
             : own.Terms.ConflictWith(theirs.Terms)
-            ? new(FailureKind.OtherRun, $"{link.PeerName} {own.Terms.DifferenceOf(theirs.Terms)}; use the same settings in every worker")
-            : new(FailureKind.OtherRun, $"{link.PeerName} has resumed another experiment; load checkpoints of one run in every worker");
+            ? new(FailureKind.OtherRun, $"{link.PeerName} {own.Terms.DifferenceOf(theirs.Terms)}. Use the same settings in every worker")
+            : new(FailureKind.OtherRun, $"{link.PeerName} has resumed a different run. Load checkpoints from the same run in every worker");
     }
 
     private static bool HasLedger(MessageType type) => type is MessageType.Offer or MessageType.Accepted or MessageType.Snapshot;

@@ -152,7 +152,8 @@ internal sealed class PayloadTransfer
 
             ulong sent = ReadUInt64LittleEndian(SentChecksum.Span), receipt = ReadUInt64LittleEndian(TheirReceipt.Span);
             if (_outgoing is not null && receipt != sent && receipt != ~sent)
-                throw new TransportException(new(FailureKind.Checksum, $"{_link.PeerName} sent a receipt that was damaged in transit"));
+                throw new TransportException(new(FailureKind.Checksum,
+                    $"{_link.PeerName} sent an acknowledgment that was corrupted in transit"));
             return _outgoing is null || receipt == sent;
         }
         catch (TransportException e) when (changesPeer && isGood && send.IsEmpty)
@@ -207,7 +208,7 @@ internal sealed class PayloadTransfer
     private bool IsIntact() => _received.Value == ReadUInt64LittleEndian(ReceivedChecksum.Span);
 
     private Failure Validate(IncomingPayload received, bool isIntact) =>
-        !isIntact ? new(FailureKind.Checksum, $"{_link.PeerName} sent something that was damaged in transit")
+        !isIntact ? new(FailureKind.Checksum, $"{_link.PeerName} sent data that was corrupted in transit")
         : !received.IsFinite ? new(FailureKind.NotFinite, $"{_link.PeerName} sent parameters with a NaN or an infinity")
         : default;
 }

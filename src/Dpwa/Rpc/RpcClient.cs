@@ -109,7 +109,7 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
             return new(FailureKind.OtherModel, $"{link.PeerName} sent the parameters of another model");
         if (response.Type == MessageType.Snapshot
             && ((request.Sequence != 0 && request.Sequence != response.Sequence) || RangeOf(request, response) is null))
-            return new(FailureKind.Protocol, $"{link.PeerName} sent other parameters than requested");
+            return new(FailureKind.Protocol, $"{link.PeerName} sent different parameters than were requested");
         long maxLength = response.Type switch
         {
             MessageType.Snapshot when response.Codec == PayloadCodec.Difference =>

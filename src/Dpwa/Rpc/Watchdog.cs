@@ -26,7 +26,7 @@ internal sealed class Watchdog : IDisposable
 
     /// <summary>The limit that has expired. The clock cannot tell which it was, because a timer may fire a little early.</summary>
     public string ExpiredLimit => _isDeadlineNext
-        ? $"{_endpoint.Deadline.TotalSeconds:0.###} s, the deadline of an exchange ('exchange_deadline_ms')"
+        ? $"{_endpoint.Deadline.TotalSeconds:0.###} s, the exchange deadline ('exchange_deadline_ms')"
         : $"{_timeout.TotalSeconds:0.###} s";
 
     /// <summary>Starts the deadline of a call, so that a peer that trickles data cannot hold this worker for hours.</summary>

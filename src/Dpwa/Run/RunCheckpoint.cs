@@ -31,7 +31,7 @@ internal static class RunCheckpoint
 
     /// <summary>Returns the reason why a state is invalid, or null.</summary>
     public static string? ProblemOf(WorkerState state) =>
-        state.Problem() ?? (state.Run.Length > 0 && TryDecode(state.Run) is null ? "its record of the run is damaged" : null);
+        state.Problem() ?? (state.Run.Length > 0 && TryDecode(state.Run) is null ? "its run state is corrupted" : null);
 
     /// <summary>Continues from a valid state.</summary>
     public static void Import(WorkerState state, ReplicaClock clock, Heartbeats heartbeats)

@@ -1,5 +1,6 @@
 using Dpwa.Membership;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Protocol;
 using Dpwa.Rpc;
 
@@ -14,6 +15,9 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
     private readonly DataCheck _data = new(endpoint.Log.Visible);
     private RecordView? _checked;
     private bool _hasBegun, _isAlone;
+
+    /// <summary>The time at which to warn if no peer has appeared since the start; null if no warning is pending.</summary>
+    private TimeSpan? _warnsAt;
 
     /// <summary>The worker that has saved the model of a run that ended while this one was away; null if there is none.</summary>
     public string? EndedBy { get; private set; }
@@ -41,8 +45,17 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
         RunId id = heartbeats.Id;
         string? saver = notes?.Take(endpoint.Name, id.Standing == RunStanding.Returning ? null : id.Value);
         bool hasPeers = endpoint.Peers.Count > 0 || endpoint.Options.Discovery is not null;
-        if (hasPeers && id.Standing is RunStanding.Returning or RunStanding.Restored && endpoint.Peers.CountMet(static _ => false) == 0)
-            FoundNobody(saver);
+        bool isResuming = id.Standing is RunStanding.Returning or RunStanding.Restored;
+        if (!hasPeers || !isResuming || endpoint.Peers.CountMet(static _ => false) > 0)
+            return;
+        if (saver is null)
+        {
+            // When all workers resume together, the first one is always alone for a moment. That is no reason for a warning.
+            endpoint.Log.Visible.NoPeerYet();
+            (_isAlone, _warnsAt) = (true, endpoint.Now + PeerRecord.TimeToStart);
+        }
+
+        FoundNobody(saver);
     }
 
     /// <summary>Reports what has changed in the record since the last step.</summary>
@@ -56,7 +69,12 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
         _checked = record;
         _data.Compare(record);
 
-        _isAlone &= !record.HasCompany;
+        if (_isAlone && record.HasCompany)
+        {
+            (_isAlone, _warnsAt) = (false, null);
+            endpoint.Log.Visible.Sometimes("not alone")?.NoLongerAlone();
+        }
+
         if (record.Live.Length > 0 || IsEnding)
             return;
 
@@ -67,14 +85,20 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
     }
 
     /// <summary>Forgets the end of the last run.</summary>
-    public void BeginNextRun() => (EndedBy, _isAlone) = (null, false);
+    public void BeginNextRun() => (EndedBy, _isAlone, _warnsAt) = (null, false, null);
 
     private void FoundNobody(string? saver)
     {
         if (saver is not null)
+        {
             endpoint.Log.Visible.RunHasEnded(saver);
-        else if (!_isAlone)
+        }
+        else if (!_isAlone || endpoint.Now >= _warnsAt)
+        {
+            _warnsAt = null;
             endpoint.Log.Visible.Sometimes("alone")?.TrainsOnAlone();
+        }
+
         (EndedBy, _isAlone) = (saver, true);
     }
 }

@@ -80,8 +80,8 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
         if (IsComplete || watch.IsEnding)
             return false;
         return ++_withoutStep < MaxWithoutStep ? true : throw new InvalidOperationException(
-            $"The loop has had {MaxWithoutStep:N0} batches without a step, so it would never end. Call UpdateSend and UpdateWait (in "
-            + "Python: step) for each step of the optimizer.");
+            $"The loop has yielded {MaxWithoutStep:N0} batches without a step, so it would never end. Call UpdateSend and UpdateWait (in "
+                + "Python: step) for each optimizer step.");
     }
 
     /// <summary>Returns the samples of the next batch. It never waits.</summary>

@@ -192,7 +192,7 @@ internal sealed class LiveModel(
         return isPublished;
     }
 
-    private static string NameOf(string tensor) => tensor.Length > 0 ? tensor : "the vector of parameters";
+    private static string NameOf(string tensor) => tensor.Length > 0 ? tensor : "the parameter vector";
 
     /// <summary>Stages the planned blocks, and hides infinities that never change, such as those of a mask.</summary>
     private void Open(CopyPlan plan)
@@ -220,10 +220,10 @@ internal sealed class LiveModel(
     private void WarnOfLostStep(bool isReplaced)
     {
         Log.Once("not finite")?.ModelNotFinite(
-            !isReplaced ? "nothing is shared until they are finite"
-            : Layout.HasOptimizerState ? "the shared state of the workers has replaced them, and the optimizer's state is valid again"
-            : "the shared state of the workers has replaced them; reset the optimizer's momentum, which may not be finite either "
-                + "(UpdateResult.ModelWasReplaced tells when)");
+            !isReplaced ? "They are not shared until they are finite again"
+            : Layout.HasOptimizerState ? "They were restored from the last shared state, and the optimizer's state was repaired"
+            : "They were restored from the last shared state. The optimizer's momentum may not be finite either, so reset it whenever "
+                + "UpdateResult.ModelWasReplaced is true");
         if (++_lostSteps == ManyLostSteps && isReplaced)
             Log.StepsAreLost(ManyLostSteps);
     }

@@ -184,7 +184,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
 
     private static string Briefly(MergeResult result, RunSummary summary) =>
         $"{summary.Headline} {summary.SavedBy} saves the final model"
-        + (result.Missing.Count == 0 ? "." : $", which lacks the last model of {string.Join(", ", result.Missing.Take(8))}.");
+        + (result.Missing.Count == 0 ? "." : $", which does not include the last steps of {string.Join(", ", result.Missing.Take(8))}.");
 
     private void WarnIfEndedApart()
     {

@@ -72,7 +72,7 @@ internal static class WorkerListener
         }
         catch (DpwaBindException e) when (ErrorOf(e) == SocketError.AddressAlreadyInUse && FindHolder(host, self, options) is { } holder)
         {
-            throw new DpwaBindException($"{e.Message}. It is {holder}", e.InnerException);
+            throw new DpwaBindException($"{e.Message}. The port is used by {holder}", e.InnerException);
         }
     }
 
@@ -104,9 +104,9 @@ internal static class WorkerListener
         {
             return e.Failure.Kind switch
             {
-                FailureKind.OtherCluster => "a worker of another cluster",
+                FailureKind.OtherCluster => "a worker of a different cluster",
                 FailureKind.WrongWorker => "another worker",
-                FailureKind.NotAuthenticated => "a worker with another key or certificate",
+                FailureKind.NotAuthenticated => "a worker with a different key or certificate",
                 _ => null,
             };
         }

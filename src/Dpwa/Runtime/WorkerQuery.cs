@@ -84,7 +84,8 @@ internal sealed class WorkerQuery : IWorkerQuery
         MessageHeader header = response.Header;
         return header.Sender == _worker.Id
             ? new(name, header.Clock, header.Round, header.Fingerprint)
-            : throw new TransportException(new(FailureKind.WrongWorker, $"another worker answers at the address of {_address}: {name}"));
+            : throw new TransportException(new(FailureKind.WrongWorker,
+                $"a different worker is listening at the address of {_address}: {name}"));
     }
 
     /// <summary>Requests a free rank from the worker. Returns the rank plus 1, or 0 if too few ranks are free.</summary>

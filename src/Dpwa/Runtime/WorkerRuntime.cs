@@ -105,7 +105,7 @@ internal sealed class WorkerRuntime
         bool isUseful = _options.Transport != TransportChoice.Tcp && (_options.Discovery is not null || HasNeighbors());
         if (_options.Exchange == ExchangeKind.PushSum || !(isRequired || isUseful))
             return null;
-        string problem = "this system does not support memfd_create; Linux does";
+        string problem = "it requires memfd_create, which only Linux has";
         SharedSnapshots? memory = Memfd.IsSupported ? SharedSnapshots.TryCreate(layout, out problem) : null;
         if (memory is null && (isRequired || Memfd.IsSupported))
             Log.NotShared(problem);

@@ -58,7 +58,7 @@ internal sealed class ClusterKey
         if (secret.Length < MinBytes)
             throw SecretFile.Wrong(
                 path,
-                $"{called} has {secret.Length * 8} bits, but needs at least {MinBytes * 8} random ones; create one with 'dpwa cert "
+                $"{called} has {secret.Length * 8} bits, but needs at least {MinBytes * 8} random bits; create a key with 'dpwa cert "
                     + "--cluster-key FILE'");
 
         // Fewer than 1 in 10^11 random keys of 16 bytes have fewer than 8 different bytes.

@@ -8,7 +8,7 @@ namespace Dpwa.Security;
 internal static class IdentityFailures
 {
     private const string SameForAll =
-        "all workers of a cluster need the same 'cluster_key' and 'cluster', or certificates of the same authority ('tls')";
+        "All workers need the same 'cluster_key' and 'cluster', or certificates from the same authority ('tls')";
 
     /// <summary>
     /// Returns the failure for a fault of the other side. The detail is the name in its certificate, or the end of its validity.
@@ -18,22 +18,23 @@ internal static class IdentityFailures
             fault,
             fault switch
             {
-                IdentityFault.NoCertificate => $"{remote} sent no certificate: {SameForAll}",
-                IdentityFault.OtherAuthority => $"{remote} has a certificate of another authority: {SameForAll}",
+                IdentityFault.NoCertificate => $"{remote} sent no certificate. {SameForAll}",
+                IdentityFault.OtherAuthority => $"{remote} has a certificate from a different authority. {SameForAll}",
                 IdentityFault.Expired =>
-                    $"{remote} has a certificate that has expired ({detail}): renew it with 'dpwa cert --renew'; if it should still be "
-                        + "valid, compare the clocks of the machines",
+                    $"{remote} has an expired certificate ({detail}). Renew it with 'dpwa cert --renew'. If it should still be valid, "
+                        + "check the clocks of both machines",
                 IdentityFault.NotYetValid =>
-                    $"{remote} has a certificate that is not valid yet ({detail}): compare the clocks of the machines",
+                    $"{remote} has a certificate that is not valid yet ({detail}). Check the clocks of both machines",
                 IdentityFault.OtherName =>
-                    $"{remote} has the certificate of '{UntrustedText.Printable(detail)}': another worker listens there, or the wrong "
-                        + "files were copied to it",
-                IdentityFault.OtherUse => $"{remote} has a certificate that is not a worker's ({detail}): create one with 'dpwa cert'",
+                    $"{remote} has the certificate of '{UntrustedText.Printable(detail)}'. A different worker is listening at that "
+                        + "address, or it was given the wrong certificate files",
+                IdentityFault.OtherUse =>
+                    $"{remote} has a certificate that is not a worker certificate ({detail}). Create one with 'dpwa cert'",
                 IdentityFault.OtherSender =>
-                    $"{remote} has the certificate of '{UntrustedText.Printable(detail)}' but sent a message in another name",
-                IdentityFault.NotEncrypted => $"{remote} does not encrypt, but this worker requires it: {SameForAll}",
-                IdentityFault.Encrypted => $"{remote} encrypts, but this worker has neither 'tls' nor 'cluster_key': {SameForAll}",
-                _ => $"{remote} cannot be authenticated: {SameForAll}",
+                    $"{remote} has the certificate of '{UntrustedText.Printable(detail)}' but sent a message under a different name",
+                IdentityFault.NotEncrypted => $"{remote} does not use encryption, but this worker requires it. {SameForAll}",
+                IdentityFault.Encrypted => $"{remote} uses encryption, but this worker has neither 'tls' nor 'cluster_key'. {SameForAll}",
+                _ => $"{remote} cannot be authenticated. {SameForAll}",
             });
 
     /// <summary>Returns the failure for a fault of this side that the other side reports.</summary>
@@ -42,24 +43,26 @@ internal static class IdentityFailures
             fault,
             fault switch
             {
-                IdentityFault.NoCertificate => $"{remote} rejects this side: it received no certificate: {SameForAll}",
-                IdentityFault.OtherAuthority => $"{remote} rejects the certificate of this side: it is of another authority: {SameForAll}",
+                IdentityFault.NoCertificate => $"{remote} rejected the connection because it received no certificate. {SameForAll}",
+                IdentityFault.OtherAuthority =>
+                    $"{remote} rejected the local certificate because it is from a different authority. {SameForAll}",
                 IdentityFault.Expired =>
-                    $"{remote} rejects the certificate of this side: it has expired: renew it with 'dpwa cert --renew'; if it should still "
-                        + "be valid, compare the clocks of the machines",
+                    $"{remote} rejected the local certificate because it has expired. Renew it with 'dpwa cert --renew'. If it should "
+                        + "still be valid, check the clocks of both machines",
                 IdentityFault.NotYetValid =>
-                    $"{remote} rejects the certificate of this side: it is not valid yet: compare the clocks of the machines",
+                    $"{remote} rejected the local certificate because it is not valid yet. Check the clocks of both machines",
                 IdentityFault.OtherName =>
-                    $"{remote} rejects the certificate of this side: it expected another worker: compare the addresses in the "
+                    $"{remote} rejected the local certificate because it expected a different worker. Compare the addresses in the "
                         + "configurations",
                 IdentityFault.OtherUse =>
-                    $"{remote} rejects the certificate of this side: it is not a worker's: create one with 'dpwa cert'",
-                IdentityFault.OtherSender => $"{remote} rejects this side: a message was not in the name of its certificate",
+                    $"{remote} rejected the local certificate because it is not a worker certificate. Create one with 'dpwa cert'",
+                IdentityFault.OtherSender =>
+                    $"{remote} rejected the connection because the sender of a message did not match the certificate",
                 IdentityFault.NotEncrypted =>
-                    $"{remote} rejects this side: it requires encryption, but this side has neither 'tls' nor 'cluster_key': {SameForAll}",
+                    $"{remote} requires encryption, but the local configuration has neither 'tls' nor 'cluster_key'. {SameForAll}",
                 IdentityFault.Encrypted =>
-                    $"{remote} rejects this side: it has neither 'tls' nor 'cluster_key', but this side encrypts: {SameForAll}",
-                _ => $"{remote} rejects this side for an unknown reason: {SameForAll}",
+                    $"{remote} has neither 'tls' nor 'cluster_key', but the local configuration requires encryption. {SameForAll}",
+                _ => $"{remote} rejected the connection for an unknown reason. {SameForAll}",
             });
 
     /// <summary>Returns the message that tells the other side its fault, in the name of this side if it has one.</summary>

@@ -46,10 +46,10 @@ internal sealed class JoinToken(byte[] key, int workers, WorkerAddress inviter)
     {
         text = string.Concat(text.Where(c => !char.IsWhiteSpace(c)));
         if (!text.StartsWith(Prefix, StringComparison.Ordinal))
-            throw SecretFile.Wrong(null, $"This is not a token, which begins with '{Prefix}'. Copy the line that 'dpwa invite' prints.");
+            throw SecretFile.Wrong(null, $"This is not a token: tokens start with '{Prefix}'. Copy the command that 'dpwa invite' prints.");
         return TryDecode(text.AsSpan(Prefix.Length))
             ?? throw SecretFile.Wrong(
-                null, "The token is damaged: a part is missing or was changed. Copy the whole line again; 'dpwa invite' prints it.");
+                null, "The token is damaged: part of it is missing or was changed. Run 'dpwa invite' and copy the whole token again.");
     }
 
     /// <summary>Returns the token as text.</summary>

@@ -36,8 +36,8 @@ internal static class SecretFile
             if (isSecret && !OperatingSystem.IsWindows() && (File.GetUnixFileMode(file) & Others) != UnixFileMode.None)
                 throw Wrong(
                     path,
-                    $"{what} is rejected because others can access the file: run 'chmod 600 {path}', and create a new one if somebody may "
-                        + "have read it");
+                    $"{what} cannot be used because other users can access the file; run 'chmod 600 {path}', and create a new one if "
+                        + "someone may have read it");
             byte[] bytes = new byte[Largest + 1];
             int length = 0;
             for (int count; length < bytes.Length && (count = RandomAccess.Read(file, bytes.AsSpan(length), length)) > 0; length += count)
@@ -45,7 +45,7 @@ internal static class SecretFile
 
             return length <= Largest
                 ? Encoding.UTF8.GetString(bytes, 0, length)
-                : throw Wrong(path, $"this is longer than {Largest / 1024} KiB; is it {what}?");
+                : throw Wrong(path, $"the file is larger than {Largest / 1024} KiB, so it cannot be {what}");
         }
         catch (Exception e) when (e is FileNotFoundException or DirectoryNotFoundException)
         {

@@ -78,8 +78,8 @@ internal sealed class WorkerIdentity
         string looked = Path(options, tls.Key, WorkerAddress.Operator);
         throw SecretFile.Wrong(
             options.Source,
-            $"tls: this machine has neither the operator's certificate and key nor a worker's (looked for {looked} first): copy one of "
-                + "them from the folder that 'dpwa cert' has written");
+            $"tls: this machine has no certificate and key for the operator or for a worker (looked for {looked} first); copy them from "
+                + "the folder that 'dpwa cert' created");
     }
 
     /// <summary>Returns the name.</summary>
@@ -92,8 +92,9 @@ internal sealed class WorkerIdentity
         if (OperatingSystem.IsMacOS() || (OperatingSystem.IsWindows() && !OperatingSystem.IsWindowsVersionAtLeast(10, 0, server2022)))
             throw SecretFile.Wrong(
                 options.Source,
-                $"{(options.Tls is null ? "cluster_key" : "tls")}: .NET has TLS 1.3 only on Linux, Windows 11 and Windows Server 2022 or "
-                    + "later: run the workers there (WSL is Linux too), or remove the line and use a network that you trust, such as a VPN"
+                $"{(options.Tls is null ? "cluster_key" : "tls")}: encryption requires TLS 1.3, which .NET supports only on Linux "
+                    + "(including WSL), Windows 11 and Windows Server 2022 or later; run the workers there, or remove this key and use a "
+                    + "trusted network, such as a VPN"
             );
     }
 
@@ -109,7 +110,7 @@ internal sealed class WorkerIdentity
         X509Certificate2 certificate = Parse(keyPath, () => X509Certificate2.CreateFromPem(pem, key));
         string called = Certificates.NameOf(certificate)
             ?? throw SecretFile.Wrong(
-                certificatePath, "this certificate is not a worker's: its subject must be the worker's name (CN) and nothing else");
+                certificatePath, "this is not a worker certificate: its subject must be the worker's name (CN) and nothing else");
         if (expected is not null && called != expected)
             throw SecretFile.Wrong(
                 certificatePath, $"this is the certificate of '{UntrustedName(called)}', but this worker is '{expected}'");
@@ -133,9 +134,8 @@ internal sealed class WorkerIdentity
             && chain.ChainStatus.All(s => s.Status == X509ChainStatusFlags.NotTimeValid)
                 ? $"this certificate is valid from {Certificates.From(certificate):u} to {Certificates.Until(certificate):u}, its "
                     + $"authority until {Certificates.Until(authority):u}, and it is {now:u} now: "
-                    + $"{(isLate ? "renew it with 'dpwa cert --renew'" : "is the clock of this machine right?")}"
-                : $"this certificate has not been signed by the authority {authorityPath}: use files from the same folder that 'dpwa cert' "
-                    + "has written");
+                    + $"{(isLate ? "renew it with 'dpwa cert --renew'" : "check the clock of this machine")}"
+                : $"this certificate was not signed by the authority {authorityPath}; use files from the same 'dpwa cert' folder");
     }
 
     private static string UntrustedName(string name) => string.Concat(name.Take(255).Select(c => char.IsControl(c) ? ' ' : c));
@@ -148,7 +148,7 @@ internal sealed class WorkerIdentity
         }
         catch (Exception e) when (e is CryptographicException or ArgumentException)
         {
-            throw SecretFile.Wrong(path, $"this is not a valid PEM file of 'dpwa cert': {e.Message}");
+            throw SecretFile.Wrong(path, $"this is not a valid PEM file from 'dpwa cert': {e.Message}");
         }
     }
 

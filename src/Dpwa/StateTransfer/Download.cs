@@ -105,7 +105,7 @@ internal sealed class Download(
     /// </summary>
     private Failure Explain(in Failure last) => last.Kind switch
     {
-        FailureKind.None => new(FailureKind.Leaving, "nobody waits for the model any more"),
+        FailureKind.None => new(FailureKind.Leaving, "the download was canceled"),
         FailureKind.NotReady => new(FailureKind.Broken, $"{endpoint.Describe(peer.Id)} no longer has the model that it was sending"),
         _ => last,
     };

@@ -32,7 +32,7 @@ internal sealed class LateJoin(
             await endpoint.PauseAsync(RetryDelay).ConfigureAwait(false);
         _progressedAt = endpoint.Now;
 
-        string why = "there is no peer";
+        string why = "this worker has no peers";
         var failures = endpoint.Peers.Ids.ToDictionary(peer => peer, _ => 0);
         while (endpoint.Now < _progressedAt + timeout && failures.Count > 0 && !endpoint.IsClosing)
         {
@@ -83,7 +83,7 @@ internal sealed class LateJoin(
                 return Failed(FailureKind.NothingNewer, "is not newer");
         }
 
-        var request = new DownloadRequest("to join the training", MessageHeader.Copy)
+        var request = new DownloadRequest("to join the run", MessageHeader.Copy)
         {
             WithOptimizerState = endpoint.Options.Policies.AverageOptimizerState,
             Progressed = () => _progressedAt = endpoint.Now,
@@ -93,7 +93,7 @@ internal sealed class LateJoin(
         if (model.Body is null)
             return (model.Failure, default);
         if (source.Round > WorkerState.MaxRounds)
-            return Failed(FailureKind.BadState, $"has the round {source.Round:N0}");
+            return Failed(FailureKind.BadState, $"has the invalid step count {source.Round:N0}");
         if (!transfer.Adopt(model).IsApplied)
             return Failed(FailureKind.NothingNewer, "is not newer");
         clock.JoinedLate((long)source.Round);

@@ -97,7 +97,8 @@ public sealed class DiagnosisTests
         Fail("w4", "w3", FailureKind.TimedOut);
 
         Check(
-            ("w3", true, Failed("w1", 3, "Build the same model, with the same filters and the same method, in every worker.")),
+            ("w3", true, Failed("w1", 3,
+                "Use the same model, the same include and exclude patterns, and the same method in every worker.")),
             ("w3", true, Failed("w2", 3, "The opposite direction works.")),
             ("w3", true, Failed("w4", 3, "It does respond to this machine, so it may hang intermittently")));
     }

@@ -26,7 +26,7 @@ public sealed class ClusterEventsTests : IDisposable
         await ExpectAsync();
         _workers[4].Status = null;
         await ExpectAsync(
-            ("w5", ClusterEventKind.Silent, "w5 stopped responding: w5 at 127.0.0.1:24000 cannot be reached: nothing listens there"));
+            ("w5", ClusterEventKind.Silent, "w5 stopped responding: w5 at 127.0.0.1:24000 cannot be reached: connection refused"));
         await ExpectAsync();
         _workers[4].Status = before;
         await ExpectAsync(("w5", ClusterEventKind.Recovered, "w5 is responding again"));
@@ -59,7 +59,7 @@ public sealed class ClusterEventsTests : IDisposable
         _workers[4].Status = null;
         _workers[0].Knows("w5", 900, PeerState.BackingOff, "w5 cannot be reached", failures: 1);
         await ExpectAsync(
-            ("w5", ClusterEventKind.Silent, "w5 stopped responding: w5 at 127.0.0.1:24000 cannot be reached: nothing listens there"));
+            ("w5", ClusterEventKind.Silent, "w5 stopped responding: w5 at 127.0.0.1:24000 cannot be reached: connection refused"));
         _workers[4].Status = FakeWorker.Fresh("w5", _cluster.Time, incarnation: 2);
         _workers[0].Knows("w5", 800, PeerState.BackingOff, "w5 cannot be reached", failures: 2);
         await ExpectAsync(("w5", ClusterEventKind.Started, "w5 restarted (pid 100)"));

@@ -50,8 +50,9 @@ public sealed class DecisionTests : IDisposable
         Decide(new() { StepsPerAverage = 1 }, 3);
         Assert.Equal(
             [
-                ("w1", false, "w1 and w2 average the full model once every 8 steps, because copying more would slow the training down"),
-                ("w3", true, "w3 averages the full model once every 130 steps, because the link carries no more"),
+                ("w1", false,
+                    "w1 and w2 average the full model once every 8 steps, because copying more per step would slow down training"),
+                ("w3", true, "w3 averages the full model once every 130 steps, because the link has too little bandwidth for more"),
             ],
             await ShownAsync());
     }

@@ -118,7 +118,7 @@ internal sealed class FakeWorker(string name, FakeTimeProvider time) : IWorkerQu
         if (Status is not { } status)
             return Task.FromException<WorkerStatus>(
                 new TransportException(
-                    new(FailureKind.Unreachable, $"{Endpoint} cannot be reached: nothing listens there"),
+                    new(FailureKind.Unreachable, $"{Endpoint} cannot be reached: connection refused"),
                     new SocketException((int)SocketError.ConnectionRefused)));
         DateTimeOffset now = time.GetUtcNow() + Takes / 2 + Ahead;
         time.Advance(Takes);

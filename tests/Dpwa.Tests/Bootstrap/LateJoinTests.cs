@@ -77,7 +77,7 @@ public class LateJoinTests
         cluster.Run(TimeSpan.FromSeconds(1));
 
         Assert.All(results, r => Assert.False(r!.Value.HasModel));
-        Assert.All(results, r => Assert.EndsWith("has published nothing yet", r!.Value.Reason, StringComparison.Ordinal));
+        Assert.All(results, r => Assert.EndsWith("has not shared any parameters yet", r!.Value.Reason, StringComparison.Ordinal));
         Assert.Equal([1f, 2f, 3f], Enumerable.Range(0, 3).Select(i => cluster.Model(i).Values()[0]));
         Assert.All(
             Enumerable.Range(0, 3),
@@ -85,7 +85,7 @@ public class LateJoinTests
     }
 
     [Fact]
-    public void Alone_it_begins_with_its_own() => Assert.Equal("there is no peer", Join(Cluster(1, 3), 0).Reason);
+    public void Alone_it_begins_with_its_own() => Assert.Equal("this worker has no peers", Join(Cluster(1, 3), 0).Reason);
 
     /// <summary>The same worker can try again after no peer had a model.</summary>
     [Fact]
@@ -211,7 +211,7 @@ public class LateJoinTests
         BootstrapResult result = Join(cluster, 1);
 
         Assert.False(result.HasModel);
-        Assert.Contains("did not answer", result.Reason, StringComparison.Ordinal);
+        Assert.Contains("did not respond", result.Reason, StringComparison.Ordinal);
         Assert.Equal(3, (int)((cluster.Now - began) / cluster.PeerTimeout));
         Assert.Equal(0, cluster[1].Worker.Clock.Round);
     }
@@ -263,7 +263,7 @@ public class LateJoinTests
         Train(cluster, [0], steps: 1);
         cluster[0].Worker.Model!.Replica.Newest!.Round = ulong.MaxValue;
 
-        Assert.Contains("has the round", Join(cluster, 1).Reason, StringComparison.Ordinal);
+        Assert.Contains("has the invalid step count", Join(cluster, 1).Reason, StringComparison.Ordinal);
 
         Assert.Equal(0, cluster[1].Worker.Clock.Round);
     }

@@ -101,7 +101,7 @@ public sealed class FormatTests : IDisposable
             {
                 ("[]", "invalid header"),
                 ("{" + Version + Tensor("a", "U8", "[4]", "[0,4]") + tensors, "Duplicate property 'a'"),
-                ("{" + tensors[1..], "not saved by this library"),
+                ("{" + tensors[1..], "not saved by Dpwa"),
                 ("{" + Version.Replace('1', '2') + tensors, "version 2"),
                 ("{" + Version + Tensor("a", "U8", "[36]", "[0,36]") + "}", "checksum"),
             })
@@ -114,7 +114,7 @@ public sealed class FormatTests : IDisposable
     [Fact]
     public void A_missing_file_and_a_folder_are_named()
     {
-        Assert.Contains("There is no checkpoint", _scratch.Refusal(), StringComparison.Ordinal);
+        Assert.Contains("does not exist", _scratch.Refusal(), StringComparison.Ordinal);
         string message = Assert.Throws<DpwaCheckpointException>(() => new CheckpointFile(_scratch.Folder)).Message;
         Assert.Contains(_scratch.Folder, message, StringComparison.Ordinal);
     }

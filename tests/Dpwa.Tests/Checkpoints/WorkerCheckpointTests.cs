@@ -104,10 +104,10 @@ public sealed class WorkerCheckpointTests : IDisposable
         foreach (
             string part in new[]
             {
-                "load it without the worker",
+                "do not pass the worker",
                 "'half' is F16[3], expected F16[4]",
                 "no tensor 'double', expected F64[1,2]",
-                "would not be loaded: other F32[]",
+                "unexpected tensor other F32[]",
                 "Nothing was changed",
             })
             Assert.Contains(part, refusal, StringComparison.Ordinal);

@@ -15,9 +15,9 @@ public sealed class ErrorTests : IDisposable
     [InlineData("clock: {value: 1}", 9, "unknown key 'value'")]
     [InlineData("workers: []", 1, "duplicate key 'workers'; it is already set at line 1, column 1")]
     [InlineData("nodes: []", 1, "'nodes' and 'workers' (at line 1, column 1) are two names for the same key; keep only 'workers'")]
-    [InlineData("members: {port: 0}", 17, "members.port must be a whole number from 1 to 65535, but is '0'")]
+    [InlineData("members: {port: 0}", 17, "members.port must be an integer from 1 to 65535, but is '0'")]
     [InlineData("members: {}", 1, "members needs exactly one of gossip, folder, dns and command")]
-    [InlineData("port: {{ .Values.port }}", 8, "a key must be a word; a text with brackets needs quotes")]
+    [InlineData("port: {{ .Values.port }}", 8, "a key must be a plain string; put quotes around values that contain brackets")]
     [InlineData("tls: {authority: a, certificate: b}", 6, "tls.key is missing")]
     public void Keys(string line, int column, string message) => Check(line, column, message);
 
@@ -28,25 +28,25 @@ public sealed class ErrorTests : IDisposable
     [InlineData("timeout_ms: 30s", 13, "timeout_ms must be a number from 1 to 86400000, but is '30s'")]
     [InlineData("timeout_ms: 02500", 13, "timeout_ms must be a number from 1 to 86400000, but is '02500'")]
     [InlineData("timeout_ms:", 1, "timeout_ms must be a number from 1 to 86400000, but is empty")]
-    [InlineData("max_connections: 1.5", 18, "max_connections must be a whole number from 1, but is '1.5'")]
-    [InlineData("seed: 99999999999", 7, "seed must be a whole number, but is '99999999999'")]
-    [InlineData("seed: [1]", 7, "seed must be a whole number, but is a list")]
+    [InlineData("max_connections: 1.5", 18, "max_connections must be an integer from 1, but is '1.5'")]
+    [InlineData("seed: 99999999999", 7, "seed must be an integer, but is '99999999999'")]
+    [InlineData("seed: [1]", 7, "seed must be an integer, but is a list")]
     [InlineData("interpolation: clok", 16, "interpolation is 'clok', which is unknown; did you mean 'clock'?")]
     [InlineData("interpolation: average", 16, "interpolation is 'average', which is unknown; expected: constant, clock, loss")]
     [InlineData("transport: tpc", 12, "transport is 'tpc', which is unknown; did you mean 'tcp'?")]
-    [InlineData("cluster: \"a\\tb\"", 10, "cluster 'a\\u0009b' has control characters or others that cannot be shown")]
+    [InlineData("cluster: \"a\\tb\"", 10, "cluster 'a\\u0009b' contains unprintable characters")]
     [InlineData("constant: 0", 11, "constant must be a map such as {value: 0.5}, but is '0'")]
     [InlineData("clock: 1", 8, "clock must be empty, but is '1'")]
     [InlineData(
         "cluster_key: 00112233445566778899aabbccddeeff", 14,
-        "cluster_key must be {file: PATH} or {environment: VARIABLE}, which has the key")]
+        "cluster_key must be {file: PATH} or {environment: VARIABLE}")]
     public void Values(string line, int column, string message) => Check(line, column, message);
 
     [Theory]
     [InlineData("exchange_deadline_ms: 1000", 1, "exchange_deadline_ms must be at least timeout_ms: 2500")]
-    [InlineData("codec: difference\nmethod: gosgd", 1, "the codec difference applies only to the method ad-psgd; use 'codec: auto'")]
-    [InlineData("cluster_key: {}", 1, "cluster_key needs either a file or an environment variable")]
-    [InlineData("cluster_key: {file: a}\ntls: b", 1, "tls and cluster_key cannot be combined: give only one of them")]
+    [InlineData("codec: difference\nmethod: gosgd", 1, "'codec: difference' requires the method ad-psgd; use 'codec: auto'")]
+    [InlineData("cluster_key: {}", 1, "cluster_key needs exactly one of file and environment")]
+    [InlineData("cluster_key: {file: a}\ntls: b", 1, "tls and cluster_key cannot be combined; remove one of them")]
     public void Combinations(string line, int column, string message) => Check(line, column, message);
 
     /// <summary>Files of earlier versions get advice instead of another meaning.</summary>
@@ -55,21 +55,22 @@ public sealed class ErrorTests : IDisposable
         "quarantine: {after: 3}", 1,
         "the key 'quarantine' no longer exists: remove this line; invalid parameters are always rejected")]
     [InlineData(
-        "codec: float16", 8, "codec no longer has the value 'float16': remove this line; slow networks get an eighth of the traffic now")]
+        "codec: float16", 8,
+            "codec no longer has the value 'float16': remove this line; on slow networks, parameters are now compressed automatically")]
     public void Removed_keys_and_values(string line, int column, string message) => Check(line, column, message);
 
     [Theory]
     [InlineData("{name: w2, host: b}", 5, "port is missing")]
     [InlineData("w2", 5, "a worker must be a map such as {name: w1, host: 10.0.0.1, port: 23700}, but is 'w2'")]
-    [InlineData("{name: w2, host: b, port: 0}", 31, "port must be a whole number from 1 to 65535, but is '0'")]
+    [InlineData("{name: w2, host: b, port: 0}", 31, "port must be an integer from 1 to 65535, but is '0'")]
     [InlineData("{name: '', host: b, port: 1}", 12, "name is empty")]
-    [InlineData("{name: \"w\\e2\", host: b, port: 1}", 12, "name 'w\\u001B2' has control characters or others that cannot be shown")]
+    [InlineData("{name: \"w\\e2\", host: b, port: 1}", 12, "name 'w\\u001B2' contains unprintable characters")]
     [InlineData(
         "{name: w2, host: 'http://b', port: 1}", 22,
-        "host 'http://b' must be only a host name or an address, without a scheme, a port or brackets")]
+        "host 'http://b' must be a host name or an IP address, without a scheme, a port or brackets")]
     [InlineData(
         "{name: 'w{0..3}', host: b, port: 1}", 12,
-        "name 'w{0..3}' no longer stands for several workers: list each of them")]
+        "name 'w{0..3}' is no longer expanded to several workers; list each worker separately")]
     [InlineData("{name: w1, host: b, port: 1}", 5, "two workers are named 'w1'")]
     [InlineData("{name: w2, host: A, port: 45000}", 5, "'w2' has the same host and port as 'w1'")]
     public void Workers(string node, int column, string message) =>
@@ -82,10 +83,10 @@ public sealed class ErrorTests : IDisposable
         "seed: 1",
         "line 1, column 1: workers is missing; list them as in 'workers: [{name: w1, host: 10.0.0.1, port: 23700}]'")]
     [InlineData("workers: []", "line 1, column 10: workers must be a list such as [{name: w1, host: 10.0.0.1, port: 23700}], but is empty")]
-    [InlineData("# only a comment\n", "line 1, column 1: a configuration is a map such as 'workers: …', but this is empty")]
+    [InlineData("# only a comment\n", "line 1, column 1: the configuration must be a map such as 'workers: …', but is empty")]
     [InlineData(
         "- {clock: 0, loss: 0}\n- nodes: [{name: a, host: a, port: 1}]",
-        "line 1, column 3: an item of this list must be one key and its value; write '- ' before each key")]
+        "line 1, column 3: each item of this list must have exactly one key; write '- ' before each key")]
     [InlineData(
         "workers: @x",
         "line 1, column 10: this is not valid YAML: While scanning for the next token, found character that cannot start any token; "
@@ -93,11 +94,12 @@ public sealed class ErrorTests : IDisposable
     [InlineData("workers:\n  - a\nclock:\n\tb: 1", "line 4, column 1: YAML does not allow tabs in the indentation; use spaces")]
     [InlineData("workers:\n  - {name: a}\n\t\nseed: 1", "line 3, column 1: YAML does not allow tabs in the indentation; use spaces")]
     [InlineData("workers:\n  - a\n\t\nseed: 1", "line 3, column 1: YAML does not allow tabs in the indentation; use spaces")]
-    [InlineData("---\nworkers: []\n---\nworkers: []", "line 3, column 1: a second document starts here; a configuration has only one")]
-    [InlineData("workers: &a [*a]", "line 1, column 14: no value before this one has the anchor '&a'")]
-    [InlineData("workers: !include x", "line 1, column 10: a configuration has no tags; remove the word that begins with '!'")]
-    [InlineData("<<: 1", "line 1, column 5: '<<' takes over the keys of a map, but this is '1'")]
-    [InlineData("seed: 1\n\0timeout_ms: 0", "line 1, column 1: this is not text: it contains a NUL character")]
+    [InlineData("---\nworkers: []\n---\nworkers: []",
+        "line 3, column 1: a second YAML document starts here; the file must contain only one")]
+    [InlineData("workers: &a [*a]", "line 1, column 14: undefined YAML anchor '&a'")]
+    [InlineData("workers: !include x", "line 1, column 10: YAML tags are not supported; remove the word that starts with '!'")]
+    [InlineData("<<: 1", "line 1, column 5: the merge key '<<' requires a map, but this is '1'")]
+    [InlineData("seed: 1\n\0timeout_ms: 0", "line 1, column 1: this is not a text file: it contains a NUL character")]
     public void Whole_files(string yaml, string error) => Assert.Equal(error, Configs.ErrorOf(yaml));
 
     [Fact]
@@ -113,11 +115,11 @@ public sealed class ErrorTests : IDisposable
             """;
         Assert.Equal(
             [
-                (1, 7, "seed must be a whole number, but is 'many'"),
+                (1, 7, "seed must be an integer, but is 'many'"),
                 (4, 5, "host is missing"),
                 (4, 5, "two workers are named 'w1'"),
                 (4, 16, "unknown key 'hots'; did you mean 'host'?"),
-                (4, 31, "port must be a whole number from 1 to 65535, but is '99999'"),
+                (4, 31, "port must be an integer from 1 to 65535, but is '99999'"),
                 (5, 16, "interpolation is 'los', which is unknown; did you mean 'loss'?"),
                 (6, 1, "unknown key 'colour'; expected: workers, discovery, method, fetch_probability, "
                     + "exchange_every, timeout_ms, exchange_deadline_ms, transport, codec, bootstrap, policies, outer_gain, cluster_key, "
@@ -130,14 +132,14 @@ public sealed class ErrorTests : IDisposable
     public void Files_that_cannot_be_read()
     {
         string path = Path.Combine(folder.FullName, "dpwa.yaml");
-        Assert.Equal($"{path}: there is no such file (the full path is '{path}')", ErrorOf(path));
-        Assert.Equal($"{folder.FullName}: this is a directory; name the configuration file in it", ErrorOf(folder.FullName));
+        Assert.Equal($"{path}: the file does not exist (the full path is '{path}')", ErrorOf(path));
+        Assert.Equal($"{folder.FullName}: this is a directory; pass the path of the configuration file in it", ErrorOf(folder.FullName));
         Assert.Contains("the file cannot be read", ErrorOf("a\0b"), StringComparison.Ordinal);
 
         File.WriteAllText(path, Configs.OneNode + "seed: x\n");
-        Assert.Equal($"{path}:2:7: seed must be a whole number, but is 'x'", ErrorOf(path));
+        Assert.Equal($"{path}:2:7: seed must be an integer, but is 'x'", ErrorOf(path));
         File.WriteAllBytes(path, [(byte)'a', 0xFF]);
-        Assert.Equal($"{path}: this is not text: configuration files are UTF-8", ErrorOf(path));
+        Assert.Equal($"{path}: the file is not valid UTF-8", ErrorOf(path));
         File.WriteAllText(path, Configs.OneNode + new string('#', 1024 * 1024));
         Assert.Contains("larger than 1024 KiB", ErrorOf(path), StringComparison.Ordinal);
     }

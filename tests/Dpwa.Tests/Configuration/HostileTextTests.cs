@@ -20,9 +20,9 @@ public class HostileTextTests
         { Repeat("[", 100_000), "nested more than 32 levels deep" },
         { Repeat("{a: ", 100_000), "nested more than 32 levels deep" },
         { Repeat("- ", 100_000), "nested more than 32 levels deep" },
-        { Laughs, "with its aliases, this file has more than 1000000 values" },
-        { Merges, "with its aliases, this file has more than 1000000 values" },
-        { Repeat("#", (1024 * 1024) + 1), "the configuration is larger than 1024 KiB; is this the right file?" },
+        { Laughs, "the file has more than 1000000 values after its aliases are expanded" },
+        { Merges, "the file has more than 1000000 values after its aliases are expanded" },
+        { Repeat("#", (1024 * 1024) + 1), "the configuration file is larger than 1024 KiB; is this the right file?" },
     };
 
     [Theory(Timeout = MaxMilliseconds)]

@@ -29,9 +29,9 @@ public class ValidatorTests
         };
         Assert.Equal(
             [
-                "workers[1].port must be a whole number from 1 to 65535, but is '-1'",
+                "workers[1].port must be an integer from 1 to 65535, but is '-1'",
                 "workers[2].name is empty",
-                "workers[2].host 'x y' must be only a host name or an address, without a scheme, a port or brackets",
+                "workers[2].host 'x y' must be a host name or an IP address, without a scheme, a port or brackets",
                 "workers[2].listen is empty",
                 "workers[4].name is empty",
                 "workers[4].host is empty",
@@ -41,8 +41,8 @@ public class ValidatorTests
                 "timeout_ms must be a number from 1 to 86400000, but is '922337203685477'",
                 "exchange_deadline_ms must be a number from 1 to 864000000, but is '0'",
                 "bootstrap is '9', which is unknown; expected: none, peer, first",
-                "cluster 'a\\u000Ab' has control characters or others that cannot be shown",
-                "max_serves must be a whole number from 1, but is '0'",
+                "cluster 'a\\u000Ab' contains unprintable characters",
+                "max_serves must be an integer from 1, but is '0'",
                 "interpolation is 'clocks', which is unknown; did you mean 'clock'?",
                 "constant.value must be a number from 0 to 1, but is '-1'",
                 "divergence_threshold must be a number from 0, but is 'Infinity'",

@@ -64,7 +64,7 @@ public sealed class LoadingTests
         training.Train(30);
         Assert.False(training[0].Decisions.IsIsolated);
         Assert.Equal(training[1].Weights[0], training[0].Weights[0], 1e-4);
-        Assert.Contains("has not loaded weights as this worker has", Assert.Single(training.Warnings), StringComparison.Ordinal);
+        Assert.Contains("did not, and the two models are now being averaged", Assert.Single(training.Warnings), StringComparison.Ordinal);
     }
 
     /// <summary>A program may load weights to apply a constraint, or to swap them back after a validation.</summary>

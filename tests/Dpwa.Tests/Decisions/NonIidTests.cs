@@ -14,7 +14,7 @@ public class NonIidTests
             Assert.All(training.Workers, worker =>
             {
                 Assert.Equal((byLabel, byLabel), (worker.Decisions.IsNonIid, worker.Decisions.WaitsForExchanges));
-                Assert.Equal(byLabel ? 1 : 0, worker.Said("the data seem to be non-IID").Length);
+                Assert.Equal(byLabel ? 1 : 0, worker.Said("data seem to be non-IID").Length);
                 Assert.Equal(byLabel, worker.Results[^1].Waited > TimeSpan.Zero);
             });
         }

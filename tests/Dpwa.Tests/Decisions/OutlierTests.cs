@@ -5,7 +5,7 @@ namespace Dpwa.Tests.Decisions;
 /// </summary>
 public class OutlierTests
 {
-    private const string Rejected = "so it is rejected";
+    private const string Rejected = "is rejecting a peer's updates";
 
     private static readonly string[] Ways =
     [
@@ -143,7 +143,7 @@ public class OutlierTests
         float[] offset = [.. training[1].Weights.Select(weight => 0.6f * weight)];
         training.Train(100, worker => worker.Weights = worker.Index == 0 ? worker.Weights : Away(worker));
         Assert.Single(training.Said(Rejected));
-        Assert.Single(training.Said("is taken as normal"));
+        Assert.Single(training.Said("is now treated as normal"));
         Assert.Equal(0, training[0].Count(UpdateOutcome.Rejected, from: 160));
 
         float[] Away(Trainee worker) => [.. training[0].Weights.Zip(offset, (weight, more) => weight + more)];

@@ -13,7 +13,7 @@ public class TrainingEndTests
         training.Connect(training[1]);
         training.Train(50);
         Assert.Equal(49, training[1].Count(UpdateOutcome.Averaged, from: 51));
-        Assert.Single(training[1].Said("rejoins the training"));
+        Assert.Single(training[1].Said("rejoins the run"));
         Assert.All(training.Merge(), merge => Assert.Equal(1, merge.Merged));
     }
 

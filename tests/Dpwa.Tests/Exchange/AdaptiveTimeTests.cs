@@ -23,7 +23,7 @@ public class AdaptiveTimeTests
         UpdateResult silent = scene.Step();
         Assert.Equal(UpdateOutcome.TimedOut, silent.Outcome);
         Assert.Equal(1.01, scene.Waited, 1e-3);
-        Assert.Matches("did not answer.* within 1.01 s", silent.Reason);
+        Assert.Matches("did not respond.* within 1.01 s", silent.Reason);
     }
 
     [Fact]

@@ -151,7 +151,7 @@ public class ExchangeTests
         // It pauses for 0.1 s, give or take a quarter, after each answer.
         Assert.Equal(0, Peer(mesh, "w2").Failures);
         Assert.InRange(Peer(mesh, "w2").FailuresInARow, 8, 14);
-        Assert.Contains("published nothing", Peer(mesh, "w2").LastError, StringComparison.Ordinal);
+        Assert.Contains("not shared any parameters", Peer(mesh, "w2").LastError, StringComparison.Ordinal);
 
         mesh.Step(1, _models[1]);
         Assert.Equal(["w2"], Partners(mesh, 0));

@@ -49,7 +49,7 @@ public class LinkTests
     /// <summary>The timer fires before the clock has reached its time, as real ones often do by a part of a millisecond.</summary>
     [Theory]
     [InlineData(3, "2 s")]
-    [InlineData(1, "the deadline of an exchange ('exchange_deadline_ms')")]
+    [InlineData(1, "the exchange deadline ('exchange_deadline_ms')")]
     public async Task The_limit_that_has_expired_is_the_one_that_is_reported(int secondsToDeadline, string limit)
     {
         using var watchdog = new Watchdog(new RecordingDuplex(default), _worker, isAsking: true);

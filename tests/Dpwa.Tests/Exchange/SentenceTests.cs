@@ -16,21 +16,21 @@ public class SentenceTests
     /// <summary>The answer of the peer for each kind of failure, and how the reason must describe the problem and the remedy.</summary>
     private static readonly Dictionary<FailureKind, (Func<MessageHeader, byte[]> Answer, string What, string Do)> Scenarios = new()
     {
-        [FailureKind.Closed] = (_ => [], "the connection", "see its log"),
-        [FailureKind.Broken] = (request => Snapshot(request)[..^8], "in the middle of an exchange", "see its log and check the network"),
-        [FailureKind.TimedOut] = (_ => [], "did not answer", "raise 'timeout_ms'"),
+        [FailureKind.Closed] = (_ => [], "the connection", "check its log"),
+        [FailureKind.Broken] = (request => Snapshot(request)[..^8], "in the middle of an exchange", "check its log and the network"),
+        [FailureKind.TimedOut] = (_ => [], "did not respond", "raise 'timeout_ms'"),
         [FailureKind.Protocol] = (
-            _ => [.. Enumerable.Repeat((byte)'H', MessageHeader.Size)], "uses another protocol", "same version of Dpwa"),
-        [FailureKind.Checksum] = (request => [.. Snapshot(request)[..^8], .. new byte[8]], "damaged in transit", "test the memory"),
+            _ => [.. Enumerable.Repeat((byte)'H', MessageHeader.Size)], "does not speak the Dpwa protocol", "same version of Dpwa"),
+        [FailureKind.Checksum] = (request => [.. Snapshot(request)[..^8], .. new byte[8]], "corrupted in transit", "test the memory"),
         [FailureKind.NotFinite] = (request => Snapshot(request, float.NaN), "a NaN or an infinity", "lower its learning rate"),
-        [FailureKind.BadState] = (request => Snapshot(request, clock: -1), "has the clock -1", "check its loss"),
-        [FailureKind.OtherCluster] = (Refusal(RefusalReason.OtherCluster), "belongs to another cluster", "the same 'cluster'"),
-        [FailureKind.NotAPeer] = (Refusal(RefusalReason.NotAPeer), "does not have this worker among its peers", "with AddPeer"),
+        [FailureKind.BadState] = (request => Snapshot(request, clock: -1), "reported the clock -1", "Check its loss"),
+        [FailureKind.OtherCluster] = (Refusal(RefusalReason.OtherCluster), "belongs to a different cluster", "the same 'cluster'"),
+        [FailureKind.NotAPeer] = (Refusal(RefusalReason.NotAPeer), "does not list this worker as a peer", "with AddPeer"),
         [FailureKind.WrongWorker] = (
-            Refusal(RefusalReason.WrongWorker), "another worker answers at the address of", "same configuration for all workers"),
-        [FailureKind.OtherRun] = (Refusal(RefusalReason.OtherRun), "has resumed another experiment", "load checkpoints of one run"),
-        [FailureKind.NotReady] = (Refusal(RefusalReason.NotReady), "has published nothing yet", "with its first UpdateSend"),
-        [FailureKind.Busy] = (Refusal(RefusalReason.Busy), "is busy", "is exchanging at this moment"),
+            Refusal(RefusalReason.WrongWorker), "a different worker is listening at the address of", "same configuration for all workers"),
+        [FailureKind.OtherRun] = (Refusal(RefusalReason.OtherRun), "has resumed a different run", "Load checkpoints from the same run"),
+        [FailureKind.NotReady] = (Refusal(RefusalReason.NotReady), "has not shared any parameters yet", "has taken its first step"),
+        [FailureKind.Busy] = (Refusal(RefusalReason.Busy), "is busy", "is busy with another exchange"),
         [FailureKind.Leaving] = (Refusal(RefusalReason.Leaving), "is shutting down", "restart it"),
         [FailureKind.NotAuthenticated] = (
             Refusal(RefusalReason.NotAuthenticated, (uint)IdentityFault.Expired), "has expired", "'dpwa cert --renew'"),
@@ -69,17 +69,17 @@ public class SentenceTests
         DpwaConnection worker = mesh.Connect(0);
         worker.UpdateSend([1], 1);
         mesh.RunUntil(() => Inside.IsIdle(worker));
-        Says(worker.UpdateWait([1], 1), UpdateOutcome.NoPeer, Peer, "cannot be reached", "check that it is running");
+        Says(worker.UpdateWait([1], 1), UpdateOutcome.NoPeer, Peer, "cannot be reached", "Check that the peer is running");
 
         // No peer is available now, and the reason still names the peer and its problem.
-        Says(mesh.Step(0, [1]), UpdateOutcome.NoPeer, Peer, "no peer is available", "check that it is running");
+        Says(mesh.Step(0, [1]), UpdateOutcome.NoPeer, Peer, "no peer is available", "Check that the peer is running");
     }
 
     [Fact]
     public void A_peer_with_another_model()
     {
         using var mesh = VirtualMesh.Published([[1], [1, 2]]);
-        Says(mesh.Step(0, [1]), UpdateOutcome.Rejected, Peer, "runs another model: tensor", "build the same model");
+        Says(mesh.Step(0, [1]), UpdateOutcome.Rejected, Peer, "runs another model: tensor", "Use the same model");
     }
 
     [Fact]
@@ -102,9 +102,9 @@ public class SentenceTests
         Says(
             mesh.Step(0, [1]),
             UpdateOutcome.NoPeer,
-            "there are no peers",
-            "this worker is the only one in its configuration",
-            "add others under 'workers'");
+            "this worker has no peers",
+            "it is the only one in its configuration",
+            "Add others under 'workers'");
     }
 
     [Fact]
@@ -168,7 +168,7 @@ public class SentenceTests
         StepWith(Refusal(RefusalReason.Unsupported)),
         UpdateOutcome.Rejected,
         Peer,
-        "does not support this exchange",
+        "does not support this kind of exchange",
         "same version of Dpwa");
 
     /// <summary>
@@ -184,7 +184,7 @@ public class SentenceTests
             [true, false, false, false],
             new[] { FailureKind.Closed, FailureKind.Unreachable, FailureKind.ConnectTimedOut, FailureKind.Broken }.Select(Fails));
         Assert.Equal([true, false, false], new[] { FailureKind.OtherModel, FailureKind.OtherModel, FailureKind.Closed }.Select(Fails));
-        Assert.True(peer.Succeeded(TimeSpan.Zero));
+        peer.Succeeded(TimeSpan.Zero);
         Assert.True(Fails(FailureKind.Unreachable));
     }
 

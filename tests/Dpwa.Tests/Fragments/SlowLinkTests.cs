@@ -96,7 +96,7 @@ public class SlowLinkTests
         Assert.All(cluster.Merge(), result => Assert.Empty(result.Missing));
 
         Assert.InRange((cluster.Cluster.Now - began) / (100 * StepTime), 0.5, crossings);
-        Assert.Single(cluster.Workers.SelectMany(worker => worker.Said("rounds the mean")));
+        Assert.Single(cluster.Workers.SelectMany(worker => worker.Said("sends quantized differences")));
         Assert.All(cluster.Workers, worker => Assert.True(cluster[0].Device[0].SequenceEqual(worker.Device[0])));
         for (int i = 0; i < initial.Length; i += 7)
             Assert.Equal(initial[i] + cluster.Workers.Average(worker => worker.Learned[0][i]), cluster[0].Device[0][i], distance / 16);

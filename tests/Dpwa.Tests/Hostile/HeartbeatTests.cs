@@ -57,7 +57,7 @@ public class HeartbeatTests
     [InlineData("with a rest", "invalid heartbeat")]
     [InlineData("too many entries", "invalid heartbeat")]
     [InlineData("no name", "invalid heartbeat")]
-    [InlineData("with a body", "where none belongs")]
+    [InlineData("with a body", "in a message that must not have one")]
     [InlineData("attached to a request", "which is too long")]
     public void An_invalid_heartbeat_ends_its_connection_and_is_reported(string fault, string text)
     {

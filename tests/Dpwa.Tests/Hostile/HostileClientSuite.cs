@@ -21,9 +21,9 @@ public abstract class HostileClientSuite
     protected virtual DpwaOptions Secure(DpwaOptions options) => options;
 
     [Theory]
-    [InlineData("GET / HTTP/1.1", "Protocol", "uses another protocol")]
-    [InlineData("DPWB", "Protocol", "uses another protocol")]
-    [InlineData("version 0", "Protocol", "uses version 0 of the protocol")]
+    [InlineData("GET / HTTP/1.1", "Protocol", "does not speak the Dpwa protocol")]
+    [InlineData("DPWB", "Protocol", "does not speak the Dpwa protocol")]
+    [InlineData("version 0", "Protocol", "uses protocol version 0")]
     [InlineData("damage", "Checksum", "")]
     public Task A_client_that_sends_no_request_is_rejected(string what, string kind, string text) =>
         IsRejected(client => client.Send(what switch
@@ -43,7 +43,7 @@ public abstract class HostileClientSuite
     {
         byte[] request = new byte[MessageHeader.Size];
         (OfferHeader with { BodyLength = length }).Write(request);
-        return IsRejected(client => client.Send(request), "Protocol", "where none belongs");
+        return IsRejected(client => client.Send(request), "Protocol", "in a message that must not have one");
     }
 
     [Fact]
@@ -179,7 +179,7 @@ public abstract class HostileClientSuite
         Assert.Equal(3, BitConverter.ToSingle((await other.Receive()).Body));
         await timeout.ExpireAsync();
         await Eventually.NothingIsLeased(worker.Node);
-        Assert.Contains("was too slow", await worker.OfClient(), StringComparison.Ordinal);
+        Assert.Contains("did not finish the transfer", await worker.OfClient(), StringComparison.Ordinal);
     }
 
     [Fact]

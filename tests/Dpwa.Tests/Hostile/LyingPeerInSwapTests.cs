@@ -14,10 +14,10 @@ public class LyingPeerInSwapTests() : LyingPeerSuite(GossipMethods.Names[0])
 
     [Fact]
     public void A_snapshot_is_no_answer_to_an_offer() =>
-        IsRejected(r => Answers.Good(r with { Type = MessageType.Fetch }), "Protocol", "unexpected answer");
+        IsRejected(r => Answers.Good(r with { Type = MessageType.Fetch }), "Protocol", "unexpected response");
 
     [Theory]
-    [InlineData(false, "sent a receipt that was damaged in transit")]
+    [InlineData(false, "sent an acknowledgment that was corrupted in transit")]
     [InlineData(true, "could not use the parameters")]
     public void A_good_model_is_not_averaged_without_a_good_receipt(bool isComplement, string text)
     {
@@ -32,7 +32,7 @@ public class LyingPeerInSwapTests() : LyingPeerSuite(GossipMethods.Names[0])
     }
 
     [Fact]
-    public void A_peer_that_withholds_its_receipt_costs_one_timeout() => TimesOut("was too slow", async peer =>
+    public void A_peer_that_withholds_its_receipt_costs_one_timeout() => TimesOut("did not finish the transfer", async peer =>
     {
         peer.Send(Answers.Good(await peer.Header()));
         await peer.UntilClosed();

@@ -47,7 +47,7 @@ public abstract class LyingPeerSuite(string method)
         IsRejected(r => Answers.Snapshot(r, h => h with { Clock = clock, Weight = weight }), "BadState", text);
 
     [Theory]
-    [InlineData("request", "Protocol", "unexpected answer")]
+    [InlineData("request", "Protocol", "unexpected response")]
     [InlineData("sender", "WrongWorker")]
     [InlineData("cluster", "OtherCluster")]
     [InlineData("model", "OtherModel")]
@@ -67,7 +67,7 @@ public abstract class LyingPeerSuite(string method)
     [InlineData((MessageType)99, 0, "unexpected")]
     [InlineData(MessageType.Layout, 10, "unexpected")]
     [InlineData((MessageType)99, 10, "unexpected")]
-    [InlineData(MessageType.Refusal, 5000, "where none belongs")]
+    [InlineData(MessageType.Refusal, 5000, "in a message that must not have one")]
     public void An_answer_of_another_type_is_rejected(object type, int length, string text) =>
         IsRejected(r => Frames.Of(Frames.Reply(r, (MessageType)type, HostilePeer.Name), new byte[length]), "Protocol", text);
 
@@ -88,8 +88,8 @@ public abstract class LyingPeerSuite(string method)
     /// <summary>The first ledger shows that the others fail only because of their fault.</summary>
     [Theory]
     [InlineData("none", "", "")]
-    [InlineData("damaged", "Checksum", "damaged in transit")]
-    [InlineData("shorter than a checksum", "Checksum", "damaged in transit")]
+    [InlineData("damaged", "Checksum", "corrupted in transit")]
+    [InlineData("shorter than a checksum", "Checksum", "corrupted in transit")]
     [InlineData("too long", "Protocol", "which is too long")]
     [InlineData("cut", "Protocol", "invalid ledger")]
     [InlineData("with a rest", "Protocol", "invalid ledger")]
@@ -126,11 +126,12 @@ public abstract class LyingPeerSuite(string method)
     public void Another_version_of_the_protocol_is_named() => IsRejected(
         r => Frames.Changed(Answers.Good(r), bytes => bytes[4] = 1),
         "Protocol",
-        $"uses version 1 of the protocol, but this worker version {MessageHeader.CurrentVersion}");
+        $"uses protocol version 1, but this worker uses version {MessageHeader.CurrentVersion}");
 
     [Fact]
     public void A_web_server_is_not_taken_for_a_worker() => IsRejected(
-        _ => Encoding.ASCII.GetBytes("HTTP/1.1 400 Bad Request\r\n\r\n".PadRight(MessageHeader.Size)), "Protocol", "uses another protocol");
+        _ => Encoding.ASCII.GetBytes("HTTP/1.1 400 Bad Request\r\n\r\n".PadRight(MessageHeader.Size)), "Protocol",
+            "does not speak the Dpwa protocol");
 
     /// <summary>
     /// A peer that is busy, or that starts or ends, does not count as failed, however often it refuses.
@@ -145,7 +146,7 @@ public abstract class LyingPeerSuite(string method)
         UpdateResult result = scene.Step();
         Assert.Equal((UpdateOutcome.NoPeer, HostilePeer.Name, false), (result.Outcome, result.Peer, result.HasFailed));
         Assert.Equal(0, scene.Evil.Failures);
-        Assert.Equal(lines, scene.Logs.Of(40).Count(line => line.StartsWith("no exchange with", StringComparison.Ordinal)));
+        Assert.Equal(lines, scene.Logs.Of(40).Count(line => line.StartsWith("skipped an exchange with", StringComparison.Ordinal)));
         Assert.Empty(scene.Logs.Of(10));
         scene.GoesOn();
     }
@@ -195,7 +196,7 @@ public abstract class LyingPeerSuite(string method)
     public void A_peer_that_lies_about_its_model_is_rejected()
     {
         IsOtherModel([1, 2, 3, 4, 5], "its layout cannot be read");
-        IsOtherModel(ParameterLayout.Flat(Answers.Length).Encode(), "the layouts agree but their fingerprints do not");
+        IsOtherModel(ParameterLayout.Flat(Answers.Length).Encode(), "the tensors match, but the fingerprints differ");
     }
 
     [Fact]
@@ -248,11 +249,11 @@ public abstract class LyingPeerSuite(string method)
     }
 
     [Theory]
-    [InlineData(0, "did not answer within 1 s")]
-    [InlineData(1, "was too slow")]
-    [InlineData(MessageHeader.Size, "was too slow")]
-    [InlineData(200, "was too slow")]
-    [InlineData(-1, "was too slow")]
+    [InlineData(0, "did not respond within 1 s")]
+    [InlineData(1, "did not finish the transfer")]
+    [InlineData(MessageHeader.Size, "did not finish the transfer")]
+    [InlineData(200, "did not finish the transfer")]
+    [InlineData(-1, "did not finish the transfer")]
     public void A_peer_that_stalls_costs_one_timeout(int length, string text) => TimesOut(text, async peer =>
     {
         peer.Send(Answers.Part(await peer.Header(), length));
@@ -260,7 +261,7 @@ public abstract class LyingPeerSuite(string method)
     });
 
     [Fact]
-    public void A_peer_that_sends_one_byte_at_a_time_costs_one_timeout() => TimesOut("was too slow", async peer =>
+    public void A_peer_that_sends_one_byte_at_a_time_costs_one_timeout() => TimesOut("did not finish the transfer", async peer =>
     {
         foreach (byte value in Answers.Good(await peer.Header()))
         {

@@ -84,7 +84,7 @@ public sealed class DiscoveryWatchTests : IDisposable
             Discovery = new() { Folder = file },
         };
         Assert.Contains(
-            "cannot write to it",
+            "cannot write to the discovery folder",
             Assert.Throws<DpwaConfigurationException>(() => new DpwaConnection("w1", options)).Message,
             StringComparison.Ordinal);
     }
@@ -111,8 +111,8 @@ public sealed class DiscoveryWatchTests : IDisposable
             ["w1 at 10.0.0.1:7", "w2 at host:8"],
             (await new CommandDiscovery("echo w1 10.0.0.1 7; echo w2 host 8").ReadAsync(default)).Select(node => node.ToString()));
         Assert.Equal("w2 at host:8", CommandDiscovery.Find("echo w1 10.0.0.1 7; echo w2 host 8", "w2")?.ToString());
-        await Fails("echo no list >&2; exit 4", "it ended with exit code 4: no list");
-        await Fails("exit 3", "it ended with exit code 3");
+        await Fails("echo no list >&2; exit 4", "it exited with code 4: no list");
+        await Fails("exit 3", "it exited with code 3");
         await Fails("echo w1 a 7; echo w1 b 7", "it printed two lines for the worker 'w1'");
         await Fails("echo usage: list", "it printed 'usage: list' instead of NAME HOST PORT");
 
@@ -183,7 +183,7 @@ public sealed class DiscoveryWatchTests : IDisposable
     /// Without this warning, two machines that do not share the folder would silently train two models.
     /// </summary>
     [Theory]
-    [InlineData(3, "only 2 of 3 workers were there after 30 s. Have all started, and can all reach it?")]
+    [InlineData(3, "only 2 of 3 workers were found within 30 s. Check that all workers have started and can access it")]
     [InlineData(0, null)]
     [InlineData(2, null)]
     public async Task Missing_workers_are_reported_once(int workers, string? warning)

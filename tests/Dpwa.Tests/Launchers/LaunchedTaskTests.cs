@@ -30,25 +30,31 @@ public class LaunchedTaskTests
     private const string Pod = "JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=4";
 
     [Theory]
-    [InlineData(OpenMpi, "mpirun: worker rank3, 4 of 4; the others are found by the folder /home/me/.dpwa/1154940929")]
-    [InlineData(TorchRun, "torchrun: worker w4, 4 of 4; the workers meet at node01:13249")]
-    [InlineData(Hydra, "mpiexec: worker rank1, 2 of 4; the others are found by the folder /here/.dpwa/kvs_311_0")]
-    [InlineData(SlurmStep, "Slurm job 2: worker node04-0, 5 of 5")]
+    [InlineData(OpenMpi,
+        "This worker is rank3, with rank 3 and world size 4 (from mpirun). It finds its peers through the folder "
+            + "/home/me/.dpwa/1154940929")]
+    [InlineData(TorchRun, "This worker is w4, with rank 3 and world size 4 (from torchrun). The rendezvous address is node01:13249")]
+    [InlineData(Hydra,
+        "This worker is rank1, with rank 1 and world size 4 (from mpiexec). It finds its peers through the folder /here/.dpwa/kvs_311_0")]
+    [InlineData(SlurmStep, "This worker is node04-0, with rank 4 and world size 5 (from Slurm job 2)")]
     [InlineData(
         "FLUX_TASK_RANK=1 FLUX_JOB_SIZE=4 FLUX_JOB_ID=fAbc PMI_RANK=1 PMI_SIZE=4",
-        "Flux: worker rank1, 2 of 4; the others are found by the folder /here/.dpwa/fAbc")]
+        "This worker is rank1, with rank 1 and world size 4 (from Flux). It finds its peers through the folder /here/.dpwa/fAbc")]
     [InlineData(
         "JSM_NAMESPACE_RANK=1 JSM_NAMESPACE_SIZE=4 LSB_JOBID=9",
-        "jsrun: worker rank1, 2 of 4; the others are found by the folder /here/.dpwa/9")]
+        "This worker is rank1, with rank 1 and world size 4 (from jsrun). It finds its peers through the folder /here/.dpwa/9")]
     [InlineData(
         SlurmArray + " DPWA_WORLD_SIZE=8",
-        "Slurm array 70: worker task4, 5 of 8; the others are found by the folder /shared/.dpwa/slurm-70")]
-    [InlineData(Pod, "Kubernetes job digits: worker digits-2, 3 of 4")]
-    [InlineData("DPWA_RANK=0 DPWA_WORLD_SIZE=1", "training alone: DPWA_WORLD_SIZE is 1")]
-    [InlineData(SlurmStep + " SLURM_JOB_ID=4227858433", "Slurm job 4227858433: worker node04-0, 5 of 5")]
+        "This worker is task4, with rank 4 and world size 8 (from Slurm array 70). It finds its peers through the folder "
+            + "/shared/.dpwa/slurm-70")]
+    [InlineData(Pod, "This worker is digits-2, with rank 2 and world size 4 (from Kubernetes job digits)")]
+    [InlineData("DPWA_RANK=0 DPWA_WORLD_SIZE=1", "This worker is training alone: DPWA_WORLD_SIZE is 1")]
+    [InlineData(SlurmStep + " SLURM_JOB_ID=4227858433",
+        "This worker is node04-0, with rank 4 and world size 5 (from Slurm job 4227858433)")]
     [InlineData(TorchRun + " LOCAL_WORLD_SIZE=4 TORCHELASTIC_ERROR_FILE=/tmp/torchelastic_x/7_y/attempt_0/3/error.json",
-        "torchrun: worker rank3, 4 of 4; the others are found by the folder /temporary/7_y-attempt_0-42545")]
-    [InlineData("", "training alone: there is no dpwa.yaml here, and DPWA_CONFIG is not set")]
+        "This worker is rank3, with rank 3 and world size 4 (from torchrun). It finds its peers through the folder "
+            + "/temporary/7_y-attempt_0-42545")]
+    [InlineData("", "This worker is training alone: there is no dpwa.yaml here, and DPWA_CONFIG is not set")]
     public void A_worker_knows_its_place_by_what_has_started_it(string environment, string description) =>
         Assert.Equal(description, Find(environment).Description);
 
@@ -193,26 +199,27 @@ public class LaunchedTaskTests
     [Theory]
     [InlineData("OMPI_COMM_WORLD_RANK=3", "OMPI_COMM_WORLD_RANK is set, but OMPI_COMM_WORLD_SIZE is not")]
     [InlineData("OMPI_COMM_WORLD_RANK=4 OMPI_COMM_WORLD_SIZE=4", "RANK is 4 (counted from 0), but OMPI_COMM_WORLD_SIZE is 4")]
-    [InlineData("OMPI_COMM_WORLD_RANK=x OMPI_COMM_WORLD_SIZE=4", "OMPI_COMM_WORLD_RANK must be a whole number from 0, but is 'x'")]
+    [InlineData("OMPI_COMM_WORLD_RANK=x OMPI_COMM_WORLD_SIZE=4", "OMPI_COMM_WORLD_RANK must be a non-negative integer, but is 'x'")]
     [InlineData("TORCHELASTIC_RUN_ID=7", "TORCHELASTIC_RUN_ID is set, but RANK is not")]
-    [InlineData(SlurmStep + " SLURM_STEP_TASKS_PER_NODE=5", "SLURM_STEP_NODELIST has 4 machines, but SLURM_STEP_TASKS_PER_NODE has 1")]
+    [InlineData(SlurmStep + " SLURM_STEP_TASKS_PER_NODE=5", "SLURM_STEP_NODELIST has 4 nodes, but SLURM_STEP_TASKS_PER_NODE has 1")]
     [InlineData(SlurmStep + " SLURM_LOCALID=1", "SLURM_LOCALID is 1, but SLURM_STEP_TASKS_PER_NODE has no such task")]
-    [InlineData(SlurmStep + " SLURM_STEP_NODELIST=node[01-04", "SLURM_STEP_NODELIST is 'node[01-04', which is not a list of machines")]
+    [InlineData(SlurmStep + " SLURM_STEP_NODELIST=node[01-04", "SLURM_STEP_NODELIST is 'node[01-04', which is not a valid node list")]
     [InlineData(SlurmStep + " SLURM_STEP_TASKS_PER_NODE=2,many", "SLURM_STEP_TASKS_PER_NODE is '2,many', which is not a list of numbers")]
     [InlineData(SlurmStep + " SLURM_STEP_RESV_PORTS=(null)", "SLURM_STEP_RESV_PORTS is '(null)', which is not a list of ports")]
     [InlineData(SlurmArray + " DPWA_WORLD_SIZE=8 SLURM_ARRAY_TASK_COUNT=3", "number the tasks without gaps, as in --array=0-2")]
     [InlineData(SlurmArray + " DPWA_WORLD_SIZE=4", "DPWA_WORLD_SIZE is 4, but Slurm array 70 has started 8 workers")]
-    [InlineData("SLURM_JOB_ID=2 SLURM_NTASKS=4", "this Slurm job has room for 4 workers, but only this one was started")]
-    [InlineData("DPWA_WORLD_SIZE=4", "DPWA_WORLD_SIZE is 4, but DPWA_RANK is not set, so that nothing says which")]
-    [InlineData("WORLD_SIZE=2", "WORLD_SIZE is 2, but RANK is not set, so that nothing says which worker this is")]
-    [InlineData("PMIX_RANK=0", "PMIX_RANK is 0, but nothing says how many workers there are; set DPWA_RANK and DPWA_WORLD_SIZE")]
-    [InlineData("HOROVOD_RANK=1 HOROVOD_SIZE=2", "this is worker 1 of 2 by HOROVOD_RANK, but nothing says where the others are")]
+    [InlineData("SLURM_JOB_ID=2 SLURM_NTASKS=4", "this Slurm job has 4 tasks, but only this worker was started")]
+    [InlineData("DPWA_WORLD_SIZE=4", "DPWA_WORLD_SIZE is 4, but DPWA_RANK is not set, so the rank of this worker is unknown")]
+    [InlineData("WORLD_SIZE=2", "WORLD_SIZE is 2, but RANK is not set, so the rank of this worker is unknown")]
+    [InlineData("PMIX_RANK=0", "PMIX_RANK is 0, but the world size is unknown; set DPWA_RANK and DPWA_WORLD_SIZE")]
+    [InlineData("HOROVOD_RANK=1 HOROVOD_SIZE=2",
+        "this worker has rank 1 and world size 2 (from HOROVOD_RANK), but the addresses of its peers")]
     [InlineData("RANK=1 WORLD_SIZE=2", "write dpwa.yaml with 'workers' or 'discovery', start them with 'dpwa run' or torchrun")]
     [InlineData("JOB_COMPLETION_INDEX=2", "set DPWA_WORLD_SIZE in the pod template to the Job's 'completions', or to 1")]
     [InlineData("JOB_COMPLETION_INDEX=4 DPWA_WORLD_SIZE=4", "JOB_COMPLETION_INDEX is 4 (counted from 0), but DPWA_WORLD_SIZE is 4")]
     [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=4 DPWA_JOB_COUNT=2", "is 2 (counted from 0), but the pods of each job are 2")]
-    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=4 DPWA_JOB_COUNT=3", "set it to the number of all pods of the JobSet")]
-    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=6 DPWA_JOB_COUNT=2", "'digits', which is none of the 2 jobs of a JobSet")]
+    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=4 DPWA_JOB_COUNT=3", "set it to the total number of pods in the JobSet")]
+    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=6 DPWA_JOB_COUNT=2", "'digits', which is not one of the 2 jobs of a JobSet")]
     [InlineData("JOB_COMPLETION_INDEX=1 DPWA_WORLD_SIZE=4", "give the pod template a 'subdomain' and create a headless Service")]
     [InlineData("DPWA_RANK=1", "DPWA_RANK is set, but DPWA_WORLD_SIZE is not")]
     [InlineData("DPWA_NAME=w1", "DPWA_NAME is 'w1', but there is no dpwa.yaml in /here; set DPWA_CONFIG to the path of the configuration")]

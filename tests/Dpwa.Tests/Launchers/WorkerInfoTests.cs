@@ -63,7 +63,7 @@ public sealed class WorkerInfoTests : IDisposable
         Assert.Equal("w1", Find("DPWA_WORKER_INDEX=1 DPWA_RANK=0 DPWA_WORLD_SIZE=2", TwoWorkers).Name);
         Assert.StartsWith("DPWA_WORKER_INDEX is set, but", Error("DPWA_WORKER_INDEX=1", TwoWorkers), StringComparison.Ordinal);
         Assert.EndsWith(
-            "the file has 2 workers, but this is worker 1 of 3 by DPWA_RANK",
+            "the file lists 2 workers, but this worker has rank 1 and world size 3 (from DPWA_RANK)",
             Error("DPWA_RANK=1 DPWA_WORLD_SIZE=3", TwoWorkers),
             StringComparison.Ordinal);
     }
@@ -96,8 +96,8 @@ public sealed class WorkerInfoTests : IDisposable
     {
         DpwaConfigurationException exception = Assert.Throws<DpwaConfigurationException>(() => Find("", TwoWorkers));
         Assert.EndsWith(
-            "the file has 2 workers, and nothing says which one this is; start them with 'dpwa run -- COMMAND', or set DPWA_WORLD_SIZE=1 "
-                + "to train alone",
+            "the file lists 2 workers, but the rank of this one is not set; start them with 'dpwa run -- COMMAND', or set "
+                + "DPWA_WORLD_SIZE=1 to train alone",
             exception.Message,
             StringComparison.Ordinal);
         Assert.Equal(exception.Message, exception.ToString());
@@ -126,7 +126,7 @@ public sealed class WorkerInfoTests : IDisposable
     [Theory]
     [InlineData("discovery: {}", "discovery needs exactly one of gossip, folder, dns and command")]
     [InlineData("discovery: {folder: a, dns: b}", "discovery needs exactly one of gossip, folder, dns and command")]
-    [InlineData("discovery: {port: 0}", "discovery.port must be a whole number from 1 to 65535, but is '0'")]
+    [InlineData("discovery: {port: 0}", "discovery.port must be an integer from 1 to 65535, but is '0'")]
     [InlineData("codec: difference", "workers is missing")]
     public void A_wrong_place_to_meet_is_an_error(string yaml, string message) =>
         Assert.Contains(message, Error("", yaml), StringComparison.Ordinal);

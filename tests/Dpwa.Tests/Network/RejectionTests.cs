@@ -22,14 +22,14 @@ public class RejectionTests
     private DpwaOptions Options => new() { Timeout = TimeSpan.FromSeconds(20), TimeProvider = _time };
 
     [Theory(Timeout = Limit)]
-    [InlineData("another authority", "has a certificate of another authority", "it is of another authority")]
-    [InlineData("expired", "has a certificate that has expired (20", "it has expired")]
+    [InlineData("another authority", "has a certificate from a different authority", "it is from a different authority")]
+    [InlineData("expired", "has an expired certificate (20", "it has expired")]
     [InlineData("not yet valid", "has a certificate that is not valid yet (20", "it is not valid yet")]
-    [InlineData("another use", "has a certificate that is not a worker's (NotValidForUsage", "it is not a worker's")]
-    [InlineData("O=somebody, CN=", "has a certificate that is not a worker's (its subject", "it is not a worker's")]
+    [InlineData("another use", "has a certificate that is not a worker certificate (NotValidForUsage", "it is not a worker certificate")]
+    [InlineData("O=somebody, CN=", "has a certificate that is not a worker certificate (its subject", "it is not a worker certificate")]
     public async Task A_worker_with_the_wrong_certificate_is_rejected_and_both_say_why(string fault, string found, string told)
     {
-        told = $"rejects the certificate of this side: {told}";
+        told = $"rejected the local certificate because {told}";
         await Meet(Identities.Member("w1"), Wrong("w2"), found, told);
         await Meet(Wrong("w1"), Identities.Member("w2"), told, found);
 
@@ -47,29 +47,29 @@ public class RejectionTests
     public Task A_server_with_the_certificate_of_another_worker_is_rejected_and_both_say_why() => Meet(
         Identities.Member("w3"),
         Identities.Member("w2"),
-        "rejects the certificate of this side: it expected another worker",
-        "has the certificate of 'w3': another worker listens there");
+        "rejected the local certificate because it expected a different worker",
+        "has the certificate of 'w3'. A different worker is listening at that address");
 
     [Fact(Timeout = Limit)]
     public Task A_client_that_uses_the_name_of_another_is_rejected_and_both_say_why() => Meet(
         Identities.Member("w1"),
         Identities.Member("w3"),
-        "has the certificate of 'w3' but sent a message in another name",
-        "a message was not in the name of its certificate");
+        "has the certificate of 'w3' but sent a message under a different name",
+        "the sender of a message did not match the certificate");
 
     [Fact(Timeout = Limit)]
     public Task A_client_without_encryption_is_rejected_by_a_worker_with_it_and_both_say_why() => Meet(
         Identities.Member("w1"),
         null,
-        "does not encrypt, but this worker requires it",
-        "it requires encryption, but this side has neither 'tls' nor 'cluster_key'");
+        "does not use encryption, but this worker requires it",
+        "requires encryption, but the local configuration has neither 'tls' nor 'cluster_key'");
 
     [Fact(Timeout = Limit)]
     public Task A_client_with_encryption_is_rejected_by_a_worker_without_it_and_both_say_why() => Meet(
         null,
         Identities.Member("w2"),
-        "encrypts, but this worker has neither 'tls' nor 'cluster_key'",
-        "it has neither 'tls' nor 'cluster_key', but this side encrypts");
+        "uses encryption, but this worker has neither 'tls' nor 'cluster_key'",
+        "has neither 'tls' nor 'cluster_key', but the local configuration requires encryption");
 
     [Fact(Timeout = Limit)]
     public async Task A_client_without_a_certificate_is_rejected_and_both_say_why()
@@ -109,7 +109,7 @@ public class RejectionTests
         await client.Send(http);
         Failure failure = await server.Failure;
         Assert.Equal(FailureKind.Protocol, failure.Kind);
-        Assert.Contains("uses another protocol", failure.Text, StringComparison.Ordinal);
+        Assert.Contains("does not speak the Dpwa protocol", failure.Text, StringComparison.Ordinal);
 
         await using var peer = new HostilePeer(async visit =>
         {
@@ -118,14 +118,15 @@ public class RejectionTests
             await visit.UntilClosed();
         });
         Assert.Contains(
-            encrypts ? "the TLS handshake with evil at 127.0.0.1" : "uses another protocol",
+            encrypts ? "the TLS handshake with evil at 127.0.0.1" : "does not speak the Dpwa protocol",
             (await Ask(peer.Node, encrypts ? Identities.Member("w2") : null)).Text,
             StringComparison.Ordinal);
     }
 
     [Theory(Timeout = Limit)]
-    [InlineData(false, FailureKind.TimedOut, "evil at 127.0.0.1:* did not answer within 20 s")]
-    [InlineData(true, FailureKind.TimedOut, "evil at 127.0.0.1:* accepted a connection but did not encrypt it within 20 s")]
+    [InlineData(false, FailureKind.TimedOut, "evil at 127.0.0.1:* did not respond within 20 s")]
+    [InlineData(true, FailureKind.TimedOut,
+        "evil at 127.0.0.1:* accepted the connection but did not complete the TLS handshake within 20 s")]
     public async Task A_silent_peer_is_named_after_the_timeout(bool encrypts, FailureKind kind, string text)
     {
         await using var peer = new SilentPeer();
@@ -157,7 +158,7 @@ public class RejectionTests
     {
         using var closed = new ClosedPort();
         var gone = new WorkerAddress("w1", "127.0.0.1", closed.Number);
-        Assert.Equal(new Failure(FailureKind.Unreachable, $"{gone} cannot be reached: nothing listens there"), await Ask(gone, null));
+        Assert.Equal(new Failure(FailureKind.Unreachable, $"{gone} cannot be reached: connection refused"), await Ask(gone, null));
     }
 
     /// <summary>A listener with a full backlog simulates a host that drops packets.</summary>

@@ -51,14 +51,14 @@ public class WorkerListenerTests
     [Theory]
     [InlineData("w1", "a", "another worker named 'w1'")]
     [InlineData("w2", "a", "another worker")]
-    [InlineData("w1", "b", "a worker of another cluster")]
+    [InlineData("w1", "b", "a worker of a different cluster")]
     public async Task The_error_for_a_port_in_use_names_the_worker_that_uses_it(string name, string cluster, string holder)
     {
         await using var first = new DpwaConnection("w1", Cluster("w1", 0, "a"));
         int port = Pair.PortOf(first.ListenEndPoint);
         string message = await Task.Run(() =>
             Assert.Throws<DpwaBindException>(() => new DpwaConnection(name, Cluster(name, port, cluster))).Message);
-        Assert.EndsWith($". It is {holder}", message, StringComparison.Ordinal);
+        Assert.EndsWith($". The port is used by {holder}", message, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -70,7 +70,7 @@ public class WorkerListenerTests
         string message = Assert.Throws<DpwaBindException>(
             () => SocketListener.Listen(new WorkerAddress("w1", "127.0.0.1", port), socket => socket.Dispose())).Message;
         Assert.EndsWith(
-            "choose one below 32768, because systems use higher ones for outgoing connections", message, StringComparison.Ordinal);
+            "choose a port below 32768, because the system uses higher ports for outgoing connections", message, StringComparison.Ordinal);
     }
 
     private static DpwaOptions Options(RecordingLogs logs, string host = "trainer1") =>

@@ -100,7 +100,7 @@ public sealed class DiscoveryTests : IDisposable
 
         mesh.Cluster.Run(TimeSpan.FromMinutes(2));
 
-        Assert.Contains("w1 at virtual:1 cannot be reached. This worker keeps trying", Assert.Single(_logs.Warnings));
+        Assert.Contains("w1 at virtual:1 cannot be reached. It will keep trying", Assert.Single(_logs.Warnings));
     }
 
     public void Dispose() => _logs.Dispose();

@@ -26,7 +26,8 @@ public class DuplicateNameTests
 
         Assert.All(workers, worker => Assert.Equal(["w2"], worker.Status.DuplicateNames));
         Assert.All(
-            logs, log => Assert.Equal(["two processes use the name w2: stop one of them, or start it with another name"], log.Of(18)));
+            logs, log => Assert.Equal(["There are two processes with the worker name w2. Stop one of them, or start it with a different "
+                + "name."], log.Of(18)));
     }
 
     [Fact]

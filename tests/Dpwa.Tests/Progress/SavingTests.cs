@@ -55,7 +55,7 @@ public sealed class SavingTests : IDisposable
 
         string path = training[0].Merged!.SavePath(Model)!;
         Assert.Equal(isSaved ? "model.w1.dat" : "model.dat", Path.GetFileName(path));
-        Assert.Equal(isSaved ? 1 : 0, training.Said("so it is kept").Length);
+        Assert.Equal(isSaved ? 1 : 0, training.Said("instead of overwriting").Length);
 
         Write(path, training, secondsAgo: 0);
         Assert.Equal(path, training[0].Merged!.SavePath(Model));

@@ -25,7 +25,7 @@ internal static class RunJudge
     /// <summary>A worker may copy twice if its first source had hardly met the others, so that the two count as trained apart.</summary>
     private static bool CopiesAgain(SimulatedWorker worker) =>
         worker.Logs.Lines.All(line => line.Id != WorkDiscarded)
-        && worker.Logs.Lines.SkipWhile(line => line.Id != Takeovers).Any(line => line.Text.Contains("to take it over"));
+        && worker.Logs.Lines.SkipWhile(line => line.Id != Takeovers).Any(line => line.Text.Contains("to catch up"));
 
     private static IEnumerable<string> OfSamples(SimulatedRun run, Save save)
     {

@@ -93,7 +93,8 @@ public sealed class RunKindTests : IDisposable
 
         Assert.Equal(RunOutcome.Incomplete, training[0].Merged!.Summary.Outcome);
         Assert.InRange(training[0].Merged!.Summary.SamplesUnread, 1200, 1224);
-        Assert.Contains(training.Warnings, line => line.Contains("own data of missing workers stay unread", StringComparison.Ordinal));
+        Assert.Contains(training.Warnings, line => line.Contains(
+            "the data of the missing workers was not fully read", StringComparison.Ordinal));
     }
 
     [Fact]
@@ -167,7 +168,7 @@ public sealed class RunKindTests : IDisposable
     }
 
     [Theory]
-    [InlineData(Samples + 1, 1, "w2 at virtual:2 has a data set of 2,401 samples, but this worker one of 2,400")]
+    [InlineData(Samples + 1, 1, "w2 at virtual:2 has a dataset of 2,401 samples, but this worker has 2,400")]
     [InlineData(Samples, 50, "w2 at virtual:2 trains for 50 epochs, but this worker for 1 epoch")]
     public void A_peer_with_other_terms_is_told_which_and_is_not_waited_for(int samples, int epochs, string message)
     {
@@ -178,7 +179,7 @@ public sealed class RunKindTests : IDisposable
             training.Cluster.RunNext();
 
         Assert.NotEmpty(training[0].Said(message));
-        Assert.NotEmpty(training[1].Said("use the same settings in every worker"));
+        Assert.NotEmpty(training[1].Said("Use the same settings in every worker"));
         Assert.Equal((Samples, 0), (_read.Distinct().Count(), training[0].Count(UpdateOutcome.Averaged)));
         Assert.True(training[0].Merged!.Saves);
         training.RunLoops();
@@ -253,7 +254,7 @@ public sealed class RunKindTests : IDisposable
         training.Train(30);
 
         Assert.All(training.Workers, worker => Assert.Equal(0, worker.Count(UpdateOutcome.Averaged)));
-        Assert.All(training.Workers, worker => Assert.NotEmpty(worker.Said("has resumed another experiment")));
+        Assert.All(training.Workers, worker => Assert.NotEmpty(worker.Said("has resumed a different run")));
     }
 
     [Theory]
@@ -273,8 +274,54 @@ public sealed class RunKindTests : IDisposable
         training.StartLoop(training[1], dpwa => dpwa.Steps(100));
         training.RunLoops();
 
-        Assert.Single(training[1].Said(hasSameHome ? "ended while this worker was away, and w1 has saved" : "trains on alone"));
+        Assert.Single(training[1].Said(hasSameHome ? "ended while this worker was offline, and w1 has saved" : "trains alone for now"));
         Assert.Equal((hasSameHome ? 0 : 200, !hasSameHome), (training[1].Step, training[1].Merged!.Saves));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_restarted_worker_warns_only_if_no_peer_appears_within_a_minute(bool peerReturns)
+    {
+        using var training = new Scenario(2);
+        int steps = (int)(TimeSpan.FromSeconds(90) / Scenario.StepTime);
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(steps)));
+        training.Cluster.After(20 * Scenario.StepTime, () => training.Cluster.Kill(0));
+        training.Cluster.After(20 * Scenario.StepTime, () => training.Cluster.Kill(1));
+        training.RunLoops();
+
+        Restart(training[1]);
+        if (peerReturns)
+            training.Cluster.After(TimeSpan.FromSeconds(20), () => Restart(training[0]));
+        training.RunLoops();
+
+        Assert.Single(training[1].Said("trains alone for now"));
+        Assert.Equal(peerReturns ? 0 : 1, training[1].Said("cannot reach any of its peers").Length);
+        Assert.Equal(peerReturns ? 1 : 0, training[1].Said("no longer trains alone").Length);
+
+        void Restart(Trainee worker)
+        {
+            training.Connect(worker, isRestarted: true);
+            training.StartLoop(worker, dpwa => dpwa.Steps(steps));
+        }
+    }
+
+    [Fact]
+    public void A_peer_that_returns_after_a_warning_is_reported_once()
+    {
+        using var training = new Scenario(2);
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(200)));
+        training.Cluster.After(20 * Scenario.StepTime, () => training.Cluster.Kill(1));
+        training.Cluster.After(60 * Scenario.StepTime, () =>
+        {
+            training.Connect(training[1], isRestarted: true);
+            training.StartLoop(training[1], dpwa => dpwa.Steps(200));
+        });
+        training.RunLoops();
+
+        Assert.Single(training[0].Said("An exchange with w2 failed"));
+        Assert.Single(training[0].Said("w2 has recovered"));
+        Assert.Empty(training[1].Said("has recovered"));
     }
 
     private static IEnumerable<int[]> OneEpoch(DpwaConnection dpwa) => dpwa.Batches(Samples, 8, epochs: 1);

@@ -23,7 +23,7 @@ public class SickWorkerTests
         Assert.Equal([2, 2, 2], models[0]);
         Assert.Equal(1, mesh.Workers[0].Status.ModelReplacements);
         Assert.StartsWith(
-            "the parameters contain a NaN or an infinity: the shared state of the workers has replaced them; reset the optimizer's "
+            "This worker's parameters contain a NaN or an infinity. They were restored from the last shared state. The optimizer's "
                 + "momentum",
             Assert.Single(logs.Of(23)),
             StringComparison.Ordinal);
@@ -78,7 +78,7 @@ public class SickWorkerTests
             mesh.Workers[0].UpdateSend(model, 1);
         }
 
-        Assert.StartsWith("the last 20 steps were all lost", Assert.Single(logs.Of(31)), StringComparison.Ordinal);
+        Assert.StartsWith("The last 20 steps were discarded", Assert.Single(logs.Of(31)), StringComparison.Ordinal);
     }
 
     /// <summary>Nothing can replace a model that was never finite. The worker shares it as soon as it is.</summary>

@@ -34,7 +34,7 @@ public class TimeTests
         UpdateResult result = FetchFromSlowPeer(pause, [Piece, Piece, Piece, Piece, Piece - 1]);
 
         Assert.Equal((UpdateOutcome.TimedOut, 2 * RoundTrip + 4 * pause + Timeout), (result.Outcome, result.Waited));
-        Assert.Matches("too slow,? within 2.5 s", result.Reason);
+        Assert.Matches("did not finish the transfer within 2.5 s", result.Reason);
     }
 
     [Fact]

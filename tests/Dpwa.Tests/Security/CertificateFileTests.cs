@@ -46,15 +46,16 @@ public sealed class CertificateFileTests : IDisposable
         Write("w1", _authority.Issue("w1", Now, Now.AddDays(1)));
         if (!OperatingSystem.IsWindows())
             File.SetUnixFileMode(_folder.Of("w1.key"), UnixFileMode.UserRead | UnixFileMode.GroupRead);
-        Assert.Contains("the private key of w1 is rejected because others can access the file", Wrong("w1"), StringComparison.Ordinal);
+        Assert.Contains(
+            "the private key of w1 cannot be used because other users can access the file", Wrong("w1"), StringComparison.Ordinal);
     }
 
     [Theory]
     [InlineData("another key", "w1.key: this is not a valid PEM file")]
     [InlineData("another worker", "w1.pem: this is the certificate of 'w2', but this worker is 'w1'")]
-    [InlineData("another authority", "w1.pem: this certificate has not been signed by the authority")]
+    [InlineData("another authority", "w1.pem: this certificate was not signed by the authority")]
     [InlineData("expired", "renew it with 'dpwa cert --renew'")]
-    [InlineData("not yet valid", "is the clock of this machine right?")]
+    [InlineData("not yet valid", "check the clock of this machine")]
     public void A_certificate_that_does_not_fit_is_rejected_at_the_start(string fault, string what)
     {
         using var other = ClusterAuthority.Create(Now.AddDays(-100), Now.AddDays(100));
@@ -79,14 +80,14 @@ public sealed class CertificateFileTests : IDisposable
         Assert.Contains("w1.pem: the file does not exist; it should be the certificate of w1", Wrong("w1"), StringComparison.Ordinal);
         Write("w1", _authority.Issue("w1", Now, Now.AddDays(1)));
         _folder.Write("authority.pem", "not PEM");
-        Assert.Contains("authority.pem: this is not a valid PEM file of 'dpwa cert'", Wrong("w1"), StringComparison.Ordinal);
+        Assert.Contains("authority.pem: this is not a valid PEM file from 'dpwa cert'", Wrong("w1"), StringComparison.Ordinal);
     }
 
     [Fact]
     public void A_command_uses_the_operators_certificate_or_that_of_a_worker_of_this_machine()
     {
         Assert.Contains(
-            "this machine has neither the operator's certificate and key nor a worker's",
+            "this machine has no certificate and key for the operator or for a worker",
             Assert.Throws<DpwaConfigurationException>(() => WorkerIdentity.LoadOperator(Options("w1"))).Message,
             StringComparison.Ordinal);
         Write("w2", _authority.Issue("w2", Now, Now.AddDays(1)));

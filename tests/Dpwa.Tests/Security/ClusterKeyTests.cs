@@ -72,7 +72,7 @@ public sealed class ClusterKeyTests : IDisposable
         UpdateResult result = await client.Step(server.Address);
         Assert.Equal((UpdateOutcome.Rejected, 1f), (result.Outcome, client.Value));
         Assert.Contains("w1 at 127.0.0.1", result.Reason, StringComparison.Ordinal);
-        Assert.Contains("has a certificate of another authority", result.Reason, StringComparison.Ordinal);
+        Assert.Contains("has a certificate from a different authority", result.Reason, StringComparison.Ordinal);
         Assert.Contains("the same 'cluster_key' and 'cluster'", await server.OfClient(), StringComparison.Ordinal);
     }
 
@@ -94,7 +94,8 @@ public sealed class ClusterKeyTests : IDisposable
         Assert.SkipWhen(OperatingSystem.IsWindows(), "Windows has no such modes.");
         string path = _folder.Write("cluster.key", Identities.Key, UnixFileMode.UserRead | UnixFileMode.UserWrite | others);
         string message = Wrong(new(File: path));
-        Assert.Contains($"is rejected because others can access the file: run 'chmod 600 {path}'", message, StringComparison.Ordinal);
+        Assert.Contains(
+            $"cannot be used because other users can access the file; run 'chmod 600 {path}'", message, StringComparison.Ordinal);
     }
 
     [Fact]

@@ -23,23 +23,23 @@ public class RefusalTests
     }
 
     [Theory]
-    [InlineData("another authority", "has a certificate of another authority", "it is of another authority")]
-    [InlineData("expired", "has a certificate that has expired (20", "it has expired")]
+    [InlineData("another authority", "has a certificate from a different authority", "it is from a different authority")]
+    [InlineData("expired", "has an expired certificate (20", "it has expired")]
     [InlineData("not yet valid", "has a certificate that is not valid yet (20", "it is not valid yet")]
-    [InlineData("another use", "has a certificate that is not a worker's (NotValidForUsage", "it is not a worker's")]
-    [InlineData("O=somebody, CN={0}", "has a certificate that is not a worker's (its subject", "it is not a worker's")]
-    [InlineData("O=somebody", "has a certificate that is not a worker's (its subject", "it is not a worker's")]
+    [InlineData("another use", "has a certificate that is not a worker certificate (NotValidForUsage", "it is not a worker certificate")]
+    [InlineData("O=somebody, CN={0}", "has a certificate that is not a worker certificate (its subject", "it is not a worker certificate")]
+    [InlineData("O=somebody", "has a certificate that is not a worker certificate (its subject", "it is not a worker certificate")]
     public async Task A_worker_with_the_wrong_certificate_is_rejected_and_both_say_why(string fault, string found, string told)
     {
         await using var member = new TlsNode("w1", Identities.Member("w1"), 3);
         await using var wrong = new TlsNode("w2", Wrong("w2"), 1);
-        await IsRefused(wrong, member.Address, $"rejects the certificate of this side: {told}");
+        await IsRefused(wrong, member.Address, $"rejected the local certificate because {told}");
         Assert.Contains(found, await member.OfClient(), StringComparison.Ordinal);
 
         await using var wrongServer = new TlsNode("w3", Wrong("w3"), 3);
         await using var client = new TlsNode("w4", Identities.Member("w4"), 1);
         await IsRefused(client, wrongServer.Address, found);
-        Assert.Contains($"rejects the certificate of this side: {told}", await wrongServer.OfClient(), StringComparison.Ordinal);
+        Assert.Contains($"rejected the local certificate because {told}", await wrongServer.OfClient(), StringComparison.Ordinal);
 
         WorkerIdentity Wrong(string name) => fault switch
         {
@@ -56,9 +56,10 @@ public class RefusalTests
     {
         await using var server = new TlsNode("w3", Identities.Member("w3"), 3);
         await using var client = new TlsNode("w2", Identities.Member("w2"), 1);
-        await IsRefused(client, server.Address with { Name = "w1" }, "has the certificate of 'w3': another worker listens there");
+        await IsRefused(client, server.Address with { Name = "w1" },
+            "has the certificate of 'w3'. A different worker is listening at that address");
         Assert.Contains(
-            "rejects the certificate of this side: it expected another worker", await server.OfClient(), StringComparison.Ordinal);
+            "rejected the local certificate because it expected a different worker", await server.OfClient(), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -66,9 +67,9 @@ public class RefusalTests
     {
         await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
         await using var client = new TlsNode("w2", Identities.Member("w3"), 1);
-        await IsRefused(client, server.Address, "a message was not in the name of its certificate");
+        await IsRefused(client, server.Address, "the sender of a message did not match the certificate");
         Assert.Contains(
-            "has the certificate of 'w3' but sent a message in another name", await server.OfClient(), StringComparison.Ordinal);
+            "has the certificate of 'w3' but sent a message under a different name", await server.OfClient(), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -76,8 +77,8 @@ public class RefusalTests
     {
         await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
         await using var client = new TlsNode("w2", identity: null, 1);
-        await IsRefused(client, server.Address, "it requires encryption, but this side has neither 'tls' nor 'cluster_key'");
-        Assert.Contains("does not encrypt, but this worker requires it", await server.OfClient(), StringComparison.Ordinal);
+        await IsRefused(client, server.Address, "requires encryption, but the local configuration has neither 'tls' nor 'cluster_key'");
+        Assert.Contains("does not use encryption, but this worker requires it", await server.OfClient(), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -85,8 +86,9 @@ public class RefusalTests
     {
         await using var server = new TlsNode("w1", identity: null, 3);
         await using var client = new TlsNode("w2", Identities.Member("w2"), 1);
-        await IsRefused(client, server.Address, "it has neither 'tls' nor 'cluster_key', but this side encrypts");
-        Assert.Contains("encrypts, but this worker has neither 'tls' nor 'cluster_key'", await server.OfClient(), StringComparison.Ordinal);
+        await IsRefused(client, server.Address, "has neither 'tls' nor 'cluster_key', but the local configuration requires encryption");
+        Assert.Contains(
+            "uses encryption, but this worker has neither 'tls' nor 'cluster_key'", await server.OfClient(), StringComparison.Ordinal);
     }
 
     /// <summary>Every request is refused, even one for the status or for the location of the shared memory.</summary>
@@ -128,7 +130,7 @@ public class RefusalTests
             said.Add(Assert.Single(client.Logs.Of(10)).Split("rejects ")[1]);
         }
 
-        Assert.StartsWith("this side: it received no certificate", said[0], StringComparison.Ordinal);
+        Assert.StartsWith("because it received no certificate", said[0], StringComparison.Ordinal);
         Assert.Equal(said.Count, said.Distinct().Count());
     }
 
@@ -186,7 +188,7 @@ public class RefusalTests
         Assert.Equal(MessageType.Pong, (await client.Ask(Frames.Request(MessageType.Ping, "w2"))).Type);
         await client.Send(Frames.Request((MessageType)type, "w3"));
         Assert.Contains(
-            "has the certificate of 'w2' but sent a message in another name", await server.OfClient(), StringComparison.Ordinal);
+            "has the certificate of 'w2' but sent a message under a different name", await server.OfClient(), StringComparison.Ordinal);
         Assert.NotEqual(PeerState.Left, server.Node.Peers.Single(p => p.Name == "w3").State);
         Assert.Empty(server.Logs.Of(12));
     }

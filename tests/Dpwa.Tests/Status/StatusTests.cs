@@ -24,7 +24,7 @@ public class StatusTests
         Assert.Equal(("w1", 1L, 1d), (first.Name, first.Round, first.Clock));
         ExchangeRecord alone = Assert.Single(first.Exchanges);
         Assert.Equal((1L, UpdateOutcome.NoPeer), (alone.Number, alone.Outcome));
-        Assert.StartsWith("there are no peers", alone.Reason, StringComparison.Ordinal);
+        Assert.StartsWith("this worker has no peers", alone.Reason, StringComparison.Ordinal);
 
         mesh.Workers[0].AddSamples(32);
         Assert.Equal(UpdateOutcome.Averaged, mesh.Step(0, values, loss: 0.25).Outcome);

@@ -141,8 +141,8 @@ public sealed class TorchCheckpointTests : IDisposable
             {
                 "'conv.weight' is F32[4,3,3,3], expected F32[4,3,5,5]",
                 "no tensor 'extra.weight'",
-                "would not be loaded: fc.weight F32[2,16]",
-                "has other parameters, or has them in another order or other groups. Before you load, unfreeze the layers",
+                "unexpected tensor fc.weight F32[2,16]",
+                "has different parameters, or a different order or grouping of them. Before loading, unfreeze the layers",
             })
             Assert.Contains(part, refusal, StringComparison.Ordinal);
         Assert.All(other.Floating(), t => Assert.True(t.eq(1).all().item<bool>()));
@@ -152,11 +152,11 @@ public sealed class TorchCheckpointTests : IDisposable
         using Adam adam = optim.Adam(same.parameters());
         Assert.Contains("its optimizer is SGD, not Adam", Refusal(() => TorchCheckpoint.Load(File, same, adam)), StringComparison.Ordinal);
         Assert.Contains(
-            "would not be loaded: dpwa.optimizer.conv", Refusal(() => TorchCheckpoint.Load(File, same)), StringComparison.Ordinal);
+            "unexpected tensor dpwa.optimizer.conv", Refusal(() => TorchCheckpoint.Load(File, same)), StringComparison.Ordinal);
         using var worker = new DpwaTorchAdapter(same, "w1", new DpwaOptions { Workers = [new("w1", "127.0.0.1", 0)] });
         using SGD right = optim.SGD(same.parameters(), 1, momentum: 0.5);
         Assert.Contains(
-            "it has no worker's state", Refusal(() => TorchCheckpoint.Load(File, same, right, worker)), StringComparison.Ordinal);
+            "it contains no worker state", Refusal(() => TorchCheckpoint.Load(File, same, right, worker)), StringComparison.Ordinal);
         Assert.All(same.Floating(), t => Assert.True(t.eq(1).all().item<bool>()));
         TorchCheckpoint.Load(File, same, right);
         Assert.Equal((0.5, 0.9), (right.ParamGroups.Single().LearningRate, ((SGD.Options)right.state_dict().Options[0]).momentum));

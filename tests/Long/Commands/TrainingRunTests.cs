@@ -54,7 +54,9 @@ public sealed class TrainingRunTests : IDisposable
                 ));
 
         Assert.All(tasks, task => Assert.True(task.ExitCode == 0, task.OutputText + task.ErrorText));
-        Assert.Contains("mpirun: worker rank1, 2 of 2; the others are found by the folder", tasks[1].OutputText, StringComparison.Ordinal);
+        Assert.Contains(
+            "This worker is rank1, with rank 1 and world size 2 (from mpirun). It finds its peers through the "
+                + "folder", tasks[1].OutputText, StringComparison.Ordinal);
         Assert.All(tasks, task => Assert.DoesNotContain("averaged in 0 steps", task.OutputText, StringComparison.Ordinal));
         Assert.All([0, 1], rank => Assert.True(File.Exists(_folder[$"dpwa-logs/7-{rank}/rank{rank}.log"])));
         foreach (DpwaProcess task in tasks) await task.DisposeAsync();

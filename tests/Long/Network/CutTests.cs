@@ -121,7 +121,8 @@ public class CutTests
 
         string first = await one.HearAsync(line => line.StartsWith("log w2 failed", StringComparison.Ordinal));
         Assert.Contains(
-            $"(TimedOut): w2 at {Machines.AddressOf("w2")}:{cluster.PortOf("w2")} was too slow within {Deadline.TotalSeconds} s",
+            $"(TimedOut): w2 at {Machines.AddressOf("w2")}:{cluster.PortOf("w2")} did not finish the transfer within "
+                + $"{Deadline.TotalSeconds} s",
             first,
             StringComparison.Ordinal);
 
@@ -151,7 +152,7 @@ public class CutTests
 
         await one.HearAsync(line =>
             line.StartsWith("log w2 failed (TimedOut)", StringComparison.Ordinal)
-            && line.Contains("was too slow within", StringComparison.Ordinal));
+            && line.Contains("did not finish the transfer within", StringComparison.Ordinal));
         Assert.All(await one.StepsAsync(5), step => Assert.NotEqual("Averaged", step.Outcome));
 
         await (isOneWay ? machines.HealOneWayAsync("w2", "w1") : machines.HealAsync("w2"));

@@ -12,7 +12,7 @@ public class FirewallTests
 {
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData(true, "connectTimedOut", "did not accept a connection within")]
-    [InlineData(false, "unreachable", "nothing listens there")]
+    [InlineData(false, "unreachable", "connection refused")]
     public async Task Check_finds_two_workers_that_cannot_reach_each_other_whether_firewalls_drop_or_refuse(
         bool drops, string kind, string error)
     {

@@ -25,7 +25,7 @@ public class FreezeTests
         // request timed out.
         await StopAsync(cluster, one, "w2", async () =>
             (await one.HearAsync(line => line.StartsWith("log w2 failed (TimedOut)", StringComparison.Ordinal))).Contains(
-                "was too slow", StringComparison.Ordinal));
+                "did not finish the transfer", StringComparison.Ordinal));
 
         await GoOnAsync(cluster, one);
     }

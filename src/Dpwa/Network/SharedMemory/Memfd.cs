@@ -71,7 +71,7 @@ internal static partial class Memfd
         if (isOurs && seals >= 0 && (seals & (SealShrink | SealGrow)) == (SealShrink | SealGrow))
             return file;
         file.Dispose();
-        throw new IOException("it is not shared memory of a worker of this user");
+        throw new IOException("the memory does not belong to a worker of this user");
     }
 
     private static IOException Failed(string what) => new($"it cannot be {what}: {Marshal.GetLastPInvokeErrorMessage()}");

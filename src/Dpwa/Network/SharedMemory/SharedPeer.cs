@@ -28,7 +28,7 @@ internal sealed class SharedPeer : IPeerMemory
     [SupportedOSPlatform("linux")]
     public static SharedPeer? TryOpen(ReadOnlySpan<byte> bytes, ParameterLayout layout, out string problem)
     {
-        problem = "the peer describes it in an unknown form";
+        problem = "the peer uses an unknown shared memory format";
         if (!SharedTicket.TryDecode(bytes, out SharedTicket ticket))
             return null;
 

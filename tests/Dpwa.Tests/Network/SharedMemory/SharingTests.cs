@@ -53,7 +53,8 @@ public class SharingTests
     {
         await using var pair = new Two(TransportChoice.SharedMemory, TransportChoice.SharedMemory);
         pair.MakeUnreadable();
-        await pair.TrainUntil(() => pair.Reasons.Any(reason => reason.Contains("cannot use shared memory: it is not shared memory of a")));
+        await pair.TrainUntil(() => pair.Reasons.Any(reason => reason.Contains(
+            "cannot use shared memory: the memory does not belong to a")));
         Assert.Equal(8, pair.Distance);
     }
 

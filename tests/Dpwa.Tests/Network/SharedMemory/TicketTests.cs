@@ -97,14 +97,14 @@ public sealed partial class TicketTests : IDisposable
     public void Memory_that_other_users_may_open_is_not_read(UnixFileMode others)
     {
         File.SetUnixFileMode($"/proc/self/fd/{_ticket.Descriptor}", UnixFileMode.UserRead | UnixFileMode.UserWrite | others);
-        Assert.Equal("it is not shared memory of a worker of this user", AssertNothingOpens(_memory.Ticket));
+        Assert.Equal("the memory does not belong to a worker of this user", AssertNothingOpens(_memory.Ticket));
     }
 
     [Fact]
     public void The_memory_of_another_model_is_not_read()
     {
         using var other = new SharedSnapshots(ParameterLayout.Flat(10_000));
-        Assert.Equal("it is not shared memory of a worker of this user", AssertNothingOpens(other.Ticket));
+        Assert.Equal("the memory does not belong to a worker of this user", AssertNothingOpens(other.Ticket));
     }
 
     [Fact]
@@ -124,7 +124,7 @@ public sealed partial class TicketTests : IDisposable
         RandomAccess.SetLength(file, SharedMapping.LengthOf(Layout.Grid));
         File.SetUnixFileMode(file, UnixFileMode.UserRead | UnixFileMode.UserWrite);
         string problem = AssertNothingOpens((_ticket with { Descriptor = (int)file.DangerousGetHandle() }).Encode());
-        Assert.Equal("it is not shared memory of a worker of this user", problem);
+        Assert.Equal("the memory does not belong to a worker of this user", problem);
     }
 
     /// <summary>A limitation that SECURITY.md documents.</summary>
