@@ -1,6 +1,6 @@
-# Four workers on this machine. Every worker reads the same file and is told its own name.
-# Only `workers` is required; each other key is shown with its default value.
-# All keys are explained in docs/configuration.md.
+# A configuration for four workers on one machine. All workers read the same file.
+# Only `workers` is required. The other keys are shown with their default values.
+# See docs/configuration.md for the full list.
 
 workers:
   - {name: w1, host: localhost, port: 23700}
@@ -8,11 +8,11 @@ workers:
   - {name: w3, host: localhost, port: 23702}
   - {name: w4, host: localhost, port: 23703}
 
-# Gossip averaging: see docs/methods.md for the other methods.
+# The averaging algorithm. docs/methods.md describes the alternatives.
 method: ad-psgd
 
-# The chance that a step starts an exchange with a peer.
+# The probability that a step starts an exchange with a peer.
 fetch_probability: 1
 
-# How long one network operation may take at most, in milliseconds. A peer that has been fast is given less time.
+# The timeout for a single network operation, in milliseconds.
 timeout_ms: 2500

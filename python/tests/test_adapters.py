@@ -1048,7 +1048,7 @@ class Messages(unittest.TestCase):
     def test_decisions_are_shown_by_default_and_are_ordinary_records_if_logging_is_configured(self):
         printed = self.printed("")
         self.assertIn("the model of w1", printed)
-        self.assertNotIn("listens", printed)
+        self.assertNotIn("is listening", printed)
         self.assertNotIn("the model of w1", self.printed("logging.basicConfig()"))
         self.assertRegex(self.printed("logging.basicConfig(level='INFO')"), "INFO:dpwa:.*the model of w1")
 

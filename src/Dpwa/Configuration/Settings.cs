@@ -28,9 +28,10 @@ internal static class Settings
         { Default = "none", More = "#discovery" },
         new WordSetting("method", GossipMethods.Names, o => o.Method, (o, v) => o with { Method = v },
             "The averaging algorithm.")
-        { Default = "`ad-psgd`", More = "methods.md" },
+        { Default = "`ad-psgd`", More = "methods.md#methods" },
         new NumberSetting<DpwaOptions>("fetch_probability", 0, 1, o => o.FetchProbability, (o, v) => o with { FetchProbability = v },
-            "The probability that a step starts an exchange."),
+            "The probability that a step starts an exchange.")
+        { Default = "`1`; with `gosgd`, `0.5`" },
         new NumberSetting<DpwaOptions>("exchange_every", 1, int.MaxValue, o => o.ExchangeEvery, (o, v) => o with { ExchangeEvery = (int)v },
             "Exchange only every n steps, and train locally in between.")
         { IsWhole = true },
@@ -54,7 +55,7 @@ internal static class Settings
         { More = "#codec" },
         new EnumSetting<BootstrapSource>("bootstrap", ["none", "peer", "first"], o => o.Bootstrap, (o, v) => o with { Bootstrap = v },
             "With `peer`, a worker that joins late copies a peer's model. With `first`, all workers also start from the weights of rank 0.")
-        { More = "decisions.md#takeover" },
+        { Default = "`peer`; with `dpwa.Training`, `first`", More = "decisions.md#state-transfer" },
         new MapSetting<DpwaOptions, PolicyOptions>(
             "policies", "a map such as {outlier_filter: off}",
             new(
@@ -105,7 +106,7 @@ internal static class Settings
         { IsWhole = true, Default = "random" },
         new EnumSetting<Topology>("topology", ["random", "hosts"], o => o.Topology, (o, v) => o with { Topology = v },
             "How a worker chooses its peers. `hosts` prefers peers on the same machine.")
-        { More = "methods.md#which-peers" },
+        { More = "methods.md#peer-selection" },
         new NumberSetting<DpwaOptions>("max_serves", 1, int.MaxValue, o => o.MaxServes, (o, v) => o with { MaxServes = (int)v },
             "The maximum number of concurrent downloads from one worker. Clients that are not its peers can use only half of them.")
         { IsWhole = true },

@@ -106,7 +106,7 @@ public sealed class WorkerCheckpointTests : IDisposable
             {
                 "do not pass the worker",
                 "'half' is F16[3], expected F16[4]",
-                "no tensor 'double', expected F64[1,2]",
+                "missing tensor 'double' (expected F64[1,2])",
                 "unexpected tensor other F32[]",
                 "Nothing was changed",
             })

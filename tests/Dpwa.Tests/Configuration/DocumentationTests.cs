@@ -6,12 +6,12 @@ namespace Dpwa.Tests.Configuration;
 /// <summary>Tests the table of keys in docs/configuration.md, and the YAML files in the documentation.</summary>
 public sealed partial class DocumentationTests
 {
-    private const string Head = "| key | value | default | meaning |\n|---|---|---|---|\n";
+    private const string Head = "| Key | Value | Default | Description |\n|---|---|---|---|\n";
 
     private static readonly string Page = Configs.RepositoryFile("docs", "configuration.md");
 
     [Theory]
-    [InlineData("configuration.md", 2)]
+    [InlineData("configuration.md", 3)]
     [InlineData("encryption.md", 2)]
     public void Files_of_the_documents_load(string page, int count)
     {
@@ -27,7 +27,7 @@ public sealed partial class DocumentationTests
         string table = string.Concat(Settings.Table.Documented.Select(Row));
         string[] parts = File.ReadAllText(Page).ReplaceLineEndings("\n").Split(Head);
         Assert.Equal(2, parts.Length);
-        string rest = parts[1][parts[1].IndexOf("\n[Some", StringComparison.Ordinal)..];
+        string rest = parts[1][parts[1].IndexOf("\n\n", StringComparison.Ordinal)..][1..];
         if (Environment.GetEnvironmentVariable("DPWA_UPDATE_SNAPSHOTS") is { Length: > 0 })
             File.WriteAllText(Page, parts[0] + Head + table + rest);
         else
@@ -36,12 +36,15 @@ public sealed partial class DocumentationTests
 
     private static string Row(Setting<DpwaOptions> setting)
     {
-        string value = setting.Expected.StartsWith("a ", StringComparison.Ordinal) ? setting.Expected[2..] : setting.Expected;
+        string value = Article().Replace(setting.Expected, "");
         string standard = setting.Default ?? $"`{setting.Write(new DpwaOptions())}`";
-        string more = setting.More is null ? "" : $" [More]({setting.More})";
+        string more = setting.More is null ? "" : $" [Details]({setting.More})";
         return $"| `{setting.Key}` | {value} | {standard} | {setting.Meaning}{more} |\n";
     }
 
     [GeneratedRegex(@"^```yaml\n(?<text>.*?)\n```$", RegexOptions.Multiline | RegexOptions.Singleline | RegexOptions.ExplicitCapture)]
     private static partial Regex Yaml();
+
+    [GeneratedRegex("^an? ")]
+    private static partial Regex Article();
 }

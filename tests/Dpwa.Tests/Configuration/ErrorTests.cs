@@ -31,9 +31,9 @@ public sealed class ErrorTests : IDisposable
     [InlineData("max_connections: 1.5", 18, "max_connections must be an integer from 1, but is '1.5'")]
     [InlineData("seed: 99999999999", 7, "seed must be an integer, but is '99999999999'")]
     [InlineData("seed: [1]", 7, "seed must be an integer, but is a list")]
-    [InlineData("interpolation: clok", 16, "interpolation is 'clok', which is unknown; did you mean 'clock'?")]
-    [InlineData("interpolation: average", 16, "interpolation is 'average', which is unknown; expected: constant, clock, loss")]
-    [InlineData("transport: tpc", 12, "transport is 'tpc', which is unknown; did you mean 'tcp'?")]
+    [InlineData("interpolation: clok", 16, "interpolation has the unknown value 'clok'; did you mean 'clock'?")]
+    [InlineData("interpolation: average", 16, "interpolation has the unknown value 'average'; expected: constant, clock, loss")]
+    [InlineData("transport: tpc", 12, "transport has the unknown value 'tpc'; did you mean 'tcp'?")]
     [InlineData("cluster: \"a\\tb\"", 10, "cluster 'a\\u0009b' contains unprintable characters")]
     [InlineData("constant: 0", 11, "constant must be a map such as {value: 0.5}, but is '0'")]
     [InlineData("clock: 1", 8, "clock must be empty, but is '1'")]
@@ -56,7 +56,7 @@ public sealed class ErrorTests : IDisposable
         "the key 'quarantine' no longer exists: remove this line; invalid parameters are always rejected")]
     [InlineData(
         "codec: float16", 8,
-            "codec no longer has the value 'float16': remove this line; on slow networks, parameters are now compressed automatically")]
+            "codec no longer supports 'float16': remove this line; on slow networks, parameters are now compressed automatically")]
     public void Removed_keys_and_values(string line, int column, string message) => Check(line, column, message);
 
     [Theory]
@@ -120,7 +120,7 @@ public sealed class ErrorTests : IDisposable
                 (4, 5, "two workers are named 'w1'"),
                 (4, 16, "unknown key 'hots'; did you mean 'host'?"),
                 (4, 31, "port must be an integer from 1 to 65535, but is '99999'"),
-                (5, 16, "interpolation is 'los', which is unknown; did you mean 'loss'?"),
+                (5, 16, "interpolation has the unknown value 'los'; did you mean 'loss'?"),
                 (6, 1, "unknown key 'colour'; expected: workers, discovery, method, fetch_probability, "
                     + "exchange_every, timeout_ms, exchange_deadline_ms, transport, codec, bootstrap, policies, outer_gain, cluster_key, "
                     + "tls, cluster, seed, topology, max_serves, max_connections, interpolation, constant, divergence_threshold"),

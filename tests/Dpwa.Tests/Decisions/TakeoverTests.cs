@@ -19,7 +19,7 @@ public class TakeoverTests
         Assert.InRange(training[3].Decisions.DiscardedSteps, 300, 800);
         string warning = Assert.Single(training[3].Said("is replaced"));
         Assert.StartsWith(
-            $"the model of w4 is replaced with that of {training[3].Decisions.TookOverFrom}", warning, StringComparison.Ordinal);
+            $"The model of w4 is replaced with that of {training[3].Decisions.TookOverFrom}", warning, StringComparison.Ordinal);
         Assert.Contains(warning, training.Warnings);
     }
 
@@ -42,7 +42,7 @@ public class TakeoverTests
         training[0].Initialize(seed: 7);
         training.Train(5);
         string warning = Assert.Single(training.Said(DifferentWeights));
-        Assert.StartsWith("the model of w1 is replaced with that of w2", warning, StringComparison.Ordinal);
+        Assert.StartsWith("The model of w1 is replaced with that of w2", warning, StringComparison.Ordinal);
         Assert.Contains(warning, training.Warnings);
     }
 

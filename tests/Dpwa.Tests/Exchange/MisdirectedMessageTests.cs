@@ -46,6 +46,6 @@ public class MisdirectedMessageTests
 
         string? reason = mesh.Step(1, [3]).Reason;
 
-        Assert.Contains("does not list this worker as a peer; add this worker under 'workers'", reason, StringComparison.Ordinal);
+        Assert.Contains("does not list this worker as a peer. Add this worker under 'workers'", reason, StringComparison.Ordinal);
     }
 }

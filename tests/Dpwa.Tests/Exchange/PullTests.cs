@@ -90,6 +90,7 @@ public class PullTests
 
         Assert.Equal((UpdateOutcome.Averaged, 2), (mesh.Step(0, models[0]).Outcome, models[0][0]));
         Assert.Contains(
-            "the loss is NaN, but interpolation 'loss' needs a finite number", Assert.Single(logs.Of(14)), StringComparison.Ordinal);
+            "the loss is NaN, but interpolation 'loss' needs a finite, non-negative "
+                + "number", Assert.Single(logs.Of(14)), StringComparison.Ordinal);
     }
 }

@@ -186,7 +186,7 @@ public class SlowLinkTests
         // The model goes there and back. The cut comes after two thirds of the first, which a new start would send again.
         Assert.InRange(cluster.Cluster.Network.BytesBetweenHosts - before, 2 * Bytes, 2.4 * Bytes);
         string[] progress = [.. cluster.Workers.SelectMany(worker => worker.Said("for the final merge: "))];
-        Assert.Contains(progress, line => line.EndsWith(" s left", StringComparison.Ordinal));
+        Assert.Contains(progress, line => line.EndsWith(" s left.", StringComparison.Ordinal));
     }
 
     [Fact]

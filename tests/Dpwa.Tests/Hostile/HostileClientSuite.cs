@@ -74,7 +74,7 @@ public abstract class HostileClientSuite
         await worker.GoesOn();
         await timeout.ExpireAsync();
         await client.UntilClosed();
-        Assert.Matches($@"\(TimedOut\).*{(afterWholeOne ? "was too slow" : "sent no complete request")}", await worker.OfClient());
+        Assert.Matches($@"\(TimedOut\).*{(afterWholeOne ? "did not finish" : "sent no complete request")}", await worker.OfClient());
     }
 
     /// <summary>The client is a member here, because a worker accepts no offer of a stranger.</summary>

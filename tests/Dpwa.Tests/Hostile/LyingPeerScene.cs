@@ -85,7 +85,7 @@ internal sealed class LyingPeerScene : IDisposable
         Step();
         Assert.Equal(2, Evil.Failures);
         string line = Assert.Single(Logs.Of(10));
-        Assert.StartsWith($"{HostilePeer.Name} failed ({kind})", line, StringComparison.Ordinal);
+        Assert.StartsWith($"An exchange with {HostilePeer.Name} failed ({kind})", line, StringComparison.Ordinal);
         Assert.Contains(text, line, StringComparison.Ordinal);
         GoesOn();
         return duration;

@@ -146,7 +146,7 @@ public abstract class LyingPeerSuite(string method)
         UpdateResult result = scene.Step();
         Assert.Equal((UpdateOutcome.NoPeer, HostilePeer.Name, false), (result.Outcome, result.Peer, result.HasFailed));
         Assert.Equal(0, scene.Evil.Failures);
-        Assert.Equal(lines, scene.Logs.Of(40).Count(line => line.StartsWith("skipped an exchange with", StringComparison.Ordinal)));
+        Assert.Equal(lines, scene.Logs.Of(40).Count(line => line.StartsWith("This worker skipped", StringComparison.Ordinal)));
         Assert.Empty(scene.Logs.Of(10));
         scene.GoesOn();
     }
@@ -216,7 +216,7 @@ public abstract class LyingPeerSuite(string method)
         }
 
         Assert.Equal(["OtherCluster", "BadState", "BadState"], scene.Logs.Of(10).Select(line => line.Split('(', ')')[1]));
-        Assert.Single(scene.Logs.Of(11));
+        Assert.Single(scene.Logs.Of(114));
     }
 
     [Fact]

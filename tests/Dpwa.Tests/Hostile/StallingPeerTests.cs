@@ -95,7 +95,7 @@ public class StallingPeerTests
 
         cluster.Train(600);
         Assert.InRange(cluster.Workers[0].Peers.Single(peer => peer.Name == Liar).Failures, 1, 6);
-        Assert.Contains(cluster.Warnings, line => line.StartsWith("w4 failed", StringComparison.Ordinal));
+        Assert.Contains(cluster.Warnings, line => line.StartsWith("An exchange with w4 failed", StringComparison.Ordinal));
     }
 
     [Fact]

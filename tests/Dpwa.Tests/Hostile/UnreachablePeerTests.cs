@@ -11,7 +11,8 @@ public class UnreachablePeerTests
     public async Task An_address_where_nothing_listens_is_named()
     {
         using var closed = new ClosedPort();
-        await Fails(new(HostilePeer.Name, "127.0.0.1", closed.Number), UpdateOutcome.NoPeer, "may not have started yet: .*nothing listens");
+        await Fails(
+            new(HostilePeer.Name, "127.0.0.1", closed.Number), UpdateOutcome.NoPeer, "may not have started yet: .*connection refused");
     }
 
     [Fact]
@@ -63,7 +64,8 @@ public class UnreachablePeerTests
         UpdateResult result = await step;
         Assert.True((outcome, peer.Name) == (result.Outcome, result.Peer), $"{result.Outcome}: {result.Reason}");
         Assert.Equal(1, worker.Node.Peers.Single().Failures);
-        Assert.Matches($"^{peer.Name} {logged}", Assert.Single(worker.Logs.Of(outcome == UpdateOutcome.NoPeer ? 49 : 10)));
+        (int eventId, string start) = outcome == UpdateOutcome.NoPeer ? (49, "") : (10, "An exchange with ");
+        Assert.Matches($"^{start}{peer.Name} {logged}", Assert.Single(worker.Logs.Of(eventId)));
         await worker.GoesOn();
     }
 }

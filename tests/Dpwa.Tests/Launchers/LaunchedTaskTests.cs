@@ -54,7 +54,7 @@ public class LaunchedTaskTests
     [InlineData(TorchRun + " LOCAL_WORLD_SIZE=4 TORCHELASTIC_ERROR_FILE=/tmp/torchelastic_x/7_y/attempt_0/3/error.json",
         "This worker is rank3, with rank 3 and world size 4 (from torchrun). It finds its peers through the folder "
             + "/temporary/7_y-attempt_0-42545")]
-    [InlineData("", "This worker is training alone: there is no dpwa.yaml here, and DPWA_CONFIG is not set")]
+    [InlineData("", "This worker is training alone: there is no dpwa.yaml in the working directory, and DPWA_CONFIG is not set")]
     public void A_worker_knows_its_place_by_what_has_started_it(string environment, string description) =>
         Assert.Equal(description, Find(environment).Description);
 
@@ -198,7 +198,7 @@ public class LaunchedTaskTests
 
     [Theory]
     [InlineData("OMPI_COMM_WORLD_RANK=3", "OMPI_COMM_WORLD_RANK is set, but OMPI_COMM_WORLD_SIZE is not")]
-    [InlineData("OMPI_COMM_WORLD_RANK=4 OMPI_COMM_WORLD_SIZE=4", "RANK is 4 (counted from 0), but OMPI_COMM_WORLD_SIZE is 4")]
+    [InlineData("OMPI_COMM_WORLD_RANK=4 OMPI_COMM_WORLD_SIZE=4", "RANK is 4, but must be less than OMPI_COMM_WORLD_SIZE")]
     [InlineData("OMPI_COMM_WORLD_RANK=x OMPI_COMM_WORLD_SIZE=4", "OMPI_COMM_WORLD_RANK must be a non-negative integer, but is 'x'")]
     [InlineData("TORCHELASTIC_RUN_ID=7", "TORCHELASTIC_RUN_ID is set, but RANK is not")]
     [InlineData(SlurmStep + " SLURM_STEP_TASKS_PER_NODE=5", "SLURM_STEP_NODELIST has 4 nodes, but SLURM_STEP_TASKS_PER_NODE has 1")]
@@ -216,8 +216,8 @@ public class LaunchedTaskTests
         "this worker has rank 1 and world size 2 (from HOROVOD_RANK), but the addresses of its peers")]
     [InlineData("RANK=1 WORLD_SIZE=2", "write dpwa.yaml with 'workers' or 'discovery', start them with 'dpwa run' or torchrun")]
     [InlineData("JOB_COMPLETION_INDEX=2", "set DPWA_WORLD_SIZE in the pod template to the Job's 'completions', or to 1")]
-    [InlineData("JOB_COMPLETION_INDEX=4 DPWA_WORLD_SIZE=4", "JOB_COMPLETION_INDEX is 4 (counted from 0), but DPWA_WORLD_SIZE is 4")]
-    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=4 DPWA_JOB_COUNT=2", "is 2 (counted from 0), but the pods of each job are 2")]
+    [InlineData("JOB_COMPLETION_INDEX=4 DPWA_WORLD_SIZE=4", "JOB_COMPLETION_INDEX is 4 (zero-based), but DPWA_WORLD_SIZE is 4")]
+    [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=4 DPWA_JOB_COUNT=2", "is 2 (zero-based), but the number of pods per job is 2")]
     [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=4 DPWA_JOB_COUNT=3", "set it to the total number of pods in the JobSet")]
     [InlineData("JOB_COMPLETION_INDEX=2 DPWA_WORLD_SIZE=6 DPWA_JOB_COUNT=2", "'digits', which is not one of the 2 jobs of a JobSet")]
     [InlineData("JOB_COMPLETION_INDEX=1 DPWA_WORLD_SIZE=4", "give the pod template a 'subdomain' and create a headless Service")]

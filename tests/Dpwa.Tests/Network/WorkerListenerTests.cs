@@ -25,7 +25,7 @@ public class WorkerListenerTests
     {
         using var logs = new RecordingLogs();
         await using var node = new DpwaConnection("w1", Options(logs), parameters: null, new LateName(error, failures: 30));
-        Assert.Contains("the name is not ready. Trying again for 60 s", Assert.Single(logs.Of(5)), StringComparison.Ordinal);
+        Assert.Contains("will retry for 60 s: the name is not ready", Assert.Single(logs.Of(5)), StringComparison.Ordinal);
     }
 
     [Fact]

@@ -132,7 +132,7 @@ public sealed class RunKindTests : IDisposable
 
         Assert.Equal(
             """
-            The run ended at 20 % of its plan, because all live workers had left their loops or were shut down.
+            The run ended at 20 % of the planned training, because all remaining workers left their training loops or were shut down.
               Samples: 480 of 2,400 read, 1,920 unread, 0 read twice
               w1  30 steps  240 samples  50 %  in the final model
               w2  30 steps  240 samples  50 %  in the final model
@@ -169,7 +169,7 @@ public sealed class RunKindTests : IDisposable
 
     [Theory]
     [InlineData(Samples + 1, 1, "w2 at virtual:2 has a dataset of 2,401 samples, but this worker has 2,400")]
-    [InlineData(Samples, 50, "w2 at virtual:2 trains for 50 epochs, but this worker for 1 epoch")]
+    [InlineData(Samples, 50, "w2 at virtual:2 trains for 50 epochs, but this worker trains for 1 epoch")]
     public void A_peer_with_other_terms_is_told_which_and_is_not_waited_for(int samples, int epochs, string message)
     {
         using var training = new Scenario(2);

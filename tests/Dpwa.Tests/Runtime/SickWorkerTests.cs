@@ -49,7 +49,8 @@ public class SickWorkerTests
 
         Assert.All(models[1], value => Assert.InRange(value, 0, 2));
         Assert.StartsWith(
-            "the model of w1 is an outlier, millions of times further away", Assert.Single(logs.Of(100)), StringComparison.Ordinal);
+            "This worker is rejecting a peer's updates: the model of w1 is an outlier, millions of times further "
+                + "away", Assert.Single(logs.Of(100)), StringComparison.Ordinal);
 
         void Train(int steps)
         {

@@ -24,8 +24,8 @@ public class TrainingCheckTests
         Assert.Equal(
             isReported
                 ? [
-                    "1 MB of the exchanged parameters have not changed in 20 steps, such as encoder.weight: if you do not train them, "
-                        + "freeze them before you create the adapter, or exclude them",
+                    "1 MB of the exchanged parameters have not changed in 20 steps, such as encoder.weight. If you do not train them, "
+                        + "freeze them before you create the adapter, or exclude them, to save bandwidth.",
                 ]
                 : [],
             logs.Of(32));

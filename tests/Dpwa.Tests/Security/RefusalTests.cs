@@ -126,8 +126,8 @@ public class RefusalTests
                 await visit.UntilClosed();
             });
             await using var client = new TlsNode("w2", identity: null, 1);
-            await IsRefused(client, server.Node, "rejects ");
-            said.Add(Assert.Single(client.Logs.Of(10)).Split("rejects ")[1]);
+            await IsRefused(client, server.Node, "rejected ");
+            said.Add(Assert.Single(client.Logs.Of(10)).Split("rejected ")[1]);
         }
 
         Assert.StartsWith("because it received no certificate", said[0], StringComparison.Ordinal);
@@ -253,7 +253,7 @@ public class RefusalTests
         Assert.Equal((UpdateOutcome.Rejected, 1f), (result.Outcome, client.Value));
         Assert.Contains(text, result.Reason, StringComparison.Ordinal);
         string line = await client.OfPeer();
-        Assert.StartsWith($"{server.Name} failed (NotAuthenticated)", line, StringComparison.Ordinal);
+        Assert.StartsWith($"An exchange with {server.Name} failed (NotAuthenticated)", line, StringComparison.Ordinal);
         Assert.Contains(text, line, StringComparison.Ordinal);
         Assert.Empty(client.Logs.Of(90));
     }

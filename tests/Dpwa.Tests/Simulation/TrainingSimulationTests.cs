@@ -140,7 +140,7 @@ public sealed class TrainingSimulationTests
     {
         DpwaOptions three = Gossip with { Workers = [new("a", "h", 1), new("b", "h", 2), new("c", "h", 3)] };
         ArgumentException error = Assert.Throws<ArgumentException>(() => Simulation(new() { Options = three }, Models(2, _ => 0)));
-        Assert.Contains("have 3 workers, but there are 2 trainers", error.Message, StringComparison.Ordinal);
+        Assert.Contains("list 3 workers, but there are 2 trainers", error.Message, StringComparison.Ordinal);
     }
 
     private static TrainingSimulation Simulation(TrainingSettings settings, Model[] models) =>

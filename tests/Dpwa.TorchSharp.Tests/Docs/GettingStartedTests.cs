@@ -28,7 +28,7 @@ public sealed partial class GettingStartedTests : IDisposable
 
         // How much they gain from each other depends on the machine, so GettingStartedLearningTests shows that in virtual time.
         Assert.All(workers, worker => Assert.InRange(worker.Accuracy, 85, 100));
-        Assert.Contains("worker w2, 2 of 3", workers[1].Errors, StringComparison.Ordinal);
+        Assert.Contains("w2, with rank 1 and world size 3", workers[1].Errors, StringComparison.Ordinal);
     }
 
     private async Task<(double Accuracy, string Errors)> Run(string? name)

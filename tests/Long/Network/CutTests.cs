@@ -71,7 +71,8 @@ public class CutTests
         Promises.AreKept(cluster, Deadline);
         foreach ((string? left, string? right) in across.Concat(across.Select(pair => (pair.Right, pair.Left))))
             Assert.Contains(cluster.Said(left), line =>
-                line.StartsWith($"log {right} failed (", StringComparison.Ordinal) && line.Contains("TimedOut)", StringComparison.Ordinal));
+                line.StartsWith($"log An exchange with {right} failed (", StringComparison.Ordinal)
+                && line.Contains("TimedOut)", StringComparison.Ordinal));
     }
 
     /// <summary>
@@ -119,7 +120,7 @@ public class CutTests
 
         await machines.SlowDownAsync("w2", "3mbit");
 
-        string first = await one.HearAsync(line => line.StartsWith("log w2 failed", StringComparison.Ordinal));
+        string first = await one.HearAsync(line => line.StartsWith("log An exchange with w2 failed", StringComparison.Ordinal));
         Assert.Contains(
             $"(TimedOut): w2 at {Machines.AddressOf("w2")}:{cluster.PortOf("w2")} did not finish the transfer within "
                 + $"{Deadline.TotalSeconds} s",
@@ -151,7 +152,7 @@ public class CutTests
         await (isOneWay ? machines.CutOneWayAsync("w2", "w1") : machines.CutAsync("w2"));
 
         await one.HearAsync(line =>
-            line.StartsWith("log w2 failed (TimedOut)", StringComparison.Ordinal)
+            line.StartsWith("log An exchange with w2 failed (TimedOut)", StringComparison.Ordinal)
             && line.Contains("did not finish the transfer within", StringComparison.Ordinal));
         Assert.All(await one.StepsAsync(5), step => Assert.NotEqual("Averaged", step.Outcome));
 

@@ -24,7 +24,8 @@ public class FreezeTests
         // If w2 was not in the middle, its kernel had already taken the rest of the message. That arrived, and the next
         // request timed out.
         await StopAsync(cluster, one, "w2", async () =>
-            (await one.HearAsync(line => line.StartsWith("log w2 failed (TimedOut)", StringComparison.Ordinal))).Contains(
+            (await one.HearAsync(
+                line => line.StartsWith("log An exchange with w2 failed (TimedOut)", StringComparison.Ordinal))).Contains(
                 "did not finish the transfer", StringComparison.Ordinal));
 
         await GoOnAsync(cluster, one);

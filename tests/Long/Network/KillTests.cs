@@ -87,7 +87,8 @@ public class KillTests
     /// </summary>
     private static async Task<bool> WasInTheMiddleAsync(Listener one) =>
         (await one.HearAsync(line =>
-            line.StartsWith("log w2 failed", StringComparison.Ordinal) || line.Contains(" without w2 ", StringComparison.Ordinal)))
+            line.StartsWith("log An exchange with w2 failed", StringComparison.Ordinal)
+            || line.Contains(" without w2 ", StringComparison.Ordinal)))
             .Contains("in the middle of an exchange", StringComparison.Ordinal);
 
     private static string Skipped(Cluster cluster)

@@ -21,7 +21,7 @@ internal sealed class Listener(Lines<string> said)
     public Task WithoutAsync(string peer) => HearAsync(line => line.Contains($" without {peer}"));
 
     /// <summary>Waits for the log message that this peer has shut down.</summary>
-    public Task GoodbyeAsync(string peer) => HearAsync(line => line == $"log {peer} has shut down");
+    public Task GoodbyeAsync(string peer) => HearAsync(line => line == $"log {peer} has shut down.");
 
     /// <summary>Returns the outcomes and peers of the next steps.</summary>
     public async Task<IReadOnlyList<(string Outcome, string Peer)>> StepsAsync(int count)

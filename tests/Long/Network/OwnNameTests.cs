@@ -70,7 +70,7 @@ public sealed class OwnNameTests : IDisposable
         await using DpwaProcess one = machines.Start(
             "w1", _folder.Location, WithHosts, both, "dotnet", Dpwa, "run", "--logs", "logs1", "--", "dotnet", DpwaProcess.Worker);
         await one.Output.FirstAsync(line =>
-            line.EndsWith($"w1 listens on {Machines.AddressOf("w1")}:23700 and [fd08::1]:23700", StringComparison.Ordinal));
+            line.EndsWith($"w1 is listening on {Machines.AddressOf("w1")}:23700 and [fd08::1]:23700.", StringComparison.Ordinal));
         await using DpwaProcess two = machines.Start(
             "w2", _folder.Location, WithHosts, modern, "dotnet", Dpwa, "run", "--logs", "logs2", "--", "dotnet", DpwaProcess.Worker);
 
