@@ -866,7 +866,7 @@ class Processes(unittest.TestCase):
         with self.assertLogs("dpwa", "WARNING") as logs, self.assertRaises(KeyboardInterrupt):
             logging.getLogger("dpwa").addHandler(interrupt)  # assertLogs removes it at its end
             DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1).replace("127.0.0.1", "nobody.invalid"))
-        self.assertIn("Trying again", logs.output[0])
+        self.assertIn("will retry", logs.output[0])
 
     def test_ctrl_c_ends_a_wait(self):
         with socket.create_server(("127.0.0.1", 0)) as silent:

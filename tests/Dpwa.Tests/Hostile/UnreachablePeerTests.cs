@@ -32,7 +32,7 @@ public class UnreachablePeerTests
         await Fails(
             new(HostilePeer.Name, "127.0.0.1", Pair.PortOf(listener.LocalEndPoint!)),
             UpdateOutcome.TimedOut,
-            @"failed \(ConnectTimedOut\).*did not accept a connection within 20 s; check that its machine is running and that no firewall");
+            @"failed \(ConnectTimedOut\).*did not accept a connection within 20 s\. Check that the peer's machine is up.*no firewall");
     }
 
     [Fact]

@@ -126,8 +126,8 @@ public class RefusalTests
                 await visit.UntilClosed();
             });
             await using var client = new TlsNode("w2", identity: null, 1);
-            await IsRefused(client, server.Node, "rejected ");
-            said.Add(Assert.Single(client.Logs.Of(10)).Split("rejected ")[1]);
+            await IsRefused(client, server.Node, server.Node.ToString());
+            said.Add(Assert.Single(client.Logs.Of(10)).Split(server.Node.ToString())[1]);
         }
 
         Assert.StartsWith("because it received no certificate", said[0], StringComparison.Ordinal);
