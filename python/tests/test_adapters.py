@@ -432,7 +432,7 @@ class Buffers(unittest.TestCase):
         with Warnings() as lines, Pair(mine, theirs, include=["*", "codes"]) as pair:
             pair.average()
         self.assertEqual((2, 1), (mine.codes[0], mine.mask[0]))
-        self.assertRegex(lines[0], r"averaged: mask\. .* name it in 'include'")
+        self.assertRegex(lines[0], r"not averaged.*: mask\. .* name it in 'include'")
 
     def test_every_kind_of_normalization_has_statistics_that_are_averaged(self):
         own = nn.Module()
@@ -499,7 +499,7 @@ class ChangedModels(unittest.TestCase):
         self.change(lambda net: net.pop("head"), "head.weight (removed), head.bias (removed)")
 
     def test_a_resized_layer(self):
-        self.change(lambda net: net.update({"head": nn.Linear(2, 5)}), "head.weight (reshaped), head.bias (reshaped)")
+        self.change(lambda net: net.update({"head": nn.Linear(2, 5)}), "head.weight (shape changed), head.bias (shape changed)")
 
     def test_a_replaced_layer(self):
         self.change(lambda net: net.update({"head": nn.Linear(2, 2)}), "")
@@ -551,7 +551,7 @@ class ChangedModels(unittest.TestCase):
             sharded = fully_shard(nn.Linear(2, 2), mesh=mesh)
             with self.assertRaisesRegex(ValueError, "'weight' is sharded .* each worker needs the whole model"):
                 DpwaPyTorchAdapter(sharded, "w1", cluster(1))
-            self.change(lambda net: fully_shard(net["head"], mesh=mesh), "sharded parameters cannot be averaged: head.weight, head.bias")
+            self.change(lambda net: fully_shard(net["head"], mesh=mesh), "are sharded and cannot be averaged: head.weight, head.bias")
         finally:
             torch.distributed.destroy_process_group()
 
@@ -646,7 +646,7 @@ class Ranges(unittest.TestCase):
             before = load()
             net[0][0].weight.data = torch.ones(4, 1)
             self.assertEqual(before, load())
-            self.assertIn("0.0.weight (reshaped)", lines[0])
+            self.assertIn("0.0.weight (shape changed)", lines[0])
             net[0][0].weight.data = torch.ones(2, 2)
             self.assertEqual(net[0][0].weight.data_ptr(), load())
 

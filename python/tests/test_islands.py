@@ -75,7 +75,7 @@ class IslandCase(InFolder):
         self.assertEqual(len(summary.workers), len({report["random"] for report in reports}), "the ranks of an island were seeded alike")
         self.assertEqual([saved], [path.name for path in (self.folder / "out").glob("*" + Path(saved).suffix)])
         self.assertCountEqual(reports[0]["weights"], [one.tolist() for one in _tensors_in(self.folder / "out" / saved)])
-        self.assertNotRegex(self.output(), "(?i)another order|different order|different parameters|not averaged")
+        self.assertNotRegex(self.output(), "(?i)different order|different parameters|not averaged")
 
     def assert_resumed(self, reports):
         progress = float((self.folder / "saved").read_text())

@@ -265,9 +265,9 @@ class DpwaPyTorchAdapter(Worker):
         # If a model's tensor names differ from its attribute names, this forces a scan on every load.
         self._found = [(t if self._present.get(n, t) is t else object(), getattr(t, "shape", None)) for n, t in zip(self._names, found)]
         self._report(self._optimizers.unusable(self._present),
-                     "Dpwa cannot use the state of the optimizer %s, because it differs from the state of its base class. The state is "
-                     "not averaged and is not repaired after a NaN. Create a new optimizer whenever UpdateResult.model_was_replaced is "
-                     "True.")
+                     "Dpwa does not support the state of the optimizer %s, because it differs from that of its base class. The state "
+                     "is not averaged and is not repaired after a NaN. Create a new optimizer whenever UpdateResult.model_was_replaced "
+                     "is True.")
 
     def _follow(self, tensors: dict[str, torch.Tensor]) -> None:
         """Finds the tensors that were removed or changed, and warns once about each tensor that is no longer averaged."""
@@ -281,7 +281,7 @@ class DpwaPyTorchAdapter(Worker):
                      "These parameters are trained but not averaged, because they were frozen when the worker was created: %s. Pass "
                      "include_frozen=True to average them.")
         # A parameter that has been tied to another one is not removed.
-        self._report([f"{n} (removed)" for n in gone if not self._has_parameter(n)] + [f"{n} (reshaped)" for n in reshaped]
+        self._report([f"{n} (removed)" for n in gone if not self._has_parameter(n)] + [f"{n} (shape changed)" for n in reshaped]
                      + [f"{n} (new)" for n, t in tensors.items() if t.requires_grad and n not in self._known and self._accepts(n)],
                      "These tensors are not averaged, because the model has changed since the worker was created: %s. Finish building "
                      "the model before you pass it to Dpwa.")
