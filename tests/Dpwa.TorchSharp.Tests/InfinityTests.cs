@@ -17,7 +17,7 @@ public sealed class InfinityTests
 
         pair.Merge();
         Assert.Equal(mine.get_parameter("bias")!.data<float>().ToArray(), theirs.get_parameter("bias")!.data<float>().ToArray());
-        Assert.StartsWith("bias contains infinities", Assert.Single(pair.Log), StringComparison.Ordinal);
+        Assert.StartsWith("Dpwa does not average the infinite values in bias", Assert.Single(pair.Log), StringComparison.Ordinal);
 
         static Bag Masked(float value) => new(
             ("bias", new Parameter(tensor(new[] { value, float.NegativeInfinity, value, float.PositiveInfinity }))),

@@ -113,8 +113,8 @@ public sealed class DiagnosisTests
         Fail("w3", "w4", FailureKind.Leaving, times: 100);
 
         Check(
-            ("w2", true, Failed("w1", 100, "It was stopped or has crashed")),
-            ("w2", false, Failed("w3", 2, "It was stopped or has crashed")));
+            ("w2", true, Failed("w1", 100, "The peer was stopped or has crashed")),
+            ("w2", false, Failed("w3", 2, "The peer was stopped or has crashed")));
     }
 
     [Fact]
@@ -139,8 +139,8 @@ public sealed class DiagnosisTests
         Check(
             ("w1", false, "This worker's peer list does not include w4. It may have been started with a different configuration."),
             ("w2", false, "This worker expects w3 at 10.0.0.3:45002, but this configuration says host-w3:45000."),
-            ("w3", false, "This worker is reachable but does not report its status: w3 runs an older version; "
-                + "install the same version of Dpwa on all"),
+            ("w3", false, "This worker is reachable but does not report its status: w3 runs an older version. "
+                + "Install the same version of Dpwa on all"),
             ("w4", false, "This worker receives parameters from w1 at only 2.0 MB/s (median of all links: 100.0 MB/s), "
                 + "so sending the 10.0 MB model takes 5 s."));
     }

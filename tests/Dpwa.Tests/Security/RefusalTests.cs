@@ -130,7 +130,7 @@ public class RefusalTests
             said.Add(Assert.Single(client.Logs.Of(10)).Split(server.Node.ToString())[1]);
         }
 
-        Assert.StartsWith("because it received no certificate", said[0], StringComparison.Ordinal);
+        Assert.StartsWith(" rejected the connection because it received no certificate", said[0], StringComparison.Ordinal);
         Assert.Equal(said.Count, said.Distinct().Count());
     }
 

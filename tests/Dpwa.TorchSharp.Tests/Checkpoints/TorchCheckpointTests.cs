@@ -140,7 +140,7 @@ public sealed class TorchCheckpointTests : IDisposable
             string part in new[]
             {
                 "'conv.weight' is F32[4,3,3,3], expected F32[4,3,5,5]",
-                "no tensor 'extra.weight'",
+                "missing tensor 'extra.weight'",
                 "unexpected tensor fc.weight F32[2,16]",
                 "has different parameters, or a different order or grouping of them. Before loading, unfreeze the layers",
             })
