@@ -142,7 +142,7 @@ internal static class Snippets
     {
         using var optimizer = optim.Adam(net.parameters());
         using var dpwa = new DpwaTorchAdapter(net, optimizer);
-        string checkpoint = $"w{dpwa.Shard.Rank + 1}.safetensors";      // w1, w2, ...: one file per worker
+        string checkpoint = $"w{dpwa.Rank + 1}.safetensors";      // w1, w2, ...: one file per worker
         int first = 0;
         if (File.Exists(checkpoint))
             first = int.Parse(TorchCheckpoint.Load(checkpoint, net, optimizer, dpwa)["epoch"]) + 1;
@@ -186,7 +186,7 @@ internal static class Snippets
         const double rate = 0.1;
         using var optimizer = optim.SGD(net.parameters(), rate, momentum: 0.9);
         using var dpwa = new DpwaTorchAdapter(net, optimizer);
-        string checkpoint = $"w{dpwa.Shard.Rank + 1}.safetensors";      // w1, w2, ...: one file per worker
+        string checkpoint = $"w{dpwa.Rank + 1}.safetensors";      // w1, w2, ...: one file per worker
         if (File.Exists(checkpoint))
             TorchCheckpoint.Load(checkpoint, net, optimizer, dpwa);
         foreach (long step in dpwa.Steps(steps).TakeWhile(_ => !StopSignal.Token.IsCancellationRequested))
