@@ -19,7 +19,8 @@ wheel() {
   env -u DOTNET_ROOT PATH="$(dirname "$python")" PYTHONPATH=site "$python" -m dpwa run --workers 2 -- "$python" train.py |
     tee train.log
   test -s model.pt
-  # Both workers must report the same accuracy, and at least 90 %.
+  # The final model must contain the work of both workers, and both must report the same accuracy of at least 90 %.
+  [ "$(grep -cE ' w[12] .* steps .* in the final model' train.log)" = 2 ]
   [ "$(grep -oE 'Test accuracy: 9[0-9.]+' train.log | uniq -c | awk '{ print $1 }')" = 2 ]
 }
 

@@ -10,7 +10,7 @@ from torch.utils.data import DataLoader, TensorDataset
 
 import dpwa
 
-EPOCHS = 4
+EPOCHS = 3
 
 dpwa.init()  # call it first, in place of init_process_group()
 device = "cuda" if torch.cuda.is_available() else "cpu"
@@ -29,12 +29,14 @@ optimizer = torch.optim.AdamW(model.parameters(), lr=1e-3)
 loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS)
 
 for epoch in range(loader.training.epoch, EPOCHS):
+    losses = []
     for inputs, targets in loader:
         optimizer.zero_grad()
         loss = nn.functional.cross_entropy(model(inputs.to(device)), targets.to(device))
         loss.backward()
         optimizer.step()  # also averages the model with a peer, in the background
-    print(f"Epoch {epoch + 1}: loss {loss.item():.3f}")
+        losses.append(loss.item())
+    print(f"Epoch {epoch + 1}: {len(losses)} batches, loss {sum(losses) / len(losses):.3f}")
 
 # All workers now have the same model, and one of them saves it.
 result = loader.finish()

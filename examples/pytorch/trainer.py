@@ -2,7 +2,8 @@
 
     dpwa run --workers 2 -- python trainer.py
 
-Expected: a test loss below 3, the same in both workers, and the merged model in the folder out.
+Expected: a test loss of about 2.0, the same in both workers, and the merged model in the folder out.
+A single worker (python trainer.py) sees half as much text in its 400 steps, and reaches about 2.2.
 """
 from pydoc_data.topics import topics
 

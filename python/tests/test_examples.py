@@ -76,7 +76,7 @@ class Scripts(InFolder):
 
     @needs("transformers")
     def test_the_trainer(self):
-        self.assertLess(float(self.run_example("trainer.py", r"Test loss: ([\d.]+)", "out/model.safetensors")), 3)
+        self.assertLess(float(self.run_example("trainer.py", r"Test loss: ([\d.]+)", "out/model.safetensors")), 2.15)
 
     @needs("accelerate")
     def test_accelerate(self):
