@@ -40,6 +40,7 @@
 - { name: .NET API, uid: Dpwa }
 - { name: Configuration, href: configuration.md }
 - { name: Command line, href: cli.md }
+- { name: Glossary, href: glossary.md }
 - { name: Changelog, href: ../CHANGELOG.md }
 
 - name: Internals
