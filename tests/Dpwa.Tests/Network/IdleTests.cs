@@ -100,7 +100,8 @@ public class IdleTests
         }
 
         string[] arguments = [typeof(IdleTests).Assembly.Location, "-method", $"*.{nameof(A_warm_connection_allocates_nothing)}"];
-        var start = new ProcessStartInfo("dotnet", arguments) { RedirectStandardOutput = true, Environment = { [tiered] = "0" } };
+        var start = new ProcessStartInfo("dotnet", arguments) { UseShellExecute = false, RedirectStandardOutput = true };
+        start.Environment[tiered] = "0";
         using Process test = Process.Start(start)!;
         string output = await test.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken);
         Assert.True(output.Contains("Total: 1, Errors: 0, Failed: 0, Skipped: 0", StringComparison.Ordinal), output);

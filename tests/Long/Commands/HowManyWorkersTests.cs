@@ -10,8 +10,10 @@ public sealed partial class HowManyWorkersTests
     [Fact]
     public async Task Two_workers_learn_with_both_methods_and_a_slow_one_holds_up_only_the_all_reduce()
     {
-        var start = new ProcessStartInfo(
-            "dotnet", ["run", "-c", "Release", "--project", Path.Combine(Repository.Root, "examples", "HowManyWorkers"), "--", "2"])
+        // CI has already built the example, and runs other steps that use the same build output.
+        string[] build = Environment.GetEnvironmentVariable("CI") is null ? [] : ["--no-build"];
+        string project = Path.Combine(Repository.Root, "examples", "HowManyWorkers");
+        var start = new ProcessStartInfo("dotnet", ["run", "-c", "Release", .. build, "--project", project, "--", "2"])
         {
             UseShellExecute = false,
             RedirectStandardOutput = true,
