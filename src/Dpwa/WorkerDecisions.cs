@@ -1,3 +1,5 @@
+using System.Text.Json.Serialization;
+
 namespace Dpwa;
 
 /// <summary>The current state of a worker's automatic decisions. <see cref="PolicyOptions"/> enables or disables them.</summary>
@@ -7,10 +9,12 @@ public sealed record WorkerDecisions
     public IReadOnlyList<string> RejectedPeers { get; init; } = [];
 
     /// <summary>The peer from which this worker last copied the model (state transfer), or null if it never has.</summary>
-    public string? TookOverFrom { get; init; }
+    [JsonPropertyName("tookOverFrom")] // The JSON names are part of the wire format.
+    public string? StateTransferSource { get; init; }
 
     /// <summary>This worker's step count after that state transfer.</summary>
-    public long TookOverAtRound { get; init; }
+    [JsonPropertyName("tookOverAtRound")]
+    public long StateTransferRound { get; init; }
 
     /// <summary>The clock of the model that the state transfer replaced.</summary>
     public double DiscardedSteps { get; init; }

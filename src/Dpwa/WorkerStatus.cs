@@ -160,7 +160,7 @@ public sealed record WorkerStatus
         Decisions = Decisions is null ? new() : Decisions with
         {
             RejectedPeers = [.. (Decisions.RejectedPeers ?? []).Select(peer => Clean(peer) ?? "")],
-            TookOverFrom = Clean(Decisions.TookOverFrom),
+            StateTransferSource = Clean(Decisions.StateTransferSource),
         },
         Peers =
             [

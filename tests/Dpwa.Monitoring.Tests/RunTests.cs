@@ -61,7 +61,7 @@ public sealed partial class RunTests : IDisposable
         Assert.Equal(rejects, Assert.Single(update.GetProperty("decisions").EnumerateArray()).GetProperty("text").GetString());
         Assert.Empty(Add(1, Views.Running("w1"), Views.Running("w2")).GetProperty("decisions").EnumerateArray());
         Assert.Equal(
-            [("w2", ClusterEventKind.DecisionWarning, rejects), ("w2", ClusterEventKind.Recovered, "w1 accepts the model of w2 again")],
+            [("w2", ClusterEventKind.DecisionWarning, rejects), ("w2", ClusterEventKind.Recovered, "w1 averages with w2 again")],
             History.Events.Select(what => (what.Worker, what.Kind, what.Text)));
     }
 

@@ -51,7 +51,9 @@ def divide(loader: Any, info: WorkerInfo, *, divide_data: bool | None = None, se
     parts = vars(copy)
     parts.update({key: part.whole if isinstance(part, Part) else part for key, part in vars(loader).items()})
     if island.size > 1 and type(loader).__name__ == "DataLoaderDispatcher" and not isinstance(loader.dataset, IterableDataset):
-        raise TypeError("In an island, every rank must load its own batches. Set dispatch_batches=False in accelerate's configuration.")
+        raise TypeError("dispatch_batches=True is not supported when several ranks form one Dpwa worker (an island). Pass "
+                        "dataloader_config=DataLoaderConfiguration(dispatch_batches=False) to Accelerator, or "
+                        "accelerator_config={'dispatch_batches': False} to TrainingArguments.")
     if key := next((key for key in INNER if key in parts), None):
         parts[key] = divide(parts[key], info, divide_data=divide_data, seed=seed)
         return copy

@@ -123,9 +123,9 @@ internal static class Diagnosis
         if (others.Length == 0) return null;
         string peers = Screen.Names([.. others.Select(other => other.Name)]);
         return Warning(name, FindingKind.OnlyHere,
-            $"This machine cannot reach the worker, although {peers} exchanged with it "
-            + $"{others.Min(other => other.Ago).TotalSeconds:0.#} s ago. Unless it has just exited, check the route and the firewalls, "
-            + $"and which address {report.Endpoint.Host} resolves to on this machine.");
+            $"This machine cannot reach the worker, although {peers} communicated with it "
+            + $"{others.Min(other => other.Ago).TotalSeconds:0.#} s ago. If it is still running, check your routing and firewall rules, "
+            + $"and make sure that {report.Endpoint.Host} resolves to the correct address on this machine.");
     }
 
     private static IEnumerable<Finding> Versions(ClusterView view)

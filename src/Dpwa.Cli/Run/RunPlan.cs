@@ -207,8 +207,9 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         string unknownHosts = LocalWorkers.Some([.. unknown.Select(worker => $"{worker.Name} on {worker.Host}")]);
         if (local.Count == 0)
         {
-            string why = unknown.Count == 0 ? "" : $" (unknown hosts: {unknownHosts})";
-            throw new LaunchException($"{config} has no worker on this machine{why}. Select the workers to start with --names.");
+            string why = unknown.Count == 0 ? "" : $" (host lookup failed for {unknownHosts})";
+            throw new LaunchException($"None of the workers in {config} has a host that matches this machine{why}. "
+                + "Use --names to choose which workers to start.");
         }
 
         int all = options.Workers.Count;

@@ -29,8 +29,8 @@ internal sealed class WorkerClaims : IDisposable
             catch (SocketException e) when (e.SocketErrorCode is SocketError.AddressAlreadyInUse)
             {
                 Dispose();
-                throw new LaunchException($"Another run has already started worker '{worker.Name}' of {plan.Config}. "
-                    + "Stop that run, or select other workers with --names.");
+                throw new LaunchException($"Worker '{worker.Name}' (defined in {plan.Config}) was already started by another run. "
+                    + "Stop that run, or use --names to select different workers.");
             }
         }
     }

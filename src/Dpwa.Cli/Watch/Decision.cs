@@ -71,11 +71,11 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
             yield return new(DecisionKind.Rejection, peer);
 
         // In most healthy runs, a worker starts a moment after the first one and copies its model. That is not worth reporting.
-        if (made.TookOverFrom is { } source && (made.DiscardedSteps >= Staleness.FewSteps || HasJoinedLate(worker, view)))
+        if (made.StateTransferSource is { } source && (made.DiscardedSteps >= Staleness.FewSteps || HasJoinedLate(worker, view)))
         {
             yield return new(DecisionKind.StateTransfer, source)
             {
-                Step = made.TookOverAtRound,
+                Step = made.StateTransferRound,
                 DiscardedSteps = (long)made.DiscardedSteps,
             };
         }
@@ -116,7 +116,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         string s = isOne ? "s" : "";
         return Kind switch
         {
-            DecisionKind.Rejection => $"{workers} accept{s} the model of {Peer} again",
+            DecisionKind.Rejection => $"{workers} average{s} with {Peer} again",
             DecisionKind.Isolation => $"{workers} average{s} with all peers again",
             DecisionKind.NonIid => $"{workers} no longer detect{s} non-IID data",
             DecisionKind.Waiting => $"{workers} no longer wait{s} for exchanges",

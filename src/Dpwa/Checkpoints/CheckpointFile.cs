@@ -95,8 +95,7 @@ internal sealed class CheckpointFile : IDisposable
     {
         ArgumentException.ThrowIfNullOrEmpty(path);
         if (notes?.Keys.FirstOrDefault(name => name.StartsWith(Reserved, StringComparison.Ordinal)) is { } reserved)
-            throw new ArgumentException($"The note '{reserved}' has a reserved name: names must not start with '{Reserved}'.",
-                nameof(notes));
+            throw new ArgumentException($"The metadata key '{reserved}' is invalid: the prefix '{Reserved}' is reserved.", nameof(notes));
 
         // Larger elements first, so that all are aligned, as some readers that map the file require.
         LiveTensor[] ordered = [.. tensors.OrderByDescending(tensor => tensor.Stored.ElementSize)];
@@ -142,7 +141,8 @@ internal sealed class CheckpointFile : IDisposable
             throw new DpwaCheckpointException(
                 file is { IsInPlace: true }
                     ? $"The checkpoint '{path}' has been written, but may be lost after a power failure: {e.Message}"
-                    : $"The checkpoint '{path}' could not be written: {e.Message} Any previous checkpoint at this path is unchanged.",
+                    : $"The checkpoint '{path}' could not be written: {e.Message.TrimEnd('.')}. Any previous checkpoint at this path is "
+                        + "unchanged.",
                 e,
                 isTransient: true);
         }
@@ -205,14 +205,14 @@ internal sealed class CheckpointFile : IDisposable
         {
             var back = CheckpointHeader.Parse(json, header.Tensors.Sum(tensor => tensor.ByteLength));
             if (json.Length > MaxHeader)
-                throw new FormatException($"has {json.Length} bytes of names and metadata; the maximum is {MaxHeader}");
+                throw new FormatException($"has {json.Length:N0} bytes of tensor names and metadata, but the limit is {MaxHeader:N0}");
             if (!back.Tensors.SequenceEqual(header.Tensors)
                 || header.Texts.Any(text => back.Texts.GetValueOrDefault(text.Key) != text.Value))
-                throw new FormatException("has a name or a note that is not valid Unicode");
+                throw new FormatException("has a tensor name or metadata that is not valid Unicode");
         }
         catch (FormatException e)
         {
-            throw new ArgumentException($"The checkpoint '{path}' could not be read back: it {e.Message}.", e);
+            throw new ArgumentException($"The checkpoint '{path}' cannot be saved because it would be unreadable: it {e.Message}.", e);
         }
     }
 

@@ -89,7 +89,7 @@ internal sealed partial class DurableFile : IDisposable
         for (int links = 0; new FileInfo(path).LinkTarget is { } target; links++)
         {
             if (links == maxLinks)
-                throw new IOException("its symbolic links form a loop");
+                throw new IOException("the path contains a symbolic link loop");
             path = WithRealFolder(Path.Combine(Path.GetDirectoryName(path)!, target));
         }
 

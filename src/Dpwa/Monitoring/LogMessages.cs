@@ -54,11 +54,14 @@ internal static partial class LogMessages
     [LoggerMessage(
         20,
         LogLevel.Warning,
-        "This worker's parameters contain a NaN or an infinity, so they are not shared in this step. Peers keep averaging with the last "
-            + "finite version.")]
+        "This worker's parameters contain a NaN or an infinity, so they are not sent to peers in this step. Peers keep averaging "
+            + "with the last finite version.")]
     public static partial void NotPublishedNotFinite(this ILogger logger);
 
-    [LoggerMessage(22, LogLevel.Warning, "This worker starts from its own parameters because no peer could provide a model: {Why}.")]
+    [LoggerMessage(
+        22,
+        LogLevel.Warning,
+        "This worker could not copy a model from a peer: {Why}. Training starts from this worker's own weights.")]
     public static partial void NotBootstrapped(this ILogger logger, string why);
 
     [LoggerMessage(23, LogLevel.Warning, "This worker's parameters contain a NaN or an infinity. {Remedy}. This is logged only once.")]
@@ -194,7 +197,7 @@ internal static partial class LogMessages
         "This worker is rejecting a peer's updates: {Why}. If this happens repeatedly, check that peer's data and learning rate.")]
     public static partial void PeerRejected(this ILogger logger, string why);
 
-    [LoggerMessage(101, LogLevel.Information, "This worker accepts the model of {Peer} again.")]
+    [LoggerMessage(101, LogLevel.Information, "{Peer} is no longer an outlier, so averaging with it has resumed.")]
     public static partial void PeerAccepted(this ILogger logger, string peer);
 
     [LoggerMessage(102, LogLevel.Information, "This worker continues from the model of {Peer}, which has trained {Steps:0} steps.")]
@@ -203,8 +206,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         103,
         LogLevel.Warning,
-        "The model of {Worker} is replaced with that of {Peer}. The two were trained separately, and the latter has more training behind "
-            + "it ({PeerWork:0} steps versus {Work:0}, summed over workers). To average them instead, set 'bootstrap: none'.")]
+        "The model of {Worker} is replaced with that of {Peer}. The two models were trained separately, and {Peer}'s has more "
+            + "training steps ({PeerWork:0} versus {Work:0}, summed over workers). To average them instead, set 'bootstrap: none'.")]
     public static partial void WorkDiscarded(this ILogger logger, string worker, double work, string peer, double peerWork);
 
     [LoggerMessage(
@@ -257,14 +260,14 @@ internal static partial class LogMessages
     [LoggerMessage(
         112,
         LogLevel.Warning,
-        "The final merge rejects the model of {Workers} as an outlier: it is {HowFar} further away than usual.")]
+        "The final merge rejects the model of {Workers} as an outlier: it is {HowFar} further from this worker's model than usual.")]
     public static partial void MergeRejects(this ILogger logger, string workers, string howFar);
 
     [LoggerMessage(
         113,
         LogLevel.Warning,
-        "The final merge replaces the model of {Worker} with that of {Workers}, because it is an outlier: it is {HowFar} further away than "
-            + "usual.")]
+        "The final merge replaces the model of {Worker}, which is an outlier, with the model of {Workers}. The two are {HowFar} "
+            + "further apart than usual.")]
     public static partial void MergeReplacesOutlier(this ILogger logger, string worker, string workers, string howFar);
 
     [LoggerMessage(114, LogLevel.Information, "{Peer} has recovered, and this worker is averaging with it again.")]
@@ -280,21 +283,21 @@ internal static partial class LogMessages
     [LoggerMessage(
         116,
         LogLevel.Warning,
-        "The model of {Peer} is still {HowFar} further away than usual. This distance is now treated as normal, and averaging with that "
-            + "peer resumes. If its training is diverging, stop it now.")]
+        "{Peer}'s model is still {HowFar} further from this worker's model than usual after many rejections. Averaging with "
+            + "{Peer} has resumed, with this distance as the new baseline. If {Peer} is diverging, stop that worker now.")]
     public static partial void OutlierTolerated(this ILogger logger, string peer, string howFar);
 
     [LoggerMessage(
         117,
         LogLevel.Warning,
-        "The final merge averages weights that {Workers} has loaded with the weights of workers that did not load any. To end with a "
-            + "checkpoint, load it in every worker, or load it after FinalMerge.")]
+        "The final merge is averaging the weights that {Workers} loaded with those of workers that did not load any. To use a "
+            + "checkpoint as the final model, load it on every worker, or load it after FinalMerge.")]
     public static partial void MergeMixesLoaded(this ILogger logger, string workers);
 
     [LoggerMessage(
         118,
         LogLevel.Information,
-        "This worker is downloading the model of {Peer} {Purpose}: {Percent:0} % of {Megabytes:0.#} MB, about {Seconds:0} s left.")]
+        "This worker is downloading the model from {Peer} {Purpose}: {Percent:0}% of {Megabytes:0.#} MB, about {Seconds:0} s left.")]
     public static partial void Downloading(
         this ILogger logger, string peer, string purpose, double percent, double megabytes, double seconds);
 
@@ -311,9 +314,9 @@ internal static partial class LogMessages
     [LoggerMessage(
         122,
         LogLevel.Warning,
-        "This worker finished at step {Step:0} and waited while slower workers trained on to step {End:0}. This wastes time, and with "
-            + "non-IID data the model forgets what only this worker has seen. To let all workers end together, loop over Steps or Batches "
-            + "(in Python: steps, batches or join).")]
+        "This worker finished at step {Step:0} and waited while slower workers continued to step {End:0}. This wastes time, and "
+            + "with non-IID data the model loses accuracy on this worker's data. To make all workers finish together, iterate over "
+            + "Steps() or Batches() (in Python: steps(), batches() or dpwa.join()).")]
     public static partial void EndedApart(this ILogger logger, double step, double end);
 
     [LoggerMessage(
@@ -395,23 +398,22 @@ internal static partial class LogMessages
     [LoggerMessage(
         142,
         LogLevel.Warning,
-        "This loop has no steps, because the model has already been trained for the requested number. Steps and epochs count from the "
-            + "start of the run, so pass the total number, and use one loop for all epochs.")]
+        "The training loop will not run, because the requested number of steps or epochs has already been reached. Both are counted "
+            + "from the start of the run. Pass the total rather than the additional number, and use a single loop for all epochs.")]
     public static partial void LoopIsEmpty(this ILogger logger);
 
     [LoggerMessage(
         144,
         LogLevel.Warning,
-        "This worker trains on the same batches as {Peer}, so the second worker adds nothing. Divide the data by the rank and world size "
+        "This worker trains on the same batches as {Peer}, so their work is duplicated. Shard the data with the rank and world size "
             + "from dpwa.init(), or pass the loader to Dpwa with divide_data=True.")]
     public static partial void TrainsOnSameBatches(this ILogger logger, string peer);
 
     [LoggerMessage(
         145,
         LogLevel.Warning,
-        "The loader of {Peer} has different samples or a different order than this worker's, so dividing the data between them skips some "
-            + "samples. If your program already divides its data, pass divide_data=False. Otherwise, create the same dataset in every "
-            + "worker.")]
+        "{Peer}'s data loader has different samples or a different order than this worker's, so sharding will skip some samples. If "
+            + "your script already shards its data, pass divide_data=False. Otherwise, create the same dataset on every worker.")]
     public static partial void DividesOtherData(this ILogger logger, string peer);
 
     [LoggerMessage(

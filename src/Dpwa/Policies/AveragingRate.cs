@@ -11,7 +11,7 @@ internal sealed class AveragingRate
 
     /// <summary>The advice if averaging is too rare.</summary>
     public const string Advice =
-        "That is too rare for more workers to help. Use larger batches or gradient accumulation, or train fewer parameters (LoRA)";
+        "At this rate, extra workers do not help. Use larger batches or gradient accumulation, or train fewer parameters (LoRA)";
 
     /// <summary>The number of exchanges that the running means cover.</summary>
     private const int Window = 30;
@@ -47,7 +47,7 @@ internal sealed class AveragingRate
 
     /// <summary>Returns the description of a limit for the log.</summary>
     public static string Reason(FragmentLimit limit) =>
-        limit == FragmentLimit.Link ? "the link has too little bandwidth for more" : "copying more per step would slow down training";
+        limit == FragmentLimit.Link ? "network bandwidth is limited" : "copying more per step would slow down training";
 
     /// <summary>Records an exchange that has averaged a share of the model, from 0 to 1.</summary>
     public void Averaged(double share, FragmentLimit limit, long round)

@@ -37,8 +37,8 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
             return new()
             {
                 RejectedPeers = [.. rejected.Order(StringComparer.Ordinal)],
-                TookOverFrom = _transfer.Peer,
-                TookOverAtRound = _transfer.Round,
+                StateTransferSource = _transfer.Peer,
+                StateTransferRound = _transfer.Round,
                 DiscardedSteps = _transfer.Steps,
                 IsNonIid = state.IsNonIid,
                 WaitsForExchanges = state.Waits,
@@ -123,7 +123,8 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
     public string WhyNotApplied(in MessageHeader theirs, in CommitResult result) => result.Outcome switch
     {
         CommitOutcome.Rejected =>
-            $"the model of {endpoint.NameOf(theirs.Sender)} is an outlier, {Times(result.TimesUsual)} further away than usual",
+            $"the model of {endpoint.NameOf(theirs.Sender)} is an outlier, {Times(result.TimesUsual)} further from this worker's "
+            + "model than usual",
         CommitOutcome.Stale => "this worker's model was replaced or overtook the peer's during the exchange",
         _ => "the average could not be written, because all snapshots are in use or a value was not finite",
     };

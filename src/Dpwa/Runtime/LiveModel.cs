@@ -220,9 +220,9 @@ internal sealed class LiveModel(
     private void WarnOfLostStep(bool isReplaced)
     {
         Log.Once("not finite")?.ModelNotFinite(
-            !isReplaced ? "They are not shared until they are finite again"
-            : Layout.HasOptimizerState ? "They were restored from the last shared state, and the optimizer's state was repaired"
-            : "They were restored from the last shared state. The optimizer's momentum may not be finite either, so reset it whenever "
+            !isReplaced ? "They are not sent to peers until they are finite again"
+            : Layout.HasOptimizerState ? "They were restored to their last finite values, and the optimizer's state was repaired"
+            : "They were restored to their last finite values. The optimizer's momentum may not be finite either, so reset it whenever "
                 + "UpdateResult.ModelWasReplaced is true");
         if (++_lostSteps == ManyLostSteps && isReplaced)
             Log.StepsAreLost(ManyLostSteps);

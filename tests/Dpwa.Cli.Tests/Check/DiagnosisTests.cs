@@ -182,7 +182,7 @@ public sealed class DiagnosisTests
         }
 
 
-        const string text = "This machine cannot reach the worker, although w1 and w2 exchanged with it 0.5 s ago.";
+        const string text = "This machine cannot reach the worker, although w1 and w2 communicated with it 0.5 s ago.";
         Check(isFound ? [("w3", false, text)] : []);
 
         foreach (string name in (string[])["w1", "w2", "w4"]) Fail(name, "w3", FailureKind.Closed, times: 1);

@@ -106,7 +106,7 @@ public sealed class MachineTests : CommandTest
         TestLimits.NeedsLinux();
         var first = new WorkerClaims(Plan("w1", "w2"));
         LaunchException error = Assert.Throws<LaunchException>(() => new WorkerClaims(Plan("w0", "w2")));
-        Assert.Contains("Another run has already started worker 'w2'", error.Message);
+        Assert.Matches(@"Worker 'w2' \(defined in .+\) was already started by another run", error.Message);
 
         // A worker that has failed can be started again by its name.
         first.Release("w2");

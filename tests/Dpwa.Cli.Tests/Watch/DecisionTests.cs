@@ -16,7 +16,7 @@ public sealed class DecisionTests : IDisposable
     public async Task A_healthy_cluster_shows_nothing_even_if_a_worker_has_copied_a_model_at_the_start()
     {
         Decide(new() { Quantizes = true }, 0);
-        Decide(new() { TookOverFrom = "w1", TookOverAtRound = 30, DiscardedSteps = 2 }, 1);
+        Decide(new() { StateTransferSource = "w1", StateTransferRound = 30, DiscardedSteps = 2 }, 1);
         Assert.Empty(await ShownAsync());
         await ExpectAsync();
     }
@@ -26,7 +26,7 @@ public sealed class DecisionTests : IDisposable
     {
         var nonIid = new WorkerDecisions { IsNonIid = true, AveragesOptimizerState = true };
         Decide(nonIid with { RejectedPeers = ["w3"], WaitsForExchanges = true }, 0, 1);
-        Decide(nonIid with { TookOverFrom = "w1", TookOverAtRound = 1200, DiscardedSteps = 85.4 }, 2);
+        Decide(nonIid with { StateTransferSource = "w1", StateTransferRound = 1200, DiscardedSteps = 85.4 }, 2);
         Decide(nonIid with { SmallerBatch = 8, IsIsolated = true }, 3);
         Assert.Equal(
             [
@@ -52,7 +52,7 @@ public sealed class DecisionTests : IDisposable
             [
                 ("w1", false,
                     "w1 and w2 average the full model once every 8 steps, because copying more per step would slow down training"),
-                ("w3", true, "w3 averages the full model once every 130 steps, because the link has too little bandwidth for more"),
+                ("w3", true, "w3 averages the full model once every 130 steps, because network bandwidth is limited"),
             ],
             await ShownAsync());
     }
@@ -97,12 +97,12 @@ public sealed class DecisionTests : IDisposable
         await ExpectAsync();
         _cluster.Time.Advance(TimeSpan.FromMinutes(1));
         _cluster.Workers[1].Status = FakeWorker.Fresh("w2", _cluster.Time, incarnation: 2);
-        Decide(new() { TookOverFrom = "w1", TookOverAtRound = 600 }, 1);
+        Decide(new() { StateTransferSource = "w1", StateTransferRound = 600 }, 1);
         await ExpectAsync(
             (Started, "w2 restarted (pid 100)"),
             (ClusterEventKind.Decision, "w2 copied the model of w1 at step 600"));
         await ExpectAsync();
-        Decide(new() { TookOverFrom = "w3", TookOverAtRound = 700, DiscardedSteps = 690 }, 1);
+        Decide(new() { StateTransferSource = "w3", StateTransferRound = 700, DiscardedSteps = 690 }, 1);
         await ExpectAsync((DecisionWarning, "w2 copied the model of w3 at step 700, discarding 690 local steps"));
     }
 
@@ -115,7 +115,7 @@ public sealed class DecisionTests : IDisposable
         await ExpectAsync();
         Decide(new(), 0);
         _cluster.Workers[0].Knows("w4", 1000, PeerState.Left);
-        await ExpectAsync((Recovered, "w1 accepts the model of w3 again"));
+        await ExpectAsync((Recovered, "w1 averages with w3 again"));
     }
 
     [Fact]

@@ -90,7 +90,7 @@ public sealed class LoadingTests
         training[1].Weights = [.. training[1].Weights.Select(weight => 0.8f * weight)];
         training[1].Dpwa.WeightsLoaded();
         training.Merge();
-        Assert.NotEmpty(training.Said("averages weights that w2 has loaded"));
+        Assert.NotEmpty(training.Said("is averaging the weights that w2 loaded"));
     }
 
     /// <summary>The exchange of the last step carries weights from before the constraint, and must not reach the merged model.</summary>

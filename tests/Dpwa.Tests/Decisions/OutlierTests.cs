@@ -106,7 +106,7 @@ public class OutlierTests
 
         training.Train(20);
         Assert.Empty(training[0].Decisions.RejectedPeers);
-        Assert.Single(training[0].Said("accepts the model of w2 again"));
+        Assert.Single(training[0].Said("w2 is no longer an outlier"));
         Assert.InRange(training.WorstAccuracy, before - 0.02, 1);
     }
 
@@ -143,7 +143,7 @@ public class OutlierTests
         float[] offset = [.. training[1].Weights.Select(weight => 0.6f * weight)];
         training.Train(100, worker => worker.Weights = worker.Index == 0 ? worker.Weights : Away(worker));
         Assert.Single(training.Said(Rejected));
-        Assert.Single(training.Said("is now treated as normal"));
+        Assert.Single(training.Said("with this distance as the new baseline"));
         Assert.Equal(0, training[0].Count(UpdateOutcome.Rejected, from: 160));
 
         float[] Away(Trainee worker) => [.. training[0].Weights.Zip(offset, (weight, more) => weight + more)];

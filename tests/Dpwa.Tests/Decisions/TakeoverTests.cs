@@ -15,11 +15,11 @@ public class TakeoverTests
         training.Train(400, worker => worker.Rate = 0);
 
         Assert.InRange(training.WorstAccuracy, before - 0.03, 1);
-        Assert.Equal([null, null, null], training.Workers[..3].Select(worker => worker.Decisions.TookOverFrom));
+        Assert.Equal([null, null, null], training.Workers[..3].Select(worker => worker.Decisions.StateTransferSource));
         Assert.InRange(training[3].Decisions.DiscardedSteps, 300, 800);
         string warning = Assert.Single(training[3].Said("is replaced"));
         Assert.StartsWith(
-            $"The model of w4 is replaced with that of {training[3].Decisions.TookOverFrom}", warning, StringComparison.Ordinal);
+            $"The model of w4 is replaced with that of {training[3].Decisions.StateTransferSource}", warning, StringComparison.Ordinal);
         Assert.Contains(warning, training.Warnings);
     }
 

@@ -99,7 +99,7 @@ public class AsyncStagingTests
         cluster[1].Drift = 0;
         cluster.Train(20);
 
-        Assert.Equal("w2", cluster[0].Decisions.TookOverFrom);
+        Assert.Equal("w2", cluster[0].Decisions.StateTransferSource);
         Assert.All(cluster.Workers, worker => Assert.Equal(initial + 0.3, worker.Device[1].Average(), 0.002));
     }
 

@@ -36,8 +36,8 @@ public class SlowLinkTests
         {
             Assert.Equal(FragmentLimit.Link, worker.Decisions.FragmentLimit);
             Assert.InRange(worker.Decisions.StepsPerAverage, 0.8 * best, 1.5 * best);
-            Assert.Single(worker.Said("exchanges fragments of the model, because the link"));
-            Assert.Empty(worker.Said("too rare"));
+            Assert.Single(worker.Said("exchanges fragments of the model, because network bandwidth"));
+            Assert.Empty(worker.Said("extra workers do not help"));
         }
     }
 
@@ -58,7 +58,7 @@ public class SlowLinkTests
     {
         using var cluster = new DeviceCluster(2, Layout, Link(Bytes, steps: 100), new() { Codec = PayloadCodec.Float32 });
         cluster.Train(150);
-        Assert.Contains("gradient accumulation", Assert.Single(cluster[0].Said("too rare")), StringComparison.Ordinal);
+        Assert.Contains("gradient accumulation", Assert.Single(cluster[0].Said("extra workers do not help")), StringComparison.Ordinal);
     }
 
     [Theory]
@@ -223,7 +223,7 @@ public class SlowLinkTests
 
         Assert.InRange(cluster[1].Results.Count, 30, 129);
         Assert.All(cluster[1].Device[0].Zip(cluster[0].Device[0]).Where((_, i) => i % 97 == 0), x => Assert.Equal(x.First, x.Second, 0.02));
-        Assert.Equal("w1", cluster[1].Decisions.TookOverFrom);
+        Assert.Equal("w1", cluster[1].Decisions.StateTransferSource);
     }
 
     /// <summary>Each exchange of the third worker takes four steps, as if its links had a long round trip.</summary>

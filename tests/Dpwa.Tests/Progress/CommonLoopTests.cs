@@ -142,8 +142,8 @@ public class CommonLoopTests
         Array.ForEach(training.Workers, worker => training.StartLoop(worker, _ => Enumerable.Range(0, 300)));
         training.RunLoops();
         Assert.InRange(training[1].Count(UpdateOutcome.Averaged, from: 110), 185, 190);
-        Assert.Single(training[0].Said("To let all workers end together"));
-        Assert.Empty(training[1].Said("To let all workers end together"));
+        Assert.Single(training[0].Said("To make all workers finish together"));
+        Assert.Empty(training[1].Said("To make all workers finish together"));
     }
 
     [Fact]
@@ -154,7 +154,7 @@ public class CommonLoopTests
         training.RunLoops();
         DpwaConnection dpwa = training[0].Dpwa;
         Assert.Empty(dpwa.Steps(5));
-        Assert.Single(training.Said("count from the start of the run"));
+        Assert.Single(training.Said("counted from the start of the run"));
         InvalidOperationException endless = Assert.Throws<InvalidOperationException>(() => dpwa.Steps(6).Count());
         Assert.Contains("UpdateSend", endless.Message, StringComparison.Ordinal);
         Assert.Throws<ArgumentException>(() => dpwa.Batches(10, 1));

@@ -23,7 +23,7 @@ public class SickWorkerTests
         Assert.Equal([2, 2, 2], models[0]);
         Assert.Equal(1, mesh.Workers[0].Status.ModelReplacements);
         Assert.StartsWith(
-            "This worker's parameters contain a NaN or an infinity. They were restored from the last shared state. The optimizer's "
+            "This worker's parameters contain a NaN or an infinity. They were restored to their last finite values. The optimizer's "
                 + "momentum",
             Assert.Single(logs.Of(23)),
             StringComparison.Ordinal);
@@ -50,7 +50,7 @@ public class SickWorkerTests
         Assert.All(models[1], value => Assert.InRange(value, 0, 2));
         Assert.StartsWith(
             "This worker is rejecting a peer's updates: the model of w1 is an outlier, millions of times further "
-                + "away", Assert.Single(logs.Of(100)), StringComparison.Ordinal);
+                + "from this worker's model than usual", Assert.Single(logs.Of(100)), StringComparison.Ordinal);
 
         void Train(int steps)
         {

@@ -64,8 +64,8 @@ class IslandWorker(Worker):
     @property
     def _engine(self) -> ctypes.CDLL:
         if self._island.rank > 0:
-            raise RuntimeError("This method is available only in rank 0 of an island, because only that rank is connected to the other "
-                               "workers.")
+            raise RuntimeError("This method can only be called on rank 0 of an island (a process group that acts as one worker), but was "
+                               f"called on rank {self._island.rank}. Only rank 0 is connected to the other workers.")
         return super()._engine
 
     def weights_loaded(self) -> None:
