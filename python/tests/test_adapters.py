@@ -529,7 +529,7 @@ class ChangedModels(unittest.TestCase):
                 self.assertEqual(1 if first == 1 else 0, len(lines))
                 worker.final_merge()
                 self.assertEqual(1, len(lines))
-                self.assertRegex(lines[0], r"frozen .* change: head.weight\. .* include_frozen=True")
+                self.assertRegex(lines[0], r"frozen .* changed .* not averaged: head.weight\. .* include_frozen=True")
 
     def test_frozen_parameters_that_are_loaded_or_converted_have_not_changed(self):
         self.mine["head"].requires_grad_(False)

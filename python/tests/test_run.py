@@ -131,7 +131,7 @@ def evaluate_and_skip(me, _):
             for count, batch in zip(range(9), loader):
                 if count % every == 0:
                     step(batch)
-            return sum("count as read" in line for line in logs.output)
+            return sum("count towards the epoch" in line for line in logs.output)
 
         counts = warnings_after(1), warnings_after(2)
     me.barrier.wait(TIMEOUT)

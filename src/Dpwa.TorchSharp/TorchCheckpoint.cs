@@ -24,7 +24,7 @@ namespace Dpwa.TorchSharp;
 /// </remarks>
 /// <example>
 /// <code>
-/// string path = $"checkpoints/{dpwa.Connection.Status.Name}.safetensors";
+/// string path = $"checkpoints/w{dpwa.Rank + 1}.safetensors";
 /// if (File.Exists(path))
 ///     TorchCheckpoint.Load(path, net, optimizer, dpwa);
 ///

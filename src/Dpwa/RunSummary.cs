@@ -177,7 +177,7 @@ public sealed record RunSummary
 
     private static string InWords(Contribution contribution) => contribution switch
     {
-        Contribution.Merged => "in the final model",
+        Contribution.Merged => "included in the final model",
         Contribution.Gone => "exited before the end",
         Contribution.NotCollected => "left out: still training or unreachable",
         Contribution.Stale => "left out: its weights were stale",

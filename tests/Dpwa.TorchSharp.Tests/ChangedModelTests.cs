@@ -155,7 +155,7 @@ public sealed class ChangedModelTests : IDisposable
         Assert.Equal(from == 1 && !isExcluded ? 1 : 0, pair.Log.Count);
         pair.Merge();
         Assert.Equal(isExcluded ? 0 : 1, pair.Log.Count);
-        Assert.All(pair.Log, line => Assert.Contains("but their values change: head.weight, head.bias", line, StringComparison.Ordinal));
+        Assert.All(pair.Log, line => Assert.Contains("but are not averaged: head.weight, head.bias", line, StringComparison.Ordinal));
     }
 
     [Fact]

@@ -62,6 +62,7 @@ class Schedule:
         self._taken: int | None = None
         self._calls: Counter[int] = Counter()  #: step() calls within epochs, keyed by the number of optimizer steps before them
         self._lag = 0.0  #: scheduler steps skipped because the script started to call step() late
+        self._past_pace: float | None = None  #: the pace up to a checkpoint that was written without Dpwa
         self._skipped_epochs = 0
         self._wrapped: list[str] = []
         self._wrap("step", self._called)
@@ -91,6 +92,16 @@ class Schedule:
         if not hasattr(self.scheduler, "last_epoch") and hasattr(self.scheduler, "load_state_dict"):
             self._taken = taken
 
+    def resume_without_state(self, steps_done: float) -> None:
+        """Resumes from a checkpoint that was written without Dpwa.
+
+        Loading restores the scheduler's old length, which under DDP covers only one rank's share of the data. That
+        length is unknown, but the scheduler's position corresponds to ``steps_done``, which gives the pace.
+        """
+        is_new = getattr(self.scheduler, "_step_count", None) == 1  # created with last_epoch=, so it has the script's length
+        if self.is_restored and not self._is_function and not is_new:
+            self._past_pace = self.scheduler.last_epoch / steps_done
+
     def before_step(self, position: Position) -> None:
         """Infers the pace from the scheduler calls between optimizer steps."""
         if self.pace is not None or self._needs_arguments:
@@ -100,6 +111,8 @@ class Schedule:
         if len(times) > 1 and (counts[-1] == 1 or counts == counts[-1:] * STEADY_STEPS):
             gap = times[-1] - times[-2]
             self.pace, self._lag = counts[-1] * self._stretch / gap, counts[-1] * max(0, times[0] - gap) / gap
+            if self._past_pace:  # not applied earlier, because a scheduler that is stepped once per epoch has no pace
+                self.pace, self._lag = self._past_pace, 0.0
             self.advance(position)
         elif not times and position.own_steps > 0 and position.skipped_epochs > self._skipped_epochs:
             self._step_to(self._count() + position.skipped_epochs - self._skipped_epochs)

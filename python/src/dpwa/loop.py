@@ -115,9 +115,9 @@ class Loader:
         if not self._excess or self._has_warned:
             return
         self._has_warned = True
-        LOGGER.warning("This worker used %d batches for one optimizer step, but accumulation is %d. Batches that your loop or a "
-                       "GradScaler skips count as read, although the model has not trained on them. If you accumulate gradients, set "
-                       "accumulation accordingly.",
+        LOGGER.warning("This worker fetched %d batches for one optimizer step, but `accumulation=%d`. If you use gradient "
+                       "accumulation, pass the number of batches per step as `accumulation=`. If your loop or a GradScaler skipped a "
+                       "step, the skipped batches count towards the epoch and are not retried.",
                        batches, self._feed.accumulation)
 
     def _after_merge(self) -> Iterator[Any]:

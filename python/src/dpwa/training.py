@@ -189,6 +189,7 @@ class Training:
         self._first_batches: FirstBatches | None = None
         for one in schedulers:
             self._follow(one, None, stretch)
+        self._stretched = list(self._schedules) if epochs is not None else []  #: the schedules that are created for the whole dataset
 
         # The order matters: the rates are changed last before a step, and restored first after it.
         scales = divide_data is not False if scale_lr is None else scale_lr
@@ -513,6 +514,9 @@ class Training:
                                saved["world_size"], self.world_size, saved["world_size"] / self.world_size)
         for schedule, state in zip(self._schedules, saved.get("schedules", ()) if is_same_length else ()):
             schedule.resume(state, self.steps)
+        if steps_done and not saved:
+            for schedule in self._stretched:
+                schedule.resume_without_state(steps_done)
         self._epochs = saved.get("epochs", steps_done * (self.feed.epochs or 0) // self.steps)
         if plan:
             plan.steps_done = steps_done

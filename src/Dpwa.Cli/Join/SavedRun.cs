@@ -53,7 +53,8 @@ internal sealed class SavedRun : IDisposable
     public string KeyFile => Path.Combine(Folder, "key");
 
     private static string Root => RunState.UserData
-        ?? throw new LaunchException("There is no user data directory for the run's key. Set XDG_DATA_HOME to a private directory.");
+        ?? throw new LaunchException(
+            "Cannot find a user data directory in which to store the run's encryption key. Set XDG_DATA_HOME to a private directory.");
 
     /// <summary>Returns the saved runs of this machine, the most recently used one first.</summary>
     public static IEnumerable<(string Folder, SavedRunRecord Record)> All() =>

@@ -212,7 +212,7 @@ internal sealed class CheckpointFile : IDisposable
         }
         catch (FormatException e)
         {
-            throw new ArgumentException($"The checkpoint '{path}' cannot be saved because it would be unreadable: it {e.Message}.", e);
+            throw new ArgumentException($"Cannot save the checkpoint '{path}': it {e.Message}.", e);
         }
     }
 

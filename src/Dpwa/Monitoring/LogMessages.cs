@@ -138,8 +138,9 @@ internal static partial class LogMessages
     [LoggerMessage(
         63,
         LogLevel.Warning,
-        "These parameters are frozen and therefore not averaged, but their values change: {Names}. If they should be the same on all "
-            + "workers, as with an EMA of the weights, create the adapter with FrozenParameters.Include. Otherwise, exclude them.")]
+        "These frozen parameters changed during training, but are not averaged: {Names}. To average them (for example, for an EMA), "
+            + "set DpwaTorchOptions.FrozenParameters to Include. To keep them local and silence this warning, add them to "
+            + "DpwaTorchOptions.Exclude.")]
     public static partial void FrozenParametersChange(this ILogger logger, string names);
 
     [LoggerMessage(

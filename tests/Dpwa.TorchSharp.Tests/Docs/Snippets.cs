@@ -158,7 +158,7 @@ internal static class Snippets
         float[] x = new float[1_000];
         WorkerInfo worker = WorkerInfo.Find();
         await using var connection = new DpwaConnection(worker);
-        string checkpoint = $"{worker.Name}.safetensors";       // one file per worker
+        string checkpoint = $"w{worker.Rank + 1}.safetensors";  // w1, w2, ...: one file per worker
         if (File.Exists(checkpoint))
             DpwaCheckpoint.Load(checkpoint, connection, x);     // before the first UpdateSend
         connection.Bootstrap(x);                                // copies a peer's model if it is far ahead

@@ -291,9 +291,9 @@ class DpwaPyTorchAdapter(Worker):
         return problem if _is_sharded(tensor) else None
 
     def _warn_of_frozen(self, changed: list[str]) -> None:
-        self._report(changed, "These parameters are frozen and therefore not averaged, but their values change: %s. If they should be "
-                     "equal in all workers, as for a moving average of the weights, pass include_frozen=True. Otherwise, pass them in "
-                     "exclude.")
+        self._report(changed, "These frozen parameters changed during training, but are not averaged: %s. To average them (for "
+                     "example, for an EMA), pass include_frozen=True. To keep them local and silence this warning, add them to "
+                     "`exclude`.")
 
     def _report(self, names: Iterable[str], message: str) -> None:
         """Warns once about each name."""

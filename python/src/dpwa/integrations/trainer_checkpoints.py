@@ -93,7 +93,8 @@ def move_aside(checkpoints: list[Path]) -> None:
     folder.mkdir()
     for path in checkpoints:
         path.rename(folder / path.name)
-    LOGGER.warning("This run did not resume from %s, so the earlier checkpoints have been moved to %s.", checkpoints[-1], folder)
+    LOGGER.warning("The output directory contains checkpoints from a previous run (latest: %s). This run is not resuming from them, "
+                   "so they have been moved to %s to avoid overwriting them.", checkpoints[-1], folder)
 
 
 def _of_this_run(output_dir: str, unrelated: list[Path]) -> list[Path]:

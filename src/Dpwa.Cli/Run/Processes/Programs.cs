@@ -27,7 +27,8 @@ internal static class Programs
     /// <summary>Starts this program again. If this process runs <c>dotnet program.dll</c>, the command starts with both.</summary>
     public static ProcessStartInfo Again(IEnumerable<string> arguments)
     {
-        string self = Environment.ProcessPath ?? throw new LaunchException("Cannot start the program again: its path is unknown.");
+        string self = Environment.ProcessPath
+            ?? throw new LaunchException("Cannot start a dpwa subprocess: the path of the dpwa executable is unknown.");
         string[] program = Path.GetFileNameWithoutExtension(self) == "dotnet" ? [Environment.GetCommandLineArgs()[0]] : [];
         return Redirected([self, .. program, .. arguments]);
     }
