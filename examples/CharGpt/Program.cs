@@ -1,7 +1,7 @@
 // Trains a small character-level GPT with several workers that average their models. The lines that distribute the
 // training are in Training/Trainer.cs, marked [dpwa 1 of 3] to [dpwa 3 of 3].
 //
-// Four workers on this machine (expect validation losses of about 1.6 nats per character together and 1.9 alone):
+// Four workers on this machine (prints their validation loss, and that of one worker alone for comparison):
 //   dotnet run -c Release --project examples/CharGpt
 //
 // With one exchange every 10 steps, and a sample of generated text:

@@ -101,6 +101,9 @@ class Schedule:
         is_new = getattr(self.scheduler, "_step_count", None) == 1  # created with last_epoch=, so it has the script's length
         if self.is_restored and not self._is_function and not is_new:
             self._past_pace = self.scheduler.last_epoch / steps_done
+            LOGGER.warning("Dpwa assumes that the scheduler's state was loaded from a checkpoint, and continues its schedule from step %d. "
+                           "If you have advanced a new scheduler by calling step(), remove those calls: the schedule would end too late.",
+                           self.scheduler.last_epoch)
 
     def before_step(self, position: Position) -> None:
         """Infers the pace from the scheduler calls between optimizer steps."""

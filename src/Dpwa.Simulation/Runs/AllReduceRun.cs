@@ -41,7 +41,10 @@ internal sealed class AllReduceRun(SimulationSettings settings, int seed)
                     losses,
                     new()
                     {
-                        Round = round, Time = step.TotalSeconds * round, BytesPerWorker = bytes * round, Steps = (double)workers * round,
+                        Round = round,
+                        Time = step.TotalSeconds * round,
+                        BytesPerWorker = bytes * round,
+                        Steps = (double)workers * round,
                     })
             );
         }

@@ -30,7 +30,10 @@ internal sealed class Ensemble(IProblem problem)
 
         return figures with
         {
-            ConsensusDistance = distance, Loss = problem.Loss(_mean), WorkerLoss = loss / workers.Count, Up = workers.Count,
+            ConsensusDistance = distance,
+            Loss = problem.Loss(_mean),
+            WorkerLoss = loss / workers.Count,
+            Up = workers.Count,
         };
     }
 
