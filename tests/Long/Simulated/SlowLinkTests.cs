@@ -3,10 +3,12 @@ using System.Runtime.InteropServices;
 using Dpwa.Rpc;
 using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Training;
+using Dpwa.Tests;
+using Dpwa.Tests.Fragments;
 using Dpwa.Tests.Support;
 using static Dpwa.Tests.Fragments.DeviceCluster;
 
-namespace Dpwa.Tests.Fragments;
+namespace Dpwa.Long.Tests.Simulated;
 
 /// <summary>Tests exchanges, late joins, takeovers and merges on links that need many steps for the model.</summary>
 public class SlowLinkTests

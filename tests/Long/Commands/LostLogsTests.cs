@@ -1,8 +1,11 @@
+using Dpwa.Cli;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
+using Dpwa.Cli.Tests;
+using Dpwa.Cli.Tests.Run;
 using Dpwa.Cli.Tests.Support;
 
-namespace Dpwa.Cli.Tests.Run;
+namespace Dpwa.Long.Tests.Commands;
 
 /// <summary>A run does not depend on its log directory.</summary>
 public sealed class LostLogsTests : CommandTest

@@ -1,8 +1,10 @@
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
+using Dpwa.Tests;
+using Dpwa.Tests.Exchange;
 using Dpwa.Tests.Simulation;
 
-namespace Dpwa.Tests.Exchange;
+namespace Dpwa.Long.Tests.Simulated;
 
 /// <summary>
 /// Tests two workers whose configuration lists many other addresses that never answer: machines without power, behind a

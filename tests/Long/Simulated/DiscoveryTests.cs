@@ -1,6 +1,8 @@
+using Dpwa.Tests;
+using Dpwa.Tests.Peers;
 using Dpwa.Tests.Support;
 
-namespace Dpwa.Tests.Peers;
+namespace Dpwa.Long.Tests.Simulated;
 
 /// <summary>Tests workers that know one address at first, and learn the others by gossip.</summary>
 public sealed class DiscoveryTests : IDisposable

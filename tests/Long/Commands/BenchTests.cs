@@ -1,7 +1,9 @@
 using System.Text.Json;
+using Dpwa.Cli;
+using Dpwa.Cli.Tests;
 using Dpwa.Cli.Tests.Support;
 
-namespace Dpwa.Cli.Tests;
+namespace Dpwa.Long.Tests.Commands;
 
 /// <summary>Tests <c>dpwa bench</c> with real workers.</summary>
 public sealed class BenchTests : CommandTest

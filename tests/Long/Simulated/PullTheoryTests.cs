@@ -1,6 +1,8 @@
 using Dpwa.Simulation.Runs;
+using Dpwa.Tests;
+using Dpwa.Tests.Simulation;
 
-namespace Dpwa.Tests.Simulation;
+namespace Dpwa.Long.Tests.Simulated;
 
 /// <summary>Compares the production state machines with theory, for pulling from a random peer.</summary>
 public class PullTheoryTests

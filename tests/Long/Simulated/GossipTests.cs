@@ -1,7 +1,9 @@
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
+using Dpwa.Tests;
+using Dpwa.Tests.Simulation;
 
-namespace Dpwa.Tests.Simulation;
+namespace Dpwa.Long.Tests.Simulated;
 
 /// <summary>Tests the shared state in gossip averaging.</summary>
 public sealed class GossipTests

@@ -1,7 +1,9 @@
 using Dpwa.Runtime;
 using Dpwa.Simulation;
+using Dpwa.Tests;
+using Dpwa.Tests.Simulation;
 
-namespace Dpwa.Tests.Simulation;
+namespace Dpwa.Long.Tests.Simulated;
 
 /// <summary>
 /// Tests push-sum and gossip averaging of a few workers that do not train, so that their models show each exchange. The random

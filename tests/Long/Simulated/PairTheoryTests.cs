@@ -1,8 +1,10 @@
 using Dpwa.Monitoring;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Runs;
+using Dpwa.Tests;
+using Dpwa.Tests.Simulation;
 
-namespace Dpwa.Tests.Simulation;
+namespace Dpwa.Long.Tests.Simulated;
 
 /// <summary>
 /// Compares the production state machines with theory, for pairwise averaging.
