@@ -29,6 +29,6 @@ public sealed partial class HowManyWorkersTests
         Assert.True(2 * gossip < allReduce, output);
     }
 
-    [GeneratedRegex(@": 90 % after \d+ steps, (\d+) s")]
+    [GeneratedRegex(@": reached 90 % accuracy after \d+ steps, (\d+) s")]
     private static partial Regex Reached();
 }

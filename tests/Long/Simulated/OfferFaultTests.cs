@@ -7,7 +7,7 @@ namespace Dpwa.Long.Tests.Simulated;
 
 /// <summary>
 /// Tests push-sum and gossip averaging of a few workers that do not train, so that their models show each exchange. The random
-/// clusters of <see cref="Faults.RandomCluster"/> have all kinds of faults.
+/// clusters of <see cref="Dpwa.Tests.Faults.RandomCluster"/> have all kinds of faults.
 /// </summary>
 public class OfferFaultTests
 {
