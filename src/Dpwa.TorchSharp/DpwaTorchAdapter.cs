@@ -1,5 +1,4 @@
 using System.Runtime.CompilerServices;
-using System.Runtime.InteropServices;
 using Dpwa.Data;
 using Dpwa.Model;
 using Dpwa.Monitoring;
@@ -48,7 +47,6 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
 {
     private readonly ModuleParameterSet _parameters;
     private readonly FrozenWatch _frozen;
-    private readonly List<(optim.lr_scheduler.LRScheduler Scheduler, long Steps)> _schedules = [];
     private double _lastLoss;
 
     /// <summary>
@@ -182,6 +180,9 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// <inheritdoc cref="DpwaConnection.BatchSize"/>
     public int BatchSize(int usual) => Connection.BatchSize(usual);
 
+    /// <summary>The schedulers that were passed to <see cref="Follow"/>.</summary>
+    internal FollowedSchedulers Schedulers { get; } = new();
+
     /// <summary>This worker's rank and the world size, for <see cref="ShardedSampler"/>.</summary>
     public DataShard Shard => Connection.Shard;
 
@@ -222,23 +223,34 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// learning rate.
     /// </summary>
     /// <remarks>
+    /// <para>
     /// <see cref="UpdateSend"/> steps the scheduler, so do not call its <c>step</c> method yourself. The scheduler follows
     /// <see cref="Progress"/> in a loop over <see cref="Steps"/> or <see cref="Batches"/>, and <see cref="Clock"/>
     /// otherwise.
+    /// </para>
+    /// <para>
+    /// To resume, create the scheduler first. Then call this method and <see cref="TorchCheckpoint.Load"/> with the adapter,
+    /// in either order. The first step advances the scheduler from its start to the progress of the run.
+    /// </para>
     /// </remarks>
     /// <param name="scheduler">The scheduler, configured for the average number of steps per worker.</param>
-    /// <param name="stepsTaken">The number of steps that the scheduler has already taken, if you restored it from a checkpoint.</param>
+    /// <exception cref="InvalidOperationException">
+    /// The learning rate has changed since a checkpoint was loaded, for example because the scheduler was created afterwards.
+    /// </exception>
     /// <example>
     /// <code>
     /// dpwa.Follow(optim.lr_scheduler.CosineAnnealingLR(optimizer, T_max: 20_000));
+    /// if (File.Exists(checkpoint))
+    ///     TorchCheckpoint.Load(checkpoint, net, optimizer, dpwa);
     /// foreach (long step in dpwa.Steps(20_000))
     ///     dpwa.Step(() =&gt; Train(NextBatch()));
+    /// TorchCheckpoint.Save(checkpoint, net, optimizer, dpwa);
     /// </code>
     /// </example>
-    public void Follow(optim.lr_scheduler.LRScheduler scheduler, long stepsTaken = 0)
+    public void Follow(optim.lr_scheduler.LRScheduler scheduler)
     {
         ArgumentNullException.ThrowIfNull(scheduler);
-        _schedules.Add((scheduler, stepsTaken));
+        Schedulers.Add(scheduler);
     }
 
     /// <summary>The state of each peer, as this worker sees it.</summary>
@@ -286,12 +298,7 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
         WarnOfFrozen(_frozen.Step());
 
         // The clock already includes the step that is starting. The tolerance covers rounding errors in the progress.
-        double taken = Progress is null ? Clock - 1 : Connection.ScheduleStep + 1e-6;
-        foreach (ref (optim.lr_scheduler.LRScheduler Scheduler, long Steps) schedule in CollectionsMarshal.AsSpan(_schedules))
-        {
-            for (; schedule.Steps + 1 <= taken; schedule.Steps++)
-                schedule.Scheduler.step();
-        }
+        Schedulers.AdvanceTo(Progress is null ? Clock - 1 : Connection.ScheduleStep + 1e-6);
     }
 
     /// <summary>

@@ -1,5 +1,6 @@
 using Dpwa.Checkpoints;
 using Dpwa.Replicas;
+using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Checkpoints;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -17,9 +18,9 @@ namespace Dpwa.TorchSharp;
 /// </para>
 /// <para>
 /// Save and load on the training thread, between <c>UpdateWait</c> and the next <c>UpdateSend</c>. The checkpoint includes
-/// the progress of <c>Steps</c> and <c>Batches</c>, but not the state of learning-rate schedulers or of your own data
-/// loader: store what those need in the notes. The random state of GPUs is not saved, because TorchSharp does not expose
-/// it.
+/// the progress of <c>Steps</c> and <c>Batches</c>, from which a scheduler passed to <see cref="DpwaTorchAdapter.Follow"/>
+/// resumes. It does not include the state of other schedulers or of your own data loader: store what those need in the
+/// notes. The random state of GPUs is not saved, because TorchSharp does not expose it.
 /// </para>
 /// </remarks>
 /// <example>
@@ -62,7 +63,7 @@ public static class TorchCheckpoint
     /// <param name="path">The path of the checkpoint.</param>
     /// <param name="net">The model to load into.</param>
     /// <param name="optimizer">The optimizer to load into; null if none was saved. Its options, such as the learning
-    /// rate, are loaded too.</param>
+    /// rate, are loaded too. A scheduler passed to <see cref="DpwaTorchAdapter.Follow"/> overrides the loaded rate.</param>
     /// <param name="adapter">
     /// The model's adapter, or null. Before its first <c>UpdateSend</c>, the worker resumes from the saved training state.
     /// After it, only the model and the optimizer are rolled back, and the worker keeps its clock.
@@ -83,7 +84,10 @@ public static class TorchCheckpoint
         SavedOptimizer? saved = optimizer is null ? null : new(optimizer, net);
         TorchTensors.CheckRandom(file);
         file.Load([.. TorchTensors.Of(net), .. saved?.Check(file) ?? [], TorchTensors.Random()]);
+        double[] rates = optimizer is null ? [] : FollowedSchedulers.RatesOf(optimizer);
         saved?.FinishLoading();
+        if (optimizer is not null)
+            adapter?.Schedulers.Loaded(optimizer, rates);
         if (worker is not null)
             adapter!.Connection.ImportState(worker);
         adapter?.WeightsLoaded();

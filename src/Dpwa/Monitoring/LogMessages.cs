@@ -400,7 +400,8 @@ internal static partial class LogMessages
         142,
         LogLevel.Warning,
         "The training loop will not run, because the requested number of steps or epochs has already been reached. Both are counted "
-            + "from the start of the run. Pass the total rather than the additional number, and use a single loop for all epochs.")]
+            + "from the start of the run. Pass the total rather than the additional number, and use a single loop for all epochs. "
+            + "To start over, delete the checkpoints of all workers.")]
     public static partial void LoopIsEmpty(this ILogger logger);
 
     [LoggerMessage(

@@ -54,8 +54,9 @@ public sealed class SnippetTests
 
         using SGD resumed = optim.SGD(net.parameters(), 1);
         scheduler = optim.lr_scheduler.StepLR(resumed, 10);
+        for (int epoch = 0; epoch < first; epoch++)
+            scheduler.step();
         TorchCheckpoint.Load(file, net, resumed);
-        scheduler.step(first);
         for (int epoch = first; epoch < 40; epoch++)
         {
             Assert.Equal(rates[epoch], resumed.ParamGroups.First().LearningRate, 1e-12);

@@ -86,6 +86,30 @@ internal static class Snippets
         return optimizer;
     }
 
+    private static void TorchSharpScaledRate(nn.Module net)
+    {
+        using var optimizer = optim.Adam(net.parameters(), 0.001);
+        using var dpwa = new DpwaTorchAdapter(net, optimizer);
+        foreach (var group in optimizer.ParamGroups)
+        {
+            group.LearningRate *= Math.Sqrt(dpwa.WorldSize);
+            group.InitialLearningRate = group.LearningRate;     // schedulers such as LambdaLR start from this
+        }
+    }
+
+    private static void TorchSharpValidation(
+        DpwaTorchAdapter dpwa, nn.Module<Tensor, Tensor> net, Tensor validationInputs, Tensor validationLabels)
+    {
+        net.eval();
+        using (NewDisposeScope())
+        using (no_grad())
+        {
+            Tensor loss = nn.functional.cross_entropy(net.forward(validationInputs), validationLabels);
+            Console.WriteLine($"rank {dpwa.Rank}: validation loss {loss.item<float>():F4}");
+        }
+        net.train();
+    }
+
     private static void TorchSharpClock(DpwaTorchAdapter dpwa, optim.Optimizer optimizer, Func<Tensor> NextBatch)
     {
         dpwa.Follow(optim.lr_scheduler.CosineAnnealingLR(optimizer, T_max: 20_000));
@@ -183,18 +207,15 @@ internal static class Snippets
     private static void TorchSharpWhole(nn.Module net, Func<Tensor> NextBatch)
     {
         const int steps = 20_000;
-        const double rate = 0.1;
-        using var optimizer = optim.SGD(net.parameters(), rate, momentum: 0.9);
+        using var optimizer = optim.SGD(net.parameters(), 0.1, momentum: 0.9);
         using var dpwa = new DpwaTorchAdapter(net, optimizer);
+        dpwa.Follow(optim.lr_scheduler.CosineAnnealingLR(optimizer, T_max: steps));
+
         string checkpoint = $"w{dpwa.Rank + 1}.safetensors";      // w1, w2, ...: one file per worker
         if (File.Exists(checkpoint))
-            TorchCheckpoint.Load(checkpoint, net, optimizer, dpwa);
+            TorchCheckpoint.Load(checkpoint, net, optimizer, dpwa);     // after creating the scheduler
         foreach (long step in dpwa.Steps(steps).TakeWhile(_ => !StopSignal.Token.IsCancellationRequested))
-        {
-            foreach (var group in optimizer.ParamGroups)
-                group.LearningRate = rate * (1 - (double)step / steps);         // linear decay to 0
             dpwa.Step(() => Train(NextBatch()));
-        }
 
         TorchCheckpoint.Save(checkpoint, net, optimizer, dpwa);
         if (!StopSignal.Token.IsCancellationRequested)
