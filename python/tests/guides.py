@@ -157,6 +157,26 @@ def preemption_and_resume():
         raise AssertionError("SIGTERM did not end the loop.")
 
 
+def best_model():
+    model, optimizer, loader, scheduler = create()
+    loader = dpwa.join(model, optimizer, loader, epochs=EPOCHS, scheduler=scheduler)
+
+    def save_if_best(loss):
+        best = torch.load("best.pt", map_location="cpu")["loss"] if os.path.exists("best.pt") else math.inf
+        if loss < best:
+            temporary = f"best.{loader.training.rank}.tmp"
+            torch.save({"model": model.state_dict(), "loss": loss}, temporary)
+            os.replace(temporary, "best.pt")
+
+    for epoch in range(loader.training.epoch, EPOCHS):
+        train_epoch(model, optimizer, scheduler, loader)
+        if loader.training.is_main:
+            save_if_best(evaluate(model))
+    loader.finish()
+    save_if_best(1e6)
+    assert torch.load("best.pt")["loss"] <= evaluate(model)
+
+
 def adapter_checkpoint():
     from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 
@@ -235,7 +255,7 @@ def island():
 
 if __name__ == "__main__":
     for guide in (plain_loop, context_manager, accumulation_and_mixed_precision, early_stopping, without_a_loader, preemption_and_resume,
-                  adapter_checkpoint, original_library, safetensors_file):
+                  best_model, adapter_checkpoint, original_library, safetensors_file):
         guide()
     torch.distributed.init_process_group("gloo", store=torch.distributed.HashStore(), rank=0, world_size=1)
     dpwa.init(island=True)

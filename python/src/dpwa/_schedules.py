@@ -1,6 +1,7 @@
 """Drives learning rate schedules by the progress of the whole run instead of this worker's step count."""
 from __future__ import annotations
 
+import functools
 import inspect
 import warnings
 from collections import Counter
@@ -15,6 +16,9 @@ from ._native.engine import LOGGER
 # Several calls per step are accepted as a pattern only after this many steps in a row, because a GradScaler skips
 # steps.
 STEADY_STEPS = 8
+
+# A learning rate below this fraction of its peak counts as zero.
+ABOUT_ZERO = 0.02
 
 
 @dataclass
@@ -116,6 +120,8 @@ class Schedule:
             self.pace, self._lag = counts[-1] * self._stretch / gap, counts[-1] * max(0, times[0] - gap) / gap
             if self._past_pace:  # not applied earlier, because a scheduler that is stepped once per epoch has no pace
                 self.pace, self._lag = self._past_pace, 0.0
+            elif not self._lag:  # a scheduler that starts late is meant to cover only a part of the run
+                self._warn_of_ddp_length(position.steps * self.pace)
             self.advance(position)
         elif not times and position.own_steps > 0 and position.skipped_epochs > self._skipped_epochs:
             self._step_to(self._count() + position.skipped_epochs - self._skipped_epochs)
@@ -136,6 +142,14 @@ class Schedule:
     def _is_function(self) -> bool:
         """Whether the schedule is a function that the script recreates on each start, rather than state in the checkpoint."""
         return isinstance(self.scheduler, torch.optim.lr_scheduler.LambdaLR)
+
+    def _warn_of_ddp_length(self, length: float) -> None:
+        """Warns if the scheduler will be stepped ``length`` times, but was created for only one worker's share of these steps."""
+        if self._stretch >= 1.5 and _ends_near(self.scheduler, length / self._stretch):
+            LOGGER.warning("The learning rate schedule ends after about %.0f steps, but the run will advance it by %.0f steps, because "
+                           "with epochs= it counts the steps of all workers. The learning rate would reach its minimum at %.0f%% of the "
+                           "run. If you kept step counts from DDP, multiply the total and the warmup by %.0f, or pass steps= instead of "
+                           "epochs=.", length / self._stretch, length, 100 / self._stretch, self._stretch)
 
     def _called(self, step: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
         position = self._position()
@@ -193,6 +207,44 @@ class _Wrapper:
 
     def __reduce__(self) -> tuple[Any, ...]:
         return getattr, (self._owner, self._name)
+
+
+def _ends_near(scheduler: Any, step: float) -> bool:
+    """Returns ``True`` if the scheduler is known to finish its decay at about this step."""
+    if (length := _length_of(scheduler)) is not None:
+        return abs(length - step) <= 0.1 * step
+    if not isinstance(scheduler, torch.optim.lr_scheduler.LambdaLR):
+        return False
+    # Calling a callable object could change its state. PyTorch, too, treats only plain functions as stateless.
+    function = scheduler.lr_lambdas[0]
+    if not inspect.isfunction(function.func if isinstance(function, functools.partial) else function):
+        return False
+    try:
+        if function(0) != function(0):  # it has state after all
+            return False
+        rates = [float(function(round(step * tenth / 10))) for tenth in range(12)]
+    except Exception:  # the user's function need not be defined for these steps yet
+        return False
+    # An exponential decay is already low at 80%. A cyclic schedule or a warm restart is high again at 110%, whereas a
+    # cosine that has passed its end rises slowly.
+    peak = max(rates[:10])
+    return rates[10] <= ABOUT_ZERO * peak and rates[11] <= 0.05 * peak < rates[8]
+
+
+def _length_of(scheduler: Any) -> float | None:
+    """Returns the step at which the scheduler's decay ends, or ``None`` if its settings do not specify one."""
+    kinds = torch.optim.lr_scheduler
+    if isinstance(scheduler, kinds.SequentialLR):
+        last = _length_of(scheduler._schedulers[-1])
+        return None if last is None else max(scheduler._milestones, default=0) + last
+    if isinstance(scheduler, kinds.LambdaLR):  # transformers passes its settings to functools.partial
+        return getattr(scheduler.lr_lambdas[0], "keywords", {}).get("num_training_steps")
+    is_linear_decay = isinstance(scheduler, kinds.LinearLR) and scheduler.end_factor <= ABOUT_ZERO * scheduler.start_factor
+    if is_linear_decay or isinstance(scheduler, kinds.PolynomialLR):
+        return scheduler.total_iters
+    if isinstance(scheduler, kinds.OneCycleLR):
+        return scheduler.total_steps
+    return scheduler.T_max if isinstance(scheduler, kinds.CosineAnnealingLR) else None
 
 
 def warn_of_metric(scheduler: Any) -> None:

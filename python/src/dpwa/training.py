@@ -489,8 +489,9 @@ class Training:
             steps = max([_steps_of(self._optimizer), *(one.scheduler.last_epoch for one in self._schedules if one.is_restored)])
             if steps and not self._steps_done:
                 LOGGER.warning("The optimizer or its scheduler has already taken %d steps, but no Dpwa state was loaded, so the run "
-                               "starts at step 0. To resume from a checkpoint, also call training.load_state_dict(), or pass "
-                               "steps_done.", steps)
+                               "starts at step 0. To resume from a checkpoint that was written without Dpwa, pass steps_done= to "
+                               "dpwa.join() or dpwa.Training(). If you saved training.state_dict() separately, call "
+                               "training.load_state_dict().", steps)
             return {}
         is_resume = self._saved or self._steps_done or not will_train or any(schedule.is_restored for schedule in self._schedules)
         if saved["is_finished"] and not is_resume:

@@ -1,0 +1,83 @@
+"""The warning about a schedule that still has its length from DDP."""
+import functools
+import math
+import unittest
+
+import torch
+from teams import needs
+from test_adapters import Warnings
+from torch.optim import lr_scheduler as lr
+
+from dpwa._schedules import Position, Schedule
+
+STEPS = 192  # per worker
+
+
+def function(factor):
+    return lambda optimizer, total: lr.LambdaLR(optimizer, lambda step: factor(step, total))
+
+
+def cosine(step, num_training_steps):
+    return 0.5 * (1 + math.cos(math.pi * step / num_training_steps))
+
+
+DECAYS = {
+    "cosine": lr.CosineAnnealingLR,
+    "one cycle": lambda optimizer, total: lr.OneCycleLR(optimizer, 1, total),
+    "linear": lambda optimizer, total: lr.LinearLR(optimizer, 1, 0, total),
+    "polynomial": lr.PolynomialLR,
+    "warmup, then cosine": lambda optimizer, total: lr.SequentialLR(
+        optimizer, [lr.LinearLR(optimizer, 0.1, 1, 40), lr.CosineAnnealingLR(optimizer, total - 40)], [40]),
+    "as in transformers": lambda optimizer, total: lr.LambdaLR(optimizer, functools.partial(cosine, num_training_steps=total)),
+    "cosine function": function(lambda step, total: min((step + 1) / 40, cosine(step, total))),
+    "linear function": function(lambda step, total: max(0, 1 - step / total)),
+}
+OTHERS = {
+    "warm restarts": lr.CosineAnnealingWarmRestarts,
+    "cyclic": lambda optimizer, total: lr.CyclicLR(optimizer, 0, 1, total // 2),
+    "warmup": lambda optimizer, total: lr.LinearLR(optimizer, 0.01, 1, total),
+    "constant": lambda optimizer, total: lr.ConstantLR(optimizer, 0.5, total),
+    "constant function": function(lambda *_: 1),
+    "zero function": function(lambda *_: 0),
+    "warmup function": function(lambda step, total: min(1, step / total)),
+    "restart function": function(lambda step, total: cosine(step % (total + 1), total)),
+    "triangle function": function(lambda step, total: 1 - abs(2 * (step % total) / total - 1)),
+    "exponential function": function(lambda step, total: 0.01 ** (step / total)),
+    "step function": function(lambda step, total: 0.1 if step >= total else 1),
+    "function that raises later": function(lambda step, _: ([1] * 50)[step]),
+}
+
+
+@needs()
+class DdpLength(unittest.TestCase):
+    def warnings_of(self, create, total, workers):
+        """Returns the warnings of the first five steps."""
+        optimizer = torch.optim.SGD([torch.zeros(1, requires_grad=True)], 1)
+        scheduler, position = create(optimizer, total), Position(STEPS)
+        schedule = Schedule(scheduler, None, workers, lambda: position)
+        with Warnings() as lines:
+            for step in range(1, 6):
+                schedule.before_step(position)
+                optimizer.step()
+                position.clock = position.own_steps = step
+                schedule.advance(position)
+                scheduler.step()
+        return lines
+
+    def test_a_decay_over_one_workers_steps_gets_one_warning(self):
+        for name, create in DECAYS.items():
+            for workers in (2, 8):
+                with self.subTest(name, workers=workers):
+                    [line] = self.warnings_of(create, STEPS, workers)
+                    self.assertIn(f"ends after about 192 steps, but the run will advance it by {STEPS * workers} steps", line)
+
+    def test_a_decay_over_the_whole_run_gets_none(self):
+        for name, create in DECAYS.items():
+            for workers in (1, 2, 8):
+                with self.subTest(name, workers=workers):
+                    self.assertEqual([], self.warnings_of(create, STEPS * workers, workers))
+
+    def test_other_schedules_get_none(self):
+        for name, create in OTHERS.items():
+            with self.subTest(name):
+                self.assertEqual([], self.warnings_of(create, STEPS, 2))
