@@ -8,7 +8,7 @@
 - name: Training guides
 - { name: Coming from DDP, href: coming-from-ddp.md }
 - { name: Your own PyTorch loop, href: python.md }
-- { name: "Trainer, Lightning and accelerate", href: frameworks.md }
+- { name: "Trainer, Lightning and Accelerate", href: frameworks.md }
 - { name: TorchSharp, href: torchsharp.md }
 - { name: Checkpoints, href: checkpoints.md }
 - { name: GPUs, href: gpus.md }
