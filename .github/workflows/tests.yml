@@ -20,7 +20,7 @@ jobs:
           global-json-file: global.json
       - uses: mamba-org/setup-micromamba@v2
       # The tests install system packages and create network namespaces.
-      - run: sudo --preserve-env env PATH="$PATH" bash .ci/run
+      - run: sudo --preserve-env env PATH="$PATH" bash .ci/run --full
 
   others:
     strategy:
