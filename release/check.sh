@@ -16,7 +16,7 @@ wheel() {
   local python; python=$(command -v "${PYTHON:-python3}")
   "$python" -m pip install --quiet --no-index --no-deps --target site "$out"/python/*.whl
   bash "$root/tests/block.sh" docs/quickstart-pytorch.md python dpwa.join > train.py
-  env -u DOTNET_ROOT PATH="$(dirname "$python")" PYTHONPATH=site "$python" -m dpwa run --workers 2 -- "$python" train.py |
+  env -u DOTNET_ROOT PATH="$(dirname "$python")" PYTHONPATH=site "$python" -m dpwa run --workers 2 -- "$python" train.py 2>&1 |
     tee train.log
   test -s model.pt
   # The final model must contain the work of both workers, and both must report the same accuracy of at least 90 %.
