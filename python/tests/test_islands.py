@@ -102,7 +102,7 @@ class Loop(IslandCase):
         reports = self.train(Island(2, is_sharded=True), Island(2), evaluates=True)
 
         self.assert_one_model(reports, 4)
-        self.assertAlmostEqual(reports[0]["last_loss"], reports[2]["last_loss"], ranks=6)
+        self.assertAlmostEqual(reports[0]["last_loss"], reports[2]["last_loss"], places=6)
         self.assertEqual([True, True, False, False], [report["is_main_worker"] for report in reports])
         self.assertEqual(["out/final.pt", "out/final.pt", None, None], [report["path"] for report in reports])
         self.assertEqual((reports[0]["state"], reports[2]["state"]), (reports[1]["state"], reports[3]["state"]))

@@ -46,8 +46,7 @@ class StepRates:
                                     one.register_step_post_hook(outermost(self._stepped)))]
         if (factor := max(self._factors.values())) > 1:
             # Logged as a warning because many scripts hide lower levels.
-            LOGGER.warning("Dpwa multiplies Adam's learning rate by %.2f for %d workers, to approximate training with DDP. Pass "
-                           "scale_lr=False to disable this.",
+            LOGGER.warning("Dpwa multiplies Adam's learning rate by %.2f for %d workers. Pass scale_lr=False to disable this.",
                            factor, world_size)
 
     def resize(self, size: float) -> None:
