@@ -211,6 +211,8 @@ class _Worker(Trainer):
         own = self.state.global_step, self.state.max_steps
         if self._info.world_size > 1:
             folder, clock = str(self.args.output_dir), round(self.dpwa.clock)
+            if not self.dpwa.done:
+                clock = min(clock, self.dpwa.steps - 1)  # the last number is reserved for the merged model
             step = self._island.lead("number a checkpoint", lambda: next_step(folder, self._earlier.checkpoints, clock))
             self.state.global_step, self.state.max_steps = step, self.dpwa.steps
         try:
