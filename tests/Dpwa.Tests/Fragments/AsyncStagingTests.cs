@@ -1,7 +1,6 @@
 using Dpwa.Policies;
 using Dpwa.Replicas;
 using Dpwa.Simulation.Network;
-using Dpwa.Tests.Faults;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Fragments;
@@ -40,14 +39,6 @@ public class AsyncStagingTests
 
     [Fact]
     public void The_sum_of_the_models_is_conserved_whatever_the_device_does() => Assert.Null(FirstFailure(seeds: 30));
-
-    [Theory]
-    [InlineData(nameof(Replica.EndCorrection))]
-    [InlineData(nameof(AsyncStaging.Stop))]
-    [InlineData("TryClaimForCorrection")]
-    [InlineData("Oldest")]
-    public void A_bug_is_found(string method) =>
-        Assert.NotNull(Mutants.FirstFailure(Mutants.OfStaging[method], typeof(AsyncStagingTests), nameof(FirstFailure), [30]));
 
     [Theory]
     [InlineData(1)]

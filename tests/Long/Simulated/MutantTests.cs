@@ -1,4 +1,5 @@
 using Dpwa.Tests.Faults;
+using Dpwa.Tests.Fragments;
 
 namespace Dpwa.Long.Tests.Simulated;
 
@@ -6,6 +7,8 @@ namespace Dpwa.Long.Tests.Simulated;
 public class MutantTests(ITestOutputHelper output)
 {
     public static TheoryData<string> Names => [.. Mutants.All.Keys];
+
+    public static TheoryData<string> OfStaging => [.. Mutants.OfStaging.Keys];
 
     [Theory]
     [MemberData(nameof(Names))]
@@ -15,4 +18,9 @@ public class MutantTests(ITestOutputHelper output)
         Assert.True(failure is not null, $"500 seeds find nothing wrong when {mutant}");
         output.WriteLine($"{mutant}: {failure.Split('\n')[0]}");
     }
+
+    [Theory]
+    [MemberData(nameof(OfStaging))]
+    public void A_bug_in_asynchronous_staging_is_found(string method) => Assert.NotNull(
+        Mutants.FirstFailure(Mutants.OfStaging[method], typeof(AsyncStagingTests), nameof(AsyncStagingTests.FirstFailure), [30]));
 }

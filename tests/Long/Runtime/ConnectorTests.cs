@@ -3,7 +3,7 @@ using System.Net.Sockets;
 using Dpwa.Network;
 using Dpwa.Rpc;
 
-namespace Dpwa.Tests.Network;
+namespace Dpwa.Long.Tests.Runtime;
 
 public class ConnectorTests
 {
