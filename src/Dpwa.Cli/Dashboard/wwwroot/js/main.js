@@ -42,7 +42,9 @@ const load = async (id) => new Run(await source.history(id, innerWidth < 700 || 
  */
 function shownWorkers() {
   const last = (values) => values.findLast((value) => value !== null) ?? null;
-  const workers = !isPast() && run.last ? run.last.workers : [...run.workers.values()].map((worker) => ({ name: worker.name, state: run.id === null ? "waiting" : "past", condition: "", clock: last(worker.clock), loss: last(worker.loss) }));
+  const state = run.id === null ? "waiting" : "past";
+  const fromHistory = (worker) => ({ name: worker.name, state, condition: "", clock: last(worker.clock), loss: last(worker.loss) });
+  const workers = !isPast() && run.last ? run.last.workers : [...run.workers.values()].map(fromHistory);
   const indexes = new Map([...run.workers.keys()].map((name, index) => [name, index]));
   return workers.map((worker) => ({ ...worker, colour: indexes.size > COLOURS ? 0 : indexes.get(worker.name) }));
 }

@@ -33,7 +33,9 @@ export class Workers {
       if (button.ariaPressed !== isSelected) button.ariaPressed = isSelected;
       row.cells[5].dataset.label = head;
       const values = [
-        worker.condition, count(worker.step), number(worker.clock), number(worker.loss), number(hasSamples ? worker.samples : worker.steps), bytes(worker.bytes), count(worker.averaged), count(worker.failed), count(worker.score),
+        worker.condition, count(worker.step), number(worker.clock), number(worker.loss),
+        number(hasSamples ? worker.samples : worker.steps), bytes(worker.bytes),
+        count(worker.averaged), count(worker.failed), count(worker.score),
         worker.error ?? "",
       ];
       values.forEach((value, column) => write(row.cells[column + 1], value));
