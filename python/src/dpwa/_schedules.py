@@ -1,7 +1,6 @@
 """Drives learning rate schedules by the progress of the whole run instead of this worker's step count."""
 from __future__ import annotations
 
-import functools
 import inspect
 import warnings
 from collections import Counter
@@ -12,13 +11,11 @@ from typing import Any, Callable
 import torch
 
 from ._native.engine import LOGGER
+from ._schedule_length import ends_near
 
 # Several calls per step are accepted as a pattern only after this many steps in a row, because a GradScaler skips
 # steps.
 STEADY_STEPS = 8
-
-# A learning rate below this fraction of its peak counts as zero.
-ABOUT_ZERO = 0.02
 
 
 @dataclass
@@ -145,7 +142,7 @@ class Schedule:
 
     def _warn_of_ddp_length(self, length: float) -> None:
         """Warns if the scheduler will be stepped ``length`` times, but was created for only one worker's share of these steps."""
-        if self._stretch >= 1.5 and _ends_near(self.scheduler, length / self._stretch):
+        if self._stretch >= 1.5 and ends_near(self.scheduler, length / self._stretch):
             LOGGER.warning("The learning rate schedule ends after about %.0f steps, but the run will advance it by %.0f steps, because "
                            "with epochs= it counts the steps of all workers. The learning rate would reach its minimum at %.0f%% of the "
                            "run. If you kept step counts from DDP, multiply the total and the warmup by %.0f, or pass steps= instead of "
@@ -207,44 +204,6 @@ class _Wrapper:
 
     def __reduce__(self) -> tuple[Any, ...]:
         return getattr, (self._owner, self._name)
-
-
-def _ends_near(scheduler: Any, step: float) -> bool:
-    """Returns ``True`` if the scheduler is known to finish its decay at about this step."""
-    if (length := _length_of(scheduler)) is not None:
-        return abs(length - step) <= 0.1 * step
-    if not isinstance(scheduler, torch.optim.lr_scheduler.LambdaLR):
-        return False
-    # Calling a callable object could change its state. PyTorch, too, treats only plain functions as stateless.
-    function = scheduler.lr_lambdas[0]
-    if not inspect.isfunction(function.func if isinstance(function, functools.partial) else function):
-        return False
-    try:
-        if function(0) != function(0):  # it has state after all
-            return False
-        rates = [float(function(round(step * tenth / 10))) for tenth in range(12)]
-    except Exception:  # the user's function need not be defined for these steps yet
-        return False
-    # An exponential decay is already low at 80%. A cyclic schedule or a warm restart is high again at 110%, whereas a
-    # cosine that has passed its end rises slowly.
-    peak = max(rates[:10])
-    return rates[10] <= ABOUT_ZERO * peak and rates[11] <= 0.05 * peak < rates[8]
-
-
-def _length_of(scheduler: Any) -> float | None:
-    """Returns the step at which the scheduler's decay ends, or ``None`` if its settings do not specify one."""
-    kinds = torch.optim.lr_scheduler
-    if isinstance(scheduler, kinds.SequentialLR):
-        last = _length_of(scheduler._schedulers[-1])
-        return None if last is None else max(scheduler._milestones, default=0) + last
-    if isinstance(scheduler, kinds.LambdaLR):  # transformers passes its settings to functools.partial
-        return getattr(scheduler.lr_lambdas[0], "keywords", {}).get("num_training_steps")
-    is_linear_decay = isinstance(scheduler, kinds.LinearLR) and scheduler.end_factor <= ABOUT_ZERO * scheduler.start_factor
-    if is_linear_decay or isinstance(scheduler, kinds.PolynomialLR):
-        return scheduler.total_iters
-    if isinstance(scheduler, kinds.OneCycleLR):
-        return scheduler.total_steps
-    return scheduler.T_max if isinstance(scheduler, kinds.CosineAnnealingLR) else None
 
 
 def warn_of_metric(scheduler: Any) -> None:
