@@ -219,6 +219,6 @@ public sealed record RunSummary
         if (missing <= 0 || Workers.Count > MaxListed)
             return;
         string unit = CountsSteps ? "steps" : "samples";
-        text.Append(Text($"\n  These counts omit {missing:N0} {unit} from before a resume, or from just before a worker exited."));
+        text.Append(Text($"\n  The total also includes {missing:N0} {unit} from before the run was resumed or a worker exited."));
     }
 }

@@ -48,10 +48,19 @@ internal sealed class InitCommand : DpwaCommand
             string config = RunPlan.ConfigOption(path);
             string ports = workers == 1 ? $"port {template.FirstPort}" : $"ports {template.FirstPort}-{template.FirstPort + workers - 1}";
             Console.Out.WriteLine($"Created {path} with {Screen.Plural(workers, "worker")} on {template.Host}, {ports}.");
-            Screen.PrintNextSteps(
-                $"Check the configuration:  dpwa check{config}", $"Start the workers:        dpwa run{config} -- python train.py");
+            Screen.PrintNextSteps([$"Check the configuration:  dpwa check{config}", .. StepsToStart(config)]);
         }
 
         return Task.FromResult(ExitCode.Ok);
+    }
+
+    /// <summary>A C# project is built first, because with 'dotnet run' all workers would build it at the same time.</summary>
+    private static string[] StepsToStart(string config)
+    {
+        const string build = "Build the program:        dotnet build -c Release -o out";
+        string run = $"Start the workers:        dpwa run{config} --";
+        return Directory.GetFiles(".", "*.csproj", new EnumerationOptions { IgnoreInaccessible = true }) is [string project]
+            ? [build, $"{run} dotnet out/{Path.GetFileNameWithoutExtension(project)}.dll"]
+            : [$"{run} python train.py"];
     }
 }

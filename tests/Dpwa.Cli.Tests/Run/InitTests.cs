@@ -28,6 +28,18 @@ public sealed class InitTests : CommandTest
         Assert.Equal(3, check.Output.All.Count(line => line.Contains("not running")));
     }
 
+    [Theory(Timeout = TestLimits.Milliseconds)]
+    [InlineData("train.py", "dpwa run -- python train.py")]
+    [InlineData("MyTraining.csproj", "dpwa run -- dotnet out/MyTraining.dll")]
+    public async Task The_next_step_fits_the_language_of_the_folder(string file, string expected)
+    {
+        Folder.Write(file, "");
+
+        Command init = await DpwaAsync("init", "--workers", "2");
+
+        Assert.Contains(expected, init.OutputText + init.ErrorText);
+    }
+
     /// <summary>No other line of the file overrides what the method sets.</summary>
     [Theory(Timeout = TestLimits.Milliseconds)]
     [MemberData(nameof(Methods))]
