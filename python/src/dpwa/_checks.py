@@ -1,6 +1,7 @@
 """Checks the first steps of a run for mistakes that would otherwise go unnoticed."""
 from __future__ import annotations
 
+import cmath
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Callable
@@ -12,6 +13,9 @@ from .adapters._changes import Hook
 
 # The number of elements of each input that are hashed.
 HASHED = 4096
+
+# The number of gradients that are hashed if no input is seen. Some may be zero, because layers are often initialized to zero.
+HASHED_GRADIENTS = 32
 
 # This many different learning rates in consecutive steps indicate a schedule.
 CHANGING_RATES = 4
@@ -31,6 +35,7 @@ class FirstBatches:
         self._report: Callable[[int], None] | None = report
         self._hashes: list[int] = []
         self._has_loader = False
+        self._models = models
         self._hooks = [torch.nn.Module.register_forward_pre_hook(model, Hook(self._forward), with_kwargs=True) for model in models]
 
     def observe(self, batch: Any) -> None:
@@ -40,6 +45,8 @@ class FirstBatches:
 
     def stepped(self) -> None:
         """Removes the forward hooks once they are no longer needed. A hook cannot remove itself while it runs."""
+        if self._report is not None and not self._hashes:
+            self._report_gradients(self._report)
         if self._report is None or self._has_loader:
             self.remove()
 
@@ -50,6 +57,14 @@ class FirstBatches:
     def _forward(self, model: torch.nn.Module, arguments: Any, options: Any) -> None:
         if not (_is_compiling() or self._has_loader) and model.training and torch.is_grad_enabled():
             self._add((arguments, options))
+
+    def _report_gradients(self, report: Callable[[int], None]) -> None:
+        """Hashes the first gradients instead of a batch, which torch.compile hides. All workers start from the same weights."""
+        gradients = [one.grad for model in self._models for one in model.parameters() if one.grad is not None]
+        values = list(_values_in(gradients[-HASHED_GRADIENTS:]))
+        if any(any(part) and all(map(cmath.isfinite, part)) for part in values):
+            report(hash_of(values))
+        self._report = None
 
     def _add(self, batch: Any) -> None:
         if self._report is None:

@@ -28,6 +28,7 @@ class Position:
     skipped_epochs: int = 0  #: epochs that the run completed without this worker
     is_between_epochs: bool = False
     is_done: bool = False
+    epochs: float = 0  #: the planned number of epochs, or 0 if the length is given in steps
 
 
 class FunctionSchedule:
@@ -59,7 +60,7 @@ class Schedule:
         self.scheduler, self.pace = scheduler, pace
         self._stretch, self._position, self._step = stretch, position, scheduler.step
         parameters = inspect.signature(self._step).parameters
-        self._needs_arguments = any(one.default is one.empty and one.kind == one.POSITIONAL_OR_KEYWORD for one in parameters.values())
+        self.needs_arguments = any(one.default is one.empty and one.kind == one.POSITIONAL_OR_KEYWORD for one in parameters.values())
         self._taken: int | None = None
         self._calls: Counter[int] = Counter()  #: step() calls within epochs, keyed by the number of optimizer steps before them
         self._lag = 0.0  #: scheduler steps skipped because the script started to call step() late
@@ -75,7 +76,7 @@ class Schedule:
     def is_guessing(self) -> bool:
         """Whether the pace is still unknown although the script steps the scheduler within epochs, or may yet do so."""
         steps = self._position().own_steps
-        return self.pace is None and not self._needs_arguments and (steps < 1 or steps in self._calls)
+        return self.pace is None and not self.needs_arguments and (steps < 1 or steps in self._calls)
 
     @property
     def is_restored(self) -> bool:
@@ -108,7 +109,7 @@ class Schedule:
 
     def before_step(self, position: Position) -> None:
         """Infers the pace from the scheduler calls between optimizer steps."""
-        if self.pace is not None or self._needs_arguments:
+        if self.pace is not None or self.needs_arguments:
             return
         times = [time for time in self._calls if time > 0]
         counts = [self._calls[time] for time in times[-STEADY_STEPS:]]
@@ -126,7 +127,7 @@ class Schedule:
 
     def advance(self, position: Position) -> None:
         """Steps the scheduler up to the clock. The last scheduler step is left to the script's own call."""
-        if self.pace is not None and not self._needs_arguments:
+        if self.pace is not None and not self.needs_arguments:
             self._step_to(min(position.clock, position.steps - 1) * self.pace - self._lag)
 
     def release(self) -> None:
@@ -151,9 +152,11 @@ class Schedule:
     def _called(self, step: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
         position = self._position()
         if any(value is not None for value in (*arguments, *options.values())):
-            self._needs_arguments = True
+            self.needs_arguments = True
             return step(*arguments, **options)
         if self.pace is None:
+            if position.is_done and position.skipped_epochs and self._count() >= position.epochs:
+                return None  # the scheduler has already been stepped for the epochs that are left in this worker's loop
             if not position.is_between_epochs:
                 self._calls[position.own_steps] += 1
             self._step_to(self._count() + 1)

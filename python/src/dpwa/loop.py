@@ -2,17 +2,21 @@
 from __future__ import annotations
 
 import itertools
+import logging
 import math
 from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING, Any
 
-from ._native.engine import LOGGER
+from ._native.engine import LOGGER, tell
 from ._schedules import STEADY_STEPS
 from .data import length_of
 from .result import MergeResult
 
 if TYPE_CHECKING:
     from .training import Training
+
+# A prefetching wrapper, or a GradScaler that searches for its scale, explains this many extra batches in a loop's first step.
+USUAL_EARLY_BATCHES = 8
 
 
 class Loader:
@@ -34,6 +38,7 @@ class Loader:
         self._batches: Generator[Any, None, None] | None = None
         self._reader: object = None  #: identifies the loop that took the last batch
         self._excess: list[int] = []  #: batch counts of the latest steps, while each exceeds the accumulation
+        self._has_fallen_behind = False
         self._has_warned = False
 
     def __getattr__(self, name: str) -> Any:
@@ -82,9 +87,16 @@ class Loader:
     def _catch_up(self) -> None:
         """Skips to the run's current epoch. Catching up with single-batch epochs could trigger the script's early stopping."""
         training, counted = self.training, self.training._epochs
-        if training.epoch >= counted + 1 and training.steps_taken == 0:
+        if training.epoch < counted + 1:
+            return
+        if training.steps_taken == 0:
             LOGGER.warning("This worker is joining the run in epoch %d, so the last epochs of its loop will have no effect. If your "
                            "schedule or your checkpoints depend on the epoch, start the loop at training.epoch.", training.epoch)
+        elif not self._has_fallen_behind:
+            self._has_fallen_behind = True
+            level = logging.WARNING if any(schedule.needs_arguments for schedule in training._schedules) else logging.INFO
+            tell(level, "This worker has fallen behind and skips to epoch %d of the run, so your loop's epoch counter is now too low. If "
+                 "you pass the epoch to a scheduler or compute the learning rate from it, use training.epoch instead.", training.epoch)
 
     def _train_until(self, end: float) -> Generator[Any, None, bool]:
         """Yields at least one batch. Returns False after a pass without steps, such as an evaluation."""
@@ -97,7 +109,7 @@ class Loader:
             if count - stepped_at >= accumulation:
                 training._end_iteration()
             if training.steps_taken > before:
-                if stepped_at:  # a prefetching wrapper takes extra batches in the first step
+                if stepped_at or count > accumulation + USUAL_EARLY_BATCHES:
                     self._check_batches(count - stepped_at)
                 stepped_at = count
             if training.done or (training.steps_taken > steps and training._clock + 1 > end + 1e-6 and end < training.steps):
@@ -117,16 +129,18 @@ class Loader:
         self._has_warned = True
         LOGGER.warning("This worker fetched %d batches for one optimizer step, but `accumulation=%d`. If you use gradient "
                        "accumulation, pass the number of batches per step as `accumulation=`. If your loop or a GradScaler skipped a "
-                       "step, the skipped batches count towards the epoch and are not retried.",
+                       "step, the skipped batches count towards the epoch and are not retried. Do not skip batches after a "
+                       "resume: the loader already continues where the checkpoint ended.",
                        batches, self._feed.accumulation)
 
     def _after_merge(self) -> Iterator[Any]:
         """Yields all data to an evaluation loop. A training loop gets one no-op step, because loops divide by their batch count."""
         with self.training._frozen() as rates:
-            steps = rates.frozen_steps
+            steps, restore_averages = rates.frozen_steps, self.training.worker._snapshot_averages()
             for batch in self.whole:
                 yield batch
                 if rates.frozen_steps > steps:
+                    restore_averages()  # the script updates them in each iteration, and workers have different numbers of epochs left
                     return
 
     def _next(self, reader: object) -> Any:

@@ -445,7 +445,7 @@ class Training:
     def _position(self) -> Position:
         is_between_epochs = self._loader is not None and self.feed.epochs is not None and not self._loader.is_active
         own_steps = self.steps_taken + bool(self._stepped)  # a scheduler is called after its own optimizer
-        return Position(self.steps, self._clock, own_steps, self._skipped_epochs, is_between_epochs, self._is_done)
+        return Position(self.steps, self._clock, own_steps, self._skipped_epochs, is_between_epochs, self._is_done, self.feed.epochs or 0)
 
     def _begin(self, will_train: bool) -> None:
         """Starts the run. This happens as late as possible, because scripts load their checkpoints in any order."""

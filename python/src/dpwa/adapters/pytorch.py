@@ -6,7 +6,7 @@ import functools
 import os
 import weakref
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any
+from typing import Any, Callable
 
 import torch
 
@@ -19,6 +19,7 @@ from ._averages import MovingAverages
 from ._changes import FrozenWatch, LoadHooks
 from ._names import find, named_parameters, plain_name, unwrap
 from ._optimizers import Optimizers
+from ._shards import shard_of
 from ._staging import Staging
 from ._streams import AsyncStaging
 
@@ -170,6 +171,18 @@ class DpwaPyTorchAdapter(Worker):
         self._warn_of_frozen(self._frozen.step())
         return step
 
+    def _snapshot_averages(self) -> Callable[[], None]:
+        """Copies the moving averages to host memory, and returns a function that restores them."""
+        def current() -> list[torch.Tensor]:
+            return [shard_of(tensor, True).values.data for name, tensor in self._tensors().items() if name in self._averages.names]
+
+        def restore() -> None:
+            for tensor, values in zip(current(), saved):
+                tensor.copy_(values)
+
+        saved = [tensor.to("cpu", copy=True) for tensor in current()]
+        return restore
+
     def _count_step(self) -> None:
         self._steps += 1
         if self._steps & (self._steps - 1) == 0 or self._steps % SEARCH_EVERY == 0:
@@ -266,8 +279,8 @@ class DpwaPyTorchAdapter(Worker):
         self._found = [(t if self._present.get(n, t) is t else object(), getattr(t, "shape", None)) for n, t in zip(self._names, found)]
         self._report(self._optimizers.unusable(self._present),
                      "Dpwa does not support the state of the optimizer %s, because it differs from that of its base class. The state "
-                     "is not averaged and is not repaired after a NaN. Create a new optimizer whenever UpdateResult.model_was_replaced "
-                     "is True.")
+                     "is not averaged and is not repaired after a NaN. The model is still averaged. If you use the adapter directly, "
+                     "create a new optimizer whenever UpdateResult.model_was_replaced is True.")
 
     def _follow(self, tensors: dict[str, torch.Tensor]) -> None:
         """Finds the tensors that were removed or changed, and warns once about each tensor that is no longer averaged."""
