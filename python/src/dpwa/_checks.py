@@ -28,7 +28,7 @@ class FirstBatches:
     """Hashes the first two batches, so that workers can detect that they train on the same data.
 
     Args:
-        report: Receives the hash. It is not called if both batches are equal, as in full-batch training.
+        report: Receives the hash. It is not called if it sees two equal batches, as in full-batch training.
     """
 
     def __init__(self, models: Sequence[torch.nn.Module], report: Callable[[int], None]) -> None:
@@ -59,7 +59,7 @@ class FirstBatches:
             self._add((arguments, options))
 
     def _report_gradients(self, report: Callable[[int], None]) -> None:
-        """Hashes the first gradients instead of a batch, which torch.compile hides. All workers start from the same weights."""
+        """Hashes the first gradients instead of a batch, which torch.compile hides. Equal weights and batches give equal gradients."""
         gradients = [one.grad for model in self._models for one in model.parameters() if one.grad is not None]
         values = list(_values_in(gradients[-HASHED_GRADIENTS:]))
         if any(any(part) and all(map(cmath.isfinite, part)) for part in values):

@@ -15,8 +15,8 @@ from .result import MergeResult
 if TYPE_CHECKING:
     from .training import Training
 
-# A prefetching wrapper, or a GradScaler that searches for its scale, explains this many extra batches in a loop's first step.
-USUAL_EARLY_BATCHES = 8
+# Before a loop's first step, a prefetching wrapper or a GradScaler that searches for its scale takes the batches of up to this many steps.
+USUAL_EARLY_STEPS = 8
 
 
 class Loader:
@@ -94,7 +94,8 @@ class Loader:
                            "schedule or your checkpoints depend on the epoch, start the loop at training.epoch.", training.epoch)
         elif not self._has_fallen_behind:
             self._has_fallen_behind = True
-            level = logging.WARNING if any(schedule.needs_arguments for schedule in training._schedules) else logging.INFO
+            takes_epoch = any(schedule.needs_arguments and not schedule.needs_metric for schedule in training._schedules)
+            level = logging.WARNING if takes_epoch else logging.INFO
             tell(level, "This worker has fallen behind and skips to epoch %d of the run, so your loop's epoch counter is now too low. If "
                  "you pass the epoch to a scheduler or compute the learning rate from it, use training.epoch instead.", training.epoch)
 
@@ -109,7 +110,7 @@ class Loader:
             if count - stepped_at >= accumulation:
                 training._end_iteration()
             if training.steps_taken > before:
-                if stepped_at or count > accumulation + USUAL_EARLY_BATCHES:
+                if stepped_at or count > accumulation * (1 + USUAL_EARLY_STEPS):
                     self._check_batches(count - stepped_at)
                 stepped_at = count
             if training.done or (training.steps_taken > steps and training._clock + 1 > end + 1e-6 and end < training.steps):
@@ -136,11 +137,10 @@ class Loader:
     def _after_merge(self) -> Iterator[Any]:
         """Yields all data to an evaluation loop. A training loop gets one no-op step, because loops divide by their batch count."""
         with self.training._frozen() as rates:
-            steps, restore_averages = rates.frozen_steps, self.training.worker._snapshot_averages()
+            steps = rates.frozen_steps
             for batch in self.whole:
                 yield batch
                 if rates.frozen_steps > steps:
-                    restore_averages()  # the script updates them in each iteration, and workers have different numbers of epochs left
                     return
 
     def _next(self, reader: object) -> Any:

@@ -626,9 +626,19 @@ class Training:
 
     @contextlib.contextmanager
     def _frozen(self) -> Iterator[StepRates]:
-        """Makes optimizer steps no-ops within a block, even after :meth:`finish`."""
+        """Makes optimizer steps no-ops within a block, even after :meth:`finish`.
+
+        Before :meth:`finish`, it also undoes the EMA updates that follow such steps, because workers have different
+        numbers of epochs left. Afterwards, the script may have freed or changed its EMA.
+        """
         if not self._is_released:
-            yield self._rates
+            steps, averages = self._rates.frozen_steps, [one.to("cpu", copy=True) for one in self.worker._local_averages()]
+            try:
+                yield self._rates
+            finally:
+                if self._rates.frozen_steps > steps and not self._is_released:
+                    for average, values in zip(self.worker._local_averages(), averages):
+                        average.copy_(values)
             return
         rates = StepRates(self._optimizers, world_size=1)
         rates.freeze(torch.nn.ModuleList(self._models))

@@ -173,6 +173,11 @@ class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
     def _problem_of_shards(self, tensor: torch.Tensor) -> str | None:
         return problem_of(tensor) if is_distributed(tensor) else super()._problem_of_shards(tensor)
 
+    def _local_averages(self) -> list[torch.Tensor]:
+        if self._averages.names:
+            self._reshard()
+        return super()._local_averages()
+
     def _reshard(self) -> None:
         """After a forward pass without a backward pass, FSDP2 keeps gathered copies in the modules, and would ignore new shards."""
         for module in self._sharded:

@@ -6,7 +6,7 @@ import functools
 import os
 import weakref
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, Callable
+from typing import Any
 
 import torch
 
@@ -171,17 +171,9 @@ class DpwaPyTorchAdapter(Worker):
         self._warn_of_frozen(self._frozen.step())
         return step
 
-    def _snapshot_averages(self) -> Callable[[], None]:
-        """Copies the moving averages to host memory, and returns a function that restores them."""
-        def current() -> list[torch.Tensor]:
-            return [shard_of(tensor, True).values.data for name, tensor in self._tensors().items() if name in self._averages.names]
-
-        def restore() -> None:
-            for tensor, values in zip(current(), saved):
-                tensor.copy_(values)
-
-        saved = [tensor.to("cpu", copy=True) for tensor in current()]
-        return restore
+    def _local_averages(self) -> list[torch.Tensor]:
+        """Returns this rank's part of each tensor of the moving averages."""
+        return [shard_of(tensor, True).values.data for name, tensor in self._tensors().items() if name in self._averages.names]
 
     def _count_step(self) -> None:
         self._steps += 1
