@@ -15,7 +15,7 @@ import devices
 import islands
 import torch
 import torch.distributed as dist
-from islands import EPOCHS, SAMPLES, Island
+from islands import BATCH, EPOCHS, SAMPLES, Island
 from teams import TIMEOUT, InFolder, Team, needs
 from test_adapters import cluster, free_ports
 from torch import nn
@@ -78,10 +78,16 @@ class IslandCase(InFolder):
         self.assertNotRegex(self.output(), "(?i)different order|different parameters|not averaged")
 
     def assert_resumed(self, reports):
-        progress = float((self.folder / "saved").read_text())
-        self.assertGreater(progress, 0.05)
+        """All ranks resume at the samples that the saved model contains, which depend on the exchanges that had finished.
+
+        They include the 10 steps of the two ranks that saved. The progress at that time is an upper bound, because it
+        also extrapolates the peer's work.
+        """
+        resumed = reports[0]["first_progress"]
+        self.assertGreaterEqual(resumed + 1e-6, 10 * 2 * BATCH / (EPOCHS * SAMPLES))
+        self.assertLessEqual(resumed - 1e-6, float((self.folder / "saved").read_text()))
         for report in reports:
-            self.assertAlmostEqual(progress, report["first_progress"], delta=0.01)
+            self.assertAlmostEqual(resumed, report["first_progress"], places=5)
 
 
 def _tensors_in(path):

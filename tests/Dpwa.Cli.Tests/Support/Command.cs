@@ -26,6 +26,9 @@ internal sealed class Command
     /// <summary>Runs dpwa with the variables that a scheduler sets.</summary>
     public static async Task<Command> RunAsync(string folder, Dictionary<string, string> environment, params string[] arguments)
     {
+        // A test that runs in parallel would start its processes in this folder, which is about to be deleted.
+        if (Assembly.GetEntryAssembly() != typeof(Command).Assembly)
+            throw new InvalidOperationException("Other test projects run their tests in parallel, so they must use DpwaProcess.");
         (string? directory, TextWriter? output, TextWriter? error) = (Environment.CurrentDirectory, Console.Out, Console.Error);
         using StringWriter written = new(), complaints = new();
         var before = environment.Keys.ToDictionary(name => name, Environment.GetEnvironmentVariable);

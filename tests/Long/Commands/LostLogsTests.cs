@@ -48,12 +48,17 @@ public sealed class LostLogsTests : CommandTest
 
         Folder.Write("crash", "");
         await run.Output.FirstAsync(line => line.EndsWith("| start 1", StringComparison.Ordinal));
-        Command status = await Command.RunAsync(Folder.Location, home, "status", "--timeout", "60");
-        Assert.Contains("The workers are starting", status.OutputText);
-        if (invites) Assert.Contains("--join", (await Command.RunAsync(Folder.Location, home, "invite")).OutputText);
-        Assert.Contains($"Stopped the run (pid {run.Id})", (await Command.RunAsync(Folder.Location, home, "stop")).OutputText);
+        Assert.Contains("The workers are starting", await OutputOfAsync("status", "--timeout", "60"));
+        if (invites) Assert.Contains("--join", await OutputOfAsync("invite"));
+        Assert.Contains($"Stopped the run (pid {run.Id})", await OutputOfAsync("stop"));
         Assert.Equal(143, await run.ExitCodeAsync());
         if (!File.Exists(Logs)) Assert.Contains("start 1", File.ReadLines(Path.Combine(Logs, "w1.log")));
+
+        async Task<string> OutputOfAsync(params string[] arguments)
+        {
+            await using DpwaProcess command = await DpwaProcess.RunAsync(Folder.Location, home, arguments);
+            return command.OutputText;
+        }
     }
 
     [Fact]
