@@ -104,6 +104,7 @@ class Settings:
     save_at: int = 0  #: the step after which it writes a checkpoint
     resumes: bool = False
     follows: int = 0  #: it takes one batch for so many of w2's, however busy this machine is
+    seconds_per_batch: float = 0  #: a lower bound, for rules of the engine that depend on the step time
     stop_at: int = 0  #: the step after which it stops early
     #: an event, and the batch before which it happens: "kill", "terminate", "suspend", or "meet" for a barrier of all workers
     events: tuple = ()
@@ -188,6 +189,8 @@ class Net(nn.Module):
                 self.me.barrier.wait(TIMEOUT)
             else:
                 os.kill(os.getpid(), {"kill": signal.SIGKILL, "terminate": signal.SIGTERM, "suspend": signal.SIGSTOP}[event])
+        if self.settings.seconds_per_batch:
+            time.sleep(self.settings.seconds_per_batch)
         while self.settings.follows and not self._is_due():
             time.sleep(0.002)
         with open(f"samples{self.me.rank}", "a") as file:

@@ -8,6 +8,7 @@ import re
 import signal
 import subprocess
 import sys
+import time
 import unittest
 from pathlib import Path
 
@@ -227,6 +228,9 @@ def _train_until_terminated(is_preempted):
         net(torch.ones(1)).backward()
         if is_preempted and training.steps_taken == 2 and dist.get_rank() == 1:
             signal.raise_signal(signal.SIGTERM)
+        if is_preempted and training.steps_taken == 2 and dist.get_rank() == 0:
+            while not training.worker.status()["peers"][0]["isAlive"]:  # a worker that has heard of no peer ends the run instead
+                time.sleep(0.005)
         if not is_preempted and training.steps_taken == 2:
             islands.wait_for("left")
         optimizer.step()

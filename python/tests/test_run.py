@@ -27,8 +27,9 @@ class Loop(InFolder):
 
     def test_a_worker_that_wakes_up_does_not_set_the_model_back(self):
         team = self.team(2)
-        team.start(0, train, Settings(events=[("meet", 3), ("meet", 230)]))
-        team.start(1, train, Settings(events=[("meet", 3), ("suspend", 3)]))
+        # A lag of half a second counts as jitter. At 16 ms or more per step, that is less than the usual allowance of 32 steps.
+        team.start(0, train, Settings(events=[("meet", 3), ("meet", 230)], seconds_per_batch=0.016))
+        team.start(1, train, Settings(events=[("meet", 3), ("suspend", 3)], seconds_per_batch=0.2))
         # The test takes the sleeper's place at the last barrier, once the sleeper has passed the others.
         wait_until(lambda: self.samples(0).total() > 8 * 100)
         wait_until(lambda: Path(f"/proc/{team.processes[1].pid}/stat").read_text().split()[2] == "T")
@@ -61,7 +62,7 @@ class Loop(InFolder):
         first, second = self.team(2).run(train_twice, 3, 10 ** 6)
 
         self.assertEqual(first, second)
-        self.assertEqual([("completed", 1)] * 2, [result[:2] for result in first])
+        self.assertEqual([("completed", [True, True])] * 2, [result[:2] for result in first])
 
     def test_nobody_waits_for_a_saver_that_stays_alive_after_it_has_written_the_file(self):
         self.assertEqual(["final", None], self.team(2).run(save_and_stay, None, None))
@@ -153,7 +154,9 @@ def train_twice(me, limit):
         loader, step, net = joined(me, epochs=1)
         for _, batch in zip(range(limit), loader):
             step(batch)
-        results.append((loader.finish().summary.outcome, loader.finish().merged, net.layer.weight.tolist()))
+        summary = loader.finish().summary
+        took_part = [worker.contribution in ("merged", "stale") for worker in summary.workers]  # the one that waits may fall far behind
+        results.append((summary.outcome, took_part, net.layer.weight.tolist()))
     return results
 
 
