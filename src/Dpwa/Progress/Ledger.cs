@@ -77,14 +77,20 @@ internal sealed class Ledger
         TakePlanOf(other);
     }
 
-    /// <summary>
-    /// Adds the work of a model that has been averaged in. Cursors of different plans cannot be combined, so one plan wins, and the
-    /// samples that were read under the other are read again.
-    /// </summary>
+    /// <summary>Adds the work of a model that has been averaged in.</summary>
     public void Join(Ledger other)
     {
         for (int i = 0; i < Counters; i++)
             _steps[i] = Math.Max(_steps[i], other._steps[i]);
+        JoinSamples(other);
+    }
+
+    /// <summary>
+    /// Adds the samples of another model, but not its steps. Cursors of different plans cannot be combined, so one plan wins,
+    /// and the samples that were read under the other are read again.
+    /// </summary>
+    public void JoinSamples(Ledger other)
+    {
         if (Plan == other.Plan)
         {
             Founder = Math.Min(Founder, other.Founder);

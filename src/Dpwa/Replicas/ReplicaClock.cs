@@ -230,7 +230,13 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
         };
         if (a == 0)
             return;
-        Combine(target, ledger, isReplaced);
+
+        // A rejected model gets no credit for its peer's steps, because the peer takes none for its steps. Otherwise, an
+        // outlier would get ahead of the healthy workers, until they replaced their models with it as stale.
+        if (plan.Action == ExchangeAction.Average && theirs.Rejects)
+            target.JoinSamples(ledger);
+        else
+            Combine(target, ledger, isReplaced);
         Grace = 0;
     }
 

@@ -122,6 +122,51 @@ public class OutlierTests
         Assert.InRange(training[0].Accuracy, 0.7, 1);
     }
 
+    /// <summary>The outlier averages with its peers for a long time. Then its model is no longer huge, but still wrong.</summary>
+    [Theory]
+    [InlineData(0)]
+    [InlineData(3)]
+    public void A_worker_never_copies_the_model_that_it_rejects(int bad)
+    {
+        using var training = new Scenario(4);
+        training.Train(100);
+        double before = training.WorstAccuracy;
+        float[] healthy = [.. training[bad].Weights];
+        training.Train(250, worker => Spoil(worker, factor: 100));
+        training.Train(10, worker => Spoil(worker, factor: 2));
+        Assert.Empty(training.Said("were stale"));
+        Assert.All(training.Workers.Where(worker => worker.Index != bad), worker => Assert.InRange(worker.Accuracy, before - 0.02, 1));
+
+        training.Train(30);
+        Assert.InRange(training.WorstAccuracy, before - 0.02, 1);
+
+        void Spoil(Trainee worker, float factor)
+        {
+            if (worker.Index == bad)
+                worker.Weights = [.. healthy.Select((weight, i) => weight + factor * healthy[^(i + 1)])];
+        }
+    }
+
+    [Fact]
+    public void A_rejected_worker_does_not_delay_the_end_of_the_run()
+    {
+        using var training = new Scenario(4);
+        float[]? huge = null;
+        foreach (Trainee worker in training.Workers)
+            training.StartLoop(worker, dpwa => dpwa.Steps(300), _ => Spoil(worker));
+        training.RunLoops();
+        Assert.NotEmpty(training.Said(Rejected));
+
+        // It may end earlier, because the others must read again what only the rejected model contains.
+        Assert.InRange(training[3].EndedAt, TimeSpan.Zero, training[0].EndedAt + 10 * Scenario.StepTime);
+
+        void Spoil(Trainee worker)
+        {
+            if (worker.Index == 3 && worker.Step >= 100)
+                worker.Weights = huge ??= [.. worker.Weights.Select(weight => 100 * weight)];
+        }
+    }
+
     [Fact]
     public void The_switch_lets_an_outlier_in()
     {
