@@ -44,6 +44,9 @@ internal sealed class QuantizedCodec : ICodec
     /// <summary>The worst fit of a group of the model.</summary>
     public Fit Fit { get; private set; }
 
+    /// <summary>The scales of the groups in this exchange.</summary>
+    public ReadOnlySpan<byte> Agreed => _scales.AsSpan(Groups);
+
     /// <summary>The scales of the groups for their next exchange, once the peer's have arrived.</summary>
     public ReadOnlySpan<byte> Learned => _learned.AsSpan(Groups);
 
@@ -75,6 +78,18 @@ internal sealed class QuantizedCodec : ICodec
         PeerScales.Expect(ModelRange.OfBytes(Groups.Start.Value, Groups.End.Value));
     }
 
+    /// <summary>Raises the proposed scales by <paramref name="headroom"/>, as far as the magnitude of each group allows.</summary>
+    [SkipLocalsInit]
+    public void Raise(Snapshot own, ModelRange range, int headroom)
+    {
+        Span<float> buffer = stackalloc float[Quantizer.Group];
+        for (Cursor at = StartOf(range); TryPeek(at, int.MaxValue, out Piece group, out _); at = After(at, group))
+        {
+            float size = Math.Abs(TensorPrimitives.MaxMagnitude(NarrowTypes.AsFloats(group.In(own), group.Tensor.Type, buffer)));
+            _proposed[at.Group] = Quantizer.Raised(_proposed[at.Group], headroom, size);
+        }
+    }
+
     /// <summary>Starts a transfer, once both sides have proposed their scales.</summary>
     /// <param name="own">The snapshot that is sent to the peer.</param>
     /// <param name="theirs">The buffer for the peer's values. Its range selects the part that is exchanged.</param>
@@ -83,7 +98,7 @@ internal sealed class QuantizedCodec : ICodec
     {
         (_own, _theirs, _seed, _filled, Fit) = (own, theirs, seed, 0, Fit.Fits);
         _missing = EncodedLength = _groups.BytesOf(theirs.Range);
-        _sent = _received = new(_layout.FirstPieceOf(theirs.Range.FirstBlock), 0, Groups.Start.Value);
+        _sent = _received = StartOf(theirs.Range);
         ReadOnlySpan<byte> peerScales = PeerScales.AsSpan();
         for (int i = Groups.Start.Value; i < Groups.End.Value; i++)
             _scales[i] = Quantizer.Agreed(_proposed[i], peerScales[i]);
@@ -165,6 +180,8 @@ internal sealed class QuantizedCodec : ICodec
         length = Quantizer.EncodedLength(group.Length / size);
         return length <= bytes;
     }
+
+    private Cursor StartOf(ModelRange range) => new(_layout.FirstPieceOf(range.FirstBlock), 0, Groups.Start.Value);
 
     private Cursor After(in Cursor at, in Piece group) => group.End == _layout.Pieces.ItemRef(at.Piece).End
         ? new(at.Piece + 1, 0, at.Group + 1)

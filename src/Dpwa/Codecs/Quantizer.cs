@@ -37,7 +37,7 @@ internal static unsafe class Quantizer
     /// The increase of a group's scale after its difference did not fit, which quadruples the step size. With less, workers
     /// with non-IID data drift apart faster than the step size grows.
     /// </summary>
-    private const int Growth = 8;
+    public const int Growth = 8;
 
     private static readonly float[] Roots = [1, 1.18920712f, 1.41421356f, 1.68179283f];
 
@@ -52,6 +52,11 @@ internal static unsafe class Quantizer
     /// that a malicious peer cannot force a huge step size.
     /// </summary>
     public static byte Agreed(byte one, byte other) => (byte)Math.Min(Math.Max(one, other), Math.Min(one, other) + Growth);
+
+    /// <summary>Returns a scale plus some headroom, but adds none beyond the cap for a group whose largest magnitude is given.</summary>
+    public static byte Raised(byte scale, int headroom, float size) => float.IsNormal(size)
+        ? (byte)Math.Clamp(Math.Min(scale + headroom, LargestScale(size)), scale, byte.MaxValue)
+        : scale;
 
     /// <summary>Returns the step of a scale.</summary>
     public static float StepOf(byte scale) => MathF.ScaleB(Roots[scale & 3], (scale - ScaleOfOne) >> 2);
@@ -154,11 +159,13 @@ internal static unsafe class Quantizer
         fit = fits ? Fit.Fits : Fit.Misses;
         if (size == 0)
             return (byte)(fits ? Math.Min(scale, FirstScale) : Math.Min(scale + Growth, byte.MaxValue));
-        int largestScale = ScaleOfOne + 4 * MathF.ILogB(size), smallestScale = largestScale - 4 * MaxSteps(type);
+        int largestScale = LargestScale(size), smallestScale = largestScale - 4 * MaxSteps(type);
         if ((!fits && scale >= Math.Min(largestScale, byte.MaxValue)) || smallestScale > byte.MaxValue)
             fit = Fit.Overflows;
         return (byte)Math.Clamp(Math.Clamp(scale + (fits ? Changes[most] : Growth), smallestScale, largestScale), 0, byte.MaxValue);
     }
+
+    private static int LargestScale(float size) => ScaleOfOne + 4 * MathF.ILogB(size);
 
     /// <summary>
     /// Returns log2 of the maximum number of steps in the largest value. With a finer step size, a change of one ulp would

@@ -25,6 +25,12 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
     private readonly int _modelGroups = QuantizedLayout.Of(layout).GroupsOf(layout.Range(withOptimizerState: false)).End.Value;
     private byte _typical = Quantizer.FirstScale;
 
+    /// <summary>
+    /// The expected growth of a scale between two exchanges of its group. On a slow link, these are many steps apart, and
+    /// during a warm-up each group would miss several times in a row. The fragments before it show the trend.
+    /// </summary>
+    private int _headroom;
+
     /// <summary>The codecs that are not in use. A worker can be in several exchanges.</summary>
     private readonly Stack<QuantizedCodec> _free = [];
 
@@ -40,15 +46,19 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
     public async ValueTask<QuantizedCodec> AgreeAsync(Link link, Snapshot own, IncomingPayload theirs)
     {
         QuantizedCodec codec;
+        int headroom;
         lock (_scales)
         {
             codec = _free.Count > 0 ? _free.Pop() : new(layout);
             Range groups = QuantizedLayout.Of(layout).GroupsOf(theirs.Range);
             for (int i = groups.Start.Value; i < Math.Min(groups.End.Value, _modelGroups); i++)
                 _lastScales[i] = _isKnown[i] ? _lastScales[i] : _typical;
+            headroom = IsFragment(groups) ? _headroom : 0;
             codec.Propose(theirs.Range, _scales.GetValueOrDefault(link.Peer, _lastScales), _lastScales);
         }
 
+        if (headroom > 0)
+            codec.Raise(own, theirs.Range, headroom);
         Failure failure = await link.Transfer.MoveAsync(codec.OwnScales, codec.PeerScales).ConfigureAwait(false);
         if (failure.Text is not null)
         {
@@ -75,10 +85,29 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
             codec.Learned.CopyTo(known.AsSpan(codec.Groups));
             codec.Learned.CopyTo(_lastScales.AsSpan(codec.Groups));
             _typical = Median(codec.Learned);
+            if (IsFragment(codec.Groups))
+                _headroom = Math.Clamp(_headroom + Trend(codec.Agreed, codec.Learned), 0, Quantizer.Growth);
             for (int i = codec.Groups.Start.Value; i < codec.Groups.End.Value; i++)
                 _isKnown[i] = true;
             _free.Push(codec);
         }
+    }
+
+    private bool IsFragment(Range groups) => groups.End.Value - groups.Start.Value < _modelGroups;
+
+    /// <summary>Returns 1 if most groups have missed, −1 if most have used a fraction of their range, and otherwise 0.</summary>
+    private static int Trend(ReadOnlySpan<byte> agreed, ReadOnlySpan<byte> learned)
+    {
+        // A group that fits raises its scale by at most 2, and lowers it by 2 or more if its differences are at most 2 steps.
+        const int change = 2;
+        (int missed, int oversized) = (0, 0);
+        for (int i = 0; i < agreed.Length; i++)
+        {
+            missed += learned[i] > agreed[i] + change ? 1 : 0;
+            oversized += learned[i] <= agreed[i] - change ? 1 : 0;
+        }
+
+        return 2 * missed > agreed.Length ? 1 : 2 * oversized > agreed.Length ? -1 : 0;
     }
 
     private static byte Median(ReadOnlySpan<byte> scales)

@@ -36,6 +36,9 @@ internal class DeviceWorker : IParameterSet
     /// <summary>The amount that each step adds to all values.</summary>
     public float Drift { get; set; }
 
+    /// <summary>The width of the uniform noise in a step.</summary>
+    public float Noise { get; set; } = 0.002f;
+
     /// <summary>How many times longer than usual its steps take.</summary>
     public int Slowdown { get; set; } = 1;
 
@@ -65,7 +68,7 @@ internal class DeviceWorker : IParameterSet
             for (int i = _random.Next(16); i < Device[tensor].Length; i += 16)
             {
                 float before = Device[tensor][i];
-                Device[tensor][i] += 0.002f * (_random.NextSingle() - 0.5f);
+                Device[tensor][i] += Noise * (_random.NextSingle() - 0.5f);
                 Learned[tensor][i] += Device[tensor][i] - before;
             }
         }
