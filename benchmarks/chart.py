@@ -30,6 +30,9 @@ class Chart:
     def dot(self, x, y, colour, radius=5.0):
         self.elements.append(f'<circle class="{colour} page-line" cx="{x:.1f}" cy="{y:.1f}" r="{radius}" stroke-width="2"/>')
 
+    def ring(self, x, y, colour, radius=5.0):
+        self.elements.append(f'<circle class="page {colour}-line" cx="{x:.1f}" cy="{y:.1f}" r="{radius - 1.5}" stroke-width="2"/>')
+
     def save(self, path):
         with open(path, "w", encoding="utf-8") as file:
             file.write("\n".join([

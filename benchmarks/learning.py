@@ -13,6 +13,7 @@ HERE = pathlib.Path(__file__).parent
 TICKS = [10, 20, 60, 120, 300, 600, 1200, 3600, 7200, 18000, 36000, 86400]
 FAINT = "2 6"
 METHODS = [("local SGD", "soft", ""), ("SparseLoCo", "red", ""), ("Streaming DiLoCo", "orange", ""), ("ad-psgd", "blue", "")]
+WAITING = " (waiting)"      # ends the name of a rival that waits for the straggler; see Recipe.Waits
 PANELS = [      # title, width, and the label, workers, link and slowdown of each cell
     ("4 workers, by steps needed to send the model", 400, [(str(link), 4, link, 1) for link in (8, 32, 128, 512)]),
     ("128 steps, by number of workers", 270, [(str(workers), workers, 128, 1) for workers in (2, 4, 8)]),
@@ -63,6 +64,8 @@ def draw(name, title, subtitle, labels, lines):
 def losses(runs, method, workers, link, slowdown):
     """The transformer's losses, one for each seed. The cell's settings are those with most seeds, and then the best."""
     cell = {"text": "whole", "method": method, "workers": workers, "link": link, "slowdown": slowdown, "batch": 8, "steps": 1000}
+    if slowdown == 1:               # there is nobody to wait for
+        cell["method"] = method.removesuffix(WAITING)
     if method == "all-reduce":      # stored as one worker with all batches; see Recipe.AllReduce
         cell |= {"workers": 1, "link": 0, "slowdown": 1, "batch": 8 * workers, "steps": 1000 // slowdown}
     by_settings = {}
@@ -89,6 +92,7 @@ def draw_transformer(runs):
         chart.text(left + 36, 95, words)
         left += 66 + 7 * len(words)
     left, alone = 64, statistics.median(losses(runs, "all-reduce", 1, 0, 1))
+    chart.text(936, 59, "Rings: the method waits for the slow worker", "soft", 15, "end")
     for panel, (heading, width, cells) in enumerate(PANELS):
         axes = Axes(chart, left, 150, left + width, 460, len(cells), (low, high))
         left += width + 26
@@ -101,10 +105,11 @@ def draw_transformer(runs):
                 axes.line([(x, statistics.median(limits)) for x in (i + 0.05, i + 0.95)], "text", 2.5, dashes=FAINT)
         for place, (method, colour, _) in enumerate(METHODS):
             offset = 0.5 + (place - 1.5) * 11 * len(cells) / width
-            points = [(i + offset, values) for i, (_, *cell) in enumerate(cells) if (values := losses(runs, method, *cell))]
-            for x, values in points:
-                axes.line([(x, min(values)), (x, max(values))], colour, 7, 0.3)
-                chart.dot(axes.x(x), axes.y(min(high, statistics.median(values))), colour)
+            for i, (_, workers, link, slowdown) in enumerate(cells):
+                for name, mark in [(method, chart.dot), *[(method + WAITING, chart.ring)] * (slowdown > 1)]:
+                    if values := losses(runs, name, workers, link, slowdown):
+                        axes.line([(i + offset, min(values)), (i + offset, max(values))], colour, 7, 0.3)
+                        mark(axes.x(i + offset), axes.y(min(high, statistics.median(values))), colour)
     chart.save(HERE.parent / "docs" / "images" / "transformer.svg")
 
 
@@ -112,22 +117,27 @@ def draw_summary(runs):
     """Draws the README's picture: two columns of the main table, with the methods that a reader is most likely to know."""
     title = "Validation loss of a small transformer after the same training time"
     subtitle = "Lower is better. Four workers on a slow network, where sending the model takes 128 training steps."
-    chart, low, high = Chart(960, 330, f"{title}. {subtitle}"), 1.8, 2.6
+    chart, low, high = Chart(960, 402, f"{title}. {subtitle}"), 1.8, 2.6
     chart.text(24, 36, title, size=19, weight=600)
     chart.text(24, 59, subtitle, "soft", 15)
-    rows = [("One worker alone", None, "soft"), ("All-reduce, unlimited bandwidth", "all-reduce", "soft"),
-            ("Streaming DiLoCo, tuned", "Streaming DiLoCo", "orange"), ("SparseLoCo, tuned", "SparseLoCo", "red"), ("Dpwa, defaults", "ad-psgd", "blue")]
+    rows = [("One worker alone", None, "soft"),
+            ("All-reduce, unlimited bandwidth", "all-reduce", "soft"),
+            ("DiLoCo, waits for all", "Streaming DiLoCo" + WAITING, "orange"),
+            ("SparseLoCo, waits for all", "SparseLoCo" + WAITING, "red"),
+            ("DiLoCo, timed rounds", "Streaming DiLoCo", "orange"),
+            ("SparseLoCo, timed rounds", "SparseLoCo", "red"),
+            ("Dpwa, defaults", "ad-psgd", "blue")]
     for row, (words, method, _) in enumerate(rows):
         chart.text(260, 145 + 36 * row, words, size=15, anchor="end", weight=600 if method == "ad-psgd" else 400)
     for left, heading, slowdown in ((284, "Equal workers", 1), (624, "One worker is 5× slower", 5)):
-        axes = Axes(chart, left, 120, left + 300, 294, high - low, (0, 1))
+        axes = Axes(chart, left, 120, left + 300, 366, high - low, (0, 1))
         chart.text(left + 150, 104, heading, size=15, anchor="middle", weight=600)
         axes.x_ticks([0, 0.2, 0.4, 0.6, 0.8], lambda x: f"{low + x:.1f}")
         for row, (_, method, colour) in enumerate(rows):
             loss = statistics.median(losses(runs, method, 4, 128, slowdown) if method else losses(runs, "all-reduce", 1, 0, 1))
             x, y = axes.x(loss - low), 140 + 36 * row
             chart.line([(axes.left, y), (axes.right, y)], "grid", 2)
-            chart.dot(x, y, colour, 8)
+            (chart.ring if method and method.endswith(WAITING) else chart.dot)(x, y, colour, 8)
             chart.text(x + 13, y - 6, f"{loss:.2f}", colour, weight=600)
     chart.save(HERE.parent / "docs" / "images" / "summary.svg")
 

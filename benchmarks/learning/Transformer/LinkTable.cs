@@ -8,7 +8,11 @@ internal static class LinkTable
 {
     public const string Name = "transformer", Alone = "alone";
 
-    public static readonly string[] Methods = [Alone, Trial.AllReduce, Recipe.LocalSgd, Recipe.DiLoCo, Recipe.SparseLoCo, Trial.Gossip];
+    public static readonly string[] Methods =
+    [
+        Alone, Trial.AllReduce, Recipe.LocalSgd + Recipe.Waiting, Recipe.DiLoCo + Recipe.Waiting, Recipe.SparseLoCo + Recipe.Waiting,
+        Recipe.DiLoCo, Recipe.SparseLoCo, Trial.Gossip,
+    ];
 
     private static readonly Recipe Reference = new() { Workers = 4, Link = 128 };
 
@@ -54,9 +58,12 @@ internal static class LinkTable
     /// Each method takes the learning rate that is best for it in the reference column. Dpwa has its defaults in all cells, while the
     /// outer optimizers of the rivals are tuned in each.
     /// </summary>
-    private static Recipe Tuned(Study study, Recipe column, string method)
+    private static Recipe Tuned(Study study, Recipe column, string row)
     {
-        (Recipe recipe, Recipe reference) = (column with { Method = method }, Reference with { Method = method });
+        // Without a straggler, both forms of a rival are the same training.
+        string method = row.Replace(Recipe.Waiting, "", StringComparison.Ordinal);
+        Recipe recipe = column with { Method = method, Waits = row != method && column.Slowdown > 1 };
+        Recipe reference = Reference with { Method = method };
         switch (method)
         {
             case Alone or Trial.AllReduce:
@@ -72,7 +79,7 @@ internal static class LinkTable
     /// <summary>Returns where the search begins. Frequent outer steps tolerate only a small gain and momentum.</summary>
     private static Recipe FirstGuess(Recipe recipe)
     {
-        (double gain, double momentum, int interval) = (recipe.Link / recipe.Slowdown, recipe.Workers) switch
+        (double gain, double momentum, int interval) = (recipe.Link / recipe.OthersSlowdown, recipe.Workers) switch
         {
             ( <= 8, _) => (1.4, 0.5, 8),
             ( <= 32, _) => (1.4, 0.65, 8),

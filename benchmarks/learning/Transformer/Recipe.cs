@@ -11,6 +11,9 @@ internal sealed record Recipe
     public const string PlainGossip = "ad-psgd without outer_optimizer";
     public const string LocalSgd = "local SGD", DiLoCo = "Streaming DiLoCo", SparseLoCo = "SparseLoCo", ExactAveraging = "exact averaging";
 
+    /// <summary>The end of a method's name if <see cref="Waits"/> is true.</summary>
+    public const string Waiting = " (waiting)";
+
     /// <summary>The text to learn; see <see cref="Texts"/>.</summary>
     public string Text { get; init; } = Texts.Whole;
 
@@ -33,6 +36,12 @@ internal sealed record Recipe
 
     /// <summary>How many times as long the steps of the first worker take.</summary>
     public int Slowdown { get; init; } = 1;
+
+    /// <summary>Whether a rival waits for the straggler's steps. Otherwise, its rounds end by the clock.</summary>
+    public bool Waits { get; init; }
+
+    /// <summary>How many times as long the steps of the other workers take.</summary>
+    public int OthersSlowdown => Waits ? Slowdown : 1;
 
     /// <summary>The number of samples in each worker's batch.</summary>
     public int Batch { get; init; } = 8;
@@ -74,6 +83,7 @@ internal sealed record Recipe
     /// <summary>Returns the cells of this recipe in the results.</summary>
     public override string ToString() => string.Create(
         CultureInfo.InvariantCulture,
-        $"{Text},{Weights},{Optimizer},{(HasConstantRate ? "constant" : "cosine")},{Method}{(Islands is null ? "" : $" of {Islands}")},"
+        $"{Text},{Weights},{Optimizer},{(HasConstantRate ? "constant" : "cosine")},"
+            + $"{Method}{(Waits ? Waiting : "")}{(Islands is null ? "" : $" of {Islands}")},"
             + $"{Workers},{Link},{Slowdown},{Batch},{Steps},{Rate:0.########},{Gain},{Momentum},{Interval},{Seed}");
 }

@@ -4,7 +4,7 @@ using TorchSharp.Modules;
 
 namespace Dpwa.Benchmarks.Learning.Transformer.Rivals;
 
-/// <summary>A method in which all workers take each step together, and synchronize their models now and then.</summary>
+/// <summary>A method in which all workers synchronize their models at the same time.</summary>
 internal interface IRival
 {
     /// <summary>The number of steps that a last all-reduce of the models takes.</summary>
@@ -15,9 +15,13 @@ internal interface IRival
 }
 
 /// <summary>
-/// Trains with a rival. It may fill the link all the time, and waits for the slowest worker. In its favor, its messages have neither
-/// headers nor a delay, and its final model is the exact mean.
+/// Trains with a rival, which may fill the link all the time. Its rounds end by the clock, as SparseLoCo's do in production, and a
+/// straggler contributes the steps that it has completed. With <see cref="Recipe.Waits"/>, all workers take each step together instead.
 /// </summary>
+/// <remarks>
+/// In the rival's favor, its messages have neither headers nor a delay, a straggler's gradient is never stale, and the final model is the
+/// exact mean.
+/// </remarks>
 internal static class Lockstep
 {
     public static Figures Run(TextLearner[] learners, Recipe recipe)
@@ -27,7 +31,7 @@ internal static class Lockstep
         Copy(nets[0], models[0], isToNet: false);
 
         // While the workers wait for a straggler, the link carries more in each of their steps.
-        var budget = new LinkBudget((double)recipe.Link / recipe.Slowdown, recipe.Workers);
+        var budget = new LinkBudget((double)recipe.Link / recipe.OthersSlowdown, recipe.Workers);
         IRival rival = recipe.Method switch
         {
             Recipe.LocalSgd => new LocalSgd(budget),
@@ -35,11 +39,13 @@ internal static class Lockstep
             Recipe.DiLoCo => new StreamingDiLoCo(budget, models[0], recipe.Gain, recipe.Momentum),
             _ => new SparseLoCo(budget, models[0], recipe.Gain, recipe.Interval),
         };
-        for (int step = 0; step < recipe.Steps / recipe.Slowdown; step++)
+        for (int step = 0; step < recipe.Steps / recipe.OthersSlowdown; step++)
         {
+            bool isStragglerDone = recipe.Waits || (step + 1) % recipe.Slowdown == 0;
             foreach ((TextLearner learner, Parameter[] net, float[] model) in learners.Zip(nets, models))
             {
-                learner.Step(step * recipe.Slowdown);
+                if (learner != learners[0] || isStragglerDone)
+                    learner.Step(step * recipe.OthersSlowdown);
                 Copy(net, model, isToNet: false);
             }
 
@@ -50,7 +56,7 @@ internal static class Lockstep
 
         double ownLoss = learners[^1].ValidationLoss();
         Copy(nets[^1], Mean(models), isToNet: true);
-        return new(learners[^1].ValidationLoss(), ownLoss, rival.MergeTime * recipe.Slowdown, Utilization: 1);
+        return new(learners[^1].ValidationLoss(), ownLoss, rival.MergeTime * recipe.OthersSlowdown, Utilization: 1);
     }
 
     public static float[] Mean(IReadOnlyList<float[]> vectors)
