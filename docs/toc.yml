@@ -46,7 +46,6 @@
 - name: Internals
 - { name: Contributing, href: ../CONTRIBUTING.md }
 - { name: Architecture, href: architecture.md }
-- { name: Adding a policy, href: adding-a-policy.md }
 - { name: Wire protocol, href: protocol.md }
 - { name: Shared-memory protocol, href: protocol-shared-memory.md }
 - { name: Protocol test vectors, href: ../tests/vectors/README.md }

@@ -8,14 +8,11 @@ namespace Dpwa.Benchmarks.Learning;
 /// <summary>A worker that trains a model on its own part of the data. The batches depend only on the seed of this division.</summary>
 internal sealed class Learner(Model model, Samples data, ShardedSampler own)
 {
-    public const int UsualBatch = 32;
+    private const int BatchSize = 32;
 
     private readonly IEnumerator<int> _order = Enumerable.Range(0, int.MaxValue).SelectMany(own.Epoch).GetEnumerator();
 
     public Model Model => model;
-
-    /// <summary>The number of samples in the next batches.</summary>
-    public int BatchSize { get; set; } = UsualBatch;
 
     public double LearningRate { get; set; }
 

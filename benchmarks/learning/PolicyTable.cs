@@ -24,8 +24,6 @@ internal static class PolicyTable
         ("average_optimizer_state", "by label, SGD", ByLabel),
         ("average_optimizer_state", "by label, AdamW", ByLabelAdam),
         ("average_optimizer_state", "healthy, IID", Healthy),
-        ("smaller_batches", "by label, one 10 × slower", ByLabel with { Slowdown = 10 }),
-        ("smaller_batches", "IID, one 10 × slower", Healthy with { Slowdown = 10 }),
         ("outer_optimizer", "by label, SGD, slow link", Table.OnSlowLink(ByLabel)),
         ("outer_optimizer", "by label, AdamW, slow link", Table.OnSlowLink(ByLabelAdam)),
     ];

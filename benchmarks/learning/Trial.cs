@@ -81,7 +81,7 @@ internal sealed record Trial(string Problem, int Workers)
         Model[] models = [.. learners.Select(learner => learner.Model).Distinct()];
         return ByLabel || HasFixedSteps
             ? TrainFixedSteps(problem, learners, models, simulation)
-            : TrainToTarget(problem, learners, models, simulation);
+            : TrainToTarget(problem, models, simulation);
     }
 
     /// <summary>
@@ -100,7 +100,7 @@ internal sealed record Trial(string Problem, int Workers)
         return new(learned, learned);
     }
 
-    private static Outcome TrainToTarget(Problem problem, Learner[] learners, Model[] models, TrainingSimulation simulation)
+    private static Outcome TrainToTarget(Problem problem, Model[] models, TrainingSimulation simulation)
     {
         var test = new ModelTest(problem);
         Learned? merged = null, worst = null;
@@ -110,7 +110,7 @@ internal sealed record Trial(string Problem, int Workers)
             var copies = new List<(Learned When, Tensor Models)>();
             while (copies.Count < CopiesPerTest)
             {
-                Advance(simulation, learners);
+                simulation.Advance(StepsPerCopy);
                 copies.Add((new(simulation.Steps, simulation.Time.TotalSeconds, problem.Target), Copy(models)));
             }
 
@@ -133,7 +133,7 @@ internal sealed record Trial(string Problem, int Workers)
                 learner.LearningRate = LearningRate * (1 - (double)simulation.Steps / FixedSteps);
             if (Diverges && simulation.Steps >= FixedSteps / 2)
                 learners[0].LearningRate *= 100;
-            Advance(simulation, learners);
+            simulation.Advance(StepsPerCopy);
         }
 
         var test = new ModelTest(problem);
@@ -143,14 +143,6 @@ internal sealed record Trial(string Problem, int Workers)
         simulation.FinalMerge();
         using Tensor merged = models[^1].Copy();
         return new(new(FixedSteps, simulation.Time.TotalSeconds, test.Accuracy(merged)), worst);
-    }
-
-    /// <summary>Takes a few steps. A slow worker takes smaller batches.</summary>
-    private static void Advance(TrainingSimulation simulation, Learner[] learners)
-    {
-        for (int worker = 0; worker < learners.Length; worker++)
-            learners[worker].BatchSize = simulation.BatchSize(worker, Learner.UsualBatch);
-        simulation.Advance(StepsPerCopy);
     }
 
     /// <summary>Returns the values of all models, models × values.</summary>

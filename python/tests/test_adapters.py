@@ -160,7 +160,6 @@ class Averaging(unittest.TestCase):
                 worker.add_samples(8)
             self.assertEqual((1, []), worker.final_merge())
 
-        self.assertEqual(8, workers[0].batch_size(8))  # no peer is known to be faster yet
         together(*(lambda w=w, n=n: work(w, n) for w, n in zip(workers, nets)))
         for a, b in zip(nets[0].parameters(), nets[1].parameters()):
             self.assertTrue(torch.equal(a, b))

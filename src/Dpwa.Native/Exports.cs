@@ -127,14 +127,6 @@ internal static unsafe partial class Exports
         return Status.Ok;
     });
 
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_batch_size")]
-    public static Status BatchSize(long worker, int usual, int* size) => Call(() =>
-    {
-        ArgumentNullException.ThrowIfNull(size);
-        *size = NativeWorker.Of(worker).Connection.BatchSize(usual);
-        return Status.Ok;
-    });
-
     [UnmanagedCallersOnly(EntryPoint = "dpwa_bootstrap")]
     public static Status Bootstrap(
         long worker, TensorMemory* tensors, int count, int maxWait, NativeResult* result) => Call(worker, tensors, count, own =>

@@ -280,9 +280,6 @@ int32_t dpwa_weights_loaded(int64_t worker, const dpwa_memory *tensors, int32_t 
 /* Adds to the sample count from which `dpwa status` computes the throughput. Pass the batch size in each step. */
 int32_t dpwa_add_samples(int64_t worker, int64_t samples);
 
-/* Returns the recommended size of the next batch: the usual size, or less for a straggler if the data are non-IID. */
-int32_t dpwa_batch_size(int64_t worker, int32_t usual, int32_t *size);
-
 /* Declares the plan of the run. If you resume, call dpwa_load first. After a final merge, it starts a new run. */
 int32_t dpwa_begin_plan(int64_t worker, const dpwa_plan *plan);
 

@@ -177,9 +177,6 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
         remove => Connection.Exchanged -= value;
     }
 
-    /// <inheritdoc cref="DpwaConnection.BatchSize"/>
-    public int BatchSize(int usual) => Connection.BatchSize(usual);
-
     /// <summary>The schedulers that were passed to <see cref="Follow"/>.</summary>
     internal FollowedSchedulers Schedulers { get; } = new();
 

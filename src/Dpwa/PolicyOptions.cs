@@ -16,9 +16,8 @@ public sealed record PolicyOptions
     public bool OutlierFilter { get; init; } = true;
 
     /// <summary>
-    /// Whether to detect non-IID data (<c>non_iid_detection</c>). <see cref="WaitForExchange"/>,
-    /// <see cref="SmallerBatches"/> and the averaging of optimizer state take effect only after non-IID data have been
-    /// detected.
+    /// Whether to detect non-IID data (<c>non_iid_detection</c>). <see cref="WaitForExchange"/>
+    /// and the averaging of optimizer state take effect only after non-IID data have been detected.
     /// </summary>
     public bool NonIidDetection { get; init; } = true;
 
@@ -33,12 +32,6 @@ public sealed record PolicyOptions
     /// (<c>average_optimizer_state</c>).
     /// </summary>
     public bool AverageOptimizerState { get; init; } = true;
-
-    /// <summary>
-    /// Whether, with non-IID data, <see cref="DpwaConnection.BatchSize"/> gives a straggler smaller batches
-    /// (<c>smaller_batches</c>).
-    /// </summary>
-    public bool SmallerBatches { get; init; } = true;
 
     /// <summary>
     /// Whether a worker that loads weights during training averages only with peers that have also loaded weights, for the

@@ -28,9 +28,6 @@ public sealed record WorkerDecisions
     /// <summary>Whether the last exchange also averaged the optimizer state.</summary>
     public bool AveragesOptimizerState { get; init; }
 
-    /// <summary>The last result of <see cref="DpwaConnection.BatchSize"/> if it was less than usual; otherwise, null.</summary>
-    public int? SmallerBatch { get; init; }
-
     /// <summary>
     /// Whether the worker has recently loaded weights, and so averages only with peers that have also loaded weights.
     /// </summary>

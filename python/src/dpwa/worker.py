@@ -282,19 +282,6 @@ class Worker:
         """
         self._call(self._engine.dpwa_weights_loaded)
 
-    def batch_size(self, usual: int) -> int:
-        """Returns the recommended size of this worker's next batch.
-
-        This is normally ``usual``. If the workers' data are non-IID, a straggler gets a smaller size, so that its steps
-        take about as long as those of its peers.
-
-        Args:
-            usual: The batch size that you would otherwise use.
-        """
-        size = ctypes.c_int32()
-        check(self._engine.dpwa_batch_size(self._number, usual, ctypes.byref(size)))
-        return size.value
-
     def add_samples(self, count: int) -> None:
         """Adds to the sample count from which ``dpwa status`` and the dashboard compute the throughput.
 

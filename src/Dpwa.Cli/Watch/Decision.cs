@@ -12,7 +12,6 @@ internal enum DecisionKind
     NonIid,
     Waiting,
     OptimizerState,
-    SmallerBatches,
     Fragments,
     OuterOptimizer,
 }
@@ -33,8 +32,6 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
     public long Step { get; init; }
 
     public long DiscardedSteps { get; init; }
-
-    public int BatchSize { get; init; }
 
     /// <summary>With fragments, the number of steps in which the whole model is averaged once, and the reason.</summary>
     public long StepsPerAverage { get; init; }
@@ -84,7 +81,6 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         if (made.IsNonIid) yield return new(DecisionKind.NonIid);
         if (made.WaitsForExchanges) yield return new(DecisionKind.Waiting);
         if (made.AveragesOptimizerState) yield return new(DecisionKind.OptimizerState);
-        if (made.SmallerBatch is { } size) yield return new(DecisionKind.SmallerBatches) { BatchSize = size };
         if (made is { FragmentLimit: not FragmentLimit.None, StepsPerAverage: >= MinStepsShown and var steps } && view.Running.Count() > 1)
             yield return new(DecisionKind.Fragments) { StepsPerAverage = (long)Math.Round(steps), Limit = made.FragmentLimit };
         if (made.OuterGain > 0) yield return new(DecisionKind.OuterOptimizer) { Gain = Math.Round(made.OuterGain, 1) };
@@ -105,8 +101,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
             DecisionKind.OptimizerState => $"{workers} also average{s} the optimizer state",
             DecisionKind.Fragments => $"{workers} average{s} the full model once every {Numbers.Count(StepsPerAverage)} steps, because "
                 + AveragingRate.Reason(Limit),
-            DecisionKind.OuterOptimizer => FormattableString.Invariant($"{workers} run{s} the outer optimizer with a gain of {Gain:0.#}"),
-            _ => $"{workers} reduce{s} the batch size to {Numbers.Count(BatchSize)} to keep up with faster peers",
+            _ => FormattableString.Invariant($"{workers} run{s} the outer optimizer with a gain of {Gain:0.#}"),
         };
     }
 
@@ -122,8 +117,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
             DecisionKind.Waiting => $"{workers} no longer wait{s} for exchanges",
             DecisionKind.OptimizerState => $"{workers} no longer average{s} the optimizer state",
             DecisionKind.Fragments => $"{workers} average{s} the full model in each exchange again",
-            DecisionKind.OuterOptimizer => $"{workers} no longer run{s} the outer optimizer",
-            _ => $"{workers} use{s} the full batch size again",
+            _ => $"{workers} no longer run{s} the outer optimizer",
         };
     }
 

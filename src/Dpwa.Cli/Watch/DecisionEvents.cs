@@ -24,7 +24,7 @@ internal sealed class DecisionEvents
             foreach (Decision decision in Decision.Of(worker, view))
             {
                 // These figures follow the speed of peers and links. Only their first value is an event.
-                Decision key = decision with { BatchSize = 0, StepsPerAverage = 0, Limit = default, Gain = 0 };
+                Decision key = decision with { StepsPerAverage = 0, Limit = default, Gain = 0 };
                 if (!seen.ContainsKey(key)) begun.Add((worker.Endpoint.Name, decision));
                 present.Add(key);
                 seen[key] = view.At;

@@ -31,9 +31,6 @@ public sealed class TrainingSimulation
     private readonly VirtualCluster? _cluster;
     private readonly int[] _steps;
     private readonly double[] _losses;
-
-    // The size of each worker's batches, as a part of the usual one.
-    private readonly double[] _parts;
     private readonly TimeSpan _allReduceTime;
     private TimeSpan _time;
 
@@ -58,7 +55,6 @@ public sealed class TrainingSimulation
         (_settings, _trainers) = (settings, trainers);
         _steps = new int[trainers.Count];
         _losses = new double[trainers.Count];
-        _parts = [.. trainers.Select(_ => 1.0)];
         if (settings.Options is not { } options)
         {
             _allReduceTime = AllReduceTime.Of(settings.Network, trainers.Count, trainers[0].Parameters.Layout.PayloadLength, settings.Seed);
@@ -93,19 +89,6 @@ public sealed class TrainingSimulation
     /// <summary>Returns the number of steps that a worker has completed.</summary>
     /// <param name="worker">The worker's rank, which is the index of its trainer.</param>
     public int StepsOf(int worker) => _steps[worker];
-
-    /// <summary>
-    /// Returns the recommended size of a worker's next batch, like <see cref="DpwaConnection.BatchSize"/>. The simulated
-    /// duration of the worker's steps shrinks in proportion.
-    /// </summary>
-    /// <param name="worker">The worker's rank, which is the index of its trainer.</param>
-    /// <param name="usual">The normal batch size.</param>
-    public int BatchSize(int worker, int usual)
-    {
-        int size = _cluster?[worker].Steps.BatchSize(usual) ?? usual;
-        _parts[worker] = (double)size / usual;
-        return size;
-    }
 
     /// <summary>
     /// Runs the simulation until the last worker has completed <paramref name="steps"/> more steps. The other workers take
@@ -251,6 +234,6 @@ public sealed class TrainingSimulation
     {
         double slowdown = _settings.Stragglers is { } slow && worker < slow.Count ? slow.Slowdown : 1;
         double jitter = _settings.Jitter * (2 * NormalStream.Uniform(_settings.Seed, StepTimes, worker, _steps[worker]) - 1);
-        return _settings.StepTime * (slowdown * _parts[worker] * (1 + jitter));
+        return _settings.StepTime * (slowdown * (1 + jitter));
     }
 }

@@ -15,7 +15,7 @@ internal static class StatusLimits
         && s.DuplicateNames.Count <= WorkerStatus.MaxPeers
         && s.Decisions.RejectedPeers.Count <= WorkerStatus.MaxPeers
         && AreFinite(s.Decisions.DiscardedSteps, s.Decisions.StepsPerAverage, s.Decisions.OuterGain)
-        && AreCounts(s.Decisions.StateTransferRound, s.Decisions.SmallerBatch)
+        && IsCount(s.Decisions.StateTransferRound)
         && s.Exchanges.Count <= StepHistory.Kept
         && s.Sketch.Count <= ParameterSketch.Length
         && s.Outcomes.Count <= MaxOutcomes

@@ -16,7 +16,6 @@ internal sealed class PeerTable
 
     /// <summary>The addresses from the configuration, for the peers that have announced another one.</summary>
     private readonly Dictionary<ulong, WorkerAddress> _configured = [];
-    private readonly List<TimeSpan> _steps = [];
     private readonly ulong _self;
     private readonly PeerChoice _choice;
     private PeerList _workers;
@@ -237,23 +236,6 @@ internal sealed class PeerTable
 
     /// <summary>The IDs of all peers.</summary>
     public IEnumerable<ulong> Ids => _workers.Ids.Where(id => id != _self);
-
-    /// <summary>Returns the median duration of the steps of the peers that are not gone; null if none is known.</summary>
-    public TimeSpan? MedianStep(Func<ulong, bool> isGone)
-    {
-        lock (_lock)
-        {
-            _steps.Clear();
-            foreach (PeerRecord record in _records.Values)
-            {
-                if (record.Estimate.Step is { } step && !isGone(record.Id))
-                    _steps.Add(step);
-            }
-
-            _steps.Sort();
-            return _steps.Count == 0 ? null : _steps[_steps.Count / 2];
-        }
-    }
 
     /// <summary>Returns the names of the peers whose models are rejected as outliers.</summary>
     public string[] Rejected() => NamesOf(record => record is { IsRejected: true, HasSaidGoodbye: false });

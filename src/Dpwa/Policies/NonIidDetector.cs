@@ -60,11 +60,8 @@ internal sealed class NonIidDetector(bool isOn)
     /// <summary>Whether this worker's own corrections are biased. Peers are told.</summary>
     public bool SeesBias => _isBiased && _disturbed == 0;
 
-    /// <summary>
-    /// Whether the last peer reported a bias. A straggler's peers detect it much earlier than the straggler, because they
-    /// take more steps.
-    /// </summary>
-    public bool PeerSeesBias { get; private set; }
+    /// <summary>Whether the last peer reported a bias.</summary>
+    private bool PeerSeesBias { get; set; }
 
     /// <summary>
     /// Whether the data seem to be non-IID. A peer must agree, because a bias on one worker alone suggests a fault on that

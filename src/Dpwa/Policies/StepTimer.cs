@@ -11,13 +11,8 @@ internal sealed class StepTimer
     /// <summary>The overhead that is acceptable in each step: 5 % of its duration.</summary>
     public TimeSpan Budget => 0.05 * Step;
 
-    /// <summary>Records the start of a step. Returns the duration of the one before; null for the first.</summary>
-    public TimeSpan? Stepped(TimeSpan now)
-    {
-        TimeSpan? duration = now - _last;
-        (_last, Step) = (now, duration is { } time ? Smooth(Step, time) : Step);
-        return duration;
-    }
+    /// <summary>Records the start of a step.</summary>
+    public void Stepped(TimeSpan now) => (_last, Step) = (now, _last is { } last ? Smooth(Step, now - last) : Step);
 
     /// <summary>Updates a running mean. A pause, such as an evaluation between two steps, counts only a little.</summary>
     public static TimeSpan Smooth(TimeSpan mean, TimeSpan time) =>

@@ -35,7 +35,6 @@ internal sealed class WorkerPolicies
         NonIid = new(isSwap && options.Policies.NonIidDetection);
         Isolation = new(isSwap && options.Policies.LoadIsolation);
         Wait = new(options, Steps);
-        Batches = new(options.Policies.SmallerBatches);
         ModelRange model = layout.Range(withOptimizerState: false);
         FragmentFilter = new(Outliers, model.Blocks);
         Codec = new(options.Codec, model.Length, QuantizedLayout.Of(layout).BytesOf(model), Steps);
@@ -64,8 +63,6 @@ internal sealed class WorkerPolicies
     private LoadIsolation Isolation { get; }
 
     private TrainerWaitPolicy Wait { get; }
-
-    private BatchSizer Batches { get; }
 
     private CodecSelector Codec { get; }
 
@@ -176,7 +173,7 @@ internal sealed class WorkerPolicies
         lock (_lock)
         {
             return new(
-                NonIid.IsNonIid, Wait.NextWait(NonIid.IsNonIid) is not null, Batches.Smaller, Isolation.IsActive(round), Quantizes,
+                NonIid.IsNonIid, Wait.NextWait(NonIid.IsNonIid) is not null, Isolation.IsActive(round), Quantizes,
                 Rate.StepsPerModel, Rate.Limit, Rate.IsTooRare, Undo.IsUndone, Outer.Gain, _backgroundLevel is not null);
         }
     }
@@ -211,7 +208,7 @@ internal sealed class WorkerPolicies
     {
         lock (_lock)
         {
-            Batches.Stepped(Steps.Stepped(now));
+            Steps.Stepped(now);
             Outer.Stepped();
             _coveredInStep = 0;
         }
@@ -263,13 +260,6 @@ internal sealed class WorkerPolicies
     {
         lock (_lock)
             return Fragments.RetryPause(sinceStep);
-    }
-
-    /// <summary>Returns the size of the next batch, given the median duration of the peers' steps.</summary>
-    public int BatchSize(int usual, TimeSpan? peerStep)
-    {
-        lock (_lock)
-            return Batches.Next(usual, NonIid.PeerSeesBias ? peerStep : null);
     }
 
     /// <summary>Adds this worker's preferences for a link, such as the codec and the byte budget, to an offer.</summary>
@@ -388,5 +378,5 @@ internal sealed class WorkerPolicies
 
 /// <summary>The decisions of the policies at one moment; see <see cref="WorkerDecisions"/>.</summary>
 internal readonly record struct PolicyState(
-    bool IsNonIid, bool Waits, int? SmallerBatch, bool IsIsolated, bool Quantizes, double? StepsPerModel, FragmentLimit Limit,
+    bool IsNonIid, bool Waits, bool IsIsolated, bool Quantizes, double? StepsPerModel, FragmentLimit Limit,
     bool IsTooRare, bool IsUndone, double OuterGain, bool StagesAsynchronously);

@@ -15,7 +15,7 @@ namespace Dpwa.Reporting;
 internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, ReplicaClock clock, WorkerPolicies policies)
 {
     private readonly Lock _lock = new();
-    private Toggle _nonIid, _waits, _optimizerState, _smallerBatches, _quantizes, _fragments, _outer, _staging;
+    private Toggle _nonIid, _waits, _optimizerState, _quantizes, _fragments, _outer, _staging;
     private bool _averagesOptimizerState, _isIsolated;
     private int _timesRejected;
     private (string? Peer, long Round, double Steps) _transfer;
@@ -43,7 +43,6 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
                 IsNonIid = state.IsNonIid,
                 WaitsForExchanges = state.Waits,
                 AveragesOptimizerState = _averagesOptimizerState,
-                SmallerBatch = state.SmallerBatch,
                 IsIsolated = state.IsIsolated,
                 Quantizes = state.Quantizes,
                 StepsPerAverage = state.StepsPerModel ?? 0,
@@ -69,8 +68,6 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
             endpoint.Log.Switched(_waits.Verb, "waiting for short exchanges", "wait_for_exchange");
         if (_optimizerState.Changes(_averagesOptimizerState, round))
             Log.SwitchedForModel(_optimizerState.Verb, "averaging the optimizer's state", "average_optimizer_state");
-        if (_smallerBatches.Changes(state.SmallerBatch is not null, round))
-            Log.SwitchedForModel(_smallerBatches.Verb, "taking smaller batches than its faster peers", "smaller_batches");
         if (_quantizes.Changes(state.Quantizes, round))
             endpoint.Log.CodecChanged(_quantizes.IsOn ? "quantized differences" : "unquantized parameters");
         if (_staging.Changes(state.StagesAsynchronously, round))

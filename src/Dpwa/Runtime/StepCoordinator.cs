@@ -21,7 +21,6 @@ internal sealed class StepCoordinator : IDisposable
     private readonly LiveModel _model;
     private readonly MixingFactor _factor;
     private readonly Func<bool> _hasExchanged;
-    private readonly Func<ulong, bool> _isGone;
 
     /// <summary>The method if it is a pull, in which peers get copies of the model. The others have a shared state.</summary>
     private readonly Pull? _pull;
@@ -48,7 +47,7 @@ internal sealed class StepCoordinator : IDisposable
 
         (_model, _factor) = (new(_endpoint, _parts.Replica, _clock, _parts.Policies, parameters, _staging), new(_endpoint, _clock));
         (_pull, Merge) = (_parts.Method as Pull, new(worker, _parts, _model));
-        (_hasExchanged, _isGone) = (() => !_parts.Exchange.IsUnderWay, peer => worker.Heartbeats.View.IsGone(peer));
+        _hasExchanged = () => !_parts.Exchange.IsUnderWay;
     }
 
     public MergeCoordinator Merge { get; }
@@ -183,12 +182,6 @@ internal sealed class StepCoordinator : IDisposable
             _parts.Replica.WeightsLoaded();
         else
             _created = _model.Hash();
-    }
-
-    /// <summary>Returns the number of samples for the next batch, see <see cref="DpwaConnection.BatchSize"/>.</summary>
-    public int BatchSize(int usual)
-    {
-        return _parts.Policies.BatchSize(usual, _endpoint.Peers.MedianStep(_isGone));
     }
 
     /// <summary>Frees the snapshots.</summary>

@@ -27,7 +27,7 @@ public sealed class DecisionTests : IDisposable
         var nonIid = new WorkerDecisions { IsNonIid = true, AveragesOptimizerState = true };
         Decide(nonIid with { RejectedPeers = ["w3"], WaitsForExchanges = true }, 0, 1);
         Decide(nonIid with { StateTransferSource = "w1", StateTransferRound = 1200, DiscardedSteps = 85.4 }, 2);
-        Decide(nonIid with { SmallerBatch = 8, IsIsolated = true }, 3);
+        Decide(nonIid with { IsIsolated = true }, 3);
         Assert.Equal(
             [
                 ("w3", true, "w1 and w2 reject the model of w3 as an outlier"),
@@ -36,7 +36,6 @@ public sealed class DecisionTests : IDisposable
                 ("w1", false, "All 4 workers detect non-IID data"),
                 ("w1", false, "w1 and w2 wait for fast exchanges to finish"),
                 ("w1", false, "All 4 workers also average the optimizer state"),
-                ("w4", false, "w4 reduces the batch size to 8 to keep up with faster peers"),
             ],
             await ShownAsync());
     }
@@ -121,17 +120,17 @@ public sealed class DecisionTests : IDisposable
     [Fact]
     public async Task A_remedy_that_keeps_changing_is_one_event_until_it_has_been_off_for_a_while()
     {
-        Decide(new() { SmallerBatch = 8 }, 0);
-        await ExpectAsync((ClusterEventKind.Decision, "w1 reduces the batch size to 8 to keep up with faster peers"));
-        foreach (int? size in (int?[])[null, 9, null, 7, null])
+        Decide(new() { OuterGain = 2 }, 0);
+        await ExpectAsync((ClusterEventKind.Decision, "w1 runs the outer optimizer with a gain of 2"));
+        foreach (double gain in (double[])[0, 2.5, 0, 1.5, 0])
         {
             _cluster.Time.Advance(TimeSpan.FromSeconds(20));
-            Decide(new() { SmallerBatch = size }, 0);
+            Decide(new() { OuterGain = gain }, 0);
             await ExpectAsync();
         }
 
         _cluster.Time.Advance(TimeSpan.FromSeconds(20));
-        await ExpectAsync((Recovered, "w1 uses the full batch size again"));
+        await ExpectAsync((Recovered, "w1 no longer runs the outer optimizer"));
     }
 
     [Fact]

@@ -79,26 +79,6 @@ public class NonIidTests
         Assert.All(training[0].Results, result => Assert.Equal(TimeSpan.Zero, result.Waited));
     }
 
-    [Theory]
-    [InlineData(ElementType.Float32, true)]
-    [InlineData(ElementType.BFloat16, true)]
-    [InlineData(ElementType.Float32, false)]
-    public void A_straggler_keeps_smaller_batches_only_if_they_make_it_faster(ElementType type, bool areFaster)
-    {
-        using var training = new Scenario(4) { ByLabel = true, Type = type };
-        training[0].Slowdown = 4;
-        training.Train(600, worker =>
-        {
-            int size = worker.Dpwa.BatchSize(32);
-            worker.Slowdown = worker.Index > 0 ? 1 : areFaster ? 4.0 * size / 32 : 4;
-        });
-
-        // The size varies around a quarter of the usual one, so its last value depends on the step at which the bias was detected.
-        Assert.InRange(training[0].Decisions.SmallerBatch ?? 32, areFaster ? 8 : 32, areFaster ? 10 : 32);
-        Assert.All(training.Workers[1..], worker => Assert.Null(worker.Decisions.SmallerBatch));
-        Assert.Single(training[0].Said("starts taking smaller batches"));
-    }
-
     /// <summary>Trains on IID data with a change to the first worker. A small learning rate prolongs the steady descent.</summary>
     private static void AssertNoSuspicion(int workers, bool usesAdam, Action<Trainee> change)
     {

@@ -227,12 +227,6 @@ internal static class Snippets
         var samples = ShardedSampler.ByLabel(dpwa.Shard, labels.to(int32).data<int>().ToArray());
     }
 
-    private static int BatchSize(DpwaTorchAdapter dpwa)
-    {
-        int size = dpwa.BatchSize(32);      // 32, or less in a straggler with non-IID data
-        return size;
-    }
-
     private static void TorchSharpFilter(nn.Module net, OptimizerHelper optimizer)
     {
         using var dpwa = new DpwaTorchAdapter(net, optimizer, new DpwaTorchOptions { Exclude = ["head.*"] });

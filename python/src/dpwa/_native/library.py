@@ -101,7 +101,6 @@ def load() -> ctypes.CDLL:
         "dpwa_update_send": (worker, *tensors, c_double, c_int32),
         "dpwa_update_wait": (worker, *tensors, c_double, c_int32, POINTER(Result)),
         "dpwa_add_samples": (worker, c_int64),
-        "dpwa_batch_size": (worker, c_int32, POINTER(c_int32)),
         "dpwa_begin_plan": (worker, POINTER(Plan)),
         "dpwa_continues": (worker, *tensors, c_int32, POINTER(c_int32)),
         "dpwa_step": (worker, *tensors, c_int32, POINTER(Step)),

@@ -3,11 +3,8 @@ using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Decisions;
 
-/// <summary>
-/// Tests what a worker does because it knows how long steps and exchanges take: it waits for exchanges if the workers' data differ, and
-/// takes smaller batches if it is slow.
-/// </summary>
-public class StragglerTests
+/// <summary>Tests that a worker waits for short exchanges if the data are non-IID.</summary>
+public class WaitForExchangeTests
 {
     private const int Workers = 4, Length = 300, Steps = 300;
     private static readonly TimeSpan StepTime = TimeSpan.FromMilliseconds(200);
@@ -19,7 +16,7 @@ public class StragglerTests
     {
         double longest = 0;
         int waits = 0, late = 0;
-        Train(differ, slowdown: 1, (_, _, result) =>
+        Train(differ, result =>
         {
             longest = Math.Max(longest, result.Waited / StepTime);
             waits += result.Waited > TimeSpan.Zero ? 1 : 0;
@@ -30,22 +27,8 @@ public class StragglerTests
         Assert.InRange(late, 0, waits / 10);
     }
 
-    [Theory]
-    [InlineData(true, 1, 32)]
-    [InlineData(true, 4, 8)]
-    [InlineData(true, 50, 2)]
-    [InlineData(false, 4, 32)]
-    public void If_data_differ_a_slow_worker_takes_batches_with_which_its_steps_are_as_short_as_the_others(
-        bool differ, double slowdown, int expected)
-    {
-        List<int>[] sizes = [.. Enumerable.Range(0, Workers).Select(_ => new List<int>())];
-        Train(differ, slowdown, (worker, size, _) => sizes[worker].Add(size));
-        Assert.Equal([32], sizes[1..].SelectMany(all => all).Distinct());
-        Assert.InRange(sizes[0].TakeLast(20).Average(), 0.8 * expected, 1.2 * expected);
-    }
-
-    /// <summary>Trains workers that have the same aim or, if their data differ, one each. The first may be slow.</summary>
-    private static void Train(bool differ, double slowdown, Action<int, int, UpdateResult> stepped)
+    /// <summary>Trains workers that have the same aim or, if their data differ, one each.</summary>
+    private static void Train(bool differ, Action<UpdateResult> stepped)
     {
         VirtualCluster cluster = Cluster();
         var random = new Random(1);
@@ -56,16 +39,15 @@ public class StragglerTests
 
         void Begin(int worker)
         {
-            int size = cluster[worker].Steps.BatchSize(32);
             cluster.UpdateSend(worker, 1);
-            cluster.After(StepTime * (0.95 + 0.1 * random.NextDouble()) * size / 32 * (worker == 0 ? slowdown : 1), () =>
+            cluster.After(StepTime * (0.95 + 0.1 * random.NextDouble()), () =>
             {
                 Span<float> model = cluster.Model(worker).Values();
                 for (int i = 0; i < model.Length; i++)
                     model[i] += 0.05f * (wanted[worker][i] + random.NextSingle() - 0.5f - model[i]);
                 cluster.UpdateWait(worker, 1, result =>
                 {
-                    stepped(worker, size, result);
+                    stepped(result);
                     Begin(worker);
                 });
             });
