@@ -38,11 +38,9 @@ def build(tree):
 def start(stack, program, port, transport, size):
     """Starts two workers, and returns the one that measures."""
     configuration = stack.enter_context(tempfile.NamedTemporaryFile("w", suffix=".yaml"))
-    nodes = ", ".join(f"{{name: w{i}, host: 127.0.0.1, port: {port + i}}}" for i in (1, 2))
-    # Measure whole models. An earlier commit may not know this switch.
-    whole = "policies: {fragments: off}" if "fragments".encode("utf-16-le") in program.with_name("Dpwa.dll").read_bytes() else ""
-    # Earlier commits know the list of workers only as 'nodes'.
-    print(f"nodes: [{nodes}]\nmethod: ad-psgd\n{TRANSPORTS[transport]}\n{whole}", file=configuration, flush=True)
+    workers = ", ".join(f"{{name: w{i}, host: 127.0.0.1, port: {port + i}}}" for i in (1, 2))
+    # Measure whole models.
+    print(f"workers: [{workers}]\nmethod: ad-psgd\n{TRANSPORTS[transport]}\npolicies: {{fragments: off}}", file=configuration, flush=True)
     peer = []
     for name, core in zip(("w2", "w1"), os.sched_getaffinity(0)):
         command = ["taskset", "-c", str(core), "dotnet", program, configuration.name, name, str(size), *peer]

@@ -133,7 +133,7 @@ public sealed class WorkerInfo
             return AloneByCount();
         string? file = FindFile(here);
         if (here.Rank(LaunchEnvironment.RankVariable, LaunchEnvironment.WorldSizeVariable) is { } own)
-            return Numbered((own, here.NameOf(LaunchEnvironment.RankVariable)), file, here);
+            return Numbered((own, LaunchEnvironment.RankVariable), file, here);
         if (LaunchedTask.Find(here) is { Count: > 1 } task)
             return Launched(task, file, here);
         if (LaunchedTask.FindNumber(here) is not { } number)

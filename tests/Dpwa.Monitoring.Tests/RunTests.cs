@@ -211,42 +211,6 @@ public sealed partial class RunTests : IDisposable
     }
 
     [Fact]
-    public void Runs_that_the_previous_version_has_stored_stay()
-    {
-        string file = _folder.File("old.db");
-        Run(
-            file,
-            """
-            CREATE TABLE run (id INTEGER PRIMARY KEY, title TEXT, started INTEGER, ended INTEGER, width INTEGER);
-            CREATE TABLE node (run INTEGER, id INTEGER, name TEXT, life TEXT, last INTEGER, PRIMARY KEY (run, id)) WITHOUT ROWID;
-            CREATE TABLE point (run INTEGER, bucket INTEGER, node INTEGER, loss REAL, clock REAL);
-            CREATE TABLE cluster (run INTEGER, bucket INTEGER, running INTEGER, loss REAL, consensus REAL, spread REAL, steps REAL,
-                samples REAL, bytes REAL, averaged INTEGER, failed INTEGER);
-            CREATE TABLE edge (run INTEGER, source INTEGER, target INTEGER, averaged INTEGER, failed INTEGER);
-            CREATE TABLE event (id INTEGER PRIMARY KEY, run INTEGER, at INTEGER, node TEXT, kind INTEGER, text TEXT);
-            CREATE INDEX event_of_run ON event (run, id);
-            INSERT INTO run VALUES (7, 'c', 1000, 9000, 2000);
-            INSERT INTO node VALUES (7, 0, 'w2', '5', 3), (7, 1, 'w1', '', 0);
-            INSERT INTO cluster VALUES (7, 0, 2, 1.5, NULL, 3, 4, NULL, 5, 6, 1), (7, 2, 1, 0.5, NULL, 3, 4, NULL, 5, 7, 0);
-            INSERT INTO point VALUES (7, 0, 0, 1, 10), (7, 2, 0, 2, 20), (7, 2, 1, 3, 30);
-            INSERT INTO edge VALUES (7, 1, 0, 13, 1);
-            INSERT INTO event VALUES (1, 7, 1500, 'w1', 0, 'w1 started');
-            PRAGMA user_version = 2;
-            """);
-
-        RunHistory run = new RunReader(file).History(7, 100)!;
-
-        Assert.Equal(("c", 1000, 9000), (run.Run.Title, run.Run.Started.ToUnixTimeMilliseconds(), run.Run.Ended.ToUnixTimeMilliseconds()));
-        Assert.Equal([0, 4], run.Times);
-        Assert.Equal(
-            ["w2: 1, 2; 10, 20", "w1: , 3; , 30"],
-            run.Workers.Select(worker => $"{worker.Name}: {string.Join(", ", worker.Loss)}; {string.Join(", ", worker.Clock)}"));
-        Assert.Equal([6, 7], run.Cluster["averaged"]);
-        Assert.Equal([new("w1", "w2", 13, 1)], run.Edges);
-        Assert.Equal("w1 started", Assert.Single(run.Events).Text);
-    }
-
-    [Fact]
     public void A_report_loads_nothing_and_takes_no_text_for_a_script()
     {
         Add(0, Views.Running("w1"), Views.Running("w2"));

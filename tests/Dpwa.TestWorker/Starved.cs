@@ -24,7 +24,7 @@ internal static class Starved
             for (int i = 0; i < 10 * threads; i++)
                 ThreadPool.QueueUserWorkItem(static _ => Thread.Sleep(Timeout.Infinite));
             TimeOut(settings);
-            Train(DpwaOptions.Parse($"{settings}\nmembers: {{folder: '{folder}'}}\ntimeout_ms: 20000"));
+            Train(DpwaOptions.Parse($"{settings}\ndiscovery: {{folder: '{folder}'}}\ntimeout_ms: 20000"));
             ended.Set();
         });
         ended.Wait();

@@ -24,27 +24,6 @@ internal static class RunDatabase
         CREATE INDEX event_of_run ON event (run, id);
         """;
 
-    private const string FromVersion2 =
-        $"""
-        DROP INDEX event_of_run;
-        ALTER TABLE run RENAME TO old_run;
-        ALTER TABLE point RENAME TO old_point;
-        ALTER TABLE event RENAME TO old_event;
-        ALTER TABLE edge RENAME TO old_edge;
-        {Tables}
-        INSERT INTO run SELECT id, title, started, ended FROM old_run;
-        INSERT INTO worker SELECT run, name, CAST(life AS INTEGER) FROM node ORDER BY run, id;
-        INSERT INTO edge SELECT run, source.name, target.name, averaged, failed
-            FROM old_edge JOIN node AS source USING (run) JOIN node AS target USING (run)
-            WHERE source.id = old_edge.source AND target.id = old_edge.target;
-        INSERT INTO point SELECT run, bucket * width, '', running, loss, NULL, consensus, spread, steps, samples, bytes, averaged, failed
-            FROM cluster JOIN old_run ON old_run.id = run;
-        INSERT INTO point (run, time, worker, loss, clock) SELECT run, bucket * width, name, loss, clock
-            FROM old_point JOIN old_run ON old_run.id = run JOIN node USING (run) WHERE node.id = old_point.node;
-        INSERT INTO event SELECT * FROM old_event;
-        DROP TABLE old_run; DROP TABLE old_point; DROP TABLE old_event; DROP TABLE old_edge; DROP TABLE cluster; DROP TABLE node;
-        """;
-
     /// <summary>Opens the file, and creates the tables if necessary.</summary>
     /// <exception cref="LaunchException">The file belongs to another program, or cannot be read or written.</exception>
     public static SqliteConnection Open(string path, bool create)
@@ -114,7 +93,6 @@ internal static class RunDatabase
         {
             case 0 when connection.Number("SELECT COUNT(*) FROM sqlite_master") == 0: connection.Run(Tables); break;
             case 0: throw NoRuns(path);
-            case 2: connection.Run(FromVersion2); break;
             case Version: return;
             default:
                 throw new LaunchException(

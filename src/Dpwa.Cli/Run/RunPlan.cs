@@ -165,9 +165,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         string Fill(string argument) => argument
             .Replace("{name}", name, StringComparison.Ordinal)
             .Replace("{config}", config, StringComparison.Ordinal)
-            .Replace("{rank}", $"{rank}", StringComparison.Ordinal)
-            // The former name of {rank}. If it were passed through, all workers of an older script would write the same file.
-            .Replace("{index}", $"{rank}", StringComparison.Ordinal);
+            .Replace("{rank}", $"{rank}", StringComparison.Ordinal);
     }
 
     private static string FindConfig(RunRequest request, RunDirectory directory, List<string> notes)

@@ -26,16 +26,14 @@ internal sealed class ConfigurationWords(IReadOnlyList<WorkerAddress> workers)
         if (equals <= 0 || pair.AsSpan().ContainsAny('\n', '\r'))
             throw Wrong(word, "expected a configuration key and a value, such as fetch_probability=0.5");
         string key = pair[..equals].Trim();
-        if (OnlyByOption.FirstOrDefault(IsKey) is { } option)
+        if (OnlyByOption.FirstOrDefault(name => name == YamlEntry.Canonical(key)) is { } option)
             throw Wrong(word, $"use the option --{option}, which applies to all simulations");
-        if (WithoutEffect.Any(IsKey))
+        if (WithoutEffect.Contains(key))
             throw Wrong(word, $"{key} has no effect in a simulation; remove it");
         if (ByOptionToo.Contains(key)
             && _lines.Exists(line => line.Key == key && line.Word.StartsWith($"--{key} ", StringComparison.Ordinal)))
             throw Wrong(word, $"both this and --{key} set the {key}; remove one of them");
         Add(word, key, pair[(equals + 1)..].Trim());
-
-        bool IsKey(string name) => key == name || key == FormerNames.Of(name);
     }
 
     /// <summary>Returns true if a key has this value.</summary>

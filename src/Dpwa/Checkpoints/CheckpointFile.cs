@@ -55,8 +55,7 @@ internal sealed class CheckpointFile : IDisposable
                 offset += tensor.ByteLength;
             }
 
-            // Earlier versions had an outer optimizer and saved its state.
-            Tensors = [.. header.Tensors[..^1].Where(tensor => !tensor.Name.StartsWith("dpwa.outer.", StringComparison.Ordinal))];
+            Tensors = header.Tensors[..^1];
         }
         catch (Exception e)
         {

@@ -22,9 +22,10 @@ internal static class WorkerTexts
     {
         if (double.TryParse(file.Texts.GetValueOrDefault(Clock), CultureInfo.InvariantCulture, out double clock)
             && long.TryParse(file.Texts.GetValueOrDefault(Round), CultureInfo.InvariantCulture, out long round)
-            && double.TryParse(file.Texts.GetValueOrDefault(Weight), CultureInfo.InvariantCulture, out double weight))
+            && double.TryParse(file.Texts.GetValueOrDefault(Weight), CultureInfo.InvariantCulture, out double weight)
+            && file.Texts.TryGetValue(Run, out string? run))
         {
-            var state = new WorkerState(clock, round, weight, file.Texts.GetValueOrDefault(Run, ""));
+            var state = new WorkerState(clock, round, weight, run);
             if (RunCheckpoint.ProblemOf(state) is { } problem)
                 file.Refuse(problem);
             return state;

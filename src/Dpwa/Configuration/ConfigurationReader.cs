@@ -51,10 +51,7 @@ internal static class ConfigurationReader
         foreach ((string key, string message) in OptionsValidator.Conflicts(options))
         {
             YamlEntry? cause = map.Entries.Find(entry => entry.Sets(key));
-
-            // A message that starts with the key uses the spelling of the file.
-            string text = message.StartsWith(key, StringComparison.Ordinal) ? (cause?.Key ?? key) + message[key.Length..] : message;
-            errors.Add((cause ?? map.Entries.Find(entry => entry.Key == "method"))?.Location ?? map.Location, text);
+            errors.Add((cause ?? map.Entries.Find(entry => entry.Key == "method"))?.Location ?? map.Location, message);
         }
 
         errors.ThrowIfAny();

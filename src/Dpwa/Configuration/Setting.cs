@@ -46,7 +46,7 @@ internal abstract class ValueSetting<T>(string key, string meaning) : Setting<T>
     public override T Read(T options, YamlValue value, string name, ErrorList errors)
     {
         string? text = (value as YamlScalar)?.Text;
-        string? fault = text is null ? $"must be {Expected}, but is {value}" : RemovedValue(text) ?? Fault(text);
+        string? fault = text is null ? $"must be {Expected}, but is {value}" : Fault(text);
         if (fault is null)
             return Set(options, text!);
         errors.Add(value.Location, $"{name} {fault}");
@@ -67,9 +67,6 @@ internal abstract class ValueSetting<T>(string key, string meaning) : Setting<T>
 
     /// <summary>Returns the error message for a value, or null if it is valid.</summary>
     protected abstract string? Fault(string text);
-
-    private string? RemovedValue(string text) =>
-        RemovedWords.AdviceFor($"{Key}: {text}") is { } advice ? $"no longer supports '{text}': {advice}" : null;
 }
 
 internal sealed class TextSetting<T>(
@@ -208,7 +205,7 @@ internal sealed class SettingTable<T>(params ImmutableArray<Setting<T>> all)
         foreach (YamlEntry entry in map.Entries)
         {
             if (all.FirstOrDefault(setting => entry.Sets(setting.Key)) is not { Key: var key })
-                errors.Add(entry.Location, Unknown(owner, entry.Key));
+                errors.Add(entry.Location, Unknown(entry.Key));
             else if (!given.TryAdd(key, entry))
                 errors.Add(entry.Location, Duplicate(entry, given[key], key));
         }
@@ -242,7 +239,6 @@ internal sealed class SettingTable<T>(params ImmutableArray<Setting<T>> all)
         ? $"duplicate key '{entry.Key}'; it is already set at {first.Location}"
         : $"'{entry.Key}' and '{first.Key}' (at {first.Location}) are two names for the same key; keep only '{key}'";
 
-    private string Unknown(string owner, string key) => RemovedWords.AdviceFor(owner + key) is { } advice
-        ? $"the key '{key}' no longer exists: {advice}"
-        : $"unknown key {Words.Quote(key)}{Words.Suggest(key, [.. Documented.Select(setting => setting.Key)])}";
+    private string Unknown(string key) =>
+        $"unknown key {Words.Quote(key)}{Words.Suggest(key, [.. Documented.Select(setting => setting.Key)])}";
 }

@@ -6,7 +6,7 @@ internal sealed class WorkersSetting() : Setting<DpwaOptions>("workers", "The na
     private const string Example = "{name: w1, host: 10.0.0.1, port: 23700}";
 
     private static readonly SettingTable<WorkerAddress> Keys = new(
-        new TextSetting<WorkerAddress>("name", n => n.Name ?? "", (n, v) => n with { Name = v }, NameFault) { IsRequired = true },
+        new TextSetting<WorkerAddress>("name", n => n.Name ?? "", (n, v) => n with { Name = v }, TextRules.Name) { IsRequired = true },
         new TextSetting<WorkerAddress>("host", n => n.Host ?? "", (n, v) => n with { Host = v }, TextRules.Host) { IsRequired = true },
 
         // In code, port 0 stands for any free port.
@@ -56,8 +56,6 @@ internal sealed class WorkersSetting() : Setting<DpwaOptions>("workers", "The na
     public override string? Write(DpwaOptions options) => options is { Discovery: not null, Workers.Count: 0 }
         ? null
         : $"[{string.Join(", ", options.Workers.Select(worker => $"{{{string.Join(", ", Keys.Write(worker))}}}"))}]";
-
-    private static string? NameFault(string name) => RemovedWords.AdviceForName(name) ?? TextRules.Name(name);
 
     private static void CheckUnique(IEnumerable<(WorkerAddress Worker, SourceLocation Location)> workers, ErrorList errors)
     {

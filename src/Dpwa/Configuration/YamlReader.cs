@@ -26,8 +26,10 @@ internal sealed record YamlMap(SourceLocation Location, List<YamlEntry> Entries)
 
 internal sealed record YamlEntry(SourceLocation Location, string Key, YamlValue Value)
 {
-    /// <summary>Returns true if the entry has this key, under its current or its former name.</summary>
-    public bool Sets(string key) => Key == key || Key == FormerNames.Of(key);
+    /// <summary>Translates <c>nodes</c>, the original Python library's name for <c>workers</c>. Other keys are unchanged.</summary>
+    public static string Canonical(string key) => key == "nodes" ? "workers" : key;
+
+    public bool Sets(string key) => Canonical(Key) == key;
 }
 
 /// <summary>

@@ -55,13 +55,7 @@ internal sealed record LaunchEnvironment
     /// <summary>Whether the user has set the world size to 1, which overrides any launcher.</summary>
     public bool IsAlone => Number(WorldSizeVariable) == 1;
 
-    /// <summary>Returns the name under which a variable is set: its former name if only that is set; otherwise, the given name.</summary>
-    public string NameOf(string variable) =>
-        string.IsNullOrEmpty(Variable(variable)) && FormerNames.Of(variable) is { } former && !string.IsNullOrEmpty(Variable(former))
-            ? former
-            : variable;
-
-    public string? Text(string variable) => Variable(NameOf(variable)) is { Length: > 0 } value ? value : null;
+    public string? Text(string variable) => Variable(variable) is { Length: > 0 } value ? value : null;
 
     /// <summary>Returns a whole number from 0, or null if the variable is not set.</summary>
     public int? Number(string variable)
@@ -96,7 +90,7 @@ internal sealed record LaunchEnvironment
         int workers = Number(count, because: index);
         return worker < workers
             ? new(worker, workers)
-            : throw Wrong($"{NameOf(index)} is {worker}, but must be less than {NameOf(count)}, which is {workers}");
+            : throw Wrong($"{index} is {worker}, but must be less than {count}, which is {workers}");
     }
 
     /// <summary>Returns this worker's address for a run with discovery. The worker listens on any free port.</summary>
@@ -110,10 +104,10 @@ internal sealed record LaunchEnvironment
     }
 
     private DpwaConfigurationException Missing(string variable, string because) =>
-        Wrong($"{NameOf(because)} is set, but {variable} is not");
+        Wrong($"{because} is set, but {variable} is not");
 
     private DpwaConfigurationException NoNumber(string variable, string text) =>
-        Wrong($"{NameOf(variable)} must be a non-negative integer, but is {Words.Quote(text)}");
+        Wrong($"{variable} must be a non-negative integer, but is {Words.Quote(text)}");
 
     public static DpwaConfigurationException Wrong(string message) => ErrorList.Fatal(default, message);
 

@@ -84,7 +84,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
         if (task is { Count: > 1 } && here.Number(LaunchEnvironment.WorldSizeVariable) is { } workers && workers != task.Count)
         {
             throw LaunchEnvironment.Wrong(
-                $"{here.NameOf(LaunchEnvironment.WorldSizeVariable)} is {workers}, but {task.By} has started {task.Count} workers; unset "
+                $"{LaunchEnvironment.WorldSizeVariable} is {workers}, but {task.By} has started {task.Count} workers; unset "
                     + "the variable, or set it to 1 to train alone");
         }
 

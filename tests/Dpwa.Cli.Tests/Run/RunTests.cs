@@ -15,15 +15,15 @@ public sealed class RunTests : CommandTest
     {
         TestLimits.NeedsLinux();
         string config = WriteConfig(2);
-        const string script = "echo $0 $1 $2 $3; echo $DPWA_NAME $DPWA_CONFIG $DPWA_RANK $DPWA_WORLD_SIZE; "
+        const string script = "echo $0 $1 $2; echo $DPWA_NAME $DPWA_CONFIG $DPWA_RANK $DPWA_WORLD_SIZE; "
             + "echo format=$DPWA_LOG_FORMAT.; read line || echo no input";
 
-        Command dpwa = await RunAsync("--", "sh", "-c", script, "--name={name}", "{config}", "{rank}", "{index}");
+        Command dpwa = await RunAsync("--", "sh", "-c", script, "--name={name}", "{config}", "{rank}");
 
         Assert.Equal(0, dpwa.ExitCode);
         foreach ((string? name, int index) in new[] { ("w1", 0), ("w2", 1) })
         {
-            string[] said = [$"--name={name} {config} {index} {index}", $"{name} {config} {index} 2", "format=.", "no input"];
+            string[] said = [$"--name={name} {config} {index}", $"{name} {config} {index} 2", "format=.", "no input"];
             Assert.Equal(said, Of(dpwa, name));
             Assert.Equal(said, File.ReadAllLines(Folder[$"dpwa-logs/{name}.log"]));
         }

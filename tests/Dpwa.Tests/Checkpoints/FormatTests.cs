@@ -65,17 +65,6 @@ public sealed class FormatTests : IDisposable
         Assert.Equal(SHA256.HashData(file.AsSpan(..^32)), file[^32..]);
     }
 
-    [Fact]
-    public void The_state_of_an_outer_optimizer_in_a_file_of_an_earlier_version_is_ignored()
-    {
-        Forge(
-            "{" + Version + Tensor("dpwa.sha256", "U8", "[32]", "[4,36]") + Tensor("a", "U8", "[2,1]", "[0,2]")
-                + Tensor("dpwa.outer.slow.a", "U8", "[1]", "[2,3]") + Tensor("dpwa.outer.momentum.a", "U8", "[1]", "[3,4]") + "}");
-        byte[] a = new byte[2];
-        _scratch.Load(Scratch.Tensor("a", StoredType.U8, [2, 1], a));
-        Assert.Equal([1, 2], a);
-    }
-
     /// <summary>In the data, there is room for four bytes before the checksum.</summary>
     [Theory]
     [InlineData("U8", "[4]", "[0,5]", "do not match its size")]

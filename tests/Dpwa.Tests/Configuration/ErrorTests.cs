@@ -15,8 +15,8 @@ public sealed class ErrorTests : IDisposable
     [InlineData("clock: {value: 1}", 9, "unknown key 'value'")]
     [InlineData("workers: []", 1, "duplicate key 'workers'; it is already set at line 1, column 1")]
     [InlineData("nodes: []", 1, "'nodes' and 'workers' (at line 1, column 1) are two names for the same key; keep only 'workers'")]
-    [InlineData("members: {port: 0}", 17, "members.port must be an integer from 1 to 65535, but is '0'")]
-    [InlineData("members: {}", 1, "members needs exactly one of gossip, folder, dns and command")]
+    [InlineData("discovery: {port: 0}", 19, "discovery.port must be an integer from 1 to 65535, but is '0'")]
+    [InlineData("discovery: {}", 1, "discovery needs exactly one of gossip, folder, dns and command")]
     [InlineData("port: {{ .Values.port }}", 8, "a key must be a plain string; put quotes around values that contain brackets")]
     [InlineData("tls: {authority: a, certificate: b}", 6, "tls.key is missing")]
     public void Keys(string line, int column, string message) => Check(line, column, message);
@@ -49,16 +49,6 @@ public sealed class ErrorTests : IDisposable
     [InlineData("cluster_key: {file: a}\ntls: b", 1, "tls and cluster_key cannot be combined; remove one of them")]
     public void Combinations(string line, int column, string message) => Check(line, column, message);
 
-    /// <summary>Files of earlier versions get advice instead of another meaning.</summary>
-    [Theory]
-    [InlineData(
-        "quarantine: {after: 3}", 1,
-        "the key 'quarantine' no longer exists: remove this line; invalid parameters are always rejected")]
-    [InlineData(
-        "codec: float16", 8,
-            "codec no longer supports 'float16': remove this line; on slow networks, parameters are now compressed automatically")]
-    public void Removed_keys_and_values(string line, int column, string message) => Check(line, column, message);
-
     [Theory]
     [InlineData("{name: w2, host: b}", 5, "port is missing")]
     [InlineData("w2", 5, "a worker must be a map such as {name: w1, host: 10.0.0.1, port: 23700}, but is 'w2'")]
@@ -68,9 +58,6 @@ public sealed class ErrorTests : IDisposable
     [InlineData(
         "{name: w2, host: 'http://b', port: 1}", 22,
         "host 'http://b' must be a host name or an IP address, without a scheme, a port or brackets")]
-    [InlineData(
-        "{name: 'w{0..3}', host: b, port: 1}", 12,
-        "name 'w{0..3}' is no longer expanded to several workers; list each worker separately")]
     [InlineData("{name: w1, host: b, port: 1}", 5, "two workers are named 'w1'")]
     [InlineData("{name: w2, host: A, port: 45000}", 5, "'w2' has the same host and port as 'w1'")]
     public void Workers(string node, int column, string message) =>

@@ -62,11 +62,12 @@ public sealed class ValidFileTests : IDisposable
         Assert.Equal(map.GetHashCode(), list.GetHashCode());
     }
 
-    [Theory]
-    [InlineData("workers", "nodes", "[{name: w1, host: localhost, port: 45000}]")]
-    [InlineData("discovery", "members", "{folder: run}")]
-    public void A_former_key_means_the_same(string key, string former, string value) =>
-        Assert.Equal(DpwaOptions.Parse($"{key}: {value}"), DpwaOptions.Parse($"{former}: {value}"));
+    [Fact]
+    public void The_key_nodes_of_the_original_library_means_workers()
+    {
+        const string list = "[{name: w1, host: localhost, port: 45000}]";
+        Assert.Equal(DpwaOptions.Parse($"workers: {list}"), DpwaOptions.Parse($"nodes: {list}"));
+    }
 
     [Fact]
     public void Every_key_is_read()

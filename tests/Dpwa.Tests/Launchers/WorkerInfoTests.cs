@@ -58,10 +58,7 @@ public sealed class WorkerInfoTests : IDisposable
     public void A_number_chooses_a_worker_of_the_file()
     {
         Assert.Equal("w2", Find("DPWA_RANK=1 DPWA_WORLD_SIZE=2", TwoWorkers).Name);
-        WorkerInfo byFormerNames = Find("DPWA_WORKER_INDEX=1 DPWA_WORKER_COUNT=2", TwoWorkers);
-        Assert.Equal(("w2", 1, 2), (byFormerNames.Name, byFormerNames.Rank, byFormerNames.WorldSize));
-        Assert.Equal("w1", Find("DPWA_WORKER_INDEX=1 DPWA_RANK=0 DPWA_WORLD_SIZE=2", TwoWorkers).Name);
-        Assert.StartsWith("DPWA_WORKER_INDEX is set, but", Error("DPWA_WORKER_INDEX=1", TwoWorkers), StringComparison.Ordinal);
+        Assert.StartsWith("DPWA_RANK is set, but", Error("DPWA_RANK=1", TwoWorkers), StringComparison.Ordinal);
         Assert.EndsWith(
             "the file lists 2 workers, but this worker has rank 1 and world size 3 (from DPWA_RANK)",
             Error("DPWA_RANK=1 DPWA_WORLD_SIZE=3", TwoWorkers),
