@@ -27,9 +27,9 @@ public class DifferenceBenchmarks
         _own = _model.ToSnapshot();
         _differences = new QuantizedCodec(_model.Layout);
         byte[] scales = QuantizedCodec.FirstScales(_model.Layout);
-        _differences.Propose(_model.Layout.Range(false), scales, scales);
+        _differences.Propose(_model.Layout.Whole, scales, scales);
         scales.CopyTo(_differences.PeerScales.AsSpan());
-        _theirs = _model.ToSnapshot().Incoming.Expect(_model.Layout.Range(false));
+        _theirs = _model.ToSnapshot().Incoming.Expect(_model.Layout.Whole);
         using var all = new MemoryStream();
         _differences.Begin(_own, _theirs, seed: 1);
         while (_differences.Encode() is { IsEmpty: false } piece)

@@ -22,7 +22,7 @@ public class ReceiveBenchmarks
     public void Setup()
     {
         _model = new Model(4 << 20);
-        _body = new IncomingPayload(_model.Payload, _model.Layout).Expect(_model.Layout.Range(false));
+        _body = new IncomingPayload(_model.Payload, _model.Layout).Expect(_model.Layout.Whole);
     }
 
     [Benchmark(Baseline = true)]

@@ -19,14 +19,14 @@ internal sealed class Model
     private readonly int _workers;
     private int _gradients;
 
-    public Model(nn.Module<Tensor, Tensor> net, string optimizer, int workers, bool averagesMoments)
+    public Model(nn.Module<Tensor, Tensor> net, string optimizer, int workers)
     {
         (_net, _workers) = (net, workers);
         _optimizer = optimizer == AdamW ? optim.AdamW(net.parameters()) : optim.SGD(net.parameters(), 0, momentum: 0.9);
-        Parameters = new(net, new() { Optimizer = averagesMoments ? _optimizer : null });
+        Parameters = new(net, new() { Optimizer = _optimizer });
     }
 
-    /// <summary>The parameters for exchanges, with the optimizer's moments if they are averaged as well.</summary>
+    /// <summary>The parameters for exchanges.</summary>
     public ModuleParameterSet Parameters { get; }
 
     /// <summary>Returns a copy of the parameters and of BatchNorm's statistics, one after the other.</summary>

@@ -21,9 +21,6 @@ internal static class PolicyTable
         ("wait_for_exchange", "by label, SGD", ByLabel),
         ("wait_for_exchange", "by label, AdamW", ByLabelAdam),
         ("wait_for_exchange", "healthy, IID", Healthy),
-        ("average_optimizer_state", "by label, SGD", ByLabel),
-        ("average_optimizer_state", "by label, AdamW", ByLabelAdam),
-        ("average_optimizer_state", "healthy, IID", Healthy),
         ("outer_optimizer", "by label, SGD, slow link", Table.OnSlowLink(ByLabel)),
         ("outer_optimizer", "by label, AdamW, slow link", Table.OnSlowLink(ByLabelAdam)),
     ];

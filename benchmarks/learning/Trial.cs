@@ -3,7 +3,6 @@ using Dpwa.Data;
 using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Runs;
 using Dpwa.Simulation.Training;
-using Dpwa.TorchSharp;
 using TorchSharp;
 using static TorchSharp.torch;
 
@@ -77,7 +76,7 @@ internal sealed record Trial(string Problem, int Workers)
     public Outcome Run(Problem problem)
     {
         Learner[] learners = CreateLearners(problem);
-        TrainingSimulation simulation = Simulate(problem, learners[0].Model, [.. learners.Select(learner => learner.Trainer)]);
+        TrainingSimulation simulation = Simulate(learners[0].Model, [.. learners.Select(learner => learner.Trainer)]);
         Model[] models = [.. learners.Select(learner => learner.Model).Distinct()];
         return ByLabel || HasFixedSteps
             ? TrainFixedSteps(problem, learners, models, simulation)
@@ -94,7 +93,7 @@ internal sealed record Trial(string Problem, int Workers)
             return undelayed;
         Model model = CreateLearners(problem)[0].Model;
         TrainingSimulation simulation = Simulate(
-            problem, model, [.. Enumerable.Repeat(new VirtualTrainer(model.Parameters, () => 0), Workers)]);
+            model, [.. Enumerable.Repeat(new VirtualTrainer(model.Parameters, () => 0), Workers)]);
         simulation.Advance(learned.Steps);
         learned = learned with { Seconds = simulation.Time.TotalSeconds };
         return new(learned, learned);
@@ -155,12 +154,7 @@ internal sealed record Trial(string Problem, int Workers)
     private Learner[] CreateLearners(Problem problem)
     {
         int sharedBy = Method == AllReduce ? Workers : 1;
-        Model[] models =
-        [
-            .. Enumerable
-                .Range(0, Workers / sharedBy)
-                .Select(_ => new Model(problem.Net(Seed), Optimizer, sharedBy, averagesMoments: Method == Gossip)),
-        ];
+        Model[] models = [.. Enumerable.Range(0, Workers / sharedBy).Select(_ => new Model(problem.Net(Seed), Optimizer, sharedBy))];
         int[] labels = ByLabel ? [.. problem.Training.Answers.data<long>().Select(label => (int)label)] : [];
         return
         [
@@ -173,7 +167,7 @@ internal sealed record Trial(string Problem, int Workers)
         ];
     }
 
-    private TrainingSimulation Simulate(Problem problem, Model model, IReadOnlyList<VirtualTrainer> trainers)
+    private TrainingSimulation Simulate(Model model, IReadOnlyList<VirtualTrainer> trainers)
     {
         DpwaOptions? options = Method == AllReduce ? null : GossipMethods.Options(Gossip);
         if (Without is not null)
@@ -183,8 +177,7 @@ internal sealed record Trial(string Problem, int Workers)
         {
             // A small net on a slow link stands for a large one on a fast link. An exchange has as long as that of the
             // large one.
-            using var parameters = new ModuleParameterSet(problem.Net(Seed));
-            scale = parameters.Layout.PayloadLength / (ModelSize * 1e6);
+            scale = model.Parameters.Layout.PayloadLength / (ModelSize * 1e6);
             if (options?.DeadlineFor((long)(model.Parameters.Layout.PayloadLength / scale)) is { } deadline)
                 options = options with { Timeout = deadline, ExchangeDeadline = deadline };
         }

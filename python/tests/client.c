@@ -21,7 +21,6 @@ static void copy(dpwa_staging *staging) {
   device *own = staging->context;
   EXPECT(dpwa_update_send(own->worker, NULL, 0, 0, -1) == DPWA_STATE && dpwa_close(own->worker) == DPWA_STATE);
   for (const dpwa_range *r = staging->ranges; r < staging->ranges + staging->range_count; r++) {
-    if (r->tensor == 2) continue; /* the momentum */
     char *there = (char *)own->values[r->tensor] + r->start, *here = (char *)own->host[r->tensor] + r->start;
     if (staging->request == DPWA_STORE) memcpy(there, here, r->bytes);
     else memcpy(here, there, r->bytes);
@@ -42,40 +41,31 @@ int main(int argc, char **argv) {
     for (int i = 0; i < 6; i++) values[w][0][i] = values[w][1][i] = w == 0 ? 1 : 5;
     dpwa_tensor tensors[] = {tensor("a", "float32", values[w][0]), tensor("count", "int64", count), tensor("b", "float32", values[w][1])};
     dpwa_options options = {.size = sizeof options, .name = w == 0 ? "w1" : "w2", .config = config};
-    tensors[2].optimizer = "SGD";
-    tensors[2].optimizer_options = "momentum";
     uint8_t uses[3];
     EXPECT(dpwa_open(&options, tensors, 3, uses, &worker[w]) == DPWA_OK);
     EXPECT(uses[0] == DPWA_EXCHANGED && uses[1] == DPWA_OWN && uses[2] == DPWA_EXCHANGED);
   }
 
-  const char *key;
-  int32_t parameter, is_number;
-  EXPECT(dpwa_optimizer_state(worker[0], 0, &parameter, &key, &is_number) == DPWA_OK);
-  EXPECT(parameter == 2 && strcmp(key, "momentum_buffer") == 0 && !is_number);
-  EXPECT(dpwa_optimizer_state(worker[0], 1, &parameter, &key, &is_number) == DPWA_OK && key == NULL);
-
-  /* The momentum does not exist yet. */
-  dpwa_memory memory[2][3] = {{{0}}};
+  dpwa_memory memory[2][2];
   for (int w = 0; w < 2; w++)
     for (int t = 0; t < 2; t++) memory[w][t] = (dpwa_memory){values[w][t], sizeof values[w][t]};
   dpwa_result result = {.size = sizeof result};
-  EXPECT(dpwa_weights_loaded(worker[0], NULL, 0) == DPWA_TENSORS && dpwa_weights_loaded(worker[0], memory[0], 3) == DPWA_OK);
-  EXPECT(dpwa_update_send(worker[1], memory[1], 3, 0.5, -1) == DPWA_OK);
+  EXPECT(dpwa_weights_loaded(worker[0], NULL, 0) == DPWA_TENSORS && dpwa_weights_loaded(worker[0], memory[0], 2) == DPWA_OK);
+  EXPECT(dpwa_update_send(worker[1], memory[1], 2, 0.5, -1) == DPWA_OK);
   EXPECT(dpwa_update_send(worker[0], NULL, 0, 0.5, -1) == DPWA_TENSORS);
-  EXPECT(dpwa_update_send(worker[0], memory[0], 3, 0.5, -1) == DPWA_OK);
-  EXPECT(dpwa_update_wait(worker[0], memory[0], 3, 0.5, -1, &result) == DPWA_OK);
+  EXPECT(dpwa_update_send(worker[0], memory[0], 2, 0.5, -1) == DPWA_OK);
+  EXPECT(dpwa_update_wait(worker[0], memory[0], 2, 0.5, -1, &result) == DPWA_OK);
   EXPECT(result.outcome == DPWA_AVERAGED && strcmp(result.peer, "w2") == 0 && result.factor == 0.25);
   for (int i = 0; i < 6; i++) EXPECT(values[0][0][i] == 2 && values[0][1][i] == 2 && values[1][0][i] == 5);
 
   /* The same with a staging callback, which must succeed and give memory of the right size. */
   device own = {.values = values[0], .worker = worker[0], .bytes = sizeof values[0][0]};
-  dpwa_memory staged[3] = {{0}};
-  dpwa_staging staging = {.size = sizeof staging, .count = 2, .tensors = staged, .copy = copy, .context = &own};
+  dpwa_memory staged[2] = {{0}};
+  dpwa_staging staging = {.size = sizeof staging, .count = 1, .tensors = staged, .copy = copy, .context = &own};
   EXPECT(dpwa_set_staging(worker[0], &staging) == DPWA_ARGUMENT);
-  staging.count = 3;
+  staging.count = 2;
   EXPECT(dpwa_set_staging(worker[0], &staging) == DPWA_OK);
-  EXPECT(dpwa_update_send(worker[1], memory[1], 3, 0.5, -1) == DPWA_OK);
+  EXPECT(dpwa_update_send(worker[1], memory[1], 2, 0.5, -1) == DPWA_OK);
   EXPECT(dpwa_update_send(worker[0], NULL, 0, 0.5, -1) == DPWA_OK);
   EXPECT(dpwa_update_wait(worker[0], NULL, 0, 0.5, -1, &result) == DPWA_OK && result.outcome == DPWA_AVERAGED);
   for (int i = 0; i < 6; i++) EXPECT(values[0][0][i] == 2.75 && values[0][1][i] == 2.75);
@@ -88,18 +78,18 @@ int main(int argc, char **argv) {
   /* Invalid use. */
   const char *text;
   dpwa_result none = {0};
-  dpwa_memory shorter[] = {memory[0][0], {values[0][1], 8}, {0}}, missing[] = {memory[0][0], {0}, {0}};
-  EXPECT(dpwa_update_send(worker[0], shorter, 3, 0, -1) == DPWA_ARGUMENT && strstr(dpwa_error(), "'b' had 24 bytes"));
-  EXPECT(dpwa_update_send(worker[0], missing, 3, 0, -1) == DPWA_ARGUMENT);
+  dpwa_memory shorter[] = {memory[0][0], {values[0][1], 8}}, missing[] = {memory[0][0], {0}};
+  EXPECT(dpwa_update_send(worker[0], shorter, 2, 0, -1) == DPWA_ARGUMENT && strstr(dpwa_error(), "'b' had 24 bytes"));
+  EXPECT(dpwa_update_send(worker[0], missing, 2, 0, -1) == DPWA_ARGUMENT);
   EXPECT(dpwa_update_send(worker[0], memory[0], 1, 0, -1) == DPWA_ARGUMENT);
-  EXPECT(dpwa_update_wait(worker[0], memory[0], 3, 0, -1, NULL) == DPWA_ARGUMENT);
-  EXPECT(dpwa_update_wait(worker[0], memory[0], 3, 0, -1, &none) == DPWA_ARGUMENT);
+  EXPECT(dpwa_update_wait(worker[0], memory[0], 2, 0, -1, NULL) == DPWA_ARGUMENT);
+  EXPECT(dpwa_update_wait(worker[0], memory[0], 2, 0, -1, &none) == DPWA_ARGUMENT);
   EXPECT(dpwa_open(NULL, NULL, 0, NULL, NULL) == DPWA_ARGUMENT);
   EXPECT(dpwa_status(worker[0], NULL) == DPWA_ARGUMENT);
   EXPECT(dpwa_status(worker[0], &text) == DPWA_OK && strstr(text, "\"name\":\"w1\""));
   EXPECT(dpwa_load(worker[0], "x", 1) == DPWA_ARGUMENT);
   EXPECT(dpwa_close(worker[0]) == DPWA_OK && dpwa_close(worker[0]) == DPWA_STATE);
-  EXPECT(dpwa_update_send(worker[0], memory[0], 3, 0, -1) == DPWA_STATE && strcmp(dpwa_error(), "The worker is closed.") == 0);
+  EXPECT(dpwa_update_send(worker[0], memory[0], 2, 0, -1) == DPWA_STATE && strcmp(dpwa_error(), "The worker is closed.") == 0);
   EXPECT(dpwa_close(12345) == DPWA_STATE && dpwa_close(worker[1]) == DPWA_OK);
 
   /* A worker without peers reads its plan in order, reads a discarded batch again, and saves. */

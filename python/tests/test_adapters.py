@@ -200,7 +200,7 @@ OPTIMIZERS = {
 
 
 class Optimizers(unittest.TestCase):
-    """The optimizer's state is used, but never created, converted or moved."""
+    """The optimizer's state is repaired after a NaN, but never sent, created, converted or moved."""
 
     def twins(self, create):
         nets = [filled(nn.Linear(3, 2), 0.5) for _ in range(2)]
@@ -239,7 +239,7 @@ class Optimizers(unittest.TestCase):
             self.assertEqual({}, optimizer.state)
             worker.step(train(net["used"], optimizer))
             self.assertEqual(set(net["used"].parameters()), set(optimizer.state))
-            self.assertEqual(3 * 8 + 2 * (2 * 8 + 2), worker.status()["elements"])
+            self.assertEqual(3 * 8, worker.status()["elements"])
 
     def test_state_that_is_cleared_stays_so_and_state_that_is_loaded_is_followed(self):
         net, optimizer, _, _ = self.twins(torch.optim.Adam)
@@ -307,17 +307,23 @@ class Optimizers(unittest.TestCase):
         for tensors in [*net.parameters(), torch.zeros(2)], [net.weight], [p.detach().float() for p in net.parameters()]:
             self.assertEqual([], self.warnings(net, torch.optim.Adam(tensors)))
 
-    def test_several_networks_with_an_optimizer_each(self):
-        nets = [nn.Linear(3, 2), nn.Linear(2, 1)]
-        with alone(nets, optimizer=[torch.optim.Adam(net.parameters()) for net in nets]) as worker:
+    def test_of_several_optimizers_only_the_one_with_a_nan_is_reset(self):
+        nets = [nn.Linear(3, 2), nn.Linear(3, 2)]
+        optimizers = [torch.optim.Adam(net.parameters()) for net in nets]
+        with alone(nets, optimizer=optimizers) as worker:
             worker.update_send()
-            self.assertEqual(3 * (3 * 2 + 2 + 2 + 1) + 4, worker.status()["elements"])
+            self.assertEqual(2 * 8, worker.status()["elements"])
+            worker.step(train(nets[0], optimizers[0]) + train(nets[1], optimizers[1], scale=torch.nan))
+        self.assertEqual([1, 0], [optimizer.state[net.weight]["step"] for net, optimizer in zip(nets, optimizers)])
 
-    def test_filters_apply_to_the_state_of_a_parameter_whatever_its_name(self):
-        net = nn.ModuleDict({"sum of head": nn.Linear(4, 4, bias=False), "head": nn.Linear(4, 2, bias=False)})
-        with alone(net, exclude=["head.*"], optimizer=torch.optim.Adagrad(net.parameters())) as worker:
-            worker.update_send()
-            self.assertEqual(2 * 16 + 1, worker.status()["elements"])
+    def test_a_repair_does_not_zero_a_copy_of_the_weights(self):
+        net, optimizer, _, _ = self.twins(Subclass)
+        with Warnings(), alone(net, optimizer=optimizer) as worker:
+            worker.step(train(net, optimizer))
+            state = optimizer.state[net.weight]
+            state["slow_weights"] = torch.ones(2, 3)
+            worker.step(train(net, optimizer, scale=torch.nan))
+        self.assertEqual((0, 6), (state["exp_avg"].sum().item(), state["slow_weights"].sum().item()))
 
 
 class Selection(unittest.TestCase):
@@ -596,25 +602,22 @@ class Ranges(unittest.TestCase):
             worker._store(ranges)
             self.assertEqual(expected, [tensor.tolist() for tensor in net])
 
-    def test_optimizer_state_has_staging_memory_only_from_its_first_range_until_close(self):
-        net = nn.Linear(3, 2, bias=False)
-        optimizer = torch.optim.Adam(net.parameters())
-        worker = alone(net, optimizer=optimizer)
-        train(net.double(), optimizer)
-        with mock.patch.object(optimizer, "state", None):
-            worker._load([elements(0, 0, 1), elements(0, 3, 5)])
-            worker._store([elements(0, 3, 5)])
+    def test_a_tensor_has_staging_memory_only_from_its_first_range_until_close(self):
+        net = nn.Linear(3, 4)
+        worker = alone(net)
+        net.double()
+        worker._load([elements(0, 0, 1), elements(0, 3, 5)])
+        worker._store([elements(0, 3, 5)])
         self.assertEqual({0}, set(worker._staging._hosts))
 
-        moment = optimizer.state[net.weight]["exp_avg"].flatten()
-        expected = [moment[0].item(), 7, 7, *moment[3:].tolist()]
-        worker._load([elements(2, 1, 3)])
-        host(worker, 2).fill_(7)
-        worker._store([elements(2, 1, 3)])
-        numpy.testing.assert_allclose(moment.tolist(), expected, rtol=1e-6)
+        expected = [net.bias[0].item(), 7, 7, net.bias[3].item()]
+        worker._load([elements(1, 1, 3)])
+        host(worker, 1).fill_(7)
+        worker._store([elements(1, 1, 3)])
+        numpy.testing.assert_allclose(net.bias.tolist(), expected, rtol=1e-6)
         memory = {index: weakref.ref(tensor) for index, tensor in worker._staging._hosts.items()}
         worker.close()
-        self.assertEqual({0: None, 2: None}, {index: tensor() for index, tensor in memory.items()})
+        self.assertEqual({0: None, 1: None}, {index: tensor() for index, tensor in memory.items()})
 
     def test_a_step_does_not_walk_the_model(self):
         with alone(nn.Sequential(nn.Linear(2, 2), nn.Linear(2, 2).requires_grad_(False))) as worker:

@@ -144,17 +144,6 @@ class Moving(Program):
         return super().step(step)
 
 
-class NonIid(Program):
-    """The workers disagree on what some of the inputs mean."""
-
-    def create_optimizer(self):
-        return torch.optim.SGD(self.net.parameters(), 0.02, momentum=0.9)
-
-    def batch(self):
-        inputs, _ = super().batch()
-        return inputs, (inputs[:, :16].sum(1) + (self.rank - 0.5) * inputs[:, 16:32].sum(1) > 0).long()
-
-
 class Gan(Program):
     """The order of a GAN: the head steps between the forward and the backward pass of the body, and is listed last."""
 
@@ -192,11 +181,10 @@ def all_agree(me, is_true):
     return result
 
 
-def train(me, kind, late_steps, decision):
+def train(me, kind, late_steps):
     """The workers take their steps together, so that none falls behind however busy the machine is.
 
     :param late_steps: the steps that the second worker misses
-    :param decision: one that the workers must have made before the marker moves
     """
     program, marked_at = kind(me.rank), math.inf
     if me.rank == 1 and late_steps:
@@ -219,11 +207,10 @@ def train(me, kind, late_steps, decision):
             # Only every tenth step waits for the device, because each wait could hide a race.
             if step < MARK or step % 10:
                 continue
-            marker, decisions = program.net.marker.detach(), training.worker.status()["decisions"]
+            marker = program.net.marker.detach()
             if marked_at > step:
-                if all_agree(me, decision is None or decisions[decision]):
-                    marked_at, staging = step, training.worker._staging
-                    staging.synchronize = mock.Mock(wraps=staging.synchronize)
+                marked_at, staging = step, training.worker._staging
+                staging.synchronize = mock.Mock(wraps=staging.synchronize)
             elif step > marked_at + MARKED_STEPS and all_agree(me, (marker - 0.5).abs().max() < TOLERANCE):
                 break
         extremes, waits = [marker.min().item(), marker.max().item()], staging.synchronize.call_count
@@ -234,12 +221,12 @@ def train(me, kind, late_steps, decision):
 @needs()
 @on_a_gpu
 class Ways(InFolder):
-    def train(self, kind, *, late_steps=0, decision=None, settings=SETTINGS, is_asynchronous=True):
+    def train(self, kind, *, late_steps=0, settings=SETTINGS, is_asynchronous=True):
         config = self.folder / "dpwa.yaml"
         config.write_text(test_adapters.cluster(2, settings))
         team = Team(self, self.folder, config, 2)
         for rank in range(2):
-            team.start(rank, train, kind, late_steps, decision)
+            team.start(rank, train, kind, late_steps)
         ends = [team.result(rank) for rank in range(2)]
 
         # One marker has moved by 1. If a correction is lost, added twice or computed from other values, they do not meet in the middle.
@@ -272,9 +259,6 @@ class Ways(InFolder):
 
     def test_a_model_that_moves_to_the_gpu_and_back(self):
         self.train(Moving, is_asynchronous=False)
-
-    def test_non_iid_data_for_which_the_state_of_the_optimizer_is_averaged(self):
-        self.train(NonIid, decision="averagesOptimizerState", is_asynchronous=False)
 
     def test_a_gan_whose_critic_steps_between_the_passes_of_its_generator(self):
         self.train(Gan)

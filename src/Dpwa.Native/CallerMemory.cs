@@ -40,7 +40,7 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     {
         (int tensor, long offset, int length) = _segments[index];
         TensorMemory memory = _memory[tensor] ?? throw new InvalidOperationException($"Tensor '{tensors[tensor].Name}' is not loaded.");
-        return memory.Data is null ? [] : new(memory.Data + offset, length);
+        return new(memory.Data + offset, length);
     }
 
     public Span<byte> Buffer(int index) => new((byte*)_buffers[index], BufferBytes);
@@ -82,6 +82,12 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     }
 
     public void Store(ReadOnlySpan<TensorRange> ranges) => Stage(ranges, StagingRequest.Store);
+
+    public void RepairOptimizer()
+    {
+        if (IsStaged)
+            Ask(StagingRequest.Repair, count: 0);
+    }
 
     /// <summary>Sets the staging callback; null removes it.</summary>
     /// <exception cref="ArgumentException">The structure is incomplete, or does not match the model.</exception>
@@ -175,7 +181,7 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     private void Accept(int index, TensorMemory memory)
     {
         TensorInfo tensor = tensors[index];
-        if (memory.Data is null ? !tensor.IsOptimizerState : memory.Bytes != tensor.ByteLength)
+        if (memory.Data is null || memory.Bytes != tensor.ByteLength)
         {
             throw new ArgumentException($"Tensor '{tensor.Name}' had {tensor.ByteLength} bytes when the worker was created, "
                 + $"and now has {(memory.Data is null ? 0 : memory.Bytes)}. Create a new worker after changing the model.");

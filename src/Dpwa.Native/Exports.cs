@@ -10,7 +10,7 @@ namespace Dpwa.Native;
 /// <summary>Implements the functions of <c>dpwa.h</c>. Exceptions never reach the caller.</summary>
 internal static unsafe partial class Exports
 {
-    private const int Version = 8;
+    private const int Version = 9;
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_abi")]
     public static int Abi() => Version;
@@ -43,18 +43,6 @@ internal static unsafe partial class Exports
         for (int i = 0; i < count; i++)
             read[i] = ((NativeTensor*)((byte*)tensors + i * (long)size))->Read(i);
         *worker = NativeWorker.Open(NativeOptions.Checked(options), read, new(uses, count));
-        return Status.Ok;
-    });
-
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_optimizer_state")]
-    public static Status GetOptimizerState(long worker, int index, int* parameter, byte** key, int* isNumber) => Call(() =>
-    {
-        ArgumentNullException.ThrowIfNull(parameter);
-        ArgumentNullException.ThrowIfNull(key);
-        ArgumentNullException.ThrowIfNull(isNumber);
-        (*parameter, OptimizerState? state) = NativeWorker.Of(worker).State.ElementAtOrDefault(index);
-        *key = Texts.Return(state?.Key);
-        *isNumber = state is { IsNumber: true } ? 1 : 0;
         return Status.Ok;
     });
 

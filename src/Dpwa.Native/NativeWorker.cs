@@ -21,9 +21,6 @@ internal sealed unsafe class NativeWorker : IDisposable
 
     public required NameFilter Filter { get; init; }
 
-    /// <summary>The exchanged optimizer state, with the index of its parameter in the caller's list.</summary>
-    public required IReadOnlyList<(int Parameter, OptimizerState State)> State { get; init; }
-
     /// <summary>The order of the samples for <c>dpwa_next_batch</c>; null before the first batch of a plan.</summary>
     public EpochOrder? Order { get; set; }
 
@@ -55,7 +52,6 @@ internal sealed unsafe class NativeWorker : IDisposable
             Connection = CallerWorker.Join(options, memory),
             Memory = memory,
             Filter = filter,
-            State = [.. selection.State.Select(state => (indices[state.Parameter], state.State))],
         };
         worker.Connection.Log.WarnOf(selection);
         uses.Clear();

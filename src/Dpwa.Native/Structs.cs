@@ -37,8 +37,7 @@ internal unsafe struct NativeTensor
     public int IsFrozen;
     public nint Data;
     public byte* Problem;
-    public byte* Optimizer;
-    public byte* OptimizerOptions;
+    public int HasOptimizer;
 
     /// <exception cref="ArgumentException">A member is invalid.</exception>
     public readonly ModelTensor Read(int index)
@@ -61,7 +60,7 @@ internal unsafe struct NativeTensor
         return new(name, kind, Texts.Read(Type)!, shape, strides, Data)
         {
             FrameworkProblem = Texts.Read(Problem),
-            Optimizer = Texts.Read(Optimizer) is { } optimizer ? new(optimizer, Texts.ReadLines(OptimizerOptions)) : null,
+            HasOptimizer = HasOptimizer != 0,
         };
     }
 
@@ -118,6 +117,7 @@ internal enum StagingRequest
     Store,
     Synchronize,
     Queue,
+    Repair,
 }
 
 /// <summary><c>enum dpwa_answer</c></summary>

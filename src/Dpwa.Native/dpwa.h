@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 8
+#define DPWA_ABI 9
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -81,9 +81,7 @@ typedef struct dpwa_tensor {
   const void *data;       /* used to detect tensors that share memory; NULL if unknown */
   const char *problem;    /* why it cannot be exchanged, such as "is sparse"; usually NULL. Selecting such a tensor is an
                              error. */
-  const char *optimizer;  /* the optimizer that trains it, by its name in torch.optim, such as "AdamW"; NULL if none */
-  const char *optimizer_options; /* the names of its nonzero options, one per line; only momentum, amsgrad and centered are
-                                    used */
+  int32_t has_optimizer;  /* 1: an optimizer trains it; used only to warn about master weights */
 } dpwa_tensor;
 
 typedef struct dpwa_options {
@@ -99,14 +97,13 @@ typedef struct dpwa_options {
   int32_t ranks;                  /* the number of processes or GPUs in this worker (an island); 0 means 1 */
 } dpwa_options;
 
-/* The elements of a tensor in host memory, in row-major order. data is NULL for optimizer state that does not exist
- * yet. A parameter must have either all of its state or none. */
+/* The elements of a tensor in host memory, in row-major order. */
 typedef struct dpwa_memory {
   void *data;
   int64_t bytes;
 } dpwa_memory;
 
-enum dpwa_request { DPWA_LOAD, DPWA_STORE, DPWA_SYNCHRONIZE, DPWA_QUEUE };
+enum dpwa_request { DPWA_LOAD, DPWA_STORE, DPWA_SYNCHRONIZE, DPWA_QUEUE, DPWA_REPAIR };
 enum dpwa_answer { DPWA_DONE = 1, DPWA_REFUSED };
 
 /* An asynchronous operation on a range x in device memory and its values b in a host buffer. */
@@ -149,7 +146,7 @@ typedef struct dpwa_result {
   uint32_t size;
   int32_t outcome;            /* dpwa_outcome; the tensors may have changed with any outcome */
   int32_t model_was_replaced; /* 1: the model contained NaN or infinity and was replaced with the workers' shared state.
-                                 Reset the optimizer unless its state is exchanged. */
+                                 Reset the optimizer unless your callback has handled DPWA_REPAIR. */
   int32_t reserved;
   double factor;              /* x = (1 - factor) * x + factor * peer */
   double clock;               /* this worker's step count, which is averaged like the model */
@@ -224,14 +221,8 @@ int32_t dpwa_sockets(uint8_t **table, int32_t *count);
 int32_t dpwa_worker_info(const dpwa_options *options, int32_t *rank, int32_t *world_size, int32_t *local_rank);
 
 /* Creates a worker and connects it to its peers. Sets uses[i] to the dpwa_use of each tensor. The functions below take
- * only the exchanged tensors, in order, followed by those that dpwa_optimizer_state describes. */
+ * only the exchanged tensors, in order. */
 int32_t dpwa_open(const dpwa_options *options, const dpwa_tensor *tensors, int32_t count, uint8_t *uses, int64_t *worker);
-
-/* Describes one entry of the exchanged optimizer state. Call it with index 0, 1, ... until *key is NULL.
- * parameter: an index into the tensors passed to dpwa_open.
- * key: the entry's name in PyTorch, such as "exp_avg".
- * is_number: 1 for a float32 scalar, such as "step"; 0 for a tensor with the shape and type of its parameter. */
-int32_t dpwa_optimizer_state(int64_t worker, int32_t index, int32_t *parameter, const char **key, int32_t *is_number);
 
 /* Sets *is_accepted to 1 if the include and exclude patterns select a name, such as that of a tensor added later. */
 int32_t dpwa_accepts(int64_t worker, const char *name, int32_t *is_accepted);
@@ -248,6 +239,7 @@ int32_t dpwa_accepts(int64_t worker, const char *name, int32_t *is_accepted);
  *   dpwa_arrived from another thread when they complete. All reads use the same buffer. Alternatively, answer
  *   DPWA_REFUSED and queue nothing. Stay at most one step ahead of the device: wait for the last ticket before you call
  *   the library.
+ * - DPWA_REPAIR: the tensors were restored after a NaN or an infinity. Reset the optimizer if its state is not finite.
  * Inside the callback, dpwa_load, dpwa_set_staging, dpwa_close and all functions that take tensors fail for this
  * worker, and dpwa_save writes the state from before the current call.
  * The structure and its tensors must stay valid until you close the worker or set another one. Pass NULL to remove the

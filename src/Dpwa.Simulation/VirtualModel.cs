@@ -22,6 +22,9 @@ internal sealed class VirtualModel : IParameterSet
     /// <inheritdoc/>
     public Span<byte> Segment(int index) => _live is null ? _tensors[index] : _live.Segment(index);
 
+    /// <inheritdoc/>
+    public void RepairOptimizer() => _live?.RepairOptimizer();
+
     /// <summary>Returns the values of a float32 tensor.</summary>
     public Span<float> Values(int index = 0) => MemoryMarshal.Cast<byte, float>(Segment(index));
 }

@@ -59,8 +59,8 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// </remarks>
     /// <param name="net">The model, with its final shapes, element types and device. Do not dispose it before the adapter.</param>
     /// <param name="optimizer">
-    /// The model's optimizer. Its state, such as Adam's moments, is repaired after a NaN, and is averaged if the data are
-    /// non-IID. Pass it on all workers or on none.
+    /// The model's optimizer. Its state, such as Adam's moments, is repaired after a NaN. It is never sent to peers, so
+    /// workers can use different optimizers.
     /// </param>
     /// <param name="torchOptions">Selects the tensors to exchange; null for the defaults.</param>
     /// <exception cref="DpwaConfigurationException">

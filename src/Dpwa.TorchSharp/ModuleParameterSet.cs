@@ -8,14 +8,14 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp;
 
 /// <summary>
-/// Exposes the parameters and running statistics of a TorchSharp module, and the state of its optimizer, as an
+/// Exposes the parameters and running statistics of a TorchSharp module as an
 /// <see cref="IParameterSet"/>. <see cref="DpwaTorchAdapter"/> creates one for you.
 /// </summary>
 /// <remarks>
 /// <para>
 /// Contiguous CPU tensors are averaged in place. Other tensors, such as those on a GPU, are <i>staged</i>: the required
 /// ranges are copied through a host buffer, which is allocated on first use. Gradients and random number generators are not
-/// modified, and no tensor of the module or the optimizer is created or replaced.
+/// modified, and no tensor of the module is created or replaced.
 /// </para>
 /// <para>
 /// If the module replaces a tensor during training, the new tensor is found by its name. A warning lists tensors that
@@ -37,7 +37,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     private readonly SplitLayout _segments;
     private readonly bool _includesFrozen;
     private readonly ExchangedTensor[] _tensors;
-    private readonly (BoundState Bound, int Parameter)[] _state;
+    private readonly BoundOptimizer[] _optimizers;
     private readonly HashSet<string> _known;
     private readonly HashSet<string> _reported = new(StringComparer.Ordinal);
     private readonly TensorRange[] _whole;
@@ -64,16 +64,15 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         options ??= new();
         (_net, Staging, _includesFrozen) = (net, new(stageAll), options.FrozenParameters == FrozenParameters.Include);
         _selector = new(new(options.Include, options.Exclude), _includesFrozen);
-        TrainedTensor[] trained = [.. (optimizers ?? []).Append(options.Optimizer).OfType<OptimizerHelper>().SelectMany(TrainedTensor.Of)];
-        ILookup<nint, TrainedTensor> trainers = trained.ToLookup(t => t.Parameter.Handle);
+        _optimizers = [.. (optimizers ?? []).Append(options.Optimizer).OfType<OptimizerHelper>().Select(one => new BoundOptimizer(one))];
+        HashSet<nint> trained = TrainedHandles();
         (string Name, Tensor Tensor, TensorKind Kind)[] listed = [.. ModuleTensors.Of(net)];
         _selection = _selector.Select(
         [
             .. from t in listed
-               let trainer = trainers[t.Tensor.Handle].FirstOrDefault()
-               select ModuleTensors.Describe(t.Name, t.Tensor, t.Kind) with { Optimizer = trainer?.Optimizer },
-            .. from t in trained.ExceptBy(listed.Select(t => t.Tensor.Handle), t => t.Parameter.Handle)
-               let elements = t.Parameter.IsInvalid ? 0 : t.Parameter.NumberOfElements
+               select ModuleTensors.Describe(t.Name, t.Tensor, t.Kind) with { HasOptimizer = trained.Contains(t.Tensor.Handle) },
+            .. from t in Trained.ExceptBy(listed.Select(t => t.Tensor.Handle), t => t.IsInvalid ? 0 : t.Handle)
+               let elements = t.IsInvalid ? 0 : t.NumberOfElements
                select new ModelTensor("", TensorKind.Foreign, "float32", [elements], [1], Address: 0),
         ]);
 
@@ -83,19 +82,13 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         _tensors = [.. _selection.Model.Select(s => new ExchangedTensor(byName[s.Info.Name], s.Info, byName[s.Info.Name].dtype))];
         _whole = [.. Layout.Tensors.Select((tensor, i) => new TensorRange(i, 0, (int)tensor.ByteLength))];
         Bind();
-        _state =
-        [
-            .. from state in _selection.State
-               join parameter in _tensors.Index() on state.Parameter.Name equals parameter.Item.Info.Name
-               select (new BoundState(trainers[parameter.Item.Tensor.Handle].First(), state, Staging), parameter.Index),
-        ];
     }
 
     /// <inheritdoc/>
     public ParameterLayout Layout => _segments.Layout;
 
     /// <summary>true if any tensor is staged through a host buffer instead of being averaged in place; otherwise, false.</summary>
-    public bool IsStaged => Array.Exists(_bound, tensor => tensor.IsStaged) || Array.Exists(_state, state => state.Bound.IsStaged);
+    public bool IsStaged => Array.Exists(_bound, tensor => tensor.IsStaged);
 
     /// <summary>The names of the parameters that are not averaged only because they were frozen.</summary>
     internal IEnumerable<string> Frozen => _selection.Frozen.Select(tensor => tensor.Name);
@@ -105,13 +98,14 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     /// <summary>Writes warnings. The default is the standard error stream.</summary>
     internal ILogger Log { get; set; } = StandardError.Log;
 
+    private IEnumerable<Parameter> Trained => _optimizers.SelectMany(optimizer => optimizer.Parameters);
+
     /// <inheritdoc/>
     public unsafe Span<byte> Segment(int index)
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
         (int tensor, long offset, int length) = _segments[index];
-        nint address = tensor < _tensors.Length ? _bound[tensor].Address : _state[tensor - _tensors.Length].Bound.Address;
-        return address == 0 ? [] : new((byte*)address + offset, length);
+        return new((byte*)_bound[tensor].Address + offset, length);
     }
 
     /// <summary>Waits until the GPUs that hold tensors of the module have finished their work.</summary>
@@ -129,14 +123,13 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
         if (!_hasWarnedOfSelection)
-            Log.WarnOf(_selection);
+            WarnOfSelection();
         _hasWarnedOfSelection = true;
         bool isBound = TryRefresh(ranges);
         if (!isBound || _loads++ % LoadsUntilSearch == 0)
         {
             FollowModel(isBound);
             TryRefresh(ranges);
-            WarnOfOptimizer();
         }
 
         Copy(ranges, toHost: true);
@@ -156,13 +149,14 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         Copy(ranges, toHost: false);
     }
 
+    /// <summary>Resets each optimizer whose state contains a NaN or an infinity, as if it had just been created.</summary>
+    public void RepairOptimizer() => Array.ForEach(_optimizers, optimizer => optimizer.Repair());
+
     /// <summary>Frees the host memory of staged tensors. The module keeps its parameters.</summary>
     public void Dispose()
     {
         _disposed = true;
         Array.ForEach(_bound, tensor => tensor.Dispose());
-        foreach ((BoundState state, _) in _state)
-            state.Dispose();
     }
 
     private static Dictionary<string, Tensor> ByName(IEnumerable<(string Name, Tensor Tensor, TensorKind Kind)> tensors) =>
@@ -178,15 +172,8 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
             if (tensor == previous)
                 continue;
             previous = tensor;
-            if (tensor >= _tensors.Length)
-            {
-                (BoundState state, int parameter) = _state[tensor - _tensors.Length];
-                state.Refresh(_tensors[parameter].Tensor);
-            }
-            else if (!_bound[tensor].TryRefresh())
-            {
+            if (!_bound[tensor].TryRefresh())
                 return false;
-            }
         }
 
         return true;
@@ -197,10 +184,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         foreach (TensorRange range in ranges)
         {
             (int tensor, long offset, _) = _segments[range.Tensor];
-            if (tensor < _tensors.Length)
-                _bound[tensor].Copy(offset + range.Start, range.Length, toHost);
-            else
-                _state[tensor - _tensors.Length].Bound.Copy(offset + range.Start, range.Length, toHost);
+            _bound[tensor].Copy(offset + range.Start, range.Length, toHost);
         }
 
         Staging.Synchronize();
@@ -214,11 +198,26 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
             throw new InvalidOperationException("The model changed while it was being bound.");
     }
 
+    private HashSet<nint> TrainedHandles() => [.. Trained.Where(tensor => !tensor.IsInvalid).Select(tensor => tensor.Handle)];
+
+    private void WarnOfSelection()
+    {
+        Log.WarnOf(_selection);
+        string[] unknown = [.. _optimizers.Where(optimizer => !optimizer.IsStandard).Select(optimizer => optimizer.Name).Distinct()];
+        if (unknown.Length > 0)
+            Log.UnknownOptimizer(NameFilter.List(unknown));
+    }
+
     private void WarnOfOptimizer()
     {
         if (_hasWarnedOfOptimizer)
             return;
-        string[] stale = [.. _state.Where(s => s.Bound.IsStale(_tensors[s.Parameter].Tensor)).Select(s => s.Bound.Parameter).Distinct()];
+        HashSet<nint> trained = TrainedHandles();
+        string[] stale =
+        [
+            .. _tensors.Where((t, i) => _selection.Model[i].Tensor.HasOptimizer && !trained.Contains(t.Tensor.Handle))
+                .Select(t => t.Info.Name),
+        ];
         _hasWarnedOfOptimizer = stale.Length > 0;
         if (_hasWarnedOfOptimizer)
             Log.OptimizerIsStale(NameFilter.List(stale, most: 5));
@@ -265,6 +264,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         Report(
             listed.Where(t => t.Kind == TensorKind.Parameter && frozen.Contains(t.Name)).Select(t => t.Name),
             (log, names) => log.UnfrozenParameters(names));
+        WarnOfOptimizer();
     }
 
     /// <summary>Logs a warning for the tensors that have not been reported yet.</summary>

@@ -15,10 +15,7 @@ public interface IParameterSet
     /// averaging updates the model in place.
     /// </summary>
     /// <param name="index">The index of the tensor in <see cref="Layout"/>.</param>
-    /// <returns>
-    /// Exactly <see cref="TensorInfo.ByteLength"/> bytes: contiguous, row-major and little-endian. For optimizer state that
-    /// does not exist yet, an empty span.
-    /// </returns>
+    /// <returns>Exactly <see cref="TensorInfo.ByteLength"/> bytes: contiguous, row-major and little-endian.</returns>
     Span<byte> Segment(int index);
 
     /// <summary>Waits until the device has finished the training step. The default implementation does nothing.</summary>
@@ -58,6 +55,15 @@ public interface IParameterSet
     /// <summary>Copies the modified ranges back to the device. The default implementation calls <see cref="Store()"/>.</summary>
     /// <param name="ranges">The ranges, in ascending order and without overlaps. The last load included all of them.</param>
     void Store(ReadOnlySpan<TensorRange> ranges) => Store();
+
+    /// <summary>Resets the optimizer if its state is not finite. The default implementation does nothing.</summary>
+    /// <remarks>
+    /// It is called after Dpwa has restored parameters that contained a NaN or an infinity. Without a reset, a NaN in the
+    /// optimizer's momentum would return to the parameters in every step.
+    /// </remarks>
+    void RepairOptimizer()
+    {
+    }
 }
 
 /// <summary>A contiguous range of a tensor's elements, in row-major order.</summary>

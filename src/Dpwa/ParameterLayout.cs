@@ -30,8 +30,8 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     private int[]? _firstPieces;
 
     /// <summary>Creates a layout of these tensors, in this order.</summary>
-    /// <exception cref="ArgumentException">There is no tensor, two have the same name, a dimension is below 1, a
-    /// tensor is longer than <see cref="MaxTensorBytes"/>, or optimizer state does not come last.</exception>
+    /// <exception cref="ArgumentException">There is no tensor, two have the same name, a dimension is below 1, or a
+    /// tensor is longer than <see cref="MaxTensorBytes"/>.</exception>
     public ParameterLayout(IEnumerable<TensorInfo> tensors)
     {
         Tensors = [.. tensors];
@@ -50,8 +50,6 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
             if (tensor.ByteLength > MaxTensorBytes)
                 throw new ArgumentException(
                     $"Tensor {tensor} has more than {MaxTensorBytes} bytes; split it with ParameterLayout.Split.", nameof(tensors));
-            if (i == 0 ? tensor.IsOptimizerState : Tensors[i - 1].IsOptimizerState && !tensor.IsOptimizerState)
-                throw new ArgumentException($"Tensor {tensor} is out of order: the optimizer's state must come last.", nameof(tensors));
             _offsets[i] = offset;
             offset = checked(offset + Aligned(tensor.ByteLength));
         }
@@ -84,7 +82,8 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     /// <summary>The size of a block in tests, whose models are tiny; otherwise, null.</summary>
     internal int? BlockSize { get; init; }
 
-    internal bool HasOptimizerState => Tensors[^1].IsOptimizerState;
+    /// <summary>The range of all blocks.</summary>
+    internal ModelRange Whole => Range(0, Grid.Count);
 
     /// <summary>The length of <see cref="Encode"/> in bytes.</summary>
     internal int EncodedLength { get; }
@@ -116,9 +115,6 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
         for (long start = 0, piece = 0; start < tensor.Elements; start += pieceElements, piece++)
             yield return tensor with { Name = $"{tensor.Name}[{piece}]", Shape = [Math.Min(pieceElements, tensor.Elements - start)] };
     }
-
-    /// <summary>Returns the range of the model, alone or with the optimizer state.</summary>
-    internal ModelRange Range(bool withOptimizerState) => Range(0, withOptimizerState ? Grid.Count : Grid.ModelCount);
 
     /// <summary>Returns the range of some blocks.</summary>
     internal ModelRange Range(int firstBlock, int endBlock) =>
@@ -224,9 +220,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
         (TensorInfo extra, string where) = Tensors.Length > theirs.Tensors.Length
             ? (Tensors[theirs.Tensors.Length], "here")
             : (theirs.Tensors[Tensors.Length], "there");
-        return extra.IsOptimizerState
-            ? $"the optimizer's state is averaged only {where}, so pass the same optimizer to the adapter in every worker"
-            : $"{extra} exists only {where}";
+        return $"{extra} exists only {where}";
     }
 
     /// <inheritdoc/>

@@ -16,8 +16,8 @@ public sealed record PolicyOptions
     public bool OutlierFilter { get; init; } = true;
 
     /// <summary>
-    /// Whether to detect non-IID data (<c>non_iid_detection</c>). <see cref="WaitForExchange"/>
-    /// and the averaging of optimizer state take effect only after non-IID data have been detected.
+    /// Whether to detect non-IID data (<c>non_iid_detection</c>). <see cref="WaitForExchange"/> takes effect only after
+    /// non-IID data have been detected.
     /// </summary>
     public bool NonIidDetection { get; init; } = true;
 
@@ -26,12 +26,6 @@ public sealed record PolicyOptions
     /// (<c>wait_for_exchange</c>).
     /// </summary>
     public bool WaitForExchange { get; init; } = true;
-
-    /// <summary>
-    /// Whether the optimizer state is averaged with non-IID data, and copied by a worker that joins late
-    /// (<c>average_optimizer_state</c>).
-    /// </summary>
-    public bool AverageOptimizerState { get; init; } = true;
 
     /// <summary>
     /// Whether a worker that loads weights during training averages only with peers that have also loaded weights, for the

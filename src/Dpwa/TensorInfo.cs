@@ -13,24 +13,13 @@ public enum TensorRole : byte
     /// negative.
     /// </summary>
     Statistic = 2,
-
-    /// <summary>Optimizer state that can be negative, such as SGD's momentum or Adam's first moment (<c>exp_avg</c>).</summary>
-    Momentum = 3,
-
-    /// <summary>Optimizer state that is never negative, such as Adam's second moment (<c>exp_avg_sq</c>).</summary>
-    SecondMoment = 4,
-
-    /// <summary>
-    /// The optimizer's step count, which Adam uses for bias correction. It is an integer stored as float32 or float64.
-    /// </summary>
-    StepCount = 5,
 }
 
 /// <summary>The name, shape, element type and role of a tensor.</summary>
 /// <param name="Name">The unique name, for example <c>conv1.weight</c>.</param>
 /// <param name="Shape">The dimensions; empty for a scalar.</param>
 /// <param name="Type">The element type.</param>
-/// <param name="Role">The role, which determines when and how the tensor is averaged.</param>
+/// <param name="Role">The role, which determines how the tensor is averaged.</param>
 public sealed record TensorInfo(string Name, ImmutableArray<long> Shape, ElementType Type, TensorRole Role)
 {
     /// <summary>The number of elements.</summary>
@@ -48,12 +37,8 @@ public sealed record TensorInfo(string Name, ImmutableArray<long> Shape, Element
     /// <summary>The size in bytes, without padding.</summary>
     public long ByteLength => checked(Elements * Type.Size());
 
-    /// <summary>Whether the values are variances or means of squares.</summary>
-    internal bool IsNeverNegative =>
-        Role == TensorRole.SecondMoment || (Role == TensorRole.Statistic && Name.EndsWith("running_var", StringComparison.Ordinal));
-
-    /// <summary>Whether the tensor belongs to an optimizer instead of the model.</summary>
-    internal bool IsOptimizerState => Role >= TensorRole.Momentum;
+    /// <summary>Whether the values are variances.</summary>
+    internal bool IsNeverNegative => Role == TensorRole.Statistic && Name.EndsWith("running_var", StringComparison.Ordinal);
 
     /// <inheritdoc/>
     public bool Equals(TensorInfo? other) =>
@@ -73,5 +58,5 @@ public sealed record TensorInfo(string Name, ImmutableArray<long> Shape, Element
     public override string ToString() =>
         $"{Name} {Type.ToString().ToLowerInvariant()}[{string.Join(',', Shape)}]{RoleText}";
 
-    private string RoleText => IsOptimizerState ? " (optimizer state)" : Role == TensorRole.Statistic ? " (statistic)" : "";
+    private string RoleText => Role == TensorRole.Statistic ? " (statistic)" : "";
 }

@@ -81,8 +81,8 @@ public readonly record struct UpdateResult(
     /// true if the parameters contained a NaN or an infinity and were restored from the shared state; otherwise, false.
     /// </summary>
     /// <remarks>
-    /// The optimizer state may be non-finite too. If it is not part of the parameter set, reset your optimizer when this is
-    /// true. The method <c>dpwa</c> never restores a model.
+    /// The optimizer state may be non-finite too. Unless you have passed the optimizer to the adapter, reset it when this
+    /// is true. The method <c>dpwa</c> never restores a model.
     /// </remarks>
     public bool ModelWasReplaced { get; init; }
 

@@ -25,9 +25,6 @@ public sealed record WorkerDecisions
     /// <summary>Whether <c>UpdateWait</c> waits for short exchanges, because the data are non-IID.</summary>
     public bool WaitsForExchanges { get; init; }
 
-    /// <summary>Whether the last exchange also averaged the optimizer state.</summary>
-    public bool AveragesOptimizerState { get; init; }
-
     /// <summary>
     /// Whether the worker has recently loaded weights, and so averages only with peers that have also loaded weights.
     /// </summary>

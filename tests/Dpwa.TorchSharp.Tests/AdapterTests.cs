@@ -123,15 +123,12 @@ public sealed class AdapterTests : IDisposable
     }
 
     [Fact]
-    public void If_only_one_worker_passes_its_optimizer_the_message_says_so()
+    public void If_only_one_worker_passes_its_optimizer_they_still_average()
     {
         using SGD optimizer = optim.SGD(_mine.parameters(), 0.1, momentum: 0.9);
         using var pair = new Pair(_mine, _theirs, new DpwaTorchOptions { Optimizer = optimizer }, theirOptions: new());
 
-        UpdateResult result = pair.Step();
-
-        Assert.Equal(UpdateOutcome.Rejected, result.Outcome);
-        Assert.Contains("only here, so pass the same optimizer", result.Reason, StringComparison.Ordinal);
+        Assert.Equal(UpdateOutcome.Averaged, pair.Step().Outcome);
     }
 
     [Fact]

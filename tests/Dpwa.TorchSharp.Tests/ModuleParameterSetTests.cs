@@ -100,7 +100,7 @@ public sealed class ModuleParameterSetTests
             {
                 set.Load();
                 for (int s = 0; s < set.Layout.Tensors.Length; s++)
-                    set.Segment(s)[0] ^= (byte)(set.Layout.Tensors[s].Role == TensorRole.StepCount ? 0 : 1);
+                    set.Segment(s)[0] ^= 1;
                 set.Store();
             }
 

@@ -36,8 +36,6 @@ internal static class Nets
 
     public static Span<float> Floats(this IParameterSet set, int index) => MemoryMarshal.Cast<byte, float>(set.Segment(index));
 
-    public static int IndexOf(this IParameterSet set, string name) => set.Layout.Tensors.Select(t => t.Name).ToList().IndexOf(name);
-
     public static IEnumerable<string> Names(this IParameterSet set) => set.Layout.Tensors.Select(t => t.Name);
 }
 

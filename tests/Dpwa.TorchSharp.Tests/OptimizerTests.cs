@@ -4,7 +4,7 @@ using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Tests;
 
-/// <summary>The optimizer's state is used, but never created, converted or moved.</summary>
+/// <summary>The optimizer's state is repaired after a NaN, but never sent, created, converted or moved.</summary>
 public sealed class OptimizerTests : IDisposable
 {
     private static readonly Dictionary<string, Func<IEnumerable<Parameter>, OptimizerHelper>> Made = new()
@@ -33,18 +33,6 @@ public sealed class OptimizerTests : IDisposable
     }
 
     [Theory]
-    [InlineData("SGD", "momentum_buffer Momentum")]
-    [InlineData("Adam", "step StepCount", "exp_avg Momentum", "exp_avg_sq SecondMoment")]
-    [InlineData("amsgrad", "step StepCount", "exp_avg Momentum", "exp_avg_sq SecondMoment", "max_exp_avg_sq SecondMoment")]
-    [InlineData("RMSProp", "step StepCount", "square_avg SecondMoment", "momentum_buffer Momentum")]
-    public void The_layout_has_the_state_that_the_optimizer_will_use(string kind, params string[] state)
-    {
-        using OptimizerHelper optimizer = Made[kind](_net.parameters());
-        using var set = new ModuleParameterSet(_net, new() { Optimizer = optimizer });
-        Assert.Equal(["w Parameter", .. state], set.Layout.Tensors.Select(t => $"{t.Name.Split(' ')[0]} {t.Role}"));
-    }
-
-    [Theory]
     [MemberData(nameof(Optimizers))]
     public void A_worker_trains_as_without_an_adapter_and_after_a_nan_goes_on_from_its_last_weights(string kind)
     {
@@ -54,48 +42,20 @@ public sealed class OptimizerTests : IDisposable
             dpwa.Step(() => Train(_net, optimizer, step) + Train(_other, twin, step));
         Assert.Equal(Value(_other), Value(_net));
 
-        dpwa.Step(() => Train(_net, optimizer, double.NaN));
+        using (NewDisposeScope())
+            dpwa.Step(() => Train(_net, optimizer, double.NaN));
         Assert.Equal(Value(_other), Value(_net));
 
-        // The next step is that of a new optimizer. Four have state that does not begin with 0, such as SGD with dampening.
+        // The next step is that of a new optimizer. Rprop uses only signs, so the NaN has not reached its weights.
+        if (kind == "Rprop")
+            Train(_other, twin, double.NaN);
         using OptimizerHelper fresh = Made[kind](_other.parameters());
-        double before = Value(_net);
-        dpwa.Step(() => Train(_net, optimizer, 2) + Train(_other, fresh, 2));
-        if (kind is "SGD" or "Rprop" or "ASGD" or "NAdam")
-            Assert.InRange(before - Value(_net), 0, 2 * (before - Value(_other)));
-        else
-            Assert.Equal(Value(_other), Value(_net), 1e-6);
-    }
-
-    [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
-    public void State_is_absent_until_the_optimizer_creates_it_and_is_followed_when_it_is_replaced(bool stageAll)
-    {
-        using SGD optimizer = optim.SGD(_net.parameters(), 0.1, momentum: 0.9);
-        using var set = new ModuleParameterSet(_net, new() { Optimizer = optimizer }, stageAll);
-        var state = (SGD.State)optimizer.state_dict().State[0];
-        set.Load();
-        set.Store();
-        Assert.True(set.Segment(1).IsEmpty && state.momentum_buffer is null);
-
-        foreach (float gradient in new[] { 3, 5 })
-        {
-            Train(_net, optimizer, gradient);
-            set.Load();
-            Assert.Equal([gradient, gradient], set.Floats(1).ToArray());
-            set.Floats(1).Fill(7);
-            set.Store();
-            Assert.Equal(7, state.momentum_buffer![0].item<float>());
-
-            state.Initialize(optimizer.state_dict().Options[0]);
-            set.Load();
-            Assert.True(set.Segment(1).IsEmpty);
-        }
+        dpwa.Step(() => Train(_net, optimizer, 2) + Train(_other, kind == "Rprop" ? twin : fresh, 2));
+        Assert.Equal(Value(_other), Value(_net), 1e-6);
     }
 
     [Fact]
-    public void A_checkpoint_of_the_connection_skips_state_that_does_not_exist()
+    public void A_checkpoint_of_the_connection_restores_the_weights()
     {
         using var directory = new TemporaryDirectory();
         using SGD optimizer = optim.SGD(_net.parameters(), 0.1, momentum: 0.9);
@@ -107,7 +67,7 @@ public sealed class OptimizerTests : IDisposable
     }
 
     [Fact]
-    public void With_IID_data_a_late_worker_copies_the_weights_and_keeps_its_optimizer()
+    public void A_late_worker_copies_the_weights_and_keeps_its_optimizer()
     {
         using Adam mine = optim.Adam(_net.parameters()), theirs = optim.Adam(_other.parameters());
         using var pair = new Pair(_net, _other, new() { Optimizer = mine }, new() { Optimizer = theirs });
@@ -120,26 +80,31 @@ public sealed class OptimizerTests : IDisposable
     }
 
     [Fact]
-    public void Frozen_and_excluded_parameters_and_plain_sgd_have_no_state_and_names_mean_nothing()
-    {
-        using var net = new Bag(
-            ("step of b", new Parameter(ones(2))), ("b", new Parameter(ones(2))), ("c", new Parameter(ones(2), requires_grad: false)));
-        using SGD plain = optim.SGD(net.parameters(), 0.1), withMomentum = optim.SGD(net.parameters(), 0.1, momentum: 0.9);
-        using var same = new ModuleParameterSet(net, new() { Optimizer = plain });
-        Assert.Equal([TensorRole.Parameter, TensorRole.Parameter], same.Layout.Tensors.Select(t => t.Role));
-        using var some = new ModuleParameterSet(
-            net, new() { Optimizer = withMomentum, Exclude = ["b"], FrozenParameters = FrozenParameters.Include });
-        Assert.Equal(["step of b", "c", "momentum_buffer of step of b"], some.Names());
-    }
-
-    [Fact]
     public void The_adapter_takes_the_optimizer_as_its_second_argument_which_may_be_null()
     {
         using SGD optimizer = optim.SGD(_net.parameters(), 0.1, momentum: 0.9);
         using (var dpwa = new DpwaTorchAdapter(_net, optimizer))
-            Assert.Equal(["w", "momentum_buffer of w"], dpwa.Layout.Tensors.Select(tensor => tensor.Name));
+            Assert.Equal(["w"], dpwa.Layout.Tensors.Select(tensor => tensor.Name));
         using (var dpwa = new DpwaTorchAdapter(_net, null))
             Assert.Equal(["w"], dpwa.Layout.Tensors.Select(tensor => tensor.Name));
+    }
+
+    [Fact]
+    public void Workers_with_different_optimizers_average_their_models()
+    {
+        using OptimizerHelper mine = Made["Adam"](_net.parameters()), theirs = Made["SGD"](_other.parameters());
+        using var pair = new Pair(_net, _other.Filled(3), new() { Optimizer = mine }, new() { Optimizer = theirs });
+        pair.Step();
+        Assert.Equal(2, Value(_net));
+    }
+
+    [Fact]
+    public void Of_several_optimizers_only_the_one_with_a_nan_is_reset()
+    {
+        OptimizerHelper[] optimizers = [optim.Adam(_net.parameters()), optim.Adam(_other.parameters())];
+        using var dpwa = new DpwaTorchAdapter([_net, _other], optimizers);
+        dpwa.Step(() => Train(_net, optimizers[0], 1) + Train(_other, optimizers[1], double.NaN));
+        Assert.Equal([1, 0], optimizers.Select(optimizer => ((Adam.State)optimizer.state_dict().State[0]).step));
     }
 
     [Fact]

@@ -8,15 +8,13 @@ namespace Dpwa.TorchSharp.Tests;
 public sealed class SeveralNetworksTests
 {
     [Fact]
-    public void The_tensors_of_each_network_and_of_its_optimizer_have_its_number()
+    public void The_tensors_of_each_network_have_its_number()
     {
         using Linear generator = nn.Linear(2, 3, hasBias: false), discriminator = nn.Linear(3, 1, hasBias: false);
         using SGD one = optim.SGD(generator.parameters(), 0.5, momentum: 0.9);
         using SGD two = optim.SGD(discriminator.parameters(), 2, momentum: 0.9);
         using var dpwa = new DpwaTorchAdapter([generator, discriminator], [two, one]);
-        Assert.Equal(
-            ["0.weight", "1.weight", "momentum_buffer of 0.weight", "momentum_buffer of 1.weight"],
-            dpwa.Layout.Tensors.Select(t => t.Name));
+        Assert.Equal(["0.weight", "1.weight"], dpwa.Layout.Tensors.Select(t => t.Name));
     }
 
     [Fact]

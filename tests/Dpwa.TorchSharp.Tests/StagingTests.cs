@@ -70,19 +70,18 @@ public sealed class StagingTests
     {
         using DisposeScope scope = NewDisposeScope();
         using Linear net = nn.Linear(10, 10);
-        using Adam optimizer = optim.Adam(net.parameters());
-        using var set = new ModuleParameterSet(net, new() { Optimizer = optimizer }, stageAll: true);
+        using var set = new ModuleParameterSet(net, null, stageAll: true);
         Assert.Equal(0, set.Staging.MemoryBytes);
-        set.Load([Floats(0, 0, 1), Floats(0, 50, 70), Floats(1, 9, 10)]);
+        set.Load([Floats(0, 0, 1), Floats(0, 50, 70)]);
         set.Store([Floats(0, 50, 70)]);
-        Assert.Equal((4 * 110, 4 * (22 + 20)), (set.Staging.MemoryBytes, set.Staging.CopiedBytes));
+        Assert.Equal((4 * 100, 4 * (21 + 20)), (set.Staging.MemoryBytes, set.Staging.CopiedBytes));
 
-        int moment = set.IndexOf("exp_avg of bias");
-        set.Load([Floats(moment, 1, 3)]);
-        set.Floats(moment).Fill(7);
-        set.Store([Floats(moment, 1, 3)]);
-        Assert.Equal([0f, 7, 7, 0], ((Adam.State)optimizer.state_dict().State[1]).exp_avg.data<float>().Take(4));
-        Assert.Equal(4 * 120, set.Staging.MemoryBytes);
+        nn.init.zeros_(net.bias!);
+        set.Load([Floats(1, 1, 3)]);
+        set.Floats(1).Fill(7);
+        set.Store([Floats(1, 1, 3)]);
+        Assert.Equal([0f, 7, 7, 0], net.bias!.data<float>().Take(4));
+        Assert.Equal(4 * 110, set.Staging.MemoryBytes);
         set.Dispose();
         Assert.Equal(0, set.Staging.MemoryBytes);
     }

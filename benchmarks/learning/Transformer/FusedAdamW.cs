@@ -7,7 +7,7 @@ namespace Dpwa.Benchmarks.Learning.Transformer;
 
 /// <summary>
 /// Clips the gradient to a norm of 1 and takes a step of AdamW, with nanoGPT's settings. TorchSharp needs a dozen operators for each
-/// tensor to do this, which is much of a step with so small a model. The state is TorchSharp's, so that workers can average it.
+/// tensor to do this, which is much of a step with so small a model. The state is TorchSharp's, so that the adapter can repair it.
 /// </summary>
 internal sealed class FusedAdamW : IInnerOptimizer
 {

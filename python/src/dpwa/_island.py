@@ -104,6 +104,13 @@ class Island:
         yield
         self._is_broken = False
 
+    def in_any_rank(self, is_true: bool) -> bool:
+        """Returns whether any rank has passed ``True``. Call it while the ranks serve a request."""
+        count = torch.tensor([int(is_true)], device="cpu")
+        if self.size > 1:
+            self._wait(dist.all_reduce(count, group=self._group, async_op=True))
+        return bool(count)
+
     def _run_here(self, call: Callable[[], Any]) -> tuple[int, Any]:
         try:
             outcome = RESULT, call()

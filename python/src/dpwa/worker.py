@@ -85,16 +85,7 @@ class ModelTensor(NamedTuple):
     address: int
     is_frozen: bool = False
     problem: str | None = None  #: why it cannot be averaged, such as "is sparse"
-    optimizer: str | None = None  #: the name of the optimizer that trains it
-    optimizer_options: Sequence[str] = ()  #: the options of that optimizer that are true or not 0
-
-
-class StateKey(NamedTuple):
-    """An entry of the optimizer state that is exchanged."""
-
-    parameter: str
-    key: str  #: such as "exp_avg"
-    is_number: bool  #: True for a float32 scalar; False for a tensor with the parameter's shape and dtype
+    has_optimizer: bool = False  #: whether one of the adapter's optimizers trains it
 
 
 class Worker:
@@ -119,8 +110,7 @@ class Worker:
         self._process, self._is_closing = os.getpid(), False
         described = (library.Tensor * len(tensors))(*(
             library.Tensor(ctypes.sizeof(library.Tensor), t.kind, t.name.encode(), t.type.encode(), _longs(t.shape), _longs(t.strides),
-                           len(t.shape), t.is_frozen, t.address, t.problem and t.problem.encode(), t.optimizer and t.optimizer.encode(),
-                           _lines(t.optimizer_options).encode())
+                           len(t.shape), t.is_frozen, t.address, t.problem and t.problem.encode(), t.has_optimizer)
             for t in tensors))
         options = library.options(name, config_file, engine.environment())
         options.include, options.exclude = _lines(include).encode(), _lines(exclude).encode()
@@ -134,8 +124,7 @@ class Worker:
         _close_at_exit_of_child(self._finalizer)
         self._names = [t.name for t, use in zip(tensors, uses) if use == library.EXCHANGED]
         self._frozen_names = [t.name for t, use in zip(tensors, uses) if use == library.FROZEN]
-        self._state_keys = self._read_state_keys(tensors)
-        self._memory = (Memory * (len(self._names) + len(self._state_keys)))()
+        self._memory = (Memory * len(self._names))()
         self._result = library.Result(ctypes.sizeof(library.Result))
         self._step_state = library.Step(ctypes.sizeof(library.Step))
         self._callback = StagingCallback(self._memory, self._copy)
@@ -416,13 +405,6 @@ class Worker:
             raise
         raise_if_failed(*results[0])
 
-    def _read_state_keys(self, tensors: Sequence[ModelTensor]) -> list[StateKey]:
-        keys: list[StateKey] = []
-        parameter, key, is_number = ctypes.c_int32(), ctypes.c_char_p(), ctypes.c_int32()
-        while name := check(self._engine.dpwa_optimizer_state(self._number, len(keys), parameter, key, is_number), lambda: key.value):
-            keys.append(StateKey(tensors[parameter.value].name, name.decode(), bool(is_number.value)))
-        return keys
-
     def _update_wait(self, loss: float) -> UpdateResult:
         return self._call(self._engine.dpwa_update_wait, loss, PIECE_MS, self._result, read=self._read_result)
 
@@ -493,6 +475,8 @@ class Worker:
             return self._queue(request)
         if request.kind == library.SYNCHRONIZE:
             self._synchronize(request)
+        elif request.kind == library.REPAIR:
+            self._repair_optimizers()
         else:
             (self._store if request.kind == library.STORE else self._load)(request.ranges)
         return True
@@ -505,11 +489,14 @@ class Worker:
         return False
 
     def _load(self, ranges: Sequence[Range]) -> None:
-        """Sets ``self._memory`` to the host memory of the tensors in the ranges: ``self._names``, and then ``self._state_keys``."""
+        """Sets ``self._memory`` to the host memory of the tensors in the ranges, in the order of ``self._names``."""
         raise NotImplementedError
 
     def _store(self, ranges: Sequence[Range]) -> None:
         """Copies ranges of the host memory back, if the tensors are elsewhere."""
+
+    def _repair_optimizers(self) -> None:
+        """Resets optimizer state that is not finite, after the engine has restored the model."""
 
     def _free(self) -> None:
         """Frees the adapter's resources after the engine has stopped using them."""

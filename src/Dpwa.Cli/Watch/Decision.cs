@@ -11,7 +11,6 @@ internal enum DecisionKind
     Isolation,
     NonIid,
     Waiting,
-    OptimizerState,
     Fragments,
     OuterOptimizer,
 }
@@ -80,7 +79,6 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         if (made.IsIsolated) yield return new(DecisionKind.Isolation);
         if (made.IsNonIid) yield return new(DecisionKind.NonIid);
         if (made.WaitsForExchanges) yield return new(DecisionKind.Waiting);
-        if (made.AveragesOptimizerState) yield return new(DecisionKind.OptimizerState);
         if (made is { FragmentLimit: not FragmentLimit.None, StepsPerAverage: >= MinStepsShown and var steps } && view.Running.Count() > 1)
             yield return new(DecisionKind.Fragments) { StepsPerAverage = (long)Math.Round(steps), Limit = made.FragmentLimit };
         if (made.OuterGain > 0) yield return new(DecisionKind.OuterOptimizer) { Gain = Math.Round(made.OuterGain, 1) };
@@ -98,7 +96,6 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
             DecisionKind.Isolation => $"{workers} loaded new weights and average{s} only with peers that did the same",
             DecisionKind.NonIid => $"{workers} detect{s} non-IID data",
             DecisionKind.Waiting => $"{workers} wait{s} for fast exchanges to finish",
-            DecisionKind.OptimizerState => $"{workers} also average{s} the optimizer state",
             DecisionKind.Fragments => $"{workers} average{s} the full model once every {Numbers.Count(StepsPerAverage)} steps, because "
                 + AveragingRate.Reason(Limit),
             _ => FormattableString.Invariant($"{workers} run{s} the outer optimizer with a gain of {Gain:0.#}"),
@@ -115,7 +112,6 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
             DecisionKind.Isolation => $"{workers} average{s} with all peers again",
             DecisionKind.NonIid => $"{workers} no longer detect{s} non-IID data",
             DecisionKind.Waiting => $"{workers} no longer wait{s} for exchanges",
-            DecisionKind.OptimizerState => $"{workers} no longer average{s} the optimizer state",
             DecisionKind.Fragments => $"{workers} average{s} the full model in each exchange again",
             _ => $"{workers} no longer run{s} the outer optimizer",
         };

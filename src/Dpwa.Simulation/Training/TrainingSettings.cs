@@ -13,7 +13,7 @@ public sealed class TrainingSettings
     /// </summary>
     /// <remarks>
     /// For SGD, with or without momentum, averaging the models after each step is equivalent to averaging gradients. With
-    /// Adam, set <c>DpwaTorchOptions.Optimizer</c> so that the moments are averaged too.
+    /// Adam, it is not, because each worker keeps its own moments.
     /// </remarks>
     public DpwaOptions? Options { get; init; }
 

@@ -98,20 +98,6 @@ internal static class Mixing
         return (double.IsFinite(squared) && tensor.Type.Size() > 2) || FiniteCopy.IsFinite(to, tensor.Type);
     }
 
-    /// <summary>
-    /// Computes <c>to ← (1−a)·own + a·theirs</c>, and rounds step counts up so that the result is a valid optimizer state.
-    /// Returns true if the result is finite.
-    /// </summary>
-    public static bool AverageOptimizerState(Span<byte> to, ReadOnlySpan<byte> own, ReadOnlySpan<byte> theirs, double a, TensorInfo tensor)
-    {
-        Average(to, own, theirs, own: default, a, tensor.Type);
-        if (tensor is { Role: TensorRole.StepCount, Type: ElementType.Float32 })
-            TensorPrimitives.Ceiling<float>(As<float>(to), As<float>(to));
-        else if (tensor is { Role: TensorRole.StepCount, Type: ElementType.Float64 })
-            TensorPrimitives.Ceiling<double>(As<double>(to), As<double>(to));
-        return FiniteCopy.IsFinite(to, tensor.Type);
-    }
-
     private static double Average(
         Span<byte> to,
         ReadOnlySpan<byte> newest,

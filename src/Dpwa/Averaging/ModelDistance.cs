@@ -21,11 +21,11 @@ internal readonly record struct ModelDistance(double Squared, double OwnSize, do
     public static ModelDistance FromAverage(Snapshot average, Snapshot basis, Snapshot own, double factor, in Piece piece) =>
         Of(piece.In(average), piece.In(basis), piece.In(own), 1 / factor, piece.Tensor.Type);
 
-    /// <summary>Compares the live model, in the role of the peer, with a snapshot. Optimizer state is ignored.</summary>
+    /// <summary>Compares the live model, in the role of the peer, with a snapshot.</summary>
     public static ModelDistance Between(IParameterSet model, Snapshot own)
     {
         ModelDistance sum = default;
-        foreach (Piece piece in own.Layout.Range(withOptimizerState: false).PiecesOf(own.Layout))
+        foreach (Piece piece in own.Layout.Pieces)
             sum += Of(piece.In(model), piece.In(own), piece.In(own), 1, piece.Tensor.Type);
         return sum;
     }
@@ -34,7 +34,7 @@ internal readonly record struct ModelDistance(double Squared, double OwnSize, do
     public static ModelDistance Between(Snapshot other, Snapshot own)
     {
         ModelDistance sum = default;
-        foreach (Piece piece in own.Layout.Range(withOptimizerState: false).PiecesOf(own.Layout))
+        foreach (Piece piece in own.Layout.Pieces)
             sum += FromAverage(other, own, own, factor: 1, piece);
         return sum;
     }

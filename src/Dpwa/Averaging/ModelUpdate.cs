@@ -3,7 +3,7 @@ using Dpwa.Model;
 
 namespace Dpwa.Averaging;
 
-/// <summary>The operations that read or write a live model. Missing optimizer state is published as zeros and never written.</summary>
+/// <summary>The operations that read or write a live model.</summary>
 internal static class ModelUpdate
 {
     /// <summary>
@@ -20,9 +20,8 @@ internal static class ModelUpdate
     /// </summary>
     public static bool Publish(IParameterSet model, Snapshot snapshot)
     {
-        ModelRange range = snapshot.Layout.Range(withOptimizerState: false);
-        ReadOnlySpan<Piece> pieces = range.PiecesOf(snapshot.Layout);
-        bool nonTemporal = UsesNonTemporalStores(range.Length);
+        ReadOnlySpan<Piece> pieces = snapshot.Layout.Pieces.AsSpan();
+        bool nonTemporal = UsesNonTemporalStores(snapshot.Length);
 
         // Copy backwards for cache locality: the end of the model was averaged last, and readers start at the beginning.
         for (int i = pieces.Length - 1; i >= 0; i--)
@@ -43,8 +42,7 @@ internal static class ModelUpdate
     /// <param name="newest">The shared state.</param>
     /// <param name="synced">The shared state at the last call.</param>
     /// <param name="next">The snapshot for the result, or null.</param>
-    /// <param name="optimizerFactor">The mixing factor with which the shared optimizer state is averaged into the live one.</param>
-    public static bool Sync(IParameterSet model, CopyPlan plan, Snapshot newest, Snapshot synced, Snapshot? next, double optimizerFactor)
+    public static bool Sync(IParameterSet model, CopyPlan plan, Snapshot newest, Snapshot synced, Snapshot? next)
     {
         bool nonTemporal = next is not null && UsesNonTemporalStores(plan.Bytes), isFinite = true;
         foreach (ref readonly Piece piece in newest.Layout.Pieces.AsSpan())
@@ -53,12 +51,10 @@ internal static class ModelUpdate
                 continue;
             TensorInfo tensor = piece.Tensor;
             Span<byte> x = piece.In(model), to = next is null ? default : piece.In(next);
-            bool hasNews = tensor.IsOptimizerState ? optimizerFactor > 0 && !x.IsEmpty : !newest.Shares(synced, piece.Block);
-            if (tensor.IsOptimizerState && hasNews)
-                Mixing.AverageOptimizerState(x, x, piece.In(newest), optimizerFactor, tensor);
-            bool isUsable = tensor.IsOptimizerState || !hasNews
-                ? Copy(x, to, tensor.Type, nonTemporal)
-                : Mixing.Add(x, piece.In(newest), piece.In(synced), to, tensor, nonTemporal);
+            bool hasNews = !newest.Shares(synced, piece.Block);
+            bool isUsable = hasNews
+                ? Mixing.Add(x, piece.In(newest), piece.In(synced), to, tensor, nonTemporal)
+                : Copy(x, to, tensor.Type, nonTemporal);
             if (!isUsable && tensor.Role == TensorRole.Statistic)
             {
                 // One bad batch can make a running variance non-finite. Restore only the statistic, and keep the weights'
@@ -87,7 +83,7 @@ internal static class ModelUpdate
     public static bool? AddProgress(StagedBlocks read, Snapshot newest, Snapshot synced, Snapshot next)
     {
         bool nonTemporal = UsesNonTemporalStores(read.Bytes), isFinite = true;
-        for (int block = 0; block < newest.Layout.Grid.ModelCount; block++)
+        for (int block = 0; block < newest.Layout.Grid.Count; block++)
             next.Share(newest, block);
         foreach (int block in read.Blocks)
         {
@@ -118,8 +114,6 @@ internal static class ModelUpdate
         foreach (Piece piece in range.PiecesOf(model.Layout))
         {
             Span<byte> x = piece.In(model);
-            if (x.IsEmpty)
-                continue;
 
             // Averaging with the factor 1 would keep a NaN.
             if (a == 1)
@@ -127,21 +121,6 @@ internal static class ModelUpdate
             else
                 Mixing.Interpolate(x, piece.In(peer), a, piece.Tensor.Type);
         }
-    }
-
-    /// <summary>
-    /// Resets the whole optimizer state, including its step count, to zero if any value is non-finite. Returns true if it
-    /// did.
-    /// </summary>
-    public static bool ResetOptimizerIfNotFinite(IParameterSet model)
-    {
-        ReadOnlySpan<Piece> state = model.Layout.PiecesOf(model.Layout.Grid.ModelCount, model.Layout.Grid.Count);
-        bool isFinite = true;
-        foreach (Piece piece in state)
-            isFinite &= FiniteCopy.IsFinite(piece.In(model), piece.Tensor.Type);
-        foreach (Piece piece in isFinite ? [] : state)
-            piece.In(model).Clear();
-        return !isFinite;
     }
 
     /// <summary>Returns a hash of the trained parameters, which is not 0.</summary>
@@ -157,11 +136,6 @@ internal static class ModelUpdate
         return (uint)hash | 1;
     }
 
-    private static bool Copy(ReadOnlySpan<byte> x, Span<byte> to, ElementType type, bool nonTemporal)
-    {
-        if (!x.IsEmpty)
-            return to.IsEmpty ? FiniteCopy.IsFinite(x, type) : FiniteCopy.Copy(x, to, type, nonTemporal);
-        to.Clear();
-        return true;
-    }
+    private static bool Copy(ReadOnlySpan<byte> x, Span<byte> to, ElementType type, bool nonTemporal) =>
+        to.IsEmpty ? FiniteCopy.IsFinite(x, type) : FiniteCopy.Copy(x, to, type, nonTemporal);
 }

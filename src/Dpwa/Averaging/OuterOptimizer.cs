@@ -58,7 +58,7 @@ internal sealed class OuterOptimizer(ParameterLayout layout)
     {
         if (Vectors is null && !TryAllocate())
             return;
-        for (int block = range.FirstBlock; block < Math.Min(range.EndBlock, _last.Length); block++)
+        for (int block = range.FirstBlock; block < range.EndBlock; block++)
         {
             // The sent snapshot predates the outer step of a concurrent exchange, which would look like negative progress.
             if (own.Sequence < _last[block].Sequence)
@@ -152,7 +152,7 @@ internal sealed class OuterOptimizer(ParameterLayout layout)
     {
         try
         {
-            Array.Resize(ref _last, layout.Grid.ModelCount);
+            Array.Resize(ref _last, layout.Grid.Count);
             Vectors = new(layout);
             return true;
         }

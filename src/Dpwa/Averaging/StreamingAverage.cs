@@ -9,7 +9,7 @@ namespace Dpwa.Averaging;
 /// </summary>
 internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result, result.Layout)
 {
-    private readonly ModelDistance[] _distances = new ModelDistance[result.Layout.Grid.ModelCount];
+    private readonly ModelDistance[] _distances = new ModelDistance[result.Layout.Grid.Count];
     private Snapshot? _own, _basis;
     private double _factor;
     private bool _isMutual, _nonTemporal;
@@ -42,7 +42,7 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     public ModelDistance Measure()
     {
         ModelDistance sum = default;
-        foreach (Piece piece in Range.Intersect(result.Layout.Range(withOptimizerState: false)).PiecesOf(result.Layout))
+        foreach (Piece piece in Range.PiecesOf(result.Layout))
         {
             ModelDistance sizes = ModelDistance.FromAverage(result, _basis!, _own!, _factor, piece) with { Squared = 0 };
             _distances[piece.Block] += sizes;
@@ -51,26 +51,6 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
 
         return sum with { Squared = SquaredDistance };
     }
-
-    /// <summary>Compares a sample of the two optimizers' second moments.</summary>
-    public ModelDistance MeasureSecondMoments()
-    {
-        const int sampleBytes = 4096;
-        ModelDistance sum = default;
-        foreach (Piece piece in Range.PiecesOf(result.Layout))
-        {
-            if (piece is { Start: < sampleBytes, Tensor.Role: TensorRole.SecondMoment })
-            {
-                Piece sample = piece with { Length = Math.Min(piece.Length, sampleBytes - piece.Start) };
-                sum += ModelDistance.FromAverage(result, _own!, _own!, _factor, sample);
-            }
-        }
-
-        return sum;
-    }
-
-    /// <summary>Discards the peer's optimizer state, so that the result keeps this worker's.</summary>
-    public void DropOptimizerState() => Range = Range.Intersect(result.Layout.Range(withOptimizerState: false));
 
     /// <summary>
     /// Adds the blocks outside the range, and the changes published since the basis. Returns true if the result is finite.
@@ -84,7 +64,7 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
         }
 
         bool isFinite = true;
-        foreach (Piece piece in newest == _basis && newest == _own ? [] : Range.PiecesOf(result.Layout))
+        foreach (Piece piece in newest == _basis ? [] : Range.PiecesOf(result.Layout))
             isFinite &= CatchUp(piece, newest);
         return isFinite;
     }
@@ -107,9 +87,6 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     /// </summary>
     private bool Average(Piece piece, ReadOnlySpan<byte> theirs, bool nonTemporal)
     {
-        // In a state transfer, this worker may not have published any optimizer state yet.
-        if (piece.Tensor.IsOptimizerState)
-            return Mixing.AverageOptimizerState(piece.In(result), _factor == 1 ? theirs : piece.In(_own!), theirs, _factor, piece.Tensor);
         ReadOnlySpan<byte> own = _basis!.Shares(_own!, piece.Block) ? default : piece.In(_own!);
         double a = _isMutual ? Mixing.HalfFor(piece.Tensor.Type) : _factor;
         bool isFinite = Mixing.Average(piece.In(result), piece.In(_basis), theirs, own, a, piece.Tensor, nonTemporal, out double squared);
@@ -118,9 +95,6 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
         return isFinite;
     }
 
-    private bool CatchUp(in Piece piece, Snapshot newest) => piece.Tensor.IsOptimizerState
-        ? !newest.HasOptimizerState || newest.Shares(_own!, piece.Block)
-            || Mixing.AverageOptimizerState(piece.In(result), piece.In(result), piece.In(newest), 0.5, piece.Tensor)
-        : newest.Shares(_basis!, piece.Block)
-            || Mixing.Add(piece.In(result), piece.In(newest), piece.In(_basis!), to: default, piece.Tensor);
+    private bool CatchUp(in Piece piece, Snapshot newest) =>
+        newest.Shares(_basis!, piece.Block) || Mixing.Add(piece.In(result), piece.In(newest), piece.In(_basis!), to: default, piece.Tensor);
 }

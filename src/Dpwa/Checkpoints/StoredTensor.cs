@@ -65,8 +65,7 @@ internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save
             _ => StoredType.F32,
         };
 
-        // Optimizer state that does not exist at the moment is saved as zeros, and skipped when it is loaded.
-        void Copy(CopyElements copy) => copy(parameters.Segment(i) is { IsEmpty: false } bytes ? bytes : new byte[tensor.ByteLength]);
+        void Copy(CopyElements copy) => copy(parameters.Segment(i));
         return new LiveTensor(new(tensor.Name, type, tensor.Shape), Copy, Copy);
     });
 }

@@ -26,7 +26,7 @@ internal sealed class QuantizedCodec : ICodec
     public QuantizedCodec(ParameterLayout layout)
     {
         (_layout, _groups) = (layout, QuantizedLayout.Of(layout));
-        int chunk = (int)Math.Min(Chunk, _groups.BytesOf(layout.Range(withOptimizerState: true)));
+        int chunk = (int)Math.Min(Chunk, _groups.BytesOf(layout.Whole));
         (_outgoing, _incoming) = (GC.AllocateArray<byte>(chunk, pinned: true), GC.AllocateArray<byte>(chunk, pinned: true));
         (_proposed, _scales, _learned) = (new byte[_groups.Count], new byte[_groups.Count], new byte[_groups.Count]);
         (OwnScales, PeerScales) = (new(_proposed), IncomingPayload.Small(_proposed.Length));
@@ -143,9 +143,7 @@ internal sealed class QuantizedCodec : ICodec
         ReadOnlySpan<float> own = NarrowTypes.AsFloats(group.In(_own), type, stackalloc float[Quantizer.Group]);
         Span<float> difference = (stackalloc float[Quantizer.Group])[..own.Length];
         _learned[index] = Quantizer.Decode(encoded, own, type, _scales[index], _seed, index, difference, out Fit fit);
-
-        // Ignore misses in optimizer state: momentum changes quickly, and keeping the local one is harmless.
-        Fit = fit > Fit && !group.Tensor.IsOptimizerState ? fit : Fit;
+        Fit = fit > Fit ? fit : Fit;
         Span<byte> theirs = group.In(_theirs);
         if (type == ElementType.Float64)
         {

@@ -62,7 +62,6 @@ internal static class Settings
                 Switch("outlier_filter", o => o.OutlierFilter, (o, v) => o with { OutlierFilter = v }),
                 Switch("non_iid_detection", o => o.NonIidDetection, (o, v) => o with { NonIidDetection = v }),
                 Switch("wait_for_exchange", o => o.WaitForExchange, (o, v) => o with { WaitForExchange = v }),
-                Switch("average_optimizer_state", o => o.AverageOptimizerState, (o, v) => o with { AverageOptimizerState = v }),
                 Switch("load_isolation", o => o.LoadIsolation, (o, v) => o with { LoadIsolation = v }),
                 Switch("nan_recovery", o => o.NanRecovery, (o, v) => o with { NanRecovery = v }),
                 Switch("fragments", o => o.Fragments, (o, v) => o with { Fragments = v }),

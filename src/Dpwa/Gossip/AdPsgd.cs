@@ -262,8 +262,7 @@ internal sealed class AdPsgd(
             return plan;
         link.Abort();
         throw new TransportException(
-            new(FailureKind.Protocol,
-                $"{link.PeerName} sent a difference, a fragment or optimizer state that this worker did not request"));
+            new(FailureKind.Protocol, $"{link.PeerName} sent a difference or a fragment that this worker did not request"));
     }
 
     private MessageHeader Offer(PeerRecord peer, Snapshot own)
@@ -272,7 +271,6 @@ internal sealed class AdPsgd(
         {
             Flags = (uint)ExchangeKind.Swap,
             Window = replica.Window,
-            WithOptimizerState = own.HasOptimizerState,
             Rejects = peer.IsRejected,
         };
         LinkEstimate link = peer.Estimate;

@@ -50,7 +50,7 @@ internal sealed class PushSum(RpcEndpoint endpoint, Replica replica, ReplicaCloc
     /// <inheritdoc/>
     public bool IsFree => !_isAnswering && replica.Newest is not null;
 
-    private ModelRange Range => replica.Layout.Range(withOptimizerState: false);
+    private ModelRange Range => replica.Layout.Whole;
 
     /// <inheritdoc/>
     public void Accept(bool accepts)

@@ -18,11 +18,6 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
 
     /// <summary>Whether a group has been exchanged. Until then it takes the median scale of the last exchange.</summary>
     private readonly BitArray _isKnown = new(QuantizedLayout.Of(layout).Count);
-
-    /// <summary>
-    /// The number of model groups. Only these default to the median scale, which may be far too large for optimizer state.
-    /// </summary>
-    private readonly int _modelGroups = QuantizedLayout.Of(layout).GroupsOf(layout.Range(withOptimizerState: false)).End.Value;
     private byte _typical = Quantizer.FirstScale;
 
     /// <summary>
@@ -51,7 +46,7 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
         {
             codec = _free.Count > 0 ? _free.Pop() : new(layout);
             Range groups = QuantizedLayout.Of(layout).GroupsOf(theirs.Range);
-            for (int i = groups.Start.Value; i < Math.Min(groups.End.Value, _modelGroups); i++)
+            for (int i = groups.Start.Value; i < groups.End.Value; i++)
                 _lastScales[i] = _isKnown[i] ? _lastScales[i] : _typical;
             headroom = IsFragment(groups) ? _headroom : 0;
             codec.Propose(theirs.Range, _scales.GetValueOrDefault(link.Peer, _lastScales), _lastScales);
@@ -93,7 +88,7 @@ internal sealed class ScaleAgreement(ParameterLayout layout)
         }
     }
 
-    private bool IsFragment(Range groups) => groups.End.Value - groups.Start.Value < _modelGroups;
+    private bool IsFragment(Range groups) => groups.End.Value - groups.Start.Value < _isKnown.Length;
 
     /// <summary>Returns 1 if most groups have missed, −1 if most have used a fraction of their range, and otherwise 0.</summary>
     private static int Trend(ReadOnlySpan<byte> agreed, ReadOnlySpan<byte> learned)

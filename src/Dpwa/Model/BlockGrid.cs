@@ -4,7 +4,7 @@ namespace Dpwa.Model;
 
 /// <summary>
 /// Divides a payload into equal <i>blocks</i>, whose size depends only on the layout. Snapshots share memory block by
-/// block, and a fragment is a range of blocks. The optimizer state starts a new block.
+/// block, and a fragment is a range of blocks.
 /// </summary>
 internal sealed class BlockGrid
 {
@@ -14,19 +14,17 @@ internal sealed class BlockGrid
     /// <summary>The limits of the size in bytes. The largest block fits into the second-level cache.</summary>
     private const int MinSize = 4 * 1024, MaxSize = 256 * 1024;
 
-    private readonly long _modelLength, _length;
+    private readonly long _length;
     private readonly int _shift;
 
     /// <param name="layout">The layout.</param>
     /// <param name="size">The size of a block in tests: a power of two, at least <see cref="ParameterLayout.Alignment"/>.</param>
     public BlockGrid(ParameterLayout layout, int? size)
     {
-        int tensors = layout.Tensors.Count(tensor => !tensor.IsOptimizerState);
-        (_modelLength, _length) = (layout.HasOptimizerState ? layout.Offset(tensors) : layout.PayloadLength, layout.PayloadLength);
-        _shift = BitOperations.Log2((ulong)(size ?? Math.Clamp(_modelLength / MinCount, MinSize, MaxSize)));
-        ModelCount = (int)((_modelLength - 1) >> _shift) + 1;
-        Count = ModelCount + (int)((_length - _modelLength - 1) >> _shift) + 1;
-        Size = (int)Math.Min(1 << _shift, Math.Max(_modelLength, _length - _modelLength));
+        _length = layout.PayloadLength;
+        _shift = BitOperations.Log2((ulong)(size ?? Math.Clamp(_length / MinCount, MinSize, MaxSize)));
+        Count = BlockAt(_length - 1) + 1;
+        Size = (int)Math.Min(1 << _shift, _length);
     }
 
     /// <summary>The size of the largest block in bytes.</summary>
@@ -35,14 +33,9 @@ internal sealed class BlockGrid
     /// <summary>The number of blocks.</summary>
     public int Count { get; }
 
-    /// <summary>The number of blocks before the optimizer state.</summary>
-    public int ModelCount { get; }
-
     /// <summary>Returns the block that contains an offset of a payload.</summary>
-    public int BlockAt(long offset) =>
-        offset < _modelLength ? (int)(offset >> _shift) : ModelCount + (int)((offset - _modelLength) >> _shift);
+    public int BlockAt(long offset) => (int)(offset >> _shift);
 
     /// <summary>Returns the offset of a block in a payload. That of the one after the last is the length of the payload.</summary>
-    public long OffsetOf(int block) =>
-        block < ModelCount ? (long)block << _shift : Math.Min(_length, _modelLength + ((long)(block - ModelCount) << _shift));
+    public long OffsetOf(int block) => Math.Min(_length, (long)block << _shift);
 }

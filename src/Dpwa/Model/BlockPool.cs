@@ -31,7 +31,7 @@ internal sealed class BlockPool
     /// <summary>The size of the memory that has been allocated.</summary>
     public long Bytes { get; private set; }
 
-    public static int SlotsPerChunk(BlockGrid grid) => Math.Min(grid.ModelCount, MaxChunkBytes / grid.Size);
+    public static int SlotsPerChunk(BlockGrid grid) => Math.Min(grid.Count, MaxChunkBytes / grid.Size);
 
     public static int MaxChunks(BlockGrid grid) => (MaxCopies * grid.Count - 1) / SlotsPerChunk(grid) + 1;
 

@@ -19,7 +19,7 @@ internal sealed class ConstantInfinities
         var found = new ConstantInfinities(layout);
         for (int i = 0; i < layout.Tensors.Length; i++)
         {
-            if (!layout.Tensors[i].IsOptimizerState && !FiniteCopy.IsFinite(model.Segment(i), layout.Tensors[i].Type))
+            if (!FiniteCopy.IsFinite(model.Segment(i), layout.Tensors[i].Type))
                 found.AddFrom(model.Segment(i), i);
         }
 

@@ -20,10 +20,7 @@ internal sealed class CopyPlan(ParameterLayout layout)
     public CopyWindow Window { get; private set; }
 
     /// <summary>Whether the plan has all blocks of the model.</summary>
-    public bool IsWhole => !_blocks.AsSpan(0, layout.Grid.ModelCount).Contains((byte)0);
-
-    /// <summary>Whether the plan includes the optimizer state, which is copied entirely or not at all.</summary>
-    public bool HasOptimizerState => layout.HasOptimizerState && _blocks[^1] != 0;
+    public bool IsWhole => !_blocks.AsSpan().Contains((byte)0);
 
     /// <summary>The number of bytes that <see cref="Load"/> has staged.</summary>
     public long Bytes { get; private set; }

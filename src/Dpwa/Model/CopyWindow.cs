@@ -37,7 +37,7 @@ internal readonly record struct CopyWindow(ushort Tick, ushort Level)
     /// <summary>Returns the blocks of the window; at least one.</summary>
     public ModelRange In(ParameterLayout layout)
     {
-        int blocks = layout.Grid.ModelCount, level = Math.Min(Level, Math.Min(MaxLevel, int.Log2(blocks)));
+        int blocks = layout.Grid.Count, level = Math.Min(Level, Math.Min(MaxLevel, int.Log2(blocks)));
         long index = 0;
         for (int bit = 0; bit < level; bit++)
             index = 2 * index + (Tick >> bit & 1);

@@ -23,7 +23,7 @@ internal class IncomingPayload : IPayload
     public ParameterLayout? Layout { get; }
 
     /// <summary>The part that arrives. The rest of the memory is undefined.</summary>
-    public ModelRange Range { get; private protected set; }
+    public ModelRange Range { get; private set; }
 
     /// <summary>true until the body is disposed; otherwise, false.</summary>
     public bool IsLeased => Volatile.Read(ref _held) == 1;

@@ -18,10 +18,6 @@ internal readonly record struct ModelRange(int FirstBlock, int EndBlock, long St
 
     public ReadOnlySpan<Piece> PiecesOf(ParameterLayout layout) => layout.PiecesOf(FirstBlock, EndBlock);
 
-    /// <summary>Returns the part that this range has in common with another one, which it overlaps.</summary>
-    public ModelRange Intersect(ModelRange other) => new(
-        Math.Max(FirstBlock, other.FirstBlock), Math.Min(EndBlock, other.EndBlock), Math.Max(Start, other.Start), Math.Min(End, other.End));
-
     public bool Contains(int block) => block >= FirstBlock && block < EndBlock;
 
     public bool Overlaps(ModelRange other) => FirstBlock < other.EndBlock && other.FirstBlock < EndBlock;

@@ -25,8 +25,8 @@ internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, lo
 {
     private static readonly string[] Counting = ["bool", "uint8", "int8", "uint16", "int16", "uint32", "int32", "uint64", "int64"];
 
-    /// <summary>The optimizer that trains the tensor; null if the adapter knows none.</summary>
-    public OptimizerInfo? Optimizer { get; init; }
+    /// <summary>Whether one of the adapter's optimizers trains the tensor.</summary>
+    public bool HasOptimizer { get; init; }
 
     /// <summary>A <see cref="Problem"/> that only the framework can see, such as "is sparse".</summary>
     public string? FrameworkProblem { get; init; }

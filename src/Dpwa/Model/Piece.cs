@@ -38,10 +38,6 @@ internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, l
     /// <summary>Returns the bytes of the piece in a snapshot.</summary>
     public Span<byte> In(Snapshot snapshot) => snapshot.SpanOf(this);
 
-    /// <summary>Returns the bytes of the piece in a live model; none if it is optimizer state that does not exist now.</summary>
-    public Span<byte> In(IParameterSet model)
-    {
-        Span<byte> tensor = model.Segment(Index);
-        return tensor.IsEmpty && Tensor.IsOptimizerState ? default : tensor.Slice(Start, Length);
-    }
+    /// <summary>Returns the bytes of the piece in a live model.</summary>
+    public Span<byte> In(IParameterSet model) => model.Segment(Index).Slice(Start, Length);
 }

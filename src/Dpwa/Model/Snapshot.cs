@@ -47,9 +47,6 @@ internal sealed class Snapshot : IPayload
     /// <summary>Whether a reader has a lease.</summary>
     public bool IsLeased => Volatile.Read(ref _leases) > 0;
 
-    /// <summary>Whether the snapshot includes the optimizer state.</summary>
-    public bool HasOptimizerState => _grid.Count > _grid.ModelCount && _slots[^1] != BlockPool.None;
-
     /// <summary>The slot of each block in the pool.</summary>
     public ReadOnlySpan<int> Slots => _slots;
 
@@ -63,7 +60,7 @@ internal sealed class Snapshot : IPayload
         Memory<byte> memory = _pool.From(_slots[block])[(int)(offset - _grid.OffsetOf(block))..];
 
         // Merge adjacent slots, so that they are sent or received in one socket call.
-        while (_grid.OffsetOf(end) < offset + length && end != _grid.ModelCount && _slots[end] == _slots[end - 1] + 1)
+        while (_grid.OffsetOf(end) < offset + length && _slots[end] == _slots[end - 1] + 1)
             end++;
         return memory[..(int)Math.Min(Math.Min(length, memory.Length), _grid.OffsetOf(end) - offset)];
     }

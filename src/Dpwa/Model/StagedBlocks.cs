@@ -13,7 +13,7 @@ internal sealed class StagedBlocks(ParameterLayout layout, IDeviceQueue device, 
     private readonly List<int> _blocks = [];
 
     /// <summary>The offset in the buffer of each block that it has.</summary>
-    private readonly int[] _offsets = new int[layout.Grid.ModelCount];
+    private readonly int[] _offsets = new int[layout.Grid.Count];
 
     public int Index => index;
 

@@ -2,7 +2,7 @@ namespace Dpwa.Model;
 
 /// <summary>
 /// Decides which tensors of a model are exchanged, and in which role. Adapters only list their tensors, so workers of all frameworks
-/// get the same layout for the same model and optimizer.
+/// get the same layout for the same model.
 /// </summary>
 /// <param name="filter">The user's patterns.</param>
 /// <param name="includesFrozen">true to exchange frozen parameters too.</param>
@@ -27,23 +27,14 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
         Array.ForEach(accepted, t => t.ThrowIfUnusable());
         SelectedTensor[] model = [.. ModelTensor.WithoutRepeats(accepted).Select(t => new SelectedTensor(t, t.Describe(RoleOf(t)!.Value)))];
 
-        SelectedTensor[] trained = [.. model.Where(s => s.Tensor.Kind == TensorKind.Parameter)];
-        IEnumerable<OptimizerInfo> optimizers = trained.Select(s => s.Tensor.Optimizer).OfType<OptimizerInfo>();
+        ModelTensor[] trained = [.. model.Select(s => s.Tensor).Where(t => t.Kind == TensorKind.Parameter)];
         HashSet<nint> addresses = [.. model.Select(s => s.Tensor.Address).Where(address => address != 0)];
         return new()
         {
             Model = model,
-            State =
-            [
-                .. from s in trained
-                   where s.Tensor.Optimizer is not null
-                   from state in OptimizerState.Of(s.Tensor.Optimizer!)
-                   select new SelectedState(s.Tensor, state, state.For(s.Info)),
-            ],
             Frozen = [.. frozen.Where(t => t.HasMean && filter.Accepts(t.Name) && !addresses.Contains(t.Address))],
             OwnBuffers = [.. NamesOf(ownBuffers).Where(filter.Accepts)],
-            UnknownOptimizers = [.. optimizers.Where(o => !OptimizerState.IsKnown(o)).Select(o => o.Name).Distinct()],
-            TrainedAsCopies = TrainedAsCopies([.. trained.Select(s => s.Tensor)], tensors),
+            TrainedAsCopies = TrainedAsCopies(trained, tensors),
         };
     }
 
@@ -62,7 +53,7 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
     private static string[] TrainedAsCopies(ModelTensor[] trained, IReadOnlyList<ModelTensor> all)
     {
         long[] foreign = [.. all.Where(t => t.Kind == TensorKind.Foreign).Select(t => t.Elements)];
-        ModelTensor[] orphans = [.. trained.Where(t => t.Optimizer is null)];
+        ModelTensor[] orphans = [.. trained.Where(t => !t.HasOptimizer)];
         bool areAll = foreign.Length > 0 && (orphans.Length == trained.Length || foreign.Sum() >= orphans.Sum(t => t.Elements));
         return NamesOf(orphans.Where(t => areAll || foreign.Contains(t.Elements)));
     }

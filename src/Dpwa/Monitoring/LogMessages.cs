@@ -115,9 +115,9 @@ internal static partial class LogMessages
     [LoggerMessage(
         60,
         LogLevel.Warning,
-        "Dpwa does not support the state of the optimizer {Names}, so that state is neither averaged nor restored after a NaN. Create a "
+        "Dpwa does not support the state of the optimizer {Names}, so that state is not repaired after a NaN. Create a "
             + "new optimizer when UpdateResult.ModelWasReplaced is true. If the optimizer keeps a copy of the weights, as schedule-free "
-            + "optimizers do, it gradually undoes the averaging. With non-IID data, use a standard optimizer such as SGD or AdamW.")]
+            + "optimizers do, it gradually undoes the averaging.")]
     public static partial void UnknownOptimizer(this ILogger logger, string names);
 
     [LoggerMessage(
@@ -131,7 +131,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         62,
         LogLevel.Warning,
-        "The optimizer's state is no longer averaged or restored after a NaN, because these parameters were replaced in the model: "
+        "The optimizer's state is no longer repaired after a NaN, because these parameters were replaced in the model: "
             + "{Names}. Move or convert the model before you create the optimizer and the adapter.")]
     public static partial void OptimizerIsStale(this ILogger logger, string names);
 

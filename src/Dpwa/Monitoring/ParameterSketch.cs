@@ -23,8 +23,7 @@ internal static class ParameterSketch
         1u << 31, 1u << 30, 1u << 29, 1u << 28, 1u << 27, 1u << 26, 1u << 25, 1u << 24);
 
     /// <summary>
-    /// Returns the sketch of the parameters in a snapshot; empty if they are too large for it. Statistics are left out, and
-    /// so is the optimizer state, which differs between workers whose models are close together.
+    /// Returns the sketch of the parameters in a snapshot; empty if they are too large for it. Statistics are left out.
     /// </summary>
     public static float[] Of(Snapshot snapshot)
     {
@@ -33,7 +32,7 @@ internal static class ParameterSketch
         Span<float> widened = stackalloc float[Length];
         foreach (Piece piece in snapshot.Layout.Pieces)
         {
-            if (piece.Tensor.IsOptimizerState || piece.Tensor.Role != TensorRole.Parameter)
+            if (piece.Tensor.Role != TensorRole.Parameter)
                 continue;
             int bytes = Length * piece.Tensor.Type.Size();
             for (ReadOnlySpan<byte> rest = piece.In(snapshot); !rest.IsEmpty; block++)

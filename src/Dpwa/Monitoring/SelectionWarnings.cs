@@ -6,13 +6,11 @@ namespace Dpwa.Monitoring;
 /// <summary>The warnings that every adapter logs at its start.</summary>
 internal static class SelectionWarnings
 {
-    /// <summary>Warns about tensors and optimizer state that the user may expect to be averaged but that are not.</summary>
+    /// <summary>Warns about tensors that the user may expect to be averaged but that are not.</summary>
     public static void WarnOf(this ILogger log, TensorSelection selection)
     {
         if (selection.OwnBuffers.Count > 0)
             log.OwnBuffers(NameFilter.List(selection.OwnBuffers, most: 5), selection.OwnBuffers[0]);
-        if (selection.UnknownOptimizers.Count > 0)
-            log.UnknownOptimizer(NameFilter.List(selection.UnknownOptimizers));
         if (selection.TrainedAsCopies.Count > 0)
             log.OptimizerTrainsCopies(NameFilter.List(selection.TrainedAsCopies, most: 5));
     }

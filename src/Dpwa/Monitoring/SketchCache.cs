@@ -27,7 +27,7 @@ internal sealed class SketchCache(TimeProvider time)
             if (snapshot.Sequence == _sequence || now < _due)
                 return _last;
             (_last, _sequence) = (ParameterSketch.Of(snapshot), snapshot.Sequence);
-            _due = now + (long)(snapshot.Layout.Range(withOptimizerState: false).Length / BytesPerSecond * time.TimestampFrequency);
+            _due = now + (long)(snapshot.Layout.PayloadLength / BytesPerSecond * time.TimestampFrequency);
             return _last;
         }
     }

@@ -15,10 +15,10 @@ namespace Dpwa.Policies;
 internal sealed class BlockAges(ParameterLayout layout)
 {
     /// <summary>For each block, the number of the exchange that has covered it last.</summary>
-    private readonly long[] _averagedIn = new long[layout.Grid.ModelCount];
+    private readonly long[] _averagedIn = new long[layout.Grid.Count];
 
     /// <summary>For each block, the peer of that exchange.</summary>
-    private readonly ulong[] _averagedWith = new ulong[layout.Grid.ModelCount];
+    private readonly ulong[] _averagedWith = new ulong[layout.Grid.Count];
     private long _exchanges;
 
     private long MaxAge => Math.Max(1, _exchanges - _averagedIn.Min());
@@ -78,5 +78,5 @@ internal sealed class BlockAges(ParameterLayout layout)
         _averagedWith.AsSpan(Blocks(range)).Clear();
     }
 
-    private Range Blocks(ModelRange range) => range.FirstBlock..Math.Min(range.EndBlock, _averagedIn.Length);
+    private static Range Blocks(ModelRange range) => range.FirstBlock..range.EndBlock;
 }

@@ -23,9 +23,6 @@ internal sealed class CodecSelector(PayloadCodec configured, long rawBytes, long
     /// <summary>The final mean is rounded only if sending the raw model would take longer than this.</summary>
     private static readonly TimeSpan MinMergeTime = TimeSpan.FromSeconds(5);
 
-    /// <summary>The size of the optimizer state if it is currently exchanged and can be quantized; otherwise, 0.</summary>
-    public long OptimizerBytes { get; set; }
-
     /// <summary>Whether the link has limited the last quantized exchange to a fragment.</summary>
     public bool AreDifferencesDivided { get; set; }
 
@@ -85,5 +82,5 @@ internal sealed class CodecSelector(PayloadCodec configured, long rawBytes, long
 
     private bool IsSlow(in LinkSpeed link) =>
         link.IsKnown && steps.Step > TimeSpan.Zero
-        && (rawBytes + OptimizerBytes) / link.RateOf(isQuantized: false) > Math.Max(MinTime.TotalSeconds, steps.Budget.TotalSeconds / 2);
+        && rawBytes / link.RateOf(isQuantized: false) > Math.Max(MinTime.TotalSeconds, steps.Budget.TotalSeconds / 2);
 }

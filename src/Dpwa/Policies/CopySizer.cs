@@ -25,7 +25,7 @@ internal sealed class CopySizer(bool isOn, ParameterLayout layout, StepTimer ste
     /// <summary>Copies up to this size are always allowed. They take a few milliseconds, much of which is fixed overhead.</summary>
     private const long MinBytes = 8 << 20;
 
-    private readonly long _modelBytes = layout.Range(withOptimizerState: false).Length;
+    private readonly long _modelBytes = layout.PayloadLength;
     private double _secondsPerByte, _backgroundSecondsPerByte;
     private ushort _backgroundLevel;
 
@@ -34,9 +34,6 @@ internal sealed class CopySizer(bool isOn, ParameterLayout layout, StepTimer ste
 
     /// <summary>The level in tests, because nothing takes time on a virtual clock; otherwise, null.</summary>
     public ushort? FixedLevel { get; set; }
-
-    /// <summary>Whether there is time for the whole model and the optimizer state.</summary>
-    public bool HasTimeForOptimizerState => Level == 0 && Fits(layout.PayloadLength, MaxShare, _secondsPerByte);
 
     /// <summary>Records how long the training thread took to copy <paramref name="bytes"/> bytes.</summary>
     public void Measured(long bytes, TimeSpan duration)
@@ -60,7 +57,7 @@ internal sealed class CopySizer(bool isOn, ParameterLayout layout, StepTimer ste
     /// </summary>
     public ushort? BackgroundLevel(long capacity)
     {
-        int last = isOn ? Math.Min(CopyWindow.MaxLevel, int.Log2(layout.Grid.ModelCount)) : 0;
+        int last = isOn ? Math.Min(CopyWindow.MaxLevel, int.Log2(layout.Grid.Count)) : 0;
         ushort level = FixedLevel ?? 0;
         while (level < last && (WindowBytes(level) > capacity || !FitsInBackground(level)))
             level++;
@@ -87,7 +84,7 @@ internal sealed class CopySizer(bool isOn, ParameterLayout layout, StepTimer ste
 
     private double BytesAt(int level) => _modelBytes * Math.Min(1, WindowsPerStep / (1 << level));
 
-    private long WindowBytes(int level) => Math.Min(_modelBytes, (((layout.Grid.ModelCount - 1) >> level) + 1L) * layout.Grid.Size);
+    private long WindowBytes(int level) => Math.Min(_modelBytes, (((layout.Grid.Count - 1) >> level) + 1L) * layout.Grid.Size);
 
     private bool FitsInBackground(int level) =>
         Fits(WindowBytes(level), level < _backgroundLevel ? BackgroundGrowthShare : MaxBackgroundShare, _backgroundSecondsPerByte);

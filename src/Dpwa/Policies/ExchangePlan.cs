@@ -23,7 +23,7 @@ internal enum ExchangeAction
 
 /// <summary>The decisions about an exchange, which are made before any parameters are sent.</summary>
 /// <param name="Action">The effect on this worker's model.</param>
-/// <param name="Range">The part of the layout to send: a fragment, the model, or the model and the optimizer state.</param>
+/// <param name="Range">The part of the layout to send: a fragment or the whole model.</param>
 /// <param name="IsQuantized">true to send the quantized difference; false to send raw values.</param>
 internal readonly record struct ExchangePlan(ExchangeAction Action, ModelRange Range, bool IsQuantized = false)
 {

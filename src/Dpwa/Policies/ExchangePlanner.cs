@@ -10,13 +10,8 @@ namespace Dpwa.Policies;
 /// </summary>
 internal sealed class ExchangePlanner(ParameterLayout layout, BlockAges ages)
 {
-    /// <summary>
-    /// Adam divides one moment by the root of the other. If each were rounded on its own, a step could become thousands of times too large.
-    /// </summary>
-    private readonly bool _canQuantizeOptimizerState = CanQuantizeAll(layout);
-
     private readonly QuantizedLayout _quantized = QuantizedLayout.Of(layout);
-    private readonly ModelRange _model = layout.Range(withOptimizerState: false), _all = layout.Range(withOptimizerState: true);
+    private readonly ModelRange _model = layout.Whole;
 
     /// <summary>Returns the response to an offer: this worker's own offer, with its preferences replaced by the decisions.</summary>
     /// <param name="offer">The peer's offer.</param>
@@ -31,15 +26,11 @@ internal sealed class ExchangePlanner(ParameterLayout layout, BlockAges ages)
         var common = CopyWindow.Common(offer.Window, wishes.Window);
         ModelRange window = action == ExchangeAction.Average ? common.In(layout) : _model;
         ModelRange range = ages.Oldest(window, MaxBlocks(offer, isQuantized, isInMemory), offer.Sender, theirAges);
-
-        // With IID data, averaging the optimizer state has no benefit and up to triples the traffic.
-        bool helps = action == ExchangeAction.Average && (offer.IsNonIid || wishes.IsNonIid) && range == _model;
         return wishes with
         {
             Type = MessageType.Accepted,
             Flags = (uint)action,
             Codec = isQuantized ? PayloadCodec.Difference : PayloadCodec.Float32,
-            WithOptimizerState = helps && wishes.WithOptimizerState && AllowsOptimizerState(offer, isQuantized, isInMemory),
             Fragment = range == _model ? default : new(range),
             Window = common,
             Budget = 0,
@@ -50,16 +41,14 @@ internal sealed class ExchangePlanner(ParameterLayout layout, BlockAges ages)
     public bool Respects(in MessageHeader offer, in MessageHeader answer, ExchangeAction action, bool isInMemory)
     {
         bool isQuantized = answer.Codec == PayloadCodec.Difference;
-        bool isWholeAverage = action == ExchangeAction.Average && answer.Fragment == default;
         return (!isQuantized || CodecSelector.AgreeToQuantize(offer.Codec, answer.Codec, action, isInMemory))
-            && answer.Fragment.In(layout, _model)?.Blocks <= MaxBlocks(offer, isQuantized, isInMemory)
-            && (!answer.WithOptimizerState || (isWholeAverage && AllowsOptimizerState(offer, isQuantized, isInMemory)));
+            && answer.Fragment.In(layout)?.Blocks <= MaxBlocks(offer, isQuantized, isInMemory);
     }
 
     /// <summary>Returns the plan in a response, and marks its range as averaged.</summary>
     public ExchangePlan Begin(in MessageHeader answer, ExchangeAction action, ulong peer)
     {
-        ModelRange range = answer.WithOptimizerState ? _all : answer.Fragment.In(layout, _model)!.Value;
+        ModelRange range = answer.Fragment.In(layout)!.Value;
         ages.Covered(range, peer);
         return new(action, range, answer.Codec == PayloadCodec.Difference)
         {
@@ -72,21 +61,14 @@ internal sealed class ExchangePlanner(ParameterLayout layout, BlockAges ages)
     /// <summary>Returns the number of bytes sent in each direction.</summary>
     public long BytesOf(ModelRange range, bool isQuantized) => isQuantized ? _quantized.BytesOf(range) : range.Length;
 
-    /// <summary>Returns true if the optimizer state can be quantized too, as momentum can; otherwise, false.</summary>
-    public static bool CanQuantizeAll(ParameterLayout layout) =>
-        layout.Tensors.All(tensor => !tensor.IsOptimizerState || tensor.Role == TensorRole.Momentum);
-
-    private bool AllowsOptimizerState(in MessageHeader offer, bool isQuantized, bool isInMemory) =>
-        offer.WithOptimizerState && (!isQuantized || _canQuantizeOptimizerState) && Fits(_all, offer, isQuantized, isInMemory);
-
     /// <summary>
-    /// Returns true if a range is within twice the budget. The slack keeps timing noise from fragmenting small models on
+    /// Returns true if the model is within twice the budget. The slack keeps timing noise from fragmenting small models on
     /// fast links.
     /// </summary>
-    private bool Fits(ModelRange range, in MessageHeader offer, bool isQuantized, bool isInMemory) =>
-        isInMemory || offer.Budget == 0 || BytesOf(range, isQuantized) <= 2L * offer.Budget;
+    private bool Fits(in MessageHeader offer, bool isQuantized, bool isInMemory) =>
+        isInMemory || offer.Budget == 0 || BytesOf(_model, isQuantized) <= 2L * offer.Budget;
 
-    private int MaxBlocks(in MessageHeader offer, bool isQuantized, bool isInMemory) => Fits(_model, offer, isQuantized, isInMemory)
+    private int MaxBlocks(in MessageHeader offer, bool isQuantized, bool isInMemory) => Fits(offer, isQuantized, isInMemory)
         ? _model.Blocks
         : (int)Math.Max(1, (long)offer.Budget * _model.Blocks / BytesOf(_model, isQuantized));
 }

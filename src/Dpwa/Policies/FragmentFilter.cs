@@ -97,7 +97,7 @@ internal sealed class FragmentFilter(OutlierFilter filter, int blocks)
 
     private void Remember(ReadOnlySpan<ModelDistance> measured, ModelRange range, bool isLowerBound)
     {
-        for (int block = range.FirstBlock; block < Math.Min(range.EndBlock, blocks); block++)
+        for (int block = range.FirstBlock; block < range.EndBlock; block++)
         {
             ((double distance, double size), ModelDistance now) = (_usual[block], measured[block]);
             bool isTelling = (_hasCrossed[block] || range.Blocks >= blocks) && (!isLowerBound || (size > 0 && now.Squared > distance));

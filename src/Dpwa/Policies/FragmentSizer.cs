@@ -40,9 +40,9 @@ internal sealed class FragmentSizer(DpwaOptions options, ParameterLayout layout,
     /// <summary>The minimum duration of a transfer. Below this, thread scheduling dominates the time, whatever the size.</summary>
     private static readonly TimeSpan MinTime = TimeSpan.FromMilliseconds(10);
 
-    private readonly int _firstBytes = layout.Range(withOptimizerState: false).Length <= SmallModel ? SmallModel : layout.Grid.Size;
-    private readonly long _rawBytes = layout.Range(withOptimizerState: false).Length;
-    private readonly long _quantizedBytes = QuantizedLayout.Of(layout).BytesOf(layout.Range(withOptimizerState: false));
+    private readonly int _firstBytes = layout.PayloadLength <= SmallModel ? SmallModel : layout.Grid.Size;
+    private readonly long _rawBytes = layout.PayloadLength;
+    private readonly long _quantizedBytes = QuantizedLayout.Of(layout).BytesOf(layout.Whole);
     private LinkSpeed _last;
     private int _links;
 

@@ -54,7 +54,7 @@ internal sealed class NonIidDetector(bool isOn)
     // Steps are summed from one correction to the next, so that both means cover the same time.
     private float[] _meanCorrection = [], _meanSteps = [], _steps = [];
     private (double SquaredCorrection, double SquaredSteps, int Count)[] _groups = [];
-    private int _disturbed, _suspected, _stragglerSeesBias;
+    private int _disturbed, _stragglerSeesBias;
     private bool _isBiased, _isQuantized;
 
     /// <summary>Whether this worker's own corrections are biased. Peers are told.</summary>
@@ -69,16 +69,12 @@ internal sealed class NonIidDetector(bool isOn)
     /// </summary>
     public bool IsNonIid => SeesBias && PeerSeesBias;
 
-    /// <summary>Whether this worker or a peer has recently seen a bias.</summary>
-    public bool IsSuspected => _suspected > 0;
-
     /// <summary>Records a step, with samples of it and of the correction that gossip had applied before it.</summary>
     public void Stepped(ReadOnlySpan<float> step, ReadOnlySpan<float> correction)
     {
         (_disturbed, _stragglerSeesBias) = (Math.Max(0, _disturbed - 1), Math.Max(0, _stragglerSeesBias - 1));
         if (isOn)
             Measure(step, correction);
-        _suspected = SeesBias || PeerSeesBias ? MinCount : Math.Max(0, _suspected - 1);
     }
 
     /// <summary>Records an exchange.</summary>

@@ -102,7 +102,7 @@ internal sealed class OutlierFilter
         // Independently initialized models are √2 norms apart. Without state transfer, late joiners must be allowed to
         // average.
         _far = options.Bootstrap == BootstrapSource.None ? 2 * 2 : 0.5 * 0.5;
-        _rounding = Math.Pow(layout.Tensors.Where(tensor => !tensor.IsOptimizerState).Max(tensor => tensor.Type.Epsilon()), 2);
+        _rounding = Math.Pow(layout.Tensors.Max(tensor => tensor.Type.Epsilon()), 2);
     }
 
     /// <summary>Whether distances can be judged. A worker without a history can only check that values are finite.</summary>
@@ -192,12 +192,6 @@ internal sealed class OutlierFilter
             : encounter.Majority > 0 || distrustsOwn ? Verdict.OwnIsOutlier
             : Verdict.PeerIsOutlier;
     }
-
-    /// <summary>
-    /// Returns true if a peer's second moments are many times this worker's. Adam absorbs a huge gradient in them, and then
-    /// takes tiny steps for thousands of iterations. The peer still averages with this worker's moments, so its own shrink.
-    /// </summary>
-    public bool RejectsOptimizerState(in ModelDistance moments) => RejectsNorm(moments.PeerSize, moments.OwnSize);
 
     /// <summary>
     /// Returns true if a peer's norm is more than <see cref="ManyTimesNorm"/> times the expected one. Both arguments are

@@ -14,8 +14,6 @@ internal sealed class WorkerPolicies
     private readonly Lock _lock = new();
     private readonly ExchangePlanner _planner;
     private readonly long _modelBytes;
-    private readonly bool _mayShareOptimizerState;
-    private readonly long _optimizerBytes;
 
     /// <summary>
     /// The share of the training thread's window, or of its whole model, that exchanges have covered since the step began.
@@ -35,15 +33,13 @@ internal sealed class WorkerPolicies
         NonIid = new(isSwap && options.Policies.NonIidDetection);
         Isolation = new(isSwap && options.Policies.LoadIsolation);
         Wait = new(options, Steps);
-        ModelRange model = layout.Range(withOptimizerState: false);
+        ModelRange model = layout.Whole;
         FragmentFilter = new(Outliers, model.Blocks);
         Codec = new(options.Codec, model.Length, QuantizedLayout.Of(layout).BytesOf(model), Steps);
         (Fragments, Ages) = (new(options, layout, Steps), new(layout));
         (_planner, _modelBytes) = (new(layout, Ages), model.Length);
         Outer = new(options);
         Copies = new(isSwap && options.Policies.Fragments, layout, Steps);
-        _optimizerBytes = ExchangePlanner.CanQuantizeAll(layout) ? layout.Range(withOptimizerState: true).Length - model.Length : 0;
-        _mayShareOptimizerState = isSwap && layout.HasOptimizerState && options.Policies.AverageOptimizerState;
     }
 
     public DpwaOptions Options { get; }
@@ -81,10 +77,6 @@ internal sealed class WorkerPolicies
 
     /// <summary>The number of exchanges that overlap on this worker's link.</summary>
     private int Sharers => Rate.HasSmallFragments ? Math.Min(FragmentSizer.Overlapping, _workers - 1) : 1;
-
-    /// <summary>Whether the optimizer state is published. It helps only with non-IID data, and is never sent in fragments.</summary>
-    private bool SharesOptimizerState =>
-        _mayShareOptimizerState && NonIid.IsSuspected && Rate.Limit == FragmentLimit.None && Copies.HasTimeForOptimizerState;
 
     /// <inheritdoc cref="FragmentSizer.FixedBudget"/>
     public uint? FixedBudget => Fragments.FixedBudget;
@@ -157,13 +149,13 @@ internal sealed class WorkerPolicies
         }
     }
 
-    /// <summary>The level of the window that the training thread copies in a step, and whether it copies the optimizer state.</summary>
-    public (ushort Level, bool WithOptimizerState) NextCopy
+    /// <summary>The level of the window that the training thread copies in a step.</summary>
+    public ushort CopyLevel
     {
         get
         {
             lock (_lock)
-                return (Copies.Level, SharesOptimizerState);
+                return Copies.Level;
         }
     }
 
@@ -180,13 +172,13 @@ internal sealed class WorkerPolicies
 
     /// <summary>
     /// Returns the window level for asynchronous staging with buffers of <paramref name="capacity"/> bytes. Returns null if
-    /// the training thread must copy instead, because it shares optimizer state or waits for exchanges.
+    /// the training thread must copy instead, because it waits for exchanges.
     /// </summary>
     public ushort? NextBackgroundLevel(long capacity)
     {
         lock (_lock)
         {
-            bool needsTrainer = SharesOptimizerState || Wait.NextWait(NonIid.IsNonIid) is not null;
+            bool needsTrainer = Wait.NextWait(NonIid.IsNonIid) is not null;
             return _backgroundLevel = capacity > 0 && !needsTrainer ? Copies.BackgroundLevel(capacity) : null;
         }
     }
@@ -223,7 +215,6 @@ internal sealed class WorkerPolicies
             Undo.Stepped(step, correction);
             if (Jumps.Stepped(TensorPrimitives.SumOfSquares(step)))
                 NoteDisturbance();
-            Codec.OptimizerBytes = SharesOptimizerState ? _optimizerBytes : 0;
         }
     }
 
@@ -367,7 +358,7 @@ internal sealed class WorkerPolicies
         return plan;
     }
 
-    private double ShareOf(in ExchangePlan plan) => Math.Min(1, (double)plan.Range.Length / _modelBytes);
+    private double ShareOf(in ExchangePlan plan) => (double)plan.Range.Length / _modelBytes;
 
     private void NoteDisturbance()
     {

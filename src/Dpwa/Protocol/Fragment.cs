@@ -12,7 +12,9 @@ internal readonly record struct Fragment(uint First, uint Count)
     {
     }
 
-    /// <summary>Returns the range of the fragment; null unless it lies within <paramref name="all"/>, which begins with block 0.</summary>
-    public ModelRange? In(ParameterLayout layout, ModelRange all) =>
-        this == default ? all : Count > 0 && (long)First + Count <= all.EndBlock ? layout.Range((int)First, (int)(First + Count)) : null;
+    /// <summary>Returns the range of the fragment; null unless it lies within the layout.</summary>
+    public ModelRange? In(ParameterLayout layout) =>
+        this == default ? layout.Whole
+        : Count > 0 && (long)First + Count <= layout.Grid.Count ? layout.Range((int)First, (int)(First + Count))
+        : null;
 }

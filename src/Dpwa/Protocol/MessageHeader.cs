@@ -22,7 +22,7 @@ internal readonly record struct MessageHeader
     public const byte CurrentVersion = 10;
 
     private const int FieldsOffset = 5, ChecksumOffset = Size - 8;
-    private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, OptimizerStateBit = 8, IsolatedBit = 16, JumpedBit = 32;
+    private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, IsolatedBit = 16, JumpedBit = 32;
     private const int FromFirstBit = 128;
 
     private static ReadOnlySpan<byte> Magic => "DPWA"u8;
@@ -62,9 +62,6 @@ internal readonly record struct MessageHeader
 
     /// <summary>Whether the sender has rejected the receiver's last model as an outlier.</summary>
     public bool Rejects { get => (_bits & RejectsBit) != 0; init => _bits = BitsWith(RejectsBit, value); }
-
-    /// <summary>In an offer or a fetch, whether the optimizer state may be sent too. In the response, whether it is.</summary>
-    public bool WithOptimizerState { get => (_bits & OptimizerStateBit) != 0; init => _bits = BitsWith(OptimizerStateBit, value); }
 
     /// <summary>Whether the sender has just loaded weights, and averages only with peers that have loaded as often.</summary>
     public bool IsIsolated { get => (_bits & IsolatedBit) != 0; init => _bits = BitsWith(IsolatedBit, value); }

@@ -60,7 +60,7 @@ internal sealed class AsyncStaging
         IDeviceQueue device, Replica replica, ReplicaClock clock, WorkerPolicies policies, Func<TimeSpan> now, Action beginExchange)
     {
         (_device, _replica, _clock, _policies, _now, _beginExchange) = (device, replica, clock, policies, now, beginExchange);
-        (_uses, _readIn) = (new Uses[replica.Layout.Grid.ModelCount], new long[replica.Layout.Grid.ModelCount]);
+        (_uses, _readIn) = (new Uses[replica.Layout.Grid.Count], new long[replica.Layout.Grid.Count]);
         (_tryClaim, device.Arrived) = (TryClaimForCorrection, Arrived);
         for (int index = IDeviceQueue.Buffers - 1; index >= 0; index--)
             (index < Reads ? _freeReads : _freeCorrections).Push(replica.CreateStaged(device, index, isRead: index < Reads));

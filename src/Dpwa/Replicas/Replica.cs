@@ -33,7 +33,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     private ulong _replacedAt;
 
     // Flags for the next sync.
-    private bool _replacesModel, _mayBeLoaded, _hasOptimizerUpdates, _isMerging;
+    private bool _replacesModel, _mayBeLoaded, _isMerging;
     private volatile bool _hasRemoteUpdates;
     private bool _isDisposed;
     private CopyWindow _window;
@@ -77,18 +77,15 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     public ParameterLayout Layout => store.Layout;
 
     /// <summary>
-    /// Whether a synchronous sync is required, as after a load or an update of optimizer state. It is read without the
-    /// lock, so it may lag by a step.
+    /// Whether the next sync must be synchronous and cover the whole model, as after a load. Read without the lock, it may lag
+    /// by a step.
     /// </summary>
-    public bool NeedsSync => NeedsWholeModel || _hasOptimizerUpdates;
+    public bool NeedsWholeModel => Newest is null || _mayBeLoaded || _replacesModel;
 
     /// <summary>The bytes that the samples take in each read of a device.</summary>
     public int SampleBytes => (int)ParameterLayout.Aligned(2 * _sampler.Bytes);
 
-    private ModelRange Model => Layout.Range(withOptimizerState: false);
-
-    /// <summary>Whether the next sync must cover the whole model.</summary>
-    private bool NeedsWholeModel => Newest is null || _mayBeLoaded || _replacesModel;
+    private ModelRange Model => Layout.Whole;
 
     /// <summary>Leases the current shared state. Returns null if there is none.</summary>
     public Snapshot? LeaseNewest()
@@ -152,11 +149,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             CommitResult result = Judge(plan, average, encounter);
             if (!result.IsApplied)
                 return result;
-            if (plan.Action == ExchangeAction.Average && plan.Range.End > Model.End
-                && policies.Outliers.RejectsOptimizerState(average.MeasureSecondMoments()))
-                average.DropOptimizerState();
             return average.TryComplete(Newest!)
-                ? Apply(plan with { Range = average.Range }, theirs, ledger, own, average.Result, result)
+                ? Apply(plan, theirs, ledger, own, average.Result, result)
                 : new(CommitOutcome.Unwritable);
         }
     }
@@ -170,13 +164,11 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     }
 
     /// <summary>Plans a sync: the window that is due, and the blocks that exchanges have changed.</summary>
-    public void Plan(CopyPlan plan, CopyWindow due, bool withOptimizerState)
+    public void Plan(CopyPlan plan, CopyWindow due)
     {
         lock (_writer)
         {
             plan.Begin(NeedsWholeModel ? Model : due.In(Layout), due);
-            if (withOptimizerState || _hasOptimizerUpdates)
-                plan.Add(Layout.Range(withOptimizerState: true));
             if (due.HasSkippedSince(Window))
                 plan.Add(due.Previous.In(Layout));
             for (int block = 0; block < Model.EndBlock && _hasRemoteUpdates; block++)
@@ -208,7 +200,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             if (!_replacesModel)
                 return AddRemoteUpdates(model, plan, loss);
             clock.Synced(isReplaced: true);
-            ReplaceModel(model, plan, withOptimizerState: _hasOptimizerUpdates && plan.HasOptimizerState);
+            ReplaceModel(model, plan);
             return new(IsPublished: false, IsFinite: true);
         }
     }
@@ -232,9 +224,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             if (_isDisposed || NeedsWholeModel)
                 return true;
             _isStaged = true;
-
-            // Do not publish while averaged optimizer state is waiting for a sync, because the new snapshot would drop it.
-            Snapshot? next = blocks.Bytes > 0 && !_hasOptimizerUpdates ? store.TryWrite() : null;
+            Snapshot? next = blocks.Bytes > 0 ? store.TryWrite() : null;
             bool? isFinite = next is null ? null : ModelUpdate.AddProgress(blocks, Newest!, _synced, next);
             if (_sampler.Trained(blocks.Reserved) && isFinite != false && float.IsFinite(TensorPrimitives.Sum(_sampler.Step)))
                 policies.Learned(_sampler.Step, _sampler.Correction);
@@ -293,20 +283,14 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             EndTransfer(correction, isSynced: isAdded && !_isDisposed && !_replacesModel);
     }
 
-    /// <summary>
-    /// Restores a non-finite live model from the shared state. If the shared state has no optimizer state, a non-finite
-    /// optimizer state is reset to zero.
-    /// </summary>
+    /// <summary>Restores a non-finite live model from the shared state.</summary>
     public void Recover(IParameterSet model, CopyPlan plan)
     {
         lock (_writer)
         {
-            if (!Newest!.HasOptimizerState && ModelUpdate.ResetOptimizerIfNotFinite(model))
-                plan.MarkChanged(Layout.Range(withOptimizerState: true));
-
             // Keep the lost step in the ledger. Its batch may have caused the NaN, and would otherwise be retried forever.
             clock.Synced(isReplaced: false);
-            ReplaceModel(model, plan, withOptimizerState: true);
+            ReplaceModel(model, plan);
         }
     }
 
@@ -486,8 +470,6 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             Outer.Reset();
         Publish(next);
         _hasRemoteUpdates = true;
-
-        _hasOptimizerUpdates |= plan.Range.End > Model.End;
         if (plan.Action == ExchangeAction.Adopt)
             (_replacesModel, _replacedAt) = (true, next.Sequence);
         return result;
@@ -497,11 +479,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         bool hasStepped = _sampler.Trained(_sampler.Of(model));
         _isStaged = false;
-
-        // Average the optimizer state instead of adding a difference, which could push a second moment to nearly 0.
-        double optimizerFactor = !_hasOptimizerUpdates ? 0 : hasStepped ? 0.5 : 1;
         Snapshot? next = TryContinue(plan);
-        bool isFinite = ModelUpdate.Sync(model, plan, Newest!, _synced, next, optimizerFactor);
+        bool isFinite = ModelUpdate.Sync(model, plan, Newest!, _synced, next);
         if (hasStepped && isFinite)
             policies.Learned(_sampler.Step, _sampler.Correction);
         lock (_publishing)
@@ -530,21 +509,18 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         {
             if (plan.Contains(block))
                 next = next.TryAllocate(block) ? next : null;
-            else if (Model.Contains(block))
+            else
                 next.Share(Newest!, block);
         }
 
         return next;
     }
 
-    /// <summary>
-    /// Overwrites the live model with the shared state, including the optimizer state if it is requested and available.
-    /// </summary>
-    private void ReplaceModel(IParameterSet model, CopyPlan plan, bool withOptimizerState)
+    /// <summary>Overwrites the live model with the shared state.</summary>
+    private void ReplaceModel(IParameterSet model, CopyPlan plan)
     {
-        ModelRange range = Layout.Range(withOptimizerState && Newest!.HasOptimizerState);
-        ModelUpdate.Mix(model, range, Newest!, a: 1);
-        plan.MarkChanged(range);
+        ModelUpdate.Mix(model, Model, Newest!, a: 1);
+        plan.MarkChanged(Model);
         _sampler.Restart(model);
         MarkSynced(plan: null);
     }
@@ -553,14 +529,14 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     private void MarkSynced(CopyPlan? plan)
     {
         bool hasMore = false;
-        for (int block = 0; block < Layout.Grid.ModelCount; block++)
+        for (int block = 0; block < Layout.Grid.Count; block++)
         {
             if (plan?.Contains(block) ?? true)
                 _synced.Share(Newest!, block);
             hasMore |= !_synced.Shares(Newest!, block);
         }
 
-        (_hasRemoteUpdates, _replacesModel, _mayBeLoaded, _hasOptimizerUpdates, _isMerging) = (hasMore, false, false, false, false);
+        (_hasRemoteUpdates, _replacesModel, _mayBeLoaded, _isMerging) = (hasMore, false, false, false);
     }
 
     private void EndTransfer(StagedBlocks blocks, bool isSynced)
@@ -569,7 +545,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         {
             foreach (int block in blocks.Blocks)
                 _synced.Share(blocks.Version, block);
-            _hasRemoteUpdates = _hasOptimizerUpdates || !_synced.Slots[..Model.EndBlock].SequenceEqual(Newest!.Slots[..Model.EndBlock]);
+            _hasRemoteUpdates = !_synced.Slots.SequenceEqual(Newest!.Slots);
         }
 
         blocks.Version.Clear();

@@ -12,11 +12,11 @@ namespace Dpwa.Reporting;
 /// Reports the decisions of the policies, in the log when they change and in the status. Do not hold a lock when you call
 /// it, because the user's logger may be slow.
 /// </summary>
-internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, ReplicaClock clock, WorkerPolicies policies)
+internal sealed class DecisionLog(RpcEndpoint endpoint, ReplicaClock clock, WorkerPolicies policies)
 {
     private readonly Lock _lock = new();
-    private Toggle _nonIid, _waits, _optimizerState, _quantizes, _fragments, _outer, _staging;
-    private bool _averagesOptimizerState, _isIsolated;
+    private Toggle _nonIid, _waits, _quantizes, _fragments, _outer, _staging;
+    private bool _isIsolated;
     private int _timesRejected;
     private (string? Peer, long Round, double Steps) _transfer;
 
@@ -42,7 +42,6 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
                 DiscardedSteps = _transfer.Steps,
                 IsNonIid = state.IsNonIid,
                 WaitsForExchanges = state.Waits,
-                AveragesOptimizerState = _averagesOptimizerState,
                 IsIsolated = state.IsIsolated,
                 Quantizes = state.Quantizes,
                 StepsPerAverage = state.StepsPerModel ?? 0,
@@ -66,8 +65,6 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
                     + "non-IID");
         if (_waits.Changes(state.Waits, round))
             endpoint.Log.Switched(_waits.Verb, "waiting for short exchanges", "wait_for_exchange");
-        if (_optimizerState.Changes(_averagesOptimizerState, round))
-            Log.SwitchedForModel(_optimizerState.Verb, "averaging the optimizer's state", "average_optimizer_state");
         if (_quantizes.Changes(state.Quantizes, round))
             endpoint.Log.CodecChanged(_quantizes.IsOn ? "quantized differences" : "unquantized parameters");
         if (_staging.Changes(state.StagesAsynchronously, round))
@@ -98,7 +95,6 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ParameterLayout layout, 
         Met(plan.Action, own, theirs);
         if (plan.Action != ExchangeAction.Average)
             return;
-        _averagesOptimizerState = plan.Range.End > layout.Range(withOptimizerState: false).End;
         if (own.Version.IsLoadedAfter(theirs.Version) && _hasLoaded)
         {
             _hasLoaded = false;

@@ -15,8 +15,7 @@ internal static class DifferenceTransfer
     public const int MaxBytes = 32 << 20;
 
     /// <summary>Returns true if the code can represent all values of a model; otherwise, false.</summary>
-    public static bool Supports(ParameterLayout layout) =>
-        layout.Tensors.All(tensor => tensor.IsOptimizerState || tensor.Type != ElementType.Float64);
+    public static bool Supports(ParameterLayout layout) => layout.Tensors.All(tensor => tensor.Type != ElementType.Float64);
 
     /// <summary>Returns the size of the first part in bytes.</summary>
     public static long EncodedLength(ParameterLayout layout, ModelRange range) =>

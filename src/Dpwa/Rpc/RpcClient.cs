@@ -65,7 +65,7 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
         if (isModel)
             sink!.Ledger.CopyFrom(link.TheirLedger);
         IncomingPayload? body = isModel
-            ? (into ?? sink!.Rent(endpoint.Layout!.Range(header.WithOptimizerState)))?.Expect(RangeOf(request, header)!.Value)
+            ? (into ?? sink!.Rent(endpoint.Layout!.Whole))?.Expect(RangeOf(request, header)!.Value)
             : IncomingPayload.Small((long)header.BodyLength);
         if (body is null)
         {
@@ -97,10 +97,9 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
 
     /// <summary>Returns the part of the model that the response to a fetch brings; null if it cannot be the requested one.</summary>
     private ModelRange? RangeOf(in MessageHeader request, in MessageHeader response) =>
-        (response.WithOptimizerState && !request.WithOptimizerState)
-        || (response.Codec == PayloadCodec.Difference && request.Codec != PayloadCodec.Difference)
+        response.Codec == PayloadCodec.Difference && request.Codec != PayloadCodec.Difference
             ? null
-            : request.Fragment.In(endpoint.Layout!, endpoint.Layout!.Range(response.WithOptimizerState));
+            : request.Fragment.In(endpoint.Layout!);
 
     /// <summary>Returns a failure if the body of a response must not be received.</summary>
     private Failure Check(in MessageHeader request, in MessageHeader response, Link link)

@@ -11,7 +11,7 @@ namespace Dpwa.Run;
 /// </summary>
 internal sealed class MeanRounding(ParameterLayout layout)
 {
-    private readonly ModelRange _model = layout.Range(withOptimizerState: false);
+    private readonly ModelRange _model = layout.Whole;
     private readonly float[] _distances = new float[QuantizedLayout.Of(layout).Count];
 
     /// <summary>

@@ -44,8 +44,6 @@ internal sealed class LiveModel(
 
     private CopyPlan Plan => field ??= replica.CreatePlan();
 
-    private ModelRange Whole => Layout.Range(withOptimizerState: false);
-
     private ushort Tick => (ushort)(clock.Version.Clock / endpoint.Options.ExchangeEvery % (ushort.MaxValue + 1));
 
     /// <summary>
@@ -60,7 +58,7 @@ internal sealed class LiveModel(
         // Constant infinities can be hidden only on the synchronous path.
         ushort? level = policies.NextBackgroundLevel(_infinities!.Tensor is null ? staging.Capacity : 0);
         bool isSuspect = staging.HasFoundNotFinite || (_lostSteps > 0 && level is not null);
-        if (level is null || isSuspect || replica.NeedsSync || !staging.TryQueue(new(Tick, level.Value), Loss))
+        if (level is null || isSuspect || replica.NeedsWholeModel || !staging.TryQueue(new(Tick, level.Value), Loss))
             return Sync(isWhole: isSuspect).IsFinite;
         WarnOfBatchNorm();
         WarnIfNotTrained();
@@ -80,9 +78,10 @@ internal sealed class LiveModel(
         SyncResult result = synced.Value;
         if (!result.IsFinite && Recovers && replica.Newest is not null)
         {
-            Open(Plan.Begin(Layout.Range(withOptimizerState: true)));
+            Open(Plan.Begin(Layout.Whole));
             replica.Recover(model, Plan);
             Close();
+            model.RepairOptimizer();
         }
 
         if (!result.IsFinite)
@@ -100,7 +99,7 @@ internal sealed class LiveModel(
     /// <summary>Publishes a copy of the model, for the original's pull.</summary>
     public SyncResult PublishCopy(double loss)
     {
-        Open(Plan.Begin(Whole));
+        Open(Plan.Begin(Layout.Whole));
         SyncResult result = replica.PublishCopy(model, loss);
         Close();
         if (result.IsPublished)
@@ -130,7 +129,7 @@ internal sealed class LiveModel(
     /// <summary>Returns a hash of the trained parameters, which is not 0.</summary>
     public uint Hash()
     {
-        Plan.Begin(Whole).Load(model);
+        Plan.Begin(Layout.Whole).Load(model);
         return ModelUpdate.Hash(model);
     }
 
@@ -155,7 +154,7 @@ internal sealed class LiveModel(
     /// <summary>Returns the name of the first tensor with a value that is not finite.</summary>
     public string NotFiniteIn()
     {
-        Plan.Begin(Layout.Range(withOptimizerState: true)).Load(model);
+        Plan.Begin(Layout.Whole).Load(model);
         int index = 0;
         while (index < Layout.Tensors.Length - 1 && FiniteCopy.IsFinite(model.Segment(index), Layout.Tensors[index].Type))
             index++;
@@ -164,8 +163,7 @@ internal sealed class LiveModel(
 
     private SyncResult? TrySync(bool isWhole)
     {
-        (ushort level, bool withOptimizerState) = policies.NextCopy;
-        replica.Plan(Plan, new(Tick, isWhole ? default : level), withOptimizerState);
+        replica.Plan(Plan, new(Tick, isWhole ? default : policies.CopyLevel));
         TimeSpan began = endpoint.Now;
         Open(Plan);
         SyncResult? result = replica.Sync(model, Plan, Loss);
@@ -186,7 +184,7 @@ internal sealed class LiveModel(
         if (staging is { HasSkippedStep: true })
             return false;
         AwaitDevice();
-        Open(Plan.Begin(Whole));
+        Open(Plan.Begin(Layout.Whole));
         bool isPublished = replica.TryPublishConstrained(model, Loss);
         Close();
         return isPublished;
@@ -221,9 +219,8 @@ internal sealed class LiveModel(
     {
         Log.Once("not finite")?.ModelNotFinite(
             !isReplaced ? "They are not sent to peers until they are finite again"
-            : Layout.HasOptimizerState ? "They were restored to their last finite values, and the optimizer's state was repaired"
-            : "They were restored to their last finite values. The optimizer's momentum may not be finite either, so reset it whenever "
-                + "UpdateResult.ModelWasReplaced is true");
+            : "They were restored to their last finite values. Unless you have passed the optimizer to the adapter, reset it "
+                + "whenever UpdateResult.ModelWasReplaced is true");
         if (++_lostSteps == ManyLostSteps && isReplaced)
             Log.StepsAreLost(ManyLostSteps);
     }
@@ -242,7 +239,7 @@ internal sealed class LiveModel(
         _trainingCheck ??= new(Layout);
         if (!_trainingCheck.Step())
             return;
-        Plan.Begin(Whole).Load(model);
+        Plan.Begin(Layout.Whole).Load(model);
         if (_trainingCheck.Look(model, out long unchanged) is { } tensor)
             Log.ParametersNeverChange(unchanged / 1e6, TrainingCheck.Looks, tensor);
     }

@@ -25,7 +25,7 @@ internal sealed class ModelParts
         (_endpoint, _heartbeats, _clock) = (endpoint, heartbeats, clock);
         Policies = new(endpoint.Options, store.Layout);
         Replica = new(store, clock, Policies, () => endpoint.Now);
-        (Results, Decisions) = (new(endpoint), new(endpoint, store.Layout, clock, Policies) { IsRejoining = isRejoining });
+        (Results, Decisions) = (new(endpoint), new(endpoint, clock, Policies) { IsRejoining = isRejoining });
         _comparison = new(endpoint, heartbeats, clock, Policies);
         _transfer = new(endpoint, heartbeats, Replica, clock, Policies, _comparison);
         var scales = new ScaleAgreement(store.Layout);

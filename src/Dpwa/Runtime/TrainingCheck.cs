@@ -23,7 +23,7 @@ internal sealed class TrainingCheck(ParameterLayout layout)
     /// <summary>Counts a step. Returns true if <see cref="Look"/> is due; otherwise, false.</summary>
     public bool Step()
     {
-        _isOver |= layout.Range(withOptimizerState: false).Length < MinBytes;
+        _isOver |= layout.PayloadLength < MinBytes;
         return !_isOver && (++_looks == 1 || _looks % Looks == 0);
     }
 
@@ -33,7 +33,7 @@ internal sealed class TrainingCheck(ParameterLayout layout)
         unchanged = 0;
         long total = 0;
         int largest = -1;
-        for (int i = 0; i < _hashes.Length && !layout.Tensors[i].IsOptimizerState; i++)
+        for (int i = 0; i < _hashes.Length; i++)
         {
             ulong hash = XxHash3.HashToUInt64(model.Segment(i));
             long bytes = layout.Tensors[i].ByteLength;

@@ -131,7 +131,7 @@ internal sealed class WorkerRuntime
             Weight = Worker.Clock.Weight,
             Fingerprint = _endpoint.Layout?.Fingerprint ?? 0,
             Elements = _endpoint.Layout?.Elements ?? 0,
-            SnapshotBytes = newest?.Layout.Range(newest.HasOptimizerState).Length ?? 0,
+            SnapshotBytes = newest?.Length ?? 0,
             PublishedRound = (long?)newest?.Round,
             DuplicateNames = _endpoint.DuplicateNames(),
             Peers = Peers,

@@ -17,9 +17,6 @@ internal sealed record DownloadRequest(string Purpose, uint Flags)
     /// <summary>The number of the snapshot; 0 for the newest.</summary>
     public ulong Sequence { get; init; }
 
-    /// <summary>Whether to fetch the optimizer state too, if the peer has published it.</summary>
-    public bool WithOptimizerState { get; init; }
-
     /// <summary>A leased model that is similar to the peer's, so that only differences are sent; null for raw values.</summary>
     public Snapshot? Similar { get; init; }
 
@@ -67,13 +64,13 @@ internal sealed class Download(
     /// <summary>Returns the model or the failure. The caller disposes the result.</summary>
     public async ValueTask<DownloadedModel> RunAsync()
     {
-        ModelRange model = _layout.Range(withOptimizerState: false), first = Next(0, model, MaxFirstBytes);
-        MessageHeader request = Request(wanted.Sequence, first == model ? default : new(first));
+        ModelRange all = _layout.Whole, first = Next(0, all, MaxFirstBytes);
+        MessageHeader request = Request(wanted.Sequence, first == all ? default : new(first));
         Response result = await FetchAsync(request, into: null).ConfigureAwait(false);
         if (result.Body is not { } body)
             return new(result.Failure, default, null, _sink.Ledger);
 
-        ModelRange all = _layout.Range(result.Header.WithOptimizerState), done = body.Range;
+        ModelRange done = body.Range;
         for (long last = done.Length; done != all;)
         {
             ModelRange next = Next(done.EndBlock, all, MaxGrowth * last);
@@ -115,7 +112,6 @@ internal sealed class Download(
         Flags = wanted.Flags,
         Codec = wanted.Similar is null ? default : PayloadCodec.Difference,
         Sequence = sequence,
-        WithOptimizerState = wanted.WithOptimizerState,
         Fragment = fragment,
     };
 

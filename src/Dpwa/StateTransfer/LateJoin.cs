@@ -83,11 +83,7 @@ internal sealed class LateJoin(
                 return Failed(FailureKind.NothingNewer, "is not newer");
         }
 
-        var request = new DownloadRequest("to join the run", MessageHeader.Copy)
-        {
-            WithOptimizerState = endpoint.Options.Policies.AverageOptimizerState,
-            Progressed = () => _progressedAt = endpoint.Now,
-        };
+        var request = new DownloadRequest("to join the run", MessageHeader.Copy) { Progressed = () => _progressedAt = endpoint.Now };
         using DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);
         MessageHeader source = model.Header;
         if (model.Body is null)

@@ -37,14 +37,13 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
             // model again.
             if (request is { Flags: MessageHeader.Copy, Sequence: 0 } && link.Record is not null)
                 clock.FoundLineage(request);
-            ModelRange range = RangeOf(request, snapshot)!.Value;
-            bool asDifference = request is { Codec: PayloadCodec.Difference, WithOptimizerState: false }
+            ModelRange range = request.Fragment.In(replica.Layout)!.Value;
+            bool asDifference = request.Codec == PayloadCodec.Difference
                 && link.Memory is null && range.Length <= DifferenceTransfer.MaxBytes && DifferenceTransfer.Supports(snapshot.Layout);
             MessageHeader answer = endpoint.Message(MessageType.Snapshot, link.Peer, snapshot) with
             {
                 Codec = asDifference ? PayloadCodec.Difference : default,
                 BodyLength = (ulong)(asDifference ? DifferenceTransfer.EncodedLength(snapshot.Layout, range) : range.Length),
-                WithOptimizerState = request.WithOptimizerState && snapshot.HasOptimizerState,
                 Fragment = request.Fragment,
             };
             link.Answer(answer with { Lineage = answer.Lineage == 0 ? clock.Version.Lineage : answer.Lineage }, snapshot.Ledger);
@@ -90,9 +89,6 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
             _frozen.ReleaseAll();
     }
 
-    private static ModelRange? RangeOf(in MessageHeader fetch, Snapshot snapshot) =>
-        fetch.Fragment.In(snapshot.Layout, snapshot.Layout.Range(fetch.WithOptimizerState && snapshot.HasOptimizerState));
-
     private Snapshot? TryBegin(in MessageHeader request, out RefusalReason reason)
     {
         using Snapshot? newest = replica.LeaseNewest();
@@ -101,7 +97,7 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
             Snapshot? wanted = request.Sequence == 0 || request.Sequence == newest?.Sequence ? newest : _frozen.Find(request.Sequence);
             bool isSeries = request.Fragment != default;
             reason = wanted is null ? RefusalReason.NotReady
-                : RangeOf(request, wanted) is null ? RefusalReason.Unsupported
+                : request.Fragment.In(replica.Layout) is null ? RefusalReason.Unsupported
                 : !MayServe(request.Sender, wanted.Sequence) || (isSeries && !_frozen.TryKeep(request.Sender, wanted)) ? RefusalReason.Busy
                 : RefusalReason.None;
             if (reason != RefusalReason.None)

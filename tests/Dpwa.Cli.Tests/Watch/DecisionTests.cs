@@ -24,7 +24,7 @@ public sealed class DecisionTests : IDisposable
     [Fact]
     public async Task Equal_decisions_share_a_sentence_and_those_that_cost_work_are_warnings()
     {
-        var nonIid = new WorkerDecisions { IsNonIid = true, AveragesOptimizerState = true };
+        var nonIid = new WorkerDecisions { IsNonIid = true };
         Decide(nonIid with { RejectedPeers = ["w3"], WaitsForExchanges = true }, 0, 1);
         Decide(nonIid with { StateTransferSource = "w1", StateTransferRound = 1200, DiscardedSteps = 85.4 }, 2);
         Decide(nonIid with { IsIsolated = true }, 3);
@@ -35,7 +35,6 @@ public sealed class DecisionTests : IDisposable
                 ("w4", false, "w4 loaded new weights and averages only with peers that did the same"),
                 ("w1", false, "All 4 workers detect non-IID data"),
                 ("w1", false, "w1 and w2 wait for fast exchanges to finish"),
-                ("w1", false, "All 4 workers also average the optimizer state"),
             ],
             await ShownAsync());
     }

@@ -19,10 +19,7 @@ internal sealed class Trainee : IParameterSet
         (_scenario, Index, _random) = (scenario, index, new Random(scenario.Seed * 100 + index));
         Rate = scenario.UsesAdam ? 0.003 : 0.02;
         TensorInfo weights = new("w", [SmallNet.Length], scenario.Type, TensorRole.Parameter);
-        TensorInfo momentum = new("exp_avg of w", [SmallNet.Length], ElementType.Float32, TensorRole.Momentum);
-        TensorInfo square = momentum with { Name = "exp_avg_sq of w", Role = TensorRole.SecondMoment };
-        TensorInfo step = new("step of w", [], ElementType.Float32, TensorRole.StepCount);
-        Layout = new(scenario.UsesAdam ? [weights, momentum, square, step] : [weights, momentum]);
+        Layout = new([weights]);
         _weights = new byte[weights.ByteLength];
         Initialize(scenario.Seed);
     }
@@ -86,7 +83,9 @@ internal sealed class Trainee : IParameterSet
         }
     }
 
-    public Span<byte> Segment(int index) => index == 0 ? _weights : MemoryMarshal.AsBytes((Optimizer?[index - 1]).AsSpan());
+    public Span<byte> Segment(int index) => _weights;
+
+    public void RepairOptimizer() => Optimizer = null;
 
     /// <summary>Sets fresh weights, and resets the optimizer.</summary>
     public void Initialize(int seed)

@@ -38,7 +38,7 @@ internal sealed class ClusterPlan
             Policies = new() { OuterOptimizer = !OneIn(4) },
             OuterGain = Pick<double?>(null, null, 1.5, 4),
         };
-        (IsNonIid, StartsAlike) = (Layout.HasOptimizerState ? !OneIn(3) : OneIn(5), OneIn(2));
+        (IsNonIid, StartsAlike) = (OneIn(5), OneIn(2));
 
         // Cut off from the others, a fast worker gets a higher clock than they do, with less work or about as much.
         bool isFirstFast = OneIn(2), isCloseRace = isFirstFast && Workers is 3 or 4;
@@ -82,9 +82,8 @@ internal sealed class ClusterPlan
     /// <summary>Whether each worker's steps lead to an optimum of its own.</summary>
     public bool IsNonIid { get; }
 
-    /// <summary>Whether the training lasts until non-IID data are detected, because only then the optimizer's state crosses.</summary>
-    public bool TrainsLong => IsNonIid && Options.Exchange == ExchangeKind.Swap && Layout.HasOptimizerState && Workers <= 5
-        && (Options.Codec != PayloadCodec.Difference || Layout.Tensors[^1].Role == TensorRole.Momentum);
+    /// <summary>Whether the training lasts until non-IID data are detected.</summary>
+    public bool TrainsLong => IsNonIid && Options.Exchange == ExchangeKind.Swap && Workers <= 5;
 
     /// <summary>Whether all workers start from the same weights.</summary>
     public bool StartsAlike { get; }
@@ -120,7 +119,7 @@ internal sealed class ClusterPlan
 
     public override string ToString() =>
         $"{Workers} workers, {Options.Method}, every {Options.ExchangeEvery}, codec {Options.Codec}, bootstrap {Options.Bootstrap}, "
-        + $"{(IsNonIid ? "non-IID" : "IID")}, {Layout.Grid.ModelCount} blocks, {string.Join(", ", Layout.Tensors)}";
+        + $"{(IsNonIid ? "non-IID" : "IID")}, {Layout.Grid.Count} blocks, {string.Join(", ", Layout.Tensors)}";
 
     private ParameterLayout DrawLayout()
     {
@@ -131,14 +130,6 @@ internal sealed class ClusterPlan
         List<TensorInfo> tensors = [new("weight", [Random.Next(8, 50)], Pick(types), TensorRole.Parameter)];
         if (!OneIn(3))
             tensors.AddRange(Tensor("mean", 20, TensorRole.Statistic), Tensor("bias", 20, TensorRole.Parameter));
-        if (OneIn(3))
-            return new(tensors);
-        tensors.Add(Tensor("momentum", 20, TensorRole.Momentum));
-
-        // Only momentum alone can be quantized.
-        if (OneIn(2))
-            return new(tensors);
-        ElementType counter = types.Contains(ElementType.Float64) ? ElementType.Float64 : ElementType.Float32;
-        return new([.. tensors, Tensor("squares", 20, TensorRole.SecondMoment), new("step", [], counter, TensorRole.StepCount)]);
+        return new(tensors);
     }
 }

@@ -5,7 +5,7 @@ namespace Dpwa.Tests.Faults;
 
 /// <summary>
 /// The faults of a random cluster: connections that break, change a bit or fall silent at any byte; workers that hang, die and come back;
-/// models that jump far away; programs that load weights or reset their optimizer. Most begin within seven seconds.
+/// models that jump far away; programs that load weights. Most begin within seven seconds.
 /// </summary>
 internal sealed class FaultSchedule(ClusterPlan plan, VirtualCluster cluster, Trainers trainers, WeightJudge weights)
 {
@@ -30,9 +30,6 @@ internal sealed class FaultSchedule(ClusterPlan plan, VirtualCluster cluster, Tr
         Sometimes(oneIn: 3, atMost: 4, Kill);
         Sometimes(oneIn: 3, atMost: 2, Jump);
         Sometimes(oneIn: 4, atMost: 2, Load);
-        Sometimes(oneIn: 2, atMost: 2, worker => trainers.AfterNextStep(worker, trainers.Models[worker].ResetOptimizer));
-        for (int left = plan.TrainsLong ? 2 : 0; left > 0; left--)
-            cluster.After(plan.Seconds(20, 35), () => trainers.AfterNextStep(0, trainers.Models[0].ResetOptimizer));
 
         // A worker that stays far away for good, as with a second term in its loss, is healthy: its distance is the new normal.
         if (plan.Workers <= 3 && plan.OneIn(3))

@@ -22,13 +22,10 @@ internal sealed class ModelValues(ParameterLayout layout)
 
     public int Count => Tensors.Length;
 
-    /// <summary>The number of elements before the optimizer's state.</summary>
-    public int ModelCount { get; } = PerElement(layout).Count(tensor => !tensor.IsOptimizerState);
-
     public static double Largest(double a, double b, double c = 0, double d = 0) =>
         Math.Max(Math.Max(Math.Abs(a), Math.Abs(b)), Math.Max(Math.Abs(c), Math.Abs(d)));
 
-    /// <summary>Reads a live model. Optimizer state that is absent counts as zeros.</summary>
+    /// <summary>Reads a live model.</summary>
     public double[] Of(IParameterSet model)
     {
         double[] values = new double[Count];
@@ -42,7 +39,7 @@ internal sealed class ModelValues(ParameterLayout layout)
     {
         double[] values = new double[Count];
         int at = 0;
-        foreach (Piece piece in layout.Range(snapshot.HasOptimizerState).PiecesOf(layout))
+        foreach (Piece piece in layout.Pieces)
         {
             Read(piece.In(snapshot), piece.Tensor.Type, values.AsSpan(at));
             at += piece.Length / piece.Tensor.Type.Size();
@@ -61,11 +58,10 @@ internal sealed class ModelValues(ParameterLayout layout)
             Write(values.AsSpan(at), layout.Tensors[index].Type, model.Segment(index));
     }
 
-    /// <summary>Returns the Euclidean distance of two models, without the optimizer's state.</summary>
-    public double Distance(double[] one, double[] other) =>
-        TensorPrimitives.Distance<double>(one.AsSpan(0, ModelCount), other.AsSpan(0, ModelCount));
+    /// <summary>Returns the Euclidean distance of two models.</summary>
+    public static double Distance(double[] one, double[] other) => TensorPrimitives.Distance<double>(one, other);
 
-    public double Norm(double[] model) => TensorPrimitives.Norm<double>(model.AsSpan(0, ModelCount));
+    public static double Norm(double[] model) => TensorPrimitives.Norm<double>(model);
 
     /// <summary>Returns the element after the quantizer's group that begins with an element.</summary>
     public int EndOfGroup(int first) => Math.Min(first + Quantizer.Group, Array.Find(_pieceStarts, start => start > first));
@@ -87,19 +83,6 @@ internal sealed class ModelValues(ParameterLayout layout)
             return;
         for (int i = elements.Start.GetOffset(Count), end = elements.End.GetOffset(Count); i < end; i++)
             Near(i, expected[i], actual[i], tolerance: 0, problem);
-    }
-
-    /// <summary>
-    /// Fails unless an element of the optimizer's state is a mean of some states. By induction, it then stays within the range of what
-    /// optimizers have produced.
-    /// </summary>
-    public void MeanOfOptimizers(int element, double actual, double a, double b, double c, double quantization = 0)
-    {
-        double low = Math.Min(a, Math.Min(b, c)), high = Math.Max(a, Math.Max(b, c));
-        double tolerance = quantization + Rounding(element, Largest(low, high));
-        Near(element, Math.Clamp(actual, low, high), actual, tolerance, "the optimizer's state is no mean of valid states");
-        if (Tensors[element].Role == TensorRole.StepCount)
-            Near(element, Math.Round(actual), actual, tolerance: 0, "a step count is not whole");
     }
 
     private void Fail(int element, double expected, double actual, double tolerance, string problem) =>

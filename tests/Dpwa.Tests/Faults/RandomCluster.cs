@@ -89,7 +89,7 @@ internal sealed class RandomCluster
             return;
 
         // Nor does the choice of fragments leave a block out.
-        (int, int)[] blocks = [.. from one in Workers from block in Enumerable.Range(0, _plan.Layout.Grid.ModelCount) select (one, block)];
+        (int, int)[] blocks = [.. from one in Workers from block in Enumerable.Range(0, _plan.Layout.Grid.Count) select (one, block)];
         _evidence.AveragedBlocks.Clear();
         TrainUntil(seconds: 60, () => First(blocks.Except(_evidence.AveragedBlocks), b => $"w{b.Item1} does not average block {b.Item2}"));
 
@@ -101,7 +101,7 @@ internal sealed class RandomCluster
     private bool AreUnusuallyFar((int One, int Other) pair)
     {
         OutlierFilter filter = _cluster[pair.One].Worker.Model!.Policies.Outliers;
-        double distance = _evidence.Values.Distance(_evidence.Model(pair.One), _evidence.Model(pair.Other));
+        double distance = ModelValues.Distance(_evidence.Model(pair.One), _evidence.Model(pair.Other));
         return filter.CanJudge && filter.TimesUsual(distance * distance) > OutlierFilter.ManyTimesUsual;
     }
 

@@ -82,7 +82,7 @@ internal sealed class Trainers
         });
     }
 
-    /// <summary>Lets a program change its model or its optimizer after its next step.</summary>
+    /// <summary>Lets a program change its model after its next step.</summary>
     public void AfterNextStep(int worker, Action change) => _changes[worker] += change;
 
     /// <summary>Lets a program load weights after its next step: a multiple of the usual ones, or null for those that it has.</summary>

@@ -8,12 +8,11 @@ public class BlockGridTests
 {
     [Fact]
     public void Blocks_cover_a_payload_and_each_piece_lies_in_one() =>
-        Gen.Select(Gen.Int[1, 9000].Array[1, 6], Gen.Int[1, 9000].Array[0, 3]).Sample((parameters, state) =>
+        Gen.Int[1, 9000].Array[1, 6].Sample(parameters =>
         {
             var layout = new ParameterLayout(
             [
                 .. parameters.Select((length, i) => new TensorInfo($"p{i}", [length], (ElementType)(1 + i % 4), TensorRole.Parameter)),
-                .. state.Select((length, i) => new TensorInfo($"m{i}", [length], ElementType.Float32, TensorRole.Momentum)),
             ]);
             BlockGrid grid = layout.Grid;
             Assert.Equal((0, layout.PayloadLength), (grid.OffsetOf(0), grid.OffsetOf(grid.Count)));
@@ -22,10 +21,7 @@ public class BlockGridTests
             {
                 Assert.InRange(layout.Range(block, block + 1).Length, 1, grid.Size);
                 foreach (Piece piece in layout.PiecesOf(block, block + 1))
-                {
                     Assert.Equal((block, block, block), (piece.Block, grid.BlockAt(piece.Offset), grid.BlockAt(piece.End - 1)));
-                    Assert.Equal(block >= grid.ModelCount, piece.Tensor.IsOptimizerState);
-                }
             }
         });
 
@@ -51,6 +47,7 @@ public class BlockGridTests
             ModelRange[] windows = [.. Enumerable.Range(first, 1 << level).Select(tick => new CopyWindow((ushort)tick, level).In(layout))];
             Assert.Equal(
                 Enumerable.Range(0, layout.Grid.Count), windows.SelectMany(w => Enumerable.Range(w.FirstBlock, w.Blocks)).Order());
-            Assert.Equal(windows[0], windows[0].Intersect(new CopyWindow(first, (ushort)(level - 1)).In(layout)));
+            ModelRange larger = new CopyWindow(first, (ushort)(level - 1)).In(layout);
+            Assert.True(larger.Contains(windows[0].FirstBlock) && larger.Contains(windows[0].EndBlock - 1));
         });
 }

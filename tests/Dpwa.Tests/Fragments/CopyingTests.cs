@@ -12,8 +12,6 @@ public class CopyingTests
     [
         new("a", [Length], ElementType.Float32, TensorRole.Parameter),
         new("b", [Length], ElementType.Float32, TensorRole.Parameter),
-        new("exp_avg of a", [Length], ElementType.Float32, TensorRole.Momentum),
-        new("exp_avg_sq of a", [Length], ElementType.Float32, TensorRole.SecondMoment),
     ]);
 
     [Fact]
@@ -38,14 +36,13 @@ public class CopyingTests
     [Theory]
     [InlineData(0, 3)]
     [InlineData(4, 2)]
-    public void With_IID_data_the_optimizer_costs_nothing_and_the_model_at_most_three_copies(ushort level, int copiesInTraining)
+    public void The_model_costs_at_most_three_copies(ushort level, int copiesInTraining)
     {
         using DeviceCluster cluster = Start(workers: 4, level);
         cluster.Train(60);
         Assert.All(cluster.Workers, worker => Assert.InRange(Inside.StateOf(worker.Dpwa)!.Bytes, Bytes, copiesInTraining * Bytes));
         cluster.Merge();
         Assert.All(cluster.Workers, worker => Assert.InRange(Inside.StateOf(worker.Dpwa)!.Bytes, Bytes, 3 * Bytes));
-        Assert.DoesNotContain(cluster.Workers, worker => worker.HasStagedOptimizerState);
     }
 
     [Theory]
@@ -55,11 +52,11 @@ public class CopyingTests
     {
         using DeviceCluster cluster = Start(workers, level: 3);
         cluster.Train(10);
-        cluster[0].Device[1][Length / 2] = cluster[0].Device[2][5] = float.NaN;
+        cluster[0].Device[1][Length / 2] = float.NaN;
         cluster.Train(8);
         Assert.Single(cluster[0].Results, result => result.ModelWasReplaced);
         Assert.All(cluster[0].Device, tensor => Assert.DoesNotContain(tensor, float.IsNaN));
-        Assert.InRange(cluster[0].Device[3].Max(), 0, 0.01);
+        Assert.Equal(1, cluster[0].OptimizerRepairs);
     }
 
     [Fact]
@@ -105,7 +102,6 @@ public class CopyingTests
         }
 
         Assert.InRange(sizer.Level, level, level + 1);
-        Assert.Equal(level == 0, sizer.HasTimeForOptimizerState);
     }
 
     private static DeviceCluster Start(int workers, ushort level)

@@ -51,7 +51,7 @@ internal class DeviceWorker : IParameterSet
     /// <summary>The bytes that have crossed the bus, in both directions.</summary>
     public long StagedBytes { get; protected set; }
 
-    public bool HasStagedOptimizerState { get; private set; }
+    public int OptimizerRepairs { get; private set; }
 
     public WorkerDecisions Decisions => Dpwa.Status.Decisions;
 
@@ -89,9 +89,10 @@ internal class DeviceWorker : IParameterSet
         {
             OnDevice(range).CopyTo(OnHost(range));
             StagedBytes += range.Length;
-            HasStagedOptimizerState |= Layout.Tensors[range.Tensor].IsOptimizerState;
         }
     }
+
+    public void RepairOptimizer() => OptimizerRepairs++;
 
     public void Store(ReadOnlySpan<TensorRange> ranges)
     {

@@ -41,6 +41,6 @@ public class NarrowCodecTests
             return [.. Enumerable.Range(0, values.Count).Select(k => models.Average(model => model[k]))];
         }
 
-        double Distance() => values.Distance(values.Of(cluster.Model(0)), values.Of(cluster.Model(3)));
+        double Distance() => ModelValues.Distance(values.Of(cluster.Model(0)), values.Of(cluster.Model(3)));
     }
 }

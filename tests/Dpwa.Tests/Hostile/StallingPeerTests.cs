@@ -139,7 +139,7 @@ public class StallingPeerTests
 
                 if (!trickles)
                     return;
-                byte[] frame = Frames.Of(reply, new byte[request.Fragment.In(cluster.Layout, cluster.Layout.Range(false))!.Value.Length]);
+                byte[] frame = Frames.Of(reply, new byte[request.Fragment.In(cluster.Layout)!.Value.Length]);
                 peer.Send(frame.AsSpan(..MessageHeader.Size));
                 foreach (byte[] piece in frame[MessageHeader.Size..].Chunk(64 * 1024))
                 {

@@ -16,17 +16,6 @@ public class CodecSelectorTests
         Assert.Equal(0, link.Differences(300, raw: 2, difference: 4));
     }
 
-    /// <summary>With non-IID data, the trainer waits for two exchanges in each step, if they fit into 5 % of it.</summary>
-    [Fact]
-    public void Momentum_that_crosses_with_the_model_counts_too()
-    {
-        var link = new MeasuredLink();
-        Assert.Equal(0, link.Differences(100, raw: 2, difference: 0.3));
-        link.AddMomentum();
-        link.Measure(0.3, isQuantized: true);
-        Assert.InRange(link.Differences(100, raw: 2, difference: 0.3), 95, 100);
-    }
-
     /// <summary>It opens a connection, and the code has not been compiled yet.</summary>
     [Theory]
     [InlineData(1, 95, 1, 4)]
@@ -77,8 +66,6 @@ public class CodecSelectorTests
             _bytes = megabytes * 1_000_000L;
             _selector = new(PayloadCodec.Auto, _bytes, _bytes / 8, steps);
         }
-
-        public void AddMomentum() => _selector.OptimizerBytes = _bytes;
 
         public void Measure(double time, bool isQuantized) =>
             _speed = _speed.After(isQuantized ? _bytes / 8 : _bytes, TimeSpan.FromMilliseconds(time), TimeSpan.Zero, isQuantized);

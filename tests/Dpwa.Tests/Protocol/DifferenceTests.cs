@@ -94,7 +94,7 @@ public class DifferenceTests
         }
     }
 
-    /// <summary>Biases, the second factor of LoRA and an optimizer's moments begin with zeros. The step for them was 13 at first.</summary>
+    /// <summary>Biases and the second factor of LoRA begin with zeros. The step for them was 13 at first.</summary>
     [Fact]
     public void Values_that_are_0_for_a_while_do_not_jump_when_they_change()
     {
@@ -112,68 +112,6 @@ public class DifferenceTests
             Assert.All(Enumerable.Range(0, cluster.Count), i =>
                 Assert.InRange(cluster.Model(i).Values().ToArray().Max(Math.Abs), 0, 0.0004 * step + 0.01));
         }
-    }
-
-    /// <summary>
-    /// Adam divides one moment by the root of the other. When each was rounded on its own, weights became 9,000 instead of 0.2. Other
-    /// moments cross only if the workers' data differ.
-    /// </summary>
-    [Theory]
-    [InlineData("w", "exp_avg of w", "exp_avg_sq of w")]
-    [InlineData("w", "momentum_buffer of w")]
-    [InlineData("w", "b", "bias of layer 2", "momentum_buffer of w", "momentum_buffer of b")]
-    public void Parameters_become_equal_and_each_worker_keeps_its_moments(params string[] names)
-    {
-        bool[] areMoments = [.. names.Select(name => name.Split(" of ") is [_, "w" or "b"])];
-        TensorInfo[] tensors = [.. names.Zip(areMoments, (name, isMoment) => new TensorInfo(
-            name,
-            [Length],
-            ElementType.Float32,
-            !isMoment ? TensorRole.Parameter : name == "exp_avg_sq of w" ? TensorRole.SecondMoment : TensorRole.Momentum))];
-        VirtualCluster cluster = Cluster(PayloadCodec.Difference, 1, layout: new(tensors));
-        for (int i = 0; i < cluster.Count; i++)
-        {
-            for (int tensor = 0; tensor < tensors.Length; tensor++)
-                cluster.Model(i).Values(tensor).Fill(1 + i * 0.001f);
-        }
-
-        Step(cluster, 100);
-        for (int i = 0; i < cluster.Count; i++)
-        {
-            for (int tensor = 0; tensor < tensors.Length; tensor++)
-            {
-                if (areMoments[tensor])
-                    Assert.Equal(-1, cluster.Model(i).Values(tensor).IndexOfAnyExcept(1 + i * 0.001f));
-                else
-                    Assert.All(cluster.Model(i).Values(tensor).ToArray(), value => Assert.Equal(1.0015f, value, 0.0005f));
-            }
-        }
-    }
-
-    /// <summary>Adam limits the step after a gradient that is much too large, but remembers it for thousands of steps.</summary>
-    [Fact]
-    public void A_moment_that_explodes_stays_with_its_worker()
-    {
-        TensorInfo[] tensors =
-        [
-            new("w", [Length], ElementType.Float32, TensorRole.Parameter),
-            new("exp_avg_sq of w", [Length], ElementType.Float32, TensorRole.SecondMoment),
-        ];
-        VirtualCluster cluster = Cluster(PayloadCodec.Float32, 1, layout: new(tensors));
-        for (int step = 0; step < 40; step++)
-        {
-            for (int i = 0; i < cluster.Count; i++)
-            {
-                cluster.Model(i).Values()[step] += 0.01f * i;
-                cluster.Model(i).Values(1)[step] += 0.01f * (i + 1);
-                if (step == 20 && i == 0)
-                    cluster.Model(i).Values(1).Fill(1e5f);
-            }
-
-            Step(cluster, 1);
-        }
-
-        Assert.All(Enumerable.Range(1, cluster.Count - 1), i => Assert.InRange(cluster.Model(i).Values(1).ToArray().Max(), 0, 1));
     }
 
     [Theory]

@@ -15,17 +15,7 @@ public class ParameterLayoutTests
     private static readonly Gen<ParameterLayout> Layouts =
         from tensors in Tensors.Array[1, 12]
         let named = tensors.Select((t, i) => t with { Name = $"{t.Name}.{i}", Role = i == 0 ? TensorRole.Parameter : t.Role })
-        select new ParameterLayout(named.OrderBy(t => t.IsOptimizerState));
-
-    [Fact]
-    public void Optimizer_state_comes_last()
-    {
-        TensorInfo weight = new("w", [1], ElementType.Float32, TensorRole.Parameter);
-        TensorInfo momentum = weight with { Name = "m", Role = TensorRole.Momentum };
-        Assert.Equal(64, new ParameterLayout([weight, momentum]).Range(withOptimizerState: false).Length);
-        Assert.Throws<ArgumentException>(() => new ParameterLayout([weight, momentum, weight with { Name = "b" }]));
-        Assert.Throws<ArgumentException>(() => new ParameterLayout([momentum]));
-    }
+        select new ParameterLayout(named);
 
     [Fact]
     public void A_layout_arrives_as_it_was_and_any_changed_byte_makes_it_another_or_none() =>

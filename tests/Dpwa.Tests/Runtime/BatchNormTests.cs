@@ -10,7 +10,7 @@ public class BatchNormTests
 
     [Theory]
     [InlineData(true, TensorRole.Statistic, 2)]
-    [InlineData(true, TensorRole.SecondMoment, 0)]
+    [InlineData(true, TensorRole.Parameter, 0)]
     [InlineData(false, TensorRole.Statistic, 0)]
     public void A_model_with_BatchNorm_is_warned_of_once_if_the_workers_data_differ(bool differ, TensorRole role, int warnings)
     {

@@ -57,7 +57,7 @@ public class SnapshotTests
         Gen.Int[1, 300].Sample(step =>
         {
             byte[] sent = Payload(new Random(step));
-            IncomingPayload incoming = LoneSnapshot.Of(Layout).Incoming.Expect(Layout.Range(true));
+            IncomingPayload incoming = LoneSnapshot.Of(Layout).Incoming.Expect(Layout.Whole);
             Receive(incoming, sent, step);
             Assert.True(incoming.IsFinite);
             Assert.Equal(sent, incoming.Slice(0, sent.Length).ToArray());
@@ -79,7 +79,7 @@ public class SnapshotTests
                 default: BitConverter.TryWriteBytes(value, (ushort)(infinite ? 0xFF80 : 0x7FC0)); break;
             }
 
-            IncomingPayload incoming = LoneSnapshot.Of(Layout).Incoming.Expect(Layout.Range(true));
+            IncomingPayload incoming = LoneSnapshot.Of(Layout).Incoming.Expect(Layout.Whole);
             Receive(incoming, sent, step);
             Assert.False(incoming.IsFinite);
         });
@@ -89,7 +89,7 @@ public class SnapshotTests
     {
         var layout = ParameterLayout.Flat(1 << 20);
         var store = new SnapshotStore(layout);
-        Snapshot first = store.TryWrite(layout.Range(false))!.Lease(), newest = first;
+        Snapshot first = store.TryWrite(layout.Whole)!.Lease(), newest = first;
         first.Slice(0, first.Length).Span.Fill(1);
         store.Published(first);
         for (int step = 0; step < 100; step++)
@@ -111,8 +111,8 @@ public class SnapshotTests
     public void Memory_that_is_used_again_has_no_old_values_between_the_tensors()
     {
         var store = new SnapshotStore(Layout);
-        store.TryWrite(Layout.Range(true))!.AsSpan().Fill(7);
-        Span<byte> bytes = store.TryWrite(Layout.Range(true))!.AsSpan();
+        store.TryWrite(Layout.Whole)!.AsSpan().Fill(7);
+        Span<byte> bytes = store.TryWrite(Layout.Whole)!.AsSpan();
         Assert.Equal(Layout.Tensors.Sum(tensor => tensor.ByteLength), bytes.Count((byte)7));
     }
 

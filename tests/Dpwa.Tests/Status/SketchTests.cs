@@ -55,7 +55,7 @@ public class SketchTests
     }
 
     [Fact]
-    public void All_types_count_but_statistics_and_moments_do_not()
+    public void All_types_count_but_statistics_do_not()
     {
         var layout = new ParameterLayout(
         [
@@ -64,7 +64,6 @@ public class SketchTests
             new TensorInfo("b", [2], ElementType.Float64, TensorRole.Parameter),
             new TensorInfo("c", [2], ElementType.BFloat16, TensorRole.Parameter),
             new TensorInfo("d", [2], ElementType.Float16, TensorRole.Parameter),
-            new TensorInfo("momentum_buffer of a", [3], ElementType.Float32, TensorRole.Momentum),
         ]);
         Snapshot snapshot = LoneSnapshot.Of(layout);
         Write<float>(0, [1, 2, 3]);
@@ -72,7 +71,6 @@ public class SketchTests
         Write<double>(2, [4, 5]);
         Write<ushort>(3, [0x40C0, 0x40E0]);
         Write<Half>(4, [(Half)8, (Half)9]);
-        Write<float>(5, [100, 100, 100]);
         float[] expected = new float[ParameterSketch.Length];
         float[][] parts = [[1, 2, 3], [4, 5], [6, 7], [8, 9]];
         for (int block = 0; block < parts.Length; block++)

@@ -16,7 +16,7 @@ ATTEMPTS = 3
 class Range(NamedTuple):
     """Consecutive elements of a tensor, in row-major order."""
 
-    tensor: int  #: an index into the exchanged tensors, followed by the optimizer state
+    tensor: int  #: an index into the exchanged tensors
     start: int  #: in bytes
     length: int  #: in bytes
     action: int = library.READ  #: action and buffer are used only by asynchronous staging

@@ -6,13 +6,13 @@ import os
 import sys
 from ctypes import POINTER, c_char_p, c_double, c_int32, c_int64, c_uint8, c_uint32, c_void_p
 
-ABI = 8
+ABI = 9
 OK, PENDING, CONFIGURATION, ADDRESS, ARGUMENT, STATE = 0, 1, 3, 4, 5, 6
 PARAMETER, STATISTIC, FOREIGN, BUFFER = range(1, 5)
 OWN, EXCHANGED, FROZEN = range(3)
 DIVIDED, OWN_DATA, COUNTED = 1, 2, 3
 STEPS, EPOCHS = 0, 1
-LOAD, STORE, SYNCHRONIZE, QUEUE = range(4)
+LOAD, STORE, SYNCHRONIZE, QUEUE, REPAIR = range(5)
 READ, ADD, ADD_TO_VARIANCE = range(3)
 DONE, REFUSED = 1, 2
 BUFFERS = 5
@@ -21,7 +21,7 @@ BUFFERS = 5
 class Tensor(ctypes.Structure):
     _fields_ = [("size", c_uint32), ("kind", c_int32), ("name", c_char_p), ("type", c_char_p), ("shape", POINTER(c_int64)),
                 ("strides", POINTER(c_int64)), ("rank", c_int32), ("is_frozen", c_int32), ("data", c_void_p),
-                ("problem", c_char_p), ("optimizer", c_char_p), ("optimizer_options", c_char_p)]
+                ("problem", c_char_p), ("has_optimizer", c_int32)]
 
 
 class Options(ctypes.Structure):
@@ -92,7 +92,6 @@ def load() -> ctypes.CDLL:
         "dpwa_sockets": (POINTER(c_void_p), POINTER(c_int32)),
         "dpwa_worker_info": (POINTER(Options), POINTER(c_int32), POINTER(c_int32), POINTER(c_int32)),
         "dpwa_open": (POINTER(Options), POINTER(Tensor), c_int32, POINTER(c_uint8), POINTER(c_int64)),
-        "dpwa_optimizer_state": (worker, c_int32, POINTER(c_int32), POINTER(c_char_p), POINTER(c_int32)),
         "dpwa_accepts": (worker, c_char_p, POINTER(c_int32)),
         "dpwa_set_staging": (worker, POINTER(Staging)),
         "dpwa_arrived": (worker, c_int64),

@@ -49,11 +49,11 @@ class IslandWorker(Worker):
     def __init__(self, tensors: Sequence[ModelTensor], *options: Any) -> None:
         def join() -> tuple[Any, ...]:
             Worker.__init__(self, tensors, *options)
-            return self._names, self._frozen_names, self._state_keys
+            return self._names, self._frozen_names
 
         model = zlib.crc32(repr([(one.name, one.type, tuple(one.shape), one.is_frozen) for one in tensors]).encode())
         self._ranks = self._island.size
-        self._names, self._frozen_names, self._state_keys = self._island.lead(f"train {len(tensors)} tensors (hash {model:08x})", join)
+        self._names, self._frozen_names = self._island.lead(f"train {len(tensors)} tensors (hash {model:08x})", join)
         if self._island.rank > 0:
             # This rank's engine has no worker. It therefore never calls back, and closing does not wait for a failed
             # rank.
@@ -169,6 +169,9 @@ class IslandAdapter(DpwaPyTorchAdapter, IslandWorker):
         if self._hooks.take():
             self._frozen.forget()
             self._has_loaded = True
+
+    def _repair_optimizers(self) -> None:
+        self._optimizers.repair(self._island.in_any_rank)
 
     def _problem_of_shards(self, tensor: torch.Tensor) -> str | None:
         return problem_of(tensor) if is_distributed(tensor) else super()._problem_of_shards(tensor)

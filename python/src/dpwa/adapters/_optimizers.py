@@ -1,15 +1,19 @@
-"""Locates the state of PyTorch optimizers. The optimizer owns its state: this module never creates, converts or moves it."""
+"""The optimizers of a model. Their state stays local, and is modified only to repair it after a NaN."""
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterator, Mapping
+from typing import Any, Callable
 
 import torch
 
-from ..worker import StateKey
+from ._shards import is_distributed
 
 # The attributes in which the wrappers of accelerate, Lightning, DeepSpeed and SAM keep the optimizer.
 INNER = ("optimizer", "_optimizer", "base_optimizer")
+
+# The keys in the state of torch.optim's optimizers, from whose zeros training can restart. Other keys may hold a copy of the weights.
+RESETTABLE = {"step", "momentum_buffer", "exp_avg", "exp_avg_sq", "max_exp_avg_sq", "mu_product", "exp_inf", "sum", "square_avg",
+              "acc_delta", "grad_avg", "prev", "step_size", "ax", "eta", "mu", "row_var", "col_var", "variance"}
 
 
 class Optimizers:
@@ -21,74 +25,55 @@ class Optimizers:
     """
 
     def __init__(self, optimizers: Any, parameters: Mapping[str, torch.Tensor]) -> None:
-        #: tensors that an optimizer updates but that are not part of the model
-        self.foreign: list[torch.Tensor] = []
-        self._trained: dict[str, tuple[Any, dict[str, Any], torch.Tensor]] = {}
-        self._keys: dict[str, list[StateKey]] = {}
-        self._numbers: dict[StateKey, tuple[dict[str, Any], torch.Tensor, float]] = {}
+        listed = optimizers if isinstance(optimizers, (list, tuple)) else [] if optimizers is None else [optimizers]
+        self._optimizers = [_unwrap(one) for one in listed]
         names = {_identity(parameter): name for name, parameter in parameters.items()}
-        for optimizer in optimizers if isinstance(optimizers, (list, tuple)) else [] if optimizers is None else [optimizers]:
-            optimizer = _unwrap(optimizer)
-            for group in optimizer.param_groups:
-                for tensor in group["params"]:
-                    if _identity(tensor) in names:
-                        self._trained.setdefault(names[_identity(tensor)], (optimizer, group, tensor))
-                    else:
-                        self.foreign.append(tensor)
+        tensors = [tensor for one in self._optimizers for group in one.param_groups for tensor in group["params"]]
+        #: the names of the parameters that an optimizer updates
+        self.trained = {names[_identity(tensor)] for tensor in tensors if _identity(tensor) in names}
+        #: tensors that an optimizer updates but that are not part of the model
+        self.foreign = [tensor for tensor in tensors if _identity(tensor) not in names]
 
-    def describe(self, name: str) -> dict[str, Any]:
-        """Returns the ``ModelTensor`` fields from which the engine derives a parameter's optimizer state."""
-        if name not in self._trained:
-            return {}
-        optimizer, group, _ = self._trained[name]
-        options = [option for option, value in group.items() if isinstance(value, (int, float)) and value]
-        return {"optimizer": _name(optimizer), "optimizer_options": options}
+    def repair(self, in_any_rank: Callable[[bool], bool] = bool) -> None:
+        """Zeroes the state of each optimizer that has a non-finite value. That includes the step counts, for Adam's bias correction.
 
-    def exchange(self, keys: Sequence[StateKey]) -> None:
-        """Records the state entries that the engine has selected for exchange."""
-        for key in keys:
-            self._keys.setdefault(key.parameter, []).append(key)
+        Args:
+            in_any_rank: Combines the findings of an island's ranks, each of which may hold only a shard of the state.
+        """
+        for optimizer in self._optimizers:
+            entries = [(state, key) for state, key in _entries(optimizer) if _is_resettable(key, state[key])]
+            if not in_any_rank(not all(_is_finite(state[key]) for state, key in entries)):
+                continue
+            for state, key in entries:
+                if isinstance(state[key], torch.Tensor):
+                    _local(state[key]).zero_()
+                else:
+                    state[key] = type(state[key])(0)
 
-    def load(self, keys: Sequence[StateKey], parameters: Mapping[str, torch.Tensor]) -> list[torch.Tensor | None]:
-        """Returns a tensor for each key, or ``None`` for every key of a parameter that currently has no state."""
-        self._numbers = {}
-        states = {name: self._state(name, parameters[name]) for name in {key.parameter for key in keys} if name in parameters}
-        return [self._tensor(state, key) if (state := states.get(key.parameter)) else None for key in keys]
+    def unsupported(self) -> list[str]:
+        """Returns the names of the optimizers whose state has tensors that :meth:`repair` cannot reset."""
+        return sorted({type(optimizer).__qualname__ for optimizer in self._optimizers for state, key in _entries(optimizer)
+                       if isinstance(state[key], torch.Tensor) and not _is_resettable(key, state[key])})
 
-    def store(self, keys: Iterable[StateKey]) -> None:
-        """Writes back the Python scalars that the engine has changed."""
-        for key in self._numbers.keys() & keys:
-            state, tensor, loaded = self._numbers[key]
-            if tensor.item() != loaded:
-                state[key.key] = type(state[key.key])(tensor.item())
 
-    def unusable(self, parameters: Mapping[str, torch.Tensor]) -> list[str]:
-        """Returns the names of subclasses whose state differs from that of their base class."""
-        names = set()
-        for name in self._keys.keys() & parameters.keys():
-            kind = type(self._trained[name][0])
-            if (not kind.__module__.startswith("torch.optim") and self._state(name, parameters[name]) is None
-                    and any(isinstance(value, torch.Tensor) for value in self._any_state(name, parameters[name]).values())):
-                names.add(kind.__qualname__)
-        return sorted(names)
+def _entries(optimizer: Any) -> Iterator[tuple[dict[str, Any], str]]:
+    optimizer = getattr(optimizer, "optim", optimizer)  # ZeroRedundancyOptimizer keeps this rank's state there
+    yield from ((state, key) for state in getattr(optimizer, "state", {}).values() if isinstance(state, dict) for key in state)
+    yield from ((group, "step") for group in optimizer.param_groups if "step" in group)  # as in Apex
 
-    def _any_state(self, name: str, parameter: torch.Tensor) -> dict[str, Any]:
-        optimizer, _, trained = self._trained[name]
-        # optimizer.state is a defaultdict, and load_state_dict replaces it.
-        return optimizer.state.get(parameter) or optimizer.state.get(trained) or {}
 
-    def _state(self, name: str, parameter: torch.Tensor) -> dict[str, Any] | None:
-        state = self._any_state(name, parameter)
-        return state if all(_fits(state.get(key.key), key, parameter) for key in self._keys[name]) else None
+def _is_resettable(key: str, value: Any) -> bool:
+    """Other subclasses of ``Tensor``, such as quantized moments, may not implement the operators that a repair needs."""
+    return key in RESETTABLE and type(value._local_tensor if is_distributed(value) else value) in (torch.Tensor, int, float)
 
-    def _tensor(self, state: dict[str, Any], key: StateKey) -> torch.Tensor:
-        value = state[key.key]
-        if isinstance(value, torch.Tensor):
-            return value.detach()
-        # Some optimizers count their steps in an int.
-        tensor = torch.tensor(value, dtype=torch.float32, device="cpu")
-        self._numbers[key] = state, tensor, tensor.item()
-        return tensor
+
+def _is_finite(value: Any) -> bool:
+    return not isinstance(value, torch.Tensor) or bool(_local(value).isfinite().all())
+
+
+def _local(tensor: Any) -> torch.Tensor:
+    """Returns the elements that this process stores."""
+    return (tensor._local_tensor if is_distributed(tensor) else tensor._values() if tensor.is_sparse else tensor).detach()
 
 
 def _unwrap(optimizer: Any) -> Any:
@@ -101,23 +86,7 @@ def _unwrap(optimizer: Any) -> Any:
     return optimizer
 
 
-def _name(optimizer: Any) -> str:
-    """Returns the name of the ``torch.optim`` class that an optimizer derives from. Another package's AdamW may keep different state."""
-    for kind in type(optimizer).__mro__:
-        if kind.__module__.startswith("torch.optim") and kind is not torch.optim.Optimizer:
-            return kind.__name__
-    return f"{type(optimizer).__module__}.{type(optimizer).__qualname__}"
-
-
 def _identity(tensor: torch.Tensor) -> Any:
     """Identifies a tensor by its memory, which ``p.detach().float()`` shares with a float32 ``p``. On MPS, the address is not enough."""
     is_plain = type(tensor) in (torch.Tensor, torch.nn.Parameter) and tensor.layout == torch.strided and not tensor.is_meta
     return (tensor.device, tensor.data_ptr(), tensor.storage_offset(), tensor.shape) if is_plain and tensor.numel() else id(tensor)
-
-
-def _fits(value: Any, key: StateKey, parameter: torch.Tensor) -> bool:
-    if not isinstance(value, torch.Tensor):
-        return key.is_number and isinstance(value, (int, float))
-    if key.is_number:
-        return value.dim() == 0
-    return value.shape == parameter.shape and value.layout == torch.strided and value.is_floating_point()

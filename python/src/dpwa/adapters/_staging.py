@@ -32,15 +32,15 @@ class Staging:
         self._is_leader = not is_island or dist.get_rank() == 0
         self.devices: set[torch.device] = set()  #: the non-CPU devices that have been copied from
         self._hosts: dict[int, torch.Tensor] = {}
-        self._loaded: Mapping[int, torch.Tensor | None] = {}
+        self._loaded: Mapping[int, torch.Tensor] = {}
         self._staged: dict[int, torch.Tensor] = {}
         self._bounce: torch.Tensor | None = None
 
-    def load(self, tensors: Mapping[int, torch.Tensor | None], ranges: Sequence[Range]) -> dict[int, torch.Tensor | None]:
+    def load(self, tensors: Mapping[int, torch.Tensor], ranges: Sequence[Range]) -> dict[int, torch.Tensor]:
         """Returns each tensor in host memory: the tensor itself, or a copy in which only the ranges are valid."""
         # These references keep the memory alive while the engine uses it.
         self._loaded = tensors
-        self._staged = {i: t for i, t in tensors.items() if t is not None and not self._is_in_place(i, t)}
+        self._staged = {i: t for i, t in tensors.items() if not self._is_in_place(i, t)}
         for index in self._hosts.keys() & tensors.keys() - self._staged.keys():
             del self._hosts[index]
         for index in self._staged.keys() - self._hosts.keys() if self._is_leader else ():
@@ -118,7 +118,7 @@ class Staging:
             yield empty_bytes(used, device), parts
 
     def _device_for(self, tensor: torch.Tensor) -> torch.device:
-        """Returns the device on which to pack a tensor. NCCL cannot send CPU tensors, such as an optimizer's step count."""
+        """Returns the device on which to pack a tensor. NCCL cannot send CPU tensors, such as offloaded parameters."""
         needs_gpu = self._is_island and tensor.is_cpu and "nccl" in dist.get_backend() and "gloo" not in dist.get_backend()
         return torch.device("cuda", torch.cuda.current_device()) if needs_gpu else tensor.device
 

@@ -53,9 +53,9 @@ class DpwaPyTorchAdapter(Worker):
         same_start: If ``True``, all workers start from the weights of rank 0, as with DDP (this sets
             ``bootstrap: first``). If ``False``, different initial weights are averaged, with a warning.
         ema: Moving averages of the weights, which are averaged and merged together with the model. Each is a module or
-            an object with a ``shadow_params`` list.
-        optimizer: The model's optimizer, or a list of optimizers. Dpwa repairs its state after a NaN, and averages the
-            state if the workers' data are non-IID. Pass it in all workers or in none.
+            an object with a ``shadow_params`` list. Pass the same ones in all workers.
+        optimizer: The model's optimizer, or a list of optimizers. Dpwa repairs its state after a NaN. The state is
+            never sent to peers, so workers can use different optimizers.
 
     Raises:
         ConfigurationError: If the configuration or a pattern is invalid.
@@ -93,7 +93,7 @@ class DpwaPyTorchAdapter(Worker):
         self._averages = MovingAverages(ema, self._net)
         tensors = self._tensors()
         self._optimizers = Optimizers(optimizer, {n: t for n, t in tensors.items() if isinstance(t, torch.nn.Parameter)})
-        listed = [_describe(n, t, n in self._averages.names, self._problem_of_shards(t))._replace(**self._optimizers.describe(n))
+        listed = [_describe(n, t, n in self._averages.names, n in self._optimizers.trained, self._problem_of_shards(t))
                   for n, t in tensors.items()]
         listed = _with_metal_addresses(listed, tensors)
         foreign = [ModelTensor("", FOREIGN, "float32", [t.numel()], [1], 0) for t in self._optimizers.foreign]
@@ -101,16 +101,12 @@ class DpwaPyTorchAdapter(Worker):
         if not self._is_island:
             _warn_of_all_reduce(net, self.world_size)
         self._known = set(tensors)
-        self._indices = {name: index for index, name in enumerate(self._names)}
         self._paths = [name.split(".") for name in self._names]
         # The values as of the last exchange. Peers may still train a tensor that has been removed from this model.
         self._exchanged = {n: tensors[n].detach() for n in self._names}
-        self._staging = Staging([t.dtype for t in self._exchanged.values()]
-                                + [torch.float32 if k.is_number else tensors[k.parameter].dtype for k in self._state_keys],
-                                self._is_island)
+        self._staging = Staging([t.dtype for t in self._exchanged.values()], self._is_island)
         arrived = functools.partial(_report_arrival, self._loaded, self._number)
         self._streams = AsyncStaging([t.dtype for t in self._exchanged.values()], arrived, self._is_island)
-        self._optimizers.exchange(self._state_keys)
         self._frozen = FrozenWatch(self._net, self._frozen_names)
         self._hooks = LoadHooks(self._net, [tensors[n] for n in self._names], weakref.WeakMethod(self._report_load))
         self._remove_hooks = weakref.finalize(self, self._hooks.remove)
@@ -221,29 +217,29 @@ class DpwaPyTorchAdapter(Worker):
             self._search()  # releases our references to the model's old memory
         return is_queued
 
-    def _tensors_of(self, ranges: Sequence[Range]) -> dict[int, Any]:
-        """Returns the current tensors for the given ranges, with ``None`` for optimizer state that does not exist yet."""
-        indices, count = dict.fromkeys(r.tensor for r in ranges), len(self._names)
-        own, state = [i for i in indices if i < count], {i: self._state_keys[i - count] for i in indices if i >= count}
-        if not all(map(self._is_as_found, {*own, *(self._indices[key.parameter] for key in state.values())})):
+    def _tensors_of(self, ranges: Sequence[Range]) -> dict[int, torch.Tensor]:
+        """Returns the current tensors for the given ranges."""
+        indices = dict.fromkeys(r.tensor for r in ranges)
+        if not all(map(self._is_as_found, indices)):
             self._search()
-        tensors: dict[int, torch.Tensor | None] = {}
-        for index in own:
+        tensors = {}
+        for index in indices:
             name = self._names[index]
             if name in self._present:
                 # An assignment to .data, as in net.to(), gives the same object other memory.
                 self._exchanged[name] = self._present[name].detach()
             tensors[index] = self._exchanged[name]
-        tensors.update(zip(state, self._optimizers.load(list(state.values()), self._present)))
         return tensors
 
     def _load(self, ranges: Sequence[Range]) -> None:
         for index, host in self._staging.load(self._tensors_of(ranges), ranges).items():
-            self._memory[index] = Memory() if host is None else Memory(host.data_ptr(), host.numel() * host.element_size())
+            self._memory[index] = Memory(host.data_ptr(), host.numel() * host.element_size())
 
     def _store(self, ranges: Sequence[Range]) -> None:
         self._staging.store(ranges)
-        self._optimizers.store(self._state_keys[r.tensor - len(self._names)] for r in ranges if r.tensor >= len(self._names))
+
+    def _repair_optimizers(self) -> None:
+        self._optimizers.repair()
 
     def _free(self) -> None:
         self._remove_hooks()
@@ -269,10 +265,10 @@ class DpwaPyTorchAdapter(Worker):
         found = map(self._locate, range(len(self._names)))
         # If a model's tensor names differ from its attribute names, this forces a scan on every load.
         self._found = [(t if self._present.get(n, t) is t else object(), getattr(t, "shape", None)) for n, t in zip(self._names, found)]
-        self._report(self._optimizers.unusable(self._present),
-                     "Dpwa does not support the state of the optimizer %s, because it differs from that of its base class. The state "
-                     "is not averaged and is not repaired after a NaN. The model is still averaged. If you use the adapter directly, "
-                     "create a new optimizer whenever UpdateResult.model_was_replaced is True.")
+        self._report(self._optimizers.unsupported(),
+                     "Dpwa does not support the state of the optimizer %s, so it cannot repair that state after a NaN. If you use the "
+                     "adapter directly, create a new optimizer when UpdateResult.model_was_replaced is True. If the optimizer keeps a "
+                     "copy of the weights, as schedule-free optimizers do, it gradually undoes the averaging.")
 
     def _follow(self, tensors: dict[str, torch.Tensor]) -> None:
         """Finds the tensors that were removed or changed, and warns once about each tensor that is no longer averaged."""
@@ -366,10 +362,10 @@ def _with_metal_addresses(listed: list[ModelTensor], tensors: dict[str, torch.Te
     return [moved(one) for one in listed]
 
 
-def _describe(name: str, tensor: torch.Tensor, is_average: bool, problem_of_shards: str | None) -> ModelTensor:
+def _describe(name: str, tensor: torch.Tensor, is_average: bool, has_optimizer: bool, problem_of_shards: str | None) -> ModelTensor:
     kind = STATISTIC if is_average else PARAMETER if isinstance(tensor, torch.nn.Parameter) else BUFFER
     problem = problem_of_shards or ("has no values (it is on the meta device)" if tensor.device.type == "meta"
                                     else "is sparse" if tensor.layout != torch.strided else None)
     strides, address = (tensor.shape, 0) if problem or _is_sharded(tensor) else (tensor.stride(), tensor.data_ptr())
     dtype = str(tensor.dtype).replace("torch.", "")
-    return ModelTensor(name, kind, dtype, tensor.shape, strides, address, not tensor.requires_grad, problem)
+    return ModelTensor(name, kind, dtype, tensor.shape, strides, address, not tensor.requires_grad, problem, has_optimizer)

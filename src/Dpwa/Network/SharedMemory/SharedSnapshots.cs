@@ -27,7 +27,7 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
         try
         {
             // Without memory for one model, the worker could never publish.
-            int chunks = (layout.Grid.ModelCount - 1) / BlockPool.SlotsPerChunk(layout.Grid) + 1;
+            int chunks = (layout.Grid.Count - 1) / BlockPool.SlotsPerChunk(layout.Grid) + 1;
             Memfd.Reserve(_file, 0, SharedMapping.OffsetOf(layout.Grid, chunks));
             _mapping = new SharedMapping(_file, layout.Grid, MemoryMappedFileAccess.ReadWrite);
         }

@@ -38,11 +38,11 @@ internal sealed class DecisionJudge(Evidence evidence)
     /// <summary>A late joiner has a model that a peer has published, or still its own.</summary>
     public void Joined(int worker, double[] own, in BootstrapResult result)
     {
-        (double[] now, int count) = (evidence.Model(worker), evidence.Values.ModelCount);
+        double[] now = evidence.Model(worker);
         ulong self = evidence.Cluster[worker].Worker.Endpoint.Incarnation;
         IEnumerable<double[]> sources =
             result.HasModel ? evidence.Published.Where(pair => pair.Key.Incarnation != self).Select(pair => pair.Value) : [own];
-        Assert.True(sources.Any(source => source.AsSpan(0, count).SequenceEqual(now.AsSpan(0, count))), "a late joiner has a torn model");
+        Assert.True(sources.Any(source => source.SequenceEqual(now)), "a late joiner has a torn model");
         evidence.Count(Occurrence.LateJoin, result.HasModel);
         _takeovers += result.HasModel ? 1 : 0;
     }
@@ -53,8 +53,8 @@ internal sealed class DecisionJudge(Evidence evidence)
         evidence.Count(Occurrence.StalePlan, outcome == CommitOutcome.Stale);
         evidence.Count(Occurrence.OwnOutlier, outcome == CommitOutcome.AppliedToOutlier);
         evidence.Count(Occurrence.NewNormal, outcome == CommitOutcome.Tolerated);
-        bool counts = outcome == CommitOutcome.Rejected && evidence.Plan.Layout.Grid.ModelCount == 1
-            && evidence.Values.Norm(evidence.Of(theirs)) < 2.9 * evidence.Values.Norm(evidence.Of(node, own));
+        bool counts = outcome == CommitOutcome.Rejected && evidence.Plan.Layout.Grid.Count == 1
+            && ModelValues.Norm(evidence.Of(theirs)) < 2.9 * ModelValues.Norm(evidence.Of(node, own));
         (ulong, ulong) pair = (node.Worker.Endpoint.Incarnation, theirs.Sender);
         _inARow[pair] = counts ? _inARow.GetValueOrDefault(pair) + 1 : 0;
         Assert.True(_inARow[pair] <= OutlierFilter.MaxRejections, "a rejection has not ended");

@@ -22,10 +22,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
         double[] before = evidence.Of(node, node.Worker.Model!.Replica.Newest!), after = next is null ? before : _values.Of(next);
         (int first, int end) = _values.ElementsOf(plan.Range);
         _values.Same(before, after, ..first, "a state has changed before the range of the exchange");
-
-        // A state that is taken over has the peer's optimizer state or none.
-        if (plan.Action != ExchangeAction.Adopt)
-            _values.Same(before, after, end.., "a state has changed after the range of the exchange");
+        _values.Same(before, after, end.., "a state has changed after the range of the exchange");
         if (plan.Action == ExchangeAction.Mix)
         {
             JudgeGift(node, theirs, before, after);
@@ -34,7 +31,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
 
         var side = new Side(node.Host.Index, plan.Action == ExchangeAction.Average, evidence.Of(node, own), before, after, first..end);
         if (plan.Action == ExchangeAction.Adopt)
-            _values.Same(evidence.Of(theirs), after, .._values.ModelCount, "a state that was taken over is not the peer's");
+            _values.Same(evidence.Of(theirs), after, .., "a state that was taken over is not the peer's");
         else if (plan.Action == ExchangeAction.Average)
             JudgeAverage(side, evidence.Of(theirs), plan.IsQuantized);
         evidence.AveragedBlocks.UnionWith(Enumerable.Range(plan.Range.FirstBlock, plan.Range.Blocks).Select(block => (side.Worker, block)));
@@ -83,20 +80,11 @@ internal sealed class ExchangeJudge(Evidence evidence)
             for (int i = first; i < last; i++)
             {
                 double expected = before[i] + 0.5 * (theirs[i] - own[i]), rounding = Rounding(side, theirs, i);
-                if (i >= _values.ModelCount)
-                    _values.MeanOfOptimizers(i, after[i], own[i], before[i], theirs[i], error);
-                else
-                    _values.Near(i, expected, after[i], error + rounding, "a state has not moved half-way");
+                _values.Near(i, expected, after[i], error + rounding, "a state has not moved half-way");
             }
         }
 
-        if (end > _values.ModelCount)
-        {
-            evidence.Count(isQuantized ? Occurrence.OptimizerStateQuantized : Occurrence.OptimizerStateAveraged);
-            evidence.Count(Occurrence.OptimizerStateAbsent, own[^1] == 0);
-        }
-
-        bool hasMoved = isQuantized && _values.Distance(before, after) > 0.01;
+        bool hasMoved = isQuantized && ModelValues.Distance(before, after) > 0.01;
         evidence.Count(Occurrence.QuantizedNarrowType, hasMoved && _values.Tensors[elements.Start].Type.Size() == 2);
         bool isAuto = evidence.Plan.Options.Codec == PayloadCodec.Auto;
         evidence.Count(isAuto ? Occurrence.QuantizedByAuto : Occurrence.QuantizedExchange, hasMoved);
@@ -108,9 +96,6 @@ internal sealed class ExchangeJudge(Evidence evidence)
     /// </summary>
     private double QuantizationError(Side side, double[] theirs, int first, int last)
     {
-        // Momentum that is averaged with a newer state too moves by no whole steps. A step is at most as large as the values can be.
-        if (first >= _values.ModelCount && !side.Own.AsSpan(first..last).SequenceEqual(side.Before.AsSpan(first..last)))
-            return 1;
         double smallest = double.PositiveInfinity;
         for (int i = first; i < last; i++)
         {
@@ -138,7 +123,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
         if (!side.HasAveraged || !other.HasAveraged)
             return;
         int first = side.Elements.Start.Value;
-        for (int i = 0; i < _values.ModelCount; i++)
+        for (int i = 0; i < _values.Count; i++)
         {
             double rounding = Math.Max(Rounding(side, other.Own, i), Rounding(other, side.Own, i));
             _values.Near(i, side.Before[i] + other.Before[i], side.After[i] + other.After[i], rounding, "a swap has changed the sum");
@@ -150,7 +135,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
             return;
         evidence.Averaged.UnionWith([(side.Worker, other.Worker), (other.Worker, side.Worker)]);
         ElementType type = _values.Tensors[0].Type;
-        bool isMixed = _values.Tensors[_values.ModelCount - 1].Type != type;
+        bool isMixed = _values.Tensors[^1].Type != type;
         evidence.Count(Occurrence.MixedTypesExchange, isMixed);
         evidence.Count(Occurrence.Float64Exchange, type == ElementType.Float64);
         evidence.Count(Occurrence.Float16Exchange, type == ElementType.Float16);
@@ -169,7 +154,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
             Assert.True(
                 evidence.Published.TryGetValue((theirs.Incarnation, sequence), out double[]? gift),
                 "a gift has not moved the state by its share of the weight");
-            isRight = Enumerable.Range(0, _values.ModelCount).All(i =>
+            isRight = Enumerable.Range(0, _values.Count).All(i =>
                 Math.Abs(before[i] + factor * (gift[i] - before[i]) - after[i])
                 <= _values.Rounding(i, ModelValues.Largest(before[i], gift[i])));
         }

@@ -27,13 +27,12 @@ internal sealed class MergeJudge(Evidence evidence)
         bool isObvious = outliers is [int outlier] && IsObvious(before, outlier);
         bool mustBeAlike = isObvious || outliers.Length == 0 || !MayDisagree(after, missing);
         bool isRounded = evidence.Plan.Logs.Of(LogIds.MeanIsRounded).Count > 0;
-        double[] errors = isRounded ? ErrorsOfDifferences(before) : new double[_values.ModelCount];
+        double[] errors = isRounded ? ErrorsOfDifferences(before) : new double[_values.Count];
         foreach (int worker in _workers)
         {
             IsMean([.. _workers.Except(missing[worker]).Select(included => before[included])], after[worker], errors);
-            _values.Same(before[worker], after[worker], _values.ModelCount.., "the merge has changed the optimizer's state");
             if (mustBeAlike)
-                _values.Same(after[0], after[worker], .._values.ModelCount, $"w{worker} ends the merge with another model than w0");
+                _values.Same(after[0], after[worker], .., $"w{worker} ends the merge with another model than w0");
             Assert.True(
                 (outliers.Length > 0 && !isObvious) || missing[worker].SequenceEqual(outliers),
                 $"the merge leaves out [{string.Join(' ', missing[worker])}] instead of [{string.Join(' ', outliers)}]");
@@ -50,7 +49,7 @@ internal sealed class MergeJudge(Evidence evidence)
     /// </summary>
     private double[] ErrorsOfDifferences(double[][] models)
     {
-        double[] errors = new double[_values.ModelCount];
+        double[] errors = new double[_values.Count];
         for (int first = 0, end; first < errors.Length; first = end)
         {
             end = _values.EndOfGroup(first);
@@ -63,7 +62,7 @@ internal sealed class MergeJudge(Evidence evidence)
 
     private void IsMean(double[][] models, double[] merged, double[] errors)
     {
-        for (int i = 0; i < _values.ModelCount; i++)
+        for (int i = 0; i < _values.Count; i++)
         {
             // The mean is rounded to its type after each model, which adds up to (N + 1)/4 of its last bit.
             double rounding = _values.Rounding(i, models.Max(model => Math.Abs(model[i]))) * Math.Max(1, (models.Length + 1) / 6.0);
@@ -77,7 +76,7 @@ internal sealed class MergeJudge(Evidence evidence)
     /// </summary>
     private bool MayDisagree(double[][] merged, int[][] missing) =>
         (missing.All(some => some.Length > 0) && missing.Any(some => some.Length == _workers.Length - 1))
-        || merged.Max(_values.Norm) > 3 * merged.Min(_values.Norm);
+        || merged.Max(ModelValues.Norm) > 3 * merged.Min(ModelValues.Norm);
 
     /// <summary>
     /// Returns true if an outlier must be left out. That needs healthy workers that it has not moved, a history in which such a distance
@@ -87,8 +86,8 @@ internal sealed class MergeJudge(Evidence evidence)
     private bool IsObvious(double[][] models, int outlier)
     {
         double[][] healthy = [.. models.Where((_, worker) => worker != outlier)];
-        double distance = _values.Distance(models[outlier], healthy[0]);
-        double size = _values.Norm(models[outlier]), healthySize = _values.Norm(healthy[0]);
+        double distance = ModelValues.Distance(models[outlier], healthy[0]);
+        double size = ModelValues.Norm(models[outlier]), healthySize = ModelValues.Norm(healthy[0]);
         bool isFar = evidence.Plan.Options.Bootstrap != BootstrapSource.None && distance > 0.55 * Math.Max(size, healthySize);
 
         // If the norms are about the same, or there is no third worker, only a jump tells which model has moved.
@@ -96,7 +95,7 @@ internal sealed class MergeJudge(Evidence evidence)
         bool haveSameNorm = Math.Max(size, healthySize) < 2 * Math.Min(size, healthySize);
         bool isAmbiguous = (haveSameNorm && jumped.Any(w => w != outlier)) || (healthy.Length == 1 && !jumped.SequenceEqual([outlier]));
         return ((isFar && !isAmbiguous) || size > 4 * healthySize)
-            && healthy.All(model => _values.Distance(model, _recovered) < 0.1 * healthySize)
+            && healthy.All(model => ModelValues.Distance(model, _recovered) < 0.1 * healthySize)
             && _workers.All(worker => Policies(worker).Outliers.CanJudge && Policies(worker).Outliers.TimesUsual(distance * distance) > 50);
     }
 

@@ -62,8 +62,8 @@ internal sealed class ModelJudge(Evidence evidence, VirtualWorker node)
             (_isTakenOver, _replacedAt) = (true, node.Worker.Model!.Replica.Newest!.Sequence + 1);
         if (plan.Action == ExchangeAction.Average)
         {
-            double distance = _values.Distance(evidence.Of(node, own), evidence.Of(theirs));
-            _largestDistance = Math.Max(_largestDistance, distance + _epsilon * _values.Norm(_newest!));
+            double distance = ModelValues.Distance(evidence.Of(node, own), evidence.Of(theirs));
+            _largestDistance = Math.Max(_largestDistance, distance + _epsilon * ModelValues.Norm(_newest!));
         }
     }
 
@@ -86,7 +86,7 @@ internal sealed class ModelJudge(Evidence evidence, VirtualWorker node)
     private void JudgePublished(Snapshot next, double[] published)
     {
         ModelRange due = node.Worker.Model!.Replica.Window.In(_values.Layout);
-        for (int block = 0; block < _values.Layout.Range(next.HasOptimizerState).EndBlock; block++)
+        for (int block = 0; block < _values.Layout.Grid.Count; block++)
         {
             (int first, int end) = _values.ElementsOf(_values.Layout.Range(block, block + 1));
             bool isKept = _newest is not null && _newest.AsSpan(first..end).SequenceEqual(published.AsSpan(first..end));
@@ -106,18 +106,15 @@ internal sealed class ModelJudge(Evidence evidence, VirtualWorker node)
         }
         else
         {
-            Assert.False(_isLoaded && _values.Distance(Live, synced) > 4 * _largestDistance, "a load was treated as a step");
+            Assert.False(_isLoaded && ModelValues.Distance(Live, synced) > 4 * _largestDistance, "a load was treated as a step");
             evidence.Count(Occurrence.SmallLoad, _isLoaded);
             if (_isTakenOver)
-                _values.Same(newest, now, .._values.ModelCount, "the model is not the one that was taken over");
-            for (int i = 0; i < _values.ModelCount && !_isTakenOver; i++)
+                _values.Same(newest, now, .., "the model is not the one that was taken over");
+            for (int i = 0; i < _values.Count && !_isTakenOver; i++)
             {
                 double rounding = _values.Rounding(i, ModelValues.Largest(Live[i], newest[i], synced[i], now[i]));
                 _values.Near(i, Live[i] + (newest[i] - synced[i]), now[i], rounding, "the model is not the sum of all changes");
             }
-
-            for (int i = _values.ModelCount; i < _values.Count; i++)
-                _values.MeanOfOptimizers(i, now[i], Live[i], newest[i], newest[i]);
         }
 
         (Live, _synced, _isTakenOver, _isLoaded) = (now, newest, false, false);

@@ -17,13 +17,14 @@ internal sealed class PullJudge(Evidence evidence, DecisionJudge decisions)
     {
         int worker = node.Host.Index;
         double[] now = evidence.Model(worker);
-        bool hasPulled = result.Outcome == UpdateOutcome.Averaged;
-        _values.Same(before, now, (hasPulled ? _values.ModelCount : 0).., "a model has changed without an exchange");
-        if (!hasPulled)
+        if (result.Outcome != UpdateOutcome.Averaged)
+        {
+            _values.Same(before, now, .., "a model has changed without an exchange");
             return;
+        }
 
         (double[] theirs, double a) = (_byLoss[result.PeerLoss], result.Factor);
-        for (int i = 0; i < _values.ModelCount; i++)
+        for (int i = 0; i < _values.Count; i++)
         {
             double rounding = _values.Rounding(i, ModelValues.Largest(before[i], theirs[i]));
             _values.Near(i, (1 - a) * before[i] + a * theirs[i], now[i], rounding, "a pull has not moved the model by its factor");

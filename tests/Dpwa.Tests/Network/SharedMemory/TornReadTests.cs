@@ -132,7 +132,7 @@ public sealed class TornReadTests : IDisposable
     /// <summary>Publishes a model in which each value is the number of the snapshot.</summary>
     private Snapshot Publish()
     {
-        Snapshot next = _store.TryWrite(Layout.Range(withOptimizerState: false))!;
+        Snapshot next = _store.TryWrite(Layout.Whole)!;
         ulong sequence = _newest + 1;
         foreach (Piece piece in Layout.Pieces)
             MemoryMarshal.Cast<byte, float>(piece.In(next)).Fill(sequence);
