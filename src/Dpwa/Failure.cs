@@ -118,7 +118,7 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.NotFinite => "The peer's training has diverged. Check its loss and lower its learning rate",
         FailureKind.BadState =>
             "The peer's training has diverged, or it passes something other than the loss to UpdateSend. Check its loss",
-        FailureKind.OtherModel => "Use the same model, the same include and exclude patterns, and the same method in every worker",
+        FailureKind.OtherModel => "Use the same model, moving averages (ema=), include and exclude patterns, and method in every worker",
         FailureKind.OtherCluster =>
             "Set the same 'cluster' for all workers that train together, and use different ports for different clusters",
         FailureKind.NotAPeer =>

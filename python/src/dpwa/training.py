@@ -23,7 +23,6 @@ from ._native.signals import TerminationWatch
 from ._randomness import seed_all
 from ._rates import StepRates, outermost
 from ._schedules import FunctionSchedule, Position, Schedule, warn_of_metric
-from .adapters._averages import find_averages
 from .adapters._island import IslandAdapter
 from .adapters.pytorch import DpwaPyTorchAdapter
 from .data import Feed, divide, length_of
@@ -87,8 +86,8 @@ class Training:
             averaging the gradients. The factor is at most √8, and never raises the learning rate above 3e-3. Schedulers
             and logs still see your original value. Default: ``True``, unless you pass ``divide_data=False``.
         ema (list | None): Moving averages of the weights, which are averaged and merged together with the model. Each
-            is a module or an object with a ``shadow_params`` list. Pass ``()`` for none. Default: the EMA classes of
-            PyTorch, Lightning, timm, diffusers and ema-pytorch are detected automatically.
+            is a module or an object with a ``shadow_params`` list. Pass the same ones in all workers. An average that
+            you do not pass stays local, so only one worker needs to keep it.
         include: Patterns for the names of the tensors to average, such as ``"encoder.*"``. Default: all.
         exclude: Patterns for the names of tensors that are not averaged.
         include_frozen: Whether to also average parameters that currently have ``requires_grad=False``.
@@ -167,10 +166,9 @@ class Training:
         for key, earlier in list(_open.items()):
             if earlier._is_done or key == (name, config_file):
                 earlier.close()
-        averages = find_averages(self._models) if ema is None and self.world_size > 1 else _listed(ema)
         adapter = functools.partial(IslandAdapter, self._island) if self._island.world else DpwaPyTorchAdapter
         self.worker: DpwaPyTorchAdapter = adapter(model, name, config_file, include=include, exclude=exclude, same_start=True,
-                                                  include_frozen=include_frozen, optimizer=self._optimizers, ema=averages)
+                                                  include_frozen=include_frozen, optimizer=self._optimizers, ema=_listed(ema))
         _open[name, config_file] = self
 
         self._clock, self._epochs, self._steps_done = 0.0, 0.0, float(steps_done)

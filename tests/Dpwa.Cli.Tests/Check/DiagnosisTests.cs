@@ -98,7 +98,7 @@ public sealed class DiagnosisTests
 
         Check(
             ("w3", true, Failed("w1", 3,
-                "Use the same model, the same include and exclude patterns, and the same method in every worker.")),
+                "Use the same model, moving averages (ema=), include and exclude patterns, and method in every worker.")),
             ("w3", true, Failed("w2", 3, "The opposite direction works.")),
             ("w3", true, Failed("w4", 3, "It does respond to this machine, so it may hang intermittently")));
     }

@@ -2,29 +2,17 @@
 from __future__ import annotations
 
 import functools
-import gc
-import logging
-import sys
-import weakref
 from collections.abc import Iterator, Sequence
 from typing import Any, Callable
 
 import torch
 
-from .._native.engine import tell
 from ._names import named_parameters, plain_name
 
-# EMA classes that are detected automatically if their module has been imported.
-KNOWN = {"torch.optim.swa_utils": ["AveragedModel"], "timm.utils.model_ema": ["ModelEma", "ModelEmaV2", "ModelEmaV3"],
-         "diffusers.training_utils": ["EMAModel"], "ema_pytorch": ["EMA"], "torch_ema": ["ExponentialMovingAverage"]}
-
-# The attributes in which these classes keep their copy of the model.
+# The attributes in which the EMA classes of PyTorch, timm and ema-pytorch keep their copy of the model.
 INNER = ("module", "ema_model", "ema")
 
 Getter = Callable[[], torch.Tensor]
-
-# Averages from earlier runs, which a hyperparameter search may keep alive.
-_used: weakref.WeakSet[Any] = weakref.WeakSet()
 
 
 class MovingAverages:
@@ -52,41 +40,6 @@ class MovingAverages:
             self.outside.update((own[id(one)] + suffix, get) for one, get in zip(parameters, getters) if one.requires_grad)
             self.outside.update((f"{prefix}.{name}{suffix}".lstrip("."), get) for name, get in _statistics_of(average))
         self.names.update(self.outside)
-
-
-def find_averages(models: Sequence[torch.nn.Module]) -> list[Any]:
-    """Returns the instances of known EMA classes that match the models, in the same order in all workers."""
-    named = [getattr(sys.modules[module], name, None) for module, names in KNOWN.items() if module in sys.modules for name in names]
-    kinds = [derived for kind in named if kind for derived in _with_subclasses(kind)]
-    if not _instances(kinds):
-        return []
-    gc.collect()  # drops the averages of an earlier trial
-    net = torch.nn.ModuleList(models)
-    found = [one for one in _instances(kinds) if _match(_parameters_of(one), net)]
-    if len({_identity_of(one) for one in found}) < len(found):
-        found = [one for one in found if one not in _used]
-    _used.update(found)
-    for one in found:
-        tell(logging.INFO, "Dpwa found the moving average %s and will average it together with the model. Pass ema=() to disable this.",
-             type(one).__name__)
-    if len(found) > 1 and len({_identity_of(one) for one in found}) < len(found):
-        raise TypeError("Dpwa found several moving averages of the model and cannot tell them apart. Pass them as ema=[...], in the "
-                        "same order in all workers.")
-    return sorted(found, key=_identity_of)
-
-
-def _instances(kinds: list[type]) -> list[Any]:
-    return [one for one in gc.get_referrers(*kinds) if type(one) in kinds] if kinds else []
-
-
-def _with_subclasses(kind: type) -> list[type]:
-    return [kind, *(derived for subclass in kind.__subclasses__() for derived in _with_subclasses(subclass))]
-
-
-def _identity_of(average: Any) -> str:
-    """Returns a sort key that distinguishes averages in the same way in all workers."""
-    shapes = [tuple(get().shape) for get in _parameters_of(average)]
-    return repr((type(average).__name__, shapes, getattr(average, "decay", getattr(average, "beta", None))))
 
 
 def module_of(average: Any) -> torch.nn.Module | None:

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from typing import Any, Callable
 
 import torch
+from torch.optim.swa_utils import AveragedModel
 from torch.utils.data import DistributedSampler, IterableDataset
 
 from .. import launch
@@ -137,8 +138,9 @@ class DpwaStrategy:
         feed = self._create_feed(trainer, steps_per_epoch)
         # A checkpoint written without Dpwa may have had another world size, and so another number of steps per epoch.
         done = trainer.global_step if feed.epochs is None else max(min(1, trainer.global_step), trainer.current_epoch * steps_per_epoch)
+        ema = _averages_of(trainer) if self._options["ema"] is None else self._options["ema"]
         self.training = Training(self.lightning_module, self.optimizers, self._steps, loader=feed,
-                                 steps_done=done if trainer.ckpt_path else 0, **self._options)
+                                 steps_done=done if trainer.ckpt_path else 0, **{**self._options, "ema": ema})
         if self._state:
             self.training.load_state_dict(self._state)
         for config in self.lr_scheduler_configs if math.isfinite(self._steps) else []:
@@ -308,6 +310,11 @@ def _derived(kind: type, ranks: type, base: type) -> type:
 def _callbacks_of(trainer: Any) -> set[str]:
     """Returns the names of the callbacks' classes and of their base classes."""
     return {kind.__name__ for callback in trainer.callbacks for kind in type(callback).__mro__}
+
+
+def _averages_of(trainer: Any) -> list[AveragedModel]:
+    """Returns the moving averages of the Trainer's ``WeightAveraging`` callbacks."""
+    return [one._average_model for one in trainer.callbacks if isinstance(getattr(one, "_average_model", None), AveragedModel)]
 
 
 def _steps_per_epoch(trainer: Any) -> Any:
