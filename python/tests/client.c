@@ -124,7 +124,7 @@ int main(int argc, char **argv) {
   EXPECT(dpwa_merge_result(merge, &path) == DPWA_STATE);
 
   int32_t level = 0, messages = 0;
-  while (dpwa_log(&level, NULL)) messages++;
+  while (dpwa_log(&level, NULL, NULL)) messages++;
   EXPECT(messages >= 4 && level >= 20);
   puts("C: ok");
   return 0;

@@ -9,6 +9,7 @@ import logging
 import operator
 import os
 import random
+import re
 import signal
 import socket
 import subprocess
@@ -67,6 +68,11 @@ def together(*calls):
         return list(threads.map(lambda call: call(), calls))
 
 
+def line_of(record):
+    """Returns the text of a log record. If it is from the engine, its event comes first, as in "PeerFailed: ..."."""
+    return f"{record.event_name}: {record.getMessage()}" if hasattr(record, "event_name") else record.getMessage()
+
+
 class Warnings(logging.Handler):
     """Collects warnings, except that the workers start from different weights, as they do in most tests."""
 
@@ -79,8 +85,9 @@ class Warnings(logging.Handler):
         logging.getLogger("dpwa").removeHandler(self)
 
     def emit(self, record):
-        if record.levelno >= logging.WARNING and "different weights" not in record.getMessage():
-            self.lines.append(record.getMessage())
+        line = line_of(record)
+        if record.levelno >= logging.WARNING and not line.startswith(("DifferentInitialWeights:", "InitialWeightsDiscarded:")):
+            self.lines.append(line)
 
 
 def alone(net, **options):
@@ -293,14 +300,15 @@ class Optimizers(unittest.TestCase):
         net = nn.Linear(3, 2)
         for name, base, arguments in ("AdamW", torch.optim.Optimizer, [{}]), ("Quantized", torch.optim.Adam, []):
             line, = self.warnings(net, type(name, (base,), {"step": step})(net.parameters(), *arguments))
-            self.assertRegex(line, f"does not support the state of the optimizer .*{name}.*model_was_replaced")
+            self.assertRegex(line, f"^UnknownOptimizer: .*{name}.*model_was_replaced")
 
     def test_an_optimizer_of_copies_is_named_once(self):
         net = nn.Linear(3, 2)
-        for tensors, names in (([torch.zeros(2, 3), torch.zeros(2)], "weight, bias."), ([torch.zeros(8)], "weight, bias."),
-                               ([net.weight, torch.zeros(2)], "bias.")):
+        for tensors, names in (([torch.zeros(2, 3), torch.zeros(2)], "weight, bias"), ([torch.zeros(8)], "weight, bias"),
+                               ([net.weight, torch.zeros(2)], "bias")):
             line, = self.warnings(net, torch.optim.Adam(tensors))
-            self.assertIn(f"instead of these parameters: {names}", line)
+            self.assertRegex(line, "^OptimizerTrainsCopies: ")
+            self.assertEqual(names, ", ".join(re.findall(r"\b(?:weight|bias)\b", line)))
 
     def test_other_tensors_and_views_are_no_copies(self):
         net = nn.Linear(3, 2)
@@ -437,7 +445,8 @@ class Buffers(unittest.TestCase):
         with Warnings() as lines, Pair(mine, theirs, include=["*", "codes"]) as pair:
             pair.average()
         self.assertEqual((2, 1), (mine.codes[0], mine.mask[0]))
-        self.assertRegex(lines[0], r"not averaged.*: mask\. .* name it in 'include'")
+        self.assertRegex(lines[0], r"^OwnBuffers: .*\bmask\b.*'include'")
+        self.assertNotIn("codes", lines[0])
 
     def test_every_kind_of_normalization_has_statistics_that_are_averaged(self):
         own = nn.Module()
@@ -770,14 +779,14 @@ class WrongUse(unittest.TestCase):
             DpwaPyTorchAdapter(net, "w1", cluster(settings="timeout_ms: 100\n", ports=[taken.getsockname()[1]]))
         with self.assertLogs("dpwa", "WARNING") as logs, DpwaPyTorchAdapter(net) as alone:
             self.assertEqual((0, 1), (alone.rank, alone.world_size))
-        self.assertIn("training alone", logs.output[0])
+        self.assertEqual("TrainsAlone", logs.records[0].event_name)
 
     def test_no_message_names_a_method_of_dotnet(self):
         with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as worker:
             with self.assertLogs("dpwa", "WARNING") as logs:
                 for _ in range(20):
                     worker.update_send()
-            self.assertIn("update_send was called 20 times without update_wait", logs.output[0])
+            self.assertRegex(line_of(logs.records[0]), "^UpdateWaitMissing: .*update_send.* 20 .*update_wait")
             with self.assertRaisesRegex(RuntimeError, "before the first update_send"):
                 worker.bootstrap()
 
@@ -868,7 +877,7 @@ class Processes(unittest.TestCase):
         with self.assertLogs("dpwa", "WARNING") as logs, self.assertRaises(KeyboardInterrupt):
             logging.getLogger("dpwa").addHandler(interrupt)  # assertLogs removes it at its end
             DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1).replace("127.0.0.1", "nobody.invalid"))
-        self.assertIn("will retry", logs.output[0])
+        self.assertEqual("WaitingForOwnName", logs.records[0].event_name)
 
     def test_ctrl_c_ends_a_wait(self):
         with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -983,7 +992,8 @@ class Loading(unittest.TestCase):
                 filled(mine, 1.5)  # with step(), the first batch comes before the first call
                 pair.w1.update_wait(0)
                 pair.average()
-            self.assertEqual(warnings, sum("and w2 started from different weights" in line for line in logs.output))
+            lines = map(line_of, logs.records)
+            self.assertEqual(warnings, sum(line.startswith("DifferentInitialWeights:") and "w2" in line for line in lines))
 
     def test_a_program_says_itself_that_it_has_copied_weights(self):
         def load():
@@ -1048,11 +1058,14 @@ class Messages(unittest.TestCase):
         return subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True).stderr
 
     def test_decisions_are_shown_by_default_and_are_ordinary_records_if_logging_is_configured(self):
+        records = self.printed("logging.basicConfig(level='INFO', format='%(levelname)s:%(name)s:%(event_name)s %(message)s')")
+        decision = re.search("INFO:dpwa:TookOver (.*w1.*)", records)[1]
+        self.assertRegex(records, "INFO:dpwa:Listening .*127.0.0.1")
         printed = self.printed("")
-        self.assertIn("the model of w1", printed)
-        self.assertNotIn("is listening", printed)
-        self.assertNotIn("the model of w1", self.printed("logging.basicConfig()"))
-        self.assertRegex(self.printed("logging.basicConfig(level='INFO')"), "INFO:dpwa:.*the model of w1")
+        self.assertIn(decision, printed)
+        for listening in re.findall("INFO:dpwa:Listening (.*)", records):
+            self.assertNotIn(re.sub(r"\d", "", listening), re.sub(r"\d", "", printed))  # the ports differ
+        self.assertNotIn(decision, self.printed("logging.basicConfig()"))
 
 
 if __name__ == "__main__":

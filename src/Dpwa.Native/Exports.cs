@@ -4,6 +4,7 @@ using Dpwa.Data;
 using Dpwa.Model;
 using Dpwa.Network;
 using Dpwa.Replicas;
+using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Native;
 
@@ -185,14 +186,16 @@ internal static unsafe partial class Exports
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_log")]
-    public static byte* Log(int* level, int* eventId)
+    public static byte* Log(int* level, int* eventId, byte** name)
     {
-        if (!CallerLog.Instance.TryNext(out (int Level, int Event, string Text) message))
+        if (!CallerLog.Instance.TryNext(out (int Level, EventId Event, string Text) message))
             return null;
         if (level is not null)
             *level = message.Level;
         if (eventId is not null)
-            *eventId = message.Event;
+            *eventId = message.Event.Id;
+        if (name is not null)
+            *name = (byte*)CallerLog.Instance.NameOf(message.Event);
         return Texts.ReturnMessage(message.Text);
     }
 

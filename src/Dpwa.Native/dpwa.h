@@ -373,8 +373,9 @@ int32_t dpwa_status(int64_t worker, const char **json);
  * kept.
  * level: receives 20 (information), 30 (warning) or 40 (error). May be NULL.
  * event: receives the id of the kind of message. Ids from 100 are decisions about the model, which you should show to
- *   the user regardless of their level. May be NULL. */
-const char *dpwa_log(int32_t *level, int32_t *event);
+ *   the user regardless of their level. May be NULL.
+ * name: receives the name of the event, such as "PeerFailed". It stays valid until the process ends. May be NULL. */
+const char *dpwa_log(int32_t *level, int32_t *event, const char **name);
 
 #ifdef __cplusplus
 }

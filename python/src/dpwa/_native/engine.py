@@ -20,6 +20,9 @@ class _BesideBars(logging.LoggerAdapter):
 
     is_muted = False  #: True in an island's ranks other than 0, which would duplicate its messages
 
+    def process(self, msg: Any, kwargs: Any) -> tuple[Any, Any]:
+        return msg, kwargs  # The base class would discard the caller's ``extra``.
+
     def log(self, level: int, msg: object, *arguments: Any, **options: Any) -> None:
         if self.isEnabledFor(level) and not self.is_muted:
             with _without_bars():
@@ -95,22 +98,23 @@ def raise_if_failed(status: int, error: str) -> None:
 
 
 def pass_messages() -> None:
-    """Passes the engine's log messages to Python's logging."""
-    level, event = ctypes.c_int32(), ctypes.c_int32()
-    while message := load().dpwa_log(level, event):
-        (tell if event.value >= FIRST_DECISION else LOGGER.log)(level.value, "%s", message.decode())
+    """Passes the engine's log messages to Python's logging. Each record has an ``event_name``, such as ``PeerFailed``."""
+    level, event, name = ctypes.c_int32(), ctypes.c_int32(), ctypes.c_char_p()
+    while message := load().dpwa_log(level, event, name):
+        extra = {"event_name": (name.value or b"").decode()}
+        (tell if event.value >= FIRST_DECISION else LOGGER.log)(level.value, "%s", message.decode(), extra=extra)
 
 
-def tell(level: int, message: str, *arguments: Any) -> None:
+def tell(level: int, message: str, *arguments: Any, extra: dict[str, str] | None = None) -> None:
     """Logs a decision that affects the model. It is printed even if the script has not configured logging."""
     logger = LOGGER.logger
     has_default_level = logger.level == logging.NOTSET and logging.root.level == logging.WARNING and not logging.root.manager.disable
     if logger.hasHandlers() or logger.disabled or LOGGER.is_muted or not has_default_level or not logging.lastResort:
-        LOGGER.log(level, message, *arguments)
+        LOGGER.log(level, message, *arguments, extra=extra)
     else:
         # This is the handler that Python uses when logging is not configured, but normally only for warnings.
         with _without_bars():
-            logging.lastResort.handle(logger.makeRecord(logger.name, level, __file__, 0, message, arguments, None))
+            logging.lastResort.handle(logger.makeRecord(logger.name, level, __file__, 0, message, arguments, None, extra=extra))
 
 
 def _without_bars() -> Any:

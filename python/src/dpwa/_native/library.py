@@ -123,7 +123,7 @@ def load() -> ctypes.CDLL:
         "dpwa_rank": (worker, POINTER(c_int32), POINTER(c_int32)),
         "dpwa_samples": (worker, c_int32, c_int64, c_int32, POINTER(c_int32), POINTER(c_int32)),
         "dpwa_status": (worker, POINTER(c_char_p)),
-        "dpwa_log": (POINTER(c_int32), POINTER(c_int32)),
+        "dpwa_log": (POINTER(c_int32), POINTER(c_int32), POINTER(c_char_p)),
         "dpwa_error": (),
     }.items():
         getattr(library, name).argtypes = arguments

@@ -268,7 +268,7 @@ class DpwaPyTorchAdapter(Worker):
         self._report(self._optimizers.unsupported(),
                      "Dpwa does not support the state of the optimizer %s, so it cannot repair that state after a NaN. If you use the "
                      "adapter directly, create a new optimizer when UpdateResult.model_was_replaced is True. If the optimizer keeps a "
-                     "copy of the weights, as schedule-free optimizers do, it gradually undoes the averaging.")
+                     "copy of the weights, as schedule-free optimizers do, it gradually undoes the averaging.", "UnknownOptimizer")
 
     def _follow(self, tensors: dict[str, torch.Tensor]) -> None:
         """Finds the tensors that were removed or changed, and warns once about each tensor that is no longer averaged."""
@@ -277,15 +277,16 @@ class DpwaPyTorchAdapter(Worker):
         reshaped = [n for n in self._names if n in tensors and tensors[n].shape != self._exchanged[n].shape]
         lost = {*gone, *sharded, *reshaped}
         self._present = {n: tensors[n] for n in self._names if n not in lost}
-        self._report(sharded, "These parameters are sharded and cannot be averaged: %s. Each worker needs the whole model.")
+        self._report(sharded, "These parameters are sharded and cannot be averaged: %s. Each worker needs the whole model.",
+                     "ShardedParameters")
         self._report((n for n in self._frozen_names if n in tensors and tensors[n].requires_grad),
                      "These parameters are trained but not averaged, because they were frozen when the worker was created: %s. Pass "
-                     "include_frozen=True to average them.")
+                     "include_frozen=True to average them.", "UnfrozenParameters")
         # A parameter that has been tied to another one is not removed.
         self._report([f"{n} (removed)" for n in gone if not self._has_parameter(n)] + [f"{n} (shape changed)" for n in reshaped]
                      + [f"{n} (new)" for n, t in tensors.items() if t.requires_grad and n not in self._known and self._accepts(n)],
                      "These tensors are not averaged, because the model has changed since the worker was created: %s. Finish building "
-                     "the model before you pass it to Dpwa.")
+                     "the model before you pass it to Dpwa.", "ModelHasChanged")
 
     def _problem_of_shards(self, tensor: torch.Tensor) -> str | None:
         problem = "is sharded (FSDP or ZeRO-3), but each worker needs the whole model. Only an island with FSDP2 can shard it"
@@ -294,14 +295,15 @@ class DpwaPyTorchAdapter(Worker):
     def _warn_of_frozen(self, changed: list[str]) -> None:
         self._report(changed, "These frozen parameters changed during training, but are not averaged: %s. To average them (for "
                      "example, for an EMA), pass include_frozen=True. To keep them local and silence this warning, add them to "
-                     "`exclude`.")
+                     "`exclude`.", "FrozenParametersChange")
 
-    def _report(self, names: Iterable[str], message: str) -> None:
-        """Warns once about each name."""
+    def _report(self, names: Iterable[str], message: str, event: str) -> None:
+        """Warns once about each name. ``event`` becomes the record's ``event_name``, as in the engine's messages."""
         news = [name for name in names if name not in self._reported]
         self._reported.update(news)
         if news:
-            LOGGER.warning(message, ", ".join(news[:5]) + (f" and {len(news) - 5} more" if len(news) > 5 else ""))
+            LOGGER.warning(message, ", ".join(news[:5]) + (f" and {len(news) - 5} more" if len(news) > 5 else ""),
+                           extra={"event_name": event})
 
     def _has_parameter(self, name: str) -> bool:
         return isinstance(find(self._net, name.split(".")), torch.nn.Parameter)
