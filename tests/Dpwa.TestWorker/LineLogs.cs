@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.TestWorker;
@@ -29,8 +30,16 @@ internal sealed class LineLogs : ILoggerFactory, ILogger
     )
     {
         // The mixers start from different values by design.
-        if (eventId.Name is not "DifferentInitialWeights")
-            Say($"log {formatter(state, exception)}{(exception is null ? "" : $" {exception.GetType().Name}")}");
+        if (eventId.Name is nameof(LogMessages.DifferentInitialWeights))
+            return;
+
+        // Tests match the event and its one-word values, as in "log PeerFailed Peer=w2 Kind=TimedOut | ...".
+        IEnumerable<string> values = ((IEnumerable<KeyValuePair<string, object?>>)state!)
+            .Where(pair => pair.Key != "{OriginalFormat}")
+            .Select(pair => $"{pair.Key}={pair.Value}")
+            .Where(value => !value.Any(char.IsWhiteSpace));
+        string text = $"{formatter(state, exception)}{(exception is null ? "" : $" {exception.GetType().Name}")}";
+        Say($"log {eventId.Name} {string.Join(' ', values)} | {text}");
     }
 
     public bool IsEnabled(LogLevel logLevel) => true;

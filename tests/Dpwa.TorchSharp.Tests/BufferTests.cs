@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -19,11 +20,7 @@ public sealed class BufferTests
         Assert.Equal((2, 2), (Value(mine, "running_mean"), Value(theirs, "running_mean")));
         foreach (string name in new[] { "mask", "bank", "queue", "teacher_weight", "running_means" })
             Assert.Equal((1, 3), (Value(mine, name), Value(theirs, name)));
-        Assert.Contains(
-            "own values: mask, bank, queue, teacher_weight, running_means. By default, only running means and variances are averaged. To "
-                + "average a learned buffer such as a codebook, name it",
-            Assert.Single(pair.Log),
-            StringComparison.Ordinal);
+        Assert.Single(pair.Log).AssertIs(nameof(LogMessages.OwnBuffers), ("Names", "mask, bank, queue, teacher_weight, running_means"));
     }
 
     [Theory]

@@ -1,3 +1,5 @@
+using Dpwa.Monitoring;
+using Dpwa.Tests.Support;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -27,10 +29,7 @@ public sealed class ChangedModelTests : IDisposable
         pair.Average();
         pair.Average();
         pair.Merge();
-        Assert.Contains(
-            "extra.weight (new), extra.bias (new). Finish building the model before you create the adapter",
-            Assert.Single(pair.Log),
-            StringComparison.Ordinal);
+        Assert.Single(pair.Log).AssertIs(nameof(LogMessages.ModelHasChanged), ("Names", "extra.weight (new), extra.bias (new)"));
         Assert.Equal(_theirs.Value("body.weight"), _mine.Value("body.weight"));
     }
 
@@ -65,7 +64,7 @@ public sealed class ChangedModelTests : IDisposable
         _mine.Replace("head", null);
         _theirs.Head.Filled(3);
         pair.Merge();
-        Assert.Contains("head.weight (removed), head.bias (removed)", Assert.Single(pair.Log), StringComparison.Ordinal);
+        Assert.Single(pair.Log).AssertIs(nameof(LogMessages.ModelHasChanged), ("Names", "head.weight (removed), head.bias (removed)"));
 
         // This worker had 2 when it lost the layer.
         Assert.Equal(2.5f, _theirs.Value("head.weight"));
@@ -79,7 +78,8 @@ public sealed class ChangedModelTests : IDisposable
         _mine.Head.weight = new Parameter(zeros(5, 2));
         pair.Average();
         pair.Merge();
-        Assert.Contains("head.weight (shape changed)", Assert.Single(pair.Log), StringComparison.Ordinal);
+        LogEntry warning = Assert.Single(pair.Log).AssertIs(nameof(LogMessages.ModelHasChanged));
+        Assert.Contains("head.weight (shape changed)", warning["Names"], StringComparison.Ordinal);
         Assert.Equal(0, _mine.Value("head.weight"));
         Assert.Equal(_theirs.Value("head.bias"), _mine.Value("head.bias"));
     }
@@ -106,8 +106,7 @@ public sealed class ChangedModelTests : IDisposable
         SetTrained(_mine.Head, true);
         pair.Average();
         pair.Merge();
-        Assert.Contains(
-            "head.weight, head.bias. Create the adapter with FrozenParameters.Include", Assert.Single(pair.Log), StringComparison.Ordinal);
+        Assert.Single(pair.Log).AssertIs(nameof(LogMessages.UnfrozenParameters), ("Names", "head.weight, head.bias"));
     }
 
     [Fact]
@@ -129,7 +128,8 @@ public sealed class ChangedModelTests : IDisposable
         pair.Average();
         pair.Merge();
         Assert.Equal(2, _mine.Value("body.weight"));
-        Assert.Contains("these parameters were replaced in the model: body.weight", Assert.Single(pair.Log), StringComparison.Ordinal);
+        LogEntry warning = Assert.Single(pair.Log).AssertIs(nameof(LogMessages.OptimizerIsStale));
+        Assert.Contains("body.weight", warning["Names"], StringComparison.Ordinal);
     }
 
     [Fact]
@@ -155,7 +155,7 @@ public sealed class ChangedModelTests : IDisposable
         Assert.Equal(from == 1 && !isExcluded ? 1 : 0, pair.Log.Count);
         pair.Merge();
         Assert.Equal(isExcluded ? 0 : 1, pair.Log.Count);
-        Assert.All(pair.Log, line => Assert.Contains("but are not averaged: head.weight, head.bias", line, StringComparison.Ordinal));
+        Assert.All(pair.Log, line => line.AssertIs(nameof(LogMessages.FrozenParametersChange), ("Names", "head.weight, head.bias")));
     }
 
     [Fact]

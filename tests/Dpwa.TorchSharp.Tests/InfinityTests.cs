@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 
@@ -17,7 +18,7 @@ public sealed class InfinityTests
 
         pair.Merge();
         Assert.Equal(mine.get_parameter("bias")!.data<float>().ToArray(), theirs.get_parameter("bias")!.data<float>().ToArray());
-        Assert.StartsWith("Dpwa does not average the infinite values in bias", Assert.Single(pair.Log), StringComparison.Ordinal);
+        Assert.Single(pair.Log).AssertIs(nameof(LogMessages.HasInfinities), ("Tensor", "bias"));
 
         static Bag Masked(float value) => new(
             ("bias", new Parameter(tensor(new[] { value, float.NegativeInfinity, value, float.PositiveInfinity }))),

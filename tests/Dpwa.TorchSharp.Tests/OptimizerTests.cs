@@ -1,3 +1,5 @@
+using Dpwa.Monitoring;
+using Dpwa.Tests.Support;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -121,13 +123,13 @@ public sealed class OptimizerTests : IDisposable
     public void An_optimizer_whose_state_is_unknown_is_named_once()
     {
         using var optimizer = new Lion(_net.parameters());
-        Assert.Matches("does not support the state of the optimizer .*Lion", Assert.Single(WarningsOf(_net, optimizer)));
+        Assert.Matches("Lion", Assert.Single(WarningsOf(_net, optimizer)).AssertIs(nameof(LogMessages.UnknownOptimizer))["Names"]);
     }
 
     [Theory]
-    [InlineData("weight, bias.", 0, 6, 2)]
-    [InlineData("weight, bias.", 0, 8)]
-    [InlineData("bias.", 1, 2)]
+    [InlineData("weight, bias", 0, 6, 2)]
+    [InlineData("weight, bias", 0, 8)]
+    [InlineData("bias", 1, 2)]
     [InlineData(null, 2, 2)]
     [InlineData(null, 1)]
     public void An_optimizer_that_trains_copies_is_named_once(string? names, int originals, params int[] others)
@@ -135,18 +137,18 @@ public sealed class OptimizerTests : IDisposable
         using Linear net = nn.Linear(3, 2);
         Parameter[] trained = [.. net.parameters().Take(originals), .. others.Select(length => new Parameter(zeros(length)))];
         using Adam optimizer = optim.Adam(trained);
-        Lines warnings = WarningsOf(net, optimizer);
-        Assert.Equal(names is null ? 0 : 1, warnings.Count);
-        Assert.All(warnings, line => Assert.Contains($"instead of these parameters: {names}", line, StringComparison.Ordinal));
+        LogEntry[] warnings = WarningsOf(net, optimizer);
+        Assert.Equal(names is null ? 0 : 1, warnings.Length);
+        Assert.All(warnings, line => line.AssertIs(nameof(LogMessages.OptimizerTrainsCopies), ("Names", names)));
     }
 
-    private static Lines WarningsOf(nn.Module net, OptimizerHelper optimizer)
+    private static LogEntry[] WarningsOf(nn.Module net, OptimizerHelper optimizer)
     {
-        var log = new Lines();
+        using var log = new RecordingLogs();
         using var set = new ModuleParameterSet(net, new() { Optimizer = optimizer }) { Log = log };
         set.Load();
         set.Load();
-        return log;
+        return log.Warnings;
     }
 
     private static double Train(Bag net, OptimizerHelper optimizer, double gradient)

@@ -1,6 +1,6 @@
-using System.Collections.Concurrent;
+using Dpwa.Monitoring;
 using Dpwa.Simulation;
-using Microsoft.Extensions.Logging;
+using Dpwa.Tests.Support;
 using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Tests;
@@ -9,13 +9,14 @@ namespace Dpwa.TorchSharp.Tests;
 internal sealed class Pair : IDisposable
 {
     private readonly VirtualCluster _cluster;
+    private readonly RecordingLogs _logs = new();
 
     public Pair(nn.Module mine, nn.Module theirs, DpwaTorchOptions? torchOptions = null, DpwaTorchOptions? theirOptions = null)
     {
         // Tests fill models with any numbers, whenever they like.
         var options = new DpwaOptions { Workers = [new("w1", "w1", 1), new("w2", "w2", 1)], Policies = new() { OutlierFilter = false } };
         _cluster = new(options, seed: 1);
-        Mine = new(mine, [], torchOptions, set => _cluster.Connect(0, set, options with { LoggerFactory = Log }));
+        Mine = new(mine, [], torchOptions, set => _cluster.Connect(0, set, options with { LoggerFactory = _logs }));
         Theirs = new(theirs, [], theirOptions ?? torchOptions, set => _cluster.Connect(1, set, options with { FetchProbability = 0 }));
     }
 
@@ -23,8 +24,12 @@ internal sealed class Pair : IDisposable
 
     public DpwaTorchAdapter Theirs { get; }
 
-    /// <summary>The warnings of the first worker.</summary>
-    public Lines Log { get; } = new();
+    /// <summary>The first worker's warnings, except that the workers start from different weights, as they do in most tests.</summary>
+    public IReadOnlyList<LogEntry> Log =>
+    [
+        .. _logs.Warnings.Where(line =>
+            line.Event is not (nameof(LogMessages.DifferentInitialWeights) or nameof(LogMessages.InitialWeightsDiscarded))),
+    ];
 
     /// <summary>Both models become the mean of both.</summary>
     public UpdateResult Average()
@@ -68,29 +73,6 @@ internal sealed class Pair : IDisposable
     {
         Mine.Dispose();
         Theirs.Dispose();
-    }
-}
-
-/// <summary>Keeps warnings, except that the workers start from different weights, as they do in most tests.</summary>
-internal sealed class Lines : ConcurrentQueue<string>, ILoggerFactory, ILogger
-{
-    public ILogger CreateLogger(string categoryName) => this;
-
-    public void AddProvider(ILoggerProvider provider) => throw new NotSupportedException();
-
-    public IDisposable? BeginScope<TState>(TState state)
-        where TState : notnull => null;
-
-    public bool IsEnabled(LogLevel logLevel) => logLevel >= LogLevel.Warning;
-
-    public void Log<TState>(
-        LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
-    {
-        if (formatter(state, exception) is var text && !text.Contains("different weights", StringComparison.Ordinal))
-            Enqueue(text);
-    }
-
-    public void Dispose()
-    {
+        _logs.Dispose();
     }
 }

@@ -70,7 +70,7 @@ internal sealed class Collector(
     {
         using Snapshot? similar = mayRound && transfer.PrefersDifferencesFrom(peer) ? replica.LeaseNewest() : null;
         _rounding ??= similar is null ? null : new(replica.Layout);
-        var request = new DownloadRequest("for the final merge", MessageHeader.Final) { Similar = similar };
+        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, MessageHeader.Final) { Similar = similar };
         for (int attempt = 1; ; attempt++)
         {
             using DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);

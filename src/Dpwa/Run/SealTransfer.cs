@@ -119,7 +119,11 @@ internal sealed class SealTransfer(
 
         heartbeats.Publish(self => self with { Stage = RunStage.Fetching });
         using Snapshot? similar = offered.IsRounded && !transfer.SharesMemoryWith(holder) ? replica.LeaseNewest() : null;
-        var request = new DownloadRequest("for the final merge", Flags: 0) { Sequence = answer.Header.Sequence, Similar = similar };
+        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, Flags: 0)
+        {
+            Sequence = answer.Header.Sequence,
+            Similar = similar,
+        };
         using DownloadedModel model = await transfer.DownloadAsync(holder, request).ConfigureAwait(false);
 
         // A restarted peer numbers its snapshots from 1 again.

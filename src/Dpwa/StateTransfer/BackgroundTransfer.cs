@@ -105,7 +105,7 @@ internal sealed class BackgroundTransfer(
         // Cancel if the program loads weights in the meantime, because the decision applied to the old weights.
         bool IsWanted() => !endpoint.IsEnding && !endpoint.IsClosing && clock.Version.Loads == loads;
         (TimeSpan began, string name) = (endpoint.Now, endpoint.NameOf(peer.Id));
-        var request = new DownloadRequest("to catch up", MessageHeader.Copy) { IsWanted = IsWanted };
+        var request = new DownloadRequest(DownloadRequest.ToCatchUp, MessageHeader.Copy) { IsWanted = IsWanted };
         using DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);
         if (model.Body is null && !model.Failure.IsNormal && IsWanted())
             endpoint.Log.Visible.Sometimes("takeover failed", name)?.StateTransferFailed(name, model.Failure.Text);

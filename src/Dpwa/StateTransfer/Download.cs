@@ -14,6 +14,9 @@ namespace Dpwa.StateTransfer;
 /// <param name="Flags">The flags of the fetch.</param>
 internal sealed record DownloadRequest(string Purpose, uint Flags)
 {
+    /// <summary>Purposes of a download, as the log shows them.</summary>
+    public const string ToCatchUp = "to catch up", ForFinalMerge = "for the final merge";
+
     /// <summary>The number of the snapshot; 0 for the newest.</summary>
     public ulong Sequence { get; init; }
 

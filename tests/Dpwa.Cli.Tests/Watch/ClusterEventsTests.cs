@@ -25,19 +25,18 @@ public sealed class ClusterEventsTests : IDisposable
         WorkerStatus? before = _workers[4].Status;
         await ExpectAsync();
         _workers[4].Status = null;
-        await ExpectAsync(
-            ("w5", ClusterEventKind.Silent, "w5 stopped responding: w5 at 127.0.0.1:24000 cannot be reached: connection refused"));
+        await ExpectAsync(("w5", ClusterEventKind.Silent, "^w5 .*127.0.0.1:24000.*connection refused"));
         await ExpectAsync();
         _workers[4].Status = before;
-        await ExpectAsync(("w5", ClusterEventKind.Recovered, "w5 is responding again"));
+        await ExpectAsync(("w5", ClusterEventKind.Recovered, "^w5 "));
         _workers[4].Status = FakeWorker.Fresh("w5", _cluster.Time, incarnation: 2);
-        await ExpectAsync(("w5", ClusterEventKind.Started, "w5 restarted (pid 100)"));
+        await ExpectAsync(("w5", ClusterEventKind.Started, "w5 restarted.* 100"));
         _workers[4].Status = null;
         _workers[0].Knows("w5", 1000, PeerState.Left);
-        await ExpectAsync(("w5", ClusterEventKind.Left, "w5 exited"));
+        await ExpectAsync(("w5", ClusterEventKind.Left, "^w5 "));
         _workers[0].Knows("w5", 1000);
         _workers[4].Status = FakeWorker.Fresh("w5", _cluster.Time, incarnation: 3);
-        await ExpectAsync(("w5", ClusterEventKind.Started, "w5 started (pid 100)"));
+        await ExpectAsync(("w5", ClusterEventKind.Started, "w5 started.* 100"));
     }
 
     [Fact]
@@ -45,11 +44,11 @@ public sealed class ClusterEventsTests : IDisposable
     {
         await ExpectAsync();
         foreach (FakeWorker worker in _workers[..4]) worker.Knows("w5", 900, PeerState.BackingOff, "w5 is slow", failures: 1);
-        await ExpectAsync(("w5", ClusterEventKind.Failing, "w1, w2, w3 and 1 more failed to exchange with w5: w5 is slow"));
+        await ExpectAsync(("w5", ClusterEventKind.Failing, "^w1, w2, w3 and 1 more [^0-9]*w5.* w5 is slow"));
         foreach (FakeWorker worker in _workers[..4]) worker.Knows("w5", 800, PeerState.BackingOff, "w5 is very slow", failures: 2);
         await ExpectAsync();
         _workers[0].Knows("w5", 810, failures: 2);
-        await ExpectAsync(("w5", ClusterEventKind.Recovered, "w1 exchanges with w5 again"));
+        await ExpectAsync(("w5", ClusterEventKind.Recovered, "^w1 [^0-9]*w5"));
     }
 
     [Fact]
@@ -58,11 +57,10 @@ public sealed class ClusterEventsTests : IDisposable
         await ExpectAsync();
         _workers[4].Status = null;
         _workers[0].Knows("w5", 900, PeerState.BackingOff, "w5 cannot be reached", failures: 1);
-        await ExpectAsync(
-            ("w5", ClusterEventKind.Silent, "w5 stopped responding: w5 at 127.0.0.1:24000 cannot be reached: connection refused"));
+        await ExpectAsync(("w5", ClusterEventKind.Silent, "^w5 .*127.0.0.1:24000.*connection refused"));
         _workers[4].Status = FakeWorker.Fresh("w5", _cluster.Time, incarnation: 2);
         _workers[0].Knows("w5", 800, PeerState.BackingOff, "w5 cannot be reached", failures: 2);
-        await ExpectAsync(("w5", ClusterEventKind.Started, "w5 restarted (pid 100)"));
+        await ExpectAsync(("w5", ClusterEventKind.Started, "w5 restarted.* 100"));
         // w1 tries w5 again later, and finds it.
         await ExpectAsync();
         _workers[0].Knows("w5", 810, failures: 2);
@@ -74,13 +72,13 @@ public sealed class ClusterEventsTests : IDisposable
     {
         await ExpectAsync();
         _workers[0].Knows("w5", 900, PeerState.BackingOff, "w5 is slow", failures: 1);
-        await ExpectAsync(("w5", ClusterEventKind.Failing, "w1 failed to exchange with w5: w5 is slow"));
+        await ExpectAsync(("w5", ClusterEventKind.Failing, "^w1 [^0-9]*w5.* w5 is slow"));
         _workers[0].Status = FakeWorker.Fresh("w1", _cluster.Time, incarnation: 2);
         _workers[0].Knows("w5", 900, PeerState.BackingOff, "w5 is not there yet", failures: 1);
-        await ExpectAsync(("w1", ClusterEventKind.Started, "w1 restarted (pid 100)"));
+        await ExpectAsync(("w1", ClusterEventKind.Started, "w1 restarted.* 100"));
         await ExpectAsync();
         _workers[0].Knows("w5", 900, PeerState.BackingOff, "w5 is slow", failures: 2);
-        await ExpectAsync(("w5", ClusterEventKind.Failing, "w1 failed to exchange with w5: w5 is slow"));
+        await ExpectAsync(("w5", ClusterEventKind.Failing, "^w1 [^0-9]*w5.* w5 is slow"));
     }
 
     [Fact]
@@ -97,10 +95,12 @@ public sealed class ClusterEventsTests : IDisposable
         }
     }
 
-    private async Task ExpectAsync(params (string, ClusterEventKind, string)[] expected)
+    /// <summary>Checks the next events. Each has a regular expression for the values in its text.</summary>
+    private async Task ExpectAsync(params (string Worker, ClusterEventKind Kind, string Values)[] expected)
     {
         IReadOnlyList<ClusterEvent> found = _events.Next(await _cluster.AskAsync());
-        Assert.Equal(expected, found.Select(what => (what.Worker, what.Kind, what.Text)));
+        Assert.Equal(expected.Select(what => (what.Worker, what.Kind)), found.Select(what => (what.Worker, what.Kind)));
+        Assert.All(expected.Zip(found), pair => Assert.Matches(pair.First.Values, pair.Second.Text));
         Assert.All(found, what => Assert.Equal(_cluster.Time.GetUtcNow(), what.At));
     }
 }

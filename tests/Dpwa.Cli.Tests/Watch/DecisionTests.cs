@@ -96,24 +96,21 @@ public sealed class DecisionTests : IDisposable
         _cluster.Time.Advance(TimeSpan.FromMinutes(1));
         _cluster.Workers[1].Status = FakeWorker.Fresh("w2", _cluster.Time, incarnation: 2);
         Decide(new() { StateTransferSource = "w1", StateTransferRound = 600 }, 1);
-        await ExpectAsync(
-            (Started, "w2 restarted (pid 100)"),
-            (ClusterEventKind.Decision, "w2 copied the model of w1 at step 600"));
+        await ExpectAsync((Started, "w2 restarted.* 100"), (ClusterEventKind.Decision, "^w2 .*w1 .*600[^0-9]*$"));
         await ExpectAsync();
         Decide(new() { StateTransferSource = "w3", StateTransferRound = 700, DiscardedSteps = 690 }, 1);
-        await ExpectAsync((DecisionWarning, "w2 copied the model of w3 at step 700, discarding 690 local steps"));
+        await ExpectAsync((DecisionWarning, "^w2 .*w3 .*700.* 690"));
     }
 
     [Fact]
     public async Task A_rejection_is_an_event_when_it_is_first_seen_and_when_the_model_is_accepted_again()
     {
         Decide(new() { RejectedPeers = ["w3", "w4"] }, 0);
-        await ExpectAsync(
-            (DecisionWarning, "w1 rejects the model of w3 as an outlier"), (DecisionWarning, "w1 rejects the model of w4 as an outlier"));
+        await ExpectAsync((DecisionWarning, "^w1 .*w3 .*outlier"), (DecisionWarning, "^w1 .*w4 .*outlier"));
         await ExpectAsync();
         Decide(new(), 0);
         _cluster.Workers[0].Knows("w4", 1000, PeerState.Left);
-        await ExpectAsync((Recovered, "w1 averages with w3 again"));
+        await ExpectAsync((Recovered, "^w1 .*w3"));
     }
 
     [Fact]
@@ -147,6 +144,11 @@ public sealed class DecisionTests : IDisposable
     private async Task<(string Worker, bool IsWarning, string Text)[]> ShownAsync() =>
         [.. ClusterDecision.Of(await _cluster.AskAsync()).Select(decision => (decision.Worker, decision.IsWarning, decision.Text))];
 
-    private async Task ExpectAsync(params (ClusterEventKind, string)[] expected) =>
-        Assert.Equal(expected, _events.Next(await _cluster.AskAsync()).Select(what => (what.Kind, what.Text)));
+    /// <summary>Checks the next events. Each has a regular expression for the values in its text.</summary>
+    private async Task ExpectAsync(params (ClusterEventKind Kind, string Values)[] expected)
+    {
+        IReadOnlyList<ClusterEvent> found = _events.Next(await _cluster.AskAsync());
+        Assert.Equal(expected.Select(what => what.Kind), found.Select(what => what.Kind));
+        Assert.All(expected.Zip(found), pair => Assert.Matches(pair.First.Values, pair.Second.Text));
+    }
 }

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Simulation;
@@ -47,7 +48,8 @@ public class ConnectionTests
         Assert.Equal(("w1", 2d, 2L), (result.Peer, result.Clock, result.Round));
         Assert.Equal([1, 2, 3], mine);
         Assert.Equal((2, 2), (joiner.Clock, joiner.Status.Round));
-        Assert.Contains("is replaced with that of w1, which has trained 2 steps", Assert.Single(logs.Of(104)), StringComparison.Ordinal);
+        LogEntry warning = Assert.Single(logs.Of(nameof(LogMessages.InitialWeightsDiscarded)));
+        Assert.Equal(("w1", "2"), (warning["Peer"], warning["Steps"]));
         mesh.AssertNothingIsLeased();
         mesh.Step(1, mine);
         Assert.NotEqual(0, joiner.Peers[0].BytesSent + joiner.Peers[0].Exchanges);

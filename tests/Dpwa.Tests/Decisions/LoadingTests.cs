@@ -1,3 +1,5 @@
+using Dpwa.Monitoring;
+
 namespace Dpwa.Tests.Decisions;
 
 /// <summary>Reading changes nothing, and loading is no step.</summary>
@@ -64,7 +66,7 @@ public sealed class LoadingTests
         training.Train(30);
         Assert.False(training[0].Decisions.IsIsolated);
         Assert.Equal(training[1].Weights[0], training[0].Weights[0], 1e-4);
-        Assert.Contains("did not, and the two models are now being averaged", Assert.Single(training.Warnings), StringComparison.Ordinal);
+        Assert.Single(training.Warnings).AssertIs(nameof(LogMessages.LoadedAlone));
     }
 
     /// <summary>A program may load weights to apply a constraint, or to swap them back after a validation.</summary>
@@ -78,7 +80,7 @@ public sealed class LoadingTests
             worker.Weights = [.. worker.Weights.Select(weight => Math.Clamp(weight, -0.6f, 0.6f))];
             worker.Dpwa.WeightsLoaded();
         });
-        Assert.Empty(training.Said("has loaded weights"));
+        Assert.Empty(training.Logged(nameof(LogMessages.Isolated)));
         Assert.InRange(training.WorstAccuracy, 0.6, 1);
     }
 
@@ -90,7 +92,7 @@ public sealed class LoadingTests
         training[1].Weights = [.. training[1].Weights.Select(weight => 0.8f * weight)];
         training[1].Dpwa.WeightsLoaded();
         training.Merge();
-        Assert.NotEmpty(training.Said("is averaging the weights that w2 loaded"));
+        Assert.NotEmpty(training.Logged(nameof(LogMessages.MergeMixesLoaded), ("Workers", "w2")));
     }
 
     /// <summary>The exchange of the last step carries weights from before the constraint, and must not reach the merged model.</summary>

@@ -1,3 +1,5 @@
+using Dpwa.Monitoring;
+
 namespace Dpwa.Tests.Decisions;
 
 /// <summary>Tests the detection of non-IID data, and what follows from it.</summary>
@@ -14,7 +16,8 @@ public class NonIidTests
             Assert.All(training.Workers, worker =>
             {
                 Assert.Equal((byLabel, byLabel), (worker.Decisions.IsNonIid, worker.Decisions.WaitsForExchanges));
-                Assert.Equal(byLabel ? 1 : 0, worker.Said("data seem to be non-IID").Length);
+                // The findings alternate, and the first one is that the data are non-IID.
+                Assert.Equal(byLabel ? 1 : 0, worker.Logs.Of(nameof(LogMessages.DataDistribution)).Length);
                 Assert.Equal(byLabel, worker.Results[^1].Waited > TimeSpan.Zero);
             });
         }
@@ -87,7 +90,7 @@ public class NonIidTests
             worker.Rate /= 10;
         change(training[0]);
         training.Train(600);
-        Assert.Empty(training.Said("non-IID"));
-        Assert.Empty(training.Said("starts averaging the optimizer"));
+        Assert.Empty(training.Logged(nameof(LogMessages.DataDistribution)));
+        Assert.Empty(training.Logged(nameof(LogMessages.BatchNormWithOwnData)));
     }
 }

@@ -1,3 +1,5 @@
+using Dpwa.Monitoring;
+
 namespace Dpwa.Tests.Decisions;
 
 /// <summary>The optimizer is the user's. Its state stays with its worker.</summary>
@@ -27,6 +29,6 @@ public class OptimizerStateTests
             worker.Learn();
             (masters[worker.Index], worker.Rate) = (worker.Weights, 0);
         });
-        Assert.All(training.Workers, worker => Assert.Single(worker.Said("each step undoes the averaging")));
+        Assert.All(training.Workers, worker => Assert.Single(worker.Logs.Of(nameof(LogMessages.AveragingIsUndone))));
     }
 }

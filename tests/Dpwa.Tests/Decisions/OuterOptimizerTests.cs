@@ -1,4 +1,5 @@
 using System.Numerics.Tensors;
+using Dpwa.Monitoring;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Fragments;
 using Dpwa.Tests.Support;
@@ -41,7 +42,8 @@ public class OuterOptimizerTests
         Assert.Equal(Math.Max(1, gain), (Mean(cluster, tensor: 0) - weights) / (200 * Drift), 0.1);
         Assert.Equal(1, (Mean(cluster, tensor: 1) - statistics) / (200 * Drift), 0.02);
         Assert.All(cluster.Workers, worker => Assert.Equal(gain, worker.Decisions.OuterGain, 0.01));
-        Assert.Equal(Math.Sign(gain), cluster[0].Said("starts its outer optimizer with a gain of").Length);
+        LogEntry[] starts = cluster[0].Logs.Of(nameof(LogMessages.SwitchedForModel), ("Key", "outer_optimizer"), ("Change", "starts"));
+        Assert.Equal(Math.Sign(gain), starts.Length);
         Assert.Equal(gain > 0 ? 8L * Length : null, Inside.StateOf(cluster[0].Dpwa)!.Outer.Vectors?.Bytes);
     }
 
@@ -79,7 +81,7 @@ public class OuterOptimizerTests
         VirtualNetworkSettings network = Link(Layout.PayloadLength, link) with { CountsHeaders = false };
         using DeviceCluster cluster = Start(2, network, new() { ExchangeEvery = every });
         cluster.Train(50 * every + 50);
-        Assert.Empty(cluster[0].Said("outer optimizer"));
+        Assert.Empty(cluster[0].Logs.Of(nameof(LogMessages.SwitchedForModel), ("Key", "outer_optimizer")));
         Assert.Null(Inside.StateOf(cluster[0].Dpwa)!.Outer.Vectors);
     }
 
@@ -95,7 +97,7 @@ public class OuterOptimizerTests
         SetLevel(0);
         cluster.Train(250);
 
-        Assert.Single(cluster[0].Said("stops its outer optimizer"));
+        Assert.Single(cluster[0].Logs.Of(nameof(LogMessages.SwitchedForModel), ("Key", "outer_optimizer"), ("Change", "stops")));
         Assert.Null(Inside.StateOf(cluster[0].Dpwa)!.Outer.Vectors);
 
         void SetLevel(ushort level) => Array.ForEach(cluster.Workers, worker => Inside.PoliciesOf(worker.Dpwa).Copies.FixedLevel = level);

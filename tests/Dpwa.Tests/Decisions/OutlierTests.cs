@@ -1,3 +1,5 @@
+using Dpwa.Monitoring;
+
 namespace Dpwa.Tests.Decisions;
 
 /// <summary>
@@ -5,8 +7,6 @@ namespace Dpwa.Tests.Decisions;
 /// </summary>
 public class OutlierTests
 {
-    private const string Rejected = "is rejecting a peer's updates";
-
     private static readonly string[] Ways =
     [
         "steadily", "with Adam", "with a warm-up", "10 times faster after a while", "in cycles", "by label", "with a slow worker",
@@ -45,8 +45,8 @@ public class OutlierTests
 
         training.Train(200, Schedule);
         Assert.All(training.Merge(), merge => Assert.Empty(merge.Missing));
-        Assert.Empty(training.Said("outlier"));
-        Assert.Empty(training.Said("undoes"));
+        AssertNoOutlierIsLogged(training);
+        Assert.Empty(training.Logged(nameof(LogMessages.AveragingIsUndone)));
 
         void Schedule(Trainee worker)
         {
@@ -87,7 +87,7 @@ public class OutlierTests
             else if (hasBadWorker)
                 training[0].Rate *= 100;
             training.Train(way == "with a flipped bit" ? 200 : 40);
-            Assert.Equal(hasBadWorker, training.Said(Rejected).Length > 0);
+            Assert.Equal(hasBadWorker, training.Logged(nameof(LogMessages.PeerRejected)).Length > 0);
             return training.Workers[1..].Min(worker => worker.Accuracy);
         }
     }
@@ -102,11 +102,11 @@ public class OutlierTests
         training[1].Weights = [.. training[1].Weights.Select(weight => -5 * weight)];
         training.Train(3, worker => worker.Rate = 0);
         Assert.Equal(["w2"], training[0].Decisions.RejectedPeers);
-        Assert.Contains("the model of w2 is an outlier", Assert.Single(training.Warnings), StringComparison.Ordinal);
+        Assert.Contains("w2", Assert.Single(training.Warnings).AssertIs(nameof(LogMessages.PeerRejected))["Why"], StringComparison.Ordinal);
 
         training.Train(20);
         Assert.Empty(training[0].Decisions.RejectedPeers);
-        Assert.Single(training[0].Said("w2 is no longer an outlier"));
+        Assert.Single(training[0].Logs.Of(nameof(LogMessages.PeerAccepted), ("Peer", "w2")));
         Assert.InRange(training.WorstAccuracy, before - 0.02, 1);
     }
 
@@ -117,7 +117,7 @@ public class OutlierTests
         training.Train(100);
         float[] huge = [.. training[1].Weights.Select(weight => 100 * weight)];
         training.Train(200, worker => worker.Weights = worker.Index == 1 ? huge : worker.Weights);
-        Assert.Single(training[1].Said("Restart this worker"));
+        Assert.Single(training[1].Logs.Of(nameof(LogMessages.OwnModelIsRejected)));
         Assert.Equal(["w2"], training[0].Decisions.RejectedPeers);
         Assert.InRange(training[0].Accuracy, 0.7, 1);
     }
@@ -134,7 +134,7 @@ public class OutlierTests
         float[] healthy = [.. training[bad].Weights];
         training.Train(250, worker => Spoil(worker, factor: 100));
         training.Train(10, worker => Spoil(worker, factor: 2));
-        Assert.Empty(training.Said("were stale"));
+        Assert.Empty(training.Logged(nameof(LogMessages.WeightsWereStale)));
         Assert.All(training.Workers.Where(worker => worker.Index != bad), worker => Assert.InRange(worker.Accuracy, before - 0.02, 1));
 
         training.Train(30);
@@ -155,7 +155,7 @@ public class OutlierTests
         foreach (Trainee worker in training.Workers)
             training.StartLoop(worker, dpwa => dpwa.Steps(300), _ => Spoil(worker));
         training.RunLoops();
-        Assert.NotEmpty(training.Said(Rejected));
+        Assert.NotEmpty(training.Logged(nameof(LogMessages.PeerRejected)));
 
         // It may end earlier, because the others must read again what only the rejected model contains.
         Assert.InRange(training[3].EndedAt, TimeSpan.Zero, training[0].EndedAt + 10 * Scenario.StepTime);
@@ -187,8 +187,8 @@ public class OutlierTests
         training.Train(100);
         float[] offset = [.. training[1].Weights.Select(weight => 0.6f * weight)];
         training.Train(100, worker => worker.Weights = worker.Index == 0 ? worker.Weights : Away(worker));
-        Assert.Single(training.Said(Rejected));
-        Assert.Single(training.Said("with this distance as the new baseline"));
+        Assert.Single(training.Logged(nameof(LogMessages.PeerRejected)));
+        Assert.Single(training.Logged(nameof(LogMessages.OutlierTolerated)));
         Assert.Equal(0, training[0].Count(UpdateOutcome.Rejected, from: 160));
 
         float[] Away(Trainee worker) => [.. training[0].Weights.Zip(offset, (weight, more) => weight + more)];
@@ -200,8 +200,9 @@ public class OutlierTests
     {
         using var training = new Scenario(4) { ByLabel = true, Network = Scenario.Partition(0, 1, from: 30, to: 600) };
         training.Train(1000);
-        Assert.Empty(training.Said("outlier"));
-        Assert.Empty(training.Said("is replaced"));
+        AssertNoOutlierIsLogged(training);
+        Assert.Empty(training.Logged(nameof(LogMessages.WorkDiscarded)));
+        Assert.Empty(training.Logged(nameof(LogMessages.InitialWeightsDiscarded)));
         Assert.InRange(training.WorstAccuracy, 0.6, 1);
     }
 
@@ -220,7 +221,8 @@ public class OutlierTests
             Assert.InRange(training.WorstAccuracy, before - 0.02, 1);
             Assert.All(training.Workers, worker => Assert.Equal(training[0].Weights, worker.Weights));
             Assert.All(merges, merge => Assert.Equal(Contribution.Outlier, merge.Summary.Workers[bad].Contribution));
-            Assert.Single(training.Said("left out as an outlier"));
+            string summary = merges.Single(merge => merge.Saves).Summary.ToString();
+            Assert.Single(training.Logged(nameof(LogMessages.RunEndedShort), ("Summary", summary)));
         }
     }
 
@@ -261,5 +263,14 @@ public class OutlierTests
         training.Train(50, worker => worker.Rate = 0);
         Assert.Equal(training[0].Weights[0], training[1].Weights[0], 1e-3);
         Assert.All(training.Workers, worker => Assert.InRange(worker.Dpwa.Status.Weight, 0.01, 0.99));
+    }
+
+    private static void AssertNoOutlierIsLogged(Scenario training)
+    {
+        Assert.Empty(training.Logged(nameof(LogMessages.PeerRejected)));
+        Assert.Empty(training.Logged(nameof(LogMessages.PeerAccepted)));
+        Assert.Empty(training.Logged(nameof(LogMessages.MergeRejects)));
+        Assert.Empty(training.Logged(nameof(LogMessages.MergeReplacesOutlier)));
+        Assert.Empty(training.Logged(nameof(LogMessages.RunEndedShort)));
     }
 }

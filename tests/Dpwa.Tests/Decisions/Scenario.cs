@@ -1,7 +1,7 @@
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Simulation;
-using Microsoft.Extensions.Logging;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Decisions;
 
@@ -46,15 +46,15 @@ internal sealed class Scenario(int workers) : IDisposable
     public double WorstAccuracy => Workers.Min(worker => worker.Accuracy);
 
     /// <summary>The warnings of all workers.</summary>
-    public string[] Warnings =>
-        [.. Workers.SelectMany(worker => worker.Logs.Lines).Where(line => line.Level >= LogLevel.Warning).Select(line => line.Text)];
+    public LogEntry[] Warnings => [.. Workers.SelectMany(worker => worker.Logs.Warnings)];
 
     /// <summary>Returns a network on which some workers cannot reach the others between two steps.</summary>
     public static VirtualNetworkSettings Partition(int first, int last, int from, int to) =>
         new() { Latency = 0.0005, Partitions = [new(first, last, from * StepTime, to * StepTime)] };
 
-    /// <summary>Returns the lines of all logs that contain a text.</summary>
-    public string[] Said(string text) => [.. Workers.SelectMany(worker => worker.Said(text))];
+    /// <summary>Returns the entries of an event that have these values, from the logs of all workers.</summary>
+    public LogEntry[] Logged(string eventName, params (string Name, object? Value)[] values) =>
+        [.. Workers.SelectMany(worker => worker.Logs.Of(eventName, values))];
 
     /// <summary>Gives a worker a new connection.</summary>
     public void Connect(Trainee worker) => Connect(worker, isRestarted: false);

@@ -1,10 +1,11 @@
+using Dpwa.Monitoring;
+using Dpwa.Tests.Support;
+
 namespace Dpwa.Tests.Decisions;
 
 /// <summary>Work is discarded only for more work, and never in silence.</summary>
 public class TakeoverTests
 {
-    private const string DifferentWeights = "different weights";
-
     [Fact]
     public void Three_workers_keep_their_model_when_they_meet_a_faster_one_that_was_alone()
     {
@@ -17,9 +18,8 @@ public class TakeoverTests
         Assert.InRange(training.WorstAccuracy, before - 0.03, 1);
         Assert.Equal([null, null, null], training.Workers[..3].Select(worker => worker.Decisions.StateTransferSource));
         Assert.InRange(training[3].Decisions.DiscardedSteps, 300, 800);
-        string warning = Assert.Single(training[3].Said("is replaced"));
-        Assert.StartsWith(
-            $"The model of w4 is replaced with that of {training[3].Decisions.StateTransferSource}", warning, StringComparison.Ordinal);
+        LogEntry warning = Assert.Single(training[3].Logs.Lines, IsReplacement);
+        warning.AssertIs(nameof(LogMessages.WorkDiscarded), ("Worker", "w4"), ("Peer", training[3].Decisions.StateTransferSource));
         Assert.Contains(warning, training.Warnings);
     }
 
@@ -29,8 +29,9 @@ public class TakeoverTests
         using var training = new Scenario(3);
         training.Train(100, only: [0, 1]);
         training.Train(5);
-        Assert.Single(training[2].Said("continues from the model of"));
-        Assert.Empty(training.Said("replaced").Concat(training.Said(DifferentWeights)));
+        Assert.Single(training[2].Logs.Of(nameof(LogMessages.TookOver)));
+        Assert.DoesNotContain(training.Workers.SelectMany(worker => worker.Logs.Lines), IsReplacement);
+        Assert.Empty(training.Logged(nameof(LogMessages.DifferentInitialWeights)));
         Assert.Equal(0, training[2].Decisions.DiscardedSteps);
     }
 
@@ -41,9 +42,8 @@ public class TakeoverTests
         training.Train(20, only: [1]);
         training[0].Initialize(seed: 7);
         training.Train(5);
-        string warning = Assert.Single(training.Said(DifferentWeights));
-        Assert.StartsWith("The model of w1 is replaced with that of w2", warning, StringComparison.Ordinal);
-        Assert.Contains(warning, training.Warnings);
+        LogEntry warning = Assert.Single(training.Warnings, IsAboutInitialWeights);
+        warning.AssertIs(nameof(LogMessages.InitialWeightsDiscarded), ("Worker", "w1"), ("Peer", "w2"));
     }
 
     [Theory]
@@ -56,7 +56,7 @@ public class TakeoverTests
         using var training = new Scenario(2) { Type = type, Options = new() { Method = method } };
         training[0].Segment(0)[0] ^= 1;
         training.Train(30);
-        Assert.All(training.Workers, worker => Assert.Single(worker.Said(DifferentWeights)));
+        Assert.All(training.Workers, worker => Assert.Single(worker.Logs.Warnings, IsAboutInitialWeights));
     }
 
     /// <summary>The adapters note the weights when they are created.</summary>
@@ -79,6 +79,13 @@ public class TakeoverTests
         }
 
         training.Train(10);
-        Assert.Equal(warnings, training.Said(DifferentWeights).Length);
+        Assert.Equal(warnings, training.Warnings.Count(IsAboutInitialWeights));
     }
+
+    private static bool IsReplacement(LogEntry entry) =>
+        entry.Event is nameof(LogMessages.WorkDiscarded) or nameof(LogMessages.InitialWeightsDiscarded)
+            or nameof(LogMessages.WeightsWereStale);
+
+    private static bool IsAboutInitialWeights(LogEntry entry) =>
+        entry.Event is nameof(LogMessages.DifferentInitialWeights) or nameof(LogMessages.InitialWeightsDiscarded);
 }

@@ -95,10 +95,6 @@ internal sealed class Trainee : IParameterSet
         (Weights, Optimizer) = (values, null);
     }
 
-    /// <summary>Returns the lines of the log that contain a text.</summary>
-    public string[] Said(string text) =>
-        [.. Logs.Lines.Select(line => line.Text).Where(line => line.Contains(text, StringComparison.Ordinal))];
-
     /// <summary>Returns the number of steps with an outcome, from a step on.</summary>
     public int Count(UpdateOutcome outcome, int from = 0) => Results.Skip(from).Count(result => result.Outcome == outcome);
 

@@ -1,3 +1,5 @@
+using Dpwa.Monitoring;
+
 namespace Dpwa.Tests.Decisions;
 
 /// <summary>A training ends with its final merge, not when a connection is closed.</summary>
@@ -13,7 +15,7 @@ public class TrainingEndTests
         training.Connect(training[1]);
         training.Train(50);
         Assert.Equal(49, training[1].Count(UpdateOutcome.Averaged, from: 51));
-        Assert.Single(training[1].Said("rejoins the run"));
+        Assert.Single(training[1].Logs.Of(nameof(LogMessages.Rejoined)));
         Assert.All(training.Merge(), merge => Assert.Equal(1, merge.Merged));
     }
 

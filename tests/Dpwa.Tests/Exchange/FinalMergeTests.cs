@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Simulation;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
@@ -430,8 +431,9 @@ public class FinalMergeTests
 
         Assert.Equal(1, mesh.Workers[0].FinalMerge([1], 1, TimeSpan.FromSeconds(40)).Merged);
 
-        Assert.Contains(
-            "w2 is still training, so the final merge waits for up to 40 s", Assert.Single(logs.Of(120)), StringComparison.Ordinal);
+        LogEntry wait = Assert.Single(logs.Of(nameof(LogMessages.MergeWaits)));
+        Assert.Equal("w2", wait["Worker"]);
+        Assert.Contains(" 40 s", wait["HowLong"], StringComparison.Ordinal);
     }
 
     /// <summary>The worker keeps its own model, and the others go on without it.</summary>
@@ -447,7 +449,7 @@ public class FinalMergeTests
 
         Assert.Equal([[1, float.NaN], [3, 3], [3, 3]], models);
         Assert.Equal([0, 1, 1], results.Select(result => result.Merged));
-        Assert.Single(logs.Of(41));
+        Assert.Single(logs.Of(nameof(LogMessages.KeepsOwnModel)));
     }
 
     [Fact]

@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Exchange;
@@ -75,7 +76,7 @@ public class PullTests
         Assert.Equal(1, mesh.Step(1, models[1]).PeerClock);
 
         Assert.Equal([2, 2], models[1]);
-        Assert.Single(logs.Of(20));
+        Assert.Single(logs.Of(nameof(LogMessages.NotPublishedNotFinite)));
     }
 
     /// <summary>An invalid loss causes one warning, and the training loop continues.</summary>
@@ -89,8 +90,7 @@ public class PullTests
         Assert.Equal(UpdateOutcome.Skipped, mesh.Step(0, models[0], double.NaN).Outcome);
 
         Assert.Equal((UpdateOutcome.Averaged, 2), (mesh.Step(0, models[0]).Outcome, models[0][0]));
-        Assert.Contains(
-            "the loss is NaN, but interpolation 'loss' needs a finite, non-negative "
-                + "number", Assert.Single(logs.Of(14)), StringComparison.Ordinal);
+        string problem = Assert.Single(logs.Of(nameof(LogMessages.FactorFailed)))["Text"];
+        Assert.All(["NaN", "'loss'"], value => Assert.Contains(value, problem, StringComparison.Ordinal));
     }
 }

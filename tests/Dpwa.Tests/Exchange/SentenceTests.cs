@@ -1,4 +1,5 @@
 using Dpwa.Model;
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 using Dpwa.Rpc;
 using Dpwa.Tests.Support;
@@ -133,7 +134,7 @@ public class SentenceTests
                 "the rule ChoosingRule failed",
                 "it chose 'w7', which is not a worker",
                 "until it is fixed");
-        Assert.Contains("it chose 'w7'", Assert.Single(logs.Of(14)), StringComparison.Ordinal);
+        Assert.Contains("'w7'", Assert.Single(logs.Of(nameof(LogMessages.FactorFailed)))["Text"], StringComparison.Ordinal);
     }
 
     /// <summary>Every refusal reason must have a kind of failure with the same name, which is tested here.</summary>

@@ -1,6 +1,6 @@
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 using Dpwa.Simulation;
-using Dpwa.Tests.Faults.Judges;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
 
@@ -45,7 +45,7 @@ public class EveryByteTests
             if (!models.SequenceEqual(before))
             {
                 oneSided++;
-                Assert.True(scene.Logs.Of(LogIds.OneSidedSwap).Count > 0, $"{where}: nobody has reported that only one side has averaged");
+                Assert.True(scene.Logs.Of(nameof(LogMessages.OneSidedSwap)).Length > 0, $"{where}: a one-sided swap was not logged");
             }
 
             Assert.False(scene.Exchange().SequenceEqual(models), $"{where}: the next exchange has failed, too");

@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Policies;
 using Dpwa.Rpc;
 using Dpwa.Simulation;
@@ -61,9 +62,8 @@ internal sealed class RandomCluster
         merge.Merge(outliers: [.. Workers.Where(worker => _trainers.Models[worker].OutlierScale is not null)]);
         if (!_plan.HasFaults)
         {
-            string unreachable = $"({FailureKind.Unreachable})";
-            Assert.All(_plan.Logs.Of(LogIds.PeerFailed), line => Assert.Contains(unreachable, line, StringComparison.Ordinal));
-            Assert.Empty(_plan.Logs.Of(LogIds.ClientRejected));
+            Assert.All(_plan.Logs.Of(nameof(LogMessages.PeerFailed)), line => Assert.Equal(nameof(FailureKind.Unreachable), line["Kind"]));
+            Assert.Empty(_plan.Logs.Of(nameof(LogMessages.ClientRejected)));
         }
     }
 

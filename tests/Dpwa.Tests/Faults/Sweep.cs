@@ -1,3 +1,5 @@
+using Dpwa.Tests.Support;
+
 namespace Dpwa.Tests.Faults;
 
 /// <summary>Runs many random clusters.</summary>
@@ -31,7 +33,7 @@ internal static class Sweep
             }
             catch (Exception e)
             {
-                IEnumerable<string> log = plan.Logs.Lines.TakeLast(20).Select(line => line.Text);
+                IEnumerable<LogEntry> log = plan.Logs.Lines.TakeLast(20);
                 return $"Seed {seed} ({plan}): {e}\nThe log ends with:\n{string.Join('\n', log)}";
             }
 

@@ -55,9 +55,6 @@ internal class DeviceWorker : IParameterSet
 
     public WorkerDecisions Decisions => Dpwa.Status.Decisions;
 
-    public string[] Said(string text) =>
-        [.. Logs.Lines.Select(line => line.Text).Where(line => line.Contains(text, StringComparison.Ordinal))];
-
     /// <summary>Adds noise to one of 16 values, and the drift to all.</summary>
     public virtual void Step()
     {

@@ -2,7 +2,6 @@ using Dpwa.Protocol;
 using Dpwa.Simulation;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
-using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Tests.Hostile;
 
@@ -47,8 +46,6 @@ internal sealed class AttackedCluster : IDisposable
     public float[][] Models { get; }
 
     public DpwaConnection[] Workers => _mesh.Workers[..Honest];
-
-    public string[] Warnings => [.. Logs.Lines.Where(line => line.Level >= LogLevel.Warning).Select(line => line.Text)];
 
     private VirtualCluster Cluster => _mesh.Cluster;
 

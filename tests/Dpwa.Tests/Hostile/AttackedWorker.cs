@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 
@@ -48,11 +49,13 @@ internal sealed class AttackedWorker : IAsyncDisposable
     /// <summary>Starts an exchange, and returns its result.</summary>
     public Task<UpdateResult> Step() => Exchanges.NextAsync(Node, Values);
 
-    /// <summary>Waits for the log entry about a client that misbehaves, checks that there is only one, and returns it.</summary>
-    public async Task<string> OfClient()
+    /// <summary>Waits for the only log entry about a client that misbehaves, checks its kind, and returns its details.</summary>
+    public async Task<string> OfClient(FailureKind kind)
     {
-        await Logs.Logged(13);
-        return Assert.Single(Logs.Of(13));
+        await Logs.Logged(nameof(LogMessages.ClientRejected));
+        LogEntry entry = Assert.Single(Logs.Of(nameof(LogMessages.ClientRejected)));
+        Assert.Equal($"{kind}", entry["Kind"]);
+        return entry["Text"];
     }
 
     /// <summary>Checks that the worker averages with a good peer, leases no snapshot afterwards, and had no internal error.</summary>
@@ -60,7 +63,7 @@ internal sealed class AttackedWorker : IAsyncDisposable
     {
         await AveragesWithGoodPeer();
         await Eventually.NothingIsLeased(Node, _good!);
-        Assert.Empty(Logs.Of(90));
+        Assert.Empty(Logs.Of(nameof(LogMessages.InternalError)));
     }
 
     /// <summary>Checks that the worker accepts an offer, and then makes one. The mean proves that its model was unharmed.</summary>

@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 using Dpwa.Tests.Support;
 using static Dpwa.Tests.Hostile.AttackedCluster;
@@ -21,7 +22,9 @@ public class FaultyMemberTests
         });
         cluster.KeepsAveraging();
         Assert.All(cluster.Models, model => Assert.InRange(model[0], 0.9, 1.1));
-        AssertWarned(cluster, "the model of w4 is an outlier");
+        Assert.Contains(
+            cluster.Logs.Warnings,
+            line => line.Is(nameof(LogMessages.PeerRejected)) && line["Why"].Contains(Liar, StringComparison.Ordinal));
     }
 
     /// <summary>The worker would ask two peers on one connection, and lose the first request.</summary>
@@ -92,7 +95,4 @@ public class FaultyMemberTests
         cluster.Train(2000);
         cluster.KeepsAveraging();
     }
-
-    private static void AssertWarned(AttackedCluster cluster, string text) =>
-        Assert.Contains(cluster.Warnings, line => line.Contains(text, StringComparison.Ordinal));
 }

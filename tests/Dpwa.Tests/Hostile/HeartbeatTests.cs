@@ -1,4 +1,5 @@
 using Dpwa.Membership;
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 using Dpwa.Tests.Support;
 
@@ -134,7 +135,7 @@ public class HeartbeatTests
         });
         Assert.Equal((true, false), (isClosed, scene.Worker.IsEnding));
         scene.GoesOn();
-        return scene.Logs.Of(13).SingleOrDefault();
+        return scene.Logs.Of(nameof(LogMessages.ClientRejected)).SingleOrDefault()?["Text"];
     }
 
     private static LyingPeerScene Attacked(Func<ScriptedConnection, Task> script)

@@ -1,4 +1,5 @@
 using System.Text;
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
@@ -21,11 +22,11 @@ public abstract class HostileClientSuite
     protected virtual DpwaOptions Secure(DpwaOptions options) => options;
 
     [Theory]
-    [InlineData("GET / HTTP/1.1", "Protocol", "does not speak the Dpwa protocol")]
-    [InlineData("DPWB", "Protocol", "does not speak the Dpwa protocol")]
-    [InlineData("version 0", "Protocol", "uses protocol version 0")]
-    [InlineData("damage", "Checksum", "")]
-    public Task A_client_that_sends_no_request_is_rejected(string what, string kind, string text) =>
+    [InlineData("GET / HTTP/1.1", FailureKind.Protocol, "does not speak the Dpwa protocol")]
+    [InlineData("DPWB", FailureKind.Protocol, "does not speak the Dpwa protocol")]
+    [InlineData("version 0", FailureKind.Protocol, "uses protocol version 0")]
+    [InlineData("damage", FailureKind.Checksum, "")]
+    public Task A_client_that_sends_no_request_is_rejected(string what, FailureKind kind, string text) =>
         IsRejected(client => client.Send(what switch
         {
             "version 0" => Frames.Changed(Offer, bytes => bytes[4] = 0),
@@ -43,14 +44,14 @@ public abstract class HostileClientSuite
     {
         byte[] request = new byte[MessageHeader.Size];
         (OfferHeader with { BodyLength = length }).Write(request);
-        return IsRejected(client => client.Send(request), "Protocol", "in a message that must not have one");
+        return IsRejected(client => client.Send(request), FailureKind.Protocol, "in a message that must not have one");
     }
 
     [Fact]
     public Task Parameters_that_nobody_asked_for_are_rejected() =>
         IsRejected(
             client => client.Send(Frames.Request(MessageType.Snapshot, "client", fingerprint: Fingerprint), Frames.Payload(Answers.Values)),
-            "Protocol",
+            FailureKind.Protocol,
             "sent an unexpected message");
 
     /// <summary>In the Python library dpwa, a client that sent half a message blocked everyone.</summary>
@@ -74,7 +75,8 @@ public abstract class HostileClientSuite
         await worker.GoesOn();
         await timeout.ExpireAsync();
         await client.UntilClosed();
-        Assert.Matches($@"\(TimedOut\).*{(afterWholeOne ? "did not finish" : "sent no complete request")}", await worker.OfClient());
+        string details = await worker.OfClient(FailureKind.TimedOut);
+        Assert.Contains(afterWholeOne ? "did not finish" : "sent no complete request", details, StringComparison.Ordinal);
     }
 
     /// <summary>The client is a member here, because a worker accepts no offer of a stranger.</summary>
@@ -109,7 +111,7 @@ public abstract class HostileClientSuite
         }
 
         await worker.GoesOn();
-        Assert.Empty(worker.Logs.Of(13));
+        Assert.Empty(worker.Logs.Of(nameof(LogMessages.ClientRejected)));
     }
 
     [Fact]
@@ -123,7 +125,7 @@ public abstract class HostileClientSuite
             await client.UntilClosed();
         }
 
-        await worker.OfClient();
+        await worker.OfClient(FailureKind.Protocol);
     }
 
     /// <summary>In the Python library dpwa, too many idle clients silently killed the serving thread.</summary>
@@ -179,7 +181,7 @@ public abstract class HostileClientSuite
         Assert.Equal(3, BitConverter.ToSingle((await other.Receive()).Body));
         await timeout.ExpireAsync();
         await Eventually.NothingIsLeased(worker.Node);
-        Assert.Contains("did not finish the transfer", await worker.OfClient(), StringComparison.Ordinal);
+        Assert.Contains("did not finish the transfer", await worker.OfClient(FailureKind.TimedOut), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -194,7 +196,7 @@ public abstract class HostileClientSuite
         await flood;
         await Eventually.NothingIsLeased(worker.Node);
         await Eventually.Is(() => Inside.Open(worker.Node) == 0, "the connection is gone");
-        await worker.OfClient();
+        await worker.OfClient(FailureKind.TimedOut);
     }
 
     [Fact]
@@ -221,14 +223,14 @@ public abstract class HostileClientSuite
     /// <summary>
     /// Checks that the node closes the connection of a misbehaving client, logs one line, and keeps serving others.
     /// </summary>
-    private async Task IsRejected(Func<RawClient, Task> misbehave, string kind, string text)
+    private async Task IsRejected(Func<RawClient, Task> misbehave, FailureKind kind, string text)
     {
         await using AttackedWorker worker = await Scene();
         using RawClient client = await Connect(worker);
         await misbehave(client);
         await worker.GoesOn();
         await client.UntilClosed();
-        Assert.Matches($@"\({kind}\).*{text}", await worker.OfClient());
+        Assert.Contains(text, await worker.OfClient(kind), StringComparison.Ordinal);
     }
 }
 

@@ -8,7 +8,8 @@ public class LyingPeerInPullTests() : LyingPeerSuite("dpwa")
 {
     [Fact]
     public void A_snapshot_without_a_model_is_rejected() =>
-        IsRejected(r => Frames.Of(Frames.Reply(r, MessageType.Snapshot, HostilePeer.Name)), "Protocol", "announced a body of 0 bytes");
+        IsRejected(
+            r => Frames.Of(Frames.Reply(r, MessageType.Snapshot, HostilePeer.Name)), FailureKind.Protocol, "announced a body of 0 bytes");
 
     /// <summary>In the Python library dpwa, negative losses led to extrapolation instead of averaging.</summary>
     [Theory]
@@ -18,7 +19,7 @@ public class LyingPeerInPullTests() : LyingPeerSuite("dpwa")
     [InlineData("constant", 0.5, double.PositiveInfinity)]
     public void An_impossible_loss_is_rejected_where_losses_count(string interpolation, double threshold, double loss) => IsRejected(
         r => Answers.Snapshot(r, h => h with { Loss = loss }),
-        "BadState",
+        FailureKind.BadState,
         "loss",
         Options with { Interpolation = interpolation, DivergenceThreshold = threshold });
 

@@ -14,7 +14,7 @@ public class LyingPeerInSwapTests() : LyingPeerSuite(GossipMethods.Names[0])
 
     [Fact]
     public void A_snapshot_is_no_answer_to_an_offer() =>
-        IsRejected(r => Answers.Good(r with { Type = MessageType.Fetch }), "Protocol", "unexpected response");
+        IsRejected(r => Answers.Good(r with { Type = MessageType.Fetch }), FailureKind.Protocol, "unexpected response");
 
     [Theory]
     [InlineData(false, "sent an acknowledgment that was corrupted in transit")]
@@ -28,7 +28,7 @@ public class LyingPeerInSwapTests() : LyingPeerSuite(GossipMethods.Names[0])
             peer.Send([.. receipt.Select(value => (byte)(isComplement ? ~value : value ^ 1))]);
             await peer.Pause(TimeSpan.FromMilliseconds(10));
         });
-        scene.Fails(UpdateOutcome.Rejected, "Checksum", text);
+        scene.Fails(UpdateOutcome.Rejected, FailureKind.Checksum, text);
     }
 
     [Fact]

@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 
@@ -69,7 +70,7 @@ internal sealed class LyingPeerScene : IDisposable
     /// Runs an exchange that must fail because of the scripted peer. The parameters must not change, the failure must be counted and
     /// logged only once, and the worker must go on with others. Returns how long the exchange took.
     /// </summary>
-    public TimeSpan Fails(UpdateOutcome outcome, string kind, string text = "")
+    public TimeSpan Fails(UpdateOutcome outcome, FailureKind kind, string text = "")
     {
         TimeSpan start = Now;
         UpdateResult result = Step();
@@ -84,9 +85,9 @@ internal sealed class LyingPeerScene : IDisposable
         EndBackOff();
         Step();
         Assert.Equal(2, Evil.Failures);
-        string line = Assert.Single(Logs.Of(10));
-        Assert.StartsWith($"An exchange with {HostilePeer.Name} failed ({kind})", line, StringComparison.Ordinal);
-        Assert.Contains(text, line, StringComparison.Ordinal);
+        LogEntry line = Assert.Single(Logs.Of(nameof(LogMessages.PeerFailed)));
+        Assert.Equal((HostilePeer.Name, $"{kind}"), (line["Peer"], line["Kind"]));
+        Assert.Contains(text, line["Text"], StringComparison.Ordinal);
         GoesOn();
         return duration;
     }

@@ -1,5 +1,6 @@
 using System.Text;
 using Dpwa.Fuzz.Targets.Frames;
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 using Dpwa.Tests.Support;
 
@@ -22,7 +23,7 @@ public abstract class LyingPeerSuite(string method)
         byte[] answer = Answers.Good(r);
         answer[place < 0 ? answer.Length + place : place] ^= 1;
         return answer;
-    }, "Checksum");
+    }, FailureKind.Checksum);
 
     /// <summary>In the Python library dpwa, a NaN from one peer spread to all workers in one step.</summary>
     [Theory]
@@ -34,7 +35,7 @@ public abstract class LyingPeerSuite(string method)
         float[] values = Answers.Values;
         values[place] = value;
         return Answers.Snapshot(r, h => h, Frames.Payload(values));
-    }, "NotFinite", "a NaN or an infinity");
+    }, FailureKind.NotFinite);
 
     [Theory]
     [InlineData(double.NaN, 1, "clock")]
@@ -44,14 +45,14 @@ public abstract class LyingPeerSuite(string method)
     [InlineData(1, double.PositiveInfinity, "weight")]
     [InlineData(1, 0, "weight")]
     public void An_impossible_clock_or_weight_is_rejected(double clock, double weight, string text) =>
-        IsRejected(r => Answers.Snapshot(r, h => h with { Clock = clock, Weight = weight }), "BadState", text);
+        IsRejected(r => Answers.Snapshot(r, h => h with { Clock = clock, Weight = weight }), FailureKind.BadState, text);
 
     [Theory]
-    [InlineData("request", "Protocol", "unexpected response")]
-    [InlineData("sender", "WrongWorker")]
-    [InlineData("cluster", "OtherCluster")]
-    [InlineData("model", "OtherModel")]
-    public void Parameters_of_another_worker_cluster_or_model_are_rejected(string other, string kind, string text = "") =>
+    [InlineData("request", FailureKind.Protocol, "unexpected response")]
+    [InlineData("sender", FailureKind.WrongWorker)]
+    [InlineData("cluster", FailureKind.OtherCluster)]
+    [InlineData("model", FailureKind.OtherModel)]
+    public void Parameters_of_another_worker_cluster_or_model_are_rejected(string other, FailureKind kind, string text = "") =>
         IsRejected(
             r => Answers.Snapshot(r, h => other switch
             {
@@ -69,7 +70,7 @@ public abstract class LyingPeerSuite(string method)
     [InlineData((MessageType)99, 10, "unexpected")]
     [InlineData(MessageType.Refusal, 5000, "in a message that must not have one")]
     public void An_answer_of_another_type_is_rejected(object type, int length, string text) =>
-        IsRejected(r => Frames.Of(Frames.Reply(r, (MessageType)type, HostilePeer.Name), new byte[length]), "Protocol", text);
+        IsRejected(r => Frames.Of(Frames.Reply(r, (MessageType)type, HostilePeer.Name), new byte[length]), FailureKind.Protocol, text);
 
     /// <summary>The Python library dpwa let unauthenticated clients make it buffer 4 GiB.</summary>
     [Theory]
@@ -81,21 +82,21 @@ public abstract class LyingPeerSuite(string method)
     public void A_length_that_is_not_the_models_takes_no_memory(ulong length)
     {
         long before = GC.GetAllocatedBytesForCurrentThread();
-        IsRejected(r => Answers.Snapshot(r, h => h with { BodyLength = length }), "Protocol", " a body of ");
+        IsRejected(r => Answers.Snapshot(r, h => h with { BodyLength = length }), FailureKind.Protocol, " a body of ");
         Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 0, 1L << 26);
     }
 
     /// <summary>The first ledger shows that the others fail only because of their fault.</summary>
     [Theory]
-    [InlineData("none", "", "")]
-    [InlineData("damaged", "Checksum", "corrupted in transit")]
-    [InlineData("shorter than a checksum", "Checksum", "corrupted in transit")]
-    [InlineData("too long", "Protocol", "which is too long")]
-    [InlineData("cut", "Protocol", "invalid ledger")]
-    [InlineData("with a rest", "Protocol", "invalid ledger")]
-    [InlineData("too many counters", "Protocol", "invalid ledger")]
-    [InlineData("a cursor beyond its lane", "Protocol", "invalid ledger")]
-    public void A_model_counts_only_with_a_valid_ledger(string fault, string kind, string text)
+    [InlineData("none", FailureKind.None, "")]
+    [InlineData("damaged", FailureKind.Checksum, "corrupted in transit")]
+    [InlineData("shorter than a checksum", FailureKind.Checksum, "corrupted in transit")]
+    [InlineData("too long", FailureKind.Protocol, "which is too long")]
+    [InlineData("cut", FailureKind.Protocol, "invalid ledger")]
+    [InlineData("with a rest", FailureKind.Protocol, "invalid ledger")]
+    [InlineData("too many counters", FailureKind.Protocol, "invalid ledger")]
+    [InlineData("a cursor beyond its lane", FailureKind.Protocol, "invalid ledger")]
+    public void A_model_counts_only_with_a_valid_ledger(string fault, FailureKind kind, string text)
     {
         byte[] good = FrameBytes.Body("offer-swap").ToArray();
         byte[] ledger = fault switch
@@ -125,12 +126,12 @@ public abstract class LyingPeerSuite(string method)
     [Fact]
     public void Another_version_of_the_protocol_is_named() => IsRejected(
         r => Frames.Changed(Answers.Good(r), bytes => bytes[4] = 1),
-        "Protocol",
+        FailureKind.Protocol,
         $"uses protocol version 1, but this worker uses version {MessageHeader.CurrentVersion}");
 
     [Fact]
     public void A_web_server_is_not_taken_for_a_worker() => IsRejected(
-        _ => Encoding.ASCII.GetBytes("HTTP/1.1 400 Bad Request\r\n\r\n".PadRight(MessageHeader.Size)), "Protocol",
+        _ => Encoding.ASCII.GetBytes("HTTP/1.1 400 Bad Request\r\n\r\n".PadRight(MessageHeader.Size)), FailureKind.Protocol,
             "does not speak the Dpwa protocol");
 
     /// <summary>
@@ -146,8 +147,8 @@ public abstract class LyingPeerSuite(string method)
         UpdateResult result = scene.Step();
         Assert.Equal((UpdateOutcome.NoPeer, HostilePeer.Name, false), (result.Outcome, result.Peer, result.HasFailed));
         Assert.Equal(0, scene.Evil.Failures);
-        Assert.Equal(lines, scene.Logs.Of(40).Count(line => line.StartsWith("This worker skipped", StringComparison.Ordinal)));
-        Assert.Empty(scene.Logs.Of(10));
+        Assert.Equal(lines, scene.Logs.Of(nameof(LogMessages.PeerNotAvailable)).Length);
+        Assert.Empty(scene.Logs.Of(nameof(LogMessages.PeerFailed)));
         scene.GoesOn();
     }
 
@@ -173,10 +174,11 @@ public abstract class LyingPeerSuite(string method)
     }
 
     [Theory]
-    [InlineData(RefusalReason.OtherCluster, "OtherCluster")]
-    [InlineData(RefusalReason.WrongWorker, "WrongWorker")]
-    [InlineData(RefusalReason.Unsupported, "Protocol")]
-    public void The_reason_of_a_refusal_is_logged(object reason, string kind) => IsRejected(r => Refusal(r, (RefusalReason)reason), kind);
+    [InlineData(RefusalReason.OtherCluster, FailureKind.OtherCluster)]
+    [InlineData(RefusalReason.WrongWorker, FailureKind.WrongWorker)]
+    [InlineData(RefusalReason.Unsupported, FailureKind.Protocol)]
+    public void The_reason_of_a_refusal_is_logged(object reason, FailureKind kind) =>
+        IsRejected(r => Refusal(r, (RefusalReason)reason), kind);
 
     /// <summary>
     /// In the Python library dpwa, a peer with another model caused an exception in the training thread.
@@ -215,8 +217,10 @@ public abstract class LyingPeerSuite(string method)
             Assert.Equal(turn == 5 ? UpdateOutcome.Averaged : UpdateOutcome.Rejected, scene.Step().Outcome);
         }
 
-        Assert.Equal(["OtherCluster", "BadState", "BadState"], scene.Logs.Of(10).Select(line => line.Split('(', ')')[1]));
-        Assert.Single(scene.Logs.Of(114));
+        Assert.Equal(
+            [FailureKind.OtherCluster, FailureKind.BadState, FailureKind.BadState],
+            scene.Logs.Of(nameof(LogMessages.PeerFailed)).Select(line => Enum.Parse<FailureKind>(line["Kind"])));
+        Assert.Single(scene.Logs.Of(nameof(LogMessages.PeerRecovered)));
     }
 
     [Fact]
@@ -245,7 +249,7 @@ public abstract class LyingPeerSuite(string method)
     public void A_peer_that_closes_in_the_middle_of_its_answer_is_rejected(int length)
     {
         using var scene = new LyingPeerScene(Options, async peer => peer.Send(Answers.Part(await peer.Header(), length)));
-        scene.Fails(UpdateOutcome.Rejected, "Broken", "in the middle of an exchange");
+        scene.Fails(UpdateOutcome.Rejected, FailureKind.Broken, "in the middle of an exchange");
     }
 
     [Theory]
@@ -312,7 +316,7 @@ public abstract class LyingPeerSuite(string method)
             await peer.Answer(answer);
     };
 
-    private protected void IsRejected(Func<MessageHeader, byte[]> answer, string kind, string text = "", DpwaOptions? options = null)
+    private protected void IsRejected(Func<MessageHeader, byte[]> answer, FailureKind kind, string text = "", DpwaOptions? options = null)
     {
         using var scene = new LyingPeerScene(options ?? Options, Always(answer));
         scene.Fails(UpdateOutcome.Rejected, kind, text);
@@ -321,7 +325,7 @@ public abstract class LyingPeerSuite(string method)
     private protected void TimesOut(string text, Func<ScriptedConnection, Task> script)
     {
         using var scene = new LyingPeerScene(Options, script);
-        Assert.Equal(1, scene.Fails(UpdateOutcome.TimedOut, "TimedOut", text).TotalSeconds, 0.05);
+        Assert.Equal(1, scene.Fails(UpdateOutcome.TimedOut, FailureKind.TimedOut, text).TotalSeconds, 0.05);
     }
 
     private void IsOtherModel(byte[] layout, string text) =>
@@ -329,7 +333,7 @@ public abstract class LyingPeerSuite(string method)
             r => r.Type == MessageType.LayoutRequest
                 ? Frames.Of(Frames.Reply(r, MessageType.Layout, HostilePeer.Name) with { Fingerprint = 5 }, layout)
                 : Refusal(r with { Fingerprint = 5 }, RefusalReason.OtherModel),
-            "OtherModel",
+            FailureKind.OtherModel,
             text);
 
     private static byte[] Refusal(in MessageHeader request, RefusalReason reason) =>

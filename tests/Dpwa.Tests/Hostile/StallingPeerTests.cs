@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Policies;
 using Dpwa.Protocol;
 using Dpwa.Tests.Support;
@@ -95,7 +96,7 @@ public class StallingPeerTests
 
         cluster.Train(600);
         Assert.InRange(cluster.Workers[0].Peers.Single(peer => peer.Name == Liar).Failures, 1, 6);
-        Assert.Contains(cluster.Warnings, line => line.StartsWith("An exchange with w4 failed", StringComparison.Ordinal));
+        Assert.Contains(cluster.Logs.Warnings, line => line.Is(nameof(LogMessages.PeerFailed), ("Peer", Liar)));
     }
 
     [Fact]
@@ -151,6 +152,7 @@ public class StallingPeerTests
 
         cluster.Train(60);
         cluster.KeepsAveraging(100);
-        Assert.Contains(cluster.Logs.Of(trickles ? 118 : 129), line => line.Contains(Liar, StringComparison.Ordinal));
+        string expected = trickles ? nameof(LogMessages.Downloading) : nameof(LogMessages.StateTransferFailed);
+        Assert.Contains(cluster.Logs.Of(expected), line => line["Peer"].Contains(Liar, StringComparison.Ordinal));
     }
 }

@@ -1,5 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
+using Dpwa.Monitoring;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Hostile;
@@ -12,12 +13,12 @@ public class UnreachablePeerTests
     {
         using var closed = new ClosedPort();
         await Fails(
-            new(HostilePeer.Name, "127.0.0.1", closed.Number), UpdateOutcome.NoPeer, "may not have started yet: .*connection refused");
+            new(HostilePeer.Name, "127.0.0.1", closed.Number), UpdateOutcome.NoPeer, FailureKind.Unreachable, "connection refused");
     }
 
     [Fact]
     public Task A_host_name_that_does_not_exist_harms_nobody() =>
-        Fails(new(HostilePeer.Name, "no-such-host.invalid", 1), UpdateOutcome.NoPeer, "may not have started yet: .*no-such-host");
+        Fails(new(HostilePeer.Name, "no-such-host.invalid", 1), UpdateOutcome.NoPeer, FailureKind.Unreachable, "no-such-host");
 
     /// <summary>A listener with a full backlog simulates a host that drops packets.</summary>
     [Fact]
@@ -32,14 +33,15 @@ public class UnreachablePeerTests
         await Fails(
             new(HostilePeer.Name, "127.0.0.1", Pair.PortOf(listener.LocalEndPoint!)),
             UpdateOutcome.TimedOut,
-            @"failed \(ConnectTimedOut\).*did not accept a connection within 20 s\. Check that the peer's machine is up.*no firewall");
+            FailureKind.ConnectTimedOut,
+            " 20 s");
     }
 
     [Fact]
     public async Task A_peer_that_closes_at_once_is_rejected()
     {
         await using var peer = new HostilePeer(_ => Task.CompletedTask);
-        await Fails(peer.Node, UpdateOutcome.Rejected, @"failed \(Closed\)");
+        await Fails(peer.Node, UpdateOutcome.Rejected, FailureKind.Closed);
     }
 
     [Fact]
@@ -50,11 +52,11 @@ public class UnreachablePeerTests
             await visit.Request();
             visit.Reset();
         });
-        await Fails(peer.Node, UpdateOutcome.Rejected, @"failed \(Closed\)");
+        await Fails(peer.Node, UpdateOutcome.Rejected, FailureKind.Closed);
     }
 
     /// <summary>Checks that an exchange fails, that this is counted and logged, and that the worker goes on with others.</summary>
-    private static async Task Fails(WorkerAddress peer, UpdateOutcome outcome, string logged)
+    private static async Task Fails(WorkerAddress peer, UpdateOutcome outcome, FailureKind kind, string value = "")
     {
         await using var worker = new AttackedWorker();
         worker.Node.AddPeer(peer);
@@ -64,8 +66,16 @@ public class UnreachablePeerTests
         UpdateResult result = await step;
         Assert.True((outcome, peer.Name) == (result.Outcome, result.Peer), $"{result.Outcome}: {result.Reason}");
         Assert.Equal(1, worker.Node.Peers.Single().Failures);
-        (int eventId, string start) = outcome == UpdateOutcome.NoPeer ? (49, "") : (10, "An exchange with ");
-        Assert.Matches($"^{start}{peer.Name} {logged}", Assert.Single(worker.Logs.Of(eventId)));
+        bool isStarting = outcome == UpdateOutcome.NoPeer;
+        LogEntry entry = Assert.Single(worker.Logs.Of(isStarting ? nameof(LogMessages.PeerHasNotStarted) : nameof(LogMessages.PeerFailed)));
+        Assert.Equal((peer.Name, kind), (entry["Peer"], worker.Node.Peers.Single().LastFailure));
+        Assert.Contains(value, entry["Text"], StringComparison.Ordinal);
+        if (!isStarting)
+        {
+            Assert.Equal($"{kind}", entry["Kind"]);
+            Assert.EndsWith(new Failure(kind, "").Advice, entry["Text"], StringComparison.Ordinal);
+        }
+
         await worker.GoesOn();
     }
 }

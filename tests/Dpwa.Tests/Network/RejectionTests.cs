@@ -9,6 +9,7 @@ using Dpwa.Security;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
 using Microsoft.Extensions.Logging.Abstractions;
+using static Dpwa.Tests.Support.IdentityPatterns;
 
 namespace Dpwa.Tests.Network;
 
@@ -22,14 +23,14 @@ public class RejectionTests
     private DpwaOptions Options => new() { Timeout = TimeSpan.FromSeconds(20), TimeProvider = _time };
 
     [Theory(Timeout = Limit)]
-    [InlineData("another authority", "has a certificate from a different authority", "it is from a different authority")]
-    [InlineData("expired", "has an expired certificate (20", "it has expired")]
-    [InlineData("not yet valid", "has a certificate that is not valid yet (20", "it is not valid yet")]
-    [InlineData("another use", "has a certificate that is not a worker certificate (NotValidForUsage", "it is not a worker certificate")]
-    [InlineData("O=somebody, CN=", "has a certificate that is not a worker certificate (its subject", "it is not a worker certificate")]
-    public async Task A_worker_with_the_wrong_certificate_is_rejected_and_both_say_why(string fault, string found, string told)
+    [InlineData("another authority", IdentityFault.OtherAuthority, "")]
+    [InlineData("expired", IdentityFault.Expired, "20*")]
+    [InlineData("not yet valid", IdentityFault.NotYetValid, "20*")]
+    [InlineData("another use", IdentityFault.OtherUse, "NotValidForUsage*")]
+    [InlineData("O=somebody, CN=", IdentityFault.OtherUse, "*subject*")]
+    public async Task A_worker_with_the_wrong_certificate_is_rejected_and_both_say_why(string fault, object expected, string detail)
     {
-        told = $"rejected the local certificate because {told}";
+        string found = Found((IdentityFault)expected, detail), told = Told((IdentityFault)expected);
         await Meet(Identities.Member("w1"), Wrong("w2"), found, told);
         await Meet(Wrong("w1"), Identities.Member("w2"), told, found);
 
@@ -47,29 +48,29 @@ public class RejectionTests
     public Task A_server_with_the_certificate_of_another_worker_is_rejected_and_both_say_why() => Meet(
         Identities.Member("w3"),
         Identities.Member("w2"),
-        "rejected the local certificate because it expected a different worker",
-        "has the certificate of 'w3'. A different worker is listening at that address");
+        Told(IdentityFault.OtherName),
+        Found(IdentityFault.OtherName, "w3"));
 
     [Fact(Timeout = Limit)]
     public Task A_client_that_uses_the_name_of_another_is_rejected_and_both_say_why() => Meet(
         Identities.Member("w1"),
         Identities.Member("w3"),
-        "has the certificate of 'w3' but sent a message under a different name",
-        "the sender of a message did not match the certificate");
+        Found(IdentityFault.OtherSender, "w3"),
+        Told(IdentityFault.OtherSender));
 
     [Fact(Timeout = Limit)]
     public Task A_client_without_encryption_is_rejected_by_a_worker_with_it_and_both_say_why() => Meet(
         Identities.Member("w1"),
         null,
-        "does not use encryption, but this worker requires it",
-        "requires encryption, but the local configuration has neither 'tls' nor 'cluster_key'");
+        Found(IdentityFault.NotEncrypted),
+        Told(IdentityFault.NotEncrypted));
 
     [Fact(Timeout = Limit)]
     public Task A_client_with_encryption_is_rejected_by_a_worker_without_it_and_both_say_why() => Meet(
         null,
         Identities.Member("w2"),
-        "uses encryption, but this worker has neither 'tls' nor 'cluster_key'",
-        "has neither 'tls' nor 'cluster_key', but the local configuration requires encryption");
+        Found(IdentityFault.Encrypted),
+        Told(IdentityFault.Encrypted));
 
     [Fact(Timeout = Limit)]
     public async Task A_client_without_a_certificate_is_rejected_and_both_say_why()
@@ -81,7 +82,7 @@ public class RejectionTests
             (MessageType.Refusal, RefusalReason.NotAuthenticated, (uint)IdentityFault.NoCertificate, MessageHeader.IdOf("w1")),
             (answer.Type, answer.Reason, answer.Flags, answer.Sender));
         Assert.Equal(0, await client.UntilClosed());
-        Assert.Contains("sent no certificate", (await server.Failure).Text, StringComparison.Ordinal);
+        Assert.Matches(Found(IdentityFault.NoCertificate), (await server.Failure).Text);
     }
 
     /// <summary>A rejected client gets only a limited time to keep sending.</summary>
@@ -158,7 +159,7 @@ public class RejectionTests
     {
         using var closed = new ClosedPort();
         var gone = new WorkerAddress("w1", "127.0.0.1", closed.Number);
-        Assert.Equal(new Failure(FailureKind.Unreachable, $"{gone} cannot be reached: connection refused"), await Ask(gone, null));
+        AssertFailure(await Ask(gone, null), FailureKind.Unreachable, $"{gone}", "connection refused");
     }
 
     /// <summary>A listener with a full backlog simulates a host that drops packets.</summary>
@@ -174,7 +175,17 @@ public class RejectionTests
         var hidden = new WorkerAddress("w1", "127.0.0.1", DuplexPair.PortOf(listener.LocalEndPoint!));
         Task<Failure> asking = Ask(hidden, null);
         await _time.ExpireAsync();
-        Assert.Equal(new Failure(FailureKind.ConnectTimedOut, $"{hidden} did not accept a connection within 20 s"), await asking);
+        AssertFailure(await asking, FailureKind.ConnectTimedOut, $"{hidden}", " 20 s");
+    }
+
+    [Fact]
+    public void Each_authentication_fault_has_its_own_message_on_each_side() =>
+        Assert.Distinct(Enum.GetValues<IdentityFault>().SelectMany(fault => new[] { Found(fault), Told(fault) }));
+
+    private static void AssertFailure(Failure failure, FailureKind kind, params string[] values)
+    {
+        Assert.Equal(kind, failure.Kind);
+        Assert.All(values, value => Assert.Contains(value, failure.Text, StringComparison.Ordinal));
     }
 
     /// <summary>Connects w2 to w1, and checks what both say.</summary>
@@ -182,8 +193,8 @@ public class RejectionTests
     {
         await using var w1 = Server.Start(Options, server);
         Failure ofClient = await Ask(w1.Node, client), ofServer = await w1.Failure;
-        Assert.Contains(clientSays, ofClient.Text, StringComparison.Ordinal);
-        Assert.Contains(serverSays, ofServer.Text, StringComparison.Ordinal);
+        Assert.Matches(clientSays, ofClient.Text);
+        Assert.Matches(serverSays, ofServer.Text);
         Assert.Equal((FailureKind.NotAuthenticated, FailureKind.NotAuthenticated), (ofClient.Kind, ofServer.Kind));
     }
 

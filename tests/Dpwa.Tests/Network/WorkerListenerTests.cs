@@ -1,5 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
+using Dpwa.Monitoring;
 using Dpwa.Network;
 using Dpwa.Rpc;
 using Dpwa.Tests.Support;
@@ -25,7 +26,8 @@ public class WorkerListenerTests
     {
         using var logs = new RecordingLogs();
         await using var node = new DpwaConnection("w1", Options(logs), parameters: null, new LateName(error, failures: 30));
-        Assert.Contains("will retry for 60 s: the name is not ready", Assert.Single(logs.Of(5)), StringComparison.Ordinal);
+        LogEntry entry = Assert.Single(logs.Of(nameof(LogMessages.WaitingForOwnName)));
+        Assert.Equal(("60", "the name is not ready"), (entry["Seconds"], entry["Why"]));
     }
 
     [Fact]
@@ -45,7 +47,7 @@ public class WorkerListenerTests
         using var logs = new RecordingLogs();
         var network = new LateName(error, failures: int.MaxValue);
         Assert.Throws<DpwaBindException>(() => new DpwaConnection("w1", Options(logs, host), parameters: null, network));
-        Assert.Equal((1, 0), (network.Tries, logs.Of(5).Count));
+        Assert.Equal((1, 0), (network.Tries, logs.Of(nameof(LogMessages.WaitingForOwnName)).Length));
     }
 
     [Theory]

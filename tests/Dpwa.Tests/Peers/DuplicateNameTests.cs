@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Tests.Support;
 
@@ -25,9 +26,7 @@ public class DuplicateNameTests
         }
 
         Assert.All(workers, worker => Assert.Equal(["w2"], worker.Status.DuplicateNames));
-        Assert.All(
-            logs, log => Assert.Equal(["There are two processes with the worker name w2. Stop one of them, or start it with a different "
-                + "name."], log.Of(18)));
+        Assert.All(logs, log => Assert.Equal("w2", Assert.Single(log.Of(nameof(LogMessages.TwoProcesses)))["Worker"]));
     }
 
     [Fact]

@@ -1,4 +1,6 @@
+using Dpwa.Monitoring;
 using Dpwa.Tests.Decisions;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Progress;
 
@@ -89,7 +91,8 @@ public class CommonLoopTests
 
         Assert.All(training.Workers, worker => Assert.InRange(worker.Step, 45, 56));
         Assert.All(training.Workers, worker => Assert.Equal(training[0].Weights, worker.Weights));
-        Assert.Equal(7, training.Said("w6 has stopped the run: the loss has stopped falling").Length);
+        LogEntry[] stops = training.Logged(nameof(LogMessages.RunWasStopped), ("Worker", "w6"), ("Reason", "the loss has stopped falling"));
+        Assert.Equal(7, stops.Length);
         Assert.All(training.Workers, worker => Assert.Equal(RunOutcome.Stopped, worker.Merged!.Summary.Outcome));
         Assert.All(training.Workers, worker => Assert.False(worker.Dpwa.IsEnding));
     }
@@ -131,7 +134,7 @@ public class CommonLoopTests
         training.StartLoop(training[1], dpwa => dpwa.Steps(100), step => training[1].Slowdown = step < 80 ? 1 : 3000);
         training.RunLoops();
         Assert.Equal(training[0].Weights, training[1].Weights);
-        Assert.Single(training[0].Said("w2 is still training, so the final merge waits"));
+        Assert.Single(training[0].Logs.Of(nameof(LogMessages.MergeWaits), ("Worker", "w2")));
     }
 
     [Fact]
@@ -142,8 +145,8 @@ public class CommonLoopTests
         Array.ForEach(training.Workers, worker => training.StartLoop(worker, _ => Enumerable.Range(0, 300)));
         training.RunLoops();
         Assert.InRange(training[1].Count(UpdateOutcome.Averaged, from: 110), 185, 190);
-        Assert.Single(training[0].Said("To make all workers finish together"));
-        Assert.Empty(training[1].Said("To make all workers finish together"));
+        Assert.Single(training[0].Logs.Of(nameof(LogMessages.EndedApart)));
+        Assert.Empty(training[1].Logs.Of(nameof(LogMessages.EndedApart)));
     }
 
     [Fact]
@@ -154,7 +157,7 @@ public class CommonLoopTests
         training.RunLoops();
         DpwaConnection dpwa = training[0].Dpwa;
         Assert.Empty(dpwa.Steps(5));
-        Assert.Single(training.Said("counted from the start of the run"));
+        Assert.Single(training.Logged(nameof(LogMessages.LoopIsEmpty)));
         InvalidOperationException endless = Assert.Throws<InvalidOperationException>(() => dpwa.Steps(6).Count());
         Assert.Contains("UpdateSend", endless.Message, StringComparison.Ordinal);
         Assert.Throws<ArgumentException>(() => dpwa.Batches(10, 1));

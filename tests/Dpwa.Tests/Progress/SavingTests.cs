@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Tests.Decisions;
 
 namespace Dpwa.Tests.Progress;
@@ -55,7 +56,7 @@ public sealed class SavingTests : IDisposable
 
         string path = training[0].Merged!.SavePath(Model)!;
         Assert.Equal(isSaved ? "model.w1.dat" : "model.dat", Path.GetFileName(path));
-        Assert.Equal(isSaved ? 1 : 0, training.Said("instead of overwriting").Length);
+        Assert.Equal(isSaved ? 1 : 0, training.Logged(nameof(LogMessages.SavesBeside)).Length);
 
         Write(path, training, secondsAgo: 0);
         Assert.Equal(path, training[0].Merged!.SavePath(Model));

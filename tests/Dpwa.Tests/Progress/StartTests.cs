@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Decisions;
 
@@ -26,7 +27,7 @@ public class StartTests
         float[] first = training[0].Weights;
         training.Train(200);
         Assert.All(training.Workers, worker => Assert.Equal(first, worker.Weights, (a, b) => Math.Abs(a - b) < 1e-3));
-        Assert.Empty(training.Said("which are now averaged"));
+        Assert.Empty(training.Logged(nameof(LogMessages.DifferentInitialWeights)));
     }
 
     [Fact]
@@ -35,8 +36,8 @@ public class StartTests
         using var training = new Scenario(2);
         training.Train(500, only: [0]);
         Assert.Empty(training.Warnings);
-        Assert.Single(training.Said("may not have started yet"));
+        Assert.Single(training.Logged(nameof(LogMessages.PeerHasNotStarted)));
         training.Train(500, only: [0]);
-        Assert.Contains("w2 failed (Unreachable)", Assert.Single(training.Warnings), StringComparison.Ordinal);
+        Assert.Single(training.Warnings).AssertIs(nameof(LogMessages.PeerFailed), ("Peer", "w2"), ("Kind", FailureKind.Unreachable));
     }
 }

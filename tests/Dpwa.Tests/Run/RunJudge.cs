@@ -1,10 +1,11 @@
+using Dpwa.Monitoring;
+using Dpwa.StateTransfer;
+
 namespace Dpwa.Tests.Run;
 
 /// <summary>Checks the promises of docs/run.md against the weights of a <see cref="SimulatedRun"/>.</summary>
 internal static class RunJudge
 {
-    private const int Takeovers = 102, WorkDiscarded = 103, StaleWeights = 131, SealNotDelivered = 141;
-
     /// <summary>Returns the promises that a run has broken.</summary>
     public static IEnumerable<string> Check(SimulatedRun run)
     {
@@ -20,12 +21,15 @@ internal static class RunJudge
         Math.Max(0, save.Summary.SamplesRead - save.Worker.Weights.Skip(SimulatedWorker.FirstSample).Count(weight => weight != 0));
 
     public static int CopiesOf(SimulatedWorker worker) =>
-        worker.Logs.Lines.Count(line => line.Id is Takeovers or WorkDiscarded or StaleWeights);
+        worker.Logs.Lines.Count(line =>
+            line.Event is nameof(LogMessages.TookOver) or nameof(LogMessages.WorkDiscarded) or nameof(LogMessages.WeightsWereStale));
 
     /// <summary>A worker may copy twice if its first source had hardly met the others, so that the two count as trained apart.</summary>
     private static bool CopiesAgain(SimulatedWorker worker) =>
-        worker.Logs.Lines.All(line => line.Id != WorkDiscarded)
-        && worker.Logs.Lines.SkipWhile(line => line.Id != Takeovers).Any(line => line.Text.Contains("to catch up"));
+        worker.Logs.Of(nameof(LogMessages.WorkDiscarded)).Length == 0
+        && worker.Logs.Lines
+            .SkipWhile(line => !line.Is(nameof(LogMessages.TookOver)))
+            .Any(line => line.Is(nameof(LogMessages.Downloading), ("Purpose", DownloadRequest.ToCatchUp)));
 
     private static IEnumerable<string> OfSamples(SimulatedRun run, Save save)
     {
@@ -60,7 +64,7 @@ internal static class RunJudge
         SimulatedWorker[] holders = [.. run.Workers.Where(worker => worker.Result?.Saving is not null)];
         if (!run.WasCutOff && holders.Any(worker => !worker.Weights.SequenceEqual(holders[^1].Weights) && !worker.WasKilled))
             yield return "connected workers have ended with different models";
-        if (!run.WasCutOff && run.Workers.Any(worker => worker.Logs.Lines.Any(line => line.Id == SealNotDelivered)))
+        if (!run.WasCutOff && run.Workers.Any(worker => worker.Logs.Of(nameof(LogMessages.SealNotDelivered)).Length > 0))
             yield return "a connected worker has waited in vain for a sealed model";
         if (run.Scenario.BreaksConnections)
             yield break;

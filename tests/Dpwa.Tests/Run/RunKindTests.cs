@@ -1,4 +1,6 @@
+using Dpwa.Monitoring;
 using Dpwa.Tests.Decisions;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Run;
 
@@ -93,8 +95,7 @@ public sealed class RunKindTests : IDisposable
 
         Assert.Equal(RunOutcome.Incomplete, training[0].Merged!.Summary.Outcome);
         Assert.InRange(training[0].Merged!.Summary.SamplesUnread, 1200, 1224);
-        Assert.Contains(training.Warnings, line => line.Contains(
-            "the data of the missing workers was not fully read", StringComparison.Ordinal));
+        Assert.Contains(training.Warnings, line => line.Is(nameof(LogMessages.RunEndedShort), ("Summary", training[0].Merged!.Summary)));
     }
 
     [Fact]
@@ -138,7 +139,7 @@ public sealed class RunKindTests : IDisposable
               w2  30 steps  240 samples  50 %  included in the final model
               w1 saves the final model.
             """.ReplaceLineEndings("\n"),
-            Assert.Single(training[0].Logs.Warnings));
+            Assert.Single(training[0].Logs.Warnings).AssertIs(nameof(LogMessages.RunEndedShort))["Summary"]);
     }
 
     [Fact]
@@ -168,9 +169,9 @@ public sealed class RunKindTests : IDisposable
     }
 
     [Theory]
-    [InlineData(Samples + 1, 1, "w2 at virtual:2 has a dataset of 2,401 samples, but this worker has 2,400")]
-    [InlineData(Samples, 50, "w2 at virtual:2 trains for 50 epochs, but this worker trains for 1 epoch")]
-    public void A_peer_with_other_terms_is_told_which_and_is_not_waited_for(int samples, int epochs, string message)
+    [InlineData(Samples + 1, 1, "w2 at virtual:2 .*2,401 samples.* 2,400")]
+    [InlineData(Samples, 50, "w2 at virtual:2 .*50 epochs.* 1 epoch")]
+    public void A_peer_with_other_terms_is_told_which_and_is_not_waited_for(int samples, int epochs, string values)
     {
         using var training = new Scenario(2);
         training.StartLoop(training[0], OneEpoch, _read.AddRange);
@@ -178,8 +179,8 @@ public sealed class RunKindTests : IDisposable
         while (training[0].Merged is null)
             training.Cluster.RunNext();
 
-        Assert.NotEmpty(training[0].Said(message));
-        Assert.NotEmpty(training[1].Said("Use the same settings in every worker"));
+        Assert.Matches(values, DifferencesOf(training[0]));
+        Assert.Matches($"w1 .*{(epochs > 1 ? "1 epoch.* 50" : "2,400.* 2,401")}", DifferencesOf(training[1]));
         Assert.Equal((Samples, 0), (_read.Distinct().Count(), training[0].Count(UpdateOutcome.Averaged)));
         Assert.True(training[0].Merged!.Saves);
         training.RunLoops();
@@ -213,7 +214,7 @@ public sealed class RunKindTests : IDisposable
         training.RunLoops();
 
         Assert.All(training.Workers, worker => Assert.Equal(before, worker.Weights, (a, b) => Math.Abs(a - b) < 1e-3));
-        Assert.Single(training[1].Said("were stale"));
+        Assert.Single(training[1].Logs.Of(nameof(LogMessages.WeightsWereStale)));
     }
 
     [Theory]
@@ -254,7 +255,7 @@ public sealed class RunKindTests : IDisposable
         training.Train(30);
 
         Assert.All(training.Workers, worker => Assert.Equal(0, worker.Count(UpdateOutcome.Averaged)));
-        Assert.All(training.Workers, worker => Assert.NotEmpty(worker.Said("has resumed a different run")));
+        Assert.All(training.Workers, worker => Assert.Contains("resumed", DifferencesOf(worker), StringComparison.Ordinal));
     }
 
     [Theory]
@@ -274,7 +275,8 @@ public sealed class RunKindTests : IDisposable
         training.StartLoop(training[1], dpwa => dpwa.Steps(100));
         training.RunLoops();
 
-        Assert.Single(training[1].Said(hasSameHome ? "ended while this worker was offline, and w1 has saved" : "trains alone for now"));
+        RecordingLogs logs = training[1].Logs;
+        Assert.Single(hasSameHome ? logs.Of(nameof(LogMessages.RunHasEnded), ("Saver", "w1")) : logs.Of(nameof(LogMessages.NoPeerYet)));
         Assert.Equal((hasSameHome ? 0 : 200, !hasSameHome), (training[1].Step, training[1].Merged!.Saves));
     }
 
@@ -295,9 +297,9 @@ public sealed class RunKindTests : IDisposable
             training.Cluster.After(TimeSpan.FromSeconds(20), () => Restart(training[0]));
         training.RunLoops();
 
-        Assert.Single(training[1].Said("trains alone for now"));
-        Assert.Equal(peerReturns ? 0 : 1, training[1].Said("cannot reach any of its peers").Length);
-        Assert.Equal(peerReturns ? 1 : 0, training[1].Said("no longer trains alone").Length);
+        Assert.Single(training[1].Logs.Of(nameof(LogMessages.NoPeerYet)));
+        Assert.Equal(peerReturns ? 0 : 1, training[1].Logs.Of(nameof(LogMessages.TrainsOnAlone)).Length);
+        Assert.Equal(peerReturns ? 1 : 0, training[1].Logs.Of(nameof(LogMessages.NoLongerAlone)).Length);
 
         void Restart(Trainee worker)
         {
@@ -319,9 +321,9 @@ public sealed class RunKindTests : IDisposable
         });
         training.RunLoops();
 
-        Assert.Single(training[0].Said("An exchange with w2 failed"));
-        Assert.Single(training[0].Said("w2 has recovered"));
-        Assert.Empty(training[1].Said("has recovered"));
+        Assert.Single(training[0].Logs.Of(nameof(LogMessages.PeerFailed), ("Peer", "w2")));
+        Assert.Single(training[0].Logs.Of(nameof(LogMessages.PeerRecovered), ("Peer", "w2")));
+        Assert.Empty(training[1].Logs.Of(nameof(LogMessages.PeerRecovered)));
     }
 
     private static IEnumerable<int[]> OneEpoch(DpwaConnection dpwa) => dpwa.Batches(Samples, 8, epochs: 1);
@@ -336,4 +338,7 @@ public sealed class RunKindTests : IDisposable
         DpwaCheckpoint.Save(checkpoint, first[0].Dpwa);
         Array.ForEach(first.Workers, worker => first.Cluster.Kill(worker.Index));
     }
+
+    private static string DifferencesOf(Trainee worker) =>
+        string.Join('\n', worker.Logs.Of(nameof(LogMessages.PeerIsInOtherRun)).Select(line => line["Difference"]));
 }

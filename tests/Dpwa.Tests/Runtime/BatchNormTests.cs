@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 
@@ -6,7 +7,7 @@ namespace Dpwa.Tests.Runtime;
 /// <summary>Tests the warning for workers that normalize with their own data only.</summary>
 public class BatchNormTests
 {
-    private const int Length = 300, Warning = 45;
+    private const int Length = 300;
 
     [Theory]
     [InlineData(true, TensorRole.Statistic, 2)]
@@ -37,6 +38,6 @@ public class BatchNormTests
             }
         }
 
-        Assert.Equal(warnings, logs.Of(Warning).Count);
+        Assert.Equal(warnings, logs.Of(nameof(LogMessages.BatchNormWithOwnData)).Length);
     }
 }

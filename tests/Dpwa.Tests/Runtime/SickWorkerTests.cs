@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Runtime;
@@ -22,11 +23,8 @@ public class SickWorkerTests
         Assert.True(sick.ModelWasReplaced);
         Assert.Equal([2, 2, 2], models[0]);
         Assert.Equal(1, mesh.Workers[0].Status.ModelReplacements);
-        Assert.StartsWith(
-            "This worker's parameters contain a NaN or an infinity. They were restored to their last finite values. The optimizer's "
-                + "momentum",
-            Assert.Single(logs.Of(23)),
-            StringComparison.Ordinal);
+        string remedy = Assert.Single(logs.Of(nameof(LogMessages.ModelNotFinite)))["Remedy"];
+        Assert.Contains(nameof(UpdateResult.ModelWasReplaced), remedy, StringComparison.Ordinal);
         for (int step = 0; step < 5; step++)
             Assert.DoesNotContain(mesh.Step(models), result => result.ModelWasReplaced);
 
@@ -48,9 +46,7 @@ public class SickWorkerTests
         Train(steps: 20);
 
         Assert.All(models[1], value => Assert.InRange(value, 0, 2));
-        Assert.StartsWith(
-            "This worker is rejecting a peer's updates: the model of w1 is an outlier, millions of times further "
-                + "from this worker's model than usual", Assert.Single(logs.Of(100)), StringComparison.Ordinal);
+        Assert.Matches("w1 .*millions", Assert.Single(logs.Of(nameof(LogMessages.PeerRejected)))["Why"]);
 
         void Train(int steps)
         {
@@ -73,13 +69,13 @@ public class SickWorkerTests
         mesh.Workers[0].UpdateSend(model, 1);
         for (int step = 0; step < 50; step++)
         {
-            Assert.Equal(step >= 20, logs.Of(31).Any());
+            Assert.Equal(step >= 20, logs.Of(nameof(LogMessages.StepsAreLost)).Length > 0);
             model[0] = float.NaN;
             mesh.Workers[0].UpdateWait(model, 1);
             mesh.Workers[0].UpdateSend(model, 1);
         }
 
-        Assert.StartsWith("The last 20 steps were discarded", Assert.Single(logs.Of(31)), StringComparison.Ordinal);
+        Assert.Equal("20", Assert.Single(logs.Of(nameof(LogMessages.StepsAreLost)))["Count"]);
     }
 
     /// <summary>Nothing can replace a model that was never finite. The worker shares it as soon as it is.</summary>

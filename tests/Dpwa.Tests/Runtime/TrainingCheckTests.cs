@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Runtime;
@@ -21,14 +22,10 @@ public class TrainingCheckTests
             node.UpdateWait(1);
         }
 
-        Assert.Equal(
-            isReported
-                ? [
-                    "1 MB of the exchanged parameters have not changed in 20 steps, such as encoder.weight. If you do not train them, "
-                        + "freeze them before you create the adapter, or exclude them, to save bandwidth.",
-                ]
-                : [],
-            logs.Of(32));
+        LogEntry[] warnings = logs.Of(nameof(LogMessages.ParametersNeverChange));
+        Assert.Equal(isReported ? 1 : 0, warnings.Length);
+        Assert.All(warnings, warning => warning.AssertIs(
+            nameof(LogMessages.ParametersNeverChange), ("Megabytes", 4 * frozen / 1e6), ("Steps", 20), ("Tensor", "encoder.weight")));
     }
 
     /// <summary>A model of which only the head is trained.</summary>

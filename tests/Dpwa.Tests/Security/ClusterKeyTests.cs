@@ -1,6 +1,7 @@
 using Dpwa.Security;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
+using static Dpwa.Tests.Support.IdentityPatterns;
 
 namespace Dpwa.Tests.Security;
 
@@ -72,7 +73,7 @@ public sealed class ClusterKeyTests : IDisposable
         UpdateResult result = await client.Step(server.Address);
         Assert.Equal((UpdateOutcome.Rejected, 1f), (result.Outcome, client.Value));
         Assert.Contains("w1 at 127.0.0.1", result.Reason, StringComparison.Ordinal);
-        Assert.Contains("has a certificate from a different authority", result.Reason, StringComparison.Ordinal);
+        Assert.Matches(Found(IdentityFault.OtherAuthority), result.Reason);
         Assert.Contains("the same 'cluster_key' and 'cluster'", await server.OfClient(), StringComparison.Ordinal);
     }
 

@@ -1,9 +1,11 @@
 using System.Globalization;
 using System.Security.Cryptography.X509Certificates;
+using Dpwa.Monitoring;
 using Dpwa.Protocol;
 using Dpwa.Security;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
+using static Dpwa.Tests.Support.IdentityPatterns;
 
 namespace Dpwa.Tests.Security;
 
@@ -23,23 +25,24 @@ public class RefusalTests
     }
 
     [Theory]
-    [InlineData("another authority", "has a certificate from a different authority", "it is from a different authority")]
-    [InlineData("expired", "has an expired certificate (20", "it has expired")]
-    [InlineData("not yet valid", "has a certificate that is not valid yet (20", "it is not valid yet")]
-    [InlineData("another use", "has a certificate that is not a worker certificate (NotValidForUsage", "it is not a worker certificate")]
-    [InlineData("O=somebody, CN={0}", "has a certificate that is not a worker certificate (its subject", "it is not a worker certificate")]
-    [InlineData("O=somebody", "has a certificate that is not a worker certificate (its subject", "it is not a worker certificate")]
-    public async Task A_worker_with_the_wrong_certificate_is_rejected_and_both_say_why(string fault, string found, string told)
+    [InlineData("another authority", IdentityFault.OtherAuthority, "")]
+    [InlineData("expired", IdentityFault.Expired, "20*")]
+    [InlineData("not yet valid", IdentityFault.NotYetValid, "20*")]
+    [InlineData("another use", IdentityFault.OtherUse, "NotValidForUsage*")]
+    [InlineData("O=somebody, CN={0}", IdentityFault.OtherUse, "*subject*")]
+    [InlineData("O=somebody", IdentityFault.OtherUse, "*subject*")]
+    public async Task A_worker_with_the_wrong_certificate_is_rejected_and_both_say_why(string fault, object expected, string detail)
     {
+        string found = Found((IdentityFault)expected, detail), told = Told((IdentityFault)expected);
         await using var member = new TlsNode("w1", Identities.Member("w1"), 3);
         await using var wrong = new TlsNode("w2", Wrong("w2"), 1);
-        await IsRefused(wrong, member.Address, $"rejected the local certificate because {told}");
-        Assert.Contains(found, await member.OfClient(), StringComparison.Ordinal);
+        await IsRefused(wrong, member.Address, told);
+        Assert.Matches(found, await member.OfClient());
 
         await using var wrongServer = new TlsNode("w3", Wrong("w3"), 3);
         await using var client = new TlsNode("w4", Identities.Member("w4"), 1);
         await IsRefused(client, wrongServer.Address, found);
-        Assert.Contains($"rejected the local certificate because {told}", await wrongServer.OfClient(), StringComparison.Ordinal);
+        Assert.Matches(told, await wrongServer.OfClient());
 
         WorkerIdentity Wrong(string name) => fault switch
         {
@@ -57,9 +60,8 @@ public class RefusalTests
         await using var server = new TlsNode("w3", Identities.Member("w3"), 3);
         await using var client = new TlsNode("w2", Identities.Member("w2"), 1);
         await IsRefused(client, server.Address with { Name = "w1" },
-            "has the certificate of 'w3'. A different worker is listening at that address");
-        Assert.Contains(
-            "rejected the local certificate because it expected a different worker", await server.OfClient(), StringComparison.Ordinal);
+            Found(IdentityFault.OtherName, "w3"));
+        Assert.Matches(Told(IdentityFault.OtherName), await server.OfClient());
     }
 
     [Fact]
@@ -67,9 +69,8 @@ public class RefusalTests
     {
         await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
         await using var client = new TlsNode("w2", Identities.Member("w3"), 1);
-        await IsRefused(client, server.Address, "the sender of a message did not match the certificate");
-        Assert.Contains(
-            "has the certificate of 'w3' but sent a message under a different name", await server.OfClient(), StringComparison.Ordinal);
+        await IsRefused(client, server.Address, Told(IdentityFault.OtherSender));
+        Assert.Matches(Found(IdentityFault.OtherSender, "w3"), await server.OfClient());
     }
 
     [Fact]
@@ -77,8 +78,8 @@ public class RefusalTests
     {
         await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
         await using var client = new TlsNode("w2", identity: null, 1);
-        await IsRefused(client, server.Address, "requires encryption, but the local configuration has neither 'tls' nor 'cluster_key'");
-        Assert.Contains("does not use encryption, but this worker requires it", await server.OfClient(), StringComparison.Ordinal);
+        await IsRefused(client, server.Address, Told(IdentityFault.NotEncrypted));
+        Assert.Matches(Found(IdentityFault.NotEncrypted), await server.OfClient());
     }
 
     [Fact]
@@ -86,9 +87,8 @@ public class RefusalTests
     {
         await using var server = new TlsNode("w1", identity: null, 3);
         await using var client = new TlsNode("w2", Identities.Member("w2"), 1);
-        await IsRefused(client, server.Address, "has neither 'tls' nor 'cluster_key', but the local configuration requires encryption");
-        Assert.Contains(
-            "uses encryption, but this worker has neither 'tls' nor 'cluster_key'", await server.OfClient(), StringComparison.Ordinal);
+        await IsRefused(client, server.Address, Told(IdentityFault.Encrypted));
+        Assert.Matches(Found(IdentityFault.Encrypted), await server.OfClient());
     }
 
     /// <summary>Every request is refused, even one for the status or for the location of the shared memory.</summary>
@@ -108,7 +108,7 @@ public class RefusalTests
             (MessageType.Refusal, RefusalReason.NotAuthenticated, (uint)IdentityFault.NoCertificate, MessageHeader.IdOf("w1")),
             (answer.Type, answer.Reason, answer.Flags, answer.Sender));
         Assert.Equal(0, await client.UntilClosed());
-        Assert.Contains("sent no certificate", await server.OfClient(), StringComparison.Ordinal);
+        Assert.Matches(Found(IdentityFault.NoCertificate), await server.OfClient());
     }
 
     /// <summary>Each fault that a worker is told about has its own error message.</summary>
@@ -127,10 +127,10 @@ public class RefusalTests
             });
             await using var client = new TlsNode("w2", identity: null, 1);
             await IsRefused(client, server.Node, server.Node.ToString());
-            said.Add(Assert.Single(client.Logs.Of(10)).Split(server.Node.ToString())[1]);
+            said.Add(Assert.Single(client.Logs.Of(nameof(LogMessages.PeerFailed)))["Text"].Split(server.Node.ToString())[1]);
         }
 
-        Assert.StartsWith(" rejected the connection because it received no certificate", said[0], StringComparison.Ordinal);
+        Assert.Matches(Told(IdentityFault.NoCertificate), said[0]);
         Assert.Equal(said.Count, said.Distinct().Count());
     }
 
@@ -187,10 +187,9 @@ public class RefusalTests
         using RawClient client = await RawClient.Connect(server.Address.Port, Identities.Member("w2"));
         Assert.Equal(MessageType.Pong, (await client.Ask(Frames.Request(MessageType.Ping, "w2"))).Type);
         await client.Send(Frames.Request((MessageType)type, "w3"));
-        Assert.Contains(
-            "has the certificate of 'w2' but sent a message under a different name", await server.OfClient(), StringComparison.Ordinal);
+        Assert.Matches(Found(IdentityFault.OtherSender, "w2"), await server.OfClient());
         Assert.NotEqual(PeerState.Left, server.Node.Peers.Single(p => p.Name == "w3").State);
-        Assert.Empty(server.Logs.Of(12));
+        Assert.Empty(server.Logs.Of(nameof(LogMessages.PeerLeft)));
     }
 
     /// <summary>The fault code is the client's claim. Invented codes must not fill the log or the memory.</summary>
@@ -206,7 +205,7 @@ public class RefusalTests
         }
 
         await Eventually.Is(() => Inside.Open(server.Node) == 0, "all have been seen off");
-        Assert.Single(server.Logs.Of(13));
+        Assert.Single(server.Logs.Of(nameof(LogMessages.ClientRejected)));
     }
 
     /// <summary>A refused client gets only a limited time to keep sending.</summary>
@@ -247,14 +246,14 @@ public class RefusalTests
     }
 
     /// <summary>Checks that nothing was averaged, and that the log and the result give the same reason.</summary>
-    private static async Task IsRefused(TlsNode client, WorkerAddress server, string text)
+    private static async Task IsRefused(TlsNode client, WorkerAddress server, string pattern)
     {
         UpdateResult result = await client.Step(server);
         Assert.Equal((UpdateOutcome.Rejected, 1f), (result.Outcome, client.Value));
-        Assert.Contains(text, result.Reason, StringComparison.Ordinal);
-        string line = await client.OfPeer();
-        Assert.StartsWith($"An exchange with {server.Name} failed (NotAuthenticated)", line, StringComparison.Ordinal);
-        Assert.Contains(text, line, StringComparison.Ordinal);
-        Assert.Empty(client.Logs.Of(90));
+        Assert.Matches(pattern, result.Reason);
+        LogEntry line = await client.OfPeer();
+        line.AssertIs(nameof(LogMessages.PeerFailed), ("Peer", server.Name), ("Kind", FailureKind.NotAuthenticated));
+        Assert.Matches(pattern, line["Text"]);
+        Assert.Empty(client.Logs.Of(nameof(LogMessages.InternalError)));
     }
 }

@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Network;
 using Dpwa.Security;
 using Dpwa.Tests.Shared;
@@ -64,17 +65,17 @@ internal sealed class TlsNode : IAsyncDisposable
     }
 
     /// <summary>Waits for the log entry about the peer that this worker asked, and returns it.</summary>
-    public async Task<string> OfPeer()
+    public async Task<LogEntry> OfPeer()
     {
-        await Logs.Logged(10);
-        return Assert.Single(Logs.Of(10));
+        await Logs.Logged(nameof(LogMessages.PeerFailed));
+        return Assert.Single(Logs.Of(nameof(LogMessages.PeerFailed)));
     }
 
-    /// <summary>Waits for the log entry about a client that connected, and returns it.</summary>
+    /// <summary>Waits for the log entry about a client that connected, and returns its details.</summary>
     public async Task<string> OfClient()
     {
-        await Logs.Logged(13);
-        return Assert.Single(Logs.Of(13));
+        await Logs.Logged(nameof(LogMessages.ClientRejected));
+        return Assert.Single(Logs.Of(nameof(LogMessages.ClientRejected)))["Text"];
     }
 
     public ValueTask DisposeAsync() => Node.DisposeAsync();

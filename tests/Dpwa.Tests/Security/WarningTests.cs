@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Security;
@@ -16,8 +17,8 @@ public class WarningTests
     {
         using var logs = new RecordingLogs();
         await using var node = new DpwaConnection("w1", Options(host, listen, encrypts) with { LoggerFactory = logs });
-        Assert.Equal(warnings, logs.Of(4).Count);
-        Assert.All(logs.Of(4), NamesBothKeys);
+        Assert.Equal(warnings, logs.Of(nameof(LogMessages.OpenToAll)).Length);
+        Assert.All(logs.Of(nameof(LogMessages.OpenToAll)), entry => NamesBothKeys(entry.ToString()));
     }
 
     [Theory]
@@ -44,7 +45,6 @@ public class WarningTests
 
     private static void NamesBothKeys(string line)
     {
-        Assert.Contains("is open to other machines", line, StringComparison.Ordinal);
         Assert.Contains("'cluster_key'", line, StringComparison.Ordinal);
         Assert.Contains("'tls'", line, StringComparison.Ordinal);
     }

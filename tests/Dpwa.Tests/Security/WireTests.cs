@@ -83,7 +83,7 @@ public class WireTests
         await worker.GoesOn();
         await timeout.ExpireAsync();
         await client.UntilClosed();
-        Assert.Contains("(TimedOut): a client connected but sent no complete request", await worker.OfClient(), StringComparison.Ordinal);
+        Assert.Contains("sent no complete request", await worker.OfClient(FailureKind.TimedOut), StringComparison.Ordinal);
         await Eventually.Is(() => Inside.Open(worker.Node) == 1, "only the good peer is connected");
     }
 

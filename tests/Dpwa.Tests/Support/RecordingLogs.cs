@@ -6,10 +6,10 @@ namespace Dpwa.Tests.Support;
 internal sealed class RecordingLogs : ILoggerFactory, ILogger
 {
     private readonly Lock _gate = new();
-    private readonly List<(int Id, LogLevel Level, string Text)> _lines = [];
-    private readonly List<(int Id, int Count, TaskCompletionSource Done)> _waiting = [];
+    private readonly List<LogEntry> _lines = [];
+    private readonly List<(string Event, int Count, TaskCompletionSource Done)> _waiting = [];
 
-    public IReadOnlyList<(int Id, LogLevel Level, string Text)> Lines
+    public IReadOnlyList<LogEntry> Lines
     {
         get
         {
@@ -18,19 +18,20 @@ internal sealed class RecordingLogs : ILoggerFactory, ILogger
         }
     }
 
-    /// <summary>The texts of all warnings and errors.</summary>
-    public IReadOnlyList<string> Warnings => [.. Lines.Where(l => l.Level >= LogLevel.Warning).Select(l => l.Text)];
+    /// <summary>All warnings and errors.</summary>
+    public LogEntry[] Warnings => [.. Lines.Where(line => line.IsWarning)];
 
-    /// <summary>Returns the texts of all entries for an event.</summary>
-    public IReadOnlyList<string> Of(int eventId) => [.. Lines.Where(l => l.Id == eventId).Select(l => l.Text)];
+    /// <summary>Returns the entries of an event that have these values.</summary>
+    public LogEntry[] Of(string eventName, params (string Name, object? Value)[] values) =>
+        [.. Lines.Where(line => line.Is(eventName, values))];
 
     /// <summary>Completes once an event has been logged <paramref name="count"/> times.</summary>
-    public Task Logged(int eventId, int count = 1)
+    public Task Logged(string eventName, int count = 1)
     {
         var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         lock (_gate)
         {
-            _waiting.Add((eventId, count, done));
+            _waiting.Add((eventName, count, done));
             Tell();
         }
 
@@ -41,9 +42,10 @@ internal sealed class RecordingLogs : ILoggerFactory, ILogger
         LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
     {
         ArgumentNullException.ThrowIfNull(formatter);
+        var values = new Dictionary<string, object?>((IEnumerable<KeyValuePair<string, object?>>)state!);
         lock (_gate)
         {
-            _lines.Add((eventId.Id, logLevel, $"{formatter(state, exception)}{exception}"));
+            _lines.Add(new(eventId.Name!, logLevel, values, $"{formatter(state, exception)}{exception}"));
             Tell();
         }
     }
@@ -65,9 +67,9 @@ internal sealed class RecordingLogs : ILoggerFactory, ILogger
 
     private void Tell()
     {
-        foreach ((int id, int count, TaskCompletionSource done) in _waiting)
+        foreach ((string eventName, int count, TaskCompletionSource done) in _waiting)
         {
-            if (_lines.Count(l => l.Id == id) >= count)
+            if (_lines.Count(line => line.Event == eventName) >= count)
                 done.TrySetResult();
         }
     }

@@ -71,8 +71,7 @@ public class CutTests
         Promises.AreKept(cluster, Deadline);
         foreach ((string? left, string? right) in across.Concat(across.Select(pair => (pair.Right, pair.Left))))
             Assert.Contains(cluster.Said(left), line =>
-                line.StartsWith($"log An exchange with {right} failed (", StringComparison.Ordinal)
-                && line.Contains("TimedOut)", StringComparison.Ordinal));
+                Listener.IsFailure(line, right, FailureKind.TimedOut) || Listener.IsFailure(line, right, FailureKind.ConnectTimedOut));
     }
 
     /// <summary>
@@ -120,9 +119,10 @@ public class CutTests
 
         await machines.SlowDownAsync("w2", "3mbit");
 
-        string first = await one.HearAsync(line => line.StartsWith("log An exchange with w2 failed", StringComparison.Ordinal));
+        string first = await one.HearAsync(line => Listener.IsFailure(line, "w2"));
+        Assert.True(Listener.IsFailure(first, "w2", FailureKind.TimedOut), first);
         Assert.Contains(
-            $"(TimedOut): w2 at {Machines.AddressOf("w2")}:{cluster.PortOf("w2")} did not finish the transfer within "
+            $"w2 at {Machines.AddressOf("w2")}:{cluster.PortOf("w2")} did not finish the transfer within "
                 + $"{Deadline.TotalSeconds} s",
             first,
             StringComparison.Ordinal);
@@ -152,7 +152,7 @@ public class CutTests
         await (isOneWay ? machines.CutOneWayAsync("w2", "w1") : machines.CutAsync("w2"));
 
         await one.HearAsync(line =>
-            line.StartsWith("log An exchange with w2 failed (TimedOut)", StringComparison.Ordinal)
+            Listener.IsFailure(line, "w2", FailureKind.TimedOut)
             && line.Contains("did not finish the transfer within", StringComparison.Ordinal));
         Assert.All(await one.StepsAsync(5), step => Assert.NotEqual("Averaged", step.Outcome));
 

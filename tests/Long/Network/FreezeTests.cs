@@ -25,7 +25,7 @@ public class FreezeTests
         // request timed out.
         await StopAsync(cluster, one, "w2", async () =>
             (await one.HearAsync(
-                line => line.StartsWith("log An exchange with w2 failed (TimedOut)", StringComparison.Ordinal))).Contains(
+                line => Listener.IsFailure(line, "w2", FailureKind.TimedOut))).Contains(
                 "did not finish the transfer", StringComparison.Ordinal));
 
         await GoOnAsync(cluster, one);

@@ -87,7 +87,7 @@ public class KillTests
     /// </summary>
     private static async Task<bool> WasInTheMiddleAsync(Listener one) =>
         (await one.HearAsync(line =>
-            line.StartsWith("log An exchange with w2 failed", StringComparison.Ordinal)
+            Listener.IsFailure(line, "w2")
             || line.Contains(" without w2 ", StringComparison.Ordinal)))
             .Contains("in the middle of an exchange", StringComparison.Ordinal);
 

@@ -1,4 +1,5 @@
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Monitoring;
 
 namespace Dpwa.Long.Tests.Network;
 
@@ -21,7 +22,11 @@ internal sealed class Listener(Lines<string> said)
     public Task WithoutAsync(string peer) => HearAsync(line => line.Contains($" without {peer}"));
 
     /// <summary>Waits for the log message that this peer has shut down.</summary>
-    public Task GoodbyeAsync(string peer) => HearAsync(line => line == $"log {peer} has shut down.");
+    public Task GoodbyeAsync(string peer) => HearAsync(line => IsEvent(line, nameof(LogMessages.PeerLeft), $"Peer={peer}"));
+
+    /// <summary>Returns true if a line logs a failed exchange with this peer, of this kind if one is given.</summary>
+    public static bool IsFailure(string line, string peer, FailureKind? kind = null) =>
+        IsEvent(line, nameof(LogMessages.PeerFailed), kind is null ? $"Peer={peer}" : $"Peer={peer} Kind={kind}");
 
     /// <summary>Returns the outcomes and peers of the next steps.</summary>
     public async Task<IReadOnlyList<(string Outcome, string Peer)>> StepsAsync(int count)
@@ -43,4 +48,7 @@ internal sealed class Listener(Lines<string> said)
         _next = at + 1;
         return said.All[at];
     }
+
+    private static bool IsEvent(string line, string eventName, string values) =>
+        line.StartsWith($"log {eventName} {values} ", StringComparison.Ordinal);
 }

@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Tests;
 using Dpwa.Tests.Peers;
 using Dpwa.Tests.Support;
@@ -7,8 +8,6 @@ namespace Dpwa.Long.Tests.Simulated;
 /// <summary>Tests workers that know one address at first, and learn the others by gossip.</summary>
 public sealed class DiscoveryTests : IDisposable
 {
-    private const int DifferentWeights = 105;
-
     private readonly RecordingLogs _logs = new();
 
     [Fact]
@@ -22,7 +21,7 @@ public sealed class DiscoveryTests : IDisposable
         Assert.All(mesh.Workers, worker => Assert.Contains(worker.Peers, peer => peer.Exchanges > 0));
         Assert.All(mesh.Workers, worker => Assert.DoesNotContain(worker.Peers, peer => peer.Endpoint.Length == 0));
         Assert.Equal(Enumerable.Range(0, 200), mesh.Workers.Select(worker => worker.Shard.Rank));
-        Assert.Equal(_logs.Of(DifferentWeights), _logs.Warnings);
+        Assert.Equal(_logs.Of(nameof(LogMessages.DifferentInitialWeights)), _logs.Warnings);
     }
 
     /// <summary>All ask at the same moment, so the first ones to get an answer hear of nobody.</summary>
@@ -61,7 +60,7 @@ public sealed class DiscoveryTests : IDisposable
         Assert.All(mesh.Workers, worker => Assert.Equal(0, worker.Status.Failed + worker.Peers.Sum(peer => peer.Failures)));
         Assert.Equal(FailureKind.NoRoute, mesh.Workers[1].Peers.Single(peer => peer.Name == "w3").LastFailure);
         Assert.All(mesh.Together([0, 1, 2, 3], i => mesh.Workers[i].FinalMerge(models[i], 1)), result => Assert.Empty(result.Missing));
-        Assert.Equal(_logs.Of(DifferentWeights), _logs.Warnings);
+        Assert.Equal(_logs.Of(nameof(LogMessages.DifferentInitialWeights)), _logs.Warnings);
     }
 
     /// <summary>The worker behind the router takes no steps, as in a long evaluation, and nobody else can open the connection.</summary>
@@ -102,7 +101,8 @@ public sealed class DiscoveryTests : IDisposable
 
         mesh.Cluster.Run(TimeSpan.FromMinutes(2));
 
-        Assert.Contains("w1 at virtual:1 cannot be reached. It will keep trying", Assert.Single(_logs.Warnings));
+        LogEntry warning = Assert.Single(_logs.Warnings).AssertIs(nameof(LogMessages.DiscoveryFailed), ("Source", "gossip"));
+        Assert.Contains("w1 at virtual:1 cannot be reached", warning["Why"]);
     }
 
     public void Dispose() => _logs.Dispose();

@@ -1,8 +1,11 @@
 using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
+using Dpwa.Monitoring;
+using Dpwa.Policies;
 using Dpwa.Rpc;
 using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Training;
+using Dpwa.StateTransfer;
 using Dpwa.Tests;
 using Dpwa.Tests.Fragments;
 using Dpwa.Tests.Support;
@@ -38,8 +41,8 @@ public class SlowLinkTests
         {
             Assert.Equal(FragmentLimit.Link, worker.Decisions.FragmentLimit);
             Assert.InRange(worker.Decisions.StepsPerAverage, 0.8 * best, 1.5 * best);
-            Assert.Single(worker.Said("exchanges fragments of the model, because network bandwidth"));
-            Assert.Empty(worker.Said("extra workers do not help"));
+            Assert.Single(worker.Logs.Of(nameof(LogMessages.FragmentsChanged)), line => line["What"].Contains("bandwidth"));
+            Assert.Empty(worker.Logs.Of(nameof(LogMessages.AveragingIsTooRare)));
         }
     }
 
@@ -60,7 +63,7 @@ public class SlowLinkTests
     {
         using var cluster = new DeviceCluster(2, Layout, Link(Bytes, steps: 100), new() { Codec = PayloadCodec.Float32 });
         cluster.Train(150);
-        Assert.Contains("gradient accumulation", Assert.Single(cluster[0].Said("extra workers do not help")), StringComparison.Ordinal);
+        Assert.Equal(AveragingRate.Advice, Assert.Single(cluster[0].Logs.Of(nameof(LogMessages.AveragingIsTooRare)))["Advice"]);
     }
 
     [Theory]
@@ -98,7 +101,7 @@ public class SlowLinkTests
         Assert.All(cluster.Merge(), result => Assert.Empty(result.Missing));
 
         Assert.InRange((cluster.Cluster.Now - began) / (100 * StepTime), 0.5, crossings);
-        Assert.Single(cluster.Workers.SelectMany(worker => worker.Said("sends quantized differences")));
+        Assert.Single(cluster.Workers.SelectMany(worker => worker.Logs.Of(nameof(LogMessages.MeanIsRounded))));
         Assert.All(cluster.Workers, worker => Assert.True(cluster[0].Device[0].SequenceEqual(worker.Device[0])));
         for (int i = 0; i < initial.Length; i += 7)
             Assert.Equal(initial[i] + cluster.Workers.Average(worker => worker.Learned[0][i]), cluster[0].Device[0][i], distance / 16);
@@ -187,8 +190,9 @@ public class SlowLinkTests
 
         // The model goes there and back. The cut comes after two thirds of the first, which a new start would send again.
         Assert.InRange(cluster.Cluster.Network.BytesBetweenHosts - before, 2 * Bytes, 2.4 * Bytes);
-        string[] progress = [.. cluster.Workers.SelectMany(worker => worker.Said("for the final merge: "))];
-        Assert.Contains(progress, line => line.EndsWith(" s left.", StringComparison.Ordinal));
+        Assert.Contains(
+            cluster.Workers.SelectMany(worker => worker.Logs.Lines),
+            line => line.Is(nameof(LogMessages.Downloading), ("Purpose", DownloadRequest.ForFinalMerge)));
     }
 
     [Fact]

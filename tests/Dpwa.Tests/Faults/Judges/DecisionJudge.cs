@@ -1,8 +1,10 @@
 using Dpwa.Model;
+using Dpwa.Monitoring;
 using Dpwa.Policies;
 using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Simulation;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Faults.Judges;
 
@@ -67,10 +69,15 @@ internal sealed class DecisionJudge(Evidence evidence)
     /// <summary>Each takeover has its line. Repeated rejections are logged more and more rarely, but each peer's first one is.</summary>
     public void Finish()
     {
-        Assert.True(
-            LogIds.Takeovers.Sum(id => evidence.Plan.Logs.Of(id).Count) == _takeovers, $"the log does not have {_takeovers} takeovers");
-        IReadOnlyList<string> lines = evidence.Plan.Logs.Of(LogIds.PeerRejected);
+        int logged = evidence.Plan.Logs.Lines.Count(IsTakeover);
+        Assert.True(logged == _takeovers, $"the log does not have {_takeovers} takeovers");
+        string[] lines = [.. evidence.Plan.Logs.Of(nameof(LogMessages.PeerRejected)).Select(line => line["Why"])];
         foreach ((string peer, int processes) in _rejections.CountBy(key => key.Peer))
             Assert.True(lines.Count(line => line.Contains(peer, StringComparison.Ordinal)) >= processes, $"{peer} was rejected in silence");
     }
+
+    /// <summary>A takeover is logged as one of these events, depending on what it discards.</summary>
+    private static bool IsTakeover(LogEntry entry) =>
+        entry.Event is nameof(LogMessages.TookOver) or nameof(LogMessages.WorkDiscarded) or nameof(LogMessages.InitialWeightsDiscarded)
+            or nameof(LogMessages.Rejoined) or nameof(LogMessages.StartsFromPeer) or nameof(LogMessages.WeightsWereStale);
 }

@@ -1,4 +1,5 @@
 using Dpwa.Model;
+using Dpwa.Monitoring;
 using Dpwa.Policies;
 using Dpwa.Protocol;
 using Dpwa.Replicas;
@@ -63,7 +64,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
         // A peer that has confirmed a model and then misses the receipt says so, unless it has died.
         ulong[] alive = [.. Enumerable.Range(0, evidence.Plan.Workers).Select(i => evidence.Cluster[i].Worker.Endpoint.Incarnation)];
         Assert.True(
-            _halves.Keys.Count(key => alive.Contains(key.Peer)) <= evidence.Plan.Logs.Of(LogIds.OneSidedSwap).Count,
+            _halves.Keys.Count(key => alive.Contains(key.Peer)) <= evidence.Plan.Logs.Of(nameof(LogMessages.OneSidedSwap)).Length,
             "an exchange has changed only one side, and the other has not reported it");
         evidence.Occurrences[Occurrence.OneSidedExchange] = _halves.Count;
     }

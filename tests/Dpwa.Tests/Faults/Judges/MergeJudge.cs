@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Policies;
 
 namespace Dpwa.Tests.Faults.Judges;
@@ -26,7 +27,7 @@ internal sealed class MergeJudge(Evidence evidence)
         int[][] missing = [.. results.Select(result => result!.Missing.Select(evidence.IndexOf).Order().ToArray())];
         bool isObvious = outliers is [int outlier] && IsObvious(before, outlier);
         bool mustBeAlike = isObvious || outliers.Length == 0 || !MayDisagree(after, missing);
-        bool isRounded = evidence.Plan.Logs.Of(LogIds.MeanIsRounded).Count > 0;
+        bool isRounded = evidence.Plan.Logs.Of(nameof(LogMessages.MeanIsRounded)).Length > 0;
         double[] errors = isRounded ? ErrorsOfDifferences(before) : new double[_values.Count];
         foreach (int worker in _workers)
         {
@@ -38,7 +39,7 @@ internal sealed class MergeJudge(Evidence evidence)
                 $"the merge leaves out [{string.Join(' ', missing[worker])}] instead of [{string.Join(' ', outliers)}]");
         }
 
-        Assert.Equal(missing.Count(some => some.Length > 0), evidence.Plan.Logs.Of(LogIds.RunEndedShort).Count);
+        Assert.Equal(missing.Count(some => some.Length > 0), evidence.Plan.Logs.Of(nameof(LogMessages.RunEndedShort)).Length);
         evidence.Count(Occurrence.OutlierInMerge, isObvious);
         evidence.Count(Occurrence.RoundedMean, isRounded);
     }

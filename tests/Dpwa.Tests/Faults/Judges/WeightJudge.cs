@@ -1,3 +1,5 @@
+using Dpwa.Monitoring;
+
 namespace Dpwa.Tests.Faults.Judges;
 
 /// <summary>
@@ -19,7 +21,7 @@ internal sealed class WeightJudge(Evidence evidence)
             return;
         double sum = Enumerable.Range(0, evidence.Plan.Workers).Select(i => evidence.Cluster[i])
             .Sum(n => n.Host.IsDown ? 0 : n.Worker.Clock.Weight);
-        bool isWhole = isQuiet && !_hasLostWeight && evidence.Plan.Logs.Of(LogIds.OneSidedSwap).Count == 0;
+        bool isWhole = isQuiet && !_hasLostWeight && evidence.Plan.Logs.Of(nameof(LogMessages.OneSidedSwap)).Length == 0;
         if (sum > _total + 1e-9 || (isWhole && sum < 1 - 1e-9))
             Assert.Fail($"the weights add up to {sum} instead of {_total}");
     }
