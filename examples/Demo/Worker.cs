@@ -61,10 +61,14 @@ internal static class Worker
                 progress.Write();
         }
 
+        // Without the merge, the worker that finishes last would have forgotten some of the other workers' classes.
+        if (!isOver.IsCompleted)
+            dpwa?.FinalMerge(loss, wait: TimeSpan.FromMinutes(10)); // ★
+
         double[] byClass = AccuracyByClass(net, data.Test);
         (progress with { Finished = true, Accuracy = byClass.Average(), ByClass = byClass }).Write();
 
-        // Keep running until all workers have finished, because the others may still average with this model.
+        // Keep running until all workers have finished, because the others may still need the merged model.
         isOver.Wait();
         return 0;
     }
