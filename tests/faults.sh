@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Simulates random clusters with injected faults: connections that break, flip a bit or stall at any byte, and workers that hang,
-# crash and restart. Each cluster is determined by a seed, and the first failing seed is printed. CI runs 300 seeds, or 1,000 with --full.
+# crash and restart. Each cluster is determined by a seed, and the first failing seed is printed. `.ci/run --full` runs 1,000 seeds.
 #
 #   bash tests/faults.sh [SEEDS] [FIRST]        default: 20,000 seeds, starting at 1,001
 set -euo pipefail

@@ -5,7 +5,7 @@
 #   git clone https://github.com/loudinthecloud/dpwa
 #   bash tests/original.sh dpwa DATA [EPOCHS]
 #
-# DATA is a directory with data_batch_1.bin and test_batch.bin from CIFAR-10. The requirements are those of tests/python.sh.
+# DATA is a directory with data_batch_1.bin and test_batch.bin from CIFAR-10. The requirements are those of tests/wheel.sh.
 # Takes about ten minutes on two CPUs. Set DPWA_WHEEL to use an existing wheel instead of building one.
 set -euo pipefail
 [ $# -ge 2 ] || { sed -n '2,/^set/p' "$0" | sed '$d' >&2; exit 2; }

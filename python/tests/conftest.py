@@ -1,6 +1,11 @@
 """Installs the simulated GPU before any test imports torch, and fails each test in which it finds a race."""
+import signal
+
 import devices
 import pytest
+
+# A background job of a shell ignores Ctrl-C, and the tests that send it would wait forever.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.fixture(autouse=True)

@@ -37,7 +37,9 @@ PULL = "method: dpwa\nconstant: {value: 0.3}\ndivergence_threshold: 0\nfetch_pro
 DEFAULT = "timeout_ms: 60000\npolicies: {outlier_filter: false}\n"
 
 # Below the ports that the system gives to connections, one of which could take a free port before its worker does.
-PORTS = itertools.count(random.SystemRandom().randrange(10000, 20000))
+# Each process of pytest-xdist has its own residue class, so that two tests never choose the same port.
+_PROCESS, _PROCESSES = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]), int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))
+PORTS = itertools.count(random.SystemRandom().randrange(10000, 20000, _PROCESSES) + _PROCESS, _PROCESSES)
 
 
 def free_ports(count):
@@ -69,7 +71,7 @@ def together(*calls):
 
 
 def line_of(record):
-    """Returns the text of a log record. If it is from the engine, its event comes first, as in "PeerFailed: ..."."""
+    """Returns the text of a log record. If it has an event, that comes first, as in "PeerFailed: ..."."""
     return f"{record.event_name}: {record.getMessage()}" if hasattr(record, "event_name") else record.getMessage()
 
 
@@ -543,7 +545,7 @@ class ChangedModels(unittest.TestCase):
                 self.assertEqual(1 if first == 1 else 0, len(lines))
                 worker.final_merge()
                 self.assertEqual(1, len(lines))
-                self.assertRegex(lines[0], r"frozen .* changed .* not averaged: head.weight\. .* include_frozen=True")
+                self.assertRegex(lines[0], r"^FrozenParametersChange: .*: head.weight\. .* include_frozen=True")
 
     def test_frozen_parameters_that_are_loaded_or_converted_have_not_changed(self):
         self.mine["head"].requires_grad_(False)

@@ -34,7 +34,7 @@ public sealed class MixedClusterTests
         using Adam optimizer = optim.Adam(net.parameters(), 0.003);
         using var dpwa = new DpwaTorchAdapter(net, "net", DpwaOptions.Load(config), new DpwaTorchOptions { Optimizer = optimizer });
         dpwa.Step(() => 0);
-        var start = new ProcessStartInfo("/usr/bin/python3", script!)
+        var start = new ProcessStartInfo("python3", script!)
         {
             UseShellExecute = false,
             RedirectStandardInput = true,

@@ -1,0 +1,46 @@
+#!/usr/bin/env bash
+# Builds the Python package's wheel from its source distribution, and tests it as users install it: its command without .NET, its
+# adapters with Debian's older PyTorch, and the MNIST example. Compiling takes about four minutes.
+#
+#   bash tests/wheel.sh
+#   bash tests/wheel.sh --arm64       compiles for arm64 instead, and runs the C program in an emulator
+#
+# Installs Debian's PyTorch with apt-get.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+present=$(bash tests/python-environment.sh)
+
+if [ "${1-}" = --arm64 ]; then
+  bash tests/install.sh clang lld llvm gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
+  DPWA_CPU=arm64 "$present" -m build --no-isolation --wheel --outdir "$work" python
+  "$present" -m zipfile -e "$work"/*.whl "$work/site"
+  CC=aarch64-linux-gnu-gcc bash tests/c-client.sh "$work/site/dpwa" qemu-aarch64 -L /usr/aarch64-linux-gnu
+  exit
+fi
+
+python=/usr/bin/python3
+"$python" -c 'import torch, torchvision' 2> /dev/null || bash tests/install.sh python3-torch python3-torchvision
+"$present" -m build --no-isolation --outdir "$work" python
+"$present" -m pip install --no-index --no-cache-dir --no-compile --target "$work/site" "$work"/*.whl
+timeout 300 "$python" python/tests/wheel_only.py "$work/site"
+export PYTHONPATH=$work/site OMP_NUM_THREADS=1
+
+# Debian's PyTorch is some years old. It has the adapters, but not dpwa.Training.
+timeout 300 "$python" -m unittest discover -s python/tests
+
+# These use features of the compiled command that wheel_only.py does not: invitations and islands.
+DPWA_TEST_FRAMEWORKS=required timeout 900 "$present" -m pytest -q -p no:cacheprovider python/tests/test_notebook.py \
+  python/tests/test_islands.py::Loop::test_dpwa_run_restarts_an_island_whose_rank_has_died
+
+# Runs the example as its readers do, but with a local copy of the data set.
+if [ -d ../shared/data/mnist ]; then
+  mkdir -p "$work/data/MNIST/raw"
+  for file in ../shared/data/mnist/*.gz; do gzip -dc "$file" > "$work/data/MNIST/raw/$(basename "$file" .gz)"; done
+  example=$PWD/examples/pytorch/mnist.py
+  # The last options have no effect, but without them, Debian's torchrun fails with Debian's Python.
+  (cd "$work" && timeout 300 "$python" -m torch.distributed.run --nproc_per_node 2 --redirects 9:1 --tee 9:1 "$example") | tee "$work/example.log"
+  # Both may end at the same moment and write to one line.
+  [ "$(grep -oE 'Test accuracy: 9[0-9.]+% \(rank [01], world size 2\)' "$work/example.log" | wc -l)" = 2 ]
+fi
