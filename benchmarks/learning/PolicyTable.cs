@@ -15,9 +15,6 @@ internal static class PolicyTable
     [
         ("outlier_filter", "one worker diverges", new(Problem.Cifar10, 4) { HasFixedSteps = true, Diverges = true }),
         ("outlier_filter", "healthy, IID", Healthy),
-        ("non_iid_detection", "by label, SGD", ByLabel),
-        ("non_iid_detection", "by label, AdamW", ByLabelAdam),
-        ("non_iid_detection", "healthy, IID", Healthy),
         ("wait_for_exchange", "by label, SGD", ByLabel),
         ("wait_for_exchange", "by label, AdamW", ByLabelAdam),
         ("wait_for_exchange", "healthy, IID", Healthy),
