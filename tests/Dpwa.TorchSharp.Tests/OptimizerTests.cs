@@ -1,5 +1,6 @@
 using Dpwa.Monitoring;
 using Dpwa.Tests.Support;
+using Dpwa.Simulation.Training;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -110,13 +111,14 @@ public sealed class OptimizerTests : IDisposable
     }
 
     [Fact]
-    public void A_large_momentum_causes_no_warning()
+    public void A_simulated_worker_continues_after_a_nan()
     {
-        using SGD mine = optim.SGD(_net.parameters(), 1e-4, momentum: 0.9), theirs = optim.SGD(_other.parameters(), 1e-4, momentum: 0.9);
-        using var pair = new Pair(_net, _other, new() { Optimizer = mine }, new() { Optimizer = theirs });
-        for (int step = 0; step < 5; step++)
-            pair.Step(() => _ = Train(_net, mine, 20) + Train(_other, theirs, -20));
-        Assert.Empty(pair.Log);
+        using SGD optimizer = optim.SGD(_net.parameters(), 0.1, momentum: 0.9);
+        using ModuleParameterSet mine = new(_net, new() { Optimizer = optimizer }), theirs = new(_other);
+        int steps = 0;
+        VirtualTrainer[] trainers = [new(mine, () => Train(_net, optimizer, ++steps == 1 ? double.NaN : 1)), new(theirs, () => 0)];
+        new TrainingSimulation(new() { Options = new() }, trainers).Advance(10);
+        Assert.InRange(Value(_net), -10, 0.5);
     }
 
     [Fact]
