@@ -116,7 +116,7 @@ def draw_transformer(runs):
 def draw_summary(runs):
     """Draws the README's picture: two columns of the main table, with the methods that a reader is most likely to know."""
     title = "Validation loss of a small transformer after the same training time"
-    subtitle = "Lower is better. Four workers on a slow network, where sending the model takes 128 training steps."
+    subtitle = "Lower is better. Four simulated workers; sending the model takes 128 training steps. The rivals are tuned."
     chart, low, high = Chart(960, 402, f"{title}. {subtitle}"), 1.8, 2.6
     chart.text(24, 36, title, size=19, weight=600)
     chart.text(24, 59, subtitle, "soft", 15)
