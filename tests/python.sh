@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Tests the Python package from its sources, on the CPU and on the simulated GPU. Also runs ruff and mypy, and tests the C interface and a
-# cluster with a TorchSharp worker. tests/wheel.sh tests the packaging.
+# cluster with a TorchSharp worker. tests/wheel.sh tests the packaging and the examples.
 #
-#   bash tests/python.sh                      everything; takes about ten minutes on two cores
+#   bash tests/python.sh                      everything; takes about eight minutes on two cores
 #   bash tests/python.sh --build              only builds the package, into artifacts/python
 #   bash tests/python.sh PYTEST_ARGUMENT...   only some tests, such as: python/tests/test_run.py -k saves
 #
@@ -18,6 +18,7 @@ build() {
   rm -rf "$site"
   mkdir -p "$site/dpwa/bin"
   (cd python/src && find dpwa -name '*.py' -exec cp --parents -t "$site" {} +)
+  cp python/tests/fast_imports.py "$site/sitecustomize.py"
   ln -s "$PWD/src/Dpwa.Cli/bin/Release/net10.0/Dpwa.Cli" "$site/dpwa/bin/dpwa"
   PYTHONPATH=python "$python" - "$site/dpwa/libdpwa.so" << 'PYTHON'
 import shutil, sys
@@ -46,4 +47,4 @@ DPWA_TEST_HALF=$PWD/python/tests/half.py PATH=$(dirname "$python"):$PATH \
 DPWA_TEST_DEVICE=simulated pytest python/tests/test_{simulated_gpu,gpu_choice,async_staging,devices,conformance}.py \
   python/tests/test_islands.py::{Loop::test_ddp_beside_fsdp2_in_islands_of_two,Frameworks::test_the_trainer_resumes_with_other_sizes}
 wait "$linter"
-DPWA_TEST_DEVICE=cpu pytest python/tests -k 'not test_conformance or Loop'
+DPWA_TEST_DEVICE=cpu pytest python/tests -k 'not test_conformance or Loop' --ignore python/tests/test_examples.py

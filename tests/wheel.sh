@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the Python package's wheel from its source distribution, and tests it as users install it: its command without .NET, its
-# adapters with Debian's older PyTorch, and the MNIST example. Compiling takes about four minutes.
+# adapters with Debian's older PyTorch, and the examples. Compiling takes about four minutes.
 #
 #   bash tests/wheel.sh
 #   bash tests/wheel.sh --arm64       compiles for arm64 instead, and runs the C program in an emulator
@@ -30,8 +30,8 @@ export PYTHONPATH=$work/site OMP_NUM_THREADS=1
 # Debian's PyTorch is some years old. It has the adapters, but not dpwa.Training.
 timeout 300 "$python" -m unittest discover -s python/tests
 
-# These use features of the compiled command that wheel_only.py does not: invitations and islands.
-DPWA_TEST_FRAMEWORKS=required timeout 900 "$present" -m pytest -q -p no:cacheprovider python/tests/test_notebook.py \
+# Besides the examples, these use features of the compiled command that wheel_only.py does not: invitations and islands.
+DPWA_TEST_FRAMEWORKS=required timeout 900 "$present" -m pytest -q -p no:cacheprovider python/tests/test_{examples,notebook}.py \
   python/tests/test_islands.py::Loop::test_dpwa_run_restarts_an_island_whose_rank_has_died
 
 # Runs the example as its readers do, but with a local copy of the data set.
@@ -43,4 +43,6 @@ if [ -d ../shared/data/mnist ]; then
   (cd "$work" && timeout 300 "$python" -m torch.distributed.run --nproc_per_node 2 --redirects 9:1 --tee 9:1 "$example") | tee "$work/example.log"
   # Both may end at the same moment and write to one line.
   [ "$(grep -oE 'Test accuracy: 9[0-9.]+% \(rank [01], world size 2\)' "$work/example.log" | wc -l)" = 2 ]
+else
+  echo "Skipped: the MNIST example needs ../shared/data/mnist."
 fi

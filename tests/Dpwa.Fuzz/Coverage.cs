@@ -29,6 +29,8 @@ internal static unsafe class Coverage
     /// <summary>Adds the branches since <see cref="Clear"/> to those that were seen. Returns whether any is new.</summary>
     public static bool AddTo(byte[] seen)
     {
+        if (!new Span<byte>(Map, Size).ContainsAnyExcept((byte)0))
+            return false;
         bool isNew = false;
         for (int i = 0; i < Size; i++)
         {

@@ -167,5 +167,5 @@ VOLUME
   [ "$(find models -type f | wc -l)" = 4 ]
   expect 4 "Kubernetes: job.yaml, one pod is replaced" job.log
 else
-  echo "Kubernetes: skipped, because its programs must be installed with micromamba from conda-forge"
+  echo "Skipped: Kubernetes, because its programs must be installed with micromamba from conda-forge"
 fi

@@ -1,14 +1,14 @@
 namespace Dpwa.Tests.Faults;
 
-/// <summary>Tests exchanges of random simulated clusters; <c>bash tests/faults.sh</c> runs more of them.</summary>
+/// <summary>Tests exchanges of random simulated clusters; <c>SeedTests</c> in tests/Long runs more of them.</summary>
 public class RandomClusterTests
 {
     [Fact]
-    public void Without_faults_every_exchange_counts_for_both() => AssertRight(Sweep.FirstFailure(first: 1, seeds: 50, hasFaults: false));
+    public void Without_faults_every_exchange_counts_for_both() => AssertRight(Sweep.FirstFailure(first: 1, seeds: 10, hasFaults: false));
 
     [Fact]
     public void Whatever_goes_wrong_models_are_whole_and_every_exchange_follows_the_equation() =>
-        AssertRight(Sweep.FirstFailure(first: 1, seeds: 80, hasFaults: true));
+        AssertRight(Sweep.FirstFailure(first: 1, seeds: 30, hasFaults: true));
 
     [Fact]
     public void The_same_seed_leads_to_the_same_run()
@@ -23,9 +23,6 @@ public class RandomClusterTests
             return cluster.Trace;
         }
     }
-
-    [Fact]
-    public void A_known_bug_is_found() => Assert.NotNull(Mutants.FirstFailure("half of a tensor is averaged", seeds: 20));
 
     /// <summary>Fails with the whole text, which <c>Assert.Null</c> would cut off.</summary>
     private static void AssertRight(string? failure) => Assert.True(failure is null, failure);

@@ -12,6 +12,13 @@ public class SeedTests
     [Fact]
     public void Whatever_goes_wrong_models_are_whole_and_every_exchange_follows_the_equation() => Sweep.AssertAllPass(First, Seeds);
 
+    [Fact]
+    public void Without_faults_every_exchange_counts_for_both()
+    {
+        string? failure = Sweep.FirstFailure(First, seeds: 50, hasFaults: false);
+        Assert.True(failure is null, failure);
+    }
+
     [Theory]
     [InlineData(3248)] // The side that has dialed answers with a body before the other has received a heartbeat.
     [InlineData(3604)] // In a push-sum, the weight of a fast worker shrinks between any two offers.

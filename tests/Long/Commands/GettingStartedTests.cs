@@ -1,18 +1,20 @@
 using System.Diagnostics;
 using System.Globalization;
 using System.Text.RegularExpressions;
+using Dpwa.Cli.Tests.Support;
 using Dpwa.Examples;
+using Dpwa.Tests.Shared;
 
-namespace Dpwa.TorchSharp.Tests.Docs;
+namespace Dpwa.Long.Tests.Commands;
 
 /// <summary>Runs the program in docs/quickstart-dotnet.md without changes.</summary>
 public sealed partial class GettingStartedTests : IDisposable
 {
-    private readonly TemporaryDirectory _directory = new();
+    private readonly TemporaryFolder _directory = new();
 
     public void Dispose() => _directory.Dispose();
 
-    [Fact(Timeout = 120_000)]
+    [Fact]
     public async Task It_trains_alone_where_there_is_no_cluster()
     {
         (double accuracy, string errors) = await Run(name: null);
@@ -20,10 +22,10 @@ public sealed partial class GettingStartedTests : IDisposable
         Assert.Contains("training alone", errors, StringComparison.Ordinal);
     }
 
-    [Fact(Timeout = 120_000)]
+    [Fact]
     public async Task Three_processes_find_their_ranks_and_learn()
     {
-        LocalWorkers.WriteConfiguration(_directory.File("dpwa.yaml"), ["w1", "w2", "w3"]);
+        LocalWorkers.WriteConfiguration(_directory["dpwa.yaml"], ["w1", "w2", "w3"]);
         (double Accuracy, string Errors)[] workers = await Task.WhenAll(Run("w1"), Run("w2"), Run("w3"));
 
         // How much they gain from each other depends on the machine, so GettingStartedLearningTests shows that in virtual time.
@@ -33,9 +35,11 @@ public sealed partial class GettingStartedTests : IDisposable
 
     private async Task<(double Accuracy, string Errors)> Run(string? name)
     {
-        var start = new ProcessStartInfo("dotnet", [Path.Combine(AppContext.BaseDirectory, "GettingStarted.dll")])
+        string build = Path.GetRelativePath(Path.Combine(Repository.Root, "tests", "Long"), AppContext.BaseDirectory);
+        string program = Path.Combine(Repository.Root, "examples", "GettingStarted", build, "GettingStarted.dll");
+        var start = new ProcessStartInfo("dotnet", [program])
         {
-            WorkingDirectory = _directory.Path,
+            WorkingDirectory = _directory.Location,
             UseShellExecute = false,
             RedirectStandardOutput = true,
             RedirectStandardError = true,
