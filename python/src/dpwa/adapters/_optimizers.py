@@ -8,12 +8,14 @@ import torch
 
 from ._shards import is_distributed
 
-# The attributes in which the wrappers of accelerate, Lightning, DeepSpeed and SAM keep the optimizer.
-INNER = ("optimizer", "_optimizer", "base_optimizer")
+# The attributes in which the wrappers of accelerate, Lightning, DeepSpeed, SAM and timm's Lookahead keep the optimizer.
+INNER = ("optimizer", "_optimizer", "base_optimizer", "_base_optimizer")
 
-# The keys in the state of torch.optim's optimizers, from whose zeros training can restart. Other keys may hold a copy of the weights.
+# The keys in the state of torch.optim's optimizers and of transformers' Adafactor. Training can restart if they are zeroed.
+# Other keys may hold a copy of the weights.
 RESETTABLE = {"step", "momentum_buffer", "exp_avg", "exp_avg_sq", "max_exp_avg_sq", "mu_product", "exp_inf", "sum", "square_avg",
-              "acc_delta", "grad_avg", "prev", "step_size", "ax", "eta", "mu", "row_var", "col_var", "variance"}
+              "acc_delta", "grad_avg", "prev", "step_size", "ax", "eta", "mu", "row_var", "col_var", "variance",
+              "exp_avg_sq_row", "exp_avg_sq_col", "RMS"}
 
 
 class Optimizers:
