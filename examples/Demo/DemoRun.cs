@@ -20,7 +20,7 @@ internal sealed class DemoRun(DemoOptions options)
             IReadOnlyDictionary<string, Progress> together = await RunWorkersAsync(
                 "Together: each worker averages its model with random peers", config, StopSignal.Token);
             IReadOnlyDictionary<string, Progress> alone = await RunWorkersAsync(
-                "Alone: the same workers and batches, without averaging", config: null, StopSignal.Token);
+                "Alone: the same workers and images, without averaging", config: null, StopSignal.Token);
             TimeSpan elapsed = Stopwatch.GetElapsedTime(start);
             if (options.Json)
                 WriteJson(together, alone, elapsed);

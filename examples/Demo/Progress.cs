@@ -36,17 +36,16 @@ internal sealed record Progress
 
     public Progress After(double loss, UpdateResult? mixed, double clock) => mixed switch
     {
-        null => this with { Step = Step + 1, Loss = Smooth(loss) },
+        null => this with { Loss = Smooth(loss) },
         { Outcome: UpdateOutcome.Averaged } r => this with
         {
-            Step = Step + 1,
             Loss = Smooth(loss),
             Clock = clock,
             Peer = r.Peer,
             Factor = r.Factor,
             Exchanges = Exchanges + 1,
         },
-        { } r => this with { Step = Step + 1, Loss = Smooth(loss), Clock = clock, Failed = Failed + (r.HasFailed ? 1 : 0) },
+        { } r => this with { Loss = Smooth(loss), Clock = clock, Failed = Failed + (r.HasFailed ? 1 : 0) },
     };
 
     public void Write()

@@ -32,11 +32,6 @@ internal static class Worker
         // All workers start from the same model, so they need the same seed.
         using nn.Module<Tensor, Tensor> net = ModelCatalog.Create("lenet", data.Shape, SyntheticImages.Classes, seed: 1);
         using SGD optimizer = optim.SGD(net.parameters(), LearningRate, momentum: 0.9);
-
-        // Decay the learning rate, because with smaller steps a worker forgets less about the other workers' classes
-        // between exchanges.
-        optim.lr_scheduler.LRScheduler decay = optim.lr_scheduler.LinearLR(
-            optimizer, start_factor: 1, end_factor: 0.02, total_iters: options.Steps);
         using DpwaTorchAdapter? dpwa =
             options.Config is null ? null : new DpwaTorchAdapter(net, name, options.Config, new() { Optimizer = optimizer }); // ★
 
@@ -45,28 +40,33 @@ internal static class Worker
 
         // Standard input closes when all workers have finished, or if the demo is killed.
         Task isOver = Task.Run(Console.In.ReadToEnd);
-        foreach (ImageBatch batch in Endless(batches).Take(options.Steps).TakeWhile(_ => !isOver.IsCompleted))
+
+        // The workers count their steps together, so they all finish at once. A worker that trained on after the others would forget
+        // their classes.
+        IEnumerable<int> steps = dpwa?.Steps(options.Steps).Select(step => (int)step) ?? Enumerable.Range(0, options.Steps); // ★
+        foreach ((int step, (int ownStep, ImageBatch batch)) in steps.Zip(Endless(batches).Index()))
         {
+            if (isOver.IsCompleted)
+                return 0;
+
+            // With smaller steps, a worker forgets less about the other workers' classes between exchanges.
+            optimizer.ParamGroups.Single().LearningRate = LearningRate * (1 - (double)step / options.Steps);
             dpwa?.UpdateSend(loss); // ★
             loss = Train(net, optimizer, batch);
             UpdateResult? mixed = dpwa?.UpdateWait(loss); // ★
-            decay.step();
 
-            progress = progress.After(loss, mixed, dpwa?.Clock ?? 0);
+            progress = progress.After(loss, mixed, dpwa?.Clock ?? 0) with { Step = step + 1 };
 
             // Like all accuracies in this demo, this one is measured right after averaging.
-            if (progress.Step % TestEvery == 0)
+            if ((ownStep + 1) % TestEvery == 0)
                 progress = progress with { Accuracy = Evaluation.Accuracy(net, quickTest) };
-            if (progress.Step % ReportEvery == 0)
+            if ((ownStep + 1) % ReportEvery == 0)
                 progress.Write();
         }
 
-        // Without the merge, the worker that finishes last would have forgotten some of the other workers' classes.
-        if (!isOver.IsCompleted)
-            dpwa?.FinalMerge(loss, wait: TimeSpan.FromMinutes(10)); // ★
-
+        dpwa?.FinalMerge(loss); // ★
         double[] byClass = AccuracyByClass(net, data.Test);
-        (progress with { Finished = true, Accuracy = byClass.Average(), ByClass = byClass }).Write();
+        (progress with { Step = options.Steps, Finished = true, Accuracy = byClass.Average(), ByClass = byClass }).Write();
 
         // Keep running until all workers have finished, because the others may still need the merged model.
         isOver.Wait();
