@@ -3,8 +3,8 @@
 
 Two processes, each pinned to a core, exchange a model over TCP, TLS and shared memory (swap/Program.cs). The table shows the median
 ratio new / old, followed by both medians in milliseconds. The two versions alternate every few steps, because a machine's speed
-drifts, and are restarted for each run. A worker may switch to quantized differences, which makes the times incomparable, so the last
-column counts the measurements in which whole models were sent. Requires Linux and two idle cores.
+drifts, and are restarted for each run. Times are comparable only if each exchange sends the whole model, so the last column counts
+the measurements in which it did. Requires Linux and two idle cores.
 
     python3 benchmarks/against.py HEAD~1
 """
@@ -39,8 +39,7 @@ def start(stack, program, port, transport, size):
     """Starts two workers, and returns the one that measures."""
     configuration = stack.enter_context(tempfile.NamedTemporaryFile("w", suffix=".yaml"))
     workers = ", ".join(f"{{name: w{i}, host: 127.0.0.1, port: {port + i}}}" for i in (1, 2))
-    # Measure whole models.
-    print(f"workers: [{workers}]\nmethod: ad-psgd\n{TRANSPORTS[transport]}\npolicies: {{fragments: off}}", file=configuration, flush=True)
+    print(f"workers: [{workers}]\nmethod: ad-psgd\n{TRANSPORTS[transport]}", file=configuration, flush=True)
     peer = []
     for name, core in zip(("w2", "w1"), os.sched_getaffinity(0)):
         command = ["taskset", "-c", str(core), "dotnet", program, configuration.name, name, str(size), *peer]

@@ -2,10 +2,10 @@
 import math
 from xml.sax.saxutils import escape
 
-# The colors of the dashboard (src/Dpwa.Cli/Dashboard/wwwroot/style.css): light, dark.
+# The colors of the dashboard (src/Dpwa.Cli/Dashboard/wwwroot/style.css), and a green: light, dark.
 COLOURS = {
     "page": ("#ffffff", "#0d1117"), "text": ("#17202b", "#e8edf3"), "soft": ("#5a6675", "#98a5b5"), "grid": ("#e9edf2", "#232c38"),
-    "blue": ("#0b6bb0", "#63b3f0"), "orange": ("#d98c00", "#f0b040"), "red": ("#c2271a", "#ff6f5e"),
+    "blue": ("#0b6bb0", "#63b3f0"), "orange": ("#d98c00", "#f0b040"), "red": ("#c2271a", "#ff6f5e"), "green": ("#1a7f5a", "#4cc79a"),
 }
 
 

@@ -12,12 +12,13 @@ from chart import Axes, Chart
 HERE = pathlib.Path(__file__).parent
 TICKS = [10, 20, 60, 120, 300, 600, 1200, 3600, 7200, 18000, 36000, 86400]
 FAINT = "2 6"
-METHODS = [("local SGD", "soft", ""), ("SparseLoCo", "red", ""), ("Streaming DiLoCo", "orange", ""), ("ad-psgd", "blue", "")]
+DPWA = "auto"       # the default method; see DpwaMethods
+METHODS = [("local SGD", "soft", ""), ("SparseLoCo", "red", ""), ("Streaming DiLoCo", "orange", ""), (DPWA, "blue", "")]
 WAITING = " (waiting)"      # ends the name of a rival that waits for the straggler; see Recipe.Waits
 PANELS = [      # title, width, and the label, workers, link and slowdown of each cell
-    ("4 workers, by steps needed to send the model", 400, [(str(link), 4, link, 1) for link in (8, 32, 128, 512)]),
-    ("128 steps, by number of workers", 270, [(str(workers), workers, 128, 1) for workers in (2, 4, 8)]),
-    ("one 5 × slower", 150, [("4 workers, 128 steps", 4, 128, 5)])]
+    ("4 workers, by steps needed to send the model", 385, [(str(link), 4, link, 1) for link in (8, 32, 128, 512, 2048)]),
+    ("128 steps, by number of workers", 305, [(str(workers), workers, 128, 1) for workers in (2, 4, 8, 16)]),
+    ("one 5 × slower", 130, [("4 workers, 128 steps", 4, 128, 5)])]
 
 
 def clock(seconds):
@@ -79,12 +80,12 @@ def losses(runs, method, workers, link, slowdown):
 def draw_transformer(runs):
     """Draws the cells of the main table. The methods of a cell are side by side, so that equal losses do not hide each other."""
     title, subtitle = "Validation loss of a transformer after the same time and bytes", "Lower is better"
-    chart, low, high = Chart(960, 500, f"{title}. {subtitle}."), 1.8, 2.6
+    chart, low, high = Chart(960, 500, f"{title}. {subtitle}."), 1.7, 2.6
     chart.text(24, 36, title, size=19, weight=600)
     chart.text(24, 59, subtitle, "soft", 15)
     left = 64
     for words, colour, dashes in [("one worker", "soft", FAINT), ("unlimited all-reduce", "text", FAINT), *METHODS]:
-        words = "Dpwa" if words == "ad-psgd" else words
+        words = "Dpwa" if words == DPWA else words
         if dashes is FAINT:
             chart.line([(left, 90), (left + 28, 90)], colour, 2.5, dashes=dashes)
         else:
@@ -113,43 +114,16 @@ def draw_transformer(runs):
     chart.save(HERE.parent / "docs" / "images" / "transformer.svg")
 
 
-def draw_summary(runs):
-    """Draws the README's picture: two columns of the main table, with the methods that a reader is most likely to know."""
-    title = "Validation loss of a small transformer after the same training time"
-    subtitle = "Lower is better. Four simulated workers; sending the model takes 128 training steps. The rivals are tuned."
-    chart, low, high = Chart(960, 402, f"{title}. {subtitle}"), 1.8, 2.6
-    chart.text(24, 36, title, size=19, weight=600)
-    chart.text(24, 59, subtitle, "soft", 15)
-    rows = [("One worker alone", None, "soft"),
-            ("All-reduce, unlimited bandwidth", "all-reduce", "soft"),
-            ("DiLoCo, waits for all", "Streaming DiLoCo" + WAITING, "orange"),
-            ("SparseLoCo, waits for all", "SparseLoCo" + WAITING, "red"),
-            ("DiLoCo, timed rounds", "Streaming DiLoCo", "orange"),
-            ("SparseLoCo, timed rounds", "SparseLoCo", "red"),
-            ("Dpwa, defaults", "ad-psgd", "blue")]
-    for row, (words, method, _) in enumerate(rows):
-        chart.text(260, 145 + 36 * row, words, size=15, anchor="end", weight=600 if method == "ad-psgd" else 400)
-    for left, heading, slowdown in ((284, "Equal workers", 1), (624, "One worker is 5× slower", 5)):
-        axes = Axes(chart, left, 120, left + 300, 366, high - low, (0, 1))
-        chart.text(left + 150, 104, heading, size=15, anchor="middle", weight=600)
-        axes.x_ticks([0, 0.2, 0.4, 0.6, 0.8], lambda x: f"{low + x:.1f}")
-        for row, (_, method, colour) in enumerate(rows):
-            loss = statistics.median(losses(runs, method, 4, 128, slowdown) if method else losses(runs, "all-reduce", 1, 0, 1))
-            x, y = axes.x(loss - low), 140 + 36 * row
-            chart.line([(axes.left, y), (axes.right, y)], "grid", 2)
-            (chart.ring if method and method.endswith(WAITING) else chart.dot)(x, y, colour, 8)
-            chart.text(x + 13, y - 6, f"{loss:.2f}", colour, weight=600)
-    chart.save(HERE.parent / "docs" / "images" / "summary.svg")
-
-
 def read(name):
     with open(pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else HERE / "learning") / name, encoding="utf-8") as file:
         return list(csv.DictReader(file))
 
 
 def main():
-    draw_transformer(read("transformer.csv"))
-    draw_summary(read("transformer.csv"))
+    runs = read("transformer.csv")
+    if not all(losses(runs, DPWA, 4, 128, slowdown) for slowdown in (1, 5)):
+        sys.exit(f"transformer.csv lacks the results of {DPWA}: run the table transformer of benchmarks/learning first.")
+    draw_transformer(runs)
     trials = read("results.csv")
     alone, workers = seconds(trials, "1", "all-reduce"), ["2", "4", "8", "16"]
     labels = ["1 worker", *(f"{n} workers" for n in workers)]

@@ -8,8 +8,8 @@ workers:
   - {name: w3, host: localhost, port: 23702}
   - {name: w4, host: localhost, port: 23703}
 
-# The averaging algorithm. docs/methods.md describes the alternatives.
-method: ad-psgd
+# The gossip method: auto chooses between ad-psgd and sparse. docs/methods.md describes all methods.
+method: auto
 
 # The probability that a step starts an exchange with a peer.
 fetch_probability: 1

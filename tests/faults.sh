@@ -2,10 +2,13 @@
 # Simulates random clusters with injected faults: connections that break, flip a bit or stall at any byte, and workers that hang,
 # crash and restart. Each cluster is determined by a seed, and the first failing seed is printed. `.ci/run --full` runs 1,000 seeds.
 #
-#   bash tests/faults.sh [SEEDS] [FIRST]        default: 20,000 seeds, starting at 1,001
+#   bash tests/faults.sh [SEEDS] [FIRST] [METHOD]        default: 20,000 seeds, starting at 1,001, each with a method that it draws
+#
+# With the method `auto`, every cluster switches from AD-PSGD to sparse gossip.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 seeds=${1:-20000} first=${2:-1001}
+export DPWA_FAULT_METHOD=${3:-}
 dotnet build -c Release -v quiet --nologo tests/Long
 
 # A test times out after ten minutes, so the seeds run in batches of 1,000.

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Fuzzes the code that reads untrusted input: network sessions, configuration files, checkpoints, tokens and worker lists.
+# Fuzzes the code that reads untrusted input: network sessions, one-way messages, configuration files, checkpoints, tokens and
+# worker lists.
 #
 #   bash tests/fuzz.sh [SECONDS] [SEED] [TARGET...]    default: 60 seconds in total, seed 1, all targets
 #

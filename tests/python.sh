@@ -6,6 +6,9 @@
 #   bash tests/python.sh --build              only builds the package, into artifacts/python
 #   bash tests/python.sh PYTEST_ARGUMENT...   only some tests, such as: python/tests/test_run.py -k saves
 #
+# DPWA_TEST_DEVICE (cpu, simulated or cuda) and DPWA_TEST_METHOD (default: auto) choose the device and the method of selected tests:
+#   DPWA_TEST_METHOD=sparse bash tests/python.sh python/tests/test_conformance.py
+#
 # Only the engine is compiled ahead of time, and only if it has changed. The dpwa command is that of the ordinary .NET build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -43,8 +46,9 @@ bash tests/c-client.sh "$site/dpwa"
 DPWA_TEST_HALF=$PWD/python/tests/half.py PATH=$(dirname "$python"):$PATH \
   dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release ${CI:+--no-build} -- --filter-class '*.MixedClusterTests' --fail-skips on
 
-# The whole conformance suite runs on the simulated GPU, and only that of the plain loop on the CPU too.
-DPWA_TEST_DEVICE=simulated pytest python/tests/test_{simulated_gpu,gpu_choice,async_staging,devices,conformance}.py \
+# The conformance suite runs on the simulated GPU for the frameworks, on the CPU for the plain loop, and on both for that with sparse gossip.
+DPWA_TEST_DEVICE=simulated pytest python/tests/test_{simulated_gpu,gpu_choice,async_staging,devices,sparse}.py \
+  python/tests/test_conformance.py::{Trainer,Lightning,Accelerate,SparseLoop} python/tests/test_islands.py::Sparse \
   python/tests/test_islands.py::{Loop::test_ddp_beside_fsdp2_in_islands_of_two,Frameworks::test_the_trainer_resumes_with_other_sizes}
 wait "$linter"
 DPWA_TEST_DEVICE=cpu pytest python/tests -k 'not test_conformance or Loop' --ignore python/tests/test_examples.py

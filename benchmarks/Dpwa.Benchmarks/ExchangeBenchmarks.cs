@@ -2,13 +2,14 @@ using System.Net;
 using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
 using BenchmarkDotNet.Attributes;
+using Dpwa.Methods.Pairwise;
 using Dpwa.Runtime;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Benchmarks;
 
 /// <summary>
-/// A whole exchange of the default method: offer, swap, verify, average, and the update of both models. The model has 1 MB, and both
+/// A whole exchange of AD-PSGD: offer, swap, verify, average, and the update of both models. The model has 1 MB, and both
 /// workers run in this process. The baseline is three copies of the parameters.
 /// </summary>
 public class ExchangeBenchmarks
@@ -69,8 +70,7 @@ public class ExchangeBenchmarks
             Seed = 1,
             Timeout = TimeSpan.FromSeconds(20),
             Transport = TransportChoice.Tcp,
-            Codec = PayloadCodec.Float32,
-            Policies = new() { Fragments = false },
+            Method = "ad-psgd",
             ClusterKey = key,
 
             // Otherwise, the library would warn that nothing is learned.
@@ -87,7 +87,7 @@ public class ExchangeBenchmarks
             _nodes[1 - i].AddPeer(names[i] with { Port = ((IPEndPoint)_nodes[i].ListenEndPoint).Port });
     }
 
-    private static bool IsIdle(DpwaConnection node) => RuntimeOf(node).Worker.Model!.Exchange.IsIdle;
+    private static bool IsIdle(DpwaConnection node) => ((AdPsgdMethod)RuntimeOf(node).Worker.Model!.Method).Exchange.IsIdle;
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_runtime")]
     private static extern ref WorkerRuntime RuntimeOf(DpwaConnection connection);

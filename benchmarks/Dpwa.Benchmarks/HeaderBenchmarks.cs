@@ -17,7 +17,6 @@ public class HeaderBenchmarks
         Receiver = MessageHeader.IdOf("w2"),
         Clock = 17.5,
         Loss = 0.25,
-        Weight = 1,
         BodyLength = 45_000_000,
     };
 

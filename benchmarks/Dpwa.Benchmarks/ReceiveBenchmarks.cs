@@ -1,6 +1,5 @@
 using System.IO.Hashing;
 using BenchmarkDotNet.Attributes;
-using Dpwa.Codecs;
 using Dpwa.Model;
 
 namespace Dpwa.Benchmarks;
@@ -14,7 +13,6 @@ public class ReceiveBenchmarks
     private const int Piece = 256 * 1024;
 
     private readonly XxHash3 _hash = new();
-    private readonly RawCodec _codec = new();
     private Model _model = null!;
     private IncomingPayload _body = null!;
 
@@ -39,11 +37,11 @@ public class ReceiveBenchmarks
     {
         _hash.Reset();
         _body.Expect(_body.Range);
-        _codec.Begin(own: null, _body, _body.Range);
-        while (_codec.Input is { IsEmpty: false } next)
+        for (long at = 0; at < _body.Length;)
         {
-            _hash.Append(next.Span);
-            _codec.Decode(next.Length);
+            Span<byte> next = _body.Slice(at, Math.Min(Piece, _body.Length - at)).Span;
+            _hash.Append(next);
+            _body.ArrivedUntil(at += next.Length);
         }
 
         return _body.IsFinite && _hash.GetCurrentHashAsUInt64() != 0;

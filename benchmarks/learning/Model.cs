@@ -29,8 +29,11 @@ internal sealed class Model
     /// <summary>The parameters for exchanges.</summary>
     public ModuleParameterSet Parameters { get; }
 
+    /// <inheritdoc cref="Copy(nn.Module)"/>
+    public Tensor Copy() => Copy(_net);
+
     /// <summary>Returns a copy of the parameters and of BatchNorm's statistics, one after the other.</summary>
-    public Tensor Copy() => cat([.. Tensors(_net).Select(tensor => tensor.detach().flatten())]);
+    public static Tensor Copy(nn.Module net) => cat([.. Tensors(net).Select(tensor => tensor.detach().flatten())]);
 
     /// <summary>Sets the parameters and BatchNorm's statistics of a net to those of a copy.</summary>
     public static void Restore(nn.Module net, Tensor copy)

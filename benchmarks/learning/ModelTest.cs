@@ -3,7 +3,7 @@ using static TorchSharp.torch;
 
 namespace Dpwa.Benchmarks.Learning;
 
-/// <summary>Tests copies of models (<see cref="Model.Copy"/>).</summary>
+/// <summary>Tests copies of models (<see cref="Model.Copy()"/>).</summary>
 internal sealed class ModelTest(Problem problem)
 {
     private const int BatchSize = 250;

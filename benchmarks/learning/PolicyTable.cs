@@ -18,8 +18,6 @@ internal static class PolicyTable
         ("wait_for_exchange", "by label, SGD", ByLabel),
         ("wait_for_exchange", "by label, AdamW", ByLabelAdam),
         ("wait_for_exchange", "healthy, IID", Healthy),
-        ("outer_optimizer", "by label, SGD, slow link", Table.OnSlowLink(ByLabel)),
-        ("outer_optimizer", "by label, AdamW, slow link", Table.OnSlowLink(ByLabelAdam)),
     ];
 
     private static readonly (string Situation, Trial Trial)[] References =

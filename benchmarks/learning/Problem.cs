@@ -2,6 +2,7 @@ using Dpwa.Examples.CharGpt.Model;
 using Dpwa.Examples.CharGpt.Text;
 using Dpwa.Examples.Vision.Data;
 using Dpwa.Examples.Vision.Models;
+using TorchSharp.Modules;
 using static TorchSharp.torch;
 using static TorchSharp.torch.nn;
 
@@ -16,7 +17,7 @@ namespace Dpwa.Benchmarks.Learning;
 internal sealed record Problem(Samples Training, Samples Test, Func<Module<Tensor, Tensor>> Create, double Target, int MaxSteps)
 {
     public const string Synthetic = "synthetic", Mnist = "mnist", Cifar10 = "cifar10";
-    public const string Text = "shakespeare";
+    public const string Text = "shakespeare", BatchNorm = "cifar10 with BatchNorm", RareTokens = "rare tokens";
 
     // Torch has one random state for the whole process.
     private static readonly Lock OneNet = new();
@@ -29,6 +30,8 @@ internal sealed record Problem(Samples Training, Samples Test, Func<Module<Tenso
             Synthetic => Images(null, LeNet, 0.9, 500),
             Mnist => Images("mnist", LeNet, 0.965, 1500),
             Cifar10 => Images("cifar10-ci", LeNet, 0.45, 3000),
+            BatchNorm => Images("cifar10-ci", NormalizedCnn, 0.45, 3000),
+            RareTokens => RandomLabels(tokens: 20_000, width: 32, classes: 16),
             Text => Characters("tinyshakespeare/input.txt", 0.4, 3000),
             _ => throw new ArgumentException($"There is no problem '{name}'.", nameof(name)),
         };
@@ -64,4 +67,30 @@ internal sealed record Problem(Samples Training, Samples Test, Func<Module<Tenso
     }
 
     private static LeNet LeNet(ImageShape shape) => new(shape.Channels, shape.Width);
+
+    /// <summary>Three convolutions with BatchNorm, each of which halves the sides, and two linear layers.</summary>
+    private static Module<Tensor, Tensor> NormalizedCnn(ImageShape shape)
+    {
+        return Sequential(
+            Block(shape.Channels, 16), Block(16, 32), Block(32, 64),
+            Flatten(), Linear(64 * (shape.Width / 8) * (shape.Width / 8), 64), ReLU(), Linear(64, 10));
+
+        static Module<Tensor, Tensor> Block(int inputs, int outputs) =>
+            Sequential(Conv2d(inputs, outputs, 3, stride: 2, padding: 1, bias: false), BatchNorm2d(outputs), ReLU());
+    }
+
+    /// <summary>Each token has a random label, which only its own row of an embedding can learn. The test is all tokens.</summary>
+    private static Problem RandomLabels(int tokens, int width, int classes)
+    {
+        var random = new Random(1);
+        var all = new Samples(arange(tokens), tensor(Enumerable.Range(0, tokens).Select(_ => random.NextInt64(classes)).ToArray()));
+        return new(all, all, Create, Target: 0.9, MaxSteps: 3000);
+
+        Module<Tensor, Tensor> Create()
+        {
+            Embedding embedding = Embedding(tokens, width);
+            init.normal_(embedding.weight!, std: 0.02);
+            return Sequential(embedding, Linear(width, classes));
+        }
+    }
 }

@@ -5,12 +5,13 @@
 //   workers labels                                runs what these tables lack in the results, then prints them
 //   (no table)                                    the same for all tables
 //   transformer --workers 4 --links 8 32          only these cells of the main table
-//   transformer --methods ad-psgd --again         trains Dpwa again, even if its results are known
+//   transformer --methods auto --again            trains Dpwa again, even if its results are known
+//   before-after --rows label --methods gosgd     only these rows, with another method than the default
 //   --seeds 1                                     runs each training once
 //   --check                                       runs a short training as in CI; exits with 1 if it learns too slowly
 //
 // All times are virtual, so a busy machine changes nothing. After a change to the averaging, delete the lines of
-// ad-psgd from results.csv and transformer.csv. ../learning.py draws the pictures.
+// auto and ad-psgd from results.csv and transformer.csv. Several processes may share these files. ../learning.py draws the pictures.
 using System.CommandLine;
 using Dpwa.Benchmarks.Learning;
 using Dpwa.Benchmarks.Learning.Transformer;
@@ -18,7 +19,7 @@ using static TorchSharp.torch;
 
 string[] names =
 [
-    LinkTable.Name, OuterTable.Name, AdamTable.Name, IslandTable.Name, .. Table.All.Select(table => table.Name).Distinct(),
+    LinkTable.Name, BeforeAfterTable.Name, AdamTable.Name, IslandTable.Name, .. Table.All.Select(table => table.Name).Distinct(),
     PolicyTable.Name,
 ];
 Argument<string[]> chosen = new("tables") { Description = $"The tables: {string.Join(", ", names)}", DefaultValueFactory = _ => names };
@@ -31,7 +32,7 @@ Option<string> directory = new("--directory")
 Option<int> seeds = new("--seeds") { Description = "How often each training runs", DefaultValueFactory = _ => 3 };
 Option<int> parallel = new("--parallel")
 {
-    Description = "How many trainings run at a time, each on one core; not for the tables transformer, outer, adam and islands",
+    Description = "How many trainings run at a time, each on one core; not for transformer, before-after, adam and islands",
     DefaultValueFactory = _ => 1,
 };
 Option<string> folder = new("--results")
@@ -42,32 +43,38 @@ Option<string> folder = new("--results")
 Option<int[]> workers = new("--workers")
 {
     Description = "Tables transformer and adam: only these numbers of workers",
-    DefaultValueFactory = _ => [1, 2, 4, 8],
+    DefaultValueFactory = _ => [1, 2, 4, 8, 16],
     AllowMultipleArgumentsPerToken = true,
 };
 Option<int[]> links = new("--links")
 {
     Description = "Table transformer: only the links that the model crosses in so many steps",
-    DefaultValueFactory = _ => [8, 32, 128, 512],
+    DefaultValueFactory = _ => [8, 32, 128, 512, 2048],
     AllowMultipleArgumentsPerToken = true,
 };
 Option<string[]> methods = new("--methods")
 {
-    Description = "Table transformer: only these methods",
+    Description = "Tables transformer and before-after: only these methods",
     DefaultValueFactory = _ => LinkTable.Methods,
     AllowMultipleArgumentsPerToken = true,
 };
-methods.AcceptOnlyFromAmong([.. LinkTable.Methods, Recipe.PlainGossip]);
+methods.AcceptOnlyFromAmong([.. LinkTable.Methods.Union(DpwaMethods.Names)]);
+Option<string[]> rows = new("--rows")
+{
+    Description = "Table before-after: only the rows whose headings contain one of these words",
+    DefaultValueFactory = _ => [""],
+    AllowMultipleArgumentsPerToken = true,
+};
 Option<bool> again = new("--again")
 {
-    Description = "Tables transformer, outer, adam and islands: train Dpwa again, and replace its results",
+    Description = "Tables transformer, before-after, adam and islands: train Dpwa again, and replace its results",
 };
 Option<bool> check = new("--check") { Description = "Run a short training, and fail if gossip averaging needs more steps than it should" };
 
 set_num_threads(1);
 var root = new RootCommand("Measures how well a model learns with several workers.")
 {
-    chosen, directory, seeds, parallel, folder, workers, links, methods, again, check,
+    chosen, directory, seeds, parallel, folder, workers, links, methods, rows, again, check,
 };
 root.SetAction(parsed =>
 {
@@ -81,8 +88,8 @@ root.SetAction(parsed =>
     };
     if (parsed.GetValue(chosen)!.Contains(LinkTable.Name, StringComparer.Ordinal))
         Console.WriteLine(LinkTable.Run(study, parsed.GetValue(workers)!, parsed.GetValue(links)!, parsed.GetValue(methods)!));
-    if (parsed.GetValue(chosen)!.Contains(OuterTable.Name, StringComparer.Ordinal))
-        Console.WriteLine(OuterTable.Run(study));
+    if (parsed.GetValue(chosen)!.Contains(BeforeAfterTable.Name, StringComparer.Ordinal))
+        Console.WriteLine(BeforeAfterTable.Run(study, parsed.GetValue(rows)!, parsed.GetValue(methods)!));
     if (parsed.GetValue(chosen)!.Contains(AdamTable.Name, StringComparer.Ordinal))
         Console.WriteLine(AdamTable.Run(study, parsed.GetValue(workers)!));
     if (parsed.GetValue(chosen)!.Contains(IslandTable.Name, StringComparer.Ordinal))

@@ -3,42 +3,16 @@ using System.Globalization;
 namespace Dpwa.Benchmarks.Learning;
 
 /// <summary>The outcomes of all trials so far, in a CSV file with one line for each.</summary>
-internal sealed class Results
+internal sealed class Results(string path)
 {
     private const string Figures = "steps,seconds,accuracy,worst steps,worst seconds,worst accuracy";
 
-    private readonly string _path;
-    private readonly Dictionary<string, Outcome> _outcomes = [];
+    private readonly ResultFile _file = new(path, $"{Trial.Columns},{Figures}");
 
-    public Results(string path)
-    {
-        _path = path;
-        if (!File.Exists(path))
-            File.WriteAllText(path, $"{Trial.Columns},{Figures}\n");
-        foreach (string line in File.ReadLines(path).Skip(1))
-        {
-            string[] cells = line.Split(',');
-            int trial = cells.Length - 6;
-            _outcomes[string.Join(',', cells[..trial])] = new(Parse(cells[trial..(trial + 3)]), Parse(cells[(trial + 3)..]));
-        }
-    }
+    public Outcome? Find(Trial trial) =>
+        _file.Find(trial.ToString())?.Split(',') is { } cells ? new(Parse(cells[..3]), Parse(cells[3..])) : null;
 
-    public Outcome? Find(Trial trial)
-    {
-        lock (_outcomes)
-            return _outcomes.GetValueOrDefault(trial.ToString());
-    }
-
-    public void Add(Trial trial, Outcome outcome)
-    {
-        string line = $"{trial},{Format(outcome.Merged)},{Format(outcome.Worst)}";
-        lock (_outcomes)
-        {
-            _outcomes[trial.ToString()] = outcome;
-            File.AppendAllText(_path, line + "\n");
-            Console.Error.WriteLine(line);
-        }
-    }
+    public void Add(Trial trial, Outcome outcome) => _file.Set(trial.ToString(), $"{Format(outcome.Merged)},{Format(outcome.Worst)}");
 
     private static string Format(Learned? learned) => learned is null
         ? ",,"

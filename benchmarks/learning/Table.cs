@@ -21,7 +21,9 @@ internal sealed record Table(string Name, string Title, Figure Figure, IReadOnly
                    ("8 workers", trial => trial with { Workers = 8 }),
                    ("4 workers, one 10 × slower", trial => trial with { Slowdown = 10 }),
                    ("4 workers, slow link", trial => OnSlowLink(trial)),
+                   ("the same before", trial => OnSlowLink(trial) with { Method = DpwaMethods.Before }),
                    ("4 workers, one 10 × slower, slow link", trial => OnSlowLink(trial) with { Slowdown = 10 }),
+                   ("the same before", trial => OnSlowLink(trial) with { Slowdown = 10, Method = DpwaMethods.Before }),
                }
                select (variant.Name, variant.Change(new(Problem.Cifar10, 4) { ByLabel = true })),
         ]),
@@ -67,7 +69,8 @@ internal sealed record Table(string Name, string Title, Figure Figure, IReadOnly
     }
 
     /// <summary>A model of 400 MB with steps of a second at 100 Mbit/s needs 32 steps to cross.</summary>
-    public static Trial OnSlowLink(Trial trial) => trial with { StepTime = 1000, Bandwidth = 100, ModelSize = 400 };
+    private static Trial OnSlowLink(Trial trial) =>
+        trial with { Method = DpwaMethods.Default, StepTime = 1000, Bandwidth = 100, ModelSize = 400 };
 
     private static Trial AllReduce(Trial trial) => trial with { Method = Trial.AllReduce };
 

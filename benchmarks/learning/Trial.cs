@@ -23,7 +23,7 @@ internal sealed record Trial(string Problem, int Workers)
     // Models are copied often and tested rarely. Once a test succeeds, the copies since the last one are tested too.
     private const int StepsPerCopy = 5, CopiesPerTest = 5;
 
-    /// <summary>Gossip averaging, or an all-reduce of the gradients.</summary>
+    /// <summary>One of <see cref="DpwaMethods"/>, or an all-reduce of the gradients.</summary>
     public string Method { get; init; } = Gossip;
 
     public string Optimizer { get; init; } = Model.Sgd;
@@ -75,6 +75,7 @@ internal sealed record Trial(string Problem, int Workers)
     /// <summary>Trains until the model of every worker reaches the target, or for 800 steps.</summary>
     public Outcome Run(Problem problem)
     {
+        DpwaMethods.ThrowIfGone(Method, ToString());
         Learner[] learners = CreateLearners(problem);
         TrainingSimulation simulation = Simulate(learners[0].Model, [.. learners.Select(learner => learner.Trainer)]);
         Model[] models = [.. learners.Select(learner => learner.Model).Distinct()];
@@ -169,30 +170,18 @@ internal sealed record Trial(string Problem, int Workers)
 
     private TrainingSimulation Simulate(Model model, IReadOnlyList<VirtualTrainer> trainers)
     {
-        DpwaOptions? options = Method == AllReduce ? null : GossipMethods.Options(Gossip);
+        DpwaOptions? options = Method == AllReduce ? null : DpwaMethods.Options(Method);
         if (Without is not null)
-            options = DpwaOptions.Parse($"discovery: {{folder: .}}\npolicies: {{{Without}: off}}") with { Discovery = null };
-        double scale = 1;
-        if (ModelSize > 0)
-        {
-            // A small net on a slow link stands for a large one on a fast link. An exchange has as long as that of the
-            // large one.
-            scale = model.Parameters.Layout.PayloadLength / (ModelSize * 1e6);
-            if (options?.DeadlineFor((long)(model.Parameters.Layout.PayloadLength / scale)) is { } deadline)
-                options = options with { Timeout = deadline, ExchangeDeadline = deadline };
-        }
+            options = options! with { Policies = DpwaOptions.Parse($"discovery: {{folder: .}}\npolicies: {{{Without}: off}}").Policies };
 
+        // A small net on a slow link stands for a large one on a fast link.
+        double scale = ModelSize > 0 ? model.Parameters.Layout.PayloadLength / (ModelSize * 1e6) : 1;
         var settings = new TrainingSettings
         {
             Options = options,
             Stragglers = Slowdown > 1 ? new Stragglers(1, Slowdown) : null,
             StepTime = TimeSpan.FromMilliseconds(StepTime),
-            Network = new()
-            {
-                BytesPerSecond = Bandwidth * 1e6 / 8 * scale,
-                CountsHeaders = ModelSize == 0,
-                Latency = 0.0001,
-            },
+            Network = new() { BytesPerSecond = Bandwidth * 1e6 / 8 * scale, Latency = 0.0001 },
             Seed = Seed,
         };
         return new(settings, trainers);

@@ -16,7 +16,7 @@ internal static class CommandLine
             Description = "Number of worker processes to start on this machine",
             DefaultValueFactory = _ => 4,
         };
-        Option<string> method = new("--method") { Description = "The gossip averaging method", DefaultValueFactory = _ => "ad-psgd" };
+        Option<string> method = new("--method") { Description = "The gossip method", DefaultValueFactory = _ => "auto" };
         Option<int?> exchangeEvery = new("--exchange-every")
         {
             Description = "Exchange every N steps [default: depends on the method]",

@@ -1,4 +1,4 @@
-// Estimates the speedup from additional workers, with all-reduce and with gossip averaging (ad-psgd). All workers
+// Estimates the speedup from additional workers, with all-reduce and with gossip averaging. All workers
 // are simulated in one process, in virtual time. One of them is a straggler, five times slower than the others.
 //
 // Up to 8 workers and synthetic images:
@@ -23,7 +23,7 @@ var test = new ImageBatches(data.Test.Take(1000), batchSize: 250);
 
 for (int workers = 1; workers <= most; workers *= 2)
 {
-    foreach ((string method, DpwaOptions? options) in new[] { ("all-reduce", null), ("ad-psgd", GossipMethods.Options("ad-psgd")) })
+    foreach ((string method, DpwaOptions? options) in new[] { ("all-reduce", null), ("gossip", new DpwaOptions()) })
     {
         LeNet[] nets = [.. Enumerable.Range(0, workers).Select(_ => NewNet())];
         var settings = new TrainingSettings { Options = options, Stragglers = workers > 1 ? new(Count: 1, Slowdown: 5) : null };

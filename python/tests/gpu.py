@@ -21,10 +21,12 @@ FOLDER = Path(__file__).resolve().parent
 BENCHMARK = [FOLDER.parents[1] / "benchmarks" / "staging.py", "--device", devices.NAME, "--milliseconds", "80", "--seconds", "10"]
 
 ADAPTER = [f"test_devices.{name}" for name in ("Averaging", "Optimizers", "Buffers", "ChangedModels", "Checkpoints", "Loading")]
+ADAPTER += ["test_sparse"]
+WAYS = ["test_devices.Ways", "test_devices.SparseWays"]
 FRAMEWORKS = [f"test_conformance.{name}.test_a_run_resumes_with_more_workers" for name in ("Loop", "Accelerate", "Trainer", "Lightning")]
 ISLANDS = [f"test_islands.{name}" for name in (
     "Loop.test_ddp_beside_fsdp2_in_islands_of_two", "Loop.test_a_nan_in_one_shard_is_replaced",
-    "Loop.test_all_resume_from_a_sharded_checkpoint_with_other_sizes", "Frameworks.test_the_trainer_resumes_with_other_sizes")]
+    "Loop.test_all_resume_from_a_sharded_checkpoint_with_other_sizes", "Frameworks.test_the_trainer_resumes_with_other_sizes", "Sparse")]
 
 # The seconds after which a part counts as hanging, and the lines of a failure's output that the report has.
 TIMEOUT, SHOWN_LINES = 300, 30
@@ -149,7 +151,7 @@ def report_machine():
 def main():
     began = time.monotonic()
     report_machine()
-    results = [report_tests("The adapter", ADAPTER), report_tests("Ways to train, with two workers", ["test_devices.Ways"]),
+    results = [report_tests("The adapter", ADAPTER), report_tests("Ways to train, with two workers", WAYS),
                report_tests("Frameworks", FRAMEWORKS)]
     if torch.cuda.device_count() > 1:
         results.append(report_tests("Islands", ISLANDS))

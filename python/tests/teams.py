@@ -24,6 +24,9 @@ import dpwa
 
 RATE, TIMEOUT = 0.01, int(os.environ.get("DPWA_TEST_TIMEOUT", 300))
 
+#: the method of the teams, unless a test chooses one
+METHOD = os.environ.get("DPWA_TEST_METHOD", "auto")
+
 # The test's own process has the engine's threads, so it cannot fork. The server imports the frameworks only once.
 PROCESSES = multiprocessing.get_context("forkserver")
 PROCESSES.set_forkserver_preload(["devices", __name__, "torch._dynamo", "dpwa.transformers", "dpwa.lightning", "lightning"])
@@ -39,17 +42,20 @@ def needs(*packages):
 
 
 class InFolder(unittest.TestCase):
-    framework = "loop"
+    framework, method = "loop", METHOD
 
     def setUp(self):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.folder = Path(folder.name)
 
-    def team(self, workers):
+    def configure(self, workers):
         config = self.folder / "dpwa.yaml"
-        config.write_text(cluster(workers, "policies: {outlier_filter: false}\n"))
-        return Team(self, self.folder, config, workers)
+        config.write_text(cluster(workers, f"method: {self.method}\npolicies: {{outlier_filter: false}}\n"))
+        return config
+
+    def team(self, workers):
+        return Team(self, self.folder, self.configure(workers), workers)
 
     def samples(self, rank="*"):
         """Returns how often the programs have trained on each sample."""

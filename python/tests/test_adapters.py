@@ -630,6 +630,20 @@ class Ranges(unittest.TestCase):
         worker.close()
         self.assertEqual({0: None, 1: None}, {index: tensor() for index, tensor in memory.items()})
 
+    def test_partial_loads_of_a_large_model_free_the_earlier_copies_and_whole_loads_keep_theirs(self):
+        net = nn.Linear(3, 4)
+        with alone(net) as worker, mock.patch("dpwa.adapters._staging.KEPT_BYTES", 16):
+            net.double()
+            whole = [elements(0, 0, 5), elements(0, 5, 12), elements(1, 0, 4)]
+            worker._load(whole)
+            copies = [weakref.ref(tensor) for tensor in worker._staging._hosts.values()]
+            worker._load(whole)
+            self.assertEqual([False, False], [copy() is None for copy in copies])
+
+            worker._load([elements(0, 2, 4)])
+            self.assertEqual([True, True], [copy() is None for copy in copies])
+            self.assertEqual([0, 0, *net.weight.flatten()[2:4].tolist(), *[0] * 8], host(worker, 0).tolist())
+
     def test_a_step_does_not_walk_the_model(self):
         with alone(nn.Sequential(nn.Linear(2, 2), nn.Linear(2, 2).requires_grad_(False))) as worker:
             for _ in range(256):

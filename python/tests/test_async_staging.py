@@ -1,6 +1,7 @@
 """Asynchronous staging on the simulated GPU: no step waits, and each wait between streams is needed."""
 import contextlib
 import inspect
+import struct
 import threading
 import types
 import unittest
@@ -12,7 +13,7 @@ from torch import nn
 
 import dpwa
 from dpwa._native.callback import Range
-from dpwa._native.library import ADD, ADD_TO_VARIANCE, READ
+from dpwa._native.library import ADD, ADD_TO_VARIANCE, READ, UPDATE
 from dpwa.adapters import _streams
 
 simulated = unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")
@@ -76,6 +77,26 @@ class Streams(unittest.TestCase):
     def test_reads_and_additions_keep_their_order_and_a_variance_is_at_most_halved(self):
         self.assertEqual(self.EXPECTED, run_steps(_streams))
 
+    def test_a_job_of_sparse_gossip_reads_into_the_buffer_of_its_additions_after_its_updates(self):
+        weight, arrivals = torch.zeros(3, 2, device="cuda").t(), []
+        staging = _streams.AsyncStaging([torch.float32], arrivals.append)
+        torch.cuda.synchronize()
+        staging.offer([weight])
+        hosts = [host.view(torch.float32) for host in staging._hosts]
+        GPU.work(0.05)
+        before = GPU.synchronizations
+        for ticket, dense, sparse in (1, 0, 1), (2, 2, 3):
+            hosts[dense][:3] = torch.tensor([1.0, 2, 3])
+            staging._hosts[sparse][:24] = torch.tensor(list(struct.pack("iffiff", 3, 0.5, 10, 0, 0.25, 20)))
+            ranges = [Range(0, 4, 4, READ, dense, 0), Range(0, 4, 12, ADD, dense, 0), Range(0, 4, 24, UPDATE, sparse, 0),
+                      Range(0, 0, 24, READ, dense, 4)]
+            staging.queue({0: weight}, ranges, ticket)
+        self.assertEqual(before, GPU.synchronizations)
+        staging.free()
+
+        self.assertEqual([1, 2], arrivals)
+        self.assertEqual([[0, 0, 20.25, 2, 3, 10, 0], [20.25, 0, 25.3125, 4, 6, 15, 0]], [hosts[dense][:7].tolist() for dense in (0, 2)])
+
     def test_each_mutant_is_caught(self):
         for name, (line, replacement) in MUTANTS.items():
             with self.subTest(name):
@@ -94,10 +115,12 @@ class Streams(unittest.TestCase):
 
 @simulated
 class Steps(unittest.TestCase):
+    settings = ""
+
     def test_a_step_waits_for_nothing_but_the_step_before_and_gets_the_loss_from_it(self):
         net = nn.Linear(8, 8).cuda()
         optimizer = torch.optim.SGD(net.parameters(), 0.1)
-        with dpwa.Training(net, optimizer, 100, name="w1", config_file=cluster(1, "")) as training:
+        with dpwa.Training(net, optimizer, 100, name="w1", config_file=cluster(1, self.settings)) as training:
             for step in range(10):
                 net(torch.ones(8, device="cuda")).sum().backward()
                 training.loss = torch.full((), float(step), device="cuda")
@@ -113,7 +136,7 @@ class Steps(unittest.TestCase):
     def test_a_model_that_has_left_the_gpu_keeps_none_of_its_memory_after_the_next_step(self):
         net = nn.Sequential(*(nn.Linear(64, 64) for _ in range(50))).cuda()
         optimizer = torch.optim.SGD(net.parameters(), 0.1)
-        with dpwa.Training(net, optimizer, 100, name="w1", config_file=cluster(1, "")):
+        with dpwa.Training(net, optimizer, 100, name="w1", config_file=cluster(1, self.settings)):
             for _ in range(4):
                 optimizer.step()
             torch.cuda.synchronize()
@@ -121,3 +144,7 @@ class Steps(unittest.TestCase):
             net.cpu()
             optimizer.step()
             self.assertEqual(4 * sum(map(torch.numel, net.parameters())), before - GPU.device_bytes)
+
+
+class SparseSteps(Steps):
+    settings = "method: sparse\n"

@@ -1,4 +1,7 @@
-"""One list of checks for the Trainer, Lightning, accelerate and a plain loop."""
+"""One list of checks for the Trainer, Lightning, accelerate and a plain loop.
+
+To run all of it with sparse gossip: DPWA_TEST_METHOD=sparse bash tests/python.sh python/tests/test_conformance.py
+"""
 from dataclasses import replace
 
 from teams import TIMEOUT, InFolder, Net, Settings, needs, train
@@ -108,3 +111,7 @@ class Accelerate(FrameworkCases, InFolder):
 @needs()
 class Loop(FrameworkCases, InFolder):
     framework = "loop"
+
+
+class SparseLoop(Loop):
+    method = "sparse"

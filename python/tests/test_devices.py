@@ -1,7 +1,6 @@
-"""The ways in which programs train on a GPU. Two workers must learn, average exactly, and end with the same model."""
+"""The ways in which programs train on a GPU. Two workers must learn, share their progress, and end with the same model."""
 import contextlib
 import io
-import itertools
 import math
 import statistics
 import unittest
@@ -18,10 +17,9 @@ import dpwa
 
 on_a_gpu = unittest.skipUnless(DEVICE == "cuda", "needs DPWA_TEST_DEVICE=simulated or cuda")
 
-# The outer optimizer, which a busy machine may start, changes the sum of the models on purpose.
-SETTINGS = "timeout_ms: 60000\npolicies: {outlier_filter: false, outer_optimizer: false}\n"
+SETTINGS = "timeout_ms: 60000\npolicies: {outlier_filter: false}\n"
 
-# A training has its events, then moves one worker's marker by 1 in some steps, and then goes on until that is averaged.
+# A training has its events, then moves one worker's marker by 1 in some steps, and then goes on until that is shared.
 EVENT, SECOND_EVENT, MARK, MARKED_STEPS, MOST_STEPS = 10, 20, 30, 20, 1000
 TOLERANCE = 1e-4
 
@@ -165,7 +163,7 @@ class Gan(Program):
 @dataclass
 class End:
     loss: float  #: of the merged model; 0.69 by chance
-    marker: list  #: its smallest and its largest value before the merge
+    is_shared: bool  #: whether the marker's move had been shared before the merge
     weights: list  #: after the merge
     warnings: list
     waits: int  #: the synchronous stagings since the marker began to move
@@ -181,7 +179,17 @@ def all_agree(me, is_true):
     return result
 
 
-def train(me, kind, late_steps):
+def is_averaged(marker):
+    """If a correction is lost, added twice or computed from other values, the markers do not meet in the middle."""
+    return bool((marker - 0.5).abs().max() < TOLERANCE)
+
+
+def is_published(marker):
+    """Sparse gossip adds up the workers' progress, so both markers approach 1. Quantization may overshoot by a quarter."""
+    return bool(marker.mean() > 0.6 and marker.min() >= 0 and marker.max() < 1.3)
+
+
+def train(me, kind, late_steps, is_shared):
     """The workers take their steps together, so that none falls behind however busy the machine is.
 
     :param late_steps: the steps that the second worker misses
@@ -211,27 +219,27 @@ def train(me, kind, late_steps):
             if marked_at > step:
                 marked_at, staging = step, training.worker._staging
                 staging.synchronize = mock.Mock(wraps=staging.synchronize)
-            elif step > marked_at + MARKED_STEPS and all_agree(me, (marker - 0.5).abs().max() < TOLERANCE):
+            elif step > marked_at + MARKED_STEPS and all_agree(me, is_shared(marker)):
                 break
-        extremes, waits = [marker.min().item(), marker.max().item()], staging.synchronize.call_count
+        has_shared, waits = is_shared(marker), staging.synchronize.call_count
     loss = statistics.mean(program.loss(step).item() for _ in range(20))
-    return End(loss, extremes, [tensor.tolist() for tensor in program.net.parameters()], warnings, waits)
+    return End(loss, has_shared, [tensor.tolist() for tensor in program.net.parameters()], warnings, waits)
 
 
 @needs()
 @on_a_gpu
 class Ways(InFolder):
+    method = "ad-psgd"
+
     def train(self, kind, *, late_steps=0, settings=SETTINGS, is_asynchronous=True):
         config = self.folder / "dpwa.yaml"
-        config.write_text(test_adapters.cluster(2, settings))
+        config.write_text(test_adapters.cluster(2, f"method: {self.method}\n{settings}"))
         team = Team(self, self.folder, config, 2)
         for rank in range(2):
-            team.start(rank, train, kind, late_steps)
+            team.start(rank, train, kind, late_steps, is_published if self.method == "sparse" else is_averaged)
         ends = [team.result(rank) for rank in range(2)]
 
-        # One marker has moved by 1. If a correction is lost, added twice or computed from other values, they do not meet in the middle.
-        for value in itertools.chain(*(end.marker for end in ends)):
-            self.assertAlmostEqual(0.5, value, delta=TOLERANCE)
+        self.assertEqual([True, True], [end.is_shared for end in ends])
         self.assertTrue(ends[0].weights == ends[1].weights, "the workers end with different models")
         self.assertLess(max(end.loss for end in ends), 0.55)
         saw_nan = [any("NaN" in line for line in end.warnings) for end in ends]
@@ -265,6 +273,13 @@ class Ways(InFolder):
 
     def test_synchronous_staging(self):
         self.train(Program, settings=synchronous(SETTINGS), is_asynchronous=False)
+
+
+class SparseWays(Ways):
+    method = "sparse"
+
+    # The method makes no difference to these.
+    test_a_compiled_model_and_step = test_a_gan_whose_critic_steps_between_the_passes_of_its_generator = None
 
 
 @on_a_gpu

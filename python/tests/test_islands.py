@@ -18,7 +18,7 @@ import torch
 import torch.distributed as dist
 from islands import BATCH, EPOCHS, SAMPLES, Island
 from teams import TIMEOUT, InFolder, Team, needs
-from test_adapters import cluster, free_ports
+from test_adapters import free_ports
 from torch import nn
 from torch.utils.data import DataLoader, DistributedSampler
 
@@ -39,11 +39,9 @@ def _in_rank(me, function, argument, name, rank, ranks, port):
 class IslandCase(InFolder):
     def run_ranks(self, function, *workers):
         """Returns the result of a function in each rank. A worker is its number of ranks, and the function's argument."""
-        config = self.folder / "dpwa.yaml"
-        config.write_text(cluster(len(workers), "policies: {outlier_filter: false}\n"))
         ranks = [(function, argument, f"w{number + 1}", rank, size, port)
                  for number, ((size, argument), port) in enumerate(zip(workers, free_ports(len(workers)))) for rank in range(max(1, size))]
-        team = Team(self, self.folder, config, len(ranks))
+        team = Team(self, self.folder, self.configure(len(workers)), len(ranks))
         for number, arguments in enumerate(ranks):
             team.start(number, _in_rank, *arguments)
         results = [team.result(number) for number in range(len(ranks))]
@@ -161,6 +159,50 @@ class Loop(IslandCase):
         for restarted in reports[:2]:
             self.assertGreater(restarted["first_progress"], 0.25)
             self.assertLess(restarted["first_loss"], restarted["initial_loss"] / 2)
+
+
+def _train_one_tensor(own):
+    """Moves one of two tensors in the direction of random signs, until both islands have those signs in both tensors."""
+    from torch.distributed.fsdp import fully_shard
+
+    class Net(nn.Module):
+        def __init__(self):
+            super().__init__()
+            self.tensors = nn.ParameterList(torch.zeros_like(signs) for _ in range(2))
+
+        def forward(self, direction):
+            return 0 * self.tensors[1 - own].sum() - (self.tensors[own] * direction).sum()
+
+    dist.init_process_group("gloo")
+    torch.manual_seed(0)
+    signs = (2.0 * torch.randint(2, (7, 700)) - 1).to(devices.DEVICE)
+    net, mesh = Net(), dist.device_mesh.init_device_mesh(devices.DEVICE, (2,))
+    model = fully_shard(net, mesh=mesh) if own else nn.parallel.DistributedDataParallel(net)
+    optimizer = torch.optim.SGD(net.parameters(), 0.01)
+    with dpwa.Training(model, optimizer, math.inf) as training:
+        for turn in range(200):
+            for _ in range(10):
+                optimizer.zero_grad()
+                model(signs).backward()
+                optimizer.step()
+            has_arrived = all([torch.equal(islands.whole(one).sign(), signs.cpu()) for one in net.parameters()])
+            Path(f"met-{turn}-{own}{dist.get_rank()}-{has_arrived}").touch()
+            islands.wait_for(f"met-{turn}-*", 4)
+            if not list(Path().glob(f"met-{turn}-*-False")):
+                break
+        return has_arrived, training.worker._streams.is_active
+
+
+@needs()
+@needs_fsdp2
+class Sparse(IslandCase):
+    method = "sparse"
+
+    test_ddp_beside_fsdp2_in_islands_of_two = Loop.test_ddp_beside_fsdp2_in_islands_of_two
+    test_a_nan_in_one_shard_is_replaced = Loop.test_a_nan_in_one_shard_is_replaced
+
+    def test_each_update_reaches_its_element_in_every_replica_and_shard(self):
+        self.assertEqual([(True, devices.DEVICE == "cuda")] * 4, self.run_ranks(_train_one_tensor, (2, 0), (2, 1)))
 
 
 @needs("transformers", "accelerate", "lightning")

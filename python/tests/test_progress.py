@@ -1,6 +1,7 @@
 """One progress and one end, the rank of a worker, and the plain loop. tests/python.sh runs it."""
 import copy
 import json
+import math
 import operator
 import os
 import pickle
@@ -156,18 +157,37 @@ class Join(unittest.TestCase):
         self.assertEqual((1, 1, 3), (epoch(), epoch(), len(list(loader))))
         self.assertTrue(torch.equal(merged, net.weight))
 
-    def test_only_a_modest_rate_of_adam_is_raised_and_only_during_a_step(self):
-        for kind, rate, options, factor in [(torch.optim.Adam, 1e-3, {}, 2), (torch.optim.AdamW, 2e-3, {}, 1.5), (torch.optim.Adam, 1e-2, {}, 1),
+    def test_only_the_rate_of_adam_is_raised_and_only_during_a_step(self):
+        for kind, rate, options, factor in [(torch.optim.Adam, 1e-3, {}, 2), (torch.optim.AdamW, 1e-2, {}, 2),
                                             (torch.optim.Adam, 1e-3, {"scale_lr": False}, 1), (torch.optim.SGD, 1e-3, {}, 1)]:
             with self.subTest(kind=kind, rate=rate, **options), Warnings():
                 net = nn.Linear(1, 1, bias=False)
                 before, optimizer = net.weight.item(), kind(net.parameters(), rate, weight_decay=0)
                 training = dpwa.Training(net, optimizer, 10, name="w1", config_file=cluster(4, DEFAULT), **options)
+                training.begin()
+                training._rates.scale(adam_factor=2, size=1)
                 net.weight.sum().backward()
                 optimizer.step()
                 training.close()
                 self.assertAlmostEqual(factor, (before - net.weight.item()) / rate, places=3)
                 self.assertEqual(rate, optimizer.param_groups[0]["lr"])
+
+    def test_the_factor_of_adam_rises_from_1_to_that_of_the_two_of_four_workers_that_train(self):
+        config, optimizers, factors = cluster(4, "timeout_ms: 1000\n"), [], []
+        with Warnings():
+            for name in "w1", "w2":
+                net = nn.Linear(1, 1, bias=False)
+                net.weight.grad = torch.zeros(1, 1)
+                optimizers.append(torch.optim.Adam(net.parameters(), 1e-3))
+                self.addCleanup(dpwa.Training(net, optimizers[-1], math.inf, name=name, config_file=config).close)
+            optimizers[0].register_step_pre_hook(lambda optimizer, *_: factors.append(optimizer.param_groups[0]["lr"] / 1e-3))
+
+            # Without a plan, the ramp ends at step 3,000.
+            while len(factors) < 3200 or (factors[-1] < 1.41 and len(factors) < 10 ** 5):
+                for optimizer in optimizers:
+                    optimizer.step()
+        self.assertEqual({1}, set(factors[:900]))
+        self.assertAlmostEqual(math.sqrt(2), max(factors), delta=0.005)
 
 
 class Documents(unittest.TestCase):

@@ -149,5 +149,5 @@ class Hooks(unittest.TestCase):
             optimizer = Optimizer2State(nn.Linear(1, 1).parameters(), {"lr": 0.001, "weight_decay": 0.1})
             optimizer.optimizer_name = name
             with mock.patch.object(logging.getLogger("dpwa"), "disabled", True):
-                StepRates([optimizer], world_size=4)
+                StepRates([optimizer], is_scaled=True).scale(adam_factor=2, size=1)
             self.assertEqual(expected, optimizer.step())

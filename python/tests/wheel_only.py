@@ -94,7 +94,7 @@ class WheelOnly(unittest.TestCase):
         self.assertNotIn("coreclr", Path(f"/proc/{run.pid}/maps").read_text())
 
         nodes = self.dpwa("status --timeout 60")["workers"]
-        self.assertEqual([("running", "none")] * 2, [(node["state"], node["decisions"]["fragmentLimit"]) for node in nodes])
+        self.assertEqual([("running", "ad-psgd")] * 2, [(node["state"], node["decisions"]["method"]) for node in nodes])
         self.assertTrue(self.dpwa("check --running --timeout 60")["ok"])
         self.assertEqual(2, self.dpwa("top --rounds 1 --timeout 60")["running"])
         self.assertIn("2 of 2 workers running", self.execute("dpwa", "top", "--rounds", "1", "--timeout", "60").stdout)

@@ -77,6 +77,9 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
 
     public void Load(ReadOnlySpan<TensorRange> ranges)
     {
+        // The callback may free the memory of earlier loads.
+        if (IsStaged && !ranges.IsEmpty)
+            Array.Clear(_memory);
         foreach (NativeRange range in Stage(ranges, StagingRequest.Load))
             Accept((int)range.Tensor, _staging->Tensors[range.Tensor]);
     }

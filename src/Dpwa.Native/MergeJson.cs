@@ -35,6 +35,7 @@ internal static class MergeJson
         ["steps"] = share.Steps,
         ["samples"] = share.Samples,
         ["contribution"] = NameOf(share.Contribution),
+        ["bytes_sent"] = share.BytesSent,
     };
 
     private static string NameOf<T>(T value)

@@ -73,12 +73,13 @@ internal struct NativeStep
     public double Progress;
     public long Steps;
     public double RelativeSize;
+    public double AdamFactor;
 
     public void Set(DpwaConnection connection, bool continues)
     {
         (Continues, IsMain) = (continues ? 1 : 0, connection.IsMain ? 1 : 0);
         (Clock, Progress, Steps) = (connection.Clock, connection.Progress ?? -1, connection.TrainingLoop.PlannedSteps);
-        RelativeSize = connection.RelativeSize;
+        (RelativeSize, AdamFactor) = (connection.RelativeSize, connection.AdamFactor);
     }
 }
 

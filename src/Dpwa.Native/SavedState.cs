@@ -3,12 +3,12 @@ using Dpwa.Replicas;
 namespace Dpwa.Native;
 
 /// <summary>
-/// Converts a worker's state to and from bytes: u32 version, f64 clock, i64 round, f64 push-sum weight, and the state of the run as a
-/// string with its length.
+/// Converts a worker's state to and from bytes: u32 version, f64 clock, i64 round, and the state of the run as a string with its
+/// length.
 /// </summary>
 internal static unsafe class SavedState
 {
-    private const uint Version = 3;
+    private const uint Version = 4;
 
     public static byte[] Write(WorkerState state)
     {
@@ -17,7 +17,6 @@ internal static unsafe class SavedState
         writer.Write(Version);
         writer.Write(state.Clock);
         writer.Write(state.Round);
-        writer.Write(state.Weight);
         writer.Write(state.Run);
         return stream.ToArray();
     }
@@ -31,7 +30,7 @@ internal static unsafe class SavedState
         try
         {
             return reader.ReadUInt32() == Version
-                ? new(reader.ReadDouble(), reader.ReadInt64(), reader.ReadDouble(), reader.ReadString())
+                ? new(reader.ReadDouble(), reader.ReadInt64(), reader.ReadString())
                 : throw new ArgumentException("The saved state is corrupted, or was written by a different version of Dpwa.");
         }
         catch (Exception e) when (e is IOException or FormatException)

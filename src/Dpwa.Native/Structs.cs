@@ -43,7 +43,7 @@ internal unsafe struct NativeTensor
     public readonly ModelTensor Read(int index)
     {
         const int maxRank = 64;
-        if (Name is null || Type is null || Rank is < 0 or > maxRank || (Shape is null && Rank > 0) || Kind is < 1 or > 4)
+        if (Name is null || Type is null || Rank is < 0 or > maxRank || (Shape is null && Rank > 0) || Kind is < 1 or > 5)
             throw new ArgumentException($"Tensor {index} has no name, type, kind or shape.");
         string name = Texts.Read(Name)!;
         long[] shape = [.. new ReadOnlySpan<long>(Shape, Rank)];
@@ -54,6 +54,7 @@ internal unsafe struct NativeTensor
             1 => IsFrozen == 0 ? TensorKind.Parameter : TensorKind.FrozenParameter,
             2 => TensorKind.Statistic,
             3 => TensorKind.Foreign,
+            5 => TensorKind.MovingAverage,
             _ => TensorKind.Buffer,
         };
         long[] strides = Strides is null ? RowMajor(shape) : [.. new ReadOnlySpan<long>(Strides, Rank)];

@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 9
+#define DPWA_ABI 10
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -37,8 +37,10 @@ enum dpwa_kind {
   DPWA_PARAMETER = 1,
   DPWA_STATISTIC = 2, /* a running statistic, such as BatchNorm's mean */
   DPWA_FOREIGN = 3,   /* a tensor outside the model that the optimizer updates; used only to warn about master weights */
-  DPWA_BUFFER = 4     /* treated as a statistic if its name is running_mean or running_var, or matches an include pattern
+  DPWA_BUFFER = 4,    /* treated as a statistic if its name is running_mean or running_var, or matches an include pattern
                          that does not end with *; otherwise skipped and logged */
+  DPWA_MOVING_AVERAGE = 5 /* a moving average of the weights (EMA). Sparse gossip and GoSGD do not send it during training,
+                             but a late worker copies it, and the final merge averages it. */
 };
 
 enum dpwa_use {
@@ -108,12 +110,21 @@ enum dpwa_answer { DPWA_DONE = 1, DPWA_REFUSED };
 
 /* An asynchronous operation on a range x in device memory and its values b in a host buffer. */
 enum dpwa_action {
-  DPWA_READ,           /* b = x */
-  DPWA_ADD,            /* x += b */
-  DPWA_ADD_TO_VARIANCE /* x += max(b, -x / 2) */
+  DPWA_READ,            /* b = x */
+  DPWA_ADD,             /* x += b */
+  DPWA_ADD_TO_VARIANCE, /* x += max(b, -x / 2) */
+  DPWA_UPDATE           /* b holds dpwa_update entries, and the range's bytes are their total size */
 };
 
-#define DPWA_BUFFERS 5
+/* x[index] = scale * x[index] + offset, computed in float32, or in float64 for a float64 tensor. A request updates each
+ * element at most once. */
+typedef struct dpwa_update {
+  int32_t index; /* in elements, from the start of the range */
+  float scale;
+  float offset;
+} dpwa_update;
+
+#define DPWA_BUFFERS 4
 
 /* Consecutive whole elements of a tensor, in row-major order. */
 typedef struct dpwa_range {
@@ -122,7 +133,7 @@ typedef struct dpwa_range {
   int64_t bytes;
   int64_t action; /* a dpwa_action; action, buffer and offset are used only with DPWA_QUEUE */
   int64_t buffer; /* an index into the buffers of dpwa_staging */
-  int64_t offset; /* in that buffer, in bytes; a multiple of the element size */
+  int64_t offset; /* in that buffer, in bytes; a multiple of the element size, or with DPWA_UPDATE of an entry's */
 } dpwa_range;
 
 /* Provides the parts of the tensors that a call needs; see dpwa_set_staging. */
@@ -194,6 +205,8 @@ typedef struct dpwa_step_state {
   int64_t steps;
   double relative_size; /* this worker's ranks divided by the mean over all workers seen in this run. Multiply Adam's
                            learning rate by its square root, so that a larger worker has more weight. */
+  double adam_factor;   /* multiply Adam's learning rate by it in the next step, and divide AdamW's weight decay by it. For N
+                           workers that train, it rises from 1 to sqrt(min(N, 8)) while progress goes from 0.1 to 0.3. */
 } dpwa_step_state;
 
 typedef struct dpwa_batch {
@@ -230,15 +243,15 @@ int32_t dpwa_accepts(int64_t worker, const char *name, int32_t *is_accepted);
 /* Sets a callback for tensors in device memory, so that you copy only the ranges that a call needs. Then pass NULL as
  * the tensors of the functions below. They call staging->copy on your thread, any number of times, with these requests:
  * - DPWA_LOAD: for each tensor that the ranges refer to, point its entry in staging->tensors to host memory for the
- *   whole tensor, and copy the ranges there. The memory must stay valid until the function returns. The library
- *   accesses only the ranges.
+ *   whole tensor, and copy the ranges there. The memory must stay valid until the next load, or until the function
+ *   returns. The library accesses only the ranges, so the other pages need not be resident.
  * - DPWA_STORE: copy the ranges back to the device. They were all part of the last load.
  * - DPWA_SYNCHRONIZE: wait until the device is idle. For asynchronous staging, set the buffers here. They must stay the
  *   same until dpwa_close returns, even if you temporarily set buffer_bytes to 0.
  * - DPWA_QUEUE (only if there are buffers): queue the actions in order after the step, without waiting, and call
- *   dpwa_arrived from another thread when they complete. All reads use the same buffer. Alternatively, answer
- *   DPWA_REFUSED and queue nothing. Stay at most one step ahead of the device: wait for the last ticket before you call
- *   the library.
+ *   dpwa_arrived from another thread when they complete. All reads use the same buffer. It may also hold the additions,
+ *   so copy those to the device before any read reaches the host. Alternatively, answer DPWA_REFUSED and queue nothing.
+ *   Stay at most one step ahead of the device: wait for the last ticket before you call the library.
  * - DPWA_REPAIR: the tensors were restored after a NaN or an infinity. Reset the optimizer if its state is not finite.
  * Inside the callback, dpwa_load, dpwa_set_staging, dpwa_close and all functions that take tensors fail for this
  * worker, and dpwa_save writes the state from before the current call.

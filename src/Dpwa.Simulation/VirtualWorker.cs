@@ -13,8 +13,8 @@ internal sealed class VirtualWorker
     {
         var waiter = new VirtualWaiter(host);
         (Worker, Host, Model) = (new(endpoint, new() { Shard = shard }, waiter), host, model);
-        Worker.Bind(model.Layout, memory: null);
-        (Steps, Wait) = (new(Worker, model), (holds, limit) => waiter.WaitAsync(holds, limit));
+        Worker.Bind(model, memory: null);
+        (Steps, Wait) = (new(Worker), (holds, limit) => waiter.WaitAsync(holds, limit));
         host.Accept = endpoint.Connections.AcceptedAsync;
         Worker.Begin();
     }

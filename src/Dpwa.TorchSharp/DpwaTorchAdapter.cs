@@ -198,6 +198,9 @@ public sealed class DpwaTorchAdapter : IDisposable, IAsyncDisposable
     /// <inheritdoc cref="DpwaConnection.Progress"/>
     public double? Progress => Connection.Progress;
 
+    /// <inheritdoc cref="DpwaConnection.AdamFactor"/>
+    public double AdamFactor => Connection.AdamFactor;
+
     /// <inheritdoc cref="DpwaConnection.IsEnding"/>
     public bool IsEnding => Connection.IsEnding;
 

@@ -84,7 +84,7 @@ public sealed record DpwaOptions
     public double FetchProbability { get => _fetchProbability.Value; init => _fetchProbability = new(value, IsExplicit: true); }
 
     /// <summary>
-    /// The timeout of one network operation, such as connecting or transferring the next 64 KiB (<c>timeout_ms</c>). The
+    /// The timeout of one network operation, such as connecting or transferring the next 4 KiB (<c>timeout_ms</c>). The
     /// default is 2.5 seconds.
     /// </summary>
     /// <remarks>
@@ -119,9 +119,8 @@ public sealed record DpwaOptions
     public double DivergenceThreshold { get; init; }
 
     /// <summary>
-    /// The gossip method (<c>method</c>): <c>ad-psgd</c> (the default; AD-PSGD, arXiv 1710.06952), <c>dpwa</c> (the
-    /// original library's pull, arXiv 1611.04581) or <c>gosgd</c> (GoSGD, arXiv 1611.09726). It determines
-    /// <see cref="Exchange"/> and the default of <see cref="FetchProbability"/>.
+    /// The gossip method (<c>method</c>), one of <see cref="GossipMethods.Names"/>. The default is <c>auto</c>. The method also determines
+    /// the default of <see cref="FetchProbability"/>.
     /// </summary>
     public string Method
     {
@@ -129,12 +128,14 @@ public sealed record DpwaOptions
         init
         {
             field = value;
-            _fetchProbability = _fetchProbability.OrDefault(GossipMethods.SettingsOf(value).FetchProbability);
+            _fetchProbability = _fetchProbability.OrDefault(GossipMethods.FetchProbabilityOf(value));
         }
-    } = "ad-psgd";
+    } = GossipMethods.Auto;
 
-    /// <summary>The kind of exchange that the <see cref="Method"/> uses.</summary>
-    public ExchangeKind Exchange => GossipMethods.SettingsOf(Method).Exchange;
+    /// <summary>
+    /// Creates a method of your own, which runs in place of <see cref="Method"/>. It is called once for each worker. The default is null.
+    /// </summary>
+    public Func<OneWayMethod>? CustomMethod { get; init; }
 
     /// <summary>
     /// Specifies which peers a worker exchanges with (<c>topology</c>). The default is <see cref="Topology.Random"/>.
@@ -154,10 +155,10 @@ public sealed record DpwaOptions
     public TransportChoice Transport { get; init; }
 
     /// <summary>
-    /// Specifies how the method <c>ad-psgd</c> encodes parameters on the network (<c>codec</c>). The default is
-    /// <see cref="PayloadCodec.Auto"/>.
+    /// The maximum rate at which this worker sends, in Mbit/s and to all peers together (<c>max_upload</c>). The default is null, which
+    /// means no limit. Transfers through shared memory do not count.
     /// </summary>
-    public PayloadCodec Codec { get; init; }
+    public double? MaxUpload { get; init; }
 
     /// <summary>
     /// The name of the cluster (<c>cluster</c>). Peers with a different cluster name are rejected. The default is empty.
@@ -178,16 +179,6 @@ public sealed record DpwaOptions
 
     /// <summary>Enables or disables the worker's automatic decisions (<c>policies</c>). All are enabled by default.</summary>
     public PolicyOptions Policies { get; init; } = new();
-
-    /// <summary>
-    /// The factor, from 1 to 5, by which the outer optimizer multiplies the averaged update (<c>outer_gain</c>), as in
-    /// DiLoCo (arXiv 2311.08105). The default is null, which chooses it automatically.
-    /// </summary>
-    /// <remarks>
-    /// The automatic gain is min(1.5·√N, 1.2·H^0.4, 4), where N is the number of live workers and H is the number of steps
-    /// in which the whole model is averaged once. See <see cref="PolicyOptions.OuterOptimizer"/>.
-    /// </remarks>
-    public double? OuterGain { get; init; }
 
     /// <summary>The maximum number of incoming connections (<c>max_connections</c>). The default is 256.</summary>
     /// <remarks>
@@ -240,14 +231,14 @@ public sealed record DpwaOptions
     public string? Source { get; init; }
 
     /// <summary>Returns the exchange deadline for a model of a given size.</summary>
-    /// <param name="bytes">The size of the model in bytes, before encoding.</param>
+    /// <param name="bytes">The size of the model in bytes.</param>
     /// <returns>
     /// <see cref="ExchangeDeadline"/> if it is set. Otherwise, ten times <see cref="Timeout"/> or twice the time to send
-    /// the model at 100 Mbit/s, whichever is longer.
+    /// the model at 100 Mbit/s or a lower <see cref="MaxUpload"/>, whichever is longer.
     /// </returns>
     public TimeSpan DeadlineFor(long bytes)
     {
-        const double slowLink = 12.5e6;
+        double slowLink = Math.Min(100, MaxUpload ?? 100) * 1e6 / 8;
         var size = TimeSpan.FromSeconds(2 * bytes / slowLink);
         TimeSpan operations = 10 * Timeout;
         return ExchangeDeadline ?? (size > operations ? size : operations);

@@ -40,6 +40,14 @@ internal static class ElementTypes
         _ => -8,
     });
 
+    /// <summary>Returns the largest finite value that both the type and float32 can represent.</summary>
+    public static float MaxValue(this ElementType type) => type switch
+    {
+        ElementType.Float16 => (float)Half.MaxValue,
+        ElementType.BFloat16 => BitConverter.Int32BitsToSingle(0x7F7F_0000),
+        _ => float.MaxValue,
+    };
+
     /// <summary>Returns the first element of some memory.</summary>
     public static double Read(this ElementType type, ReadOnlySpan<byte> memory) => type switch
     {

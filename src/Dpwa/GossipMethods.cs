@@ -2,29 +2,6 @@ using System.Collections.Immutable;
 
 namespace Dpwa;
 
-/// <summary>Specifies how two workers combine their parameters in an exchange. The values are part of the protocol.</summary>
-public enum ExchangeKind
-{
-    /// <summary>
-    /// The worker downloads a peer's parameters and averages with them, and the peer is unchanged. The original dpwa
-    /// library uses this exchange (arXiv 1611.04581).
-    /// </summary>
-    Pull = 0,
-
-    /// <summary>
-    /// The worker sends its parameters to a peer, with up to half of its push-sum weight. The peer computes the weighted
-    /// average (GoSGD, arXiv 1611.09726).
-    /// </summary>
-    PushSum = 2,
-
-    /// <summary>
-    /// Both workers send each other their shared state and move to the mean, in the background (AD-PSGD, arXiv 1710.06952).
-    /// <c>UpdateWait</c> adds the worker's own update to the shared state and applies the result to the model. This is the
-    /// default.
-    /// </summary>
-    Swap = 3,
-}
-
 /// <summary>Specifies which peers a worker exchanges with.</summary>
 public enum Topology
 {
@@ -45,8 +22,24 @@ public enum Topology
 /// <summary>The built-in gossip methods, which <see cref="DpwaOptions.Method"/> selects by name.</summary>
 public static class GossipMethods
 {
-    /// <summary>The names of the methods: <c>ad-psgd</c> (the default), <c>dpwa</c> and <c>gosgd</c>.</summary>
-    public static ImmutableArray<string> Names { get; } = ["ad-psgd", "dpwa", "gosgd"];
+    internal const string Auto = "auto", AdPsgd = "ad-psgd", Sparse = "sparse", GoSgd = "gosgd", Pull = "dpwa";
+
+    /// <summary>The largest world size for one-way methods, in which each worker is connected to all others.</summary>
+    internal const int MaxOneWayWorkers = 64;
+
+    /// <summary>The names of the methods.</summary>
+    /// <remarks>
+    /// <list type="bullet">
+    /// <item><c>auto</c>, the default, uses <c>ad-psgd</c> while that can average the whole model within a step, and otherwise
+    /// <c>sparse</c>.</item>
+    /// <item><c>ad-psgd</c>: two workers swap their models and move to the mean (AD-PSGD, arXiv 1710.06952).</item>
+    /// <item><c>sparse</c>: each worker publishes the few weights that it has moved most. It is made for slow links and large
+    /// models.</item>
+    /// <item><c>gosgd</c>: a worker pushes its model to a peer, with half of its push-sum weight (GoSGD, arXiv 1611.09726).</item>
+    /// <item><c>dpwa</c>: a worker pulls a peer's model and waits for it, as in the original library (arXiv 1611.04581).</item>
+    /// </list>
+    /// </remarks>
+    public static ImmutableArray<string> Names { get; } = [Auto, AdPsgd, Sparse, GoSgd, Pull];
 
     /// <summary>
     /// Returns the default options of a method, without any workers. Use a <c>with</c> expression to add workers or change
@@ -57,11 +50,37 @@ public static class GossipMethods
         ? new() { Method = method }
         : throw new ArgumentException($"Unknown method '{method}'. The available methods are {string.Join(", ", Names)}.", nameof(method));
 
-    /// <summary>Returns the settings of a method. An unknown name gets the default's, and validation reports it.</summary>
-    internal static (ExchangeKind Exchange, double FetchProbability) SettingsOf(string method) => method switch
+    /// <summary>Returns the default of <see cref="DpwaOptions.FetchProbability"/>.</summary>
+    internal static double FetchProbabilityOf(string method) => method == GoSgd ? 0.5 : 1;
+
+    /// <summary>Returns the settings that the method cannot follow: the key to change, and the reason.</summary>
+    internal static IEnumerable<(string Key, string Message)> Conflicts(DpwaOptions options)
     {
-        "dpwa" => (ExchangeKind.Pull, 1),
-        "gosgd" => (ExchangeKind.PushSum, 0.5),
-        _ => (ExchangeKind.Swap, 1),
-    };
+        string? factor = options switch
+        {
+            { Interpolation: not "constant" } => "interpolation",
+            { ConstantValue: not 0.5 } => "constant",
+            { DivergenceThreshold: not 0 } => "divergence_threshold",
+            _ => null,
+        };
+        if (factor is not null && options.Method != Pull)
+            yield return (factor, $"{factor} applies only to the method dpwa; remove it, or set 'method: dpwa'");
+        if (options is { CustomMethod: not null, Method: not Auto })
+            yield return ("method", $"CustomMethod cannot be combined with 'method: {options.Method}'; remove one of them");
+        if (options.CustomMethod is null && options.Method is not (Sparse or GoSgd))
+            yield break;
+        foreach ((string, string) conflict in OneWayConflicts(options, options.CustomMethod is null ? options.Method : "CustomMethod"))
+            yield return conflict;
+    }
+
+    /// <summary>Returns the settings that a one-way method cannot follow. With any of them, <c>auto</c> stays with AD-PSGD.</summary>
+    internal static IEnumerable<(string Key, string Message)> OneWayConflicts(DpwaOptions options, string method)
+    {
+        if (options.Transport == TransportChoice.SharedMemory)
+            yield return ("transport", $"the method {method} does not support shared_memory; use 'transport: auto'");
+        if (method == Sparse && options is not { Topology: Topology.Random, Rule: null })
+            yield return ("topology", "the method sparse sends to all peers, so it cannot follow a topology or a Rule; remove that");
+        if (Math.Max(options.Workers.Count, options.Discovery?.Workers ?? 0) > MaxOneWayWorkers)
+            yield return ("method", $"the method {method} supports at most {MaxOneWayWorkers} workers; use 'method: ad-psgd'");
+    }
 }

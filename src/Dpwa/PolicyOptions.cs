@@ -4,8 +4,8 @@ namespace Dpwa;
 /// Enables or disables the decisions that a worker makes automatically (<c>policies</c>). All are enabled by default.
 /// </summary>
 /// <remarks>
-/// State transfer is controlled by <see cref="DpwaOptions.Bootstrap"/>, and quantization by
-/// <see cref="DpwaOptions.Codec"/>. <c>docs/decisions.md</c> describes each decision.
+/// State transfer is controlled by <see cref="DpwaOptions.Bootstrap"/>, and the choice of the method by
+/// <see cref="DpwaOptions.Method"/>. <c>docs/decisions.md</c> describes each decision.
 /// </remarks>
 public sealed record PolicyOptions
 {
@@ -35,19 +35,6 @@ public sealed record PolicyOptions
 
     /// <summary>Whether a model that contains a NaN or an infinity is restored from the shared state (<c>nan_recovery</c>).</summary>
     public bool NanRecovery { get; init; } = true;
-
-    /// <summary>
-    /// Whether large models are exchanged in fragments (<c>fragments</c>). Fragments are sized so that one transfer takes
-    /// about half a training step, and copying takes about a tenth of a step.
-    /// </summary>
-    public bool Fragments { get; init; } = true;
-
-    /// <summary>
-    /// Whether to use an outer optimizer, as in DiLoCo, when averaging the whole model takes several steps
-    /// (<c>outer_optimizer</c>). While it runs, it needs 8 bytes of host memory per parameter (16 for float64). See
-    /// <see cref="DpwaOptions.OuterGain"/>.
-    /// </summary>
-    public bool OuterOptimizer { get; init; } = true;
 
     /// <summary>
     /// Whether a PyTorch model on a CUDA device is copied to and from the host in the background (<c>async_staging</c>).

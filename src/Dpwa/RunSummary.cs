@@ -70,6 +70,12 @@ public sealed record WorkerShare(string Name, long Steps, long Samples, Contribu
     /// The number of processes or GPUs of the worker (<see cref="DpwaOptions.Ranks"/>), or 1 if the worker never joined.
     /// </summary>
     public int Ranks { get; init; } = 1;
+
+    /// <summary>
+    /// The number of bytes that the worker has sent in this run since its last restart, as of its last heartbeat. Transfers through shared
+    /// memory and the overhead of TCP and TLS are not included.
+    /// </summary>
+    public long BytesSent { get; init; }
 }
 
 /// <summary>
@@ -175,6 +181,8 @@ public sealed record RunSummary
 
     private static string Counted(long count, string unit) => Text($"{count:N0} {unit}{(count == 1 ? ' ' : 's')}");
 
+    private static string Sent(long bytes) => bytes < 1e9 ? Text($"{bytes / 1e6:0.0} MB sent") : Text($"{bytes / 1e9:N1} GB sent");
+
     private static string InWords(Contribution contribution) => contribution switch
     {
         Contribution.Merged => "included in the final model",
@@ -189,6 +197,7 @@ public sealed record RunSummary
     private void AppendWorkers(StringBuilder text)
     {
         bool hasSamples = PlannedSamples > 0 && !CountsSteps, hasIslands = Workers.Any(worker => worker.Ranks > 1);
+        bool hasTraffic = Workers.Any(worker => worker.BytesSent >= 100_000);
         double all = Math.Max(1, Workers.Sum(worker => hasSamples ? worker.Samples : worker.Steps));
         string[][] rows =
         [
@@ -197,12 +206,13 @@ public sealed record RunSummary
                 {
                     worker.Name, hasIslands && worker.Contribution != Contribution.Absent ? Counted(worker.Ranks, "rank") : "",
                     Counted(worker.Steps, "step"), hasSamples ? Counted(worker.Samples, "sample") : "",
-                    Text($"{100 * (hasSamples ? worker.Samples : worker.Steps) / all:0} %"), InWords(worker.Contribution),
+                    Text($"{100 * (hasSamples ? worker.Samples : worker.Steps) / all:0} %"), hasTraffic ? Sent(worker.BytesSent) : "",
+                    InWords(worker.Contribution),
                 }),
         ];
         foreach (string[] row in rows)
         {
-            IEnumerable<string> numbers = Enumerable.Range(1, 4).Select(i => row[i].PadLeft(Width(i))).Where(cell => cell.Length > 0);
+            IEnumerable<string> numbers = Enumerable.Range(1, 5).Select(i => row[i].PadLeft(Width(i))).Where(cell => cell.Length > 0);
             text.Append(CultureInfo.InvariantCulture, $"\n  {row[0].PadRight(Width(0))}  {string.Join("  ", numbers)}  {row[^1]}");
         }
 

@@ -13,6 +13,12 @@ public enum TensorRole : byte
     /// negative.
     /// </summary>
     Statistic = 2,
+
+    /// <summary>
+    /// A moving average of a parameter (EMA). AD-PSGD averages it like a <see cref="Statistic"/>. With one-way methods, it stays local,
+    /// except that a worker that joins late copies it and the final merge averages it.
+    /// </summary>
+    MovingAverage = 3,
 }
 
 /// <summary>The name, shape, element type and role of a tensor.</summary>
@@ -38,7 +44,7 @@ public sealed record TensorInfo(string Name, ImmutableArray<long> Shape, Element
     public long ByteLength => checked(Elements * Type.Size());
 
     /// <summary>Whether the values are variances.</summary>
-    internal bool IsNeverNegative => Role == TensorRole.Statistic && Name.EndsWith("running_var", StringComparison.Ordinal);
+    internal bool IsNeverNegative => Role != TensorRole.Parameter && Name.EndsWith("running_var", StringComparison.Ordinal);
 
     /// <inheritdoc/>
     public bool Equals(TensorInfo? other) =>
@@ -58,5 +64,10 @@ public sealed record TensorInfo(string Name, ImmutableArray<long> Shape, Element
     public override string ToString() =>
         $"{Name} {Type.ToString().ToLowerInvariant()}[{string.Join(',', Shape)}]{RoleText}";
 
-    private string RoleText => Role == TensorRole.Statistic ? " (statistic)" : "";
+    private string RoleText => Role switch
+    {
+        TensorRole.Statistic => " (statistic)",
+        TensorRole.MovingAverage => " (moving average)",
+        _ => "",
+    };
 }

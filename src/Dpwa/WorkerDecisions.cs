@@ -5,6 +5,9 @@ namespace Dpwa;
 /// <summary>The current state of a worker's automatic decisions. <see cref="PolicyOptions"/> enables or disables them.</summary>
 public sealed record WorkerDecisions
 {
+    /// <summary>The method that runs now. With <c>method: auto</c>, it is <c>ad-psgd</c> or <c>sparse</c>.</summary>
+    public string Method { get; init; } = "";
+
     /// <summary>The peers whose models this worker rejects as outliers.</summary>
     public IReadOnlyList<string> RejectedPeers { get; init; } = [];
 
@@ -30,36 +33,16 @@ public sealed record WorkerDecisions
     /// </summary>
     public bool IsIsolated { get; init; }
 
-    /// <summary>Whether the worker requests quantized differences instead of raw values on the link that it used last.</summary>
-    public bool Quantizes { get; init; }
+    /// <summary>With a one-way method, the number of steps in which each block of the model is visited once; otherwise, 0.</summary>
+    public double StepsPerVisit { get; init; }
 
-    /// <summary>
-    /// The number of steps that it takes to average the whole model once: at least 1, or 0 until enough exchanges have been
-    /// measured.
-    /// </summary>
-    public double StepsPerAverage { get; init; }
+    /// <summary>With a one-way method, the bytes per second that this worker's messages amount to for each peer; otherwise, 0.</summary>
+    public double SendRate { get; init; }
 
-    /// <summary>The bottleneck that limited the last exchange to a fragment of the model.</summary>
-    public FragmentLimit FragmentLimit { get; init; }
-
-    /// <summary>
-    /// The factor by which the outer optimizer multiplies the averaged update, or 0 while the outer optimizer is off.
-    /// </summary>
-    public double OuterGain { get; init; }
+    /// <summary>With a one-way method, the share of the peers' recent messages that has not arrived, from 0 to 1; otherwise, 0.</summary>
+    public double MissedShare { get; init; }
 
     /// <summary>Whether the model is copied between the device and the host in the background.</summary>
     public bool StagesAsynchronously { get; init; }
 }
 
-/// <summary>Specifies the bottleneck that limits an exchange to a fragment of the model.</summary>
-public enum FragmentLimit
-{
-    /// <summary>There is no bottleneck: the whole model is exchanged.</summary>
-    None,
-
-    /// <summary>The network: sending more would take longer than about half a training step.</summary>
-    Link,
-
-    /// <summary>Copying: a worker lacks the time or the buffer space to copy more of its model in one step.</summary>
-    Copying,
-}

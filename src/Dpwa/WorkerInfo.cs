@@ -216,7 +216,7 @@ public sealed class WorkerInfo
     private static WorkerInfo Launched(LaunchedTask task, string? file, LaunchEnvironment here)
     {
         bool mayUseList = task.Workers is null && !task.IsOnOneMachine;
-        DpwaOptions options = file is null ? GossipMethods.Options("ad-psgd") : ConfigurationReader.Load(file, workers: [], mayUseList);
+        DpwaOptions options = file is null ? new() : ConfigurationReader.Load(file, workers: [], mayUseList);
         options = options with { Cluster = options.Cluster.Length > 0 ? options.Cluster : task.Run };
         WorkerInfo info =
             task.Workers is null && ListsWorkers(options, task) ? Numbered((new(task.Index, task.Count), task.By), file, here)
@@ -273,7 +273,7 @@ public sealed class WorkerInfo
     private static WorkerInfo AloneByCount() => Alone($"This worker is training alone: {LaunchEnvironment.WorldSizeVariable} is 1");
 
     private static WorkerInfo Alone(string description) =>
-        new("w1", GossipMethods.Options("ad-psgd") with { Workers = [new("w1", "127.0.0.1", 0)] }, new(0, 1), description);
+        new("w1", new() { Workers = [new("w1", "127.0.0.1", 0)] }, new(0, 1), description);
 
     private static DataShard? ShardOf(Rank? rank) => rank is { } known ? new(known.Index, known.Count) : null;
 }

@@ -51,6 +51,11 @@ public sealed record WorkerStatus
     public double? SecondsLeft { get; init; }
 
     /// <summary>
+    /// The factor for Adam's learning rate, whether or not the program applies it; see <see cref="DpwaConnection.AdamFactor"/>.
+    /// </summary>
+    public double AdamFactor { get; init; } = 1;
+
+    /// <summary>
     /// The loss that was passed to the last <c>UpdateWait</c>, or null before the first call or if the loss is not finite.
     /// </summary>
     public double? Loss { get; init; }
@@ -66,8 +71,11 @@ public sealed record WorkerStatus
     /// </summary>
     public long? ModelReplacements { get; init; }
 
-    /// <summary>The push-sum weight; constant (1/N) in other methods.</summary>
-    public double Weight { get; init; }
+    /// <summary>
+    /// The number of bytes that the worker has sent since its start, without transfers through shared memory and the overhead of TCP and
+    /// TLS.
+    /// </summary>
+    public long BytesSent { get; init; }
 
     /// <summary>The <see cref="ParameterLayout.Fingerprint"/> of the model, or 0 until it is known.</summary>
     public ulong Fingerprint { get; init; }
@@ -159,6 +167,7 @@ public sealed record WorkerStatus
         DuplicateNames = [.. (DuplicateNames ?? []).Select(duplicate => Clean(duplicate) ?? "")],
         Decisions = Decisions is null ? new() : Decisions with
         {
+            Method = Clean(Decisions.Method) ?? "",
             RejectedPeers = [.. (Decisions.RejectedPeers ?? []).Select(peer => Clean(peer) ?? "")],
             StateTransferSource = Clean(Decisions.StateTransferSource),
         },
@@ -203,7 +212,7 @@ public readonly record struct ExchangeRecord(
     PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull, MaxDepth = 8,
     Converters =
     [
-        typeof(OutcomeNamesJson), typeof(PeerStateNamesJson), typeof(PhaseNamesJson), typeof(FailureNamesJson), typeof(LimitNamesJson),
+        typeof(OutcomeNamesJson), typeof(PeerStateNamesJson), typeof(PhaseNamesJson), typeof(FailureNamesJson),
     ])]
 [JsonSerializable(typeof(WorkerStatus))]
 internal sealed partial class StatusJson : JsonSerializerContext;

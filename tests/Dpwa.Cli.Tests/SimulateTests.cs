@@ -64,6 +64,31 @@ public sealed class SimulateTests : CommandTest
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task Every_method_learns_and_keeps_the_workers_closer_than_they_are_without_a_network()
+    {
+        string[] problem = ["--workers", "4", "--rounds", "200"];
+        JsonElement[] runs = await RunAsync([.. problem, "--method", string.Join(',', GossipMethods.Names)]);
+        double apart = Course((await RunAsync([.. problem, "--failure-rate", "1"]))[0], "consensus_distance")[^1];
+
+        Assert.Equal(GossipMethods.Names, runs.Select(run => run.GetProperty("method").GetString()!));
+        Assert.All(runs, run =>
+        {
+            Assert.InRange(Course(run, "loss")[^1], 0, Course(run, "loss")[0] / 2);
+            Assert.InRange(Course(run, "consensus_distance")[^1], 0, apart / 2);
+            Assert.NotEqual(0, Course(run, "bytes_per_worker")[^1]);
+        });
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task The_consensus_problem_stays_with_ad_psgd_on_a_slow_link()
+    {
+        JsonElement run = (await RunAsync("--problem", "consensus", "--workers", "4", "--dim", "10000", "--bandwidth", "80kbit"))[0];
+
+        Assert.Equal("ad-psgd", run.GetProperty("method").GetString());
+        Assert.InRange(Course(run, "consensus_distance")[^1], 0, Course(run, "consensus_distance")[0] / 2);
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task Logistic_regression_learns_from_a_file()
     {
         IEnumerable<string> lines = Enumerable.Range(0, 60).Select(i => $"{i % 3 * 5 + i % 2},{10 - i % 3 * 5},{i % 3}");

@@ -46,8 +46,8 @@ internal sealed class Mixer : IParameterSet
         var tally = new Tally();
         using MeterListener meters = CountSkipped();
 
-        // With fragments, the parameters of a healthy model would disagree too.
-        options = options with { LoggerFactory = logs, Policies = options.Policies with { Fragments = false } };
+        // With sparse gossip, the parameters of a healthy model would disagree too.
+        options = options with { LoggerFactory = logs, Method = options.Method == "auto" ? "ad-psgd" : options.Method };
         await using var node = new DpwaConnection(_name, options, this);
         for (int step = 1; step <= steps && !StopSignal.Token.IsCancellationRequested; step++)
         {

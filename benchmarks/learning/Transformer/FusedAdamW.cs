@@ -27,7 +27,7 @@ internal sealed class FusedAdamW : IInnerOptimizer
     public AdamW Optimizer { get; }
 
     /// <summary>The factor of the learning rate. As in the Python package, it does not apply to the weight decay.</summary>
-    public double RateFactor { get; init; } = 1;
+    public double RateFactor { get; set; } = 1;
 
     public void Dispose() => Optimizer.Dispose();
 

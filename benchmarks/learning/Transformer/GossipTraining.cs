@@ -9,15 +9,11 @@ internal static class GossipTraining
 {
     private static readonly TimeSpan StepTime = TimeSpan.FromSeconds(0.25);
 
-    public static Figures Run(TextLearner[] learners, Recipe recipe)
+    public static Figures Run(ILearner[] learners, Recipe recipe)
     {
         long modelBytes = learners[0].TrainedBytes;
         TrainingSimulation simulation = null!;
-
-        // A straggler's learning rate follows the common progress, as it does in a run with a plan.
-        VirtualTrainer[] trainers = [.. learners.Select((learner, i) => new VirtualTrainer(
-            learner.Parameters, () => learner.Step(i == 0 && recipe.Slowdown > 1 ? simulation.Steps : simulation.StepsOf(i))))];
-        simulation = new(Settings(recipe, modelBytes), trainers);
+        simulation = new(Settings(recipe, modelBytes), [.. learners.Select(Trainer)]);
         simulation.Advance(recipe.Steps);
 
         TimeSpan trained = simulation.Time;
@@ -29,24 +25,34 @@ internal static class GossipTraining
         if (merge.Missing.Count > 0)
             Console.Error.WriteLine($"Warning: {recipe}: {merge}");
         return new(learners[^1].ValidationLoss(), ownLoss, (simulation.Time - trained) / StepTime, utilization);
+
+        VirtualTrainer Trainer(ILearner learner, int worker)
+        {
+            var mishaps = new Mishaps(recipe, worker);
+            return new(learner.Parameters, () =>
+            {
+                // A straggler's learning rate follows the common progress, as it does in a run with a plan.
+                int time = worker == 0 && recipe.Slowdown > 1 ? simulation.Steps : simulation.StepsOf(worker);
+                if (mishaps.RollsBack(learner.Parameters, time))
+                    simulation.WeightsLoaded(worker);
+                return learner.Step(time);
+            });
+        }
     }
 
     private static TrainingSettings Settings(Recipe recipe, long modelBytes)
     {
-        var network = new VirtualNetworkSettings();
-        DpwaOptions options = GossipMethods.Options(Trial.Gossip) with
-        {
-            Policies = new() { OuterOptimizer = recipe.Method != Recipe.PlainGossip },
-            OuterGain = recipe.Gain > 0 ? recipe.Gain : null,
-        };
+        var network = new VirtualNetworkSettings { FailureRate = recipe.Mishap == Mishap.FailingConnections ? 0.1 : 0 };
+        DpwaOptions options = DpwaMethods.Options(recipe.Method);
         if (recipe.Link > 0)
         {
-            // A small model on a very slow link stands for a large one on an ordinary link. Only the small one would spend much of the
-            // link on headers, and fail the rule that 64 KiB arrive within the timeout. So the timeout grows by their time on a link that
-            // all workers use at once.
             double bytesPerSecond = modelBytes / (recipe.Link * StepTime.TotalSeconds);
-            network = network with { BytesPerSecond = bytesPerSecond, CountsHeaders = false };
-            options = options with { Timeout = options.Timeout + TimeSpan.FromSeconds(recipe.Workers * 65536 / bytesPerSecond) };
+            network = network with { BytesPerSecond = bytesPerSecond };
+
+            // A small model on a very slow link stands for a large one on an ordinary link. Only the small one would fail the rule that
+            // 64 KiB arrive within the timeout, so the timeout grows by their time, or by that of a whole swap, when all workers send.
+            long bytes = recipe.Method is DpwaMethods.Default or DpwaMethods.Sparse ? 65536 : modelBytes;
+            options = options with { Timeout = options.Timeout + TimeSpan.FromSeconds(recipe.Workers * bytes / bytesPerSecond) };
         }
 
         return new()

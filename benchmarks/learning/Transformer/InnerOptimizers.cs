@@ -9,6 +9,12 @@ internal enum OptimizerKind
     AdamW,
     Sgd,
     Muon,
+
+    /// <summary>AdamW whose rate is multiplied by √N from the first step.</summary>
+    ScaledAdamW,
+
+    /// <summary>AdamW whose rate is multiplied by the engine's factor, which rises to √N.</summary>
+    RampedAdamW,
 }
 
 /// <summary>The optimizer of a worker's own steps.</summary>

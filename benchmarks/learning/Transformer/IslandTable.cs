@@ -10,7 +10,7 @@ internal static class IslandTable
     private static readonly Recipe Usual = new() { Workers = 2, Steps = 500 };
     private static readonly int[] Links = [0, 128];
 
-    private static readonly (string Heading, Recipe Recipe, int MaxSeeds)[] Columns =
+    public static readonly (string Heading, Recipe Recipe, int MaxSeeds)[] Columns =
     [
         ("AdamW, a modest rate (0.001)", Usual with { Rate = 0.001 }, int.MaxValue),
         ("AdamW, the large island's best rate (0.016)", Usual with { Rate = 0.016 }, int.MaxValue),
@@ -41,8 +41,9 @@ internal static class IslandTable
         {
             foreach ((string heading, string method, SizeRule rule) in Rules)
             {
+                string onLink = link > 0 && method == Trial.Gossip ? DpwaMethods.Default : method;
                 Row($"{(link == 0 ? "fast link" : $"link {link}")}: {heading}",
-                    recipe => recipe with { Method = method, Link = link, Islands = new(rule) });
+                    recipe => recipe with { Method = onLink, Link = link, Islands = new(rule) });
             }
         }
 

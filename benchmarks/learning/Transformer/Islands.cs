@@ -21,7 +21,7 @@ internal sealed record Islands(SizeRule Rule)
 {
     public static readonly int[] Ranks = [1, 4];
 
-    /// <summary>The Python package does not raise Adam's rate beyond this one for the number of workers.</summary>
+    /// <summary>This table applies √N from the first step instead of a ramp, so it must not raise a rate beyond this one.</summary>
     private const double HighestScaledRate = 3e-3;
 
     /// <summary>Returns the factor of a worker's learning rate.</summary>

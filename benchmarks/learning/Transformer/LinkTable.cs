@@ -11,7 +11,7 @@ internal static class LinkTable
     public static readonly string[] Methods =
     [
         Alone, Trial.AllReduce, Recipe.LocalSgd + Recipe.Waiting, Recipe.DiLoCo + Recipe.Waiting, Recipe.SparseLoCo + Recipe.Waiting,
-        Recipe.DiLoCo, Recipe.SparseLoCo, Trial.Gossip,
+        Recipe.DiLoCo, Recipe.SparseLoCo, DpwaMethods.Before, DpwaMethods.Default,
     ];
 
     private static readonly Recipe Reference = new() { Workers = 4, Link = 128 };
@@ -19,7 +19,8 @@ internal static class LinkTable
     private static readonly Recipe[] Columns =
     [
         Reference with { Link = 8 }, Reference with { Link = 32 }, Reference, Reference with { Link = 512 },
-        Reference with { Workers = 2 }, Reference with { Workers = 8 }, Reference with { Slowdown = 5 },
+        Reference with { Link = 2048 }, Reference with { Workers = 2 }, Reference with { Workers = 8 }, Reference with { Workers = 16 },
+        Reference with { Slowdown = 5 },
     ];
 
     /// <summary>Trains what the chosen cells lack, and returns them in Markdown.</summary>
@@ -40,7 +41,7 @@ internal static class LinkTable
             text.Append($"**{title}**\n\n| | {string.Join(" | ", columns.Select(Heading))} |\n");
             text.Append($"|---|{string.Concat(columns.Select(_ => "---|"))}\n");
             foreach ((string method, Recipe[] row) in methods.Zip(rows))
-                text.Append($"| {(method == Trial.Gossip ? "Dpwa" : method)} | {string.Join(" | ", row.Select(cell))} |\n");
+                text.Append($"| {DpwaMethods.Heading(method)} | {string.Join(" | ", row.Select(cell))} |\n");
             text.Append('\n');
         }
 
@@ -79,15 +80,17 @@ internal static class LinkTable
     /// <summary>Returns where the search begins. Frequent outer steps tolerate only a small gain and momentum.</summary>
     private static Recipe FirstGuess(Recipe recipe)
     {
-        (double gain, double momentum, int interval) = (recipe.Link / recipe.OthersSlowdown, recipe.Workers) switch
+        (double gain, double momentum, double sparseGain, int interval) = (recipe.Link / recipe.OthersSlowdown, recipe.Workers) switch
         {
-            ( <= 8, _) => (1.4, 0.5, 8),
-            ( <= 32, _) => (1.4, 0.65, 8),
-            ( <= 128, > 2) => (4, 0.8, 15),
-            _ => (2.8, 0.65, 15),
+            ( <= 8, _) => (1.4, 0.5, 1.4, 8),
+            ( <= 32, _) => (1.4, 0.65, 1.4, 8),
+            ( <= 128, > 8) => (4, 0.8, 4, 8),
+            ( <= 128, > 2) => (4, 0.8, 2, 15),
+            ( <= 512, _) => (2.8, 0.65, 2, 15),
+            _ => (2, 0.5, 4, 8),
         };
         return recipe.Method == Recipe.DiLoCo
             ? recipe with { Gain = gain, Momentum = momentum }
-            : recipe with { Gain = Math.Min(gain, 2), Interval = interval };
+            : recipe with { Gain = sparseGain, Interval = interval };
     }
 }

@@ -2,20 +2,24 @@ using System.Globalization;
 
 namespace Dpwa.Benchmarks.Learning.Transformer;
 
-/// <summary>A training of the transformer for a fixed time: one line of transformer.csv.</summary>
+/// <summary>A training for a fixed time, mostly of the transformer: one line of transformer.csv.</summary>
 internal sealed record Recipe
 {
     public const string Columns =
         "text,weights,optimizer,schedule,method,workers,link,slowdown,batch,steps,learning rate,gain,momentum,interval,seed";
 
-    public const string PlainGossip = "ad-psgd without outer_optimizer";
     public const string LocalSgd = "local SGD", DiLoCo = "Streaming DiLoCo", SparseLoCo = "SparseLoCo", ExactAveraging = "exact averaging";
 
     /// <summary>The end of a method's name if <see cref="Waits"/> is true.</summary>
     public const string Waiting = " (waiting)";
 
-    /// <summary>The text to learn; see <see cref="Texts"/>.</summary>
+    /// <summary>One of the <see cref="Texts"/>, or the name of a <see cref="Problem"/> for a <see cref="Classifier"/>.</summary>
     public string Text { get; init; } = Texts.Whole;
+
+    /// <summary>Whether each worker has only the samples of its own classes.</summary>
+    public bool ByLabel { get; init; }
+
+    public Mishap Mishap { get; init; }
 
     public WeightsKind Weights { get; init; }
 
@@ -64,26 +68,39 @@ internal sealed record Recipe
     /// <summary>The seed of the initial model, the batches and the simulation.</summary>
     public int Seed { get; init; } = 1;
 
-    public bool IsGossip => Method is Trial.Gossip or PlainGossip;
+    public bool IsGossip => DpwaMethods.Names.Contains(Method);
+
+    public bool IsClassifier => Text is Problem.Cifar10 or Problem.BatchNorm or Problem.RareTokens;
 
     /// <summary>The all-reduce on an unlimited link. It learns exactly what one worker learns with all batches.</summary>
     public Recipe AllReduce => Alone with { Batch = Workers * Batch, Steps = Steps / Slowdown };
 
-    /// <summary>The training of one of the fast workers, without the others.</summary>
-    public Recipe Alone => this with { Method = Trial.AllReduce, Workers = 1, Link = 0, Slowdown = 1 };
+    /// <summary>The training of one of the fast and healthy workers, without the others and with all data.</summary>
+    public Recipe Alone => this with
+    {
+        Method = Trial.AllReduce,
+        Workers = 1,
+        Islands = null,
+        Batch = Batch * (Islands is null ? 1 : Islands.Ranks.Max()),
+        Link = 0,
+        Slowdown = 1,
+        ByLabel = false,
+        Mishap = Mishap == Mishap.RollBack ? Mishap : Mishap.None,
+    };
 
     /// <summary>Returns the learning rate at a time in steps: a warm-up in a tenth of the training, then a cosine to a tenth.</summary>
     public double RateAt(int step)
     {
         int warmUp = Math.Max(1, Steps / 10);
         double progress = HasConstantRate ? 0 : Math.Clamp((double)(step - warmUp) / Math.Max(1, Steps - warmUp), 0, 1);
-        return Rate * Math.Min((step + 1.0) / warmUp, 0.55 + 0.45 * Math.Cos(Math.PI * progress));
+        return Rate * Mishaps.RateFactor(this, step) * Math.Min((step + 1.0) / warmUp, 0.55 + 0.45 * Math.Cos(Math.PI * progress));
     }
 
     /// <summary>Returns the cells of this recipe in the results.</summary>
     public override string ToString() => string.Create(
         CultureInfo.InvariantCulture,
-        $"{Text},{Weights},{Optimizer},{(HasConstantRate ? "constant" : "cosine")},"
+        $"{Text}{(ByLabel ? " by label" : "")},{Weights},{Optimizer},"
+            + $"{(HasConstantRate ? "constant" : "cosine")}{(Mishap == Mishap.None ? "" : $" with {Mishap}")},"
             + $"{Method}{(Waits ? Waiting : "")}{(Islands is null ? "" : $" of {Islands}")},"
             + $"{Workers},{Link},{Slowdown},{Batch},{Steps},{Rate:0.########},{Gain},{Momentum},{Interval},{Seed}");
 }

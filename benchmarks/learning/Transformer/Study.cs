@@ -24,7 +24,7 @@ internal sealed record Figures(double Loss, double OwnLoss, double MergeTime = 0
         string.Create(CultureInfo.InvariantCulture, $"{Loss:0.0000},{OwnLoss:0.0000},{MergeTime:0},{Utilization:0.00}");
 }
 
-/// <summary>Trains the transformer by recipes, and keeps the results in a CSV file, so that no training runs twice.</summary>
+/// <summary>Trains by recipes, and keeps the results in a CSV file, so that no training runs twice.</summary>
 /// <param name="path">The file.</param>
 /// <param name="directory">The directory with the data sets.</param>
 /// <param name="seeds">The number of seeds in a comparison.</param>
@@ -33,6 +33,8 @@ internal sealed class Study(string path, string directory, int seeds)
     private static readonly Recipe Pretraining = new Recipe { Text = Texts.FirstHalf, Workers = 2, Steps = 2000, Rate = 0.004 }.AllReduce;
 
     private readonly Lazy<Texts> _texts = new(() => new(directory));
+    private readonly Dictionary<string, Problem> _problems = [];
+    private readonly ResultFile _file = new(path, $"{Recipe.Columns},{Figures.Columns}");
     private readonly HashSet<string> _trained = [];
     private TextLearner? _pretrained;
 
@@ -67,33 +69,36 @@ internal sealed class Study(string path, string directory, int seeds)
 
     private Figures FiguresOf(Recipe recipe)
     {
-        string key = $"{recipe},";
-        string? line = Lines().FirstOrDefault(IsOfRecipe);
-        if (line is null || (RepeatsGossip && recipe.IsGossip && !_trained.Contains(key)))
+        string key = recipe.ToString();
+        string? figures = _file.Find(key);
+        if (figures is null || (RepeatsGossip && recipe.IsGossip && !_trained.Contains(key)))
         {
-            line = key + Train(recipe);
+            _file.Set(key, figures = Train(recipe).ToString());
             _trained.Add(key);
-            File.WriteAllLines(path, [.. Lines().Where(other => !IsOfRecipe(other)), line]);
-            Console.Error.WriteLine(line);
         }
 
-        return Figures.Parse(line[key.Length..]);
-
-        bool IsOfRecipe(string line) => line.StartsWith(key, StringComparison.Ordinal);
-
-        string[] Lines() => File.Exists(path) ? File.ReadAllLines(path) : [$"{Recipe.Columns},{Figures.Columns}"];
+        return Figures.Parse(figures);
     }
 
     private Figures Train(Recipe recipe)
     {
-        Gpt? start = recipe.Text == Texts.Capitals ? Pretrained() : null;
-        TextLearner[] learners = [.. Enumerable.Range(0, recipe.Workers).Select(i => new TextLearner(recipe, _texts.Value, i, start))];
+        DpwaMethods.ThrowIfGone(recipe.Method, recipe.ToString());
+        ILearner[] learners = [.. Enumerable.Range(0, recipe.Workers).Select(i => Learner(new Mishaps(recipe, i).Recipe, i))];
         Figures figures = recipe.Method == Trial.AllReduce ? TrainAlone(learners[0], recipe)
             : recipe.IsGossip ? GossipTraining.Run(learners, recipe)
-            : Lockstep.Run(learners, recipe);
-        foreach (TextLearner learner in learners)
+            : Lockstep.Run([.. learners.Cast<TextLearner>()], recipe);
+        foreach (ILearner learner in learners)
             learner.Dispose();
         return figures;
+    }
+
+    private ILearner Learner(Recipe recipe, int worker)
+    {
+        if (!recipe.IsClassifier)
+            return new TextLearner(recipe, _texts.Value, worker, recipe.Text == Texts.Capitals ? Pretrained() : null);
+        if (!_problems.TryGetValue(recipe.Text, out Problem? problem))
+            _problems[recipe.Text] = problem = Problem.Load(recipe.Text, directory);
+        return new Classifier(recipe, problem, worker);
     }
 
     private Gpt Pretrained()
@@ -103,10 +108,15 @@ internal sealed class Study(string path, string directory, int seeds)
         return _pretrained.Net;
     }
 
-    private static Figures TrainAlone(TextLearner learner, Recipe recipe)
+    private static Figures TrainAlone(ILearner learner, Recipe recipe)
     {
+        var mishaps = new Mishaps(recipe, worker: 0);
         for (int step = 0; step < recipe.Steps; step++)
+        {
+            mishaps.RollsBack(learner.Parameters, step);
             learner.Step(step);
+        }
+
         double loss = learner.ValidationLoss();
         return new(loss, loss);
     }

@@ -1,5 +1,6 @@
 using Dpwa.Examples.CharGpt.Model;
 using Dpwa.Examples.CharGpt.Text;
+using Dpwa.Progress;
 using Dpwa.TorchSharp;
 using TorchSharp;
 using static TorchSharp.torch;
@@ -7,7 +8,7 @@ using static TorchSharp.torch;
 namespace Dpwa.Benchmarks.Learning.Transformer;
 
 /// <summary>A worker that trains its own transformer on random pieces of its text.</summary>
-internal sealed class TextLearner : IDisposable
+internal sealed class TextLearner : ILearner
 {
     // Larger batches are computed in parts, whose activations stay in the cache.
     private const int MaxPart = 16;
@@ -35,6 +36,7 @@ internal sealed class TextLearner : IDisposable
         {
             OptimizerKind.Sgd => new MomentumSgd(_weights.Optimized, rateFactor),
             OptimizerKind.Muon => new Muon(Net),
+            OptimizerKind.ScaledAdamW => new FusedAdamW(_weights.Optimized) { RateFactor = Math.Sqrt(recipe.Workers) },
             _ => new FusedAdamW(_weights.Optimized) { RateFactor = rateFactor },
         };
         Parameters = new(_weights.Shared, new() { Optimizer = _weights.Shared == Net ? (_optimizer as FusedAdamW)?.Optimizer : null });
@@ -62,6 +64,8 @@ internal sealed class TextLearner : IDisposable
             sum += loss.item<float>();
         }
 
+        if (_recipe.Optimizer == OptimizerKind.RampedAdamW)
+            ((FusedAdamW)_optimizer).RateFactor = AdamRamp.FactorAt((double)time / _recipe.Steps, _recipe.Workers);
         _weights.Update(() => _optimizer.Step(_recipe.RateAt(time)));
         return sum;
     }

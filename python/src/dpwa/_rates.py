@@ -10,52 +10,50 @@ import torch
 
 from ._native.engine import LOGGER
 
-# The scaling rule was measured up to this world size, and was harmless up to this scaled rate; see docs/results.md.
-MOST_SCALED_WORKERS = 8
-HIGHEST_SCALED_RATE = 3e-3
-
 # In this function, torch.distributed.checkpoint calls step() with lr=0 to create the optimizer state. That call is not
 # a training step.
 CREATES_STATE = "_init_optim_state"
 
 
 class StepRates:
-    """Multiplies Adam's learning rate by √N, and sets all learning rates to 0 while the model is frozen.
+    """Multiplies Adam's learning rate by the engine's factor, and sets all learning rates to 0 while the model is frozen.
 
-    Adam normalizes its update by the gradient noise. An all-reduce over N workers lowers that noise by √N, so without
-    one the model moves √N times more slowly. Decoupled weight decay (arXiv 1711.05101) is proportional to the learning
-    rate but has no noise, so it is divided by the same factor.
+    The factor makes up for the gradient noise that an all-reduce would remove. Decoupled weight decay (arXiv 1711.05101)
+    is proportional to the learning rate but has no noise, so it is divided by the same factor.
 
     Exchanges give all workers the same weight, so the size of an island also scales its learning rate; see
-    :meth:`resize`.
+    :meth:`scale`.
 
     Args:
-        world_size: N, or 1 to leave the learning rate unchanged.
+        is_scaled: ``False`` to leave the learning rate unchanged.
     """
 
-    def __init__(self, optimizers: Sequence[torch.optim.Optimizer], world_size: int) -> None:
+    def __init__(self, optimizers: Sequence[torch.optim.Optimizer], is_scaled: bool) -> None:
         self.is_frozen = False
         self.frozen_steps = 0  #: steps that the last optimizer has taken since the model was frozen
         self._last = optimizers[-1]
-        self._factors = {id(one): _factor_of(one, world_size) for one in optimizers}
-        self._is_scaled, self._size, self._has_told_size = world_size > 1, 1.0, False
+        self._is_scaled, self._has_told_size = is_scaled, False
+        self._adam_factor = self._size = 1.0
         self._changed: list[tuple[dict[str, Any], str, Any]] = []
         self._statistics: list[tuple[torch.Tensor, torch.Tensor]] = []
         self._hooks = [hook for one in optimizers
                        for hook in (one.register_step_pre_hook(outermost(self._change)),
                                     one.register_step_post_hook(outermost(self._stepped)))]
-        if (factor := max(self._factors.values())) > 1:
+        if is_scaled and any(map(_is_adam, optimizers)):
             # Logged as a warning because many scripts hide lower levels.
-            LOGGER.warning("Dpwa multiplies Adam's learning rate by %.2f for %d workers. Pass scale_lr=False to disable this.",
-                           factor, world_size)
+            LOGGER.warning("Dpwa multiplies Adam's learning rate by up to sqrt(N) for N live workers. Pass scale_lr=False to disable this.")
 
-    def resize(self, size: float) -> None:
-        """Weights this worker by its batch size. SGD's step is independent of the batch size, and Adam's grows with its square root.
+    def scale(self, adam_factor: float, size: float) -> None:
+        """Sets the factors for the next step.
 
         Args:
-            size: The number of ranks in this worker, divided by the mean over all workers.
+            adam_factor: The engine's factor for Adam, which rises from 1 to √N for N workers.
+            size: The number of ranks in this worker, divided by the mean over all workers. It weights this worker by its
+                batch size: SGD's step is independent of the batch size, and Adam's grows with its square root.
         """
-        self._size = size if self._is_scaled else 1
+        if not self._is_scaled:
+            return
+        self._adam_factor, self._size = adam_factor, size
         if self._size != 1 and not self._has_told_size:
             self._has_told_size = True
             LOGGER.warning("This worker has %.2f times as many ranks as the average worker seen so far, so Dpwa also multiplies Adam's "
@@ -74,7 +72,7 @@ class StepRates:
 
     def _change(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:
         self._restore()  # in case the previous step raised an exception
-        factor = 0 if self.is_frozen else self._factors[id(optimizer)] * self._size ** _exponent_of(optimizer)
+        factor = 0 if self.is_frozen else self._factor_of(optimizer)
         for group in optimizer.param_groups if factor != 1 else ():
             if group.get("lr") is None:
                 optimizer.zero_grad(set_to_none=True)  # this optimizer computes its own learning rate
@@ -83,6 +81,11 @@ class StepRates:
             is_adamw = isinstance(optimizer, torch.optim.AdamW) or _is_bitsandbytes_adam(optimizer)
             if factor and group.get("decoupled_weight_decay", is_adamw):
                 self._multiply(group, "weight_decay", 1 / factor)
+
+    def _factor_of(self, optimizer: torch.optim.Optimizer) -> float:
+        if _is_adam(optimizer):
+            return self._adam_factor * math.sqrt(self._size)
+        return self._size if isinstance(optimizer, torch.optim.SGD) else 1
 
     def _multiply(self, group: dict[str, Any], key: str, factor: float) -> None:
         self._changed.append((group, key, group[key]))
@@ -126,15 +129,3 @@ def _is_bitsandbytes_adam(optimizer: torch.optim.Optimizer) -> bool:
 
 def _is_adam(optimizer: torch.optim.Optimizer) -> bool:
     return isinstance(optimizer, (torch.optim.Adam, torch.optim.AdamW)) or _is_bitsandbytes_adam(optimizer)
-
-
-def _exponent_of(optimizer: torch.optim.Optimizer) -> float:
-    return 0.5 if _is_adam(optimizer) else 1 if isinstance(optimizer, torch.optim.SGD) else 0
-
-
-def _factor_of(optimizer: torch.optim.Optimizer, world_size: int) -> float:
-    if not _is_adam(optimizer):
-        return 1
-    groups = [optimizer.defaults, *optimizer.param_groups]
-    peak = max(float(group.get(key) or 0) for group in groups for key in ("lr", "initial_lr", "max_lr"))
-    return max(1, min(math.sqrt(min(world_size, MOST_SCALED_WORKERS)), HIGHEST_SCALED_RATE / peak if peak else 1))

@@ -31,12 +31,15 @@ class WorkerShare:
         contribution: ``"merged"`` if its last model is part of the final average. Otherwise, the reason why not:
             ``"gone"`` (it failed or left), ``"not_collected"`` (it was still training or was unreachable), ``"stale"``
             (it lagged far behind), ``"outlier"``, or ``"absent"`` (it never joined).
+        bytes_sent: The number of bytes that it has sent since its last restart, as of its last heartbeat. Transfers
+            through shared memory and the overhead of TCP and TLS are not included.
     """
 
     name: str
     steps: int
     samples: int
     contribution: str
+    bytes_sent: int
 
 
 @dataclass(frozen=True)

@@ -82,10 +82,11 @@ class Training:
             sizes can differ. Default: ``True``, unless the sampler already shards the data, as a ``DistributedSampler``
             does.
         seed: The seed for shuffling the data. All workers use the first worker's seed.
-        scale_lr: Whether to multiply the learning rate of Adam and AdamW by √N for N workers, which compensates for not
-            averaging the gradients. The factor is at most √8, and never raises the learning rate above 3e-3. Schedulers
-            and logs still see your original value. Default: ``True``, unless you pass ``divide_data=False``.
-        ema (list | None): Moving averages of the weights, which are averaged and merged together with the model. Each
+        scale_lr: Whether to multiply the learning rate of Adam and AdamW by up to √N for N live workers, which
+            compensates for not averaging the gradients. The factor rises from 1 to √N between 10% and 30% of the run,
+            and is at most √8. Schedulers and logs still see your original value. Default: ``True``, unless you pass
+            ``divide_data=False``.
+        ema (list | None): Moving averages of the weights, which the final merge averages together with the model. Each
             is a module or an object with a ``shadow_params`` list. Pass the same ones in all workers. An average that
             you do not pass stays local, so only one worker needs to keep it.
         include: Patterns for the names of the tensors to average, such as ``"encoder.*"``. Default: all.
@@ -192,7 +193,7 @@ class Training:
         # The order matters: the rates are changed last before a step, and restored first after it.
         scales = divide_data is not False if scale_lr is None else scale_lr
         self._hooks = [one.register_step_pre_hook(outermost(self._before_step)) for one in self._optimizers]
-        self._rates = StepRates(self._optimizers, self.world_size if scales else 1)
+        self._rates = StepRates(self._optimizers, is_scaled=scales and self.world_size > 1)
         self._hooks += [one.register_step_post_hook(outermost(self._after_step)) for one in self._optimizers]
         self._hooks.append(self._optimizer.register_state_dict_post_hook(self._add_state))
         if self.world_size > 1:
@@ -578,7 +579,7 @@ class Training:
         clock = step.clock if step.progress < 0 else step.progress * self.steps
         clock = round(clock) if abs(clock - round(clock)) < 1e-6 else clock
         self._is_main = bool(step.is_main)
-        self._rates.resize(step.relative_size)
+        self._rates.scale(step.adam_factor, step.relative_size)
         self._move_clock(min(clock, self.steps - 1) if step.continues else clock)
         return bool(step.continues)
 
@@ -638,7 +639,7 @@ class Training:
                     for average, values in zip(self.worker._local_averages(), averages):
                         average.copy_(values)
             return
-        rates = StepRates(self._optimizers, world_size=1)
+        rates = StepRates(self._optimizers, is_scaled=False)
         rates.freeze(torch.nn.ModuleList(self._models))
         try:
             yield rates

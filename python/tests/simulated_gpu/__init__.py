@@ -57,6 +57,7 @@ COUNTERS = [
     ("busy", ctypes.c_double),                      # the work that was queued on default streams
     ("idle", ctypes.c_double),                      # the gaps in that work, also those for events of other streams
     ("emulated", ctypes.c_double),                  # what the main thread has spent in CPU kernels and copies that stand in for the device
+    ("emulated_cpu", ctypes.c_double),              # the same in CPU time, which other processes do not inflate
 ]
 
 

@@ -21,10 +21,12 @@ inline void note_access(const at::Tensor& tensor, const Operation& operation, bo
 // Runs what a real device would do by itself, and counts the time that this takes from the main thread.
 template <class Work>
 void emulate(Work work) {
-  double start = now();
+  double start = now(), cpu_start = cpu_time_of_thread();
   work();
-  if (is_main_thread())
-    simulated.emulated += now() - start;
+  if (!is_main_thread())
+    return;
+  simulated.emulated_cpu += cpu_time_of_thread() - cpu_start;
+  simulated.emulated += now() - start;
 }
 
 // One call of an operator.

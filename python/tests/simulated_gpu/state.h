@@ -4,6 +4,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <ctime>
 #include <mutex>
 
 struct State {
@@ -12,7 +13,7 @@ struct State {
 
   int64_t kernels = 0, copies_to_host = 0, copies_to_device = 0, bytes_to_host = 0, bytes_to_device = 0;
   int64_t synchronizations = 0, waits = 0, other_waits = 0, device_bytes = 0, peak_device_bytes = 0, pinned_bytes = 0, races = 0;
-  double waited = 0, other_waited = 0, busy = 0, idle = 0, emulated = 0;
+  double waited = 0, other_waited = 0, busy = 0, idle = 0, emulated = 0, emulated_cpu = 0;
   char first_race[400] = "";
 };
 
@@ -26,6 +27,12 @@ inline std::mutex state_lock;
 
 inline double now() {
   return std::chrono::duration<double>(std::chrono::steady_clock::now().time_since_epoch()).count();
+}
+
+inline double cpu_time_of_thread() {
+  timespec time;
+  clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+  return time.tv_sec + 1e-9 * time.tv_nsec;
 }
 
 inline bool is_main_thread() {

@@ -4,12 +4,11 @@ using Spectre.Console;
 
 namespace Dpwa.Cli.Bench;
 
-/// <summary>The options of <c>dpwa bench</c>. Method, transport and codec use the configuration's spelling.</summary>
-internal sealed record BenchSettings(
-    string Method, string Transport, string Codec, long Bytes, int Tensors, int Workers, double TrainMs, int Steps)
+/// <summary>The options of <c>dpwa bench</c>. Method and transport use the configuration's spelling.</summary>
+internal sealed record BenchSettings(string Method, string Transport, long Bytes, int Tensors, int Workers, double TrainMs, int Steps)
 {
     /// <summary>Gets whether exchanges run while the worker trains, so that it never waits for them.</summary>
-    public bool IsBackground => Method == "ad-psgd";
+    public bool IsBackground => Method == GossipMethods.AdPsgd;
 }
 
 /// <summary>The median and the 99th percentile. The mean would change with a single disturbance.</summary>
@@ -36,7 +35,6 @@ internal sealed class BenchReport(BenchSettings settings, IReadOnlyList<List<Ste
 
     public string Method => settings.Method;
     public string Transport => settings.Transport;
-    public string Codec => settings.Codec;
     public long Bytes => settings.Bytes;
     public int Tensors => settings.Tensors;
     public long PayloadBytes => _all.Max(part => part.PayloadBytes);
@@ -59,7 +57,7 @@ internal sealed class BenchReport(BenchSettings settings, IReadOnlyList<List<Ste
         IAnsiConsole console = Screen.Create();
         console.WriteLine(
             $"{Workers} workers exchange {Numbers.Bytes(Bytes)} in {Screen.Plural(Tensors, "tensor")}: "
-            + $"method {Method}, transport {Transport}, codec {Codec}" + (TrainMs > 0 ? $", steps of {TrainMs} ms" : ""));
+            + $"method {Method}, transport {Transport}" + (TrainMs > 0 ? $", steps of {TrainMs} ms" : ""));
         Table table = Screen.Table("per step", "median", "p99");
         Add(settings.IsBackground ? "exchange in the background" : "exchange", ExchangeMs);
         if (TrainMs > 0) Add("training blocked", BlockedMs);

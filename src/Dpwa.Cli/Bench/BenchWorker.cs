@@ -80,10 +80,6 @@ internal sealed class BenchWorker(BenchSettings settings, int index)
         {
             Workers = [new(name, "127.0.0.1", 0)],
             Transport = Enum.Parse<TransportChoice>(settings.Transport.Replace("_", "", StringComparison.Ordinal), ignoreCase: true),
-            Codec = Enum.Parse<PayloadCodec>(settings.Codec, ignoreCase: true),
-
-            // Measure whole models. With such short steps, the engine would otherwise send only fragments.
-            Policies = new() { Fragments = false },
 
             // Otherwise, the library would warn that nothing is learned.
             LoggerFactory = new LoggerFactory(),

@@ -211,8 +211,10 @@ internal static class Diagnosis
         }
     }
 
+    /// <summary>Returns the decisions as warnings, except the method, which needs no attention.</summary>
     private static IEnumerable<Finding> Decisions(ClusterView view) =>
         from decision in ClusterDecision.Of(view)
+        where decision.Kind is not DecisionKind.OneWayMethod
         select Warning(decision.Worker, FindingKind.Decision, $"{decision.Text}. {decision.Advice}".TrimEnd());
 
     private static Finding Warning(string worker, FindingKind kind, string text) => new(worker, kind, IsProblem: false, text);

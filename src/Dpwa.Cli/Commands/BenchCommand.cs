@@ -16,8 +16,6 @@ internal sealed class BenchCommand : DpwaCommand
         "Gossip method. ad-psgd exchanges in the background; dpwa pulls a peer's parameters and waits in every step.",
         "ad-psgd", "ad-psgd", "dpwa");
     private readonly Option<string> _transport = Choice("--transport", "Transport to measure.", "auto", "auto", "shared_memory", "tcp");
-    private readonly Option<string> _codec =
-        Choice("--codec", "Wire format: full parameters, or quantized differences.", "float32", "float32", "difference");
     private readonly Option<double> _trainMs =
         Value("--train-ms", "MS", "Duration of a simulated, CPU-bound training step.", 100.0).AtLeast(0).AtMost(3_600_000);
     private readonly Option<int> _steps =
@@ -34,20 +32,11 @@ internal sealed class BenchCommand : DpwaCommand
             "dpwa bench --method dpwa --train-ms 0")
     {
         _all = all;
-        AddOptions(_size, _tensors, _workers, _method, _transport, _codec, _trainMs, _steps, _json, _worker);
+        AddOptions(_size, _tensors, _workers, _method, _transport, _trainMs, _steps, _json, _worker);
         _size.Validators.Add(result =>
         {
             if (result.Tokens is [{ Value: var size }] && Quantity.ParseBytes(size) is null)
                 result.AddError($"--size: '{size}' is not a valid size. Use a value such as 45MB, 1GB, 64MiB or 4096.");
-        });
-        Validators.Add(result =>
-        {
-            bool isShared = result.GetResult(_transport) is { Tokens: [{ Value: "shared_memory" }] };
-            if (isShared && result.GetResult(_codec) is { Tokens: [{ Value: not "float32" }] })
-                result.AddError("--codec cannot be combined with --transport shared_memory, which does not encode parameters.");
-            bool isPull = result.GetResult(_method) is { Tokens: [{ Value: "dpwa" }] };
-            if (isPull && result.GetResult(_codec) is { Tokens: [{ Value: "difference" }] })
-                result.AddError("--codec difference requires --method ad-psgd.");
         });
     }
 
@@ -96,19 +85,12 @@ internal sealed class BenchCommand : DpwaCommand
         }
     }
 
-    private BenchSettings Settings(ParseResult arguments)
-    {
-        string codec = arguments.GetRequiredValue(_codec);
-        string transport = arguments.GetRequiredValue(_transport);
-        return new(
-            arguments.GetRequiredValue(_method),
-            // Shared memory would bypass the codec.
-            transport == "auto" && codec != "float32" ? "tcp" : transport,
-            codec,
-            Quantity.ParseBytes(arguments.GetRequiredValue(_size))!.Value,
-            arguments.GetValue(_tensors),
-            arguments.GetValue(_workers),
-            arguments.GetValue(_trainMs),
-            arguments.GetValue(_steps));
-    }
+    private BenchSettings Settings(ParseResult arguments) => new(
+        arguments.GetRequiredValue(_method),
+        arguments.GetRequiredValue(_transport),
+        Quantity.ParseBytes(arguments.GetRequiredValue(_size))!.Value,
+        arguments.GetValue(_tensors),
+        arguments.GetValue(_workers),
+        arguments.GetValue(_trainMs),
+        arguments.GetValue(_steps));
 }

@@ -148,7 +148,11 @@ internal sealed class CheckCommand : DpwaCommand
             return;
         }
 
-        string method = $"{options.Method}{(options.Exchange is ExchangeKind.Swap ? "" : $", interpolation {options.Interpolation}")}";
+        string? running = view?.Running.Select(worker => worker.Status!.Decisions.Method).FirstOrDefault(name => name.Length > 0);
+        string method = options.Method
+            + (running is null || running == options.Method ? "" : $" (now {running})")
+            + (options.Method == GossipMethods.Pull ? $", interpolation {options.Interpolation}" : "")
+            + (options.MaxUpload is { } limit ? FormattableString.Invariant($", upload limited to {limit} Mbit/s per worker") : "");
         console.MarkupLineInterpolated($"[green]{path} is valid[/]: {Screen.Plural(reports.Count, "worker")}, method {method}.");
         Table table = new Table().Border(Screen.Border).AddColumns("worker", "address", "resolves to", "machine", "state")
             .AddColumn(new TableColumn("clock").RightAligned()).AddColumn(new TableColumn("steps").RightAligned()).AddColumn("model");

@@ -21,9 +21,9 @@ internal sealed class SimulateCommand : DpwaCommand
     private readonly Option<string[]> _method = Value<string[]>(
         "--method", "NAME,NAME",
         $"Methods to compare: {string.Join(", ", GossipMethods.Names)}, or all-reduce (the synchronous baseline). "
-        + "[default: ad-psgd]");
+        + "[default: auto]");
     private readonly Option<string[]> _topology =
-        Value<string[]>("--topology", "NAME,NAME", "Topologies to compare, each with every method. [default: depends on the method]");
+        Value<string[]>("--topology", "NAME,NAME", "Topologies to compare, each with every method. [default: random]");
     private readonly Option<string[]> _set = Value<string[]>(
         "--set", "KEY=VALUE",
         "Override a configuration key, such as fetch_probability=0.5. Can be repeated.");

@@ -70,7 +70,8 @@ internal sealed class StatusCommand : DpwaCommand
     {
         bool isUnknown = view.Workers.All(worker => worker is { State: WatchState.Waiting, IsAbsent: true });
         string why = isUnknown ? ": the run has ended or has not started yet" : "";
-        string distance = view.ConsensusDistance is { } apart ? $", consensus distance {Numbers.Show(apart)}" : "";
+        string of = view.Running.Any(worker => worker.Status!.Decisions.Method == GossipMethods.Sparse) ? " (published weights)" : "";
+        string distance = view.ConsensusDistance is { } apart ? $", consensus distance {Numbers.Show(apart)}{of}" : "";
         string spread = view.ClockSpread is { } steps ? $", clock spread {Numbers.Show(steps)} steps" : "";
         return $"{view.Headline}{why}{distance}{spread}.";
     }

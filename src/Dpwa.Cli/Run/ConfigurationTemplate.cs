@@ -41,11 +41,14 @@ internal sealed record ConfigurationTemplate(int Workers, string Host, int First
             # On a shared network, create a key with 'dpwa cert --cluster-key cluster.key' and uncomment:
             # cluster_key: {file: cluster.key}
 
-            # The gossip method. With ad-psgd, workers average with a random peer in the background, so a
-            # slow or failed worker does not block the others. See docs/methods.md for the alternatives.
-            method: ad-psgd
+            # The gossip method. With auto, workers average whole models (ad-psgd) while that takes less than a
+            # training step. On slow links and for large models, they send only their largest changes (sparse).
+            # See docs/methods.md for the alternatives.
+            method: auto
 
-            {{Default("codec")}}
+            # The maximum rate at which each worker sends, in Mbit/s. By default, there is no limit.
+            # max_upload: 100
+
             {{Default("timeout_ms")}}
             # See docs/configuration.md for all other keys.
 

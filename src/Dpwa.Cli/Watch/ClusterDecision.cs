@@ -20,16 +20,22 @@ internal sealed record ClusterDecision(
     public static IReadOnlyList<ClusterDecision> Group(
         IEnumerable<(string Worker, Decision Decision)> made, ClusterView view, bool hasEnded = false)
     {
-        // Each worker has its own figure for fragments. Those with the same limit and advice share a line, with their median.
+        // Each worker has its own figures for a one-way method, so their common line shows the medians.
         return
         [
-            .. made.GroupBy(one => (one.Decision with { StepsPerAverage = 0 }, one.Decision.Advice))
-                .OrderBy(same => same.Key.Item1.Kind)
+            .. made.GroupBy(one => one.Decision.WithoutFigures())
+                .OrderBy(same => same.Key.Kind)
                 .Take(MaxCount)
-                .Select(same => Describe(Median(same.Select(one => one.Decision)), [.. same.Select(one => one.Worker)])),
+                .Select(same => Describe(WithMedians(same.Key, same.Select(one => one.Decision)), [.. same.Select(one => one.Worker)])),
         ];
 
-        static Decision Median(IEnumerable<Decision> same) => same.OrderBy(one => one.StepsPerAverage).ElementAt(same.Count() / 2);
+        static Decision WithMedians(Decision common, IEnumerable<Decision> same)
+        {
+            Decision[] known = [.. same.Where(one => one.StepsPerVisit > 0)];
+            return common with { StepsPerVisit = Median(one => one.StepsPerVisit), SendRate = Median(one => one.SendRate) };
+
+            T Median<T>(Func<Decision, T> figure) where T : struct => known.Select(figure).Order().ElementAtOrDefault(known.Length / 2);
+        }
 
         ClusterDecision Describe(Decision decision, string[] workers)
         {

@@ -11,8 +11,8 @@ internal enum DecisionKind
     Isolation,
     NonIid,
     Waiting,
-    Fragments,
-    OuterOptimizer,
+    OneWayMethod,
+    MissedMessages,
 }
 
 /// <summary>A decision that a worker has made by itself. All commands and the dashboard use these words for it.</summary>
@@ -22,9 +22,6 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
     // A faulty worker could report any number of names.
     private const int MaxRejected = 100;
 
-    /// <summary>A model that is averaged more often is as good as whole.</summary>
-    private const double MinStepsShown = 1.5;
-
     private static readonly TimeSpan StartupSkew = TimeSpan.FromSeconds(5);
 
     /// <summary>The worker's step after a state transfer.</summary>
@@ -32,13 +29,14 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
 
     public long DiscardedSteps { get; init; }
 
-    /// <summary>With fragments, the number of steps in which the whole model is averaged once, and the reason.</summary>
-    public long StepsPerAverage { get; init; }
+    /// <summary>The name of the one-way method; null for the other kinds.</summary>
+    public string? Method { get; init; }
 
-    public FragmentLimit Limit { get; init; }
+    /// <summary>The number of steps in which a one-way method visits each block once; 0 if the worker is not training.</summary>
+    public long StepsPerVisit { get; init; }
 
-    /// <summary>The gain of the outer optimizer.</summary>
-    public double Gain { get; init; }
+    /// <summary>The bytes per second that a one-way method publishes.</summary>
+    public double SendRate { get; init; }
 
     /// <summary>The heading under which the decision is shown.</summary>
     public string Topic => Kind switch
@@ -46,7 +44,8 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         DecisionKind.Rejection => "outlier",
         DecisionKind.StateTransfer => "state transfer",
         DecisionKind.Isolation => "loading",
-        DecisionKind.Fragments or DecisionKind.OuterOptimizer => "fragments",
+        DecisionKind.OneWayMethod => "method",
+        DecisionKind.MissedMessages => "slow link",
         _ => "non-IID",
     };
 
@@ -55,9 +54,15 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
     {
         DecisionKind.Rejection => "Check its data and its learning rate.",
         DecisionKind.StateTransfer when DiscardedSteps >= Staleness.FewSteps => "To average instead, set 'bootstrap: none'.",
-        DecisionKind.Fragments when StepsPerAverage >= AveragingRate.TooManySteps => $"{AveragingRate.Advice}.",
+        DecisionKind.MissedMessages =>
+            "Such a model is left out of the final mean. Set 'max_upload' to slow down the other workers' updates.",
         _ => null,
     };
+
+    private string? MethodInWords => Method == GossipMethods.Sparse ? "sparse gossip" : Method;
+
+    /// <summary>Returns the decision without the figures that follow the speed of steps and links.</summary>
+    public Decision WithoutFigures() => this with { StepsPerVisit = 0, SendRate = 0 };
 
     /// <summary>Returns the present decisions of a running worker.</summary>
     public static IEnumerable<Decision> Of(WorkerView worker, ClusterView view)
@@ -79,9 +84,15 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         if (made.IsIsolated) yield return new(DecisionKind.Isolation);
         if (made.IsNonIid) yield return new(DecisionKind.NonIid);
         if (made.WaitsForExchanges) yield return new(DecisionKind.Waiting);
-        if (made is { FragmentLimit: not FragmentLimit.None, StepsPerAverage: >= MinStepsShown and var steps } && view.Running.Count() > 1)
-            yield return new(DecisionKind.Fragments) { StepsPerAverage = (long)Math.Round(steps), Limit = made.FragmentLimit };
-        if (made.OuterGain > 0) yield return new(DecisionKind.OuterOptimizer) { Gain = Math.Round(made.OuterGain, 1) };
+        if (made.StepsPerVisit > 0 && view.Running.Count() > 1)
+        {
+            var method = new Decision(DecisionKind.OneWayMethod) { Method = made.Method };
+            yield return worker.Status.Phase is WorkerPhase.Training
+                ? method with { StepsPerVisit = (long)Math.Max(1, Math.Round(made.StepsPerVisit)), SendRate = made.SendRate }
+                : method;
+        }
+
+        if (made.MissedShare > 0.5) yield return new(DecisionKind.MissedMessages);
     }
 
     /// <summary>Returns a sentence without its period, such as <c>w1 and w2 reject the model of w3 as an outlier</c>.</summary>
@@ -96,9 +107,8 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
             DecisionKind.Isolation => $"{workers} loaded new weights and average{s} only with peers that did the same",
             DecisionKind.NonIid => $"{workers} detect{s} non-IID data",
             DecisionKind.Waiting => $"{workers} wait{s} for fast exchanges to finish",
-            DecisionKind.Fragments => $"{workers} average{s} the full model once every {Numbers.Count(StepsPerAverage)} steps, because "
-                + AveragingRate.Reason(Limit),
-            _ => FormattableString.Invariant($"{workers} run{s} the outer optimizer with a gain of {Gain:0.#}"),
+            DecisionKind.OneWayMethod => $"{workers} use{s} {MethodInWords}{Figures(isOne)}",
+            _ => $"{workers} miss{(isOne ? "es" : "")} most of the peers' messages",
         };
     }
 
@@ -112,10 +122,15 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
             DecisionKind.Isolation => $"{workers} average{s} with all peers again",
             DecisionKind.NonIid => $"{workers} no longer detect{s} non-IID data",
             DecisionKind.Waiting => $"{workers} no longer wait{s} for exchanges",
-            DecisionKind.Fragments => $"{workers} average{s} the full model in each exchange again",
-            _ => $"{workers} no longer run{s} the outer optimizer",
+            DecisionKind.OneWayMethod => $"{workers} no longer use{s} {MethodInWords}",
+            _ => $"{workers} receive{s} most messages again",
         };
     }
+
+    private string Figures(bool isOne) => StepsPerVisit == 0 ? ""
+        : $": {(isOne ? "it" : "each")} visits every block of the model once "
+            + $"{(StepsPerVisit == 1 ? "per step" : $"in {Numbers.Count(StepsPerVisit)} steps")}, "
+            + $"and publishes {Numbers.Bytes(SendRate)}/s";
 
     private static bool HasJoinedLate(WorkerView worker, ClusterView view) =>
         view.Running.Any(other => other.Uptime > worker.Uptime + StartupSkew);

@@ -7,8 +7,8 @@ namespace Dpwa.Cli.Watch;
 internal sealed class DecisionEvents
 {
     /// <summary>
-    /// The time for which non-IID data or one of its remedies must be absent before it has ended. They depend on thresholds and on
-    /// timing, and may change with each exchange.
+    /// The time for which a decision from <see cref="DecisionKind.NonIid"/> on must be absent before it has ended. These depend on
+    /// thresholds and on timing, and may change with each exchange.
     /// </summary>
     private static readonly TimeSpan Debounce = TimeSpan.FromSeconds(30);
 
@@ -20,14 +20,13 @@ internal sealed class DecisionEvents
         foreach (WorkerView worker in view.Running)
         {
             Dictionary<Decision, DateTimeOffset> seen = SeenOf(worker);
-            HashSet<Decision> present = [];
-            foreach (Decision decision in Decision.Of(worker, view))
+
+            // Figures are left out, because they have not settled yet when a decision begins.
+            HashSet<Decision> present = [.. Decision.Of(worker, view).Select(decision => decision.WithoutFigures())];
+            foreach (Decision decision in present)
             {
-                // These figures follow the speed of peers and links. Only their first value is an event.
-                Decision key = decision with { StepsPerAverage = 0, Limit = default, Gain = 0 };
-                if (!seen.ContainsKey(key)) begun.Add((worker.Endpoint.Name, decision));
-                present.Add(key);
-                seen[key] = view.At;
+                if (!seen.ContainsKey(decision)) begun.Add((worker.Endpoint.Name, decision));
+                seen[decision] = view.At;
             }
 
             foreach (Decision decision in seen.Keys.Except(present).ToArray())

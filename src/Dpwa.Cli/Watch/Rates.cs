@@ -38,7 +38,7 @@ internal sealed class Rates
             StepsPerSecond = PerSecond(worker => worker.Round),
             SamplesPerSecond = status.Samples is null ? null : PerSecond(worker => worker.Samples ?? 0),
             BytesInPerSecond = PerSecond(worker => worker.Peers.Sum(peer => peer.BytesReceived)),
-            BytesOutPerSecond = PerSecond(worker => worker.Peers.Sum(peer => peer.BytesSent)),
+            BytesOutPerSecond = PerSecond(worker => worker.BytesSent),
         };
 
         double PerSecond(Func<WorkerStatus, long> of) => Math.Max(0, of(status) - of(before.Status)) / seconds;

@@ -20,17 +20,16 @@ internal static class WorkerTable
         new("worker", 0, worker => worker.Endpoint.Name, IsLeft: true),
         new("state", 1, worker => worker.Condition, IsLeft: true),
         new("step", 2, worker => Numbers.Count(worker.Status?.Round)),
-        new("clock", 8, worker => worker.Status?.Clock.ToString("#,0.0", CultureInfo.InvariantCulture) ?? Numbers.Unknown),
+        new("clock", 9, worker => worker.Status?.Clock.ToString("#,0.0", CultureInfo.InvariantCulture) ?? Numbers.Unknown),
         new("loss", 3, worker => Numbers.Show(worker.Status?.Loss)) { Curve = worker => worker.Status?.Loss },
         new("steps/s", 4, worker => Numbers.Show(worker.StepsPerSecond)) { Curve = worker => worker.StepsPerSecond, IsRate = true },
-        new("samples/s", 7, worker => Numbers.Show(worker.SamplesPerSecond)) { IsOptional = true },
+        new("samples/s", 8, worker => Numbers.Show(worker.SamplesPerSecond)) { IsOptional = true },
         new("averaged", 5, worker => Numbers.Count(worker.Status?.Averaged)),
         new("failed", 6, worker => Numbers.Count(worker.Status?.Failed)),
-        new("NaN", 9, worker => Numbers.Count(worker.Status?.ModelReplacements)) { IsOptional = true },
-        new("received", 10, worker => Numbers.Bytes(worker.BytesIn)),
-        // Peers that read shared memory do not report it, so the number may be unknown.
-        new("sent", 11, worker => Numbers.Bytes(worker.BytesOut is 0 ? null : worker.BytesOut)) { IsOptional = true },
-        new("score", 9, worker => worker.Score is { } score ? score.ToString("0", CultureInfo.InvariantCulture) : Numbers.Unknown),
+        new("NaN", 10, worker => Numbers.Count(worker.Status?.ModelReplacements)) { IsOptional = true },
+        new("received", 11, worker => Numbers.Bytes(worker.BytesIn)),
+        new("sent", 7, worker => Numbers.Bytes(worker.BytesOut)),
+        new("score", 10, worker => worker.Score is { } score ? score.ToString("0", CultureInfo.InvariantCulture) : Numbers.Unknown),
     ];
 
     /// <param name="history">The data for curves; null for a table without curves.</param>

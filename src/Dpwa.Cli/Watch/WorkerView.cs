@@ -64,9 +64,11 @@ internal sealed record WorkerView(WorkerAddress Endpoint, WatchState State, Date
     public double? BytesInPerSecond { get; init; }
     public double? BytesOutPerSecond { get; init; }
 
-    // The payload since the worker started.
+    /// <summary>The payload that has arrived since the worker started, also through shared memory.</summary>
     public long? BytesIn => Status?.Peers.Sum(peer => peer.BytesReceived);
-    public long? BytesOut => Status?.Peers.Sum(peer => peer.BytesSent);
+
+    /// <summary>All bytes that the worker has sent over the network since it started.</summary>
+    public long? BytesOut => Status?.BytesSent;
 
     /// <summary>The flow-control score in [10, 1000]: the mean of those that its peers report.</summary>
     public double? Score { get; init; }

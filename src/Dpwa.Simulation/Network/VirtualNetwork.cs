@@ -38,6 +38,9 @@ internal sealed class VirtualNetwork(VirtualNetworkSettings settings, int worker
         return (int)Math.Clamp(slower * seconds, 4 * MaxPacket, int.MaxValue);
     }
 
+    /// <summary>Changes the bandwidth of a machine's link in a network whose links are limited.</summary>
+    public void SetRate(int link, double bytesPerSecond) => _rates![link] = bytesPerSecond;
+
     /// <summary>Draws the time that a message without a body takes.</summary>
     public TimeSpan Latency()
     {

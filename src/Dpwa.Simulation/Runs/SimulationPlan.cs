@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Dpwa.Simulation.Problems;
 
 namespace Dpwa.Simulation.Runs;
 
@@ -66,6 +67,10 @@ internal static class SimulationPlan
             // The baseline ignores the keys of gossip methods.
             bool isBarrier = words.Has("method", AllReduce);
             DpwaOptions options = (isBarrier ? new ConfigurationWords(workers) : words).Parse();
+
+            // Workers with different starts must not switch to sparse gossip, which would replace their models with one of them.
+            if (settings.Problem.Kind == ProblemKind.Consensus && options.Method == GossipMethods.Auto)
+                options = options with { Method = GossipMethods.AdPsgd };
             SimulationSettings changed = settings with { AllReduce = isBarrier, Options = options };
             string told = isBarrier ? AllReduce : options.Method;
             string whom = isBarrier ? "all" : options.Topology.ToString().ToLowerInvariant();

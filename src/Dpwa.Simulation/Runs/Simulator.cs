@@ -35,6 +35,10 @@ internal static class Simulator
         settings.Options.Validate();
         int workers = settings.Options.Workers.Count;
         CheckMemory(workers, settings.Problem);
+        if (settings is { AllReduce: false, Problem.Kind: ProblemKind.Consensus, Options.Method: GossipMethods.Sparse })
+            throw new SimulationException(
+                "The method sparse cannot solve the consensus problem, because it needs workers that start from the same model. "
+                    + "Choose another problem or method.");
         if (settings.Stragglers is { } slow && slow.Count > workers)
             throw new SimulationException($"Cannot simulate {slow.Count} stragglers with only {workers} workers.");
         NetworkPartition? wrong =

@@ -91,6 +91,20 @@ public sealed class TrainingSimulation
     public int StepsOf(int worker) => _steps[worker];
 
     /// <summary>
+    /// Notifies a worker that you have overwritten its weights, as <see cref="DpwaConnection.WeightsLoaded"/> does. Call it from the
+    /// worker's training step, or between two calls that run the simulation. It has no effect in synchronous training.
+    /// </summary>
+    /// <param name="worker">The worker's rank, which is the index of its trainer.</param>
+    /// <exception cref="ArgumentOutOfRangeException">No worker has this rank.</exception>
+    public void WeightsLoaded(int worker)
+    {
+        ArgumentOutOfRangeException.ThrowIfNegative(worker);
+        ArgumentOutOfRangeException.ThrowIfGreaterThanOrEqual(worker, _trainers.Count);
+        _trainers[worker].Parameters.Load();
+        _cluster?[worker].Steps.WeightsLoaded();
+    }
+
+    /// <summary>
     /// Runs the simulation until the last worker has completed <paramref name="steps"/> more steps. The other workers take
     /// as many steps as their speed allows.
     /// </summary>

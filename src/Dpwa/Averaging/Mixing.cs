@@ -36,7 +36,7 @@ internal static class Mixing
         Span<byte> x, ReadOnlySpan<byte> newest, ReadOnlySpan<byte> before, Span<byte> to, TensorInfo tensor, bool nonTemporal = false)
     {
         ElementType type = tensor.Type;
-        if (tensor.Role == TensorRole.Statistic)
+        if (tensor.Role != TensorRole.Parameter)
             AddStatistic(x, newest, before, type);
         else if (type == ElementType.Float32)
             return Blend.Add(As<float>(x), As<float>(newest), As<float>(before), As<float>(to), nonTemporal);
@@ -84,7 +84,7 @@ internal static class Mixing
         bool nonTemporal,
         out double squared)
     {
-        if (tensor.Role == TensorRole.Statistic)
+        if (tensor.Role != TensorRole.Parameter)
         {
             squared = Average(to, own.IsEmpty ? newest : own, theirs, own: default, a, tensor.Type);
             if (!own.IsEmpty)

@@ -34,11 +34,11 @@ internal static class ModelUpdate
     }
 
     /// <summary>
-    /// Applies the updates from exchanges to the planned blocks of the live model, <c>x ← x + (newest − synced)</c>, and
+    /// Applies the updates from exchanges to the live model, <c>x ← x + (newest − synced)</c>, and
     /// copies the result to the next snapshot. Returns true if the result is finite.
     /// </summary>
     /// <param name="model">The live model.</param>
-    /// <param name="plan">The blocks to process. Those that change are marked in it.</param>
+    /// <param name="plan">The plan, in which the blocks that change are marked.</param>
     /// <param name="newest">The shared state.</param>
     /// <param name="synced">The shared state at the last call.</param>
     /// <param name="next">The snapshot for the result, or null.</param>
@@ -47,15 +47,13 @@ internal static class ModelUpdate
         bool nonTemporal = next is not null && UsesNonTemporalStores(plan.Bytes), isFinite = true;
         foreach (ref readonly Piece piece in newest.Layout.Pieces.AsSpan())
         {
-            if (!plan.Contains(piece.Block))
-                continue;
             TensorInfo tensor = piece.Tensor;
             Span<byte> x = piece.In(model), to = next is null ? default : piece.In(next);
             bool hasNews = !newest.Shares(synced, piece.Block);
             bool isUsable = hasNews
                 ? Mixing.Add(x, piece.In(newest), piece.In(synced), to, tensor, nonTemporal)
                 : Copy(x, to, tensor.Type, nonTemporal);
-            if (!isUsable && tensor.Role == TensorRole.Statistic)
+            if (!isUsable && tensor.Role != TensorRole.Parameter)
             {
                 // One bad batch can make a running variance non-finite. Restore only the statistic, and keep the weights'
                 // update.

@@ -84,7 +84,8 @@ internal static class ConfigurationReader
     {
         if (map.Entries.Find(entry => entry.Key == "method")?.Value is YamlScalar { Text: { } name } && GossipMethods.Names.Contains(name))
             return name;
-        return document is YamlList || map.Entries.Exists(entry => KeysOfOriginal.Contains(entry.Key)) ? "dpwa" : "ad-psgd";
+        bool isOriginal = document is YamlList || map.Entries.Exists(entry => KeysOfOriginal.Contains(entry.Key));
+        return isOriginal ? GossipMethods.Pull : GossipMethods.Auto;
     }
 
     private static string Text(string path)

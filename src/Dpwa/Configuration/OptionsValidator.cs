@@ -3,6 +3,9 @@ namespace Dpwa.Configuration;
 /// <summary>Checks options that were set in code, by the same rules as a file, and settings that cannot be combined.</summary>
 internal static class OptionsValidator
 {
+    /// <summary>A transfer must move 4 KiB within a timeout, and several can run at a time.</summary>
+    private const int MinBytesPerTimeout = 16 * 1024;
+
     public static void ThrowIfInvalid(DpwaOptions options)
     {
         ArgumentNullException.ThrowIfNull(options);
@@ -35,20 +38,10 @@ internal static class OptionsValidator
         if (o.ExchangeDeadline < o.Timeout)
             yield return ("exchange_deadline_ms", $"exchange_deadline_ms must be at least timeout_ms: {o.Timeout.TotalMilliseconds}");
 
-        string? factor = o switch
-        {
-            { Interpolation: not "constant" } => "interpolation",
-            { ConstantValue: not 0.5 } => "constant",
-            { DivergenceThreshold: not 0 } => "divergence_threshold",
-            _ => null,
-        };
-        if (factor is not null && o.Exchange != ExchangeKind.Pull)
-            yield return (factor, $"{factor} applies only to the method dpwa; remove it, or set 'method: dpwa'");
-
-        if (o.Codec == PayloadCodec.Difference && o.Exchange != ExchangeKind.Swap)
-            yield return ("codec", "'codec: difference' requires the method ad-psgd; use 'codec: auto'");
-        if (o is { Transport: TransportChoice.SharedMemory, Exchange: ExchangeKind.PushSum })
-            yield return ("transport", "the method gosgd does not support shared_memory; use 'transport: auto'");
+        if (o.MaxUpload * 1e6 / 8 * o.Timeout.TotalSeconds < MinBytesPerTimeout)
+            yield return ("max_upload", $"at this max_upload, transfers would time out; raise timeout_ms to {MinTimeoutFor(o):0} or more");
+        foreach ((string, string) conflict in GossipMethods.Conflicts(o))
+            yield return conflict;
         if (o.Discovery is { } m && new object?[] { m.Gossip, m.Folder, m.Dns, m.Command }.Count(source => source is not null) != 1)
             yield return ("discovery", "discovery needs exactly one of gossip, folder, dns and command");
         if (o.Discovery?.Gossip is { } workers
@@ -74,4 +67,6 @@ internal static class OptionsValidator
         string known = names.Length == 0 ? "there are no workers" : $"the workers are {Words.List(names)}";
         throw ErrorList.Fatal(new(options.Source, 0, 0), $"no worker is named {Words.Quote(name)}{nearest} ({known})");
     }
+
+    private static double MinTimeoutFor(DpwaOptions o) => Math.Ceiling(1000 * MinBytesPerTimeout / (o.MaxUpload!.Value * 1e6 / 8));
 }

@@ -27,8 +27,8 @@ internal static class Settings
             "How workers find each other at run time, if you cannot list them in advance.")
         { Default = "none", More = "#discovery" },
         new WordSetting("method", GossipMethods.Names, o => o.Method, (o, v) => o with { Method = v },
-            "The averaging algorithm.")
-        { Default = "`ad-psgd`", More = "methods.md#methods" },
+            "The averaging algorithm. `auto` uses `ad-psgd` on fast links, and `sparse` on slow links and for large models.")
+        { Default = "`auto`", More = "methods.md#methods" },
         new NumberSetting<DpwaOptions>("fetch_probability", 0, 1, o => o.FetchProbability, (o, v) => o with { FetchProbability = v },
             "The probability that a step starts an exchange.")
         { Default = "`1`; with `gosgd`, `0.5`" },
@@ -50,9 +50,9 @@ internal static class Settings
             "transport", ["auto", "tcp", "shared_memory"], o => o.Transport, (o, v) => o with { Transport = v },
             "How parameters are transferred. `auto` uses shared memory within a machine and TCP otherwise.")
         { More = "#transport" },
-        new EnumSetting<PayloadCodec>("codec", ["auto", "float32", "difference"], o => o.Codec, (o, v) => o with { Codec = v },
-            "Whether to send full-precision parameters or quantized differences. `auto` quantizes on slow links.")
-        { More = "#codec" },
+        new NumberSetting<DpwaOptions>("max_upload", 0.001, 1e6, o => o.MaxUpload, (o, v) => o with { MaxUpload = v },
+            "The maximum rate at which a worker sends, in Mbit/s.")
+        { Default = "no limit", More = "#limit-the-traffic" },
         new EnumSetting<BootstrapSource>("bootstrap", ["none", "peer", "first"], o => o.Bootstrap, (o, v) => o with { Bootstrap = v },
             "With `peer`, a worker that joins late copies a peer's model. With `first`, all workers also start from the weights of rank 0.")
         { Default = "`peer`; with `dpwa.Training`, `first`", More = "decisions.md#state-transfer" },
@@ -64,15 +64,10 @@ internal static class Settings
                 Switch("wait_for_exchange", o => o.WaitForExchange, (o, v) => o with { WaitForExchange = v }),
                 Switch("load_isolation", o => o.LoadIsolation, (o, v) => o with { LoadIsolation = v }),
                 Switch("nan_recovery", o => o.NanRecovery, (o, v) => o with { NanRecovery = v }),
-                Switch("fragments", o => o.Fragments, (o, v) => o with { Fragments = v }),
-                Switch("outer_optimizer", o => o.OuterOptimizer, (o, v) => o with { OuterOptimizer = v }),
                 Switch("async_staging", o => o.AsyncStaging, (o, v) => o with { AsyncStaging = v })),
             new(), o => o.Policies, (o, v) => o with { Policies = v },
             "Turns individual automatic decisions on or off.")
         { Default = "all on", More = "decisions.md" },
-        new NumberSetting<DpwaOptions>("outer_gain", 1, 5, o => o.OuterGain, (o, v) => o with { OuterGain = v },
-            "The factor by which the outer optimizer scales the averaged update.")
-        { Default = "automatic, 1.3 to 4", More = "decisions.md#outer-optimizer" },
         new MapSetting<DpwaOptions, ClusterKeySource>(
             "cluster_key", "{file: PATH} or {environment: VARIABLE}",
             new(

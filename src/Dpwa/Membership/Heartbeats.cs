@@ -34,6 +34,7 @@ internal sealed class Heartbeats
     private RunTerms _terms;
     private int _expected;
     private bool _isStarted, _isClosed, _hasNews, _hasFinished;
+    private volatile bool _hasSwitchedMethod;
 
     /// <summary>The last heartbeat of the previous run, for peers that are still waiting for that run to end.</summary>
     private (MessageHeader Header, byte[] Record)? _farewell;
@@ -73,14 +74,20 @@ internal sealed class Heartbeats
     /// <summary>The number of live workers, including this one. Without heartbeats, all configured ones count.</summary>
     public int LiveWorkers => Volatile.Read(ref _isStarted) ? View.Live.Length + 1 : _endpoint.Peers.WorkerCount;
 
+    /// <summary>The number of workers that are known to train, including this one. Without heartbeats, all configured ones count.</summary>
+    public int Trainers => Volatile.Read(ref _isStarted) ? View.Trainers : _endpoint.Peers.WorkerCount;
+
     /// <summary>The time from one tick to the next.</summary>
     public TimeSpan Interval => _endpoint.Options.Timeout / TicksPerTimeout;
+
+    /// <summary>Whether any worker of this run has switched its method. Every message carries this flag, and it is never cleared.</summary>
+    public bool HasSwitchedMethod => _hasSwitchedMethod;
 
     /// <summary>Adds the run's ID and terms to a message.</summary>
     public MessageHeader Stamp(in MessageHeader message)
     {
         lock (_lock)
-            return message with { Run = _id, Terms = _terms };
+            return message with { Run = _id, Terms = _terms, HasSwitchedMethod = _hasSwitchedMethod };
     }
 
     /// <summary>Starts to gossip, unless the cluster is large.</summary>
@@ -89,6 +96,9 @@ internal sealed class Heartbeats
         if (_endpoint.Peers.WorkerCount <= ManyWorkers)
             Start();
     }
+
+    /// <summary>Sets <see cref="HasSwitchedMethod"/>.</summary>
+    public void SwitchMethod() => _hasSwitchedMethod = true;
 
     /// <summary>Sets the terms of the program's plan.</summary>
     public void Declare(in RunTerms terms, long ownSamples)
@@ -188,6 +198,8 @@ internal sealed class Heartbeats
                 : _terms.ConflictWith(message.Terms) ? RefusalReason.OtherTerms
                 : null;
             _id = refusal is null ? id!.Value : _id;
+            if (refusal is null && message.HasSwitchedMethod)
+                SwitchMethod();
             if (refusal is null && _isStarted && _record.Restarted(message.Sender, message.Incarnation))
                 _view = null;
 
@@ -372,8 +384,8 @@ internal sealed class Heartbeats
         _view = null;
     }
 
-    private RunRecord NewRecord() =>
-        new(new(_endpoint.Name, _rank) { Incarnation = _endpoint.Incarnation, Ranks = _endpoint.Options.Ranks });
+    private RunRecord NewRecord() => new(
+        new(_endpoint.Name, _rank) { Incarnation = _endpoint.Incarnation, Ranks = _endpoint.Options.Ranks }, () => _endpoint.Upload.Bytes);
 
     private RunId NewId(byte number) => new(_endpoint.Nonce(number) | 1, number, RunStanding.Drawn);
 }

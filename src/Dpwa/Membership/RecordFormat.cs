@@ -22,7 +22,7 @@ internal static class RecordFormat
     private const int MaxText = 200;
 
     /// <summary>The maximum sizes of an entry with the longest name, and of the stop and the saved result together.</summary>
-    private const int MaxEntryBytes = 355 + SealBytes, MaxEndBytes = 2048;
+    private const int MaxEntryBytes = 363 + SealBytes, MaxEndBytes = 2048;
     private const long MaxCount = 1L << 53;
     private const int StoppedWaitingBit = 1, SavesBit = 2, HasRanksBit = 4, HasStopBit = 1, HasSavedBit = 2;
 
@@ -112,6 +112,7 @@ internal static class RecordFormat
         writer.Number(Math.Min(entry.Steps, MaxCount));
         writer.Number(Math.Min(entry.Samples, MaxCount));
         writer.Number(entry.OwnSamples);
+        writer.Number(Math.Min(entry.BytesSent, MaxCount));
         writer.Number(entry.Data.FirstBatches);
         writer.Number(entry.Data.Order);
     }
@@ -135,6 +136,7 @@ internal static class RecordFormat
             Steps = reader.Number(MaxCount),
             Samples = reader.Number(MaxCount),
             OwnSamples = reader.Number(MaxCount),
+            BytesSent = reader.Number(MaxCount),
             Data = new((uint)reader.Number(uint.MaxValue), (uint)reader.Number(uint.MaxValue)),
         };
     }

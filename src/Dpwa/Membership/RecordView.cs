@@ -38,6 +38,18 @@ internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEn
         }
     }
 
+    /// <summary>The number of workers that train: this one, and the live peers that have reported a step and have not finished.</summary>
+    public int Trainers
+    {
+        get
+        {
+            int count = 1;
+            foreach (WorkerEntry peer in Live)
+                count += peer is { Heartbeat: > 0, Steps: > 0, Stage: RunStage.Training } ? 1 : 0;
+            return count;
+        }
+    }
+
     /// <summary>Whether no peer with a lower rank is still training.</summary>
     public bool IsFirstTrainer
     {

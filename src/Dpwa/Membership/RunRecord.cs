@@ -8,13 +8,16 @@ namespace Dpwa.Membership;
 /// A large cluster keeps only the <see cref="RecordFormat.MaxEntries"/> entries that matter most for the final merge. All
 /// workers order the entries in the same way, so they keep the same ones and elect the same collector and saver.
 /// </remarks>
-internal sealed class RunRecord(WorkerEntry self)
+/// <param name="self">This worker's first entry.</param>
+/// <param name="bytesSent">Returns the bytes that this worker has sent since its start.</param>
+internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null)
 {
     private readonly FailureDetector _detector = new();
     private readonly Dictionary<ulong, WorkerEntry> _peers = [];
 
     /// <summary>This worker's counts from before its last restart, and since.</summary>
     private (long Steps, long Samples) _before, _own;
+    private readonly long _sentBefore = bytesSent?.Invoke() ?? 0;
     private WorkerEntry _self = self with { Heartbeat = 1 };
 
     public WorkerEntry Self => _self with { Steps = _before.Steps + _own.Steps, Samples = _before.Samples + _own.Samples };
@@ -52,7 +55,8 @@ internal sealed class RunRecord(WorkerEntry self)
     }
 
     /// <summary>Replaces this worker's entry.</summary>
-    public void Publish(WorkerEntry entry) => _self = entry with { Heartbeat = _self.Heartbeat + 1 };
+    public void Publish(WorkerEntry entry) =>
+        _self = entry with { Heartbeat = _self.Heartbeat + 1, BytesSent = (bytesSent?.Invoke() ?? 0) - _sentBefore };
 
     /// <summary>Counts a step of this worker. The next heartbeat tells the peers.</summary>
     public void CountStep(long samples) => _own = (_own.Steps + 1, _own.Samples + samples);

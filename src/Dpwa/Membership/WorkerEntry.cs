@@ -105,6 +105,9 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// <summary>With per-worker data sets, the number of samples in all of the worker's epochs; otherwise, 0.</summary>
     public long OwnSamples { get; init; }
 
+    /// <summary>The bytes that the worker's current process has sent in this run.</summary>
+    public long BytesSent { get; init; }
+
     public DataHashes Data { get; init; }
 
     /// <summary>Whether the entry comes from the worker or from a checkpoint. Otherwise, the worker is only expected.</summary>

@@ -4,15 +4,15 @@ namespace Dpwa.Model;
 
 /// <summary>
 /// Divides a payload into equal <i>blocks</i>, whose size depends only on the layout. Snapshots share memory block by
-/// block, and a fragment is a range of blocks.
+/// block, and a download fetches ranges of blocks.
 /// </summary>
 internal sealed class BlockGrid
 {
-    /// <summary>The number of blocks to aim for in a small model, so that its fragments are small enough for a slow link.</summary>
+    /// <summary>The number of blocks to aim for in a small model, so that little memory is lost in the last one.</summary>
     private const int MinCount = 64;
 
     /// <summary>The limits of the size in bytes. The largest block fits into the second-level cache.</summary>
-    private const int MinSize = 4 * 1024, MaxSize = 256 * 1024;
+    private const int MinSize = 64 * 1024, MaxSize = 256 * 1024;
 
     private readonly long _length;
     private readonly int _shift;

@@ -47,7 +47,7 @@ internal sealed class ConstantInfinities
             Span<byte> value = model.Segment(tensor).Slice(offset, info.Type.Size());
             if (FiniteCopy.IsFinite(value, info.Type))
                 _values.RemoveAt(i);
-            else if (info.Role == TensorRole.Statistic && info.Name.EndsWith("var", StringComparison.Ordinal))
+            else if (info.Role != TensorRole.Parameter && info.Name.EndsWith("var", StringComparison.Ordinal))
                 WriteOne(value, info.Type);
             else
                 value.Clear();

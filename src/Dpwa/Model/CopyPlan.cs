@@ -16,20 +16,13 @@ internal sealed class CopyPlan(ParameterLayout layout)
     /// <summary>The number of bytes at the start of each piece that every call reads, such as samples.</summary>
     private readonly int[] _alwaysRead = new int[layout.Pieces.Length];
 
-    /// <summary>The window that this step publishes.</summary>
-    public CopyWindow Window { get; private set; }
-
-    /// <summary>Whether the plan has all blocks of the model.</summary>
-    public bool IsWhole => !_blocks.AsSpan().Contains((byte)0);
-
     /// <summary>The number of bytes that <see cref="Load"/> has staged.</summary>
     public long Bytes { get; private set; }
 
     /// <summary>Starts a plan with a range.</summary>
-    public CopyPlan Begin(ModelRange range, CopyWindow window = default)
+    public CopyPlan Begin(ModelRange range)
     {
         Array.Clear(_blocks);
-        Window = window;
         Add(range);
         return this;
     }
@@ -37,8 +30,6 @@ internal sealed class CopyPlan(ParameterLayout layout)
     public void Add(ModelRange range) => _blocks.AsSpan(range.FirstBlock, range.Blocks).Fill(Copied);
 
     public void Add(int block) => _blocks[block] = Copied;
-
-    public bool Contains(int block) => _blocks[block] != 0;
 
     /// <summary>Includes the first <paramref name="length"/> bytes of a piece in every load.</summary>
     public void AlwaysRead(int piece, int length) => _alwaysRead[piece] = Math.Max(_alwaysRead[piece], length);

@@ -8,7 +8,7 @@ namespace Dpwa.Model;
 internal interface IDeviceQueue
 {
     /// <summary>The number of host buffers.</summary>
-    const int Buffers = 5;
+    const int Buffers = 4;
 
     /// <summary>Whether the current model can be staged in this way, as of the last <see cref="IParameterSet.Synchronize"/>.</summary>
     bool CanQueue { get; }
@@ -41,7 +41,19 @@ internal enum TransferAction
 
     /// <summary>Like <see cref="Add"/>, but never reduces a value by more than half, so that a variance stays positive.</summary>
     AddToVariance,
+
+    /// <summary>
+    /// Applies the <see cref="IndexUpdate"/>s in the buffer, whose indices are distinct and count from the start of the range. The length
+    /// of the range is their size in bytes.
+    /// </summary>
+    Update,
 }
 
 /// <summary>A range of the model and its location in a host buffer.</summary>
 internal readonly record struct DeviceTransfer(TransferAction Action, TensorRange Range, int Buffer, int Offset);
+
+/// <summary>A change of one element: <c>x[Index] ← Scale · x[Index] + Offset</c>. The layout is part of the C interface.</summary>
+internal readonly record struct IndexUpdate(int Index, float Scale, float Offset)
+{
+    public const int Size = 12;
+}

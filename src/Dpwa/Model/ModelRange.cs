@@ -19,6 +19,4 @@ internal readonly record struct ModelRange(int FirstBlock, int EndBlock, long St
     public ReadOnlySpan<Piece> PiecesOf(ParameterLayout layout) => layout.PiecesOf(FirstBlock, EndBlock);
 
     public bool Contains(int block) => block >= FirstBlock && block < EndBlock;
-
-    public bool Overlaps(ModelRange other) => FirstBlock < other.EndBlock && other.FirstBlock < EndBlock;
 }

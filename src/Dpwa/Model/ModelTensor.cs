@@ -10,6 +10,9 @@ internal enum TensorKind
     /// <summary>A buffer that the caller knows to be a running statistic, whatever its name.</summary>
     Statistic,
 
+    /// <summary>A moving average of a parameter or of a running statistic.</summary>
+    MovingAverage,
+
     /// <summary>A tensor that an optimizer trains, but that is no part of the model.</summary>
     Foreign,
 }

@@ -21,6 +21,41 @@ internal static class NarrowTypes
         return buffer;
     }
 
+    /// <summary>Stores float32 values as elements of any type.</summary>
+    public static void FromFloats(ReadOnlySpan<float> values, ElementType type, Span<byte> elements)
+    {
+        if (type == ElementType.Float32)
+            values.CopyTo(MemoryMarshal.Cast<byte, float>(elements));
+        else if (type == ElementType.Float64)
+            TensorPrimitives.ConvertTruncating(values, MemoryMarshal.Cast<byte, double>(elements));
+        else
+            Narrow(type, values, elements);
+    }
+
+    /// <summary>Returns one element of any type.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static float Get(ReadOnlySpan<byte> elements, ElementType type, int index) => type switch
+    {
+        ElementType.Float32 => MemoryMarshal.Cast<byte, float>(elements)[index],
+        ElementType.BFloat16 => BitConverter.Int32BitsToSingle(MemoryMarshal.Cast<byte, ushort>(elements)[index] << 16),
+        ElementType.Float16 => (float)MemoryMarshal.Cast<byte, Half>(elements)[index],
+        _ => (float)MemoryMarshal.Cast<byte, double>(elements)[index],
+    };
+
+    /// <summary>Sets one element of any type.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static void Set(Span<byte> elements, ElementType type, int index, float value)
+    {
+        if (type == ElementType.Float32)
+            MemoryMarshal.Cast<byte, float>(elements)[index] = value;
+        else if (type == ElementType.BFloat16)
+            MemoryMarshal.Cast<byte, ushort>(elements)[index] = Rounded(BitConverter.SingleToUInt32Bits(value));
+        else if (type == ElementType.Float16)
+            MemoryMarshal.Cast<byte, Half>(elements)[index] = (Half)value;
+        else
+            MemoryMarshal.Cast<byte, double>(elements)[index] = value;
+    }
+
     public static void Widen(ElementType type, ReadOnlySpan<byte> narrow, Span<float> wide)
     {
         if (type == ElementType.Float16)
@@ -47,10 +82,12 @@ internal static class NarrowTypes
     {
         int i = 0, half = Vector<uint>.Count;
         for (; i <= wide.Length - 2 * half; i += 2 * half)
-            Vector.Narrow(Rounded(new(wide[i..])), Rounded(new(wide[(i + half)..]))).CopyTo(narrow[i..]);
+            Vector.Narrow(Rounded(Vector.Create(wide[i..])), Rounded(Vector.Create(wide[(i + half)..]))).CopyTo(narrow[i..]);
         for (; i < wide.Length; i++)
-            narrow[i] = (ushort)((wide[i] + 0x7FFF + ((wide[i] >> 16) & 1)) >> 16);
+            narrow[i] = Rounded(wide[i]);
     }
+
+    private static ushort Rounded(uint bits) => (ushort)((bits + 0x7FFF + ((bits >> 16) & 1)) >> 16);
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static Vector<uint> Rounded(Vector<uint> bits) =>

@@ -32,6 +32,20 @@ internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, l
     /// <summary>The offset in a payload after the last byte.</summary>
     public long End => Offset + Length;
 
+    /// <summary>The number of elements.</summary>
+    public int Count => Length / Tensor.Type.Size();
+
+    /// <summary>Cuts the piece into parts of nearly equal length with up to <paramref name="maxCount"/> elements.</summary>
+    public IEnumerable<Piece> Cut(int maxCount)
+    {
+        (int size, int parts) = (Tensor.Type.Size(), (Count - 1) / maxCount + 1);
+        for (int part = 0; part < parts; part++)
+        {
+            int start = Count * part / parts * size, end = Count * (part + 1) / parts * size;
+            yield return this with { Start = Start + start, Offset = Offset + start, Length = end - start };
+        }
+    }
+
     /// <summary>Returns the bytes of the piece in a payload.</summary>
     public Span<byte> In(IPayload payload) => payload.Slice(Offset, Length).Span;
 

@@ -47,6 +47,12 @@ internal sealed class Snapshot : IPayload
     /// <summary>Whether a reader has a lease.</summary>
     public bool IsLeased => Volatile.Read(ref _leases) > 0;
 
+    /// <summary>
+    /// Whether a one-way method still changes the values in place, as its anchor. The version and the ledger are then those of the
+    /// worker's clock, not those of the snapshot.
+    /// </summary>
+    public bool IsMutable { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
     /// <summary>The slot of each block in the pool.</summary>
     public ReadOnlySpan<int> Slots => _slots;
 

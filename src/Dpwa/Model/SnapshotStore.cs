@@ -40,6 +40,7 @@ internal sealed class SnapshotStore(ParameterLayout layout, ISnapshotMemory? mem
                 continue;
             memory?.Withdraw(i);
             _snapshots[i].Clear();
+            _snapshots[i].IsMutable = false;
             _used &= ~(1 << i);
         }
 
@@ -64,6 +65,9 @@ internal sealed class SnapshotStore(ParameterLayout layout, ISnapshotMemory? mem
         _published = snapshot;
         memory?.Publish(_snapshots.IndexOf(snapshot), snapshot.Sequence, snapshot.Slots);
     }
+
+    /// <summary>Lets the published snapshot be overwritten too.</summary>
+    public void Unpublish() => _published = null;
 
     /// <summary>
     /// Frees the memory, after which no lease may be taken. If a lease is still held, freeing is left to the garbage

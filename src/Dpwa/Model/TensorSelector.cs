@@ -63,6 +63,7 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
     /// <summary>Returns a tensor's role in averaging, or null if it stays local, such as a mask, a memory bank or a counter.</summary>
     private TensorRole? RoleOf(ModelTensor tensor) =>
         !tensor.HasMean || tensor.Kind == TensorKind.Foreign ? null
+        : tensor.Kind == TensorKind.MovingAverage ? TensorRole.MovingAverage
         : tensor.IsStatistic ? TensorRole.Statistic
         : tensor.Kind != TensorKind.Buffer ? TensorRole.Parameter
         : filter.Names(tensor.Name) ? TensorRole.Statistic

@@ -27,7 +27,5 @@ internal sealed class PhaseNamesJson() : EnumNames<WorkerPhase>(WorkerPhase.Trai
 
 internal sealed class PeerStateNamesJson() : EnumNames<PeerState>(PeerState.Available);
 
-internal sealed class LimitNamesJson() : EnumNames<FragmentLimit>(FragmentLimit.None);
-
 /// <summary>An unknown failure is read as a protocol error, whose advice applies: install the same version.</summary>
 internal sealed class FailureNamesJson() : EnumNames<FailureKind>(FailureKind.Protocol);

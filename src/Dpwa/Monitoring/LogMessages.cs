@@ -181,15 +181,6 @@ internal static partial class LogMessages
     [LoggerMessage(46, LogLevel.Information, "This worker {Change} {What}. To disable this feature, set 'policies: {{{Key}: off}}'.")]
     public static partial void Switched(this ILogger logger, string change, string what, string key);
 
-    [LoggerMessage(
-        47,
-        LogLevel.Information,
-        "This worker now requests {Codec} from its peers. To choose the format yourself, set 'codec'.")]
-    public static partial void CodecChanged(this ILogger logger, string codec);
-
-    [LoggerMessage(48, LogLevel.Information, "This worker now exchanges {What}. To disable fragments, set 'policies: {{fragments: off}}'.")]
-    public static partial void FragmentsChanged(this ILogger logger, string what);
-
     // From 100: decisions about the model, which Python shows even if the program has not configured logging.
 
     [LoggerMessage(
@@ -234,9 +225,6 @@ internal static partial class LogMessages
 
     [LoggerMessage(107, LogLevel.Information, "{Finding}.")]
     public static partial void DataDistribution(this ILogger logger, string finding);
-
-    [LoggerMessage(108, LogLevel.Information, "This worker {Change} {What}. To disable this feature, set 'policies: {{{Key}: off}}'.")]
-    public static partial void SwitchedForModel(this ILogger logger, string change, string what, string key);
 
     [LoggerMessage(
         109,
@@ -301,16 +289,6 @@ internal static partial class LogMessages
         "This worker is downloading the model from {Peer} {Purpose}: {Percent:0}% of {Megabytes:0.#} MB, about {Seconds:0} s left.")]
     public static partial void Downloading(
         this ILogger logger, string peer, string purpose, double percent, double megabytes, double seconds);
-
-    [LoggerMessage(
-        143,
-        LogLevel.Information,
-        "The link is slow, so the final merge sends quantized differences. The rounding error is far smaller than the distance between the "
-            + "workers' models. For an exact mean, set 'codec: float32'.")]
-    public static partial void MeanIsRounded(this ILogger logger);
-
-    [LoggerMessage(119, LogLevel.Warning, "The whole model is averaged only once every {Steps:0} steps, because {Reason}. {Advice}.")]
-    public static partial void AveragingIsTooRare(this ILogger logger, double steps, string reason, string advice);
 
     [LoggerMessage(
         122,
@@ -426,4 +404,38 @@ internal static partial class LogMessages
 
     [LoggerMessage(147, LogLevel.Information, "This worker has reached a peer and no longer trains alone.")]
     public static partial void NoLongerAlone(this ILogger logger);
+
+    [LoggerMessage(
+        150,
+        LogLevel.Information,
+        "This worker uses sparse gossip from now on, because {Reason}. To choose the method yourself, set 'method'.")]
+    public static partial void MethodSwitched(this ILogger logger, string reason);
+
+    [LoggerMessage(
+        151,
+        LogLevel.Warning,
+        "Sparse gossip loses accuracy if the workers' data are non-IID, and {Evidence}. Shuffle the data across the workers. If the "
+            + "network is fast, you can instead set 'method: ad-psgd'.")]
+    public static partial void SparseWithNonIid(this ILogger logger, string evidence);
+
+    [LoggerMessage(
+        152,
+        LogLevel.Warning,
+        "This worker's updates of {Tensor} are {HowFar} larger than usual, so they are discarded instead of sent to peers. Check its "
+            + "data and learning rate. To keep such updates, set 'policies: {{outlier_filter: off}}'.")]
+    public static partial void OwnUpdatesDiscarded(this ILogger logger, string tensor, string howFar);
+
+    [LoggerMessage(
+        153,
+        LogLevel.Warning,
+        "This worker misses most of its peers' updates, because its link or machine is much slower than theirs. If that continues, its "
+            + "model is left out of the final mean. To slow the other workers' updates down, set 'max_upload' for them.")]
+    public static partial void MissesMessages(this ILogger logger);
+
+    [LoggerMessage(
+        154,
+        LogLevel.Information,
+        "So many updates arrived between two steps that this worker has dropped some of its unpublished progress to save memory. That "
+            + "is harmless after an evaluation. If its steps are always much slower than its peers', give it smaller batches.")]
+    public static partial void UnpublishedProgressDropped(this ILogger logger);
 }

@@ -14,13 +14,13 @@ internal static class StatusLimits
         s.Peers.Count <= WorkerStatus.MaxPeers
         && s.DuplicateNames.Count <= WorkerStatus.MaxPeers
         && s.Decisions.RejectedPeers.Count <= WorkerStatus.MaxPeers
-        && AreFinite(s.Decisions.DiscardedSteps, s.Decisions.StepsPerAverage, s.Decisions.OuterGain)
+        && AreFinite(s.Decisions.DiscardedSteps, s.Decisions.StepsPerVisit, s.Decisions.SendRate, s.Decisions.MissedShare)
         && IsCount(s.Decisions.StateTransferRound)
         && s.Exchanges.Count <= StepHistory.Kept
         && s.Sketch.Count <= ParameterSketch.Length
         && s.Outcomes.Count <= MaxOutcomes
-        && AreFinite(s.Clock, s.Loss, s.Weight, s.BlockedSeconds)
-        && AreCounts(s.Round, s.Samples, s.ModelReplacements, s.Elements, s.SnapshotBytes, s.PublishedRound)
+        && AreFinite(s.Clock, s.Loss, s.BlockedSeconds, s.AdamFactor)
+        && AreCounts(s.Round, s.Samples, s.ModelReplacements, s.Elements, s.SnapshotBytes, s.BytesSent, s.PublishedRound)
         && s.BlockedSeconds >= 0
         && s.Progress is null or (>= 0 and <= 1)
         && s.SecondsLeft is null or (>= 0 and <= MaxCounted)

@@ -1,5 +1,3 @@
-using Dpwa.Policies;
-
 namespace Dpwa.Peers;
 
 /// <summary>
@@ -16,7 +14,6 @@ internal sealed class PeerRecord(ulong id)
     private readonly Lock _lock = new();
     private PeerHealth? _health;
     private LinkEstimate _estimate;
-    private LinkSpeed _speed;
     private long _bytesReceived, _bytesSent, _exchanges;
 
     public ulong Id => id;
@@ -47,21 +44,6 @@ internal sealed class PeerRecord(ulong id)
         }
     }
 
-    /// <summary>The speed of the link, which determines the codec and the size of fragments.</summary>
-    public LinkSpeed Speed
-    {
-        get
-        {
-            lock (_lock)
-                return _speed;
-        }
-        set
-        {
-            lock (_lock)
-                _speed = value;
-        }
-    }
-
     /// <summary>The time at which the peer's last response began to arrive.</summary>
     public TimeSpan AnsweredAt { get; private set; }
 
@@ -73,9 +55,6 @@ internal sealed class PeerRecord(ulong id)
 
     /// <summary>Whether the peer was selected while it was not connected, and is still waiting for that exchange.</summary>
     public bool IsDue { get; set; }
-
-    /// <summary>The peer's push-sum weight in its last answer; 0 if unknown.</summary>
-    public double Weight { get; set; }
 
     /// <summary>This worker's round when it last compared its model with the peer's.</summary>
     public long MetInRound { get; set; }

@@ -1,5 +1,3 @@
-using Dpwa.Model;
-
 namespace Dpwa.Policies;
 
 /// <summary>The effect of an exchange on this worker's model. The first three values are part of the protocol.</summary>
@@ -14,7 +12,7 @@ internal enum ExchangeAction
     /// <summary>The peer replaces its model with this worker's, which is unchanged.</summary>
     Donate,
 
-    /// <summary>Only this worker moves, by the factor of the method: in a pull or a push-sum.</summary>
+    /// <summary>Only this worker moves, by the factor of the method: in a pull.</summary>
     Mix,
 
     /// <summary>Only this worker moves, and no later exchange can correct it: in the final merge.</summary>
@@ -23,9 +21,7 @@ internal enum ExchangeAction
 
 /// <summary>The decisions about an exchange, which are made before any parameters are sent.</summary>
 /// <param name="Action">The effect on this worker's model.</param>
-/// <param name="Range">The part of the layout to send: a fragment or the whole model.</param>
-/// <param name="IsQuantized">true to send the quantized difference; false to send raw values.</param>
-internal readonly record struct ExchangePlan(ExchangeAction Action, ModelRange Range, bool IsQuantized = false)
+internal readonly record struct ExchangePlan(ExchangeAction Action)
 {
     /// <summary>The mixing factor: the peer's share of the result.</summary>
     public double Factor { get; init; } = Action switch
@@ -34,10 +30,4 @@ internal readonly record struct ExchangePlan(ExchangeAction Action, ModelRange R
         ExchangeAction.Donate => 0,
         _ => 0.5,
     };
-
-    /// <summary>Why the range is only a fragment of the model.</summary>
-    public FragmentLimit Limit { get; init; }
-
-    /// <summary>The gain of this worker's outer optimizer, which the peer need not know; 0 for a plain average.</summary>
-    public double OuterGain { get; init; }
 }

@@ -16,9 +16,9 @@ internal sealed class NonIidDetector(bool isOn)
 
     /// <summary>
     /// The threshold of ‖bias‖² / mean ‖correction‖². With LeNet, the ratio is 0.02 for IID data, and from 0.2 to 0.5 if each
-    /// worker has its own classes. Quantization errors are noise too, and make it smaller.
+    /// worker has its own classes.
     /// </summary>
-    private const double Threshold = 0.12, QuantizedThreshold = 0.05;
+    private const double Threshold = 0.12;
 
     /// <summary>
     /// The threshold is at least Chance / (Chance + count), because momentum makes successive corrections alike. With momentum 0.9,
@@ -48,14 +48,14 @@ internal sealed class NonIidDetector(bool isOn)
     /// </summary>
     private const int CalmSteps = 200;
 
-    /// <summary>The number of samples that share one count. With fragments, a correction updates only some of the samples.</summary>
+    /// <summary>The number of samples that share one count. A correction may update only some of the samples.</summary>
     private const int GroupSize = 64;
 
     // Steps are summed from one correction to the next, so that both means cover the same time.
     private float[] _meanCorrection = [], _meanSteps = [], _steps = [];
     private (double SquaredCorrection, double SquaredSteps, int Count)[] _groups = [];
     private int _disturbed, _stragglerSeesBias;
-    private bool _isBiased, _isQuantized;
+    private bool _isBiased;
 
     /// <summary>Whether this worker's own corrections are biased. Peers are told.</summary>
     public bool SeesBias => _isBiased && _disturbed == 0;
@@ -79,11 +79,10 @@ internal sealed class NonIidDetector(bool isOn)
 
     /// <summary>Records an exchange.</summary>
     /// <param name="peerSeesBias">Whether the peer sees a bias.</param>
-    /// <param name="isQuantized">Whether the exchange was quantized.</param>
     /// <param name="peerSlowdown">The peer's step time divided by this worker's; null if it is unknown.</param>
-    public void Exchanged(bool peerSeesBias, bool isQuantized, double? peerSlowdown)
+    public void Exchanged(bool peerSeesBias, double? peerSlowdown)
     {
-        (PeerSeesBias, _isQuantized) = (isOn && peerSeesBias, isQuantized);
+        PeerSeesBias = isOn && peerSeesBias;
         if (peerSlowdown > SlowerRatio)
             _stragglerSeesBias = PeerSeesBias ? MinCount : 0;
     }
@@ -154,7 +153,7 @@ internal sealed class NonIidDetector(bool isOn)
         double bias = _stragglerSeesBias > 0 ? cc : BeyondSpeed(along: ss + cs, moved: ss + 2 * cs + cc);
 
         // A straggler's corrections are mostly the steps of its peers, so its own steps are the scale of its bias.
-        return bias > Math.Min((_isQuantized ? QuantizedThreshold : Threshold) * corrections, Threshold * steps);
+        return bias > Threshold * Math.Min(corrections, steps);
     }
 
     /// <summary>

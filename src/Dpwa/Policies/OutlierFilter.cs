@@ -24,15 +24,6 @@ internal readonly record struct Encounter(ulong Peer, double StepsApart = 0, dou
     /// <summary>Whether the peer reports a recent jump.</summary>
     public bool PeerHasJumped { get; init; }
 
-    /// <summary>Whether the distance is only a lower bound, because some differences were too large to quantize.</summary>
-    public bool MayBeFurther { get; init; }
-
-    /// <summary>
-    /// Whether the distance may look normal after a jump only because the quantizer dropped large differences. In that
-    /// case, this worker's norm must not be recorded as normal.
-    /// </summary>
-    public bool MayHideJump => HasJumped && MayBeFurther;
-
     /// <summary>Whether the model is a mean of several workers in the final merge that has already considered this worker's.</summary>
     public bool IsAgreed { get; init; }
 
@@ -126,8 +117,7 @@ internal sealed class OutlierFilter
     {
         if (!IsUnusual(distance, encounter))
         {
-            if (!encounter.MayHideJump || _normalSize == 0)
-                _normalSize = distance.OwnSize;
+            _normalSize = distance.OwnSize;
             AcceptUsual(distance.Squared, encounter.Peer);
             return Verdict.Accept;
         }
@@ -161,10 +151,6 @@ internal sealed class OutlierFilter
         return Verdict.Tolerate;
     }
 
-    /// <summary>Counts another rejection of a peer. Returns false if its rejection has expired.</summary>
-    public bool TryRejectAgain(ulong peer) =>
-        _rejections.TryGetValue(peer, out int rejections) && rejections < MaxRejections && ++_rejections[peer] > 0;
-
     /// <summary>Judges the model of a state transfer. It is expected to be far away, so only its norm is checked.</summary>
     public Verdict JudgeStateTransfer(in ModelDistance distance, in Encounter encounter) =>
         CanJudge && IsHuge(distance, encounter) ? Verdict.PeerIsOutlier : Verdict.Accept;
@@ -192,12 +178,6 @@ internal sealed class OutlierFilter
             : encounter.Majority > 0 || distrustsOwn ? Verdict.OwnIsOutlier
             : Verdict.PeerIsOutlier;
     }
-
-    /// <summary>
-    /// Returns true if a peer's norm is more than <see cref="ManyTimesNorm"/> times the expected one. Both arguments are
-    /// squared.
-    /// </summary>
-    public bool RejectsNorm(double size, double expected) => _isOn && !(size <= ManyTimesNorm * ManyTimesNorm * expected);
 
     /// <summary>Returns how many times larger than usual a distance is.</summary>
     public double TimesUsual(double squared) => Math.Sqrt(squared / Math.Max(Median(), _rounding * _normalSize));

@@ -36,30 +36,56 @@ internal static class Staleness
     /// <summary>A pause that any process can have on a busy machine. With very short steps, it replaces the slack.</summary>
     private static readonly TimeSpan Jitter = TimeSpan.FromMilliseconds(500);
 
-    /// <summary>Returns the action for this worker in a swap or a pull. A push-sum gives an old model less weight by itself.</summary>
+    /// <summary>Returns the action for this worker in a swap or a pull.</summary>
     /// <param name="own">This worker's model.</param>
     /// <param name="peer">The peer's model.</param>
     /// <param name="pace">The pace of the cluster.</param>
     /// <param name="options">The options.</param>
-    public static ExchangeAction Decide(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options)
+    /// <param name="allowsLag">true to average models that have met, however far one lags behind.</param>
+    public static ExchangeAction Decide(
+        in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options, bool allowsLag = false)
     {
-        // The original library keeps averaging with the last snapshot of a peer that pauses.
         bool haveMet = (own.Version.Lineage != 0 && own.Version.Lineage == peer.Version.Lineage)
             || IsCopyOfAncestor(own, peer.Ledger) || IsCopyOfAncestor(peer, own.Ledger);
         return options.Bootstrap == BootstrapSource.None ? ExchangeAction.Average
             : !haveMet ? DecideForStrangers(own, peer, options)
-            : options.Exchange == ExchangeKind.Pull ? ExchangeAction.Average
+            : allowsLag ? ExchangeAction.Average
             : DecideByLag(own, peer, pace, options);
     }
 
     /// <summary>Returns the action in the final merge. Workers that have all trained in isolation are averaged.</summary>
     public static ExchangeAction DecideInMerge(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options)
     {
-        // Push-sum has no lineages, because the sender never learns the receiver's.
         bool areAlike = (own.Version.Lineage == 0) == (peer.Version.Lineage == 0) && !NeedSameStart(own.Version, peer.Version, options);
         return options.Bootstrap == BootstrapSource.None ? ExchangeAction.Average
-            : areAlike || options.Exchange == ExchangeKind.PushSum ? DecideByLag(own, peer, pace, options)
-            : Decide(own, peer, pace, options);
+            : !areAlike ? Decide(own, peer, pace, options)
+            : DecideByLag(own, peer, pace, options) is var action and not ExchangeAction.Average ? action
+            : IsLeftOut(own, peer) ? ExchangeAction.Adopt
+            : IsLeftOut(peer, own) ? ExchangeAction.Donate
+            : ExchangeAction.Average;
+
+        // The ledger of a worker that has missed messages looks up to date, because the other messages have brought it.
+        static bool IsLeftOut(in ModelHistory model, in ModelHistory other) =>
+            model.Version.IsIncomplete && !other.Version.IsIncomplete && (other.Ledger.IsFull || !model.Ledger.IsFull);
+    }
+
+    /// <summary>
+    /// Returns the action for a worker that has received a one-way message. Each side decides alone, from a delayed view of the other.
+    /// </summary>
+    /// <remarks>
+    /// Models from different initial weights cannot be combined. The usual order of the workers decides between them, unless the other
+    /// one has much more work. The two limits overlap, so that a delay cannot make both workers keep their models.
+    /// </remarks>
+    public static ExchangeAction DecideOneWay(in ModelHistory own, in ModelHistory peer, ClusterPace pace, DpwaOptions options)
+    {
+        if (options.Bootstrap == BootstrapSource.None)
+            return ExchangeAction.Average;
+        if (!own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights))
+            return DecideByLag(own, peer, pace, options);
+        bool adopts = Precedes(own.Version, peer.Version)
+            ? peer.Ledger.Work > 1.5 * own.Ledger.Work + FewSteps
+            : own.Ledger.Work <= 2 * peer.Ledger.Work + FewSteps;
+        return adopts ? ExchangeAction.Adopt : ExchangeAction.Donate;
     }
 
     /// <summary>Returns the number of steps of all workers by which a model may lag without being stale.</summary>
@@ -121,10 +147,10 @@ internal static class Staleness
     /// will do.
     /// </summary>
     private static ExchangeAction DecideAtStart(in ModelVersion own, in ModelVersion peer, DpwaOptions options) =>
-        !NeedSameStart(own, peer, options) ? ExchangeAction.Average
-        : (own.IsFromFirst, own.InitialWeights.AtFirstStep).CompareTo((peer.IsFromFirst, peer.InitialWeights.AtFirstStep)) > 0
-            ? ExchangeAction.Donate
-            : ExchangeAction.Adopt;
+        !NeedSameStart(own, peer, options) ? ExchangeAction.Average : Precedes(own, peer) ? ExchangeAction.Donate : ExchangeAction.Adopt;
+
+    private static bool Precedes(in ModelVersion own, in ModelVersion peer) =>
+        (own.IsFromFirst, own.InitialWeights.AtFirstStep).CompareTo((peer.IsFromFirst, peer.InitialWeights.AtFirstStep)) > 0;
 
     /// <summary>Workers that share a step counter count as one.</summary>
     private static int CountedOf(int workers) => Math.Clamp(workers, 2, Ledger.Counters);

@@ -2,7 +2,7 @@ namespace Dpwa.Policies;
 
 /// <summary>
 /// Decides when the training thread waits for the network. With non-IID data, the next gradient should include the result
-/// of the next exchange, so the thread waits if that takes at most 5 % of a step. Only a pull always waits.
+/// of the next exchange, so the thread waits if that takes at most 5 % of a step.
 /// </summary>
 internal sealed class TrainerWaitPolicy(DpwaOptions options, StepTimer steps)
 {
@@ -14,9 +14,6 @@ internal sealed class TrainerWaitPolicy(DpwaOptions options, StepTimer steps)
     private static readonly TimeSpan MinWait = TimeSpan.FromMilliseconds(1);
 
     private TimeSpan _exchange;
-
-    /// <summary>Whether each step waits for its exchange, however long that takes.</summary>
-    public bool AlwaysWaits => options.Exchange == ExchangeKind.Pull;
 
     /// <summary>Records the duration of an exchange that this worker has begun.</summary>
     public void Exchanged(TimeSpan duration) => _exchange = StepTimer.Smooth(_exchange, duration);

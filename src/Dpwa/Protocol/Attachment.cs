@@ -1,4 +1,5 @@
 using System.IO.Hashing;
+using Dpwa.Progress;
 using static System.Buffers.Binary.BinaryPrimitives;
 
 namespace Dpwa.Protocol;
@@ -14,6 +15,18 @@ internal static class Attachment
 
     /// <summary>The bytes of a message besides the content of its attachment.</summary>
     public const int Overhead = MessageHeader.Size + MessageHeader.TrailerSize;
+
+    /// <summary>Returns the maximum length of a message with a ledger, or without one.</summary>
+    public static int MaxMessageLength(Ledger? ledger) => ledger is null ? MessageHeader.Size : Overhead + LedgerFormat.MaxBytes(ledger);
+
+    /// <summary>Writes a message with the ledger of the model that it is about, if any. Returns the message length.</summary>
+    public static int Write(Span<byte> message, in MessageHeader header, Ledger? ledger)
+    {
+        var content = new WireWriter(message[MessageHeader.Size..]);
+        if (ledger is not null)
+            LedgerFormat.Write(ref content, ledger);
+        return Complete(message, header, content.Length);
+    }
 
     /// <summary>
     /// Writes the header and the checksum around an attachment that is already in the buffer. Returns the message length.

@@ -8,29 +8,26 @@ using static System.Buffers.Binary.BinaryPrimitives;
 namespace Dpwa.Protocol;
 
 /// <summary>
-/// The header of a message: 184 bytes. Between the version and the checksum are the fields of this struct, in this order, as
+/// The header of a message: 165 bytes. Between the version and the checksum are the fields of this struct, in this order, as
 /// <c>docs/protocol.md</c> specifies. Like tensors, they are sent as they are in memory: little-endian.
 /// </summary>
 [StructLayout(LayoutKind.Sequential, Pack = 1)]
 internal readonly record struct MessageHeader
 {
-    public const int Size = 184;
+    public const int Size = 165;
 
     /// <summary>The size of the checksum after a body in bytes. An empty body has none.</summary>
     public const int TrailerSize = 8;
 
-    public const byte CurrentVersion = 10;
+    public const byte CurrentVersion = 11;
 
     private const int FieldsOffset = 5, ChecksumOffset = Size - 8;
-    private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, IsolatedBit = 16, JumpedBit = 32;
-    private const int FromFirstBit = 128;
+    private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, SwitchedBit = 8, IsolatedBit = 16, JumpedBit = 32;
+    private const int IncompleteBit = 64, FromFirstBit = 128;
 
     private static ReadOnlySpan<byte> Magic => "DPWA"u8;
 
     public MessageType Type { get; init; }
-
-    /// <summary>The codec that the sender asks for in a swap.</summary>
-    public PayloadCodec Codec { get; init; }
 
     public RefusalReason Reason { get; init; }
 
@@ -46,9 +43,13 @@ internal readonly record struct MessageHeader
     /// <summary>A flag of a status request: the client also wants a sketch of the parameters.</summary>
     public const uint WithSketch = 1;
 
+    /// <summary>A flag of a stream request: the messages flow from the receiver of the request to its sender.</summary>
+    public const uint Subscribe = 1;
+
     /// <summary>
-    /// Depends on the type: the kind of an offer, the answerer's decision in the acceptance of a swap, <see cref="Final"/> in a fetch,
-    /// <see cref="Reply"/> in a heartbeat, the <see cref="IdentityFault"/> in a refusal, <see cref="WithSketch"/> in a status request.
+    /// Depends on the type: the answerer's decision in the acceptance of a swap, <see cref="Final"/> in a fetch, <see cref="Reply"/> in a
+    /// heartbeat, the <see cref="IdentityFault"/> in a refusal, <see cref="WithSketch"/> in a status request, <see cref="Subscribe"/>
+    /// in a stream request.
     /// </summary>
     public uint Flags { get; init; }
 
@@ -62,6 +63,12 @@ internal readonly record struct MessageHeader
 
     /// <summary>Whether the sender has rejected the receiver's last model as an outlier.</summary>
     public bool Rejects { get => (_bits & RejectsBit) != 0; init => _bits = BitsWith(RejectsBit, value); }
+
+    /// <summary>Whether the sender's run has left AD-PSGD for sparse gossip, or has started with that.</summary>
+    public bool HasSwitchedMethod { get => (_bits & SwitchedBit) != 0; init => _bits = BitsWith(SwitchedBit, value); }
+
+    /// <inheritdoc cref="ModelVersion.IsIncomplete"/>
+    public bool IsIncomplete { get => (_bits & IncompleteBit) != 0; init => _bits = BitsWith(IncompleteBit, value); }
 
     /// <summary>Whether the sender has just loaded weights, and averages only with peers that have loaded as often.</summary>
     public bool IsIsolated { get => (_bits & IsolatedBit) != 0; init => _bits = BitsWith(IsolatedBit, value); }
@@ -89,7 +96,7 @@ internal readonly record struct MessageHeader
     /// <summary>The number of a request, which its response repeats.</summary>
     public ulong Request { get; init; }
 
-    /// <summary>The number of a snapshot, counted from the start of the sender.</summary>
+    /// <summary>The number of a snapshot, counted from the start of the sender. In a stream request, the ID of the method.</summary>
     public ulong Sequence { get; init; }
 
     /// <summary>The age of the snapshot in microseconds when this message was created.</summary>
@@ -103,9 +110,6 @@ internal readonly record struct MessageHeader
 
     /// <summary>The sender's loss when it published the snapshot.</summary>
     public double Loss { get; init; }
-
-    /// <summary>The sender's push-sum weight; 1 in other methods.</summary>
-    public double Weight { get; init; }
 
     /// <summary>The number of steps that the sender has started.</summary>
     public ulong Round { get; init; }
@@ -128,14 +132,8 @@ internal readonly record struct MessageHeader
     /// <inheritdoc cref="ModelVersion.Lineage"/>
     public ushort Lineage { get; init; }
 
-    /// <summary>The blocks to transfer, in a fetch and in the response to an offer.</summary>
+    /// <summary>The blocks to transfer, in a fetch and in its response.</summary>
     public Fragment Fragment { get; init; }
-
-    /// <summary>In an offer, the maximum number of bytes in each direction; 0 for no limit.</summary>
-    public uint Budget { get; init; }
-
-    /// <summary>In an offer, the blocks that the sender has just published. In its answer, those that the fragment is from.</summary>
-    public CopyWindow Window { get; init; }
 
     /// <summary>The run that the sender belongs to.</summary>
     public RunId Run { get; init; }
@@ -145,9 +143,6 @@ internal readonly record struct MessageHeader
 
     /// <summary>The steps by which the sender's model may lag because it has just been copied.</summary>
     public float Grace { get; init; }
-
-    /// <summary>Reserved; 0.</summary>
-    public ushort Reserved { get; init; }
 
     /// <summary>The version of the model that the message carries or refers to.</summary>
     internal ModelVersion Version
@@ -159,10 +154,11 @@ internal readonly record struct MessageHeader
             InitialWeights = InitialWeights,
             IsFromFirst = IsFromFirst,
             Loads = Loads,
+            IsIncomplete = IsIncomplete,
         };
         init
         {
-            (Lineage, Clock) = (value.Lineage, value.Clock);
+            (Lineage, Clock, IsIncomplete) = (value.Lineage, value.Clock, value.IsIncomplete);
             (InitialWeights, IsFromFirst, Loads) = (value.InitialWeights, value.IsFromFirst, value.Loads);
         }
     }

@@ -38,19 +38,22 @@ internal enum MessageType : byte
     /// </summary>
     Map = 10,
 
-    /// <summary>
-    /// Offers the sender's parameters. <see cref="MessageHeader.Flags"/> is the <see cref="ExchangeKind"/>, the sequence is
-    /// the number of the snapshot, and the weight is the push-sum weight of the offer. They follow once the offer is accepted.
-    /// </summary>
+    /// <summary>Offers a swap of models. The sequence is the number of the snapshot, which follows once the offer is accepted.</summary>
     Offer = 11,
 
-    /// <summary>Accepts an <see cref="Offer"/>. In a swap, both sides then send their parameters at the same time.</summary>
+    /// <summary>Accepts an <see cref="Offer"/>. Both sides then send their parameters at the same time.</summary>
     Accepted = 12,
 
     /// <summary>
     /// Carries the sender's record. It is not a request, and may be sent whenever the sender has no call in progress.
     /// </summary>
     Heartbeat = 13,
+
+    /// <summary>Asks to turn a new connection into a stream of one-way messages. No body.</summary>
+    StreamRequest = 14,
+
+    /// <summary>Accepts a <see cref="StreamRequest"/>. From then on, the connection carries only frames and their receipts.</summary>
+    Stream = 15,
 
     /// <summary>
     /// Requests the receiver's status. The sequence is the number of the last exchange that the client already has.
@@ -98,6 +101,7 @@ internal static class MessageTypes
                 or MessageType.Ping
                 or MessageType.MapRequest
                 or MessageType.Offer
+                or MessageType.StreamRequest
                 or MessageType.StatusRequest
                 or MessageType.SealRequest
                 or MessageType.AddressRequest

@@ -93,7 +93,8 @@ internal ref struct WireReader(ReadOnlySpan<byte> source)
         return holds;
     }
 
-    private ReadOnlySpan<byte> Take(int length)
+    /// <summary>Reads a number of bytes.</summary>
+    public ReadOnlySpan<byte> Take(int length)
     {
         if (!Require(length <= _left.Length))
             return default;

@@ -10,7 +10,7 @@ namespace Dpwa.Replicas;
 /// <summary>
 /// Holds the <i>shared state</i>: the parameters that peers average with, kept separate from the live model as a series of
 /// immutable snapshots. Exchanges change it through <see cref="Commit"/>, and training through <see cref="Sync"/> or
-/// <see cref="PublishRead"/>.
+/// <see cref="PublishRead"/>. A one-way method instead keeps one snapshot as its anchor, and changes it in place until the end.
 /// </summary>
 /// <param name="store">The memory of the snapshots.</param>
 /// <param name="clock">The worker's clock.</param>
@@ -36,7 +36,6 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     private bool _replacesModel, _mayBeLoaded, _isMerging;
     private volatile bool _hasRemoteUpdates;
     private bool _isDisposed;
-    private CopyWindow _window;
 
     /// <summary>Whether the last steps were read by a device, which may have skipped blocks.</summary>
     private bool _isStaged;
@@ -47,24 +46,14 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>The current shared state, or null before the first sync and after disposal.</summary>
     public Snapshot? Newest { get; private set; }
 
-    /// <summary>The window that was published last. Blocks outside it may lack recent training steps.</summary>
-    public CopyWindow Window
-    {
-        get
-        {
-            lock (_publishing)
-                return _window;
-        }
-    }
-
     /// <summary>Whether exchanges have changed blocks since their last <see cref="Sync"/>.</summary>
     public bool HasRemoteUpdates => _hasRemoteUpdates;
 
+    /// <summary>Whether the live model waits for the result of the final merge. Only the training thread changes this.</summary>
+    public bool IsMerging => _isMerging;
+
     /// <summary>The size of the memory of all snapshots.</summary>
     public long Bytes => store.Bytes;
-
-    /// <summary>The outer optimizer. Only tests may use it from outside.</summary>
-    public OuterOptimizer Outer { get; } = new(store.Layout);
 
     /// <summary>
     /// Called before a commit takes effect, for tests, with the peer's message, this worker's state and the next one, if any.
@@ -76,11 +65,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
     public ParameterLayout Layout => store.Layout;
 
-    /// <summary>
-    /// Whether the next sync must be synchronous and cover the whole model, as after a load. Read without the lock, it may lag
-    /// by a step.
-    /// </summary>
-    public bool NeedsWholeModel => Newest is null || _mayBeLoaded || _replacesModel;
+    /// <summary>Whether the next sync must be synchronous, as after a load. Read without the lock, it may lag by a step.</summary>
+    public bool NeedsSync => Newest is null || _mayBeLoaded || _replacesModel;
 
     /// <summary>The bytes that the samples take in each read of a device.</summary>
     public int SampleBytes => (int)ParameterLayout.Aligned(2 * _sampler.Bytes);
@@ -105,16 +91,10 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// Returns a payload that averages a peer's snapshot with <paramref name="own"/> while it arrives; null if readers hold every snapshot.
     /// A snapshot in shared memory is added to the newest state at once, which saves a pass if the training thread has published since.
     /// </summary>
-    public StreamingAverage? TryBeginAverage(in ExchangePlan plan, Snapshot own, bool isInMemory)
+    public StreamingAverage? TryBeginAverage(Snapshot own, bool isInMemory)
     {
         lock (_writer)
-        {
-            if (store.TryWrite(plan.Range) is not { } next)
-                return null;
-            return plan.Action == ExchangeAction.Average
-                ? AverageIn(next).Begin(own, basis: isInMemory ? Newest! : own, plan.Range, factor: null)
-                : AverageIn(next).Begin(Newest!, basis: Newest!, plan.Range, plan.Factor);
-        }
+            return store.TryWrite(Model) is { } next ? AverageIn(next).Begin(own, isInMemory ? Newest ?? own : own, factor: null) : null;
     }
 
     /// <summary>
@@ -132,7 +112,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (_writer)
         {
-            if (_isDisposed || own?.Sequence < _replacedAt)
+            if (_isDisposed || own?.Sequence < _replacedAt || Newest is { IsMutable: true })
                 return new(CommitOutcome.Stale);
             if (plan.Action == ExchangeAction.Adopt)
                 return Adopt(plan, (Snapshot)payload.Memory, theirs, ledger, own, encounter);
@@ -141,12 +121,12 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             if (plan.Action == ExchangeAction.Merge)
                 return Merge(plan, (Snapshot)payload.Memory, theirs, ledger, own!, encounter);
 
-            using StreamingAverage? buffered = payload is StreamingAverage ? null : TryBeginAverage(plan, own!, isInMemory: true);
+            using StreamingAverage? buffered = payload is StreamingAverage ? null : TryBeginAverage(own!, isInMemory: true);
             buffered?.Read(payload);
             if ((buffered ?? payload as StreamingAverage) is not { IsFinite: true } average)
                 return new(CommitOutcome.Unwritable);
 
-            CommitResult result = Judge(plan, average, encounter);
+            CommitResult result = Judge(average, encounter);
             if (!result.IsApplied)
                 return result;
             return average.TryComplete(Newest!)
@@ -163,36 +143,17 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         return plan;
     }
 
-    /// <summary>Plans a sync: the window that is due, and the blocks that exchanges have changed.</summary>
-    public void Plan(CopyPlan plan, CopyWindow due)
-    {
-        lock (_writer)
-        {
-            plan.Begin(NeedsWholeModel ? Model : due.In(Layout), due);
-            if (due.HasSkippedSince(Window))
-                plan.Add(due.Previous.In(Layout));
-            for (int block = 0; block < Model.EndBlock && _hasRemoteUpdates; block++)
-            {
-                if (!Newest!.Shares(_synced, block))
-                    plan.Add(block);
-            }
-        }
-    }
-
     /// <summary>
-    /// Applies the updates from exchanges to the planned blocks of the live model, <c>x ← x + (newest − synced)</c>, and
+    /// Applies the updates from exchanges to the live model, <c>x ← x + (newest − synced)</c>, and
     /// publishes the result. If readers hold every snapshot, the training progress is published by a later call.
     /// </summary>
     /// <param name="model">The live model.</param>
-    /// <param name="plan">The blocks that are in host memory. Those that change are marked in it.</param>
+    /// <param name="plan">The plan, in which the blocks that change are marked.</param>
     /// <param name="loss">The loss that is sent with it.</param>
-    /// <returns>The result, or null if a state transfer now requires a plan for the whole model.</returns>
-    public SyncResult? Sync(IParameterSet model, CopyPlan plan, double loss)
+    public SyncResult Sync(IParameterSet model, CopyPlan plan, double loss)
     {
         lock (_writer)
         {
-            if (NeedsWholeModel && !plan.IsWhole)
-                return null;
             double moved = _mayBeLoaded ? ModelDistance.Between(model, _synced).Squared : 0;
             _mayBeLoaded = moved != 0 && !policies.Outliers.IsSmallChange(moved);
             if (Newest is null || _mayBeLoaded)
@@ -217,25 +178,26 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// Publishes the progress in blocks that a device has read. Returns false if they are not finite. If the next sync replaces the model,
     /// or readers hold every snapshot, the progress stays in the model.
     /// </summary>
-    public bool PublishRead(StagedBlocks blocks, in StagedRead read)
+    /// <param name="blocks">The blocks.</param>
+    /// <param name="loss">The loss that is sent with them.</param>
+    /// <param name="isCorrected">Whether corrections came before the read, so that it has samples from before and after them.</param>
+    public bool PublishRead(StagedBlocks blocks, double loss, bool isCorrected)
     {
         lock (_writer)
         {
-            if (_isDisposed || NeedsWholeModel)
+            if (_isDisposed || NeedsSync)
                 return true;
             _isStaged = true;
             Snapshot? next = blocks.Bytes > 0 ? store.TryWrite() : null;
             bool? isFinite = next is null ? null : ModelUpdate.AddProgress(blocks, Newest!, _synced, next);
             if (_sampler.Trained(blocks.Reserved) && isFinite != false && float.IsFinite(TensorPrimitives.Sum(_sampler.Step)))
                 policies.Learned(_sampler.Step, _sampler.Correction);
-            if (read.IsCorrected)
+            if (isCorrected)
                 _sampler.Corrected(blocks.Reserved[_sampler.Bytes..]);
             if (isFinite == true)
             {
                 clock.Shared(blocks.Ledger);
-                lock (_publishing)
-                    _window = read.Window;
-                Publish(Stamp(next!, read.Loss));
+                Publish(Stamp(next!, loss));
             }
 
             EndTransfer(blocks, isSynced: isFinite == true);
@@ -253,7 +215,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (_writer)
         {
-            if (_isDisposed || NeedsWholeModel)
+            if (_isDisposed || NeedsSync)
                 return false;
             correction.Ledger.CopyFrom(Newest!.Ledger);
             for (int count = 0; count < Model.EndBlock; count++, _nextCorrected = (_nextCorrected + 1) % Model.EndBlock)
@@ -307,7 +269,6 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             {
                 clock.Load();
                 policies.Loaded(clock.Round);
-                Outer.Reset();
                 _replacedAt = _lastSequence + 1;
             }
 
@@ -315,9 +276,73 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             Publish(Stamp(next, loss));
 
             _sampler.Restart(model);
-            MarkSynced(plan: null);
+            MarkSynced();
             return new(IsPublished: true, IsFinite: true);
         }
+    }
+
+    /// <summary>
+    /// Publishes the live model as the anchor of a one-way method, which discards the swaps in progress. Returns the leased anchor,
+    /// or null if the model is not finite or readers hold every snapshot.
+    /// </summary>
+    public Snapshot? TryPublishAnchor(IParameterSet model, double loss, out bool isFinite)
+    {
+        lock (_writer)
+        {
+            (bool isPublished, isFinite) = PublishCopy(model, loss);
+            if (!isPublished)
+                return null;
+            (_replacedAt, Newest!.IsMutable) = (Newest.Sequence, true);
+            return Newest.Lease();
+        }
+    }
+
+    /// <summary>
+    /// Gives the anchor the current version and ledger. If <paramref name="isFinal"/> is true, it is immutable from now on.
+    /// </summary>
+    public void StampAnchor(Snapshot anchor, bool isFinal)
+    {
+        lock (_writer)
+        {
+            clock.Stamp(anchor);
+            anchor.IsMutable = !isFinal;
+        }
+    }
+
+    /// <summary>Makes the swaps in progress stale, so that they change nothing.</summary>
+    public void DiscardSwaps()
+    {
+        lock (_writer)
+            _replacedAt = _lastSequence + 1;
+    }
+
+    /// <summary>Discards the shared state, so that its memory can hold the next one.</summary>
+    public void Clear()
+    {
+        lock (_writer)
+        {
+            lock (_publishing)
+                (Newest, _hasRemoteUpdates, _replacesModel) = (null, false, false);
+            _replacedAt = _lastSequence + 1;
+            _synced.Clear();
+            store.Unpublish();
+        }
+    }
+
+    /// <summary>
+    /// Records the usual distance between the workers' models where no swap measures it, for the checks of the final merge.
+    /// </summary>
+    public void RecordDistance(in ModelDistance distance)
+    {
+        lock (_writer)
+            policies.Outliers.Judge(distance, new(Peer: 0));
+    }
+
+    /// <inheritdoc cref="OutlierFilter.IsSmallChange"/>
+    public bool IsSmallChange(double squared)
+    {
+        lock (_writer)
+            return policies.Outliers.IsSmallChange(squared);
     }
 
     /// <summary>
@@ -338,8 +363,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (_writer)
         {
-            // With windows, most blocks differ by unpublished steps anyway, so only the samples can reveal a modification.
-            if (NeedsWholeModel || ((Window.Level > 0 || _isStaged) && !_sampler.HasChanged(model)))
+            // On a device, blocks may differ by unpublished steps anyway, so only the samples can reveal a modification.
+            if (NeedsSync || (_isStaged && !_sampler.HasChanged(model)))
                 return false;
 
             // A larger change may be a jump, which a normal sync detects.
@@ -363,22 +388,20 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         {
             (_isMerging, _replacesModel, _mayBeLoaded, _hasRemoteUpdates) = (true, true, false, true);
             _synced.Clear();
-            Outer.Reset();
         }
     }
 
-    /// <summary>
-    /// Replaces the final mean with the output of <paramref name="write"/>. Does nothing if readers hold every snapshot.
-    /// </summary>
-    public void RewriteMean(Action<Snapshot, Snapshot> write)
+    /// <summary>Records that a snapshot has replaced the live model. Returns false if there is a newer one, which needs a sync.</summary>
+    public bool TryEndMerge(IParameterSet model, Snapshot taken)
     {
         lock (_writer)
         {
-            if (_isDisposed || store.TryWrite(Model) is not { } next)
-                return;
-            write(Newest!, next);
-            Committing?.Invoke(new(ExchangeAction.Merge, Model), default, Newest, next);
-            Publish(Stamp(next, Newest!.Loss));
+            if (Newest != taken)
+                return false;
+            clock.Synced(isReplaced: true);
+            _sampler.Restart(model);
+            MarkSynced();
+            return true;
         }
     }
 
@@ -390,7 +413,6 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             lock (_publishing)
                 (Newest, _hasRemoteUpdates, _isDisposed) = (null, false, true);
             store.Dispose();
-            Outer.Reset();
         }
     }
 
@@ -408,7 +430,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             return new(CommitOutcome.Stale);
         }
 
-        bool isJudged = policies.Outliers.CanJudge;
+        bool isJudged = policies.Outliers.CanJudge && Newest is not null;
         ModelDistance distance = isJudged ? ModelDistance.Between(model, Newest!) : default;
         CommitResult result =
             ResultOf(isJudged ? policies.Outliers.JudgeStateTransfer(distance, encounter) : Verdict.Accept, distance.Squared);
@@ -426,22 +448,19 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         CommitResult result = ResultOf(isJudged ? policies.Outliers.JudgeFinal(distance, encounter) : Verdict.Accept, distance.Squared);
         if (!result.IsApplied)
             return result;
-        using StreamingAverage average = AverageIn(mean).Begin(own, basis: own, plan.Range, plan.Factor);
+        using StreamingAverage average = AverageIn(mean).Begin(own, basis: own, plan.Factor);
         plan = result.Outcome == CommitOutcome.AppliedToOutlier ? plan with { Factor = 1 } : plan;
         if (plan.Factor < 1)
-            average.ArrivedUntil(plan.Range.End);
+            average.ArrivedUntil(Model.End);
         return average.IsFinite && average.TryComplete(own)
             ? Apply(plan, theirs, ledger, own, mean, result)
             : new(CommitOutcome.Rejected, double.PositiveInfinity);
     }
 
-    private CommitResult Judge(in ExchangePlan plan, StreamingAverage average, in Encounter encounter)
+    private CommitResult Judge(StreamingAverage average, in Encounter encounter)
     {
-        double squared = average.SquaredDistance;
-        Verdict verdict = plan.Action == ExchangeAction.Average
-            ? policies.FragmentFilter.Judge(average, encounter, out squared)
-            : Verdict.Accept;
-        return ResultOf(verdict, squared);
+        bool isUsual = policies.Outliers.TryAccept(average.SquaredDistance, encounter.Peer, encounter.HasJumped);
+        return ResultOf(isUsual ? Verdict.Accept : policies.Outliers.Judge(average.Measure(), encounter), average.SquaredDistance);
     }
 
     private CommitResult ResultOf(Verdict verdict, double squared)
@@ -463,12 +482,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         clock.Apply(plan, own?.Version ?? default, theirs, ledger, plan.Action == ExchangeAction.Adopt && NeedsSameStartAs(theirs));
         if (next is null)
             return result;
-        Stamp(next, Newest?.Loss ?? theirs.Loss);
-        if (plan is { Action: ExchangeAction.Average, OuterGain: > 0 } && result.Outcome == CommitOutcome.Applied && !_isMerging)
-            Outer.Step(next, Newest!, own!, plan.Range, plan.OuterGain);
-        else
-            Outer.Reset();
-        Publish(next);
+        Publish(Stamp(next, Newest?.Loss ?? theirs.Loss));
         _hasRemoteUpdates = true;
         if (plan.Action == ExchangeAction.Adopt)
             (_replacesModel, _replacedAt) = (true, next.Sequence);
@@ -479,12 +493,10 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         bool hasStepped = _sampler.Trained(_sampler.Of(model));
         _isStaged = false;
-        Snapshot? next = TryContinue(plan);
+        Snapshot? next = store.TryWrite(Model);
         bool isFinite = ModelUpdate.Sync(model, plan, Newest!, _synced, next);
         if (hasStepped && isFinite)
             policies.Learned(_sampler.Step, _sampler.Correction);
-        lock (_publishing)
-            _window = plan.Window;
         clock.Synced(isReplaced: false);
         if (isFinite && next is not null)
         {
@@ -494,26 +506,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
 
         if (_hasRemoteUpdates)
             _sampler.Corrected(_sampler.Of(model));
-        MarkSynced(plan);
+        MarkSynced();
         return new(isFinite && next is not null, isFinite);
-    }
-
-    /// <summary>
-    /// Returns a snapshot with new memory for the planned blocks that shares all other blocks with the newest one, or null
-    /// if no memory is free.
-    /// </summary>
-    private Snapshot? TryContinue(CopyPlan plan)
-    {
-        Snapshot? next = store.TryWrite();
-        for (int block = 0; next is not null && block < Layout.Grid.Count; block++)
-        {
-            if (plan.Contains(block))
-                next = next.TryAllocate(block) ? next : null;
-            else
-                next.Share(Newest!, block);
-        }
-
-        return next;
     }
 
     /// <summary>Overwrites the live model with the shared state.</summary>
@@ -522,21 +516,15 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         ModelUpdate.Mix(model, Model, Newest!, a: 1);
         plan.MarkChanged(Model);
         _sampler.Restart(model);
-        MarkSynced(plan: null);
+        MarkSynced();
     }
 
-    /// <summary>Records that the live model has the newest version of the planned blocks, or of all.</summary>
-    private void MarkSynced(CopyPlan? plan)
+    /// <summary>Records that the live model contains the newest snapshot.</summary>
+    private void MarkSynced()
     {
-        bool hasMore = false;
         for (int block = 0; block < Layout.Grid.Count; block++)
-        {
-            if (plan?.Contains(block) ?? true)
-                _synced.Share(Newest!, block);
-            hasMore |= !_synced.Shares(Newest!, block);
-        }
-
-        (_hasRemoteUpdates, _replacesModel, _mayBeLoaded, _isMerging) = (hasMore, false, false, false);
+            _synced.Share(Newest!, block);
+        (_hasRemoteUpdates, _replacesModel, _mayBeLoaded, _isMerging) = (false, false, false, false);
     }
 
     private void EndTransfer(StagedBlocks blocks, bool isSynced)

@@ -11,14 +11,13 @@ namespace Dpwa.Replicas;
 /// </summary>
 /// <param name="incarnation">The worker's incarnation.</param>
 /// <param name="counter">The index of its step counter in a ledger.</param>
-/// <param name="weight">Its first push-sum weight.</param>
-internal sealed class ReplicaClock(ulong incarnation, int counter, double weight)
+internal sealed class ReplicaClock(ulong incarnation, int counter)
 {
     private readonly Lock _lock = new();
     private readonly Ledger _live = new(), _shared = new();
     private ModelVersion _version;
     private long _round;
-    private double _grace, _weight = weight;
+    private double _grace;
 
     public ModelVersion Version
     {
@@ -31,9 +30,6 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
 
     /// <summary>The number of steps that have started.</summary>
     public long Round => Volatile.Read(ref _round);
-
-    /// <summary>The weight of this worker's state in a push-sum.</summary>
-    public double Weight { get => Volatile.Read(ref _weight); set => Volatile.Write(ref _weight, value); }
 
     /// <inheritdoc cref="ModelHistory.Grace"/>
     public double Grace { get => Volatile.Read(ref _grace); set => Volatile.Write(ref _grace, value); }
@@ -63,6 +59,14 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
         return copy;
     }
 
+    /// <summary>Copies the ledger of the shared state into another one, and returns that.</summary>
+    public Ledger SharedLedger(Ledger copy)
+    {
+        lock (_lock)
+            copy.CopyFrom(_shared);
+        return copy;
+    }
+
     /// <summary>Records the weights that the training starts from.</summary>
     public void Begin(InitialWeights weights, bool isFirstWorker)
     {
@@ -75,7 +79,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
     {
         lock (_lock)
         {
-            (_version, _round, Weight) = (new() { Clock = state.Clock, Lineage = lineage }, state.Round, state.Weight);
+            (_version, _round) = (new() { Clock = state.Clock, Lineage = lineage }, state.Round);
             _live.CopyFrom(ledger ?? new());
             if (ledger is null)
                 _live.Steps[counter] = (uint)Math.Min(state.Clock, int.MaxValue);
@@ -181,6 +185,38 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
         }
     }
 
+    /// <summary>
+    /// Updates the history after a one-way message has changed the shared state. Averaging the clock with a delayed one would slow it
+    /// down, so each step of any worker adds 1 / <paramref name="workers"/> instead.
+    /// </summary>
+    public void Received(in MessageHeader theirs, Ledger ledger, int workers)
+    {
+        lock (_lock)
+        {
+            double gained = ledger.WorkMissingIn(_shared);
+            _shared.Join(ledger);
+            _version = _version with
+            {
+                Clock = Math.Max(_version.Clock + gained / workers, theirs.Clock),
+                Lineage = Joined(Math.Max(_version.Lineage, theirs.Lineage), theirs),
+                Loads = theirs.Version.IsLoadedAfter(_version) ? theirs.Loads : _version.Loads,
+            };
+        }
+    }
+
+    /// <summary>Ends a step of a one-way method, after which the live model and the shared state contain the same work.</summary>
+    /// <param name="workers">The number of workers whose steps count; see <see cref="Received"/>.</param>
+    /// <param name="isIncomplete">See <see cref="ModelVersion.IsIncomplete"/>.</param>
+    public void Stepped(int workers, bool isIncomplete)
+    {
+        lock (_lock)
+        {
+            _live.Join(_shared);
+            _shared.CopyFrom(_live);
+            _version = _version with { Clock = Math.Max(0, _version.Clock - 1 + 1.0 / workers), IsIncomplete = isIncomplete };
+        }
+    }
+
     /// <summary>Starts the same lineage as a peer that is copying this worker's model, unless this worker already has one.</summary>
     public void FoundLineage(in MessageHeader theirs)
     {
@@ -211,9 +247,6 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
         (ModelVersion now, ModelVersion peer, double a) = (_version, theirs.Version, plan.Factor);
         bool isReplaced = a == 1 && plan.Action != ExchangeAction.Mix;
 
-        // On a slow link, exchanges overlap and all adjust the same clock. With a factor of ½ each, it would overshoot and
-        // diverge.
-        double clockFactor = plan.Limit == FragmentLimit.Link ? 1.0 / FragmentSizer.MaxOverlapping : a;
         _version = plan.Action switch
         {
             _ when isReplaced => peer with { Lineage = Joined(peer.Lineage, theirs) },
@@ -221,7 +254,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter, double weight
             ExchangeAction.Average => now with
             {
                 // Other exchanges may have lowered the clock since this one began.
-                Clock = Math.Clamp(now.Clock + clockFactor * (peer.Clock - own.Clock), 0, double.MaxValue),
+                Clock = Math.Clamp(now.Clock + a * (peer.Clock - own.Clock), 0, double.MaxValue),
                 Lineage = Joined(Math.Max(own.Lineage, peer.Lineage), theirs),
                 Loads = peer.IsLoadedAfter(now) ? peer.Loads : now.Loads,
             },

@@ -6,10 +6,8 @@ namespace Dpwa.Replicas;
 /// </summary>
 /// <param name="Clock">The clock: finite, at least 0.</param>
 /// <param name="Round">The number of steps that have started, from 0 to 2^53. It determines local steps.</param>
-/// <param name="Weight">The push-sum weight of the parameters, above 0, without weight in flight, which is lost when a
-/// worker ends.</param>
 /// <param name="Run">The run's ID, the model's ledger and the workers' counts, in Base64; empty if the checkpoint has none.</param>
-internal sealed record WorkerState(double Clock, long Round, double Weight, string Run = "")
+internal sealed record WorkerState(double Clock, long Round, string Run = "")
 {
     /// <summary>The largest valid round, far from an overflow.</summary>
     internal const ulong MaxRounds = 1UL << 53;
@@ -18,6 +16,5 @@ internal sealed record WorkerState(double Clock, long Round, double Weight, stri
     internal string? Problem() =>
         !double.IsFinite(Clock) || Clock < 0 ? $"the clock {Clock} must be finite and non-negative"
         : Round is < 0 or > (long)MaxRounds ? $"the round {Round} must be between 0 and 2^53"
-        : !double.IsFinite(Weight) || Weight <= 0 ? $"the weight {Weight} must be finite and positive"
         : null;
 }

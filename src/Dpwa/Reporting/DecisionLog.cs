@@ -15,7 +15,7 @@ namespace Dpwa.Reporting;
 internal sealed class DecisionLog(RpcEndpoint endpoint, ReplicaClock clock, WorkerPolicies policies)
 {
     private readonly Lock _lock = new();
-    private Toggle _nonIid, _waits, _quantizes, _fragments, _outer, _staging;
+    private Toggle _nonIid, _waits, _staging;
     private bool _isIsolated;
     private int _timesRejected;
     private (string? Peer, long Round, double Steps) _transfer;
@@ -25,6 +25,9 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ReplicaClock clock, Work
 
     /// <summary>Whether this process left a run without a final merge, and is now rejoining it.</summary>
     public bool IsRejoining { get; init; }
+
+    /// <summary>Whether the last step has only queued its transfers on the device.</summary>
+    public bool StagesAsynchronously { get; set; }
 
     private WorkerLog Log => endpoint.Log.Visible;
 
@@ -43,11 +46,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ReplicaClock clock, Work
                 IsNonIid = state.IsNonIid,
                 WaitsForExchanges = state.Waits,
                 IsIsolated = state.IsIsolated,
-                Quantizes = state.Quantizes,
-                StepsPerAverage = state.StepsPerModel ?? 0,
-                FragmentLimit = state.Limit,
-                OuterGain = state.OuterGain,
-                StagesAsynchronously = state.StagesAsynchronously,
+                StagesAsynchronously = StagesAsynchronously,
             };
         }
     }
@@ -65,13 +64,8 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ReplicaClock clock, Work
                     + "non-IID");
         if (_waits.Changes(state.Waits, round))
             endpoint.Log.Switched(_waits.Verb, "waiting for short exchanges", "wait_for_exchange");
-        if (_quantizes.Changes(state.Quantizes, round))
-            endpoint.Log.CodecChanged(_quantizes.IsOn ? "quantized differences" : "unquantized parameters");
-        if (_staging.Changes(state.StagesAsynchronously, round))
+        if (_staging.Changes(StagesAsynchronously, round))
             endpoint.Log.Switched(_staging.Verb, "copying its model from the device in the background", "async_staging");
-        ReportFragments(state, round);
-        if (_outer.Changes(state.OuterGain > 0, round))
-            Log.SwitchedForModel(_outer.Verb, _outer.IsOn ? Amplifying(state.OuterGain) : "its outer optimizer", "outer_optimizer");
         (bool wasIsolated, _isIsolated) = (_isIsolated, state.IsIsolated);
         _hasLoaded |= _isIsolated;
         if (_isIsolated && !wasIsolated)
@@ -124,18 +118,6 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ReplicaClock clock, Work
 
     /// <summary>Formats a ratio for the log.</summary>
     public static string Times(double ratio) => ratio < 1e6 ? $"{ratio:0} times" : "millions of times";
-
-    private static string Amplifying(double gain) =>
-        FormattableString.Invariant($"its outer optimizer with a gain of {gain:0.#}, because parameters are averaged only every few steps");
-
-    private void ReportFragments(in PolicyState rate, long round)
-    {
-        string reason = AveragingRate.Reason(rate.Limit);
-        if (_fragments.Changes(rate is { Limit: not FragmentLimit.None, StepsPerModel: > 1 }, round))
-            endpoint.Log.FragmentsChanged(_fragments.IsOn ? $"fragments of the model, because {reason}" : "whole models");
-        if (rate is { IsTooRare: true, StepsPerModel: { } steps })
-            Log.Once("too rare")?.AveragingIsTooRare(steps, reason, AveragingRate.Advice);
-    }
 
     private void TookOver(in MessageHeader own, in MessageHeader theirs, bool hasOtherWeights)
     {

@@ -34,6 +34,17 @@ internal sealed class StepResults(RpcEndpoint endpoint)
     /// <summary>Records that a peer's model has replaced this worker's in the background.</summary>
     public void TookOver(in MessageHeader theirs, TimeSpan began, long bytes) => Set(Of(theirs, factor: 1, began, bytes));
 
+    /// <summary>Records a packet of one-way messages that has been applied.</summary>
+    public void Received(in MessageHeader theirs, long bytes)
+    {
+        endpoint.Peers.Record(theirs.Sender)?.Received(bytes, time: TimeSpan.Zero);
+        lock (_lock)
+        {
+            long earlier = _incoming?.Result.Bytes ?? 0;
+            _incoming = (new(endpoint.NameOf(theirs.Sender), Factor: 0, theirs.Clock, theirs.Loss, earlier + bytes), Age: default);
+        }
+    }
+
     /// <summary>Records the failure of this worker's last request.</summary>
     public void Failed(string? peer, in Failure failure, bool hasNeverMet = false)
     {
@@ -44,6 +55,13 @@ internal sealed class StepResults(RpcEndpoint endpoint)
         // Two requests can end in one step. Report the one that changed the model.
         lock (_lock)
             _own = _own is { Outcome: UpdateOutcome.Averaged } ? _own : result;
+    }
+
+    /// <summary>Records that no peer is connected, unless a failure already says why.</summary>
+    public void NoPeer()
+    {
+        lock (_lock)
+            _own ??= Nothing(UpdateOutcome.NoPeer, "no peer is connected");
     }
 
     /// <summary>Records a peer's model that was not averaged, although it has arrived.</summary>

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
+using Dpwa.Progress;
 using Dpwa.Protocol;
 
 namespace Dpwa.Rpc;
@@ -23,6 +24,16 @@ internal sealed class Connections(RpcEndpoint endpoint)
     private Func<Link, ValueTask>? _answer;
     private Action<Link>? _notified;
 
+    private enum Purpose
+    {
+        Call,
+        Spare,
+        Exclusive,
+    }
+
+    /// <summary>Whether one exchange serves both workers, so that they need only one connection.</summary>
+    public bool ExchangesAreMutual { get; set; }
+
     /// <summary>Returns the peers of the kept connections, the newest first.</summary>
     public PeerRecord[] Kept()
     {
@@ -34,12 +45,12 @@ internal sealed class Connections(RpcEndpoint endpoint)
     /// Sends a request, after this worker's earlier ones to that peer have ended. The caller disposes the response to end the call.
     /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<ResponseLease> AskAsync(PeerRecord peer, MessageHeader request, Attached attached = default)
+    public async ValueTask<ResponseLease> AskAsync(PeerRecord peer, MessageHeader request, Ledger? ledger = null)
     {
         await _requests.WaitForTurnAsync(peer.Id).ConfigureAwait(false);
         try
         {
-            return await AskOnAnyAsync(peer, request, attached).ConfigureAwait(false) with { Turn = (_requests, peer.Id) };
+            return await AskOnAnyAsync(peer, request, ledger).ConfigureAwait(false) with { Turn = (_requests, peer.Id) };
         }
         catch
         {
@@ -49,20 +60,41 @@ internal sealed class Connections(RpcEndpoint endpoint)
     }
 
     /// <summary>
+    /// Sends a request on a new connection that no other call uses, and that does not count towards the limit. The caller aborts the
+    /// connection and then disposes the response.
+    /// </summary>
+    public async ValueTask<ResponseLease> AskExclusivelyAsync(PeerRecord peer, MessageHeader request)
+    {
+        try
+        {
+            Link link = await ConnectAsync(peer, Purpose.Exclusive).ConfigureAwait(false);
+            ResponseLease response = await AskOnAsync(link, peer, request, ledger: null).ConfigureAwait(false);
+            if (response.Link is null)
+                link.Abort();
+            return response;
+        }
+        catch (TransportException e)
+        {
+            peer.IsUnreachable = true;
+            return new(null, e.Failure, e.InnerException);
+        }
+    }
+
+    /// <summary>
     /// Sends a request on an open connection or a new one, and falls back to the peer's incoming connection if that fails.
     /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<ResponseLease> AskOnAnyAsync(PeerRecord peer, MessageHeader request, Attached attached)
+    private async ValueTask<ResponseLease> AskOnAnyAsync(PeerRecord peer, MessageHeader request, Ledger? ledger)
     {
         Link? open = Find(peer, isForExchange: request.Type is MessageType.Offer or MessageType.MapRequest);
         TimeSpan began = endpoint.Now, idle = began - (open?.LastUsed ?? default);
-        ResponseLease response = open is null ? default : await AskOnAsync(open, peer, request, attached).ConfigureAwait(false);
+        ResponseLease response = open is null ? default : await AskOnAsync(open, peer, request, ledger).ConfigureAwait(false);
         if (open is null || (response.Link is null && WasStale(open, idle) && !endpoint.IsClosing))
         {
             try
             {
                 Link opened = await ConnectAsync(peer).ConfigureAwait(false);
-                response = await AskOnAsync(opened, peer, request, attached).ConfigureAwait(false);
+                response = await AskOnAsync(opened, peer, request, ledger).ConfigureAwait(false);
             }
             catch (TransportException e)
             {
@@ -79,16 +111,16 @@ internal sealed class Connections(RpcEndpoint endpoint)
         if (response.Failure.Kind == FailureKind.TimedOut && theirs.LastUsed <= began + (endpoint.Now - began) / 2)
             return response;
         peer.IsUnreachable = true;
-        return await AskOnAsync(theirs, peer, request, attached).ConfigureAwait(false);
+        return await AskOnAsync(theirs, peer, request, ledger).ConfigureAwait(false);
     }
 
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<ResponseLease> AskOnAsync(Link link, PeerRecord peer, MessageHeader request, Attached attached)
+    private async ValueTask<ResponseLease> AskOnAsync(Link link, PeerRecord peer, MessageHeader request, Ledger? ledger)
     {
         if (endpoint.IsClosing && !link.IsUsed)
             return new(null, new(FailureKind.Leaving, "the request was canceled"));
         TimeSpan asked = endpoint.Now;
-        await link.AskAsync(request, attached, peer.Estimate.ResponseTimeout(endpoint.Options.Timeout)).ConfigureAwait(false);
+        await link.AskAsync(request, ledger, peer.Estimate.ResponseTimeout(endpoint.Options.Timeout)).ConfigureAwait(false);
         return ResponseOn(link, peer, request, asked);
     }
 
@@ -125,7 +157,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
 
     /// <summary>
     /// Returns an open connection for a request to a peer, or null if this worker should open one. Simultaneous requests on
-    /// one connection collide, so pulls and pushes prefer their own. Swaps can share one.
+    /// one connection collide, so pulls prefer their own. Swaps can share one.
     /// </summary>
     public Link? Find(PeerRecord peer, bool isForExchange = true)
     {
@@ -133,8 +165,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
             return mine;
         if (Find(_theirs, peer.Id) is not { } theirs)
             return null;
-        bool isEnough = (isForExchange && endpoint.Options.Exchange == ExchangeKind.Swap)
-            || (endpoint.AvoidsConnecting && !peer.HasAccepted);
+        bool isEnough = (isForExchange && ExchangesAreMutual) || (endpoint.AvoidsConnecting && !peer.HasAccepted);
 
         return peer.IsUnreachable || isEnough ? theirs : null;
     }
@@ -147,7 +178,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
     {
         try
         {
-            Link link = await ConnectAsync(peer, isSpare: true).ConfigureAwait(false);
+            Link link = await ConnectAsync(peer, Purpose.Spare).ConfigureAwait(false);
             return link.HasEnded ? null : link;
         }
         catch (TransportException)
@@ -210,7 +241,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
         lock (_lock)
         {
             link.Peer = link.Theirs.Sender;
-            if (link is { Record: not null, IsMine: false })
+            if (link is { Record: not null, IsMine: false, Theirs.Type: not MessageType.StreamRequest })
                 (_theirs[link.Peer], link.CarriesOwnRequests) = (link, true);
             evicted = _limits.Used(link);
         }
@@ -242,11 +273,11 @@ internal sealed class Connections(RpcEndpoint endpoint)
 
     /// <summary>
     /// Closes the outgoing connection after a swap if it is unlikely to be reused, to free a thread on both sides. With
-    /// one-way methods, the peer may still need it for the opposite direction.
+    /// a pull, the peer may still need it for the opposite direction.
     /// </summary>
     public void Finished(PeerRecord peer)
     {
-        if (endpoint.Options.Exchange == ExchangeKind.Swap && _limits.RarelyMeetsAgain && Find(_mine, peer.Id) is { } link)
+        if (ExchangesAreMutual && _limits.RarelyMeetsAgain && Find(_mine, peer.Id) is { } link)
             link.Retire();
     }
 
@@ -269,12 +300,9 @@ internal sealed class Connections(RpcEndpoint endpoint)
             return links.GetValueOrDefault(peer) is { HasEnded: false } link ? link : null;
     }
 
-    /// <summary>
-    /// Opens a connection, and resumes the caller on that connection's thread. A spare connection is closed if another was
-    /// opened in the meantime.
-    /// </summary>
+    /// <summary>Opens a connection, and resumes the caller on that connection's thread.</summary>
     /// <exception cref="TransportException">The peer cannot be reached.</exception>
-    private ValueTask<Link> ConnectAsync(PeerRecord peer, bool isSpare = false)
+    private ValueTask<Link> ConnectAsync(PeerRecord peer, Purpose purpose = Purpose.Call)
     {
         WorkerAddress[] addresses = endpoint.Peers.AddressesOf(peer.Id);
         if (addresses.Length == 0)
@@ -297,24 +325,31 @@ internal sealed class Connections(RpcEndpoint endpoint)
                 return;
             }
 
-            Link? evicted, redundant;
-            link.Record = isSpare ? peer : null;
-            lock (_lock)
-            {
-                redundant = Find(_mine, peer.Id) is { } other ? isSpare ? link : other : null;
-                if (redundant != link)
-                    _mine[peer.Id] = link;
-                evicted = redundant == link ? null : _limits.Opened(link);
-            }
-
-            evicted?.Retire();
-            redundant?.Retire();
+            link.Record = purpose == Purpose.Spare ? peer : null;
+            if (purpose != Purpose.Exclusive)
+                Keep(link, isSpare: purpose == Purpose.Spare);
             using (endpoint.Dispatcher.Continue())
                 opened.SetResult(link);
             await link.ServeAsync(_answer ??= AnswerAsync, _notified ??= Notified).ConfigureAwait(false);
             Ended(link);
         });
         return new(opened.Task);
+    }
+
+    /// <summary>Keeps a new connection for later calls. A spare one is closed if another was opened in the meantime.</summary>
+    private void Keep(Link link, bool isSpare)
+    {
+        Link? evicted, redundant;
+        lock (_lock)
+        {
+            redundant = Find(_mine, link.Peer) is { } other ? isSpare ? link : other : null;
+            if (redundant != link)
+                _mine[link.Peer] = link;
+            evicted = redundant == link ? null : _limits.Opened(link);
+        }
+
+        evicted?.Retire();
+        redundant?.Retire();
     }
 
     private async ValueTask<IDuplex> ConnectToAnyAsync(WorkerAddress[] addresses)
@@ -372,12 +407,12 @@ internal sealed class Connections(RpcEndpoint endpoint)
 internal readonly record struct ResponseLease(Link? Link, Failure Failure, Exception? Cause = null) : IDisposable
 {
     /// <summary>The queue in which the next request to the peer waits for the end of this call.</summary>
-    public (RequestQueue Queue, ulong Peer) Turn { get; init; }
+    public (RequestQueue? Queue, ulong Peer) Turn { get; init; }
 
     /// <summary>Ends the call.</summary>
     public void Dispose()
     {
         Link?.Release();
-        Turn.Queue.EndTurn(Turn.Peer);
+        Turn.Queue?.EndTurn(Turn.Peer);
     }
 }

@@ -12,6 +12,8 @@ internal sealed class Dispatcher
     /// <summary>Runs work until its first wait.</summary>
     public void Run<TState>(TState state, Action<TState> work)
     {
+        // The work's first wait must not make the caller's scope hold the lock: a stream's receiver stays in its scope indefinitely.
+        using var own = new Continuation(owner: null);
         lock (_lock)
             work(state);
     }
@@ -37,9 +39,9 @@ internal sealed class Dispatcher
         private readonly (Dispatcher? Owner, bool IsDispatching) _outer;
 
         /// <summary>Enters the scope, after the thread that started the wait has finished dispatching.</summary>
-        public Continuation(Dispatcher owner)
+        public Continuation(Dispatcher? owner)
         {
-            owner.WaitUntilDispatched();
+            owner?.WaitUntilDispatched();
             (_outer, s_current) = (s_current, (owner, false));
         }
 

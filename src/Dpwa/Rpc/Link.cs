@@ -29,7 +29,6 @@ internal sealed class Link : IDisposable
     private bool _isRetired, _lingers;
     private volatile bool _isServed;
     private byte[] _attachment = [];
-    private int _agesLength;
 
     // The heartbeat that is waiting for a call to end, and the number of ticks that a heartbeat has been unanswered, or −1.
     private (byte[] Message, bool ExpectsReply)? _notice;
@@ -109,9 +108,6 @@ internal sealed class Link : IDisposable
     /// <summary>The ledger of the model that the peer's last offer, acceptance or snapshot is about.</summary>
     public Ledger TheirLedger => field ??= new();
 
-    /// <summary>The ages of the blocks that follow the ledger of the peer's last offer; none if it has sent none.</summary>
-    public ReadOnlySpan<byte> TheirBlockAges => TheirAttachment[^_agesLength..];
-
     /// <summary>
     /// Whether the other side is a worker that expects heartbeats: this worker connected to it, or it has sent a heartbeat
     /// or a response.
@@ -126,6 +122,9 @@ internal sealed class Link : IDisposable
 
     /// <summary>Moves payloads, until the call has ended.</summary>
     public PayloadTransfer Transfer => _transfer ??= PayloadTransfer.Begin(this);
+
+    /// <summary>The number of payload bytes that have arrived, which shows other threads that a transfer makes progress.</summary>
+    public long BytesReceived { get; private set; }
 
     /// <summary>This connection's entry in a list of <see cref="ConnectionLimits"/>.</summary>
     public LinkedListNode<Link> ListNode { get; }
@@ -163,13 +162,13 @@ internal sealed class Link : IDisposable
     /// Otherwise, the peer is asking this worker, or the connection has ended. Only one request may be pending.
     /// </summary>
     /// <param name="request">The request.</param>
-    /// <param name="attached">The ledger and block ages of the offered model, if any.</param>
+    /// <param name="ledger">The ledger of the offered model, if any.</param>
     /// <param name="timeout">The timeout for the response.</param>
-    public ValueTask AskAsync(in MessageHeader request, Attached attached, TimeSpan timeout)
+    public ValueTask AskAsync(in MessageHeader request, Ledger? ledger, TimeSpan timeout)
     {
-        if (_request.Length < attached.MaxMessageLength)
-            _request = new byte[attached.MaxMessageLength];
-        _requestLength = attached.Write(_request, request);
+        if (_request.Length < Attachment.MaxMessageLength(ledger))
+            _request = new byte[Attachment.MaxMessageLength(ledger)];
+        _requestLength = Attachment.Write(_request, request, ledger);
 
         // If two offers collide, one exchange is enough. Any other request is queued behind the peer's.
         (_responseTimeout, _queuesIfBusy) = (timeout, request.Type != MessageType.Offer);
@@ -256,9 +255,8 @@ internal sealed class Link : IDisposable
     public void Answer(in MessageHeader answer, Ledger? ledger = null)
     {
         Watchdog.Restart();
-        var attached = new Attached(ledger);
-        byte[] bytes = ArrayPool<byte>.Shared.Rent(attached.MaxMessageLength);
-        Duplex.Post(bytes.AsSpan(0, attached.Write(bytes, answer with { Request = _theirs.Request })));
+        byte[] bytes = ArrayPool<byte>.Shared.Rent(Attachment.MaxMessageLength(ledger));
+        Post(bytes.AsSpan(0, Attachment.Write(bytes, answer with { Request = _theirs.Request }, ledger)));
         ArrayPool<byte>.Shared.Return(bytes);
         _isDraining = answer.BodyLength > 0;
         if (!IsAskedInstead)
@@ -279,6 +277,13 @@ internal sealed class Link : IDisposable
 
     public void Refuse(RefusalReason reason) => Answer(Endpoint.Message(MessageType.Refusal, _theirs.Sender) with { Reason = reason });
 
+    /// <summary>Refuses the peer's request, as the whole of an answer.</summary>
+    public ValueTask RefuseAsync(RefusalReason reason)
+    {
+        Refuse(reason);
+        return default;
+    }
+
     /// <summary>Reports the bytes of a send or receive to the watchdog, and returns them.</summary>
     /// <exception cref="TransportException">Nothing has moved: the connection has ended.</exception>
     public Moved Checked(Moved moved)
@@ -291,6 +296,8 @@ internal sealed class Link : IDisposable
         }
 
         Watchdog.Moved(moved.Sent + moved.Received);
+        Endpoint.Upload.Sent(moved.Sent);
+        BytesReceived += moved.Received;
         return moved;
     }
 
@@ -303,7 +310,7 @@ internal sealed class Link : IDisposable
         {
             // Closing first could reset the connection, and the peer would not learn that the model is saved.
             _lingers = TakesHeartbeats && record.Length > 0 && Endpoint.IsEnding;
-            Duplex.Post(Attachment.Message(Endpoint.Message(MessageType.Goodbye, Peer), Record is null ? [] : record));
+            Post(Attachment.Message(Endpoint.Message(MessageType.Goodbye, Peer), Record is null ? [] : record));
             if (!_lingers)
                 Abort();
         }
@@ -362,7 +369,7 @@ internal sealed class Link : IDisposable
             have += count > 0 ? count : throw Broken(isSilent: false);
         }
 
-        _agesLength = MessageChecks.ReadAttachment(this, _attachment.AsSpan(0, length));
+        MessageChecks.ReadAttachment(this, _attachment.AsSpan(0, length));
         return true;
     }
 
@@ -388,7 +395,7 @@ internal sealed class Link : IDisposable
         if (_notice is not var (message, expectsReply) || !IsFree || _isDraining)
             return;
         (_notice, NotifiedAt, _silentTicks) = (null, Endpoint.Now, expectsReply ? Math.Max(0, _silentTicks) : _silentTicks);
-        Duplex.Post(message);
+        Post(message);
     }
 
     /// <summary>Resumes the caller that waits for the response, and waits until it has released the connection.</summary>
@@ -463,7 +470,7 @@ internal sealed class Link : IDisposable
             return false;
         _isQueued = false;
         Watchdog.Start(_responseTimeout);
-        Duplex.Post(_request.AsSpan(0, _requestLength));
+        Post(_request.AsSpan(0, _requestLength));
         return true;
     }
 
@@ -476,6 +483,12 @@ internal sealed class Link : IDisposable
             _state = state;
             return true;
         }
+    }
+
+    private void Post(ReadOnlySpan<byte> message)
+    {
+        Endpoint.Upload.Sent(message.Length);
+        Duplex.Post(message);
     }
 
     private TransportException Broken(bool isSilent) => new((Watchdog.HasExpired, isSilent) switch

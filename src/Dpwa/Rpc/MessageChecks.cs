@@ -26,7 +26,8 @@ internal static class MessageChecks
             throw new TransportException(IdentityFailures.Found(from.Remote, IdentityFault.OtherSender, name));
         }
 
-        bool hasNoBody = header.Type is MessageType.Refusal or MessageType.Accepted or MessageType.Addresses or MessageType.Rank;
+        bool hasNoBody =
+            header.Type is MessageType.Refusal or MessageType.Accepted or MessageType.Stream or MessageType.Addresses or MessageType.Rank;
         bool isNotice = header.Type is MessageType.Heartbeat or MessageType.Goodbye;
         if (header.AttachmentLength > (isNotice || HasLedger(header.Type) ? Attachment.MaxBytes : 0))
             throw Wrong(FailureKind.Protocol, $"sent an attachment of {header.AttachmentLength:N0} bytes, which is too long");
@@ -38,30 +39,25 @@ internal static class MessageChecks
             throw Wrong(FailureKind.BadState, $"reported the step count {header.Work}, which must be finite and non-negative");
         if (!(float.IsFinite(header.Grace) && header.Grace >= 0 && Enum.IsDefined(header.Run.Standing)))
             throw Wrong(FailureKind.Protocol, "sent an invalid header");
-        if (!(double.IsFinite(header.Weight) && header.Weight > 0))
-            throw Wrong(FailureKind.BadState, $"reported the weight {header.Weight}, which must be finite and positive");
         return header;
 
         TransportException Wrong(FailureKind kind, string what) => new(new(kind, $"{from.Remote} {what}"));
     }
 
     /// <summary>Checks the attachment of the last message on a link, and reads it if it is a ledger.</summary>
-    /// <returns>The number of block ages that follow the ledger.</returns>
     /// <exception cref="TransportException">It is damaged or invalid.</exception>
-    public static int ReadAttachment(Link link, ReadOnlySpan<byte> attachment)
+    public static void ReadAttachment(Link link, ReadOnlySpan<byte> attachment)
     {
         if (!attachment.IsEmpty && !Attachment.IsIntact(attachment))
             throw new TransportException(new(FailureKind.Checksum, $"{link.Duplex.Remote} sent a message that was corrupted in transit"));
         if (!HasLedger(link.Theirs.Type))
-            return 0;
+            return;
 
         // Without an attachment, this empties the ledger.
         var reader = new WireReader(link.TheirAttachment);
         LedgerFormat.Read(ref reader, link.TheirLedger);
-        int maxAges = link.Theirs.Type == MessageType.Offer ? Attached.MaxBlockAges : 0;
-        if (!attachment.IsEmpty && (reader.HasFailed || reader.Rest.Length > maxAges))
+        if (!attachment.IsEmpty && !reader.IsComplete)
             throw new TransportException(new(FailureKind.Protocol, $"{link.Duplex.Remote} sent an invalid ledger"));
-        return reader.Rest.Length;
     }
 
     /// <summary>Returns a failure if the last message on a link is not the response to a request.</summary>
@@ -71,7 +67,7 @@ internal static class MessageChecks
             return OfRefusal(link, RefusalReason.OtherCluster);
         if (request.Receiver != 0 && link.Theirs.Sender != request.Receiver)
             return OfRefusal(link, RefusalReason.WrongWorker);
-        if (link.Theirs.Type == MessageType.Accepted && link.Theirs.Fingerprint != request.Fingerprint)
+        if (link.Theirs.Type is MessageType.Accepted or MessageType.Stream && link.Theirs.Fingerprint != request.Fingerprint)
             return OfRefusal(link, RefusalReason.OtherModel);
         bool isForThisWorker = link.Endpoint.Misdirected(link.Theirs) is null;
         return isForThisWorker && link.Theirs.Request == request.Request && link.Theirs.Type.Answers(request.Type)

@@ -1,5 +1,5 @@
+using System.Buffers;
 using System.Runtime.CompilerServices;
-using Dpwa.Codecs;
 using Dpwa.Model;
 using Dpwa.Protocol;
 using static System.Buffers.Binary.BinaryPrimitives;
@@ -14,16 +14,23 @@ internal sealed class PayloadTransfer
 {
     private const int ChecksumSize = MessageHeader.TrailerSize;
 
+    /// <summary>The maximum number of bytes that are received at a time.</summary>
+    private const int Chunk = 256 * 1024;
+
+    /// <summary>Fits into the second-level cache, so that a chunk is hashed just before it is sent.</summary>
+    private const int OneWayChunk = 1024 * 1024;
+
     // Few connections transfer at a time, so they share these objects.
     private static readonly Pool<PayloadTransfer> Free = new(static () => new());
 
     private readonly byte[] _trailers = new byte[4 * ChecksumSize];
-    private readonly RawCodec _raw = new();
     private Checksum _sent, _received;
     private Link _link = null!;
     private IPayload? _outgoing;
     private IncomingPayload? _incoming;
-    private ICodec _codec = null!;
+    private ModelRange _range;
+    private long _sendAt, _receiveAt;
+    private byte[]? _stableCopy;
     private ReadOnlyMemory<byte> _next;
     private bool _hasSentAll;
     private int _trailerOffset;
@@ -38,7 +45,9 @@ internal sealed class PayloadTransfer
     /// <summary>Ends the transfer. The pool outlives the worker, and must not keep its models in memory.</summary>
     public void End()
     {
-        (_link, _outgoing, _incoming, _next, _codec) = (null!, null, null, default, _raw.Begin(null, null, default));
+        if (_stableCopy is not null)
+            ArrayPool<byte>.Shared.Return(_stableCopy);
+        (_link, _outgoing, _incoming, _next, _stableCopy) = (null!, null, null, default, null);
         Free.Return(this);
     }
 
@@ -55,20 +64,16 @@ internal sealed class PayloadTransfer
     /// <param name="incoming">The memory to receive into, or null. Its range applies to both directions.</param>
     /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
     public ValueTask<Failure> MoveAsync(IPayload? outgoing, IncomingPayload? incoming) =>
-        MoveAsync(outgoing, incoming, _raw.Begin(outgoing, incoming, incoming?.Range ?? ModelRange.OfBytes(0, outgoing!.Length)));
-
-    /// <summary>Sends a range of a model.</summary>
-    /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
-    public ValueTask<Failure> SendAsync(Snapshot outgoing, ModelRange range) =>
-        MoveAsync(outgoing, incoming: null, _raw.Begin(outgoing, null, range));
+        MoveAsync(outgoing, incoming, incoming?.Range ?? ModelRange.OfBytes(0, outgoing!.Length));
 
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<Failure> MoveAsync(IPayload? outgoing, IncomingPayload? incoming, ICodec codec)
+    private async ValueTask<Failure> MoveAsync(IPayload? outgoing, IncomingPayload? incoming, ModelRange range)
     {
-        Begin(outgoing, incoming, codec);
+        Begin(outgoing, incoming, range);
         while (!_next.IsEmpty || NextToReceive() is { IsEmpty: false })
         {
-            Moved moved = _link.Checked(await _link.Duplex.MoveAsync(_next, NextToReceive()).ConfigureAwait(false));
+            ReadOnlyMemory<byte> allowed = await _link.Endpoint.Upload.AllowAsync(_next).ConfigureAwait(false);
+            Moved moved = _link.Checked(await _link.Duplex.MoveAsync(allowed, NextToReceive()).ConfigureAwait(false));
             if (moved.Received > 0)
                 Arrived(moved.Received);
             _next = _next[moved.Sent..];
@@ -77,7 +82,7 @@ internal sealed class PayloadTransfer
         }
 
         if (outgoing is Snapshot)
-            _link.Endpoint.Sent(_link.Record, codec.EncodedLength);
+            _link.Endpoint.Sent(_link.Record, range.Length);
         return incoming is null ? default : Validate(incoming, IsIntact());
     }
 
@@ -87,19 +92,16 @@ internal sealed class PayloadTransfer
     /// </summary>
     /// <param name="outgoing">This worker's model.</param>
     /// <param name="incoming">The memory for the peer's.</param>
-    /// <param name="codec">The codec, already set up for both; null for raw values.</param>
     /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
-    public ValueTask<Failure> SwapAsync(Snapshot outgoing, IncomingPayload incoming, ICodec? codec) =>
-        _link.Memory is { } memory
-            ? new(Read(memory, outgoing, incoming))
-            : MoveAsync(outgoing, incoming, codec ?? _raw.Begin(outgoing, incoming, incoming.Range));
+    public ValueTask<Failure> SwapAsync(Snapshot outgoing, IncomingPayload incoming) =>
+        _link.Memory is { } memory ? new(Read(memory, outgoing, incoming)) : MoveAsync(outgoing, incoming, incoming.Range);
 
     /// <summary>Sends or receives a range of a model. With shared memory, a receipt tells the sender that it has been read.</summary>
     /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
     public async ValueTask<Failure> CopyAsync(Snapshot? outgoing, IncomingPayload? incoming, ModelRange range)
     {
         if (_link.Memory is not { } memory)
-            return await MoveAsync(outgoing, incoming, _raw.Begin(outgoing, incoming, range)).ConfigureAwait(false);
+            return await MoveAsync(outgoing, incoming, range).ConfigureAwait(false);
         Failure failure = Read(memory, outgoing, incoming);
         await ConfirmAsync(isGood: failure.Text is null, changesPeer: false).ConfigureAwait(false);
         return failure;
@@ -163,9 +165,10 @@ internal sealed class PayloadTransfer
         }
     }
 
-    private void Begin(IPayload? outgoing, IncomingPayload? incoming, ICodec codec)
+    private void Begin(IPayload? outgoing, IncomingPayload? incoming, ModelRange range)
     {
-        (_outgoing, _incoming, _codec, _trailerOffset, _hasSentAll) = (outgoing, incoming, codec, 0, outgoing is null);
+        (_outgoing, _incoming, _trailerOffset, _hasSentAll) = (outgoing, incoming, 0, outgoing is null);
+        (_range, _sendAt, _receiveAt) = (range, range.Start, range.Start);
         _received.Reset();
         _sent.Reset();
         _next = NextToSend();
@@ -176,10 +179,13 @@ internal sealed class PayloadTransfer
     {
         if (_hasSentAll)
             return default;
-        ReadOnlyMemory<byte> chunk = _codec.Encode();
-        if (!chunk.IsEmpty)
+        if (_sendAt < _range.End)
         {
-            _sent.Append(chunk.Span, isWhole: chunk.Length == _codec.EncodedLength);
+            // Send chunks of the size that is received, so that a chunk is still in the cache when the peer's chunk arrives.
+            Memory<byte> chunk = _outgoing!.Slice(_sendAt, Math.Min(_incoming is null ? OneWayChunk : Chunk, _range.End - _sendAt));
+            chunk = _outgoing is Snapshot { IsMutable: true } ? StableCopyOf(chunk) : chunk;
+            _sendAt += chunk.Length;
+            _sent.Append(chunk.Span, isWhole: chunk.Length == _range.Length);
             return chunk;
         }
 
@@ -188,21 +194,30 @@ internal sealed class PayloadTransfer
         return SentChecksum;
     }
 
+    /// <summary>Copies a chunk that may change, so that its checksum matches the bytes that are sent.</summary>
+    private Memory<byte> StableCopyOf(Memory<byte> chunk)
+    {
+        chunk.CopyTo(_stableCopy ??= ArrayPool<byte>.Shared.Rent(OneWayChunk));
+        return _stableCopy.AsMemory(0, chunk.Length);
+    }
+
     private Memory<byte> NextToReceive() =>
-        _incoming is null ? default : _codec.Input is { IsEmpty: false } next ? next : ReceivedChecksum[_trailerOffset..];
+        _incoming is null ? default
+        : _receiveAt < _range.End ? _incoming.Slice(_receiveAt, Math.Min(Chunk, _range.End - _receiveAt))
+        : ReceivedChecksum[_trailerOffset..];
 
     private void Arrived(int count)
     {
-        if (_codec.Input is not { IsEmpty: false } chunk)
+        if (_receiveAt == _range.End)
         {
             _trailerOffset += count;
             return;
         }
 
-        _received.Append(chunk.Span[..count], isWhole: count == _codec.EncodedLength);
+        _received.Append(NextToReceive().Span[..count], isWhole: count == _range.Length);
 
         // A StreamingAverage averages here.
-        _codec.Decode(count);
+        _incoming!.ArrivedUntil(_receiveAt += count);
     }
 
     private bool IsIntact() => _received.Value == ReadUInt64LittleEndian(ReceivedChecksum.Span);

@@ -16,16 +16,12 @@ internal readonly record struct Response(Failure Failure, MessageHeader Header =
 
     /// <summary>The underlying exception, if any.</summary>
     public Exception? Cause { get; init; }
-
-    /// <summary>The number of body bytes received.</summary>
-    public long Bytes { get; init; }
 }
 
 /// <summary>The memory for a model that is fetched.</summary>
 /// <param name="Rent">Returns memory for a range; null if there is none.</param>
 /// <param name="Ledger">Receives the model's ledger.</param>
-/// <param name="Similar">A model of this worker from which the fetched one differs little, if the request asks for differences.</param>
-internal sealed record ModelSink(Func<ModelRange, IncomingPayload?> Rent, Ledger Ledger, Snapshot? Similar = null);
+internal sealed record ModelSink(Func<ModelRange, IncomingPayload?> Rent, Ledger Ledger);
 
 /// <summary>Sends the requests whose response has a body, such as a model, a layout or a seal.</summary>
 internal sealed class RpcClient(RpcEndpoint endpoint)
@@ -65,7 +61,7 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
         if (isModel)
             sink!.Ledger.CopyFrom(link.TheirLedger);
         IncomingPayload? body = isModel
-            ? (into ?? sink!.Rent(endpoint.Layout!.Whole))?.Expect(RangeOf(request, header)!.Value)
+            ? (into ?? sink!.Rent(endpoint.Layout!.Whole))?.Expect(RangeOf(request)!.Value)
             : IncomingPayload.Small((long)header.BodyLength);
         if (body is null)
         {
@@ -73,12 +69,10 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
             return new(link.NoMemory);
         }
 
-        (Failure failure, long bytes) = (default, (long)header.BodyLength);
+        Failure failure;
         try
         {
-            if (isModel && header.Codec == PayloadCodec.Difference)
-                bytes = await DifferenceTransfer.ReceiveAsync(link, sink!.Similar!, body).ConfigureAwait(false);
-            else if (isModel)
+            if (isModel)
                 failure = await link.Transfer.CopyAsync(outgoing: null, body, body.Range).ConfigureAwait(false);
             else
                 failure = await link.Transfer.MoveAsync(outgoing: null, body).ConfigureAwait(false);
@@ -89,17 +83,13 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
         }
 
         if (failure.Text is null)
-            return new(default, header, body) { Bytes = bytes };
+            return new(default, header, body);
         if (into is null)
             body.Dispose();
         return new(failure);
     }
 
-    /// <summary>Returns the part of the model that the response to a fetch brings; null if it cannot be the requested one.</summary>
-    private ModelRange? RangeOf(in MessageHeader request, in MessageHeader response) =>
-        response.Codec == PayloadCodec.Difference && request.Codec != PayloadCodec.Difference
-            ? null
-            : request.Fragment.In(endpoint.Layout!);
+    private ModelRange? RangeOf(in MessageHeader request) => request.Fragment.In(endpoint.Layout!);
 
     /// <summary>Returns a failure if the body of a response must not be received.</summary>
     private Failure Check(in MessageHeader request, in MessageHeader response, Link link)
@@ -107,13 +97,11 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
         if (response.Type == MessageType.Snapshot && response.Fingerprint != endpoint.Layout!.Fingerprint)
             return new(FailureKind.OtherModel, $"{link.PeerName} sent the parameters of another model");
         if (response.Type == MessageType.Snapshot
-            && ((request.Sequence != 0 && request.Sequence != response.Sequence) || RangeOf(request, response) is null))
+            && ((request.Sequence != 0 && request.Sequence != response.Sequence) || RangeOf(request) is null))
             return new(FailureKind.Protocol, $"{link.PeerName} sent different parameters than were requested");
         long maxLength = response.Type switch
         {
-            MessageType.Snapshot when response.Codec == PayloadCodec.Difference =>
-                DifferenceTransfer.EncodedLength(endpoint.Layout!, RangeOf(request, response)!.Value),
-            MessageType.Snapshot => RangeOf(request, response)!.Value.Length,
+            MessageType.Snapshot => RangeOf(request)!.Value.Length,
             MessageType.Layout => 4L * endpoint.Layout!.EncodedLength + 64 * 1024,
             MessageType.Status => WorkerStatus.MaxBytes(endpoint.Options.Discovery?.Gossip ?? endpoint.Options.Workers.Count),
             MessageType.Seal => MaxText + 300L * Math.Max(endpoint.Peers.WorkerCount, Configuration.WorkerNames.MaxWorkers),

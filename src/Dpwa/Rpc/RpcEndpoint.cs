@@ -24,7 +24,7 @@ internal sealed class RpcEndpoint
 
         // A tool has no incarnation, but may have the certificate of a worker.
         Peers = new(workers, incarnation == 0 ? 0 : Id, random);
-        (Connections, Client) = (new(this), new(this));
+        (Connections, Client, Upload) = (new(this), new(this), new(this));
     }
 
     /// <summary>The worker that answers requests; null for a tool, which refuses all.</summary>
@@ -53,6 +53,8 @@ internal sealed class RpcEndpoint
 
     public RpcClient Client { get; }
 
+    public Upload Upload { get; }
+
     /// <summary>The time since the start of the worker.</summary>
     public TimeSpan Now => Host.Time.GetElapsedTime(_start);
 
@@ -71,11 +73,8 @@ internal sealed class RpcEndpoint
     /// </summary>
     public bool ConnectsAhead { get; set; }
 
-    /// <summary>
-    /// Whether this worker prefers a peer's incoming connection to a connection attempt that may time out. Push-sum does
-    /// not while it trains, because one of two colliding pushes would be lost.
-    /// </summary>
-    public bool AvoidsConnecting => IsEnding || (ConnectsAhead && Options.Exchange != ExchangeKind.PushSum);
+    /// <summary>Whether this worker prefers a peer's incoming connection to a connection attempt that may time out.</summary>
+    public bool AvoidsConnecting => IsEnding || ConnectsAhead;
 
     /// <summary>Whether this worker has taken its last step, so that it has no exchanges of its own that could collide.</summary>
     public bool IsEnding { get; set; }
@@ -102,7 +101,6 @@ internal sealed class RpcEndpoint
             HasDuplicateName = to != 0 && Peers.HasDuplicateName(to, Now),
             Incarnation = Incarnation,
             Request = Interlocked.Increment(ref _lastRequest),
-            Weight = 1,
             Fingerprint = Layout?.Fingerprint ?? 0,
         };
         return Owner?.Stamp(message) ?? message;

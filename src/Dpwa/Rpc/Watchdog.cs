@@ -3,8 +3,10 @@ namespace Dpwa.Rpc;
 /// <summary>Aborts a connection if the peer does not respond, sends too slowly, or exceeds the deadline of a call.</summary>
 internal sealed class Watchdog : IDisposable
 {
-    /// <summary>The minimum number of bytes that must move within a timeout.</summary>
-    private const int MinBytes = 64 * 1024;
+    /// <summary>
+    /// The minimum number of bytes that must move within a timeout. It is low, because sparse gossip trains on very slow links.
+    /// </summary>
+    public const int MinBytes = 4 * 1024;
 
     private readonly IDuplex _duplex;
     private readonly RpcEndpoint _endpoint;
@@ -44,7 +46,7 @@ internal sealed class Watchdog : IDisposable
         Stop();
     }
 
-    /// <summary>Gives the peer this time for the next 64 KiB.</summary>
+    /// <summary>Gives the peer this time for the next <see cref="MinBytes"/>.</summary>
     public void Start(TimeSpan timeout)
     {
         // Bytes that were on their way must not change which limit is reported.

@@ -13,12 +13,10 @@ namespace Dpwa.Run;
 
 /// <summary>
 /// Computes the final mean: downloads the last model of each reachable peer, averages them into the shared state, and seals
-/// the result. Models have equal weights, and stale models and outliers are excluded. On a slow link, models are sent as
-/// differences, and the mean is rounded.
+/// the result. Models have equal weights, and stale models and outliers are excluded.
 /// </summary>
 internal sealed class Collector(
-    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ModelComparison comparison, DecisionLog decisions,
-    bool mayRound)
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ModelComparison comparison, DecisionLog decisions)
 {
     /// <summary>
     /// The number of download attempts before a live peer's model is excluded, and the lower number if connecting times
@@ -27,9 +25,6 @@ internal sealed class Collector(
     private const int MaxAttempts = 8, MaxSilentAttempts = 2;
 
     private readonly List<string> _contributors = [endpoint.Name], _outliers = [], _stale = [];
-
-    /// <summary>The rounding of the mean, or null unless a model was sent as differences.</summary>
-    private MeanRounding? _rounding;
 
     /// <summary>Returns the contents of the mean; null if this worker has shut down.</summary>
     public async ValueTask<SealedModel?> RunAsync()
@@ -49,28 +44,20 @@ internal sealed class Collector(
                 await CollectAsync(peer).ConfigureAwait(false);
         }
 
-        if (_rounding is not null)
-        {
-            endpoint.Log.Visible.MeanIsRounded();
-            replica.RewriteMean(_rounding.Round);
-        }
-
         using Snapshot? mean = replica.LeaseNewest();
         if (mean is null || endpoint.IsClosing)
             return null;
         uint nonce = endpoint.Nonce(mean.Sequence);
         double progress = mean.Ledger.Plan.Exists ? mean.Ledger.Coverage : mean.Ledger.Work;
         var seal = new Seal(progress, _contributors.Count, record.Self.Rank, nonce, mean.Ledger.IsFull);
-        return new(seal, _contributors, _outliers, _stale) { IsRounded = _rounding is not null };
+        return new(seal, _contributors, _outliers, _stale);
 
         bool IsReady(PeerRecord peer) => Array.Exists(record.Live, entry => entry.Id == peer.Id);
     }
 
     private async ValueTask CollectAsync(PeerRecord peer)
     {
-        using Snapshot? similar = mayRound && transfer.PrefersDifferencesFrom(peer) ? replica.LeaseNewest() : null;
-        _rounding ??= similar is null ? null : new(replica.Layout);
-        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, MessageHeader.Final) { Similar = similar };
+        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, MessageHeader.Final);
         for (int attempt = 1; ; attempt++)
         {
             using DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);
@@ -107,19 +94,13 @@ internal sealed class Collector(
         bool isOwnModel = _contributors is [var only] && only == endpoint.Name;
         encounter = encounter with { HasJumped = encounter.HasJumped && isOwnModel, Majority = 1 - _contributors.Count };
         double factor = action == ExchangeAction.Adopt ? 1 : 1.0 / (_contributors.Count + 1);
-        CommitResult result = transfer.Commit(model, new(ExchangeAction.Merge, model.Body!.Range) { Factor = factor }, encounter);
+        CommitResult result = transfer.Commit(model, new(ExchangeAction.Merge) { Factor = factor }, encounter);
         Report(result, action, own, theirs, peer);
 
         if (result.IsApplied && (action == ExchangeAction.Adopt || result.Outcome == CommitOutcome.AppliedToOutlier))
         {
             (result.Outcome == CommitOutcome.AppliedToOutlier ? _outliers : _stale).AddRange(_contributors);
             _contributors.Clear();
-            _rounding?.Restart();
-        }
-        else if (result.IsApplied && _rounding is not null)
-        {
-            using Snapshot? next = replica.LeaseNewest();
-            _rounding.Added(mean, next ?? mean, _contributors.Count + 1);
         }
 
         (result.IsApplied ? _contributors : _outliers).Add(peer);

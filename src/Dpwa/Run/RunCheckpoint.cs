@@ -6,7 +6,7 @@ using Dpwa.Replicas;
 
 namespace Dpwa.Run;
 
-/// <summary>The state of a run in a checkpoint: its ID, the model's lineage and ledger, and the counts of the workers.</summary>
+/// <summary>The state of a run in a checkpoint: its ID and method, the model's lineage and ledger, and the counts of the workers.</summary>
 internal static class RunCheckpoint
 {
     /// <summary>Returns the state that belongs to the live model.</summary>
@@ -25,8 +25,9 @@ internal static class RunCheckpoint
         var writer = new WireWriter(bytes);
         writer.Fixed(continues ? id.Value : 0);
         writer.Fixed(continues ? clock.Version.Lineage : default);
+        writer.Number(continues && heartbeats.HasSwitchedMethod ? 1 : 0);
         LedgerFormat.Write(ref writer, ledger);
-        return new(clock.Version.Clock, clock.Round, clock.Weight, Convert.ToBase64String([.. bytes.AsSpan(0, writer.Length), .. record]));
+        return new(clock.Version.Clock, clock.Round, Convert.ToBase64String([.. bytes.AsSpan(0, writer.Length), .. record]));
     }
 
     /// <summary>Returns the reason why a state is invalid, or null.</summary>
@@ -39,6 +40,8 @@ internal static class RunCheckpoint
         Contents? saved = TryDecode(state.Run);
         clock.Restore(state, saved?.Lineage ?? 0, saved?.Ledger);
         heartbeats.Restore(saved?.Id ?? 0, saved?.Record.Entries.Select(item => item.Entry) ?? []);
+        if (saved is { HasSwitchedMethod: true })
+            heartbeats.SwitchMethod();
     }
 
     private static WorkerEntry CountsOf(WorkerEntry entry) =>
@@ -48,9 +51,10 @@ internal static class RunCheckpoint
     {
         var reader = new WireReader(Base64.IsValid(text) ? Convert.FromBase64String(text) : []);
         (uint id, ushort lineage, Ledger ledger) = (reader.Fixed<uint>(), reader.Fixed<ushort>(), new Ledger());
+        bool hasSwitchedMethod = reader.Number(max: 1) == 1;
         LedgerFormat.Read(ref reader, ledger);
-        return RecordFormat.TryDecode(reader.Rest) is { } record ? new(id, lineage, ledger, record) : null;
+        return RecordFormat.TryDecode(reader.Rest) is { } record ? new(id, lineage, hasSwitchedMethod, ledger, record) : null;
     }
 
-    private sealed record Contents(uint Id, ushort Lineage, Ledger Ledger, RecordMessage Record);
+    private sealed record Contents(uint Id, ushort Lineage, bool HasSwitchedMethod, Ledger Ledger, RecordMessage Record);
 }

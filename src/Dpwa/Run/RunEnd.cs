@@ -1,5 +1,5 @@
-using Dpwa.Gossip;
 using Dpwa.Membership;
+using Dpwa.Methods;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Policies;
@@ -25,12 +25,10 @@ internal sealed record EndRequest(TimeSpan? Wait, bool IsLeaving = false)
 /// <param name="heartbeats">The record.</param>
 /// <param name="replica">The shared state.</param>
 /// <param name="method">The method of exchanging.</param>
-/// <param name="isExchanging">Returns true if an exchange or a state transfer is in progress.</param>
 /// <param name="collector">Computes the mean, if this worker is elected.</param>
 /// <param name="seals">Fetches it otherwise.</param>
 internal sealed class RunEnd(
-    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, IExchange method, Func<bool> isExchanging, Collector collector,
-    SealTransfer seals)
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, IMethod method, Collector collector, SealTransfer seals)
 {
     private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10), ReportAfter = TimeSpan.FromSeconds(3);
 
@@ -91,7 +89,7 @@ internal sealed class RunEnd(
 
             EndStep step = EndRules.Next(heartbeats.View, Accepts);
             method.Accept(step.Stage == RunStage.Finished && request.Relays);
-            if (step.Stage != RunStage.Finished && isExchanging())
+            if (step.Stage != RunStage.Finished && method.IsExchanging)
             {
                 await endpoint.PauseAsync(ShortPause).ConfigureAwait(false);
                 continue;

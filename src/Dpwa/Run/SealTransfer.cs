@@ -118,12 +118,7 @@ internal sealed class SealTransfer(
             return false;
 
         heartbeats.Publish(self => self with { Stage = RunStage.Fetching });
-        using Snapshot? similar = offered.IsRounded && !transfer.SharesMemoryWith(holder) ? replica.LeaseNewest() : null;
-        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, Flags: 0)
-        {
-            Sequence = answer.Header.Sequence,
-            Similar = similar,
-        };
+        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, Flags: 0) { Sequence = answer.Header.Sequence };
         using DownloadedModel model = await transfer.DownloadAsync(holder, request).ConfigureAwait(false);
 
         // A restarted peer numbers its snapshots from 1 again.
@@ -148,7 +143,7 @@ internal sealed class SealTransfer(
             IsAgreed = offered.Contributors.Count > 1 || offered.HasJudged(endpoint.Name),
             Majority = Math.Max(0, offered.Contributors.Count - (Held?.Contributors.Count ?? 1)),
         };
-        CommitResult result = transfer.Commit(model, new(ExchangeAction.Merge, model.Body!.Range) { Factor = 1 }, encounter);
+        CommitResult result = transfer.Commit(model, new(ExchangeAction.Merge) { Factor = 1 }, encounter);
         if (result.Outcome == CommitOutcome.Rejected)
             endpoint.Log.Visible.MergeRejects(string.Join(", ", offered.Contributors), DecisionLog.Times(result.TimesUsual));
         if (!result.IsApplied)

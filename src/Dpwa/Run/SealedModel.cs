@@ -11,9 +11,6 @@ namespace Dpwa.Run;
 internal sealed record SealedModel(
     Seal Seal, IReadOnlyList<string> Contributors, IReadOnlyList<string> Outliers, IReadOnlyList<string> Stale)
 {
-    /// <summary>Whether the mean is rounded, which allows sending it as differences; see <see cref="MeanRounding"/>.</summary>
-    public bool IsRounded { get; init; }
-
     /// <summary>Returns true if the collector has seen the model of a worker; otherwise, false.</summary>
     public bool HasJudged(string worker) => Contributors.Concat(Outliers).Concat(Stale).Contains(worker);
 
@@ -21,7 +18,7 @@ internal sealed record SealedModel(
     {
         IReadOnlyList<string>[] lists = [Contributors, Outliers, Stale];
         int ofNames = lists.Sum(names => WireWriter.MaxNumber + names.Sum(WireWriter.MaxBytes));
-        byte[] bytes = new byte[RecordFormat.SealBytes + ofNames + WireWriter.MaxNumber];
+        byte[] bytes = new byte[RecordFormat.SealBytes + ofNames];
         var writer = new WireWriter(bytes);
         RecordFormat.Write(ref writer, Seal);
         foreach (IReadOnlyList<string> names in lists)
@@ -31,7 +28,6 @@ internal sealed record SealedModel(
                 writer.Text(name);
         }
 
-        writer.Number(IsRounded ? 1 : 0);
         return bytes[..writer.Length];
     }
 
@@ -41,10 +37,7 @@ internal sealed record SealedModel(
         var reader = new WireReader(bytes);
         var model = new SealedModel(
             RecordFormat.ReadSeal(ref reader), ReadNames(ref reader, bytes.Length), ReadNames(ref reader, bytes.Length),
-            ReadNames(ref reader, bytes.Length))
-        {
-            IsRounded = reader.Number(max: 1) == 1,
-        };
+            ReadNames(ref reader, bytes.Length));
         return reader.IsComplete && model.Seal.Exists && model.Contributors.Count == model.Seal.Contributors ? model : null;
     }
 

@@ -51,7 +51,11 @@ internal static class Summaries
                 : entry is not { IsHeardOf: true } ? Contribution.Absent
                 : record.IsGone(entry.Id) && entry.Seal != final?.Seal ? Contribution.Gone
                 : Contribution.NotCollected;
-            yield return new(name, entry?.Steps ?? 0, entry?.Samples ?? 0, contribution) { Ranks = entry?.Ranks ?? 1 };
+            yield return new(name, entry?.Steps ?? 0, entry?.Samples ?? 0, contribution)
+            {
+                Ranks = entry?.Ranks ?? 1,
+                BytesSent = entry?.BytesSent ?? 0,
+            };
         }
     }
 

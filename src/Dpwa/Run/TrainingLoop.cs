@@ -27,6 +27,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     private readonly Ledger _ahead = new();
     private (TrainingPlan Plan, long Work, long Samples)? _aheadOf;
     private readonly RemainingTime _remaining = new();
+    private readonly AdamRamp _adam = new();
     private SampleSelector? _selector;
     private SchedulePosition _position = new();
     private double? _ownGain;
@@ -40,6 +41,9 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
 
     /// <summary>The estimated time until the plan is complete; null if it is not known.</summary>
     public TimeSpan? TimeLeft => Request is null ? null : _remaining.Value;
+
+    /// <inheritdoc cref="AdamRamp.Factor"/>
+    public double AdamFactor => _adam.Factor;
 
     /// <summary>The plan, as of the last call of <see cref="Continues"/>.</summary>
     public TrainingPlan Plan => _ledger.Plan;
@@ -124,6 +128,7 @@ internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, 
     {
         _ownGain = clock.Trained(_consumed);
         heartbeats.CountStep(_consumed.Count == 0 ? 0 : _consumed.Sum(batch => batch.Count));
+        _adam.Stepped(Progress, clock.Version.Clock, heartbeats.Trainers);
         _consumed.Clear();
         (_withoutStep, _aheadOf) = (0, null);
     }

@@ -1,8 +1,5 @@
 namespace Dpwa.Runtime;
 
-/// <summary>Waits until a condition on the worker holds. Returns false if it does not within the limit.</summary>
-internal delegate ValueTask<bool> WaitUntil(Func<bool> holds, TimeSpan limit);
-
 /// <summary>Waits for a task. A blocking call must not await it, because the continuation would need the thread pool.</summary>
 internal delegate ValueTask WaitForTask(ValueTask task);
 

@@ -1,5 +1,5 @@
-using Dpwa.Gossip;
 using Dpwa.Membership;
+using Dpwa.Methods;
 using Dpwa.Monitoring;
 using Dpwa.Rpc;
 using Dpwa.Run;
@@ -7,7 +7,7 @@ using Dpwa.Run;
 namespace Dpwa.Runtime;
 
 /// <summary>The training thread's side of the end of a run: it publishes the last model, waits, takes the final one, and reports.</summary>
-internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, LiveModel live)
+internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
 {
     /// <summary>The pause after which memory for another snapshot, or a file lock, may be free.</summary>
     private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10);
@@ -43,7 +43,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
         while (!_hasBegun)
         {
             Resume();
-            if (live.TryPublishLast() is not { } hasModel)
+            if (model.Method.TryFinish() is not { } last)
             {
                 await wait(static () => false, ShortPause).ConfigureAwait(false);
                 if (limit != Timeout.InfiniteTimeSpan)
@@ -54,18 +54,18 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
             (_endpoint.IsEnding, _reached, _final, _beganAt) = (true, null, null, worker.Clock.Version.Clock);
 
             // The caller is about to save the model, so log instead of throwing.
-            if (!hasModel)
-                _endpoint.Log.Visible.KeepsOwnModel($"{live.NotFiniteIn()} contains a NaN or an infinity");
-            if (!hasModel || worker.Watch.EndedBy is not null)
+            if (last == LastModel.NotFinite)
+                _endpoint.Log.Visible.KeepsOwnModel($"{model.Parts.Live.NotFiniteIn()} contains a NaN or an infinity");
+            if (last == LastModel.NotFinite || worker.Watch.EndedBy is not null)
                 return End(endsRun: true);
-            Begin(request with { Relays = model.Method.CanRelay && !live.IsConstrained });
+            Begin(request with { Relays = last == LastModel.Following });
         }
 
         if (!await wait(() => !_isActive || _endpoint.IsClosing, limit).ConfigureAwait(false))
             return null;
         (_hasBegun, _final) = (false, _isActive ? null : _reached);
-        if (model.Replica.HasRemoteUpdates)
-            live.Sync();
+        if (model.Parts.Replica.HasRemoteUpdates)
+            model.Parts.Live.TakeMergedModel();
         return End(endsRun: _final is not null || !request.IsLeaving);
     }
 
@@ -89,10 +89,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
 
     private void Begin(EndRequest request)
     {
-        model.Replica.BeginMerge();
+        model.Parts.Replica.BeginMerge();
 
-        // Rounding could violate a constraint, just as averaging could. Pull and push-sum never round.
-        RunEnd end = model.End = model.NewEnd(mayRound: request.Relays);
+        RunEnd end = model.End = model.NewEnd();
         _hasBegun = _isActive = true;
         _endpoint.Start(async () =>
         {
@@ -112,8 +111,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model, Liv
     {
         // Discard the results of earlier exchanges, which the final model supersedes.
         model.Method.Accept(false);
-        model.Results.Forget();
-        (model.Method as Pull)?.Discard();
+        model.Parts.Results.Forget();
         HasEndedRun = endsRun;
 
         RecordView record = _heartbeats.ViewWithCounts();

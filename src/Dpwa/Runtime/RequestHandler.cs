@@ -37,14 +37,15 @@ internal sealed class RequestHandler(
     {
         (MessageHeader request, ModelParts? model) = (link.Theirs, _model);
         if (RefusalFor(request, model) is { } reason)
-            return Refuse(link, reason);
+            return link.RefuseAsync(reason);
         return request.Type switch
         {
-            MessageType.Offer => model!.Method.AnswerAsync(link),
+            MessageType.Offer or MessageType.StreamRequest => model!.Method.AnswerAsync(link),
             MessageType.Fetch => AnswerFetchAsync(link, model!),
             MessageType.MapRequest => MemorySharing.AnswerAsync(endpoint, link),
             MessageType.Ping => AnswerPingAsync(link, model),
-            MessageType.LayoutRequest => link.AnswerAsync(endpoint.Message(MessageType.Layout, link.Peer), model!.Replica.Layout.Encode()),
+            MessageType.LayoutRequest =>
+                link.AnswerAsync(endpoint.Message(MessageType.Layout, link.Peer), model!.Parts.Replica.Layout.Encode()),
             MessageType.AddressRequest => addresses!.AnswerAsync(link),
             MessageType.RankRequest => addresses!.AdmitAsync(link),
             MessageType.StatusRequest when request.Subject != 0 =>
@@ -52,14 +53,8 @@ internal sealed class RequestHandler(
             MessageType.StatusRequest when Status is { } status =>
                 link.AnswerAsync(endpoint.Message(MessageType.Status, link.Peer), status(request)),
             MessageType.SealRequest when model!.End is { } end => end.Seals.AnswerAsync(link),
-            _ => Refuse(link, RefusalReason.NotReady),
+            _ => link.RefuseAsync(RefusalReason.NotReady),
         };
-    }
-
-    private static ValueTask Refuse(Link link, RefusalReason reason)
-    {
-        link.Refuse(reason);
-        return default;
     }
 
     /// <summary>Returns the reason to refuse a request, or null.</summary>
@@ -82,32 +77,27 @@ internal sealed class RequestHandler(
             return null;
         if (heartbeats.Admit(request) is { } otherRun)
             return otherRun;
-        if (request.Fingerprint != model.Replica.Layout.Fingerprint)
+        if (request.Fingerprint != model.Parts.Replica.Layout.Fingerprint)
             return RefusalReason.OtherModel;
 
         // If workers find each other at run time, an unknown sender soon becomes a peer.
         if (request.Type != MessageType.Fetch && !isPeer)
             return endpoint.Options.Discovery is null ? RefusalReason.NotAPeer : RefusalReason.Busy;
-        return request switch
-        {
-            { Type: MessageType.Offer } when request.Flags != (uint)endpoint.Options.Exchange => RefusalReason.Unsupported,
-            { Type: MessageType.Fetch, Flags: MessageHeader.Final, Sequence: 0 }
-                when heartbeats.View.Self.Stage is not (RunStage.Finished or RunStage.Ready) => RefusalReason.NotReady,
-            _ => null,
-        };
+        bool wantsLastModel = request is { Type: MessageType.Fetch, Flags: MessageHeader.Final, Sequence: 0 };
+        return wantsLastModel && heartbeats.View.Self.Stage is not (RunStage.Finished or RunStage.Ready) ? RefusalReason.NotReady : null;
     }
 
     private static ValueTask AnswerFetchAsync(Link link, ModelParts model)
     {
         if (link.Theirs.Flags == MessageHeader.Final)
             model.End?.WasCollected = true;
-        return model.Server.AnswerAsync(link);
+        return model.Parts.Server.AnswerAsync(link);
     }
 
     private ValueTask AnswerPingAsync(Link link, ModelParts? model)
     {
         if (link.Theirs.Flags == MessageHeader.Copy)
-            model?.Server.Release(link.Peer);
+            model?.Parts.Server.Release(link.Peer);
         return link.AnswerAsync(endpoint.Message(MessageType.Pong, link.Peer), Encoding.UTF8.GetBytes(endpoint.Name));
     }
 }

@@ -20,7 +20,7 @@ internal sealed class WorkerParts
     {
         (Endpoint, Start, Waiter) = (endpoint, start, waiter);
         int counter = (int)((start.Shard.WorldSize > 1 ? (ulong)start.Shard.Rank : endpoint.Id) % Ledger.Counters);
-        Clock = new(endpoint.Incarnation, counter, weight: 1.0 / Math.Max(1, endpoint.Peers.WorkerCount));
+        Clock = new(endpoint.Incarnation, counter);
         Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning);
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint);
         Watch = new(endpoint, Heartbeats, start.EndedRuns);
@@ -59,16 +59,18 @@ internal sealed class WorkerParts
             Heartbeats.StartIfSmall();
     }
 
-    /// <summary>Sets the layout of the model, once, and the memory for its snapshots if other processes should read them.</summary>
-    public ModelParts Bind(ParameterLayout layout, ISnapshotMemory? memory)
+    /// <summary>Sets the live model, once, and the memory for its snapshots if other processes should read them.</summary>
+    public ModelParts Bind(IParameterSet model, ISnapshotMemory? memory)
     {
-        Endpoint.Layout = layout;
-        return _handler.Model = new(Endpoint, Heartbeats, Clock, new(layout, memory), Start.IsRejoining, Waiter.Changed);
+        Endpoint.Layout = model.Layout;
+        return _handler.Model = new(
+            new(Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining) { Addresses = Addresses, ExchangeEnded = Waiter.Changed });
     }
 
     /// <summary>Shuts down, and ends what is still in progress.</summary>
     public void Close()
     {
+        Model?.Method.Close();
         if (!Endpoint.TryClose(Heartbeats.Close()))
             Endpoint.Connections.AbortBusy();
         Heartbeats.Wake();

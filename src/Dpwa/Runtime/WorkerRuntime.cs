@@ -1,6 +1,7 @@
 using System.Net;
 using Dpwa.Configuration;
 using Dpwa.Launchers;
+using Dpwa.Methods;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Network.SharedMemory;
@@ -91,8 +92,8 @@ internal sealed class WorkerRuntime
     /// <summary>Sets the live model, once its layout is known.</summary>
     public void Bind(IParameterSet parameters)
     {
-        Worker.Bind(parameters.Layout, ShareMemory(parameters.Layout));
-        Steps = new(Worker, parameters);
+        Worker.Bind(parameters, ShareMemory(parameters.Layout));
+        Steps = new(Worker);
     }
 
     /// <summary>
@@ -103,7 +104,7 @@ internal sealed class WorkerRuntime
     {
         bool isRequired = _options.Transport == TransportChoice.SharedMemory;
         bool isUseful = _options.Transport != TransportChoice.Tcp && (_options.Discovery is not null || HasNeighbors());
-        if (_options.Exchange == ExchangeKind.PushSum || !(isRequired || isUseful))
+        if (!MethodFactory.ReadsSharedMemory(_options, layout) || !(isRequired || isUseful))
             return null;
         string problem = "it requires memfd_create, which only Linux has";
         SharedSnapshots? memory = Memfd.IsSupported ? SharedSnapshots.TryCreate(layout, out problem) : null;
@@ -116,7 +117,7 @@ internal sealed class WorkerRuntime
     /// <summary>Returns the status, without a sketch and without the exchanges that the caller already has.</summary>
     public WorkerStatus Status(ulong after)
     {
-        using Snapshot? newest = Worker.Model?.Replica.LeaseNewest();
+        using Snapshot? newest = Worker.Model?.Parts.Replica.LeaseNewest();
         var status = new WorkerStatus
         {
             Name = _self.Name,
@@ -128,16 +129,17 @@ internal sealed class WorkerRuntime
             Phase = Phase,
             Clock = Clock,
             Round = Worker.Clock.Round,
-            Weight = Worker.Clock.Weight,
+            BytesSent = _endpoint.Upload.Bytes,
             Fingerprint = _endpoint.Layout?.Fingerprint ?? 0,
             Elements = _endpoint.Layout?.Elements ?? 0,
             SnapshotBytes = newest?.Length ?? 0,
-            PublishedRound = (long?)newest?.Round,
+            PublishedRound = newest is { IsMutable: true } ? Worker.Clock.Round : (long?)newest?.Round,
             DuplicateNames = _endpoint.DuplicateNames(),
             Peers = Peers,
-            Decisions = Worker.Model?.Decisions.Status() ?? new(),
+            Decisions = Worker.Model is { } model ? model.Method.Describe(model.Parts.Decisions.Status()) : new(),
             Progress = Worker.Loop.Progress,
             SecondsLeft = Worker.Loop.TimeLeft?.TotalSeconds,
+            AdamFactor = Worker.Loop.AdamFactor,
         };
         return StepHistory.Complete(status, after);
     }
@@ -148,6 +150,7 @@ internal sealed class WorkerRuntime
         Steps?.Merge.Close();
         byte[] record = Worker.Heartbeats.Close();
         _observed.Dispose();
+        Worker.Model?.Method.Close();
 
         // Let running calls finish, so that peers see a clean shutdown instead of a failure.
         long start = Waiter.Time.GetTimestamp();
@@ -166,7 +169,7 @@ internal sealed class WorkerRuntime
     {
         WorkerStatus status = Status(after: request.Sequence);
         bool hasSketch = request.Flags == MessageHeader.WithSketch && Phase == WorkerPhase.Training;
-        using Snapshot? snapshot = hasSketch ? Worker.Model!.Replica.LeaseNewest() : null;
+        using Snapshot? snapshot = hasSketch ? Worker.Model!.Parts.Replica.LeaseNewest() : null;
         return (snapshot is null ? status : status with { Sketch = _sketches.Of(snapshot) }).Encode();
     }
 

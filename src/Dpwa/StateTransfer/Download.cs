@@ -20,19 +20,21 @@ internal sealed record DownloadRequest(string Purpose, uint Flags)
     /// <summary>The number of the snapshot; 0 for the newest.</summary>
     public ulong Sequence { get; init; }
 
-    /// <summary>A leased model that is similar to the peer's, so that only differences are sent; null for raw values.</summary>
-    public Snapshot? Similar { get; init; }
-
     /// <summary>Returns true if the caller still wants the model.</summary>
     public Func<bool> IsWanted { get; init; } = static () => true;
 
-    /// <summary>Called after each fragment but the last.</summary>
-    public Action? Progressed { get; init; }
+    /// <summary>
+    /// Called after each fragment but the last, with the model so far. The range of its body is that fragment. Do not dispose it.
+    /// </summary>
+    public Action<DownloadedModel>? Progressed { get; init; }
+
+    /// <summary>Whether <see cref="Progressed"/> applies the peers' messages to the model so far.</summary>
+    public bool IsListening { get; init; }
 }
 
 /// <summary>The result of a download.</summary>
 /// <param name="Failure">The failure, or <c>default</c> on success.</param>
-/// <param name="Header">The message that has brought the first fragment.</param>
+/// <param name="Header">The message that has brought the last fragment.</param>
 /// <param name="Body">The model; null after a failure.</param>
 /// <param name="Ledger">The work that it contains.</param>
 /// <param name="WorkMeanwhile">The steps that the peer's model has gained during the transfer.</param>
@@ -48,7 +50,7 @@ internal sealed record DownloadedModel(
 /// limit while it makes progress. The caller gets the whole model or nothing.
 /// </summary>
 internal sealed class Download(
-    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, uint? fixedBudget, PeerRecord peer, DownloadRequest wanted)
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, uint? fixedFragment, PeerRecord peer, DownloadRequest wanted)
 {
     /// <summary>
     /// The minimum size of a fragment and the maximum size of the first one, in bytes, and the maximum growth factor
@@ -60,20 +62,23 @@ internal sealed class Download(
     private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(3), MaxReportPause = TimeSpan.FromMinutes(1);
 
     private readonly ParameterLayout _layout = replica.Layout;
-    private readonly ModelSink _sink = new(replica.TryRent, new(), wanted.Similar);
+    private readonly ModelSink _sink = new(replica.TryRent, new());
     private readonly TimeSpan _began = endpoint.Now;
     private TimeSpan _progressedAt, _reportedAt = endpoint.Now, _reportPause = ReportAfter;
+    private double _bytesPerSecond = double.PositiveInfinity;
 
     /// <summary>Returns the model or the failure. The caller disposes the result.</summary>
     public async ValueTask<DownloadedModel> RunAsync()
     {
-        ModelRange all = _layout.Whole, first = Next(0, all, MaxFirstBytes);
+        // A caller that keeps the arrived part up to date cannot do so during the first fragment.
+        ModelRange all = _layout.Whole, first = Next(0, all, wanted.IsListening ? MinBytes : MaxFirstBytes);
         MessageHeader request = Request(wanted.Sequence, first == all ? default : new(first));
         Response result = await FetchAsync(request, into: null).ConfigureAwait(false);
         if (result.Body is not { } body)
             return new(result.Failure, default, null, _sink.Ledger);
 
         ModelRange done = body.Range;
+        Progressed(result, done, all);
         for (long last = done.Length; done != all;)
         {
             ModelRange next = Next(done.EndBlock, all, MaxGrowth * last);
@@ -83,7 +88,11 @@ internal sealed class Download(
             bool isRestarted = response.IsSuccess && response.Header.Incarnation != result.Header.Incarnation;
             Failure failure = isRestarted ? new(FailureKind.NotReady, "the peer has been restarted") : response.Failure;
             if (failure.Text is null)
-                (done, last) = (_layout.Range(0, next.EndBlock), next.Length);
+            {
+                (done, last, result) = (_layout.Range(0, next.EndBlock), next.Length, response);
+                Progressed(result, done, all);
+            }
+
             if (done != all && !(await MayGoOnAsync(failure, done, all).ConfigureAwait(false)))
             {
                 body.Dispose();
@@ -113,24 +122,24 @@ internal sealed class Download(
     private MessageHeader Request(ulong sequence, Fragment fragment) => endpoint.Message(MessageType.Fetch, peer.Id) with
     {
         Flags = wanted.Flags,
-        Codec = wanted.Similar is null ? default : PayloadCodec.Difference,
         Sequence = sequence,
         Fragment = fragment,
     };
 
+    private void Progressed(in Response last, ModelRange done, ModelRange all)
+    {
+        if (done != all)
+            wanted.Progressed?.Invoke(new(default, last.Header, last.Body, _sink.Ledger));
+    }
+
     /// <summary>
-    /// Returns the next fragment, sized to take half a timeout or four round trips, whichever is longer. Differences take
-    /// at most half of the bytes.
+    /// Returns the next fragment, sized to take half a timeout or four round trips, whichever is longer.
     /// </summary>
     private ModelRange Next(int firstBlock, ModelRange all, long maxBytes)
     {
         double seconds = Math.Max(endpoint.Options.Timeout.TotalSeconds / 2, 4 * peer.Estimate.RoundTrip.TotalSeconds);
-        if (wanted.Similar is not null)
-            (seconds, maxBytes) = (2 * seconds, Math.Min(maxBytes, DifferenceTransfer.MaxBytes));
-        double bytes = peer.Speed.IsKnown ? Math.Min(maxBytes, seconds * peer.Speed.RateOf(isQuantized: false)) : maxBytes;
-        long blocks = fixedBudget is { } fixedBytes
-            ? fixedBytes / _layout.Grid.Size
-            : (long)Math.Max(MinBytes, bytes) / _layout.Grid.Size;
+        long bytes = fixedFragment ?? (long)Math.Clamp(seconds * _bytesPerSecond, MinBytes, Math.Max(MinBytes, maxBytes));
+        long blocks = bytes / _layout.Grid.Size;
         return _layout.Range(firstBlock, (int)Math.Min(all.EndBlock, firstBlock + Math.Max(1, blocks)));
     }
 
@@ -141,8 +150,7 @@ internal sealed class Download(
         if (!response.IsSuccess)
             return response;
         _progressedAt = endpoint.Now;
-        if (endpoint.Connections.Find(peer, isForExchange: false) is not { Memory: not null })
-            peer.Speed = peer.Speed.After(response.Bytes, endpoint.Now - asked, peer.Estimate.RoundTrip, isQuantized: false);
+        _bytesPerSecond = response.Body!.Range.Length / (endpoint.Now - asked).TotalSeconds;
 
         return response;
     }
@@ -152,7 +160,6 @@ internal sealed class Download(
     {
         if (failure.Text is null)
         {
-            wanted.Progressed?.Invoke();
             Report(done, all);
         }
         else

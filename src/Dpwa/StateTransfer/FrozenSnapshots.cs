@@ -20,9 +20,11 @@ internal sealed class FrozenSnapshots(RpcEndpoint endpoint)
     /// <summary>Returns a snapshot that is kept, or null.</summary>
     public Snapshot? Find(ulong sequence) => _kept.Find(kept => kept.Snapshot.Sequence == sequence).Snapshot;
 
-    /// <summary>Returns true if a peer has asked for a fragment within two timeouts, and wants more; otherwise, false.</summary>
+    /// <summary>
+    /// Returns true if a peer has asked for a fragment within the time that one may take, and wants more; otherwise, false.
+    /// </summary>
     public bool HasAskedRecently(ulong peer) =>
-        _kept.Exists(kept => kept.Peer == peer && kept.AskedAt >= endpoint.Now - 2 * endpoint.Options.Timeout);
+        _kept.Exists(kept => kept.Peer == peer && kept.AskedAt >= endpoint.Now - endpoint.Deadline);
 
     /// <summary>Keeps a snapshot for a peer's next request. Returns false if others are fetching too many versions.</summary>
     public bool TryKeep(ulong peer, Snapshot snapshot)

@@ -8,15 +8,20 @@ using Dpwa.Rpc;
 
 namespace Dpwa.StateTransfer;
 
+/// <summary>Downloads a peer's model, and makes it the shared state. Returns the peer's last message, or the failure.</summary>
+internal delegate ValueTask<Response> CopyModel(PeerRecord peer, DownloadRequest request);
+
 /// <summary>Copies the model of a random peer to a worker that joins late, before its first step.</summary>
-internal sealed class LateJoin(
-    RpcEndpoint endpoint, AddressGossip? addresses, ModelTransfer transfer, ReplicaClock clock, DecisionLog decisions)
+internal sealed class LateJoin(RpcEndpoint endpoint, AddressGossip? addresses, ReplicaClock clock, DecisionLog decisions, CopyModel copy)
 {
     private const int MaxFailures = 3;
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
     private TimeSpan _progressedAt;
+
+    /// <summary>Returns true if the method catches up with a peer that is ahead without a copy, given the peer's state.</summary>
+    public Func<MessageHeader, bool> CatchesUpWith { get; init; } = static _ => false;
 
     /// <summary>
     /// Makes a peer's model the shared state, with its clock, round and ledger. Ends when it has arrived, when no peer has one that has
@@ -79,24 +84,17 @@ internal sealed class LateJoin(
             Response pong = await endpoint.Client.PingAsync(peer).ConfigureAwait(false);
             if (!pong.IsSuccess)
                 return (pong.Failure, default);
-            if (!Staleness.IsWorthCopy(own.Clock, own.Work, pong.Header.Clock, pong.Header.Work))
-                return Failed(FailureKind.NothingNewer, "is not newer");
+            if (!Staleness.IsWorthCopy(own.Clock, own.Work, pong.Header.Clock, pong.Header.Work) || CatchesUpWith(pong.Header))
+                return (new(FailureKind.NothingNewer, $"the model of {endpoint.Describe(peer.Id)} is not newer"), default);
         }
 
-        var request = new DownloadRequest("to join the run", MessageHeader.Copy) { Progressed = () => _progressedAt = endpoint.Now };
-        using DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);
-        MessageHeader source = model.Header;
-        if (model.Body is null)
-            return (model.Failure, default);
-        if (source.Round > WorkerState.MaxRounds)
-            return Failed(FailureKind.BadState, $"has the invalid step count {source.Round:N0}");
-        if (!transfer.Adopt(model).IsApplied)
-            return Failed(FailureKind.NothingNewer, "is not newer");
+        var request = new DownloadRequest("to join the run", MessageHeader.Copy) { Progressed = _ => _progressedAt = endpoint.Now };
+        Response copied = await copy(peer, request).ConfigureAwait(false);
+        if (!copied.IsSuccess)
+            return (copied.Failure, default);
+        MessageHeader source = copied.Header;
         clock.JoinedLate((long)source.Round);
         decisions.Met(ExchangeAction.Adopt, own, source);
-        return (default, new(endpoint.NameOf(peer.Id), source.Clock, (long)source.Round, model.Body.Range.Length, default, null));
-
-        (Failure, BootstrapResult) Failed(FailureKind kind, string what) =>
-            (new(kind, $"the model of {endpoint.Describe(peer.Id)} {what}"), default);
+        return (default, new(endpoint.NameOf(peer.Id), source.Clock, (long)source.Round, endpoint.Layout!.PayloadLength, default, null));
     }
 }

@@ -14,8 +14,10 @@ internal sealed class ModelComparison(RpcEndpoint endpoint, Heartbeats heartbeat
     public ClusterPace Pace => new(heartbeats.LiveWorkers, policies.Step);
 
     /// <summary>Decides whether an exchange is an average or a state transfer, and in which direction.</summary>
-    public ExchangeAction Decide(in ModelVersion own, Ledger ownLedger, in MessageHeader theirs, Ledger theirLedger) =>
-        Staleness.Decide(new(own, ownLedger, clock.Grace), new(theirs.Version, theirLedger, theirs.Grace), Pace, endpoint.Options);
+    public ExchangeAction Decide(
+        in ModelVersion own, Ledger ownLedger, in MessageHeader theirs, Ledger theirLedger, bool allowsLag = false) =>
+        Staleness.Decide(
+            new(own, ownLedger, clock.Grace), new(theirs.Version, theirLedger, theirs.Grace), Pace, endpoint.Options, allowsLag);
 
     /// <summary>Returns the outlier filter's context for a model that includes the models of <paramref name="peers"/>.</summary>
     public Encounter EncounterWith(in MessageHeader theirs, params ReadOnlySpan<ulong> peers)

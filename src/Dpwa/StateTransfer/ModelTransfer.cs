@@ -2,6 +2,7 @@ using Dpwa.Membership;
 using Dpwa.Model;
 using Dpwa.Peers;
 using Dpwa.Policies;
+using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Rpc;
 
@@ -12,29 +13,36 @@ namespace Dpwa.StateTransfer;
 /// through <see cref="Replica.Commit"/> like any exchange, and reaches the live model with the next sync.
 /// </summary>
 internal sealed class ModelTransfer(
-    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ReplicaClock clock, WorkerPolicies policies, ModelComparison comparison)
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ReplicaClock clock, ModelComparison comparison)
 {
+    /// <summary>The size of each fragment in bytes in tests, whose models are tiny; otherwise, null.</summary>
+    public uint? FixedFragment { get; set; }
+
     /// <summary>Downloads a peer's model. The caller disposes the result.</summary>
     public ValueTask<DownloadedModel> DownloadAsync(PeerRecord peer, DownloadRequest request) =>
-        new Download(endpoint, heartbeats, replica, policies.FixedBudget, peer, request).RunAsync();
+        new Download(endpoint, heartbeats, replica, FixedFragment, peer, request).RunAsync();
 
-    /// <summary>
-    /// Returns true if the link to a peer is so slow that a similar model should be sent as differences; otherwise, false.
-    /// </summary>
-    public bool PrefersDifferencesFrom(PeerRecord peer) =>
-        policies.PrefersDifferencesInMerge(peer.Speed) && DifferenceTransfer.Supports(replica.Layout) && !SharesMemoryWith(peer);
-
-    /// <summary>Returns true if a peer's model is read through shared memory; otherwise, false.</summary>
-    public bool SharesMemoryWith(PeerRecord peer) => endpoint.Connections.Find(peer, isForExchange: false) is { Memory: not null };
-
-    /// <summary>Replaces the shared state with a model that has arrived, unless it is an outlier or has been overtaken.</summary>
-    public CommitResult Adopt(DownloadedModel model)
+    /// <summary>Downloads a peer's model, and makes it the shared state. Returns the peer's last message, or the failure.</summary>
+    public async ValueTask<Response> CopyAsync(PeerRecord peer, DownloadRequest request)
     {
-        Encounter encounter = comparison.EncounterWith(model.Header, model.Header.Sender);
-        CommitResult result = Commit(model, new(ExchangeAction.Adopt, model.Body!.Range), encounter);
-        if (result.IsApplied)
-            clock.Grace = model.WorkMeanwhile;
-        return result;
+        using DownloadedModel model = await DownloadAsync(peer, request).ConfigureAwait(false);
+        return Adopt(model);
+    }
+
+    /// <summary>Replaces the shared state with a downloaded model, unless it is an outlier or has been overtaken.</summary>
+    public Response Adopt(DownloadedModel model)
+    {
+        MessageHeader source = model.Header;
+        if (model.Body is null)
+            return new(model.Failure);
+        if (source.Round > WorkerState.MaxRounds)
+            return Failed(FailureKind.BadState, $"has the invalid step count {source.Round:N0}");
+        if (!Commit(model, new(ExchangeAction.Adopt), comparison.EncounterWith(source, source.Sender)).IsApplied)
+            return Failed(FailureKind.NothingNewer, "is not newer");
+        clock.Grace = model.WorkMeanwhile;
+        return new(default, source);
+
+        Response Failed(FailureKind kind, string what) => new(new(kind, $"the model of {endpoint.Describe(source.Sender)} {what}"));
     }
 
     /// <summary>Combines the shared state with a model that has arrived.</summary>

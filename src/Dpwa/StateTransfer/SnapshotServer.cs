@@ -9,17 +9,16 @@ namespace Dpwa.StateTransfer;
 /// <param name="endpoint">This worker.</param>
 /// <param name="replica">The shared state.</param>
 /// <param name="clock">Its history.</param>
-/// <param name="usualDistance">Returns how far the workers are apart in a group of values.</param>
-internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, ReplicaClock clock, Func<int, float> usualDistance)
+internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, ReplicaClock clock)
 {
-    /// <summary>The number of versions that are sent at a time. Slow receivers must not hold the memory that exchanges need.</summary>
-    private const int MaxVersions = 2;
-
     private readonly Lock _lock = new();
     private readonly FrozenSnapshots _frozen = new(endpoint);
 
     /// <summary>The numbers of the snapshots that are being sent, one for each receiver.</summary>
     private readonly List<ulong> _serving = [];
+
+    /// <summary>The number of versions that are sent at a time. Slow receivers must not hold the memory that exchanges need.</summary>
+    public int MaxVersions { get; set; } = 2;
 
     public async ValueTask AnswerAsync(Link link)
     {
@@ -38,22 +37,15 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
             if (request is { Flags: MessageHeader.Copy, Sequence: 0 } && link.Record is not null)
                 clock.FoundLineage(request);
             ModelRange range = request.Fragment.In(replica.Layout)!.Value;
-            bool asDifference = request.Codec == PayloadCodec.Difference
-                && link.Memory is null && range.Length <= DifferenceTransfer.MaxBytes && DifferenceTransfer.Supports(snapshot.Layout);
-            MessageHeader answer = endpoint.Message(MessageType.Snapshot, link.Peer, snapshot) with
-            {
-                Codec = asDifference ? PayloadCodec.Difference : default,
-                BodyLength = (ulong)(asDifference ? DifferenceTransfer.EncodedLength(snapshot.Layout, range) : range.Length),
-                Fragment = request.Fragment,
-            };
-            link.Answer(answer with { Lineage = answer.Lineage == 0 ? clock.Version.Lineage : answer.Lineage }, snapshot.Ledger);
-
-            // An input to the final mean may be rounded, but the sealed model must arrive exactly.
-            Func<int, float>? rounding = request.Flags == MessageHeader.Final ? usualDistance : null;
-            if (asDifference)
-                await DifferenceTransfer.SendAsync(link, snapshot, range, rounding).ConfigureAwait(false);
-            else
-                await link.Transfer.CopyAsync(snapshot, incoming: null, range).ConfigureAwait(false);
+            bool isMutable = snapshot.IsMutable;
+            MessageHeader answer = isMutable
+                ? endpoint.Message(MessageType.Snapshot, link.Peer) with { Sequence = snapshot.Sequence }
+                : endpoint.Message(MessageType.Snapshot, link.Peer, snapshot);
+            ushort lineage = answer.Lineage == 0 ? clock.Version.Lineage : answer.Lineage;
+            link.Answer(
+                answer with { BodyLength = (ulong)range.Length, Fragment = request.Fragment, Lineage = lineage },
+                isMutable ? clock.SharedLedger(new()) : snapshot.Ledger);
+            await link.Transfer.CopyAsync(snapshot, incoming: null, range).ConfigureAwait(false);
         }
         finally
         {
@@ -96,7 +88,9 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
         {
             Snapshot? wanted = request.Sequence == 0 || request.Sequence == newest?.Sequence ? newest : _frozen.Find(request.Sequence);
             bool isSeries = request.Fragment != default;
-            reason = wanted is null ? RefusalReason.NotReady
+
+            // An anchor is sent with the current version, which no longer describes one that has been replaced.
+            reason = wanted is null || (wanted.IsMutable && wanted != newest) ? RefusalReason.NotReady
                 : request.Fragment.In(replica.Layout) is null ? RefusalReason.Unsupported
                 : !MayServe(request.Sender, wanted.Sequence) || (isSeries && !_frozen.TryKeep(request.Sender, wanted)) ? RefusalReason.Busy
                 : RefusalReason.None;
@@ -113,5 +107,5 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
     /// </summary>
     private bool MayServe(ulong sender, ulong snapshot) =>
         _serving.Count < endpoint.Options.MaxServes / (endpoint.Peers.Find(sender) is null ? 2.0 : 1)
-        && (endpoint.Options.Exchange == ExchangeKind.Pull || _serving.Contains(snapshot) || _serving.Distinct().Count() < MaxVersions);
+        && (_serving.Count < MaxVersions || _serving.Contains(snapshot) || _serving.Distinct().Count() < MaxVersions);
 }

@@ -28,6 +28,15 @@ public sealed class InitTests : CommandTest
         Assert.Equal(3, check.Output.All.Count(line => line.Contains("not running")));
     }
 
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task The_upload_limit_can_be_uncommented_and_check_shows_it()
+    {
+        await DpwaAsync("init", "--workers", "2", "--port", $"{FreePorts.FindRange(IPAddress.Loopback, 2, new Random())}");
+        Folder.Write("dpwa.yaml", File.ReadAllText(Folder["dpwa.yaml"]).Replace("# max_upload", "max_upload"));
+
+        Assert.Contains("2 workers, method auto, upload limited to 100 Mbit/s per worker.", (await DpwaAsync("check")).OutputText);
+    }
+
     [Theory(Timeout = TestLimits.Milliseconds)]
     [InlineData("train.py", "dpwa run -- python train.py")]
     [InlineData("MyTraining.csproj", "dpwa run -- dotnet out/MyTraining.dll")]
@@ -46,7 +55,7 @@ public sealed class InitTests : CommandTest
     public async Task Another_method_is_one_word(string method)
     {
         await DpwaAsync("init", "--workers", "12", "--host", "::1", "--port", "24000");
-        string text = File.ReadAllText(Folder["dpwa.yaml"]).Replace("method: ad-psgd", $"method: {method}");
+        string text = File.ReadAllText(Folder["dpwa.yaml"]).Replace("method: auto", $"method: {method}");
 
         var options = DpwaOptions.Parse(text);
 

@@ -22,7 +22,8 @@ public sealed class ClusterWatchTests : IDisposable
         for (int second = 0; second < 10; second++)
         {
             _w1.Step(8, samples: 256);
-            _w1.Knows("w2", 1000, received: 1000 * (second + 1), sent: 500 * (second + 1));
+            _w1.Knows("w2", 1000, received: 1000 * (second + 1));
+            _w1.Status = _w1.Status! with { BytesSent = 500 * (second + 1) };
             _w2.Step(second % 2);
             await NextAsync();
         }

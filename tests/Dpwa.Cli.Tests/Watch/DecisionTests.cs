@@ -15,7 +15,7 @@ public sealed class DecisionTests : IDisposable
     [Fact]
     public async Task A_healthy_cluster_shows_nothing_even_if_a_worker_has_copied_a_model_at_the_start()
     {
-        Decide(new() { Quantizes = true }, 0);
+        Decide(new() { Method = "ad-psgd" }, 0);
         Decide(new() { StateTransferSource = "w1", StateTransferRound = 30, DiscardedSteps = 2 }, 1);
         Assert.Empty(await ShownAsync());
         await ExpectAsync();
@@ -40,27 +40,34 @@ public sealed class DecisionTests : IDisposable
     }
 
     [Fact]
-    public async Task Fragments_are_shown_with_their_steps_and_their_limit_and_as_a_warning_if_they_are_too_small()
+    public async Task Sparse_gossip_is_one_sentence_with_the_median_figures_and_a_worker_that_misses_most_messages_is_a_warning()
     {
-        Decide(new() { StepsPerAverage = 7.6, FragmentLimit = FragmentLimit.Copying }, 0);
-        Decide(new() { StepsPerAverage = 8.4, FragmentLimit = FragmentLimit.Copying }, 1);
-        Decide(new() { StepsPerAverage = 130, FragmentLimit = FragmentLimit.Link }, 2);
-        Decide(new() { StepsPerAverage = 1 }, 3);
+        Decide(new() { Method = "sparse", StepsPerVisit = 7.6, SendRate = 1.3e6 }, 0);
+        Decide(new() { Method = "sparse", StepsPerVisit = 8.4, SendRate = 1.2e6, MissedShare = 0.4 }, 1);
+        Decide(new() { Method = "sparse", StepsPerVisit = 30, SendRate = 2e4, MissedShare = 0.8 }, 2);
+
+        // A worker that waits in the final merge still reports the figures of its last step.
+        Decide(new() { Method = "sparse", StepsPerVisit = 100, SendRate = 9e9 }, 3);
+        _cluster.Workers[3].Status = _cluster.Workers[3].Status! with { Phase = WorkerPhase.Merging };
         Assert.Equal(
             [
                 ("w1", false,
-                    "w1 and w2 average the full model once every 8 steps, because copying more per step would slow down training"),
-                ("w3", true, "w3 averages the full model once every 130 steps, because network bandwidth is limited"),
+                    "All 4 workers use sparse gossip: each visits every block of the model once in 8 steps, and publishes 1.2 MB/s"),
+                ("w3", true, "w3 misses most of the peers' messages"),
             ],
             await ShownAsync());
     }
 
     [Fact]
-    public async Task The_outer_optimizer_is_shown_with_its_gain()
+    public async Task The_change_to_sparse_gossip_is_one_event_whatever_its_figures_do()
     {
-        Decide(new() { OuterGain = 2.121 }, 0);
-        Decide(new() { OuterGain = 2.121 }, 1);
-        Assert.Equal([("w1", false, "w1 and w2 run the outer optimizer with a gain of 2.1")], await ShownAsync());
+        Decide(new() { Method = "ad-psgd" }, 0, 1, 2, 3);
+        await ExpectAsync();
+        Decide(new() { Method = "sparse", StepsPerVisit = 2, SendRate = 100 }, 0, 1, 2, 3);
+        await ExpectAsync((ClusterEventKind.Decision, "^All 4 workers use sparse gossip$"));
+        _cluster.Time.Advance(TimeSpan.FromMinutes(1));
+        Decide(new() { Method = "sparse", StepsPerVisit = 8, SendRate = 1e6 }, 0, 1, 2, 3);
+        await ExpectAsync();
     }
 
     [Fact]
@@ -114,19 +121,19 @@ public sealed class DecisionTests : IDisposable
     }
 
     [Fact]
-    public async Task A_remedy_that_keeps_changing_is_one_event_until_it_has_been_off_for_a_while()
+    public async Task A_warning_that_keeps_changing_is_one_event_until_it_has_been_off_for_a_while()
     {
-        Decide(new() { OuterGain = 2 }, 0);
-        await ExpectAsync((ClusterEventKind.Decision, "w1 runs the outer optimizer with a gain of 2"));
-        foreach (double gain in (double[])[0, 2.5, 0, 1.5, 0])
+        Decide(new() { MissedShare = 0.6 }, 0);
+        await ExpectAsync((DecisionWarning, "w1 misses most"));
+        foreach (double share in (double[])[0.4, 0.7, 0.4, 0.6, 0.4])
         {
             _cluster.Time.Advance(TimeSpan.FromSeconds(20));
-            Decide(new() { OuterGain = gain }, 0);
+            Decide(new() { MissedShare = share }, 0);
             await ExpectAsync();
         }
 
         _cluster.Time.Advance(TimeSpan.FromSeconds(20));
-        await ExpectAsync((Recovered, "w1 no longer runs the outer optimizer"));
+        await ExpectAsync((Recovered, "w1 receives most messages again"));
     }
 
     [Fact]

@@ -87,15 +87,9 @@ internal sealed class FakeWorker(string name, FakeTimeProvider time) : IWorkerQu
     }
 
     public void Knows(
-        string name,
-        double score,
-        PeerState state = PeerState.Available,
-        string? error = null,
-        long received = 0,
-        long sent = 0,
-        long failures = 0)
+        string name, double score, PeerState state = PeerState.Available, string? error = null, long received = 0, long failures = 0)
     {
-        var peer = new PeerStatus(name, "127.0.0.1:24000", score, state, error, received, sent, 0, failures);
+        var peer = new PeerStatus(name, "127.0.0.1:24000", score, state, error, received, 0, 0, failures);
         Status = Status! with { Peers = [.. Status.Peers.Where(other => other.Name != name), peer] };
     }
 

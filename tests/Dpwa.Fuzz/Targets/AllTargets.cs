@@ -1,5 +1,6 @@
 using Dpwa.Fuzz.Targets.Files;
 using Dpwa.Fuzz.Targets.Joining;
+using Dpwa.Fuzz.Targets.OneWay;
 using Dpwa.Fuzz.Targets.Run;
 using Dpwa.Fuzz.Targets.Sessions;
 
@@ -11,6 +12,8 @@ internal static class AllTargets
     public static IReadOnlyList<FuzzTarget> All { get; } =
     [
         new SessionTarget(),
+        new StreamTarget(),
+        new SparseMessageTarget(),
         new ConfigurationTarget(),
         new CheckpointTarget(),
         new TokenTarget(),

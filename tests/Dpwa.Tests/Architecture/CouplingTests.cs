@@ -16,7 +16,11 @@ public sealed partial class CouplingTests : IDisposable
     [InlineData("Progress")]
     [InlineData("Membership")]
     [InlineData("StateTransfer")]
-    [InlineData("Gossip")]
+    [InlineData("Methods")]
+    [InlineData("Methods.Pairwise")]
+    [InlineData("Methods.Streams")]
+    [InlineData("Methods.OneWay")]
+    [InlineData("Methods.Sparse")]
     [InlineData("Run")]
     public void The_files_of_a_folder_have_no_cycles(string folder)
     {
@@ -52,37 +56,22 @@ public sealed partial class CouplingTests : IDisposable
 
     private Dictionary<string, HashSet<string>> UsesIn(string folder)
     {
-        var fileOf = Directory.GetFiles(Path.Combine(Sources, "Dpwa", folder), "*.cs")
+        var fileOf = Directory.GetFiles(Path.Combine(Sources, "Dpwa", folder.Replace('.', '/')), "*.cs")
             .SelectMany(path => Declaration().Matches(File.ReadAllText(path)), (path, match) => (match.Groups["name"].Value, path))
             .ToDictionary(type => $"Dpwa.{folder}.{type.Value}", type => Path.GetFileName(type.path));
         var uses = fileOf.Values.Distinct().ToDictionary(file => file, _ => new HashSet<string>());
-        foreach (TypeDefinition type in _library.GetTypes())
+        foreach (TypeDefinition type in _library.Types)
         {
-            if (TypeName().Match(type.FullName).Value is var name && fileOf.TryGetValue(name, out string? file))
-            {
-                IEnumerable<string> used = TypeName().Matches(string.Join(' ', SignaturesIn(type))).Select(match => match.Value);
-                uses[file].UnionWith(used.Where(fileOf.ContainsKey).Select(other => fileOf[other]).Except([file]));
-            }
+            if (fileOf.TryGetValue(type.FullName.Split('`')[0], out string? file))
+                uses[file].UnionWith(Signatures.TypesIn(type).Where(fileOf.ContainsKey).Select(other => fileOf[other]).Except([file]));
         }
 
         return uses;
     }
 
-    private static IEnumerable<object> SignaturesIn(TypeDefinition type) =>
-    [
-        .. type.Interfaces.Select(implemented => implemented.InterfaceType),
-        .. type.Fields,
-        .. type.Methods,
-        .. type.Methods.Where(method => method.HasBody).SelectMany(method => method.Body.Instructions)
-            .Select(instruction => instruction.Operand).OfType<MemberReference>(),
-    ];
-
     [GeneratedRegex(
         @"^(internal|public) [a-z ]*(class|struct|record|interface|enum|delegate \S+) (?<name>[A-Z]\w+)", RegexOptions.Multiline)]
     private static partial Regex Declaration();
-
-    [GeneratedRegex(@"Dpwa\.\w+\.\w+")]
-    private static partial Regex TypeName();
 
     [GeneratedRegex(@"^\s*lock \((.+)\)$", RegexOptions.Multiline)]
     private static partial Regex LockStatement();

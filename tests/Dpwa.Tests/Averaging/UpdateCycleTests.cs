@@ -41,7 +41,7 @@ public class UpdateCycleTests
         Assert.Equal(UpdateOutcome.Rejected, result.Outcome);
         Assert.Contains("out of order", result.Reason, StringComparison.Ordinal);
         Assert.Equal(0, cluster.Model(0).Values()[0]);
-        Assert.False(cluster[1].Worker.Model!.Replica.Newest!.IsLeased);
+        Assert.False(cluster[1].Worker.Model!.Parts.Replica.Newest!.IsLeased);
     }
 
     /// <summary>A bug of the Python library dpwa: it does not average the statistics of BatchNorm.</summary>
@@ -94,13 +94,13 @@ public class UpdateCycleTests
         Assert.Equal((UpdateOutcome.Skipped, 0d), (first.Outcome, first.Factor));
         Assert.Contains("this step has no exchange", first.Reason, StringComparison.Ordinal);
         Assert.Equal((1d, 1L), (cluster[0].Worker.Clock.Version.Clock, cluster[0].Worker.Clock.Round));
-        Assert.Equal(double.MaxValue, cluster[0].Worker.Model!.Replica.Newest!.Loss);
+        Assert.Equal(double.MaxValue, cluster[0].Worker.Model!.Parts.Replica.Newest!.Loss);
 
         // Only the loss passed to UpdateWait is invalid. The snapshot that has arrived waits for the next step.
         cluster.UpdateSend(0, 1);
         Assert.Equal(UpdateOutcome.Skipped, cluster.UpdateWait(0, useless).Outcome);
         cluster.UpdateSend(0, useless);
-        Assert.Equal(1, cluster[0].Worker.Model!.Replica.Newest!.Loss);
+        Assert.Equal(1, cluster[0].Worker.Model!.Parts.Replica.Newest!.Loss);
         UpdateResult result = cluster.UpdateWait(0, 1);
         Assert.Equal((UpdateOutcome.Averaged, 0.5), (result.Outcome, result.Factor));
         Assert.DoesNotContain(cluster[1].Worker.Endpoint.Peers.Statuses(cluster.Now), p => p.BadPayloads > 0);

@@ -29,7 +29,7 @@ public class LateJoinTests
 
         int donor = result.Peer == "w0" ? 0 : 1;
         AssertHas(cluster, 2, donor);
-        Snapshot published = cluster[donor].Worker.Model!.Replica.Newest!;
+        Snapshot published = cluster[donor].Worker.Model!.Parts.Replica.Newest!;
         Assert.Equal((published.Version.Clock, 4, published.Length), (result.Clock, result.Round, result.Bytes));
         Assert.Equal((result.Clock, result.Round), (cluster[2].Worker.Clock.Version.Clock, cluster[2].Worker.Clock.Round));
         AssertNothingIsHeld(cluster);
@@ -130,8 +130,8 @@ public class LateJoinTests
         int dead = -1;
         cluster.After(TimeSpan.FromMilliseconds(15), () =>
         {
-            dead = cluster[0].Worker.Model!.Replica.Newest!.IsLeased ? 0 : 1;
-            Assert.True(cluster[dead].Worker.Model!.Replica.Newest!.IsLeased);
+            dead = cluster[0].Worker.Model!.Parts.Replica.Newest!.IsLeased ? 0 : 1;
+            Assert.True(cluster[dead].Worker.Model!.Parts.Replica.Newest!.IsLeased);
             cluster.Kill(dead, silently);
         });
 
@@ -188,7 +188,7 @@ public class LateJoinTests
         cluster.Faults = _ => Slow;
         cluster.Bootstrap(1, Wait, _ => Assert.Fail("it was killed"));
         cluster.Run(TimeSpan.FromMilliseconds(15));
-        Assert.True(cluster[0].Worker.Model!.Replica.Newest!.IsLeased);
+        Assert.True(cluster[0].Worker.Model!.Parts.Replica.Newest!.IsLeased);
         cluster.Kill(1, silently);
         cluster.Restart(1);
 
@@ -244,7 +244,7 @@ public class LateJoinTests
     {
         VirtualCluster cluster = Cluster(2, Large);
         Train(cluster, [0], steps: 1);
-        MemoryMarshal.Cast<byte, float>(cluster.Model(0).Layout.Pieces[^1].In(cluster[0].Worker.Model!.Replica.Newest!))[^1] =
+        MemoryMarshal.Cast<byte, float>(cluster.Model(0).Layout.Pieces[^1].In(cluster[0].Worker.Model!.Parts.Replica.Newest!))[^1] =
             float.NaN;
         cluster.Model(1).Values().Fill(5);
 
@@ -261,7 +261,7 @@ public class LateJoinTests
     {
         VirtualCluster cluster = Cluster(2, 3);
         Train(cluster, [0], steps: 1);
-        cluster[0].Worker.Model!.Replica.Newest!.Round = ulong.MaxValue;
+        cluster[0].Worker.Model!.Parts.Replica.Newest!.Round = ulong.MaxValue;
 
         Assert.Contains("has the invalid step count", Join(cluster, 1).Reason, StringComparison.Ordinal);
 
@@ -330,7 +330,8 @@ public class LateJoinTests
 
     private static void AssertHas(VirtualCluster cluster, int node, int donor) => Assert.All(
         cluster.Model(node).Layout.Pieces,
-        piece => Assert.True(piece.In(cluster.Model(node)).SequenceEqual(piece.In(cluster[donor].Worker.Model!.Replica.Newest!))));
+        piece => Assert.True(piece.In(cluster.Model(node)).SequenceEqual(piece.In(cluster[donor].Worker.Model!.Parts.Replica.Newest!))));
 
-    private static void AssertNothingIsHeld(VirtualCluster cluster) => Assert.False(cluster[0].Worker.Model!.Replica.Newest!.IsLeased);
+    private static void AssertNothingIsHeld(VirtualCluster cluster) =>
+        Assert.False(cluster[0].Worker.Model!.Parts.Replica.Newest!.IsLeased);
 }

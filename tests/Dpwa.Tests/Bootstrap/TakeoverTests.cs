@@ -188,7 +188,7 @@ public class TakeoverTests
     private static void Resume(VirtualCluster cluster, int worker, double clock)
     {
         cluster.Model(worker).Values().Fill(Trained);
-        cluster[worker].Worker.Clock.Restore(new(clock, (long)clock, Weight: 1), lineage: 0, ledger: null);
+        cluster[worker].Worker.Clock.Restore(new(clock, (long)clock), lineage: 0, ledger: null);
     }
 
     private static void Train(VirtualCluster cluster, int[] workers, int steps)

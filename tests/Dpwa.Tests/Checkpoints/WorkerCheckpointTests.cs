@@ -36,31 +36,17 @@ public sealed class WorkerCheckpointTests : IDisposable
     }
 
     [Theory]
-    [InlineData(1e-300, 0, 1e-90)]
-    [InlineData(1.0 / 3, 1L << 53, 0.125)]
-    public async Task Numbers_of_a_state_are_kept_exactly(double clock, long round, double weight)
+    [InlineData(1e-300, 0)]
+    [InlineData(1.0 / 3, 1L << 53)]
+    public async Task Numbers_of_a_state_are_kept_exactly(double clock, long round)
     {
         await using var node = new DpwaConnection("w1", Alone);
-        WorkerState state = node.ExportState() with { Clock = clock, Round = round, Weight = weight };
+        WorkerState state = node.ExportState() with { Clock = clock, Round = round };
         node.ImportState(state);
         DpwaCheckpoint.Save(_scratch.Path, node, new float[1]);
         await using var next = new DpwaConnection("w1", Alone);
         DpwaCheckpoint.Load(_scratch.Path, next, new float[1]);
         Assert.Equal(state, next.ExportState());
-    }
-
-    [Fact]
-    public async Task The_weight_of_a_push_sum_starts_at_1_of_N_and_is_restored()
-    {
-        DpwaOptions options = Alone with
-        {
-            Method = "gosgd",
-            Workers = [new("w1", "127.0.0.1", 0), new("w2", "127.0.0.1", 0), new("w3", "127.0.0.1", 0), new("w4", "127.0.0.1", 0)],
-        };
-        await using var node = new DpwaConnection("w1", options);
-        Assert.Equal(0.25, node.ExportState().Weight);
-        node.ImportState(node.ExportState() with { Weight = 0.03125 });
-        Assert.Equal(0.03125, node.ExportState().Weight);
     }
 
     [Fact]

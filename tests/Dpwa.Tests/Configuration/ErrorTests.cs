@@ -44,7 +44,11 @@ public sealed class ErrorTests : IDisposable
 
     [Theory]
     [InlineData("exchange_deadline_ms: 1000", 1, "exchange_deadline_ms must be at least timeout_ms: 2500")]
-    [InlineData("codec: difference\nmethod: gosgd", 1, "'codec: difference' requires the method ad-psgd; use 'codec: auto'")]
+    [InlineData("transport: shared_memory\nmethod: gosgd", 1, "the method gosgd does not support shared_memory; use 'transport: auto'")]
+    [InlineData(
+        "topology: hosts\nmethod: sparse", 1,
+        "the method sparse sends to all peers, so it cannot follow a topology or a Rule; remove that")]
+    [InlineData("max_upload: 0.01", 1, "at this max_upload, transfers would time out; raise timeout_ms to 13108 or more")]
     [InlineData("cluster_key: {}", 1, "cluster_key needs exactly one of file and environment")]
     [InlineData("cluster_key: {file: a}\ntls: b", 1, "tls and cluster_key cannot be combined; remove one of them")]
     public void Combinations(string line, int column, string message) => Check(line, column, message);
@@ -109,7 +113,7 @@ public sealed class ErrorTests : IDisposable
                 (4, 31, "port must be an integer from 1 to 65535, but is '99999'"),
                 (5, 16, "interpolation has the unknown value 'los'; did you mean 'loss'?"),
                 (6, 1, "unknown key 'colour'; expected: workers, discovery, method, fetch_probability, "
-                    + "exchange_every, timeout_ms, exchange_deadline_ms, transport, codec, bootstrap, policies, outer_gain, cluster_key, "
+                    + "exchange_every, timeout_ms, exchange_deadline_ms, transport, max_upload, bootstrap, policies, cluster_key, "
                     + "tls, cluster, seed, topology, max_serves, max_connections, interpolation, constant, divergence_threshold"),
             ],
             Configs.ErrorsOf(yaml).Select(e => (e.Line, e.Column, e.Message)));

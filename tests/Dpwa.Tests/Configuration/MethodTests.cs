@@ -10,14 +10,16 @@ public class MethodTests
     {
         var file = DpwaOptions.Parse(Workers);
         Assert.Equal(file, new DpwaOptions { Workers = file.Workers });
-        Assert.Equal(("ad-psgd", ExchangeKind.Swap), (file.Method, file.Exchange));
+        Assert.Equal("auto", file.Method);
     }
 
     [Theory]
-    [InlineData("ad-psgd", ExchangeKind.Swap, 1)]
-    [InlineData("dpwa", ExchangeKind.Pull, 1)]
-    [InlineData("gosgd", ExchangeKind.PushSum, 0.5)]
-    public void The_method_sets_the_exchange(string method, ExchangeKind exchange, double probability)
+    [InlineData("auto", 1)]
+    [InlineData("ad-psgd", 1)]
+    [InlineData("sparse", 1)]
+    [InlineData("dpwa", 1)]
+    [InlineData("gosgd", 0.5)]
+    public void The_method_sets_the_default_fetch_probability(string method, double probability)
     {
         DpwaOptions[] all =
         [
@@ -25,7 +27,7 @@ public class MethodTests
             GossipMethods.Options("gosgd") with { Method = method },
             DpwaOptions.Parse($"method: {method}\n{Workers}"),
         ];
-        Assert.All(all, options => Assert.Equal((exchange, probability), (options.Exchange, options.FetchProbability)));
+        Assert.All(all, options => Assert.Equal((method, probability), (options.Method, options.FetchProbability)));
     }
 
     [Fact]

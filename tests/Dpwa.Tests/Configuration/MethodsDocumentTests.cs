@@ -9,16 +9,17 @@ public sealed partial class MethodsDocumentTests
 
     private static readonly string Page = File.ReadAllText(Configs.RepositoryFile("docs", "methods.md")).ReplaceLineEndings("\n");
 
-    private static readonly string[] Columns = ["dpwa", "gosgd", "ad-psgd"];
+    private static readonly string[][] Columns = [["dpwa"], ["gosgd"], ["ad-psgd", "sparse", "auto"]];
 
     public static TheoryData<string> Methods => [.. GossipMethods.Names];
 
     /// <summary>Settings, a method, and whether the table says that the two go together.</summary>
     public static TheoryData<string, string, bool> Combinations =>
-        [.. from row in Rows().Concat(["`topology: hosts`|yes|yes|yes", "`exchange_every: 10`|yes|yes|yes"])
+        [.. from row in Rows().Concat(["`exchange_every: 10`|yes|yes|yes"])
             let cells = row.Split('|', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries)
             from i in Enumerable.Range(0, Columns.Length)
-            select (cells[0].Trim('`'), Columns[i], cells[i + 1] == "yes")];
+            from method in Columns[i]
+            select (cells[0].Trim('`'), method, cells[i + 1] == "yes")];
 
     [Theory]
     [MemberData(nameof(Methods))]
@@ -47,6 +48,13 @@ public sealed partial class MethodsDocumentTests
             DpwaOptions.Parse(yaml).Validate();
         else
             Assert.Contains("applies only to the method dpwa", Configs.ErrorOf(yaml), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Every_method_except_sparse_gossip_follows_a_topology()
+    {
+        foreach (string method in GossipMethods.Names.Except(["sparse"]))
+            DpwaOptions.Parse($"{Workers}method: {method}\ntopology: hosts").Validate();
     }
 
     private static IEnumerable<string> Rows() =>

@@ -29,7 +29,7 @@ public class RoundTripTests
                 ConstantValue = 1 - probability,
                 DivergenceThreshold = threshold,
                 Transport = (TransportChoice)(names.Count % 3),
-                Codec = isOdd ? PayloadCodec.Auto : PayloadCodec.Float32,
+                MaxUpload = isOdd ? null : 2500.5,
                 Cluster = names.First(),
                 MaxConnections = timeout,
                 MaxServes = timeout,

@@ -13,7 +13,7 @@ public sealed class ValidFileTests : IDisposable
     {
         string path = Configs.RepositoryFile("samples", "config.yaml");
         WorkerAddress[] nodes = [.. Enumerable.Range(0, 4).Select(i => new WorkerAddress($"w{i + 1}", "localhost", 23700 + i))];
-        Assert.Equal(GossipMethods.Options("ad-psgd") with { Workers = nodes, Source = path }, DpwaOptions.Load(path));
+        Assert.Equal(new DpwaOptions { Workers = nodes, Source = path }, DpwaOptions.Load(path));
     }
 
     [Fact]

@@ -77,7 +77,7 @@ public class AdaptiveTimeTests
         double megabytes, double rate, bool arrives)
     {
         float[] model = new float[(int)(megabytes * Megabytes) / sizeof(float)];
-        var options = new DpwaOptions { Timeout = TimeSpan.FromSeconds(0.1), Policies = new() { Fragments = false } };
+        var options = new DpwaOptions { Timeout = TimeSpan.FromSeconds(0.1), Method = "ad-psgd" };
         using var mesh = VirtualMesh.Published([model, model], options, new() { BytesPerSecond = rate * Megabytes });
 
         mesh.Workers[0].UpdateSend(model, 1);
@@ -162,7 +162,8 @@ public class AdaptiveTimeTests
     /// <summary>A worker with a peer that answers as late as the test says.</summary>
     private sealed class Scene(TimeSpan timeout) : IDisposable
     {
-        private readonly VirtualMesh _mesh = VirtualMesh.Published([[0], [0]], new() { Timeout = timeout }, new() { Latency = 0.005 });
+        private readonly VirtualMesh _mesh =
+            VirtualMesh.Published([[0], [0]], new() { Method = "ad-psgd", Timeout = timeout }, new() { Latency = 0.005 });
 
         /// <summary>The time from a question to the answer, in seconds. The shortest is that of the network, 10 ms.</summary>
         public double Latency { get; set; } = 0.01;

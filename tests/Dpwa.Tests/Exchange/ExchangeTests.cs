@@ -3,7 +3,7 @@ using Dpwa.Tests.Support;
 namespace Dpwa.Tests.Exchange;
 
 /// <summary>
-/// Tests how every method deals with peers that are down, late or frozen. Most of these cases are bugs of the Python library dpwa.
+/// Tests how the pairwise methods deal with peers that are down, late or frozen. Most of these cases are bugs of the Python library dpwa.
 /// </summary>
 public class ExchangeTests
 {
@@ -12,10 +12,10 @@ public class ExchangeTests
     private readonly float[][] _models = [[0], [1], [2]];
 
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<EveryMethod>]
     public void Alone_a_worker_trains_as_if_there_were_no_cluster(string method)
     {
-        using var mesh = VirtualMesh.Start(1, Options(method));
+        using var mesh = VirtualMesh.Start(1, EveryMethod.Options(method));
         float[] model = [7];
         UpdateResult result = mesh.Step(0, model);
         Assert.Equal((UpdateOutcome.NoPeer, null, 7), (result.Outcome, result.Peer, model[0]));
@@ -23,7 +23,7 @@ public class ExchangeTests
 
     /// <summary>The Python library skipped averaging if one of three nodes was down.</summary>
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<PairwiseMethods>]
     public void With_three_workers_and_one_down_every_step_still_exchanges(string method)
     {
         using var mesh = VirtualMesh.Published(_models, Options(method));
@@ -40,7 +40,7 @@ public class ExchangeTests
 
     /// <summary>The Python library never averaged with a worker that started late.</summary>
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<PairwiseMethods>]
     public void A_worker_that_starts_late_is_asked_as_soon_as_it_has_asked_for_the_first_time(string method)
     {
         using var mesh = new VirtualMesh(2, Options(method));
@@ -56,7 +56,7 @@ public class ExchangeTests
 
     /// <summary>The Python library removed a peer for good after a restart or a single connect timeout.</summary>
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<PairwiseMethods>]
     public void A_peer_that_was_killed_and_restarted_is_asked_again_even_if_it_only_listens(string method)
     {
         using var mesh = VirtualMesh.Published(_models[..2], Options(method));
@@ -77,7 +77,7 @@ public class ExchangeTests
     }
 
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<PairwiseMethods>]
     public void A_peer_that_said_goodbye_is_not_asked(string method)
     {
         using var mesh = VirtualMesh.Published(_models, Options(method));
@@ -94,7 +94,7 @@ public class ExchangeTests
 
     /// <summary>In the Python library, a suspended peer (SIGSTOP) blocked <c>UpdateWait</c> beyond every timeout.</summary>
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<PairwiseMethods>]
     public void A_frozen_peer_times_out_and_another_is_tried_within_the_same_exchange(string method)
     {
         using var mesh = VirtualMesh.Published(_models, Options(method));
@@ -109,7 +109,7 @@ public class ExchangeTests
 
     /// <summary>The Python library never selected a peer again after ten timeouts while others were healthy.</summary>
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<PairwiseMethods>]
     public void A_peer_that_timed_out_many_times_is_asked_as_often_as_others_after_it_recovers(string method)
     {
         using var mesh = VirtualMesh.Published(_models, Options(method) with { Rule = null });
@@ -137,7 +137,7 @@ public class ExchangeTests
 
     /// <summary>The Python library polled a peer without a snapshot in a busy loop (10,000 requests/s, all cores).</summary>
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<PairwiseMethods>]
     public void A_peer_that_has_published_nothing_is_not_polled_in_a_busy_loop(string method)
     {
         using var mesh = VirtualMesh.Start(2, Options(method));
@@ -158,7 +158,7 @@ public class ExchangeTests
     }
 
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<PairwiseMethods>]
     public void When_every_peer_is_frozen_the_exchange_ends_at_its_deadline_and_the_model_stays(string method)
     {
         TimeSpan timeout = TimeSpan.FromMilliseconds(250), deadline = TimeSpan.FromMilliseconds(400);
@@ -177,11 +177,13 @@ public class ExchangeTests
     }
 
     [Theory]
-    [ClassData<Methods>]
+    [InlineData("ad-psgd")]
+    [InlineData("dpwa")]
+    [InlineData("gosgd")]
     public void All_workers_together_reach_agreement(string method)
     {
         float[][] models = [[0], [1], [2], [3], [4]];
-        using var mesh = VirtualMesh.Published(models, Methods.Options(method));
+        using var mesh = VirtualMesh.Published(models, EveryMethod.Options(method));
         for (int step = 0; step < 40; step++)
             Assert.DoesNotContain(mesh.Step(models), result => result.HasFailed);
 
@@ -193,7 +195,7 @@ public class ExchangeTests
 
     /// <summary>A worker asks its peers in the order of their names, and averages with them however few steps they have taken.</summary>
     private static DpwaOptions Options(string method) =>
-        Methods.Options(method) with { Rule = new InOrderRule(), Bootstrap = BootstrapSource.None };
+        EveryMethod.Options(method) with { Rule = new InOrderRule(), Bootstrap = BootstrapSource.None };
 
     private static PeerStatus Peer(VirtualMesh mesh, string name) => mesh.Workers[0].Peers.Single(peer => peer.Name == name);
 

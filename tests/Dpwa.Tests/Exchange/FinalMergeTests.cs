@@ -11,18 +11,19 @@ public class FinalMergeTests
     private const int Workers = 5;
     private const int Length = 3;
 
-    private static VirtualCluster Cluster(int seed = 1, int nodes = Workers, string method = "ad-psgd", bool bootstraps = true) => new(
+    private static VirtualCluster Cluster(
+        int seed = 1, int nodes = Workers, string method = "ad-psgd", bool bootstraps = true, bool exchanges = true) => new(
         GossipMethods.Options(method) with
         {
             Workers = [.. Enumerable.Range(0, nodes).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
             Timeout = TimeSpan.FromMilliseconds(200),
             Bootstrap = bootstraps ? BootstrapSource.Peer : BootstrapSource.None,
-            Codec = method == "ad-psgd" ? PayloadCodec.Difference : PayloadCodec.Auto,
+            FetchProbability = exchanges ? GossipMethods.Options(method).FetchProbability : 0,
         },
         ParameterLayout.Flat(Length),
         seed);
 
-    /// <summary>The mean is exact although exchanges use a codec, and all workers get the same bits.</summary>
+    /// <summary>The mean is exact, and all workers get the same bits.</summary>
     [Theory]
     [InlineData("dpwa")]
     [InlineData("ad-psgd")]
@@ -47,7 +48,7 @@ public class FinalMergeTests
             for (int i = 0; i < nodes; i++)
             {
                 int node = i;
-                cluster[i].Worker.Model!.Replica.Published = _ => fetches[node]++;
+                cluster[i].Worker.Model!.Parts.Replica.Published = _ => fetches[node]++;
                 cluster.After(TimeSpan.FromMilliseconds(random.Next(300)), () =>
                     cluster.FinalMerge(node, TimeSpan.FromSeconds(10), r => results[node] = r));
             }
@@ -114,7 +115,7 @@ public class FinalMergeTests
     [Fact]
     public void A_worker_that_comes_too_late_gets_the_model_of_those_that_are_still_there()
     {
-        VirtualCluster cluster = Cluster();
+        VirtualCluster cluster = Cluster(exchanges: false);
         var results = new MergeResult?[Workers];
         for (int i = 0; i < Workers; i++)
         {
@@ -296,7 +297,7 @@ public class FinalMergeTests
     [Fact]
     public void Whoever_has_died_or_left_or_never_finishes_is_missing_and_nobody_waits_for_longer_than_told()
     {
-        VirtualCluster cluster = Cluster();
+        VirtualCluster cluster = Cluster(exchanges: false);
         var results = new MergeResult?[Workers];
         for (int i = 0; i < Workers; i++)
         {
@@ -365,7 +366,6 @@ public class FinalMergeTests
         {
             Method = method,
             Transport = transport,
-            Codec = PayloadCodec.Float32,
             Bootstrap = BootstrapSource.None,
 
             // The last model has four times the norm of the second.
@@ -380,7 +380,7 @@ public class FinalMergeTests
 
         Assert.All(values, v => Assert.True(v.AsSpan().SequenceEqual(values[0])));
 
-        // Gossip averaging conserves the sum, so the result is the mean of the initial values. Each fragment has its own rounding errors.
+        // Gossip averaging conserves the sum, so the result is the mean of the initial values.
         float expected = method == "ad-psgd" ? (nodes - 1) / 2f : values[0][0];
         Assert.InRange(expected, 0, nodes - 1);
         Assert.All(values[0].Distinct(), value => Assert.Equal(expected, value, 1e-5f));
@@ -438,7 +438,7 @@ public class FinalMergeTests
 
     /// <summary>The worker keeps its own model, and the others go on without it.</summary>
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<EveryMethod>]
     public void Parameters_that_are_not_finite_are_not_merged(string method)
     {
         var logs = new RecordingLogs();

@@ -2,27 +2,10 @@ using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Exchange;
 
-/// <summary>Tests gossip averaging and push-sum, in which an exchange changes the model of the worker that is asked.</summary>
+/// <summary>Tests AD-PSGD, in which an exchange changes the model of the worker that is asked.</summary>
 public class OfferTests
 {
     private readonly float[][] _models = [[0], [1]];
-
-    [Fact]
-    public void In_a_push_sum_the_factor_is_the_senders_share_of_the_weight()
-    {
-        using var mesh = VirtualMesh.Published(_models, Methods.Options("gosgd"));
-        mesh.Step(0, _models[0]);
-
-        // Both workers had the same weight w. The receiver gets w/2, which is a third of its new weight.
-        Assert.Equal(1.0 / 3, mesh.Workers[1].UpdateWait(_models[1], 1).Factor, 12);
-        Assert.Equal(2f / 3, _models[1][0], 1e-6f);
-        Assert.Equal(0, _models[0][0]);
-
-        // Now w1 has w/2 and w2 has 3w/2, of which it sends half.
-        mesh.Step(1, _models[1]);
-        Assert.Equal(0.75 / (0.75 + 0.5), mesh.Workers[0].UpdateWait(_models[0], 1).Factor, 12);
-        mesh.AssertNothingIsLeased();
-    }
 
     [Fact]
     public void Gossip_averaging_moves_both_half_way_and_what_was_trained_meanwhile_is_kept()

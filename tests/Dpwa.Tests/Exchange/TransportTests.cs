@@ -11,7 +11,7 @@ public class TransportTests
     public static MatrixTheoryData<TransportChoice, bool> Transports => new([TransportChoice.Tcp, TransportChoice.Auto], [false, true]);
 
     public static MatrixTheoryData<TransportChoice, bool, string> TransportsAndMethods =>
-        new([TransportChoice.Tcp, TransportChoice.Auto], [false, true], GossipMethods.Names);
+        new([TransportChoice.Tcp, TransportChoice.Auto], [false, true], ["ad-psgd", "dpwa"]);
 
     [Theory]
     [MemberData(nameof(TransportsAndMethods))]
@@ -20,35 +20,41 @@ public class TransportTests
         foreach (int length in (int[])[1, Large])
         {
             float[][] models = [Filled(length, 0), Filled(length, 6)];
-            DpwaOptions options = Options(transport, encrypts, method) with { Policies = new() { Fragments = false } };
-            await using var mesh = Mesh.Published(2, i => models[i], options);
+            await using var mesh = Mesh.Published(2, i => models[i], Options(transport, encrypts, method));
 
             mesh.Step(0, models[0]);
             mesh.Workers[1].UpdateWait(models[1], 1);
 
-            (float asker, float asked) = method switch { "dpwa" => (3, 6), "gosgd" => (0, 4), _ => (3, 3) };
-            Assert.Equal(asker, models[0][0], 1e-6f);
-            Assert.Equal(asked, models[1][0], 1e-6f);
+            Assert.Equal(3, models[0][0], 1e-6f);
+            Assert.Equal(method == "dpwa" ? 6 : 3, models[1][0], 1e-6f);
             Assert.All(models, model => Assert.Equal(-1, model.AsSpan().IndexOfAnyExcept(model[0])));
             await Eventually.NothingIsLeased(mesh.Workers);
         }
     }
 
     [Theory]
-    [MemberData(nameof(Transports))]
-    public async Task Fragments_cover_the_whole_model(TransportChoice transport, bool encrypts)
+    [InlineData("sparse", false)]
+    [InlineData("sparse", true)]
+    [InlineData("gosgd", false)]
+    [InlineData("gosgd", true)]
+    public async Task A_one_way_method_carries_a_change_of_every_weight(string method, bool encrypts)
     {
-        float[][] models = [Filled(Large, 0), Filled(Large, 6)];
-        DpwaOptions options = Options(transport, encrypts, "ad-psgd") with { Codec = PayloadCodec.Float32 };
-        await using var mesh = Mesh.Published(2, i => models[i], options with { Bootstrap = BootstrapSource.None });
-        while (models[0].AsSpan().ContainsAnyExcept(3))
-        {
-            TestContext.Current.CancellationToken.ThrowIfCancellationRequested();
-            mesh.Step(0, models[0]);
-            mesh.Workers[1].UpdateWait(models[1], 1);
-        }
+        float[][] models = [Filled(Large, 1), Filled(Large, 1)];
+        DpwaOptions options = Options(TransportChoice.Tcp, encrypts, method);
+        await using var mesh = Mesh.Published(2, i => models[i], options);
+        await Eventually.Is(() => Step(drift: 1e-4f) && !models[1].AsSpan().Contains(1), "every weight has moved");
+        Assert.InRange(models[1].Min(), 1, models[0].Max());
 
-        Assert.Equal(-1, models[1].AsSpan().IndexOfAnyExcept(3));
+        bool Step(float drift)
+        {
+            foreach (ref float value in models[0].AsSpan())
+                value += drift;
+            return mesh.Workers.Zip(models).All(pair =>
+            {
+                pair.First.UpdateSend(pair.Second, 1);
+                return !pair.First.UpdateWait(pair.Second, 1).ModelWasReplaced;
+            });
+        }
     }
 
     [Theory]

@@ -8,15 +8,35 @@ namespace Dpwa.Tests.Exchange;
 public class UnusualValuesTests
 {
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<PairwiseMethods>]
     public void Infinities_that_never_change_stay_and_the_rest_is_averaged(string method)
     {
         float[][] models = [[1, float.NegativeInfinity], [3, float.NegativeInfinity]];
-        using var mesh = VirtualMesh.Published(models, Methods.Options(method));
+        using var mesh = VirtualMesh.Published(models, EveryMethod.Options(method));
         mesh.Step(0, models[0]);
         mesh.Step(1, models[1]);
         mesh.Workers[0].UpdateWait(models[0], 1);
         Assert.All(models, model => Assert.InRange(model[0], 1.1, 2.9));
+
+        mesh.Together([0, 1], i => mesh.Workers[i].FinalMerge(models[i], 1));
+
+        Assert.Equal(models[0], models[1]);
+        Assert.Equal(float.NegativeInfinity, models[0][1]);
+    }
+
+    [Theory]
+    [ClassData<OneWayMethods>]
+    public void Infinities_that_never_change_stay_and_the_progress_in_the_rest_is_shared(string method)
+    {
+        float[][] models = [[1, float.NegativeInfinity], [1, float.NegativeInfinity]];
+        using var mesh = VirtualMesh.Published(models, EveryMethod.Options(method));
+        for (int step = 0; step < 200; step++)
+        {
+            models[1][0] += 0.01f;
+            mesh.Step(models);
+        }
+
+        Assert.All(models, model => Assert.InRange(model[0], 1.5, 3.01));
 
         mesh.Together([0, 1], i => mesh.Workers[i].FinalMerge(models[i], 1));
 

@@ -1,4 +1,4 @@
-using Dpwa.Policies;
+using Dpwa.Methods;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Support;
@@ -10,33 +10,30 @@ internal sealed class ClusterPlan
 {
     private static readonly ElementType[] Types = [ElementType.Float32, ElementType.Float64, ElementType.Float16, ElementType.BFloat16];
 
-    public ClusterPlan(int seed, bool hasFaults)
+    private readonly int _hidden;
+
+    /// <summary>Draws a plan, and also its method unless that is given.</summary>
+    public ClusterPlan(int seed, bool hasFaults, string? method = null)
     {
         // Neighboring seeds of Random give similar first numbers.
         (Seed, HasFaults, Random) = (seed, hasFaults, new Random((int)NormalStream.Key(seed, 0)));
-        string method = Pick("dpwa", "gosgd", "ad-psgd", "ad-psgd", "ad-psgd", "ad-psgd");
-
-        // 'auto' prefers differences only if a model is large for its network.
-        bool isLarge = method == "ad-psgd" && OneIn(16);
-        Workers = Random.Next(2, isLarge ? 4 : 9);
-        HasFragments = !isLarge && OneIn(2);
-        Layout = new((isLarge ? ParameterLayout.Flat(Random.Next(600, 800)) : DrawLayout()).Tensors)
+        string drawn = Pick("dpwa", "gosgd", "ad-psgd", "ad-psgd", "sparse", "sparse", "auto", "auto");
+        method ??= drawn;
+        HasSlowLink = method is "sparse" or "auto" && OneIn(8);
+        Workers = Random.Next(2, HasSlowLink ? 4 : method is "dpwa" or "ad-psgd" ? 9 : 7);
+        Layout = new((HasSlowLink ? ParameterLayout.Flat(Random.Next(600, 800)) : DrawLayout()).Tensors)
         {
-            BlockSize = isLarge || HasFragments ? Pick(64, 128) : null,
+            BlockSize = HasSlowLink ? 512 : Pick<int?>(null, null, 64, 128),
         };
         Options = GossipMethods.Options(method) with
         {
             Workers = [.. Enumerable.Range(0, Workers).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
             Timeout = TimeSpan.FromSeconds(1),
             LoggerFactory = Logs,
-            Bootstrap = hasFaults && !OneIn(4) ? BootstrapSource.Peer : BootstrapSource.None,
-            Codec = isLarge ? PayloadCodec.Auto
-                : method == "ad-psgd" && OneIn(2) ? PayloadCodec.Difference
-                : Pick(PayloadCodec.Float32, PayloadCodec.Auto),
+            Bootstrap = !hasFaults || OneIn(4) ? BootstrapSource.None : IsOneWay(method) && OneIn(2) ? BootstrapSource.First
+                : BootstrapSource.Peer,
             ExchangeEvery = OneIn(4) ? Random.Next(2, 4) : 1,
-            ConstantValue = 0.1 + 0.8 * Random.NextDouble(),
-            Policies = new() { OuterOptimizer = !OneIn(4) },
-            OuterGain = Pick<double?>(null, null, 1.5, 4),
+            ConstantValue = method == "dpwa" ? 0.1 + 0.8 * Random.NextDouble() : 0.5,
         };
         (IsNonIid, StartsAlike) = (OneIn(5), OneIn(2));
 
@@ -45,15 +42,17 @@ internal sealed class ClusterPlan
         Paces = isFirstFast
             ? [isCloseRace ? 1.5 / (Workers - 1) : 0.6, .. Enumerable.Repeat(1.4, Workers - 1)]
             : [.. Options.Workers.Select(_ => Pick(1.0, 1, 1, 2))];
-        Hidden = OneIn(3) ? Random.Next(Workers) : -1;
-        Connection = new() { Window = !isLarge && OneIn(3) ? Random.Next(8, 300) : int.MaxValue, Hesitates = OneIn(2) };
+        _hidden = OneIn(3) ? Random.Next(Workers) : -1;
+        Hub = method is "sparse" or "auto" && OneIn(4) ? Random.Next(Workers) : -1;
+        Connection = new() { Window = !HasSlowLink && OneIn(3) ? Random.Next(8, 300) : int.MaxValue, Hesitates = OneIn(2) };
 
         // If an exchange takes several steps, a model can overtake the one that it is about to take over.
-        double latency = isLarge || Connection.Window < int.MaxValue ? 0.0002 : isCloseRace && hasFaults ? 0.08 : Pick(0.0002, 0.015);
+        double latency = HasSlowLink || Connection.Window < int.MaxValue ? 0.0002
+            : isCloseRace && hasFaults ? 0.08 : Pick(0.0002, 0.015);
         Network = new()
         {
             Latency = Distribution.LogNormal(latency, 0.5),
-            BytesPerSecond = isLarge ? 50_000 : default(Distribution?),
+            BytesPerSecond = HasSlowLink ? 8_000 : default(Distribution?),
 
             // Groups that are apart from the start become lineages of their own, with different work.
             Partitions = hasFaults && OneIn(isFirstFast ? 2 : 4)
@@ -72,10 +71,15 @@ internal sealed class ClusterPlan
 
     public ParameterLayout Layout { get; }
 
-    /// <summary>Whether workers draw the sizes of their fragments and windows. Those of a large model follow from its network.</summary>
-    public bool HasFragments { get; }
+    /// <summary>Whether sending the model takes several steps, so that <c>auto</c> must switch by itself.</summary>
+    public bool HasSlowLink { get; }
 
     public DpwaOptions Options { get; }
+
+    /// <summary>Whether the run ends with a one-way method. With <c>auto</c>, it always switches.</summary>
+    public bool EndsOneWay => IsOneWay(Options.Method);
+
+    public bool IsGoSgd => Options.Method == "gosgd";
 
     public RecordingLogs Logs { get; } = new();
 
@@ -83,7 +87,7 @@ internal sealed class ClusterPlan
     public bool IsNonIid { get; }
 
     /// <summary>Whether the training lasts until non-IID data are detected.</summary>
-    public bool TrainsLong => IsNonIid && Options.Exchange == ExchangeKind.Swap && Workers <= 5;
+    public bool TrainsLong => IsNonIid && Options.Method == "ad-psgd" && Workers <= 5;
 
     /// <summary>Whether all workers start from the same weights.</summary>
     public bool StartsAlike { get; }
@@ -91,25 +95,19 @@ internal sealed class ClusterPlan
     /// <summary>The relative duration of each worker's steps.</summary>
     public IReadOnlyList<double> Paces { get; }
 
-    /// <summary>The worker to which nobody can connect, or −1.</summary>
-    public int Hidden { get; }
+    /// <summary>The only worker that accepts connections, and must forward the messages of the others; or −1.</summary>
+    public int Hub { get; }
 
     /// <summary>The behavior of a connection without faults.</summary>
     public ConnectionFault Connection { get; }
 
     public VirtualNetworkSettings Network { get; }
 
-    /// <summary>Draws the limits of a new process, which differ from worker to worker as links and machines do.</summary>
-    public void Configure(WorkerPolicies policies)
-    {
-        if (!HasFragments)
-            return;
-        policies.Fragments.FixedBudget = OneIn(4) ? null : (uint)Pick(1, 20, 70, 150);
-        policies.Copies.FixedLevel = Options.Exchange == ExchangeKind.Swap ? (ushort)Pick(0, 0, 1, 2) : null;
+    /// <summary>Returns true if nobody can connect to a worker; otherwise, false.</summary>
+    public bool IsHidden(int worker) => Hub >= 0 ? worker != Hub : worker == _hidden;
 
-        // These models have so few blocks that they are averaged almost in each step.
-        policies.Outer.MinSteps = Pick(0, 0, policies.Outer.MinSteps);
-    }
+    /// <summary>Draws the size of the fragments in which a new process downloads a model.</summary>
+    public void Configure(MethodParts parts) => parts.Transfer.FixedFragment = HasSlowLink ? null : Pick<uint?>(null, 1, 70, 150);
 
     public bool OneIn(int count) => Random.Next(count) == 0;
 
@@ -118,8 +116,10 @@ internal sealed class ClusterPlan
     public TimeSpan Seconds(double from, double to) => TimeSpan.FromSeconds(from + (to - from) * Random.NextDouble());
 
     public override string ToString() =>
-        $"{Workers} workers, {Options.Method}, every {Options.ExchangeEvery}, codec {Options.Codec}, bootstrap {Options.Bootstrap}, "
-        + $"{(IsNonIid ? "non-IID" : "IID")}, {Layout.Grid.Count} blocks, {string.Join(", ", Layout.Tensors)}";
+        $"{Workers} workers, {Options.Method}, every {Options.ExchangeEvery}, bootstrap {Options.Bootstrap}, "
+        + $"{(IsNonIid ? "non-IID" : "IID")}, hub {Hub}, {Layout.Grid.Count} blocks, {string.Join(", ", Layout.Tensors)}";
+
+    private static bool IsOneWay(string method) => method is not ("dpwa" or "ad-psgd");
 
     private ParameterLayout DrawLayout()
     {

@@ -15,7 +15,7 @@ public class EveryByteTests
     private static readonly ParameterLayout Layout = new(
         [new("weight", [16], ElementType.Float32, TensorRole.Parameter), new("mean", [5], ElementType.Float32, TensorRole.Statistic)]);
 
-    public static MatrixTheoryData<string, string> Cases => new(["ad-psgd", "difference", "gosgd", "dpwa"], ["cut", "damage", "silence"]);
+    public static MatrixTheoryData<string, string> Cases => new(["ad-psgd", "dpwa"], ["cut", "damage", "silence"]);
 
     [Theory]
     [MemberData(nameof(Cases))]
@@ -65,10 +65,7 @@ public class EveryByteTests
 
         public Scene(string method, int direction = 0, ConnectionFault? fault = null)
         {
-            DpwaOptions options = method == "difference"
-                ? GossipMethods.Options("ad-psgd") with { Codec = PayloadCodec.Difference }
-                : GossipMethods.Options(method);
-            options = options.Workers(2) with { FetchProbability = 1, Rule = new FirstAsksRule(), LoggerFactory = Logs };
+            DpwaOptions options = GossipMethods.Options(method).Workers(2) with { Rule = new FirstAsksRule(), LoggerFactory = Logs };
             _duration = fault?.SilentFrom < long.MaxValue ? 3 * options.Timeout : options.Timeout / 10;
             int ends = 0;
             _cluster = new(options, Layout, seed: 1)

@@ -1,20 +1,20 @@
 using Dpwa.Simulation;
-using Dpwa.Tests.Faults.Judges;
 
 namespace Dpwa.Tests.Faults;
 
 /// <summary>
 /// The faults of a random cluster: connections that break, change a bit or fall silent at any byte; workers that hang, die and come back;
-/// models that jump far away; programs that load weights. Most begin within seven seconds.
+/// models that jump far away or get a NaN; programs that load weights. Most begin within seven seconds.
 /// </summary>
-internal sealed class FaultSchedule(ClusterPlan plan, VirtualCluster cluster, Trainers trainers, WeightJudge weights)
+internal sealed class FaultSchedule(ClusterPlan plan, VirtualCluster cluster, Trainers trainers)
 {
     /// <summary>The worker that hangs until <see cref="End"/>, or −1.</summary>
     public int Hanging { get; private set; } = -1;
 
     public void Begin()
     {
-        int bytes = (int)(20 * (plan.Layout.PayloadLength + 300));
+        // The streams of sparse gossip carry far fewer bytes than swaps.
+        int bytes = (int)((plan.Options.Method is "sparse" or "auto" ? 4 : 20) * (plan.Layout.PayloadLength + 300));
         cluster.Faults = random => plan.Connection with
         {
             CutAt = random.Next(4) == 0 ? random.Next(bytes) + 1 : long.MaxValue,
@@ -30,6 +30,8 @@ internal sealed class FaultSchedule(ClusterPlan plan, VirtualCluster cluster, Tr
         Sometimes(oneIn: 3, atMost: 4, Kill);
         Sometimes(oneIn: 3, atMost: 2, Jump);
         Sometimes(oneIn: 4, atMost: 2, Load);
+        if (plan.EndsOneWay)
+            Sometimes(oneIn: 3, atMost: 2, trainers.Spoil);
 
         // A worker that stays far away for good, as with a second term in its loss, is healthy: its distance is the new normal.
         if (plan.Workers <= 3 && plan.OneIn(3))
@@ -63,13 +65,11 @@ internal sealed class FaultSchedule(ClusterPlan plan, VirtualCluster cluster, Tr
     {
         if (worker == Hanging || cluster[worker].Host.IsDown)
             return;
-        weights.Dies(worker);
         cluster.Kill(worker, silently: plan.OneIn(2));
         cluster.After(plan.Seconds(0.05, 1), () =>
         {
-            weights.Restarts();
             cluster.Restart(worker);
-            if (plan.OneIn(2))
+            if (plan.OneIn(2) || !trainers.Models[worker].IsFinite)
                 trainers.Models[worker].Initialize();
             if (plan.OneIn(2))
                 trainers.Join(worker);

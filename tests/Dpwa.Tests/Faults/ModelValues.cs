@@ -1,6 +1,5 @@
 using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
-using Dpwa.Codecs;
 using Dpwa.Model;
 
 namespace Dpwa.Tests.Faults;
@@ -25,6 +24,18 @@ internal sealed class ModelValues(ParameterLayout layout)
     public static double Largest(double a, double b, double c = 0, double d = 0) =>
         Math.Max(Math.Max(Math.Abs(a), Math.Abs(b)), Math.Max(Math.Abs(c), Math.Abs(d)));
 
+    public static double Largest(double[] values) => Math.Abs(TensorPrimitives.MaxMagnitude<double>(values));
+
+    public static bool IsFinite(double[] values) => Array.TrueForAll(values, double.IsFinite);
+
+    /// <summary>Reads elements of one type.</summary>
+    public static double[] Of(ReadOnlySpan<byte> bytes, ElementType type)
+    {
+        double[] values = new double[bytes.Length / type.Size()];
+        Read(bytes, type, values);
+        return values;
+    }
+
     /// <summary>Reads a live model.</summary>
     public double[] Of(IParameterSet model)
     {
@@ -48,9 +59,8 @@ internal sealed class ModelValues(ParameterLayout layout)
         return values;
     }
 
-    /// <summary>Returns the first element of a range, and the one after its last.</summary>
-    public (int First, int End) ElementsOf(ModelRange range) =>
-        (_pieceStarts[layout.FirstPieceOf(range.FirstBlock)], _pieceStarts[layout.FirstPieceOf(range.EndBlock)]);
+    /// <summary>Returns the first element of a one-way method's block. These models are so small that each piece is one.</summary>
+    public int FirstOf(int block) => _pieceStarts[block];
 
     public void Write(IParameterSet model, double[] values)
     {
@@ -63,16 +73,17 @@ internal sealed class ModelValues(ParameterLayout layout)
 
     public static double Norm(double[] model) => TensorPrimitives.Norm<double>(model);
 
-    /// <summary>Returns the element after the quantizer's group that begins with an element.</summary>
-    public int EndOfGroup(int first) => Math.Min(first + Quantizer.Group, Array.Find(_pieceStarts, start => start > first));
-
     /// <summary>Returns the largest error that rounding explains.</summary>
     public double Rounding(int element, double magnitude) => Math.Max(1, magnitude) * _errors[element];
 
-    /// <summary>Fails unless an element is within a tolerance of its expected value.</summary>
+    /// <summary>Returns the same for a one-way method, which computes in float32 even if the model has more precision.</summary>
+    public double RoundingInFloat32(int element, double magnitude) =>
+        Math.Max(1, magnitude) * Math.Max(_errors[element], 16 * ElementType.Float32.Epsilon());
+
+    /// <summary>Fails unless an element is within a tolerance of its expected value, or both are NaN.</summary>
     public void Near(int element, double expected, double actual, double tolerance, string problem)
     {
-        if (!(Math.Abs(expected - actual) <= tolerance))
+        if (!(Math.Abs(expected - actual) <= tolerance) && !expected.Equals(actual))
             Fail(element, expected, actual, tolerance, problem);
     }
 

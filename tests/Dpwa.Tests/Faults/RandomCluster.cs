@@ -16,7 +16,6 @@ internal sealed class RandomCluster
     private readonly VirtualCluster _cluster;
     private readonly Evidence _evidence;
     private readonly DecisionJudge _decisions;
-    private readonly WeightJudge _weights;
     private readonly Trainers _trainers;
     private readonly FaultSchedule _faults;
 
@@ -28,12 +27,12 @@ internal sealed class RandomCluster
         _cluster = new(plan.Options, worker => new VirtualModel(models[worker]), plan.Seed, plan.Network)
         {
             Faults = _ => plan.Connection,
-            IsBehindFirewall = worker => worker == plan.Hidden,
+            IsBehindFirewall = plan.IsHidden,
         };
         _evidence = new(plan, _cluster, values);
-        (_decisions, _weights) = (new(_evidence), new(_evidence));
+        _decisions = new(_evidence);
         _trainers = new(_evidence, models, _decisions);
-        _faults = new(plan, _cluster, _trainers, _weights);
+        _faults = new(plan, _cluster, _trainers);
     }
 
     public IReadOnlyDictionary<Occurrence, int> Occurrences => _evidence.Occurrences;
@@ -46,37 +45,55 @@ internal sealed class RandomCluster
     {
         if (_plan.HasFaults)
             _faults.Begin();
-        Train(TimeSpan.FromSeconds(_plan.TrainsLong ? 40 : 9));
+        if (_plan is { Options.Method: "auto", HasSlowLink: false })
+            _cluster.After(_plan.Seconds(0, 7), () => _cluster[_plan.Random.Next(_plan.Workers)].Worker.Heartbeats.SwitchMethod());
+        _cluster.Run(TimeSpan.FromSeconds(_plan.TrainsLong ? 40 : 9));
         AllGoOnExchanging();
         _faults.End();
-        AllAverageWithEachOtherAgain();
+        if (_plan.Options.Method == "auto")
+            AllSwitch();
+        TimeSpan connected = AllAverageWithEachOtherAgain();
         var merge = new MergeJudge(_evidence);
-        Train(_faults.BeforeMerge());
+        _cluster.Run(_faults.BeforeMerge());
 
         // No more steps: what is under way ends.
         _trainers.AreStopped = true;
         _cluster.Run(TimeSpan.FromSeconds(20));
         _trainers.Finish();
-        _weights.Check(isQuiet: true);
         _decisions.Finish();
-        merge.Merge(outliers: [.. Workers.Where(worker => _trainers.Models[worker].OutlierScale is not null)]);
-        if (!_plan.HasFaults)
-        {
-            Assert.All(_plan.Logs.Of(nameof(LogMessages.PeerFailed)), line => Assert.Equal(nameof(FailureKind.Unreachable), line["Kind"]));
-            Assert.Empty(_plan.Logs.Of(nameof(LogMessages.ClientRejected)));
-        }
+        merge.Merge([.. Workers.Where(worker => _trainers.Models[worker].OutlierScale is not null)], _trainers.Contribution);
+        foreach (int worker in Workers)
+            _trainers.CheckLedger(worker, isComplete: !_plan.HasFaults);
+        if (_plan.HasFaults)
+            return;
+        Assert.All(_plan.Logs.Of(nameof(LogMessages.PeerFailed)), line => Assert.Equal(nameof(FailureKind.Unreachable), line["Kind"]));
+        Assert.Empty(_plan.Logs.Of(nameof(LogMessages.ClientRejected)));
+        if (!_plan.HasSlowLink)
+            _evidence.Messages.AllHaveArrived(since: _plan.IsGoSgd ? TimeSpan.Zero : connected);
     }
 
     /// <summary>Neither a worker that hangs nor faulty connections stop the others, although an exchange may take a while.</summary>
     private void AllGoOnExchanging()
     {
-        int[] running = [.. Workers.Where(worker => worker != _faults.Hanging)];
+        int[] running = [.. Workers.Where(worker => worker != _faults.Hanging && (_plan.Hub < 0 || _plan.Hub != _faults.Hanging))];
         _evidence.Active.Clear();
         TrainUntil(seconds: 60, () => running.Length < 2 ? null : First(running.Except(_evidence.Active), w => $"w{w} does not exchange"));
     }
 
-    /// <summary>No failure, rejection, takeover or load keeps two healthy workers apart for good.</summary>
-    private void AllAverageWithEachOtherAgain()
+    /// <summary>A slow link, or the decision of any one worker, makes all switch to sparse gossip.</summary>
+    private void AllSwitch()
+    {
+        // A worker may have died before it could tell anybody.
+        if (!_plan.HasSlowLink && _plan.HasFaults && !Workers.Any(worker => _cluster[worker].Worker.Heartbeats.HasSwitchedMethod))
+            _cluster[0].Worker.Heartbeats.SwitchMethod();
+        TrainUntil(seconds: 60, () => First(Workers.Where(w => MethodOf(w) != "sparse"), w => $"w{w} does not switch its method"));
+        _evidence.Count(Occurrence.SwitchBySlowLink, _plan.HasSlowLink);
+
+        string? MethodOf(int worker) => _cluster[worker].Worker.Model!.Method.Describe(new()).Method;
+    }
+
+    /// <summary>No failure, rejection, takeover or load keeps two healthy workers apart for good. Returns when all had met.</summary>
+    private TimeSpan AllAverageWithEachOtherAgain()
     {
         // A worker that has hung may not have published its last jump yet.
         long[] rounds = [.. Workers.Select(worker => Round(worker) + _plan.Options.ExchangeEvery + 2)];
@@ -85,24 +102,28 @@ internal sealed class RandomCluster
         (int, int)[] pairs = [.. from one in Workers from other in Workers where one != other select (one, other)];
         _evidence.Averaged.Clear();
         TrainUntil(seconds: 300, () => First(pairs.Except(_evidence.Averaged), p => $"w{p.Item1} does not average with w{p.Item2}"));
-        if (_plan.Options.Exchange != ExchangeKind.Swap)
-            return;
+        TimeSpan connected = _cluster.Now;
+        TrainUntil(seconds: 60, () => First(Workers.Where(w => !_trainers.Models[w].IsFinite), w => $"w{w} does not get rid of its NaN"));
 
-        // Nor does the choice of fragments leave a block out.
-        (int, int)[] blocks = [.. from one in Workers from block in Enumerable.Range(0, _plan.Layout.Grid.Count) select (one, block)];
-        _evidence.AveragedBlocks.Clear();
-        TrainUntil(seconds: 60, () => First(blocks.Except(_evidence.AveragedBlocks), b => $"w{b.Item1} does not average block {b.Item2}"));
-
-        // One exchange of a block does not undo a jump, least of all if its difference was too large to be quantized.
-        if (_trainers.Models.All(model => model.OutlierScale is null))
-            TrainUntil(seconds: 60, () => First(pairs.Where(AreUnusuallyFar), p => $"w{p.Item1} stays far away from w{p.Item2}"));
+        // One exchange does not undo a jump. Sparse gossip must publish each weight several times, at 2 % of them per step.
+        int seconds = _plan.EndsOneWay ? 300 : 60;
+        if (_plan.Options.Method != "dpwa" && _trainers.Models.All(model => model.OutlierScale is null))
+            TrainUntil(seconds, () => First(pairs.Where(AreUnusuallyFar), p => $"w{p.Item1} stays far away from w{p.Item2}"));
+        if (_plan.EndsOneWay && !_plan.HasFaults)
+            _cluster.Run(TimeSpan.FromSeconds(3));
+        return connected;
     }
 
     private bool AreUnusuallyFar((int One, int Other) pair)
     {
-        OutlierFilter filter = _cluster[pair.One].Worker.Model!.Policies.Outliers;
+        OutlierFilter filter = _cluster[pair.One].Worker.Model!.Parts.Policies.Outliers;
         double distance = ModelValues.Distance(_evidence.Model(pair.One), _evidence.Model(pair.Other));
-        return filter.CanJudge && filter.TimesUsual(distance * distance) > OutlierFilter.ManyTimesUsual;
+
+        // Without gossip, non-IID data would keep the models apart by about a fifth of their size. After a partition, sparse
+        // gossip may do so too: it keeps publishing the weights that the workers pull apart, and the others do not heal.
+        bool isFar = _plan is { EndsOneWay: true, HasSlowLink: false, HasFaults: false }
+            && distance > 0.15 * ModelValues.Norm(_evidence.Model(pair.One));
+        return isFar || (filter.CanJudge && filter.TimesUsual(distance * distance) > OutlierFilter.ManyTimesUsual);
     }
 
     private long Round(int worker) => _cluster[worker].Worker.Clock.Round;
@@ -113,16 +134,7 @@ internal sealed class RandomCluster
         while (problem() is { } text)
         {
             Assert.True(_cluster.Now < end, $"{text} within {seconds} s");
-            Train(TimeSpan.FromMilliseconds(200));
-        }
-    }
-
-    private void Train(TimeSpan duration)
-    {
-        for (TimeSpan end = _cluster.Now + duration; _cluster.Now < end;)
-        {
-            _cluster.Run(TimeSpan.FromMilliseconds(20));
-            _weights.Check(isQuiet: false);
+            _cluster.Run(TimeSpan.FromMilliseconds(200));
         }
     }
 

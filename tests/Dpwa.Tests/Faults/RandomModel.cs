@@ -22,6 +22,8 @@ internal sealed class RandomModel : IParameterSet
     /// <summary>The multiple of their usual values at which each step puts the parameters of an outlier; null if it is healthy.</summary>
     public double? OutlierScale { get; set; }
 
+    public bool IsFinite => ModelValues.IsFinite(_values.Of(this));
+
     public Span<byte> Segment(int index) => _tensors[index];
 
     /// <summary>Starts again from the initial weights, as a new process without a checkpoint does.</summary>
@@ -46,6 +48,14 @@ internal sealed class RandomModel : IParameterSet
         double[] values = _values.Of(this);
         for (int i = 0; i < _common.Length; i++)
             values[i] = _values.Tensors[i].Role == TensorRole.Parameter ? scale * _common[i] : values[i];
+        _values.Write(this, values);
+    }
+
+    /// <summary>Sets one value to a NaN.</summary>
+    public void Spoil()
+    {
+        double[] values = _values.Of(this);
+        values[_plan.Random.Next(values.Length)] = double.NaN;
         _values.Write(this, values);
     }
 

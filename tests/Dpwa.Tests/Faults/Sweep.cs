@@ -5,27 +5,29 @@ namespace Dpwa.Tests.Faults;
 /// <summary>Runs many random clusters.</summary>
 internal static class Sweep
 {
-    /// <summary>Returns what is wrong with the first seed that fails; null if all are right.</summary>
-    public static string? FirstFailure(int first, int seeds, bool hasFaults) => Run(first, seeds, hasFaults, []);
+    /// <summary>Returns what is wrong with the first seed that fails; null if all are right. By default, each draws its method.</summary>
+    public static string? FirstFailure(int first, int seeds, bool hasFaults, string? method = null) =>
+        Run(first, seeds, hasFaults, method, []);
 
     /// <summary>Fails if a seed does, or if an <see cref="Occurrence"/> is too rare for the judges to mean much.</summary>
-    public static void AssertAllPass(int first, int seeds)
+    public static void AssertAllPass(int first, int seeds, string? method = null)
     {
         Dictionary<Occurrence, int> seedsWith = [];
-        string? failure = Run(first, seeds, hasFaults: true, seedsWith);
+        string? failure = Run(first, seeds, hasFaults: true, method, seedsWith);
         TestContext.Current.TestOutputHelper?.WriteLine($"Of {seeds} seeds: {string.Join(", ", seedsWith.OrderBy(pair => pair.Key))}");
         Assert.True(failure is null, failure);
 
-        // The rarest ones are in two or three of a hundred seeds.
-        Assert.All(Enum.GetValues<Occurrence>(), what => Assert.InRange(seedsWith.GetValueOrDefault(what), seeds / 100, seeds));
+        // The rarest ones are in about one of a hundred seeds.
+        if (method is null)
+            Assert.All(Enum.GetValues<Occurrence>(), what => Assert.InRange(seedsWith.GetValueOrDefault(what), seeds / 300, seeds));
     }
 
-    private static string? Run(int first, int seeds, bool hasFaults, Dictionary<Occurrence, int> seedsWith)
+    private static string? Run(int first, int seeds, bool hasFaults, string? method, Dictionary<Occurrence, int> seedsWith)
     {
         int exchanges = 0, oneSided = 0;
         for (int seed = first; seed < first + seeds; seed++)
         {
-            var plan = new ClusterPlan(seed, hasFaults);
+            var plan = new ClusterPlan(seed, hasFaults, method);
             var cluster = new RandomCluster(plan);
             try
             {

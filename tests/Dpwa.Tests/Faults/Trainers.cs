@@ -1,5 +1,8 @@
-using Dpwa.Gossip;
-using Dpwa.Model;
+using Dpwa.Methods;
+using Dpwa.Methods.Pairwise;
+using Dpwa.Monitoring;
+using Dpwa.Policies;
+using Dpwa.Progress;
 using Dpwa.Simulation;
 using Dpwa.Tests.Faults.Judges;
 
@@ -13,17 +16,21 @@ internal sealed class Trainers
     private readonly ExchangeJudge _exchanges;
     private readonly DecisionJudge _decisions;
     private readonly PullJudge _pulls;
-    private readonly ModelJudge[] _judges;
+    private readonly Process[] _processes;
+
+    /// <summary>The steps of all processes of each worker.</summary>
+    private readonly long[] _steps;
 
     /// <summary>The changes that each program makes to its model after its next step.</summary>
     private readonly Action?[] _changes;
     private double _loss;
+    private int _switches;
 
     public Trainers(Evidence evidence, IReadOnlyList<RandomModel> models, DecisionJudge decisions)
     {
         (_plan, _evidence, Models, _decisions) = (evidence.Plan, evidence, models, decisions);
         (_exchanges, _pulls) = (new(evidence), new(evidence, decisions));
-        (_judges, _changes) = (new ModelJudge[_plan.Workers], new Action?[_plan.Workers]);
+        (_processes, _steps, _changes) = (new Process[_plan.Workers], new long[_plan.Workers], new Action?[_plan.Workers]);
         for (int worker = 0; worker < _plan.Workers; worker++)
             Begin(worker);
     }
@@ -36,49 +43,21 @@ internal sealed class Trainers
     private VirtualCluster Cluster => _evidence.Cluster;
 
     /// <summary>Starts the loop of a new process.</summary>
-    public void Begin(int worker)
-    {
-        VirtualWorker node = Cluster[worker];
-        _plan.Configure(node.Worker.Model!.Policies);
-        ModelJudge model = _judges[worker] = new(_evidence, node);
-        model.Begin();
-        var outer = new OuterJudge(_evidence, node);
-        node.Worker.Model!.Replica.Committing = (plan, theirs, before, next) => _evidence.Judge(() =>
-        {
-            Snapshot own = before!;
-            model.Committing(plan, theirs, own, next);
-            _decisions.Committing(node, plan, theirs, own);
-            _exchanges.Committing(node, plan, theirs, own, next);
-            outer.Committing(plan, own, next);
-        });
-        (node.Worker.Model!.Method as AdPsgd)?.Decided = (theirs, own, outcome) => _evidence.Judge(() =>
-        {
-            _decisions.Decided(node, theirs, own, outcome);
-            _exchanges.Decided(node, theirs, own, outcome);
-        });
-        node.Worker.Model!.Replica.Published = next => _evidence.Judge(() =>
-        {
-            outer.Published(next);
-            model.Published(next);
-        });
-        Cluster.After(_plan.Seconds(0.001, 0.1), () => Train(worker, node));
-    }
+    public void Begin(int worker) => Begin(NewProcess(worker));
 
     /// <summary>Starts the loop of a new process that first copies the model of a peer.</summary>
     public void Join(int worker)
     {
-        double[] own = _evidence.Model(worker);
-        VirtualHost host = Cluster[worker].Host;
-        _plan.Configure(Cluster[worker].Worker.Model!.Policies);
-        ulong incarnation = Cluster[worker].Worker.Endpoint.Incarnation;
-        Cluster[worker].Worker.Model!.Replica.Published = copy =>
-            _evidence.Published[(incarnation, copy.Sequence)] = _evidence.Values.Of(copy);
+        (Process process, double[] own) = (NewProcess(worker), _evidence.Model(worker));
+        process.Parts.Replica.Published = copy => _evidence.Publish(process.Node, copy);
         Cluster.Bootstrap(worker, TimeSpan.FromSeconds(5), result =>
         {
-            if (host.IsDown)
+            if (process.Node.Host.IsDown)
                 return;
-            _evidence.Judge(() => _decisions.Joined(worker, own, result));
-            Begin(worker);
+            _decisions.Joined(worker, own, result);
+            if (result.HasModel)
+                process.OneWay?.Joined();
+            Begin(process);
         });
     }
 
@@ -91,27 +70,93 @@ internal sealed class Trainers
         if (scale is not null)
             Models[worker].Set(scale.Value);
         Cluster[worker].Steps.WeightsLoaded();
-        _judges[worker].Loaded();
+        _processes[worker].HasLoaded = true;
+    });
+
+    /// <summary>Lets the next step produce a NaN, if the worker runs a one-way method then.</summary>
+    public void Spoil(int worker) => AfterNextStep(worker, () =>
+    {
+        if (_processes[worker].OneWay is not null)
+            Models[worker].Spoil();
     });
 
     /// <summary>Lets each model take over its last changes, and take one more step if it is an outlier.</summary>
     public void Finish()
     {
-        for (int worker = 0; worker < _plan.Workers; worker++)
+        foreach ((int worker, Process process) in _processes.Index())
         {
-            Cluster[worker].Steps.ApplyRemoteUpdates();
-            Assert.False(Cluster[worker].Worker.Model!.Replica.HasRemoteUpdates, "a model does not get its last changes");
-            _judges[worker].Check();
+            (process.Node.Worker.Model!.Method as AdPsgdMethod)?.ApplyRemoteUpdates();
+            Assert.False(process.OneWay is null && process.Parts.Replica.HasRemoteUpdates, "a model does not get its last changes");
+            process.Check();
             if (Models[worker].OutlierScale is not null)
                 Models[worker].Step();
-            _judges[worker].Trained();
+            process.Trained();
         }
 
         _exchanges.Finish();
+        int logged = _plan.Logs.Of(nameof(LogMessages.MethodSwitched)).Length;
+        Assert.True(logged == (_plan.Options.Method == "auto" ? _switches : 0), $"{_switches} switches have {logged} lines in the log");
     }
 
-    private void Train(int worker, VirtualWorker node)
+    /// <summary>Returns the model that a worker contributes to the final merge, which it has just begun.</summary>
+    public double[] Contribution(int worker) => _processes[worker].OneWay?.Finished() ?? _processes[worker].Model!.Live;
+
+    /// <summary>Checks that a worker's ledger has only steps that were taken, or all of them.</summary>
+    public void CheckLedger(int worker, bool isComplete)
     {
+        Ledger ledger = Cluster[worker].Worker.Clock.LiveLedger(new());
+        for (int other = 0; other < _plan.Workers; other++)
+        {
+            if (ledger.Steps[other] > _steps[other] || (isComplete && ledger.Steps[other] < _steps[other]))
+                Assert.Fail($"the ledger of w{worker} has {ledger.Steps[other]} steps of w{other}, which has taken {_steps[other]}");
+        }
+    }
+
+    private Process NewProcess(int worker)
+    {
+        Process process = _processes[worker] = new(Cluster[worker]);
+        _plan.Configure(process.Parts);
+        OneWayJudge.WhenOneWay(process.Node.Worker.Model!.Method, host =>
+        {
+            Assert.True(process.OneWay is null, "a worker has switched its method twice");
+            (process.OneWay, process.Model) = (new(_evidence, process.Node, host), null);
+            _switches++;
+        });
+        return process;
+    }
+
+    private void Begin(Process process)
+    {
+        VirtualWorker node = process.Node;
+        process.Model = process.OneWay is null ? new(_evidence, node) : null;
+        process.Model?.Begin();
+        process.Parts.Replica.Committing = (plan, theirs, own, next) => _evidence.Judge(() =>
+        {
+            if (process.Model is { } model)
+            {
+                model.Committing(plan, theirs, own!, next);
+                _decisions.Committing(node, plan, theirs, own!);
+                _exchanges.Committing(node, plan, theirs, own!, next);
+            }
+            else if (plan.Action != ExchangeAction.Merge)
+            {
+                Assert.True(own is null, "a swap was committed after the switch of the method");
+                _decisions.Downloaded();
+            }
+        });
+        IMethod method = node.Worker.Model!.Method;
+        (method as AdPsgdMethod ?? (method as AutoMethod)?.AdPsgd)?.Swaps.Decided = (theirs, own, outcome) => _evidence.Judge(() =>
+        {
+            _decisions.Decided(node, theirs, own, outcome);
+            _exchanges.Decided(node, theirs, own, outcome);
+        });
+        process.Parts.Replica.Published = next => _evidence.Judge(() => process.Model?.Published(next));
+        Cluster.After(_plan.Seconds(0.001, 0.1), () => Train(node.Host.Index, process));
+    }
+
+    private void Train(int worker, Process process)
+    {
+        VirtualWorker node = process.Node;
         if (AreStopped || node.Host.IsDown)
             return;
         if (node.Host.IsFrozen)
@@ -120,26 +165,61 @@ internal sealed class Trainers
             return;
         }
 
-        ModelJudge judge = _judges[worker];
-        judge.Check();
-        _pulls.Sending(++_loss, judge.Live);
+        bool pulls = _plan.Options.Method == "dpwa";
+        process.Check();
+        if (pulls)
+            _pulls.Sending(++_loss, process.Model!.Live);
         Cluster.UpdateSend(worker, _loss);
         Models[worker].Step();
         _changes[worker]?.Invoke();
-        _changes[worker] = null;
-        judge.Trained();
-        float work = node.Worker.Clock.LiveLedger(new()).Work;
+        (_changes[worker], _steps[worker]) = (null, _steps[worker] + 1);
+        process.Trained();
+        (OneWayJudge? oneWay, float work) = (process.OneWay, node.Worker.Clock.LiveLedger(new()).Work);
         Cluster.UpdateWait(worker, _loss, result =>
         {
-            if (_plan.Options.Exchange == ExchangeKind.Pull && !node.Host.IsDown)
+            if (node.Host.IsDown)
+                return;
+            if (pulls)
             {
-                _evidence.Judge(() => _pulls.Waited(node, judge.Live, work, result));
-                judge.Trained();
+                _pulls.Waited(node, process.Model!.Live, work, result);
+                process.Trained();
             }
 
+            oneWay?.Waited(result.ModelWasReplaced);
+            CheckLedger(worker, isComplete: false);
             Later();
         });
 
-        void Later() => Cluster.After(_plan.Paces[worker] * _plan.Seconds(0.02, 0.2), () => Train(worker, node));
+        void Later() => Cluster.After(_plan.Paces[worker] * _plan.Seconds(0.02, 0.2), () => Train(worker, process));
+    }
+
+    /// <summary>A process, and the judge of its model: one for a pairwise method, or one for a one-way method.</summary>
+    private sealed class Process(VirtualWorker node)
+    {
+        public VirtualWorker Node => node;
+
+        public MethodParts Parts => node.Worker.Model!.Parts;
+
+        public ModelJudge? Model { get; set; }
+
+        public OneWayJudge? OneWay { get; set; }
+
+        /// <summary>Whether the program has loaded weights in this step.</summary>
+        public bool HasLoaded { get; set; }
+
+        public void Check()
+        {
+            Model?.Check();
+            OneWay?.Check();
+        }
+
+        public void Trained()
+        {
+            if (HasLoaded)
+                Model?.Loaded();
+            Model?.Trained();
+            OneWay?.Trained(HasLoaded);
+            HasLoaded = false;
+        }
     }
 }

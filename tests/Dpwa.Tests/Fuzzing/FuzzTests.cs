@@ -36,7 +36,7 @@ public class FuzzTests
                 Workers = [new("w1", "a", 1)],
                 ExchangeDeadline = TimeSpan.FromMinutes(1),
                 Seed = 1,
-                OuterGain = 2,
+                MaxUpload = 100,
                 Discovery = new() { Folder = "f" },
                 Tls = new("a", "c", "k"),
                 ClusterKey = new("f"),

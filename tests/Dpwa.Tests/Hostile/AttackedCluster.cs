@@ -21,12 +21,12 @@ internal sealed class AttackedCluster : IDisposable
     private readonly bool[] _isInStep = new bool[Honest];
     private bool _isOver;
 
-    /// <param name="options">The options of the workers.</param>
+    /// <param name="options">The options of the workers; null for AD-PSGD.</param>
     /// <param name="length">The number of values in a model.</param>
     /// <param name="window">The bytes that a connection buffers; null for any number.</param>
     public AttackedCluster(DpwaOptions? options = null, int length = Answers.Length, int? window = null)
     {
-        (_mesh, Layout) = (new(Honest + 1, (options ?? new()) with { Codec = PayloadCodec.Float32 }), ParameterLayout.Flat(length));
+        (_mesh, Layout) = (new(Honest + 1, options ?? GossipMethods.Options("ad-psgd")), ParameterLayout.Flat(length));
         Cluster.Faults = window is { } bytes ? _ => new() { Window = bytes } : null;
         Models = [.. Enumerable.Range(0, Honest).Select(_ => Enumerable.Repeat(1f, length).ToArray())];
         for (int i = 0; i < Honest; i++)
@@ -75,18 +75,13 @@ internal sealed class AttackedCluster : IDisposable
     /// <summary>Checks that the workers exchange often, and that their models are no further apart than after a few steps alone.</summary>
     public void KeepsAveraging(int steps = 100)
     {
-        // A push or a pull counts for one side only.
-        Assert.InRange(Train(steps), _mesh.Options.Exchange == ExchangeKind.Swap ? 0.5 : 0.2, 3);
+        // A pull counts for one side only.
+        Assert.InRange(Train(steps), _mesh.Options.Method == "dpwa" ? 0.2 : 0.5, 3);
         Assert.InRange(Math.Abs(Models[2].Average() - Models[0].Average()), 0, 20 * Drift);
     }
 
     /// <summary>Returns a valid request of the liar, or of a worker that it poses as.</summary>
-    public MessageHeader Request(MessageType type, string sender = Liar) =>
-        Frames.Request(type, sender, fingerprint: Layout.Fingerprint) with
-        {
-            Flags = type == MessageType.Offer ? (uint)_mesh.Options.Exchange : 0,
-            Weight = 0.01,
-        };
+    public MessageHeader Request(MessageType type, string sender = Liar) => Frames.Request(type, sender, fingerprint: Layout.Fingerprint);
 
     /// <summary>Runs a script on each connection that a worker opens to the liar, once all have trained for some steps.</summary>
     public void Serve(Func<ScriptedConnection, Task> script, int afterSteps = 0)

@@ -59,40 +59,4 @@ public class FaultyMemberTests
         cluster.KeepsAveraging();
         Assert.Equal(RefusalReason.NotReady, answer.Reason);
     }
-
-    [Fact]
-    public void A_peer_that_only_gives_weight_cannot_make_it_overflow()
-    {
-        using var cluster = new AttackedCluster(GossipMethods.Options("gosgd"));
-        cluster.Train(20);
-        cluster.Attack(0, times: 600, script: async peer =>
-        {
-            double weight = Math.Min(double.MaxValue, 3 * cluster.Workers[0].Status.Weight);
-            peer.Send(Frames.Of(cluster.Request(MessageType.Offer) with { Weight = weight }));
-            if ((await peer.Header()).Type != MessageType.Accepted)
-                return;
-            peer.Send(Answers.Model(cluster.Models[0]));
-            await peer.Receive(MessageHeader.TrailerSize);
-        });
-        cluster.Train(100);
-        Assert.InRange(cluster.Workers[0].Status.Weight, 1, 1e9);
-        cluster.KeepsAveraging(200);
-    }
-
-    [Fact]
-    public void A_peer_that_only_takes_weight_cannot_use_it_up()
-    {
-        using var cluster = new AttackedCluster(GossipMethods.Options("gosgd"));
-        cluster.Serve(afterSteps: 1, script: async peer =>
-        {
-            while (true)
-            {
-                MessageHeader offer = await peer.Header();
-                peer.Send(Frames.Of(Frames.Reply(offer, MessageType.Accepted, Liar) with { Weight = offer.Weight }));
-                peer.Send(await peer.ReceiveModel());
-            }
-        });
-        cluster.Train(2000);
-        cluster.KeepsAveraging();
-    }
 }

@@ -18,9 +18,7 @@ public class HonestClientTests
         worker.Node.UpdateWait(worker.Values, loss: 0.25);
         (MessageHeader header, byte[] body) = await Ask(worker, Request(MessageType.Fetch) with { Request = 99 });
 
-        Assert.Equal(
-            (MessageType.Snapshot, 99UL, 2d, 0.25, 1d),
-            (header.Type, header.Request, header.Clock, header.Loss, header.Weight));
+        Assert.Equal((MessageType.Snapshot, 99UL, 2d, 0.25), (header.Type, header.Request, header.Clock, header.Loss));
         Assert.Equal(
             (MessageHeader.IdOf("w1"), MessageHeader.IdOf("client"), MessageHeader.IdOf("")),
             (header.Sender, header.Receiver, header.Cluster));
@@ -36,7 +34,7 @@ public class HonestClientTests
         await using AttackedWorker worker = await AttackedWorker.Published();
         worker.Node.AddPeer(new WorkerAddress("client", "127.0.0.1", 1));
         using RawClient client = await RawClient.Connect(worker.Port);
-        MessageHeader answer = await client.Ask(Request(MessageType.Offer) with { Flags = (uint)ExchangeKind.Swap, Request = 99 });
+        MessageHeader answer = await client.Ask(Request(MessageType.Offer) with { Request = 99 });
         Assert.Equal((MessageType.Accepted, 99UL, Fingerprint), (answer.Type, answer.Request, answer.Fingerprint));
 
         byte[] mine = Answers.Model(Answers.Values), theirs = Answers.Model(worker.Values);

@@ -13,8 +13,7 @@ public abstract class HostileClientSuite
 {
     private const int Large = 4_000_000;
     private static readonly ulong Fingerprint = ParameterLayout.Flat(Answers.Length).Fingerprint;
-    private static readonly MessageHeader OfferHeader =
-        Frames.Request(MessageType.Offer, "client", fingerprint: Fingerprint) with { Flags = (uint)ExchangeKind.Swap };
+    private static readonly MessageHeader OfferHeader = Frames.Request(MessageType.Offer, "client", fingerprint: Fingerprint);
     private static readonly byte[] Offer = Frames.Of(OfferHeader);
 
     private protected virtual Task<RawClient> Connect(AttackedWorker worker) => RawClient.Connect(worker.Port);

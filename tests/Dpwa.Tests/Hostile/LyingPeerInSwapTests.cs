@@ -3,14 +3,11 @@ using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Hostile;
 
-/// <summary>Tests lies against the default method, which also has receipts, and in which the peer may make the offer.</summary>
-public class LyingPeerInSwapTests() : LyingPeerSuite(GossipMethods.Names[0])
+/// <summary>Tests lies against AD-PSGD, which also has receipts, and in which the peer may make the offer.</summary>
+public class LyingPeerInSwapTests() : LyingPeerSuite("ad-psgd")
 {
     private static readonly MessageHeader Offer =
-        Frames.Request(MessageType.Offer, HostilePeer.Name, fingerprint: ParameterLayout.Flat(Answers.Length).Fingerprint) with
-        {
-            Flags = (uint)ExchangeKind.Swap,
-        };
+        Frames.Request(MessageType.Offer, HostilePeer.Name, fingerprint: ParameterLayout.Flat(Answers.Length).Fingerprint);
 
     [Fact]
     public void A_snapshot_is_no_answer_to_an_offer() =>

@@ -26,7 +26,6 @@ internal sealed class LyingPeerScene : IDisposable
             Bootstrap = BootstrapSource.None,
 
             // After a timeout, the worker would try quantized differences, and the mean would not be exact.
-            Codec = PayloadCodec.Float32,
         };
         _cluster = new VirtualCluster(_options, seed: 1);
         Worker = _cluster.Connect(0, options: _options with { Workers = [Self, Liar], LoggerFactory = Logs });

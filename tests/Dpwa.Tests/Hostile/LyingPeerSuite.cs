@@ -38,14 +38,11 @@ public abstract class LyingPeerSuite(string method)
     }, FailureKind.NotFinite);
 
     [Theory]
-    [InlineData(double.NaN, 1, "clock")]
-    [InlineData(double.PositiveInfinity, 1, "clock")]
-    [InlineData(-1, 1, "clock")]
-    [InlineData(1, double.NaN, "weight")]
-    [InlineData(1, double.PositiveInfinity, "weight")]
-    [InlineData(1, 0, "weight")]
-    public void An_impossible_clock_or_weight_is_rejected(double clock, double weight, string text) =>
-        IsRejected(r => Answers.Snapshot(r, h => h with { Clock = clock, Weight = weight }), FailureKind.BadState, text);
+    [InlineData(double.NaN)]
+    [InlineData(double.PositiveInfinity)]
+    [InlineData(-1)]
+    public void An_impossible_clock_is_rejected(double clock) =>
+        IsRejected(r => Answers.Snapshot(r, h => h with { Clock = clock }), FailureKind.BadState, "clock");
 
     [Theory]
     [InlineData("request", FailureKind.Protocol, "unexpected response")]
@@ -98,7 +95,7 @@ public abstract class LyingPeerSuite(string method)
     [InlineData("a cursor beyond its lane", FailureKind.Protocol, "invalid ledger")]
     public void A_model_counts_only_with_a_valid_ledger(string fault, FailureKind kind, string text)
     {
-        byte[] good = FrameBytes.Body("offer-swap").ToArray();
+        byte[] good = FrameBytes.Body("offer").ToArray();
         byte[] ledger = fault switch
         {
             "too long" => new byte[Attachment.MaxBytes],

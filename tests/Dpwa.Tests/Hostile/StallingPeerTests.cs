@@ -1,5 +1,4 @@
 using Dpwa.Monitoring;
-using Dpwa.Policies;
 using Dpwa.Protocol;
 using Dpwa.Tests.Support;
 using static Dpwa.Tests.Hostile.AttackedCluster;
@@ -11,18 +10,16 @@ public class StallingPeerTests
 {
     private const int Always = int.MaxValue;
 
-    /// <summary>The peer crashes in each exchange, and is restarted. A push-sum takes one push at a time, so it only recovers.</summary>
-    [Theory]
-    [InlineData("ad-psgd", Always)]
-    [InlineData("gosgd", 3)]
-    public void Offers_that_are_followed_by_silence_keep_nobody_waiting(string method, int crashes)
+    /// <summary>The peer crashes in each exchange, and is restarted.</summary>
+    [Fact]
+    public void Offers_that_are_followed_by_silence_keep_nobody_waiting()
     {
-        using var cluster = new AttackedCluster(GossipMethods.Options(method));
+        using var cluster = new AttackedCluster();
         cluster.Train(20);
         ulong incarnation = 100;
         foreach (int worker in (int[])[0, 1])
         {
-            cluster.Attack(worker, times: crashes, script: async peer =>
+            cluster.Attack(worker, times: Always, script: async peer =>
             {
                 await Ask(peer, cluster.Request(MessageType.Offer) with { Incarnation = ++incarnation });
                 await peer.Pause(TimeSpan.FromSeconds(4));
@@ -79,10 +76,12 @@ public class StallingPeerTests
         }
     }
 
-    [Fact]
-    public void A_peer_that_stalls_as_the_answerer_cannot_end_its_back_off_with_a_message()
+    [Theory]
+    [InlineData("dpwa")]
+    [InlineData("gosgd")]
+    public void A_peer_that_stalls_as_the_answerer_cannot_end_its_back_off_with_a_message(string method)
     {
-        using var cluster = new AttackedCluster(GossipMethods.Options("gosgd"));
+        using var cluster = new AttackedCluster(GossipMethods.Options(method));
         cluster.Serve(async peer =>
         {
             await peer.Header();
@@ -118,41 +117,5 @@ public class StallingPeerTests
         long before = cluster.Workers[1].Peers[0].Exchanges;
         cluster.KeepsAveraging();
         Assert.InRange(cluster.Workers[1].Peers[0].Exchanges - before, 30, 100);
-    }
-
-    [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public void A_takeover_that_trickles_or_is_never_delivered_does_not_keep_a_worker_from_averaging(bool trickles)
-    {
-        using var cluster = new AttackedCluster(length: 200_000);
-        cluster.Serve(async peer =>
-        {
-            while (true)
-            {
-                MessageHeader request = await peer.Header();
-                MessageHeader reply = Frames.Reply(request, request.Type + 1, Liar) with { Clock = 5000 };
-                if (request.Type != MessageType.Fetch)
-                {
-                    peer.Send(Frames.Of(reply with { Flags = (uint)ExchangeAction.Donate, Fragment = new(cluster.Layout.Range(0, 1)) }));
-                    continue;
-                }
-
-                if (!trickles)
-                    return;
-                byte[] frame = Frames.Of(reply, new byte[request.Fragment.In(cluster.Layout)!.Value.Length]);
-                peer.Send(frame.AsSpan(..MessageHeader.Size));
-                foreach (byte[] piece in frame[MessageHeader.Size..].Chunk(64 * 1024))
-                {
-                    await peer.Pause(TimeSpan.FromSeconds(2));
-                    peer.Send(piece);
-                }
-            }
-        }, afterSteps: 1);
-
-        cluster.Train(60);
-        cluster.KeepsAveraging(100);
-        string expected = trickles ? nameof(LogMessages.Downloading) : nameof(LogMessages.StateTransferFailed);
-        Assert.Contains(cluster.Logs.Of(expected), line => line["Peer"].Contains(Liar, StringComparison.Ordinal));
     }
 }

@@ -18,13 +18,13 @@ public sealed class RunFileTests : IDisposable
     {
         Assert.Null(Find($"{Step} SLURM_NODEID=1").RunFile);
         WorkerInfo first = Find($"{Step} SLURM_NODEID=0");
-        using (RunFile.TryWrite(first.RunFile, first.Options with { Codec = PayloadCodec.Difference, ClusterKey = new("cluster.key") }))
+        using (RunFile.TryWrite(first.RunFile, first.Options with { ExchangeEvery = 7, ClusterKey = new("cluster.key") }))
         {
             string newest = RunFile.Newest(_directory.FullName)!;
             Assert.Equal(Path.Combine(_directory.FullName, ".dpwa", "slurm-4711-0.yaml"), newest);
             var read = DpwaOptions.Load(newest);
             Assert.Equal(first.Options.Workers.Select(node => node.Address), read.Workers.Select(node => node.Address));
-            Assert.Equal((PayloadCodec.Difference, Path.GetFullPath("cluster.key")), (read.Codec, read.ClusterKey?.File));
+            Assert.Equal((7, Path.GetFullPath("cluster.key")), (read.ExchangeEvery, read.ClusterKey?.File));
         }
 
         Assert.Null(RunFile.Newest(_directory.FullName));

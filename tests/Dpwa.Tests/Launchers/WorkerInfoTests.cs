@@ -7,7 +7,7 @@ namespace Dpwa.Tests.Launchers;
 public sealed class WorkerInfoTests : IDisposable
 {
     private const string TwoWorkers =
-        "workers: [{name: w1, host: 10.0.0.1, port: 1}, {name: w2, host: 10.0.0.2, port: 1}]\ncodec: difference\n";
+        "workers: [{name: w1, host: 10.0.0.1, port: 1}, {name: w2, host: 10.0.0.2, port: 1}]\nexchange_every: 7\n";
 
     private readonly DirectoryInfo _directory = Directory.CreateTempSubdirectory("dpwa-place-");
 
@@ -21,7 +21,7 @@ public sealed class WorkerInfoTests : IDisposable
                 + "SLURM_JOB_ID=2 SLURM_STEP_ID=0",
             TwoWorkers);
         Assert.Equal(["a1-0", "a2-0"], place.Options.Workers.Select(node => node.Name));
-        Assert.Equal(PayloadCodec.Difference, place.Options.Codec);
+        Assert.Equal(7, place.Options.ExchangeEvery);
     }
 
     /// <summary>A list of workers on 127.0.0.1 is left over from a run on one machine.</summary>
@@ -35,7 +35,7 @@ public sealed class WorkerInfoTests : IDisposable
             TwoWorkers.Replace("10.0.0.", network, StringComparison.Ordinal));
 
         Assert.Equal((address, new DataShard(1, 2)), (place.Options.Workers.Single(node => node.Name == place.Name).Address, place.Shard));
-        Assert.Equal(PayloadCodec.Difference, place.Options.Codec);
+        Assert.Equal(7, place.Options.ExchangeEvery);
     }
 
     [Fact]
@@ -124,7 +124,7 @@ public sealed class WorkerInfoTests : IDisposable
     [InlineData("discovery: {}", "discovery needs exactly one of gossip, folder, dns and command")]
     [InlineData("discovery: {folder: a, dns: b}", "discovery needs exactly one of gossip, folder, dns and command")]
     [InlineData("discovery: {port: 0}", "discovery.port must be an integer from 1 to 65535, but is '0'")]
-    [InlineData("codec: difference", "workers is missing")]
+    [InlineData("exchange_every: 7", "workers is missing")]
     public void A_wrong_place_to_meet_is_an_error(string yaml, string message) =>
         Assert.Contains(message, Error("", yaml), StringComparison.Ordinal);
 

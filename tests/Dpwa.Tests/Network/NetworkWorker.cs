@@ -1,4 +1,4 @@
-using Dpwa.Gossip;
+using Dpwa.Methods.Pairwise;
 using Dpwa.Network;
 using Dpwa.Peers;
 using Dpwa.Protocol;
@@ -40,31 +40,24 @@ internal sealed class NetworkWorker : IAsyncDisposable
             Timeout = TimeSpan.FromSeconds(20),
             Bootstrap = BootstrapSource.None,
             FetchProbability = 1,
-
-            // The values stay the same only with whole models, and a busy machine looks like a slow link.
-            Policies = new() { Fragments = false },
-            Codec = PayloadCodec.Float32,
         };
         WorkerIdentity? identity = encrypts ? Identities.Member(name) : null;
         _host = new SocketHost(options, identity);
         var endpoint = new RpcEndpoint(
             self, options, new PeerList(options.Workers), new Random(1), MessageHeader.IdOf(name), _host, new(new RecordingLogs()));
         _worker = new(endpoint, new(), new ThreadWaiter());
-        _parts = _worker.Bind(Layout, memory: null);
-        _trainer = new StepCoordinator(_worker, _model);
-        if (_parts.Method is AdPsgd)
-            _parts.Replica.Committing = (_, _, _, _) => Interlocked.Increment(ref _exchanges);
+        _parts = _worker.Bind(_model, memory: null);
+        _trainer = new StepCoordinator(_worker);
+        if (_parts.Method is AdPsgdMethod)
+            _parts.Parts.Replica.Committing = (_, _, _, _) => Interlocked.Increment(ref _exchanges);
         _model.Values().Fill(value);
         Node = self with { Port = DuplexPair.PortOf(_host.Listen(self, endpoint.Connections.AcceptedAsync)[0]) };
     }
 
     public WorkerAddress Node { get; }
 
-    /// <summary>The weight in a push-sum.</summary>
-    public double Weight => _worker.Clock.Weight;
-
     /// <summary>Held while the worker averages.</summary>
-    public Lock Writer => Inside.WriterOf(_parts.Replica);
+    public Lock Writer => Inside.WriterOf(_parts.Parts.Replica);
 
     public int Exchanges => Volatile.Read(ref _exchanges);
 
@@ -92,5 +85,5 @@ internal sealed class NetworkWorker : IAsyncDisposable
         await _host.DisposeAsync();
     }
 
-    private void Share() => new LiveModel(_worker.Endpoint, _parts.Replica, _worker.Clock, _parts.Policies, _model, staging: null).Sync();
+    private void Share() => _parts.Parts.Live.Sync();
 }

@@ -8,10 +8,10 @@ namespace Dpwa.Tests.Peers;
 public class DuplicateNameTests
 {
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<EveryMethod>]
     public void Two_processes_with_one_name_are_reported_by_every_worker(string method)
     {
-        using var mesh = new VirtualMesh(2, Methods.Options(method));
+        using var mesh = new VirtualMesh(2, EveryMethod.Options(method));
         RecordingLogs[] logs = [new(), new(), new()];
         DpwaConnection[] workers =
             [.. logs.Select((log, i) => mesh.Connect(Math.Min(i, 1), null, mesh.Options with { LoggerFactory = log }))];

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using System.Text.RegularExpressions;
 using Dpwa.Membership;
+using Dpwa.Methods.Streams;
 using Dpwa.Model;
 using Dpwa.Progress;
 using Dpwa.Protocol;
@@ -36,10 +37,10 @@ public class GoldenFrameTests
     [Fact]
     public void A_ledger_has_the_fields_of_the_documentation()
     {
-        Assert.Equal([2, 3, 2, 0], AttachmentOf(File.ReadAllBytes(FileOf("offer"))));
+        Assert.Equal([2, 4, 4, 0], AttachmentOf(File.ReadAllBytes(FileOf("snapshot"))));
         byte[] terms = [1, 1, .. BitConverter.GetBytes(50_000), .. BitConverter.GetBytes(2.0)];
         byte[] plan = [2, .. terms, 0xA0, 0x8D, 0x06, 50, 0x90, 0x03, .. BitConverter.GetBytes(7L), 0];
-        Assert.Equal([2, 3, 2, .. plan, 0x96, 0x01, 100, .. new byte[30]], AttachmentOf(File.ReadAllBytes(FileOf("offer-swap"))));
+        Assert.Equal([2, 3, 2, .. plan, 0x96, 0x01, 100, .. new byte[30]], AttachmentOf(File.ReadAllBytes(FileOf("offer"))));
     }
 
     [Theory]
@@ -60,8 +61,8 @@ public class GoldenFrameTests
     [Fact]
     public void The_values_of_the_enumerations_are_those_of_the_protocol()
     {
-        Assert.Equal([.. Enumerable.Range(1, 13), .. Enumerable.Range(17, 8)], Enum.GetValues<MessageType>().Select(v => (int)v));
-        Assert.Equal([0, 2, 3], Enum.GetValues<ExchangeKind>().Select(v => (int)v));
+        Assert.Equal([.. Enumerable.Range(1, 15), .. Enumerable.Range(17, 8)], Enum.GetValues<MessageType>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<FrameKind>().Select(v => (int)v));
         Assert.Equal(Enumerable.Range(0, 9), Enum.GetValues<RunStage>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RunStanding>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3], Enum.GetValues<DataKind>().Select(v => (int)v));
@@ -69,7 +70,7 @@ public class GoldenFrameTests
         Assert.Equal([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14], Enum.GetValues<RefusalReason>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4, 5, 6, 7, 8, 9], Enum.GetValues<IdentityFault>().Select(v => (int)v));
         Assert.Equal([1, 2, 3, 4], Enum.GetValues<ElementType>().Select(v => (int)v));
-        Assert.Equal([1, 2], Enum.GetValues<TensorRole>().Select(v => (int)v));
+        Assert.Equal([1, 2, 3], Enum.GetValues<TensorRole>().Select(v => (int)v));
     }
 
     /// <summary>
@@ -106,7 +107,7 @@ public class GoldenFrameTests
         var cluster = new VirtualCluster(new DpwaOptions { Workers = [new("w2", "virtual", 1)] }, GoldenFrames.Layout, seed: 1);
         using var link = new Link(duplex, cluster[0].Worker.Endpoint);
         Task asked = header.Type.IsRequest()
-            ? link.AskAsync(header, new(GoldenFrames.LedgerOf(name)), TimeSpan.FromSeconds(1)).AsTask()
+            ? link.AskAsync(header, GoldenFrames.LedgerOf(name), TimeSpan.FromSeconds(1)).AsTask()
             : Task.CompletedTask;
         await link.ServeAsync(AnswerAsync, notified: _ => Assert.Fail("nobody has sent a heartbeat"));
         await asked;

@@ -32,7 +32,6 @@ internal static class GoldenFrames
         Request = 42,
         Clock = 2.5,
         Loss = 0.75,
-        Weight = 1,
         Round = 3,
         Work = 5,
         InitialWeights = new(0x21222325, 0x21222325),
@@ -76,24 +75,19 @@ internal static class GoldenFrames
         ("pong", Answering with { Type = MessageType.Pong }, Encoding.UTF8.GetBytes("w2")),
         ("map-request", Asking with { Type = MessageType.MapRequest }, []),
         ("map", Answering with { Type = MessageType.Map }, []),
-        ("offer", Asking with { Type = MessageType.Offer, Flags = (uint)ExchangeKind.PushSum, Sequence = 7, Weight = 0.125 }, []),
+        ("offer", Asking with { Type = MessageType.Offer, Sequence = 7, Terms = Terms }, []),
+        ("accepted", Answering with { Type = MessageType.Accepted, Sequence = 4, Terms = Terms }, []),
         (
-            "offer-swap",
+            "stream-request",
             Asking with
             {
-                Type = MessageType.Offer,
-                Flags = (uint)ExchangeKind.Swap,
-                Sequence = 7,
-                Budget = 65_536,
-                Window = new(2, 3),
-                Terms = Terms,
+                Type = MessageType.StreamRequest,
+                Flags = MessageHeader.Subscribe,
+                HasSwitchedMethod = true,
+                Sequence = MessageHeader.IdOf("sparse"),
             },
             []),
-        ("accepted", Answering with { Type = MessageType.Accepted, Sequence = 4 }, []),
-        (
-            "accepted-fragment",
-            Answering with { Type = MessageType.Accepted, Sequence = 4, Fragment = new(33, 5), Window = new(2, 3), Terms = Terms },
-            []),
+        ("stream", Answering with { Type = MessageType.Stream, HasSwitchedMethod = true }, []),
         (
             "status-request",
             Asking with { Type = MessageType.StatusRequest, Receiver = 0, Fingerprint = 0, Sequence = 7, Flags = MessageHeader.WithSketch },
@@ -101,7 +95,7 @@ internal static class GoldenFrames
         ("status", Answering with { Type = MessageType.Status, Sequence = 7 }, StatusBody()),
         ("seal-request", Asking with { Type = MessageType.SealRequest }, []),
         ("seal", Answering with { Type = MessageType.Seal, Sequence = 4 },
-            new SealedModel(Sealed, ["w1", "w2"], ["w3"], ["w4"]) { IsRounded = true }.Encode()),
+            new SealedModel(Sealed, ["w1", "w2"], ["w3"], ["w4"]).Encode()),
         ("address-request", Asking with { Type = MessageType.AddressRequest, Sequence = 0x3132333435363738 }, []),
         ("addresses", Answering with { Type = MessageType.Addresses }, []),
         ("place-request", Asking with { Type = MessageType.RankRequest, Sequence = 0x4142434445464748 }, []),
@@ -111,11 +105,11 @@ internal static class GoldenFrames
     /// <summary>Returns the ledger that follows the header of a message, or null.</summary>
     public static Ledger? LedgerOf(string name)
     {
-        if (name is not ("offer" or "offer-swap" or "accepted" or "accepted-fragment" or "snapshot"))
+        if (name is not ("offer" or "accepted" or "snapshot"))
             return null;
         var ledger = new Ledger();
-        (ledger.Steps[0], ledger.Steps[1]) = name.StartsWith("offer", StringComparison.Ordinal) ? (3u, 2u) : (4u, 4u);
-        if (name is not ("offer-swap" or "accepted-fragment"))
+        (ledger.Steps[0], ledger.Steps[1]) = name == "offer" ? (3u, 2u) : (4u, 4u);
+        if (name == "snapshot")
             return ledger;
         ledger.Begin(new(Terms, Total: 100_000, WorldSize: 2, Batch: 50, Chunk: 400, Seed: 7), founder: 0);
         (ledger.Cursors[0], ledger.Cursors[1]) = (50 * ledger.Steps[0], 50 * ledger.Steps[1]);
@@ -150,7 +144,6 @@ internal static class GoldenFrames
         Clock = 4,
         Round = 4,
         Loss = 0.5,
-        Weight = 1,
         Fingerprint = Layout.Fingerprint,
         Elements = Layout.Elements,
         SnapshotBytes = Layout.PayloadLength,

@@ -43,11 +43,11 @@ internal static class RunJudge
         if (run.EverRead.Count < summary.SamplesRead)
             yield return $"only {run.EverRead.Count} samples were read by anybody: {summary}";
 
-        // One fragment merges the whole ledger, so a model that is dropped takes the rest of its last round of blocks with it.
-        // Without fragments, a worker in two exchanges at once can give both halves of its last steps away.
-        bool hasFragments = run.Method == "ad-psgd" && (run.FragmentBytes is not null || run.Scenario.TransferSteps > 0);
+        // With a one-way method, the ledger counts a step before all of its progress is published, and that dies with a dropped model.
+        // With AD-PSGD, a worker in two exchanges at once can give both halves of its last steps away.
+        bool isOneWay = run.Method is not ("ad-psgd" or "dpwa");
         int dropped = run.Deaths + run.Workers.Sum(CopiesOf) + summary.Workers.Count(share => share.Contribution != Contribution.Merged);
-        if (LostIn(save) > dropped * (hasFragments ? run.Total / 4 : 8))
+        if (LostIn(save) > dropped * (isOneWay ? run.Total / 4 : 8))
             yield return $"the weights lack {LostIn(save)} samples of the ledger: {summary}";
     }
 
@@ -80,7 +80,10 @@ internal static class RunJudge
     {
         RunScenario scenario = run.Scenario;
         int copies = run.Workers.Max(CopiesOf);
-        if (copies > 0 && !scenario.BreaksConnections && !scenario.MayCopy)
+
+        // A straggler switches its method only at the end of its step, and misses the messages until then.
+        bool mayCopy = scenario.MayCopy || (scenario.HasStraggler && run.Method == "auto" && copies == 1);
+        if (copies > 0 && !scenario.BreaksConnections && !mayCopy)
             yield return $"a worker has copied a model {copies} times";
         if (scenario.CopiesOnce && run.Workers.Any(CopiesAgain))
             yield return "a worker has begun another copy after its first";

@@ -135,8 +135,8 @@ public sealed class RunKindTests : IDisposable
             """
             The run ended at 20 % of the planned training, because all remaining workers left their training loops or were shut down.
               Samples: 480 of 2,400 read, 1,920 unread, 0 read twice
-              w1  30 steps  240 samples  50 %  included in the final model
-              w2  30 steps  240 samples  50 %  included in the final model
+              w1  30 steps  240 samples  50 %  0.1 MB sent  included in the final model
+              w2  30 steps  240 samples  50 %  0.1 MB sent  included in the final model
               w1 saves the final model.
             """.ReplaceLineEndings("\n"),
             Assert.Single(training[0].Logs.Warnings).AssertIs(nameof(LogMessages.RunEndedShort))["Summary"]);

@@ -1,4 +1,5 @@
 using Dpwa.Membership;
+using Dpwa.Methods.OneWay;
 using Dpwa.Peers;
 using Dpwa.Policies;
 using Dpwa.Progress;
@@ -26,6 +27,8 @@ internal static class RunMutants
         ["the lowest rank collects"] = ("NAT", module => Returns(Method(module, typeof(PeerTable), nameof(PeerTable.CountMet)), 0)),
         ["the seals of the dead count"] = ("crash at slow end", module =>
             Redirect(Method(module, typeof(EndRules), nameof(EndRules.Next)), nameof(RecordView.Live), nameof(RecordView.All))),
+        ["a finished worker does not repeat its ledger"] = ("straggler", module =>
+            Returns(Method(module, typeof(OneWayHost), "RepeatLastLedger"), null)),
         ["the last saver wins"] = ("everything", module =>
             EachResult(Method(module, typeof(ResultFile), "TryLock"), "get_MayHaveRival", 0)),
     };

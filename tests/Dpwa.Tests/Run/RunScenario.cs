@@ -23,7 +23,7 @@ internal enum NetworkShape
     Chain,
 }
 
-/// <summary>A kind of run. A seed chooses the details. In each kind, half of the seeds exchange fragments.</summary>
+/// <summary>A kind of run. A seed chooses the details.</summary>
 internal sealed record RunScenario
 {
     private static readonly RunFault[] AllFaults = Enum.GetValues<RunFault>();
@@ -33,7 +33,8 @@ internal sealed record RunScenario
         ["equal"] = new(),
         ["unequal"] = new() { IsUnequal = true },
         ["long"] = new() { IsUnequal = true, Steps = 1000, Cost = 30 },
-        ["64 workers"] = new() { IsUnequal = true, WorldSize = 64, Steps = 60, Cost = 200 },
+        ["64 workers"] = new() { IsUnequal = true, WorldSize = 64, Steps = 60, Cost = 200, Methods = ["ad-psgd"] },
+        ["16 workers"] = new() { IsUnequal = true, WorldSize = 16, Steps = 60, Cost = 30, Methods = ["sparse", "auto"] },
         ["prefetch"] = new() { IsUnequal = true, Steps = 400, Prefetch = 8, Cost = 5 },
         ["every 16"] = new() { Steps = 1000, ExchangeEvery = 16, Cost = 5, MaxJump = 0.012 },
         ["every 100"] = new() { IsUnequal = true, Steps = 2000, ExchangeEvery = 100, Cost = 10, MayCopy = true },
@@ -81,7 +82,8 @@ internal sealed record RunScenario
 
     public int Prefetch { get; init; }
 
-    public string[] Methods { get; init; } = ["ad-psgd"];
+    /// <summary>The methods that the seeds take in turn. With <c>auto</c>, a worker decides to switch at a random time.</summary>
+    public string[] Methods { get; init; } = ["auto", "sparse", "ad-psgd"];
 
     public NetworkShape[] Shapes { get; init; } = [NetworkShape.Mesh];
 

@@ -28,14 +28,14 @@ internal static class RunSweep
             }
 
             if (broken.Length > 0)
-                failure = $"Seed {seed} of '{scenario}' ({string.Join("; ", run.History)}): {string.Join('\n', broken)}";
+                failure = $"Seed {seed} of '{scenario}' with {run.Method} ({string.Join("; ", run.History)}): {string.Join('\n', broken)}";
             else
                 runs.Add(FiguresOf(run));
         }
 
         return (failure, runs.Count == 0 ? "" : string.Create(
             CultureInfo.InvariantCulture,
-            $"{scenario,-19}{runs.Count,5} runs, read twice {runs.Average(run => run.Twice),6:P1}, lost with fragments "
+            $"{scenario,-19}{runs.Count,5} runs, read twice {runs.Average(run => run.Twice),6:P1}, lost "
             + $"{runs.Average(run => run.Lost),6:P2} (at most {runs.Max(run => run.Lost),6:P1}), cut off "
             + $"{runs.Count(run => run.WasCutOff),3}, "
             + $"two savers {runs.Count(run => run.HasTwoSavers),3} ({runs.Count(run => run.HasTwoSavers && !run.WasCutOff)} connected)"));

@@ -46,11 +46,9 @@ internal sealed class SimulatedRun : IDisposable
         int padded = (int)(scenario.TransferSteps * StepTime.TotalSeconds * SlowBytesPerSecond / sizeof(float));
         int length = Math.Max(padded, SimulatedWorker.FirstSample + (scenario.CountsSteps ? 2 : 1) * Total);
         Layout = new(ParameterLayout.Flat(length).Tensors) { BlockSize = padded == 0 ? Math.Max(64, length / 4) : null };
-        FragmentBytes = seed % 2 == 0 && padded == 0 ? (uint)(Layout.PayloadLength / 5) : null;
-        _options = GossipMethods.Options(Choose(scenario.Methods)) with
+        _options = GossipMethods.Options(scenario.Methods[seed % scenario.Methods.Length]) with
         {
-            // Quantization would blur the marks of the samples, and their distances are nothing like those of a training.
-            Codec = PayloadCodec.Float32,
+            // The distances between the marks of the samples are nothing like those of a training.
             Policies = new() { OutlierFilter = false },
             ExchangeEvery = scenario.ExchangeEvery,
         };
@@ -75,9 +73,6 @@ internal sealed class SimulatedRun : IDisposable
 
     /// <summary>The number of samples of all workers.</summary>
     public int Total { get; }
-
-    /// <summary>The size of fragments; null if the workers choose it.</summary>
-    public uint? FragmentBytes { get; }
 
     public string Method => _options.Method;
 
@@ -115,6 +110,8 @@ internal sealed class SimulatedRun : IDisposable
             StartLater(rank, rank == late ? _random.Next(Scenario.Steps) : _random.NextDouble(), isRestarted: false);
         foreach (RunFault fault in faults)
             After(1 + _random.Next(Scenario.Steps), () => Strike(fault));
+        if (Method == "auto")
+            After(1 + 1.1 * Scenario.Steps * _random.NextDouble(), Switch);
 
         for (TimeSpan end = TimeSpan.FromMinutes(5) + 50 * Scenario.Steps * StepTime; Cluster.Now < end && (_pending > 0 || Running.Any());)
         {
@@ -205,6 +202,14 @@ internal sealed class SimulatedRun : IDisposable
         Workers[^1].Start(
             _options.Workers(_worldSize), _checkpoints.TryGetValue(rank, out (float[], WorkerState) saved) ? saved : null, isRestarted);
     });
+
+    private void Switch()
+    {
+        if (Running.Where(worker => worker is { IsAwake: true, IsTraining: true }).ToArray() is not { Length: > 0 } training)
+            return;
+        History.Add($"{Cluster.Now.TotalSeconds:0.###} s: switch");
+        Inside.RecordOf(Choose(training).Dpwa).SwitchMethod();
+    }
 
     private void Strike(RunFault fault)
     {

@@ -17,7 +17,6 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
 
     private VirtualHost _host = null!;
 
-
     public ParameterLayout Layout => run.Layout;
 
     public float[] Weights { get; private set; } =
@@ -60,8 +59,6 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     {
         Dpwa = run.Cluster.Connect(rank, this, options with { LoggerFactory = Logs }, isRestarted);
         _host = run.Cluster.Host(rank)!;
-        if (run.FragmentBytes is { } bytes)
-            Inside.PoliciesOf(Dpwa).Fragments.FixedBudget = bytes;
         if (checkpoint is var (weights, state))
         {
             Weights = [.. weights];

@@ -19,15 +19,14 @@ public class AllocationTests
         typeof(DpwaConnection).Assembly.GetCustomAttribute<DebuggableAttribute>() is not { IsJITOptimizerDisabled: true };
 
     [Theory]
-    [InlineData("ad-psgd", TransportChoice.Tcp, false, PayloadCodec.Float32)]
-    [InlineData("ad-psgd", TransportChoice.Tcp, false, PayloadCodec.Difference)]
-    [InlineData("ad-psgd", TransportChoice.Tcp, true, PayloadCodec.Float32)]
-    [InlineData("ad-psgd", TransportChoice.SharedMemory, false, PayloadCodec.Float32)]
-    [InlineData("ad-psgd", TransportChoice.SharedMemory, true, PayloadCodec.Float32)]
-    [InlineData("dpwa", TransportChoice.Tcp, false, PayloadCodec.Auto)]
-    [InlineData("dpwa", TransportChoice.SharedMemory, false, PayloadCodec.Auto)]
-    public async Task A_warm_step_allocates_nothing_in_the_whole_process(
-        string method, TransportChoice transport, bool encrypts, PayloadCodec codec)
+    [InlineData("ad-psgd", TransportChoice.Tcp, false)]
+    [InlineData("auto", TransportChoice.Tcp, false)]
+    [InlineData("ad-psgd", TransportChoice.Tcp, true)]
+    [InlineData("ad-psgd", TransportChoice.SharedMemory, false)]
+    [InlineData("ad-psgd", TransportChoice.SharedMemory, true)]
+    [InlineData("dpwa", TransportChoice.Tcp, false)]
+    [InlineData("dpwa", TransportChoice.SharedMemory, false)]
+    public async Task A_warm_step_allocates_nothing_in_the_whole_process(string method, TransportChoice transport, bool encrypts)
     {
         Assert.SkipUnless(transport == TransportChoice.Tcp || OperatingSystem.IsLinux(), "Shared memory is Linux's.");
         DpwaOptions options = Mesh.Options with
@@ -35,7 +34,6 @@ public class AllocationTests
             Method = method,
             Transport = transport,
             ClusterKey = encrypts ? Identities.Source : null,
-            Codec = codec,
         };
         Assert.InRange(await MedianOfSteps(1000, options), 0, IsOptimized ? 0 : 16 * 1024);
     }

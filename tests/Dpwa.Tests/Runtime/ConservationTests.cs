@@ -15,7 +15,7 @@ public class ConservationTests
     public async Task What_has_been_learned_is_conserved(int workers, TransportChoice transport)
     {
         const int length = 100_001, exchanges = 40;
-        DpwaOptions options = Mesh.Options with { Transport = transport, Codec = PayloadCodec.Float32, Bootstrap = BootstrapSource.None };
+        DpwaOptions options = Mesh.Options with { Transport = transport, Bootstrap = BootstrapSource.None };
         float[][] models = [.. Enumerable.Range(0, workers).Select(_ => new float[length])];
         await using var mesh = Mesh.Published(workers, i => models[i], options);
 
@@ -26,11 +26,8 @@ public class ConservationTests
         for (int i = 0; i < workers; i++)
             mesh.Workers[i].UpdateWait(models[i], 1);
 
-        // The first exchange on a link is a fragment, which measures its speed. So blocks may differ, but none is torn.
-        int block = (int)(ParameterLayout.Flat(length).Grid.Size / sizeof(float));
-        Assert.All(models.SelectMany(model => model.Chunk(block)), part => Assert.Equal(-1, part.AsSpan().IndexOfAnyExcept(part[0])));
-        for (int first = 0; first < length; first += block)
-            Assert.Equal(learned.Sum(), models.Sum(model => (double)model[first]), 1e-3);
+        Assert.All(models, model => Assert.Equal(-1, model.AsSpan().IndexOfAnyExcept(model[0])));
+        Assert.Equal(learned.Sum(), models.Sum(model => (double)model[0]), 1e-3);
 
         double Train(int worker)
         {

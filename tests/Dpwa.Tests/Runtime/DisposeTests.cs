@@ -75,13 +75,13 @@ public class DisposeTests
     }
 
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<PairwiseMethods>]
     public void Disposing_completes_while_a_peer_is_stuck_in_every_phase(string method)
     {
         foreach (int part in (int[])[0, MessageHeader.Size / 2, MessageHeader.Size, MessageHeader.Size + 200])
         {
             float[][] models = [new float[100], new float[100]];
-            using var mesh = VirtualMesh.Published(models, Methods.Options(method));
+            using var mesh = VirtualMesh.Published(models, EveryMethod.Options(method));
             DpwaConnection node = mesh.Workers[0];
             mesh.Cluster.Faults = _ => new() { SilentFrom = part };
             node.UpdateSend(models[0], 1);
@@ -96,10 +96,32 @@ public class DisposeTests
     }
 
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<OneWayMethods>]
+    public void Disposing_completes_while_a_stream_is_stuck_in_every_phase(string method)
+    {
+        foreach (int part in (int[])[0, MessageHeader.Size / 2, MessageHeader.Size, MessageHeader.Size + 4, MessageHeader.Size + 50])
+        {
+            float[][] models = [new float[100], new float[100]];
+            using var mesh = VirtualMesh.Published(models, EveryMethod.Options(method));
+            DpwaConnection node = mesh.Workers[0];
+            mesh.Cluster.Faults = _ => new() { SilentFrom = part };
+            mesh.Step(models);
+            mesh.Step(models);
+            Assert.NotEqual(0, Inside.Open(node));
+            TimeSpan start = mesh.Cluster.Now;
+
+            node.Dispose();
+
+            Assert.InRange(mesh.Cluster.Now - start, TimeSpan.Zero, TimeSpan.FromMilliseconds(200));
+            Assert.Equal((0, 0), (Inside.Leased(node), Inside.Open(node)));
+        }
+    }
+
+    [Theory]
+    [ClassData<EveryMethod>]
     public void Disposing_while_an_exchange_is_ready_and_nobody_took_it(string method)
     {
-        using var mesh = VirtualMesh.Published([[1], [2]], Methods.Options(method));
+        using var mesh = VirtualMesh.Published([[1], [2]], EveryMethod.Options(method));
         mesh.Workers[0].UpdateSend([1], 1);
         mesh.Cluster.Run(VirtualMesh.Batch);
 
@@ -132,13 +154,14 @@ public class DisposeTests
 
     /// <summary>Whole clusters start and stop under load. Nothing is left behind, and nothing deadlocks.</summary>
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<EveryMethod>]
     public async Task Disposing_in_the_middle_of_everything(string method)
     {
         const int length = 50_000;
         foreach (int exchanges in (int[])[0, 3, 20])
         {
-            await using var mesh = Mesh.Published(3, _ => new float[length], Mesh.Options with { Method = method });
+            DpwaOptions options = Mesh.Options with { Method = method, TimeProvider = new PatientTime() };
+            await using var mesh = Mesh.Published(3, _ => new float[length], options);
             Task[] trainers =
                 [.. mesh.Workers.Select(node => Mesh.OnAThread(() => Assert.Throws<ObjectDisposedException>(() => Train(node))))];
             await Eventually.Is(() => mesh.Workers.Sum(n => n.Peers.Sum(p => p.Exchanges)) >= exchanges, "they work");

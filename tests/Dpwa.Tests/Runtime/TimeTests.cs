@@ -13,11 +13,11 @@ public class TimeTests
     private static readonly TimeSpan RoundTrip = 2 * Millisecond;
 
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<PairwiseMethods>]
     public void A_peer_that_does_not_answer_costs_one_timeout(string method)
     {
         float[][] models = [[1], [3]];
-        using var mesh = VirtualMesh.Published(models, Methods.Options(method));
+        using var mesh = VirtualMesh.Published(models, EveryMethod.Options(method));
         mesh.Cluster.Freeze(1, true);
 
         mesh.Workers[0].UpdateSend(models[0], 1);
@@ -27,11 +27,12 @@ public class TimeTests
     }
 
     [Fact]
-    public void Progress_of_64_KiB_a_timeout_is_enough_and_a_byte_less_is_not()
+    public void Progress_of_4_KiB_a_timeout_is_enough_and_a_byte_less_is_not()
     {
+        const int enough = 4 * 1024;
         TimeSpan pause = Timeout - Millisecond;
 
-        UpdateResult result = FetchFromSlowPeer(pause, [Piece, Piece, Piece, Piece, Piece - 1]);
+        UpdateResult result = FetchFromSlowPeer(pause, [enough, enough, enough, enough, enough - 1]);
 
         Assert.Equal((UpdateOutcome.TimedOut, 2 * RoundTrip + 4 * pause + Timeout), (result.Outcome, result.Waited));
         Assert.Matches("did not finish the transfer within 2.5 s", result.Reason);
@@ -54,7 +55,7 @@ public class TimeTests
     public void A_client_that_takes_too_long_over_a_snapshot_is_cut_off_and_its_lease_ends(string method)
     {
         float[][] models = [new float[Length], new float[Length]];
-        using var mesh = VirtualMesh.Published(models, Methods.Options(method));
+        using var mesh = VirtualMesh.Published(models, EveryMethod.Options(method));
         mesh.Cluster.Faults = _ => new() { Window = Piece };
         mesh.Workers[1].UpdateSend(models[1], 1);
         mesh.RunUntil(() => Inside.HoldsLeases(mesh.Workers[0]));
@@ -72,7 +73,7 @@ public class TimeTests
     public void A_snapshot_tells_its_age(string method)
     {
         float[][] models = [[1], [3]];
-        using var mesh = VirtualMesh.Published(models, Methods.Options(method));
+        using var mesh = VirtualMesh.Published(models, EveryMethod.Options(method));
         mesh.Cluster.Run(TimeSpan.FromSeconds(7));
 
         UpdateResult result = mesh.Step(0, models[0]);

@@ -11,10 +11,10 @@ public class UpdateCallTests
     private readonly float[][] _models = [[1, 2, 3], [5, 5, 5]];
 
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<EveryMethod>]
     public async Task UpdateWait_without_UpdateSend_is_skipped(string method)
     {
-        using var mesh = VirtualMesh.Start(2, Methods.Options(method));
+        using var mesh = VirtualMesh.Start(2, EveryMethod.Options(method));
         Assert.Equal(default(UpdateResult) with { Outcome = UpdateOutcome.Skipped }, mesh.Workers[0].UpdateWait(_models[0], 1));
         mesh.Step(0, _models[0]);
         Assert.Equal(UpdateOutcome.Skipped, mesh.Workers[0].UpdateWait(_models[0], 1).Outcome);
@@ -23,13 +23,29 @@ public class UpdateCallTests
     }
 
     [Theory]
-    [ClassData<Methods>]
+    [ClassData<PairwiseMethods>]
     public void A_step_that_is_not_drawn_asks_nobody_but_publishes(string method)
     {
         using var mesh = VirtualMesh.Start(2, new() { Method = method, FetchProbability = 0 });
         Assert.Equal(UpdateOutcome.Skipped, mesh.Step(0, _models[0]).Outcome);
         Assert.Equal(1, mesh.Workers[0].Clock);
         Assert.NotEqual(0, mesh.Workers[0].Status.SnapshotBytes);
+    }
+
+    /// <summary>The streams are opened whether a step is drawn or not.</summary>
+    [Theory]
+    [ClassData<OneWayMethods>]
+    public void A_step_that_is_not_drawn_publishes_no_weights(string method)
+    {
+        float[][] models = [[1], [1]];
+        using var mesh = VirtualMesh.Published(models, new() { Method = method, FetchProbability = 0 });
+        for (int step = 0; step < 20; step++)
+        {
+            models[0][0] += 0.01f;
+            Assert.All(mesh.Step(models), result => Assert.Equal(UpdateOutcome.Skipped, result.Outcome));
+        }
+
+        Assert.Equal(1, models[1][0]);
     }
 
     [Fact]

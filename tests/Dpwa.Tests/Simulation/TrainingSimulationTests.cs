@@ -136,6 +136,27 @@ public sealed class TrainingSimulationTests
     }
 
     [Fact]
+    public void Loaded_weights_are_not_averaged_with_the_old_ones_of_a_peer()
+    {
+        double undisturbed = Math.Pow(1 - Rate, 30);
+        Assert.Equal(undisturbed, AfterRollBack(notifies: true), 1e-4);
+        Assert.NotEqual(undisturbed, AfterRollBack(notifies: false), 0.1);
+
+        static double AfterRollBack(bool notifies)
+        {
+            Model[] models = Models(2, _ => 0);
+            DpwaOptions unfiltered = Gossip with { Policies = new() { OutlierFilter = false } };
+            TrainingSimulation simulation = Simulation(new() { Options = unfiltered }, models);
+            simulation.Advance(200);
+            Array.Fill(models[^1].Values, 1);
+            if (notifies)
+                simulation.WeightsLoaded(1);
+            simulation.Advance(30);
+            return models[^1].Values[0];
+        }
+    }
+
+    [Fact]
     public void A_configuration_for_another_number_of_workers_is_rejected()
     {
         DpwaOptions three = Gossip with { Workers = [new("a", "h", 1), new("b", "h", 2), new("c", "h", 3)] };

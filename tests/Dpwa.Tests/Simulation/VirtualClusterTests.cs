@@ -68,7 +68,7 @@ public class VirtualClusterTests
             for (int node = 1; node <= 2; node++)
             {
                 cluster.UpdateSend(node, 1);
-                Assert.Equal((ulong)step + 2, cluster[node].Worker.Model!.Replica.Newest!.Round);
+                Assert.Equal((ulong)step + 2, cluster[node].Worker.Model!.Parts.Replica.Newest!.Round);
             }
         }
     }
@@ -85,7 +85,7 @@ public class VirtualClusterTests
         cluster.UpdateSend(0, 1);
         cluster.Run(TimeSpan.FromMilliseconds(5.5));
         Assert.True(
-            cluster[1].Worker.Model!.Replica.Newest!.IsLeased || cluster[2].Worker.Model!.Replica.Newest!.IsLeased,
+            cluster[1].Worker.Model!.Parts.Replica.Newest!.IsLeased || cluster[2].Worker.Model!.Parts.Replica.Newest!.IsLeased,
             "the scenario has a lease to lose");
         for (int i = 0; i < 3 && frozen; i++)
             cluster.Freeze(i, true);
@@ -96,7 +96,7 @@ public class VirtualClusterTests
             cluster.Freeze(i, false);
         cluster.Run(TimeSpan.FromMinutes(5));
 
-        Assert.False(cluster[1].Worker.Model!.Replica.Newest!.IsLeased || cluster[2].Worker.Model!.Replica.Newest!.IsLeased);
+        Assert.False(cluster[1].Worker.Model!.Parts.Replica.Newest!.IsLeased || cluster[2].Worker.Model!.Parts.Replica.Newest!.IsLeased);
     }
 
     [Fact]

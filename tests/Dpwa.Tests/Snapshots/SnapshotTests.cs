@@ -1,6 +1,5 @@
 using System.IO.Hashing;
 using CsCheck;
-using Dpwa.Codecs;
 using Dpwa.Model;
 using Dpwa.Tests.Support;
 
@@ -131,13 +130,11 @@ public class SnapshotTests
 
     private static void Receive(IncomingPayload incoming, ReadOnlySpan<byte> bytes, int step)
     {
-        RawCodec codec = new RawCodec().Begin(own: null, incoming, incoming.Range);
-        while (!bytes.IsEmpty)
+        for (int at = 0; at < bytes.Length;)
         {
-            int count = Math.Min(Math.Min(step, bytes.Length), codec.Input.Length);
-            bytes[..count].CopyTo(codec.Input.Span);
-            codec.Decode(count);
-            bytes = bytes[count..];
+            Span<byte> next = incoming.Slice(at, Math.Min(step, bytes.Length - at)).Span;
+            bytes.Slice(at, next.Length).CopyTo(next);
+            incoming.ArrivedUntil(at += next.Length);
         }
     }
 }

@@ -148,12 +148,13 @@ public class StatusTests
     public void Text_in_a_status_can_neither_control_a_terminal_nor_be_missing()
     {
         WorkerStatus status = Read("""
-            "name":null,"version":"1\u001b[2J","outcomes":null,"sketch":null,
+            "name":null,"version":"1\u001b[2J","outcomes":null,"sketch":null,"decisions":{"method":"x\u001b[2J"},
             "peers":[null,{"lastError":"a\nb"}],"exchanges":[{"peer":"\u202ew2","reason":"\u0007"}]
             """)!;
         Assert.Equal(("", "1 [2J", 0, 0), (status.Name, status.Version, status.Outcomes.Count, status.Sketch.Count));
         Assert.Equal(("", "", "a b"), (status.Peers[0].Name, status.Peers[0].Endpoint, status.Peers[0].LastError));
         Assert.Equal((" w2", " "), (status.Exchanges[0].Peer, status.Exchanges[0].Reason));
+        Assert.Equal("x [2J", status.Decisions.Method);
         Assert.Empty(Read("""
             "name":"w1","version":"1","peers":null,"exchanges":null
             """)!.Peers);
@@ -166,7 +167,7 @@ public class StatusTests
     public void A_status_with_an_impossible_number_is_rejected()
     {
         string[] members = """
-            "clock":1e999 "clock":-1e999 "loss":1e999 "weight":1e999 "blockedSeconds":1e999 "blockedSeconds":-1 "round":-1
+            "clock":1e999 "clock":-1e999 "loss":1e999 "bytesSent":-1 "blockedSeconds":1e999 "blockedSeconds":-1 "round":-1
             "round":9007199254740993 "samples":-1 "elements":-1 "snapshotBytes":-1 "publishedRound":-1 "outcomes":[1,-1] "sketch":[1e99]
             "peers":[{"score":1e999}] "peers":[{"throughput":1e999}] "peers":[{"bytesReceived":-1}] "peers":[{"bytesSent":9007199254740993}]
             "peers":[{"bytesSent":9007199254740992},{"bytesSent":9007199254740992}] "peers":[{"failuresInARow":-1}]

@@ -61,7 +61,6 @@ internal static class Frames
         Sequence = 1,
         Clock = 1,
         Loss = 1,
-        Weight = 1,
         Round = 1,
         Fingerprint = request.Fingerprint,
     };
@@ -77,7 +76,6 @@ internal static class Frames
             Request = request,
             Clock = 1,
             Loss = 1,
-            Weight = 1,
             Round = 1,
             Fingerprint = fingerprint,
         };

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Gossip;
 using Dpwa.Membership;
+using Dpwa.Methods;
+using Dpwa.Methods.Pairwise;
 using Dpwa.Model;
 using Dpwa.Policies;
 using Dpwa.Replicas;
@@ -17,15 +18,16 @@ internal static class Inside
     /// </summary>
     public static bool HoldsLeases(DpwaConnection connection) => Leased(connection) > 0;
 
-    /// <summary>Returns how many of the worker's snapshots are held by readers.</summary>
-    public static int Leased(DpwaConnection connection) =>
-        StateOf(connection) is { } state ? SnapshotsOf(StoreOf(state)).Count(s => s.IsLeased) : 0;
+    /// <summary>Returns how many of the worker's snapshots are held by readers. A one-way method keeps one lease of its anchor.</summary>
+    public static int Leased(DpwaConnection connection) => StateOf(connection) is { } state
+        ? SnapshotsOf(StoreOf(state)).Count(s => Volatile.Read(ref LeasesOf(s)) > (s.IsMutable && s == state.Newest ? 1 : 0))
+        : 0;
 
     public static WorkerParts PartsOf(DpwaConnection connection) => RuntimeOf(connection).Worker;
 
-    public static Replica? StateOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Model?.Replica;
+    public static Replica? StateOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Model?.Parts.Replica;
 
-    public static WorkerPolicies PoliciesOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Model!.Policies;
+    public static WorkerPolicies PoliciesOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Model!.Parts.Policies;
 
     public static Heartbeats RecordOf(DpwaConnection connection) => RuntimeOf(connection).Worker.Heartbeats;
 
@@ -35,7 +37,14 @@ internal static class Inside
     public static int Open(DpwaConnection connection) => RuntimeOf(connection).Worker.Endpoint.Connections.All().Length;
 
     /// <summary>Returns true if no exchange of the worker is under way, its own or a peer's; otherwise, false.</summary>
-    public static bool IsIdle(DpwaConnection connection) => RuntimeOf(connection).Worker.Model is null or { Exchange.IsIdle: true };
+    /// <remarks>A one-way method has no exchanges.</remarks>
+    public static bool IsIdle(DpwaConnection connection) => RuntimeOf(connection).Worker.Model?.Method switch
+    {
+        AutoMethod auto => auto.AdPsgd.Exchange.IsIdle,
+        AdPsgdMethod swaps => swaps.Exchange.IsIdle,
+        PullMethod pulls => pulls.Exchange.IsIdle,
+        _ => true,
+    };
 
     /// <summary>Returns true if a connection to a peer is in use, as it is for a moment after an exchange; otherwise, false.</summary>
     public static bool HasBusyLink(DpwaConnection connection)
@@ -69,12 +78,6 @@ internal static class Inside
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_lock")]
     private static extern ref Lock LockOf(Connections connections);
 
-    /// <summary>Returns the lock that a push-sum holds while it changes its weight.</summary>
-    public static Lock WeighingOf(DpwaConnection connection) => WeighingOf((PushSum)RuntimeOf(connection).Worker.Model!.Method);
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_weighing")]
-    private static extern ref Lock WeighingOf(PushSum method);
-
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_inUse")]
     private static extern ref int InUseOf(DpwaConnection connection);
 
@@ -86,6 +89,9 @@ internal static class Inside
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_theirs")]
     private static extern ref Dictionary<ulong, Link> AcceptedLinksOf(Connections connections);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_leases")]
+    private static extern ref int LeasesOf(Snapshot snapshot);
 
     // The parameter of the constructor.
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<store>P")]

@@ -6,7 +6,7 @@ internal sealed class Mesh : IAsyncDisposable
 {
     private Mesh(DpwaConnection[] nodes) => Workers = nodes;
 
-    /// <summary>The default options. Nothing times out, however busy the machine is, and the pace does not select a codec.</summary>
+    /// <summary>The default options. Nothing times out, however busy the machine is, and <c>auto</c> stays with AD-PSGD.</summary>
     public static DpwaOptions Options { get; } = new() { Seed = 1, Transport = TransportChoice.Tcp, TimeProvider = new StandingTime() };
 
     public DpwaConnection[] Workers { get; }

@@ -10,7 +10,7 @@ namespace Dpwa.Tests.Support;
 /// </summary>
 internal sealed class VirtualMesh : IDisposable
 {
-    /// <summary>The duration of a batch. An exchange with a healthy peer is so much shorter that it is not quantized.</summary>
+    /// <summary>The duration of a batch. A healthy exchange is so much shorter that <c>auto</c> stays with AD-PSGD.</summary>
     public static readonly TimeSpan Batch = TimeSpan.FromMilliseconds(500);
 
     private readonly List<DpwaConnection> _all = [];

@@ -138,7 +138,6 @@ public sealed class ResumeTests : IDisposable
             WorkerState node = Worker.Connection.ExportState();
             bits.Write(BitConverter.GetBytes(node.Clock));
             bits.Write(BitConverter.GetBytes(node.Round));
-            bits.Write(BitConverter.GetBytes(node.Weight));
             return bits.ToArray();
         }
 

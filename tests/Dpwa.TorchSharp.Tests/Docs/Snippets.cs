@@ -86,15 +86,14 @@ internal static class Snippets
         return optimizer;
     }
 
-    private static void TorchSharpScaledRate(nn.Module net)
+    private static void TorchSharpScaledRate(DpwaTorchAdapter dpwa, optim.Optimizer optimizer)
     {
-        using var optimizer = optim.Adam(net.parameters(), 0.001);
-        using var dpwa = new DpwaTorchAdapter(net, optimizer);
-        foreach (var group in optimizer.ParamGroups)
-        {
-            group.LearningRate *= Math.Sqrt(dpwa.WorldSize);
-            group.InitialLearningRate = group.LearningRate;     // schedulers such as LambdaLR start from this
-        }
+        var rates = optimizer.ParamGroups.Select(group => (group, group.LearningRate)).ToList();
+        foreach (var (group, rate) in rates)
+            group.LearningRate = rate * dpwa.AdamFactor;
+        optimizer.step();
+        foreach (var (group, rate) in rates)
+            group.LearningRate = rate;
     }
 
     private static void TorchSharpValidation(

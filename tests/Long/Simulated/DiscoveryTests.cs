@@ -134,7 +134,6 @@ public sealed class DiscoveryTests : IDisposable
             Discovery = new() { Gossip = workers },
             Policies = new() { OutlierFilter = false },
             Bootstrap = BootstrapSource.None,
-            Codec = PayloadCodec.Float32,
             LoggerFactory = _logs,
         };
         var mesh = new VirtualMesh(workers, options);

@@ -1,3 +1,4 @@
+using Dpwa.Methods.Pairwise;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests;
@@ -48,10 +49,10 @@ public sealed class GossipTests
                 cluster.UpdateWait(node, 1);
             cluster.Run(TimeSpan.FromMinutes(1));
             for (int node = 0; node < nodes; node++)
-                cluster[node].Steps.ApplyRemoteUpdates();
+                ((AdPsgdMethod)cluster[node].Worker.Model!.Method).ApplyRemoteUpdates();
             Assert.Equal(learnt, Enumerable.Range(0, nodes).Sum(i => (double)cluster.Model(i).Values()[0]), 0.001);
             Assert.True(averaged > 50, $"{averaged}");
-            Assert.All(Enumerable.Range(0, nodes), i => Assert.False(cluster[i].Worker.Model!.Replica.Newest!.IsLeased));
+            Assert.All(Enumerable.Range(0, nodes), i => Assert.False(cluster[i].Worker.Model!.Parts.Replica.Newest!.IsLeased));
 
             void Step(int node, int left)
             {

@@ -6,32 +6,13 @@ using Dpwa.Tests.Simulation;
 namespace Dpwa.Long.Tests.Simulated;
 
 /// <summary>
-/// Tests push-sum and gossip averaging of a few workers that do not train, so that their models show each exchange. The random
+/// Tests the gossip averaging of a few workers that do not train, so that their models show each exchange. The random
 /// clusters of <see cref="Dpwa.Tests.Faults.RandomCluster"/> have all kinds of faults.
 /// </summary>
 public class OfferFaultTests
 {
     private const int Workers = 6;
     private static readonly TimeSpan Step = TimeSpan.FromSeconds(1);
-
-    /// <summary>With push-sum, Σw is always 1, and Σw·x never changes.</summary>
-    [Fact]
-    public void A_push_sum_conserves_weight_and_mass()
-    {
-        VirtualCluster cluster = Cluster("gosgd", seed: 1);
-        double mass = Mass();
-        for (int round = 0; round < 60; round++)
-        {
-            Round(cluster);
-            Assert.Equal(1, Enumerable.Range(0, Workers).Sum(i => cluster[i].Worker.Clock.Weight), 12);
-            Assert.Equal(mass, Mass(), 5);
-        }
-
-        Assert.All(Enumerable.Range(0, Workers), i => Assert.Equal(mass, cluster.Model(i).Values()[0], 1e-2));
-
-
-        double Mass() => Enumerable.Range(0, Workers).Sum(i => cluster[i].Worker.Clock.Weight * cluster.Model(i).Values()[0]);
-    }
 
     /// <summary>
     /// Kills one of two workers at different moments of an exchange. The other one must stay where it was or move
@@ -57,7 +38,7 @@ public class OfferFaultTests
             float[] values = cluster.Model(survivor).Values().ToArray();
             Assert.True(values.All(v => v == survivor) || values.All(v => v == 0.5f), $"at {at} ms: {string.Join(' ', values)}");
             seen.Add(values[0]);
-            Assert.False(cluster[survivor].Worker.Model!.Replica.Newest!.IsLeased);
+            Assert.False(cluster[survivor].Worker.Model!.Parts.Replica.Newest!.IsLeased);
         }
 
         Assert.Equal(2, seen.Count);
@@ -80,14 +61,12 @@ public class OfferFaultTests
     /// After all peers are removed in the middle of an exchange, no snapshot stays leased, and the worker exchanges again when they
     /// are back.
     /// </summary>
-    [Theory]
-    [InlineData("gosgd")]
-    [InlineData("ad-psgd")]
-    public void Peers_that_are_removed_in_the_middle_of_an_exchange_leave_nothing_behind(string method)
+    [Fact]
+    public void Peers_that_are_removed_in_the_middle_of_an_exchange_leave_nothing_behind()
     {
         for (int moment = 0; moment < 12; moment++)
         {
-            VirtualCluster cluster = Cluster(method, seed: moment);
+            VirtualCluster cluster = Cluster(seed: moment);
             Round(cluster);
             for (int i = 0; i < Workers; i++)
                 cluster.UpdateSend(i, 1);
@@ -96,7 +75,7 @@ public class OfferFaultTests
             for (int other = 1; other < Workers; other++)
                 Assert.True(worker.Endpoint.RemovePeer($"w{other}"));
             cluster.Run(TimeSpan.FromMinutes(1));
-            Assert.False(cluster[0].Worker.Model!.Replica.Newest!.IsLeased);
+            Assert.False(cluster[0].Worker.Model!.Parts.Replica.Newest!.IsLeased);
             cluster.UpdateWait(0, 1);
 
             for (int other = 1; other < Workers; other++)
@@ -121,15 +100,14 @@ public class OfferFaultTests
         return cluster;
     }
 
-    private static VirtualCluster Cluster(string method, int seed)
+    private static VirtualCluster Cluster(int seed)
     {
         var cluster = new VirtualCluster(
             new DpwaOptions
             {
-                Method = method,
+                Method = "ad-psgd",
                 Workers = [.. Enumerable.Range(0, Workers).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
                 Timeout = TimeSpan.FromMilliseconds(200),
-                FetchProbability = 1,
             },
             ParameterLayout.Flat(3),
             seed);

@@ -8,10 +8,11 @@ public class OutlierSeedTests
 {
     /// <summary>The first worker has a flipped bit in an exponent, or a learning rate that is 100 times too high.</summary>
     [Theory]
-    [InlineData("with a flipped bit", PayloadCodec.Float32)]
-    [InlineData("with a flipped bit", PayloadCodec.Difference)]
-    [InlineData("with a learning rate that becomes wrong", PayloadCodec.Float32)]
-    public void A_bad_model_does_not_spoil_the_others(string way, PayloadCodec codec)
+    [InlineData("with a flipped bit", "ad-psgd")]
+    [InlineData("with a flipped bit", "sparse")]
+    [InlineData("with a learning rate that becomes wrong", "ad-psgd")]
+    [InlineData("with a learning rate that becomes wrong", "sparse")]
+    public void A_bad_model_does_not_spoil_the_others(string way, string method)
     {
         double without = Enumerable.Range(1, 8).Average(seed => Accuracy(seed, hasBadWorker: false));
         double with = Enumerable.Range(1, 8).Average(seed => Accuracy(seed, hasBadWorker: true));
@@ -22,7 +23,7 @@ public class OutlierSeedTests
             using var training = new Scenario(hasBadWorker ? 4 : 3)
             {
                 Seed = seed,
-                Options = new() { Codec = codec },
+                Options = new() { Method = method },
                 Network = new() { Latency = 0.04 * Scenario.StepTime.TotalSeconds },
             };
             training.Train(200);
@@ -31,7 +32,12 @@ public class OutlierSeedTests
             else if (hasBadWorker)
                 training[0].Rate *= 100;
             training.Train(way == "with a flipped bit" ? 200 : 40);
-            Assert.Equal(hasBadWorker, training.Logged(nameof(LogMessages.PeerRejected)).Length > 0);
+
+            // With sparse gossip, the bad worker is the first to notice. The square of its flipped weight is not finite in float32.
+            string verdict = method != "sparse" ? nameof(LogMessages.PeerRejected)
+                : way == "with a flipped bit" ? nameof(LogMessages.ModelNotFinite)
+                : nameof(LogMessages.OwnUpdatesDiscarded);
+            Assert.Equal(hasBadWorker, training.Logged(verdict).Length > 0);
             return training.Workers[1..].Min(worker => worker.Accuracy);
         }
     }

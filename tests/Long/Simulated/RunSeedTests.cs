@@ -25,7 +25,8 @@ public class RunSeedTests(ITestOutputHelper output)
     [MemberData(nameof(Mutants))]
     public void A_bug_is_found(string mutant)
     {
-        int seeds = 300 / RunScenario.All[RunMutants.All[mutant].Scenario].Cost;
+        // The seeds take three methods in turn, and a bug may show with only one.
+        int seeds = 900 / RunScenario.All[RunMutants.All[mutant].Scenario].Cost;
         string? failure = RunMutants.FirstFailure(mutant, seeds);
         Assert.True(failure is not null, $"{seeds} seeds find nothing wrong when {mutant}");
         output.WriteLine($"{mutant}: {failure.Split('\n')[0]}");

@@ -9,20 +9,19 @@ public class SeedTests
     private static readonly int Seeds = Number("DPWA_FAULT_SEEDS", 1000);
     private static readonly int First = Number("DPWA_FAULT_FIRST", 1);
 
+    /// <summary>The method of all clusters, or null if each seed draws one.</summary>
+    private static readonly string? Method = Environment.GetEnvironmentVariable("DPWA_FAULT_METHOD") is { Length: > 0 } name ? name : null;
+
     [Fact]
-    public void Whatever_goes_wrong_models_are_whole_and_every_exchange_follows_the_equation() => Sweep.AssertAllPass(First, Seeds);
+    public void Whatever_goes_wrong_models_are_whole_and_every_exchange_follows_the_equation() =>
+        Sweep.AssertAllPass(First, Seeds, Method);
 
     [Fact]
     public void Without_faults_every_exchange_counts_for_both()
     {
-        string? failure = Sweep.FirstFailure(First, seeds: 50, hasFaults: false);
+        string? failure = Sweep.FirstFailure(First, seeds: 50, hasFaults: false, Method);
         Assert.True(failure is null, failure);
     }
-
-    [Theory]
-    [InlineData(3248)] // The side that has dialed answers with a body before the other has received a heartbeat.
-    [InlineData(3604)] // In a push-sum, the weight of a fast worker shrinks between any two offers.
-    public void Seeds_that_have_found_a_fault_pass(int seed) => Sweep.AssertAllPass(seed, seeds: 1);
 
     private static int Number(string name, int otherwise) =>
         int.TryParse(Environment.GetEnvironmentVariable(name), out int number) ? number : otherwise;

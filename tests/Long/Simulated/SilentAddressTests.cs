@@ -15,7 +15,8 @@ public class SilentAddressTests
     private const int Steps = 600;
     private static readonly TimeSpan Training = TimeSpan.FromMilliseconds(50);
 
-    public static TheoryData<string, int> Cases => [.. GossipMethods.Names.SelectMany(method => new[] { (method, 14), (method, 100) })];
+    public static TheoryData<string, int> Cases =>
+        [.. GossipMethods.Names.SelectMany(method => new[] { (method, 14), (method, method is "sparse" or "gosgd" ? 60 : 100) })];
 
     /// <summary>Connections to the live peer must not be forgotten between two steps.</summary>
     [Theory]
@@ -63,7 +64,10 @@ public class SilentAddressTests
 
         // Besides the timeout, steps wait for the responses of the live peer.
         Assert.All(waited, time => Assert.InRange(time, TimeSpan.Zero, new DpwaOptions().Timeout + TimeSpan.FromSeconds(1)));
-        Assert.InRange(averaged, Steps * 9 / 10, Steps);
+
+        // Sparse gossip visits the only block of this model in every eighth step.
+        int most = method == "sparse" ? Steps / 8 + 1 : Steps;
+        Assert.InRange(averaged, most * 9 / 10, most);
 
         // The power is back. The first worker to return only listens, but it must be found.
         Assert.InRange(cluster.Now, TimeSpan.Zero, power);

@@ -6,16 +6,16 @@ import os
 import sys
 from ctypes import POINTER, c_char_p, c_double, c_int32, c_int64, c_uint8, c_uint32, c_void_p
 
-ABI = 9
+ABI = 10
 OK, PENDING, CONFIGURATION, ADDRESS, ARGUMENT, STATE = 0, 1, 3, 4, 5, 6
-PARAMETER, STATISTIC, FOREIGN, BUFFER = range(1, 5)
+PARAMETER, STATISTIC, FOREIGN, BUFFER, MOVING_AVERAGE = range(1, 6)
 OWN, EXCHANGED, FROZEN = range(3)
 DIVIDED, OWN_DATA, COUNTED = 1, 2, 3
 STEPS, EPOCHS = 0, 1
 LOAD, STORE, SYNCHRONIZE, QUEUE, REPAIR = range(5)
-READ, ADD, ADD_TO_VARIANCE = range(3)
+READ, ADD, ADD_TO_VARIANCE, UPDATE = range(4)
 DONE, REFUSED = 1, 2
-BUFFERS = 5
+BUFFERS = 4
 
 
 class Tensor(ctypes.Structure):
@@ -66,7 +66,7 @@ class Position(ctypes.Structure):
 class Step(ctypes.Structure):
     _fields_ = [("size", c_uint32), ("consumed", c_int32), ("counted", c_int32), ("continues", c_int32), ("is_main", c_int32),
                 ("has_messages", c_int32), ("loss", c_double), ("clock", c_double), ("progress", c_double), ("steps", c_int64),
-                ("relative_size", c_double)]
+                ("relative_size", c_double), ("adam_factor", c_double)]
 
 
 class Batch(ctypes.Structure):

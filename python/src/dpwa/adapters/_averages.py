@@ -1,4 +1,4 @@
-"""Moving averages of the weights (EMA). They are averaged like running statistics, so an outer optimizer does not amplify them."""
+"""Moving averages of the weights (EMA). They follow the model, so sparse gossip spends no bandwidth on them before the final merge."""
 from __future__ import annotations
 
 import functools

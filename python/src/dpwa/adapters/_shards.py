@@ -13,6 +13,7 @@ class Shard(NamedTuple):
     values: torch.Tensor
     first: int  #: the index of the first element within the whole tensor
     is_source: bool  #: True in exactly one of the ranks of an island that have these elements
+    is_whole: bool = True  #: whether these are all elements of the tensor
 
     def pair(self, flat: torch.Tensor, start: int) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
         """Yields matching views of this shard and of ``flat``, which holds the whole tensor's elements from index ``start``."""
@@ -39,7 +40,7 @@ def shard_of(tensor: Any, is_leader: bool) -> Shard:
         chunk = -(-rows // ranks)  # as torch.chunk divides
         before = min(coordinate * chunk, rows)
         first, rows = first + before, min(chunk, rows - before)
-    return Shard(tensor._local_tensor.detach(), first * (tensor.numel() // max(1, whole_rows)), is_source)
+    return Shard(tensor._local_tensor.detach(), first * (tensor.numel() // max(1, whole_rows)), is_source, rows == whole_rows)
 
 
 def problem_of(tensor: Any) -> str | None:

@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import mmap
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -13,6 +14,9 @@ from ._shards import is_distributed, shard_of
 
 # Ranges are copied in packs of up to this size, because each copy blocks and, in an island, is a collective.
 PACK_BYTES = 16 << 20
+
+# Host copies up to this total size are kept between loads, because fresh pages cost a page fault each.
+KEPT_BYTES = 64 << 20
 
 # Each range in a pack begins at a multiple of the largest element size.
 ALIGNMENT = 8
@@ -37,12 +41,13 @@ class Staging:
         self._bounce: torch.Tensor | None = None
 
     def load(self, tensors: Mapping[int, torch.Tensor], ranges: Sequence[Range]) -> dict[int, torch.Tensor]:
-        """Returns each tensor in host memory: the tensor itself, or a copy in which only the ranges are valid."""
+        """Returns each tensor in host memory: the tensor itself, or a copy in which only the ranges are valid, until the next load."""
         # These references keep the memory alive while the engine uses it.
         self._loaded = tensors
         self._staged = {i: t for i, t in tensors.items() if not self._is_in_place(i, t)}
         for index in self._hosts.keys() & tensors.keys() - self._staged.keys():
             del self._hosts[index]
+        self._release_except(ranges)
         for index in self._staged.keys() - self._hosts.keys() if self._is_leader else ():
             self._hosts[index] = _mapped_bytes(self._staged[index].numel() * _size_of(self._types[index]))
         for pack, parts in self._packs(ranges):
@@ -78,6 +83,14 @@ class Staging:
 
     def free(self) -> None:
         self._hosts, self._loaded, self._staged, self._bounce = {}, {}, {}, None
+
+    def _release_except(self, ranges: Sequence[Range]) -> None:
+        """Frees the copies that a load does not overwrite completely. Otherwise, partial loads would add up to the whole model."""
+        if sum(map(len, self._hosts.values())) > KEPT_BYTES:
+            loaded: Counter[int] = Counter()
+            for one in ranges:
+                loaded[one.tensor] += one.length
+            self._hosts = {index: host for index, host in self._hosts.items() if loaded[index] == len(host)}
 
     def _is_in_place(self, index: int, tensor: torch.Tensor) -> bool:
         return not self._is_island and tensor.is_cpu and tensor.is_contiguous() and tensor.dtype == self._types[index]

@@ -1,7 +1,8 @@
 """Asynchronous staging for a model on one CUDA device: the training thread queues copies and does not wait for them.
 
 A read is gathered on the training stream, so that it sees the model between two steps, and is then copied to the host
-on a side stream. A correction is copied to the device on another side stream, and is then added on the training stream.
+on a side stream. A correction is copied to the device on another side stream, and is then applied on the training stream.
+It is either added to whole ranges, or updates single elements.
 The engine decides which ranges go into which buffer; see ``dpwa_set_staging`` in dpwa.h.
 """
 from __future__ import annotations
@@ -19,12 +20,13 @@ import torch.distributed as dist
 
 from .._native.callback import Range
 from .._native.engine import LOGGER
-from .._native.library import ADD_TO_VARIANCE, BUFFERS, READ
+from .._native.library import ADD_TO_VARIANCE, BUFFERS, READ, UPDATE
 from ._shards import Shard, is_distributed, shard_of
 from ._staging import empty_bytes
+from ._updates import Update, apply_updates
 
 # A buffer holds the reads of one step. Its size is USUAL_BYTES, less for a small model, or 1/16 of a large model.
-USUAL_BYTES, MOST_BYTES, LARGE_WINDOWS = 64 << 20, 1 << 30, 16
+USUAL_BYTES, MOST_BYTES, LARGE_PARTS = 64 << 20, 1 << 30, 16
 
 # The engine pads each tensor, and also reads a few sampled elements.
 PADDING, SAMPLE_BYTES = 64, 128 << 10
@@ -52,7 +54,7 @@ class AsyncStaging:
         self._is_closed = not hasattr(torch, "_foreach_copy_")  # before PyTorch 2.1
         self._hosts: list[torch.Tensor] = []  # the engine may use them until it is closed
         self._step_end: Any = None
-        self._last_added = (0, 0)
+        self._last_corrected = (0, 0)
         self._views = _Views(self._is_leader)
 
     def offer(self, tensors: Sequence[torch.Tensor]) -> tuple[list[int], int]:
@@ -81,7 +83,7 @@ class AsyncStaging:
             self._step_end = _record(torch.cuda.current_stream())
 
     def queue(self, tensors: Mapping[int, torch.Tensor], ranges: Sequence[Range], ticket: int) -> bool:
-        """Queues the reads and additions of a step. Returns ``False`` if the model has changed its device or dtype."""
+        """Queues the reads and corrections of a step. Returns ``False`` if the model has changed its device or dtype."""
         self.is_active = self._accepts(tensors)
         if not self.is_active:
             return False
@@ -94,9 +96,9 @@ class AsyncStaging:
             for number, ((is_read, _), group) in enumerate(itertools.groupby(ranges, lambda one: (one.action == READ, one.buffer))):
                 if is_read:
                     self._gather(list(group))
-                elif (ticket, number) > self._last_added:  # an interrupted request is retried, and must not add twice
+                elif (ticket, number) > self._last_corrected:  # an interrupted request is retried, and must not correct twice
                     try:
-                        self._add(list(group), (ticket, number))
+                        self._correct(list(group), (ticket, number))
                     finally:
                         self._correction_used = _record(torch.cuda.current_stream())
             if is_sharded:
@@ -120,7 +122,7 @@ class AsyncStaging:
 
     def _try_to_allocate(self, tensors: Sequence[torch.Tensor]) -> None:
         model = sum(tensor.numel() * tensor.element_size() + PADDING for tensor in tensors)
-        wanted = min(model, max(USUAL_BYTES - SAMPLE_BYTES, model // LARGE_WINDOWS)) + SAMPLE_BYTES
+        wanted = min(model, max(USUAL_BYTES - SAMPLE_BYTES, model // LARGE_PARTS)) + SAMPLE_BYTES
         size = min(1 << (wanted - 1).bit_length(), MOST_BYTES)  # PyTorch rounds pinned allocations up to a power of two
         device = tensors[0].device
         try:
@@ -150,26 +152,32 @@ class AsyncStaging:
             torch._foreach_copy_([packed for _, packed in pairs], [live for live, _ in pairs])
 
     def _send(self, read: torch.Tensor, host: torch.Tensor, ticket: int) -> None:
+        # The host buffer may hold this step's additions. The training stream has waited for their copy, so this waits for it too.
         self._to_host.wait_stream(torch.cuda.current_stream())
         with torch.cuda.stream(self._to_host):
             host[:len(read)].copy_(read, non_blocking=True)
         self._read_sent = _record(self._to_host)
         self._arrivals.expect(self._read_sent, ticket, self._read, self._correction)
 
-    def _add(self, ranges: list[Range], mark: tuple[int, int]) -> None:
+    def _correct(self, ranges: list[Range], mark: tuple[int, int]) -> None:
         correction = self._correction[:_end_of(ranges)]
         if self._is_leader:
             self._receive(correction, self._hosts[ranges[0].buffer])
         if self._is_island:
             dist.broadcast(correction, 0)
-        targets, addends = [], []
+        targets, addends, updates = [], [], []
         for one in ranges:
+            if one.action == UPDATE:
+                updates.append(self._views.update_of(one, self._correction))
+                continue
             for live, packed in self._views.of(one, self._correction):
                 targets.append(live)
                 addends.append(torch.maximum(packed, live * -0.5) if one.action == ADD_TO_VARIANCE else packed)
+        self._last_corrected = mark
         if targets:
-            self._last_added = mark
             torch._foreach_add_(targets, addends)
+        if updates:
+            apply_updates(updates)
 
     def _receive(self, correction: torch.Tensor, host: torch.Tensor) -> None:
         self._to_device.wait_event(self._correction_used)
@@ -179,7 +187,7 @@ class AsyncStaging:
 
 
 class _Views:
-    """Caches matching views of the model and of a buffer. Most ranges recur, and creating their views would dominate a step's cost."""
+    """Caches matching views of the model and of a buffer. The samples recur in every step, and so do AD-PSGD's ranges."""
 
     def __init__(self, is_leader: bool) -> None:
         self._is_leader = is_leader
@@ -206,6 +214,10 @@ class _Views:
             is_needed = shard.is_source or one.action != READ
             pairs = self._known[key] = list(shard.pair(flat, one.start // flat.element_size())) if is_needed else []
         return pairs
+
+    def update_of(self, one: Range, buffer: torch.Tensor) -> Update:
+        shard, entries = self._shards[one.tensor], buffer[one.offset:one.offset + one.length].view(torch.int32)
+        return Update(shard, one.start // shard.values.element_size(), entries.view(-1, 3))
 
     def clear(self) -> None:
         self._shards, self._known = {}, {}

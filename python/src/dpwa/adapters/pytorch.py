@@ -12,7 +12,7 @@ import torch
 
 from .._native.callback import Range, Request
 from .._native.engine import LOGGER
-from .._native.library import BUFFER, FOREIGN, OK, PARAMETER, STATE, STATISTIC, Memory, Step
+from .._native.library import BUFFER, FOREIGN, MOVING_AVERAGE, OK, PARAMETER, STATE, Memory, Step
 from ..result import MergeResult
 from ..worker import ModelTensor, Worker
 from ._averages import MovingAverages
@@ -52,7 +52,7 @@ class DpwaPyTorchAdapter(Worker):
         include_frozen: Whether to also average parameters that currently have ``requires_grad=False``.
         same_start: If ``True``, all workers start from the weights of rank 0, as with DDP (this sets
             ``bootstrap: first``). If ``False``, different initial weights are averaged, with a warning.
-        ema: Moving averages of the weights, which are averaged and merged together with the model. Each is a module or
+        ema: Moving averages of the weights, which the final merge averages together with the model. Each is a module or
             an object with a ``shadow_params`` list. Pass the same ones in all workers.
         optimizer: The model's optimizer, or a list of optimizers. Dpwa repairs its state after a NaN. The state is
             never sent to peers, so workers can use different optimizers.
@@ -365,7 +365,7 @@ def _with_metal_addresses(listed: list[ModelTensor], tensors: dict[str, torch.Te
 
 
 def _describe(name: str, tensor: torch.Tensor, is_average: bool, has_optimizer: bool, problem_of_shards: str | None) -> ModelTensor:
-    kind = STATISTIC if is_average else PARAMETER if isinstance(tensor, torch.nn.Parameter) else BUFFER
+    kind = MOVING_AVERAGE if is_average else PARAMETER if isinstance(tensor, torch.nn.Parameter) else BUFFER
     problem = problem_of_shards or ("has no values (it is on the meta device)" if tensor.device.type == "meta"
                                     else "is sparse" if tensor.layout != torch.strided else None)
     strides, address = (tensor.shape, 0) if problem or _is_sharded(tensor) else (tensor.stride(), tensor.data_ptr())

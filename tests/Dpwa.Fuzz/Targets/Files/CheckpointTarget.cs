@@ -107,9 +107,7 @@ internal sealed class CheckpointTarget : FuzzTarget
         using DpwaConnection begun = worker;
         (_worker, _model) = (null, new(Layout));
         WorkerState state = worker.ExportState();
-        Require(
-            double.IsFinite(state.Clock) && state is { Clock: >= 0, Round: >= 0, Weight: > 0 } && double.IsFinite(state.Weight),
-            "a state was loaded that is none");
+        Require(double.IsFinite(state.Clock) && state is { Clock: >= 0, Round: >= 0 }, "a state was loaded that is none");
 
         DpwaCheckpoint.Save(_path, worker, notes);
         var again = new ArrayModel(Layout);

@@ -14,7 +14,8 @@ internal sealed class LedgerTarget : FuzzTarget
 
     public override IReadOnlyList<byte[]> Words { get; } = [.. RecordTarget.Numbers];
 
-    public override IEnumerable<byte[]> Seeds() => [FrameBytes.Body("offer").ToArray(), FrameBytes.Body("offer-swap").ToArray()];
+    /// <summary>A ledger without a plan, and one with a plan.</summary>
+    public override IEnumerable<byte[]> Seeds() => [[2, 3, 2, 0], FrameBytes.Body("offer").ToArray()];
 
     public override bool Check(byte[] input)
     {

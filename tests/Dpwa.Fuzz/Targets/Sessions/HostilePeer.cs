@@ -14,7 +14,7 @@ internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte>
     private ReadOnlyMemory<byte> _input = input;
     private int _questions;
 
-    /// <summary>The number of exchanges that the worker has asked for.</summary>
+    /// <summary>The number of exchanges and streams that the worker has asked for.</summary>
     public int Calls { get; private set; }
 
     public bool HasMore => !_input.IsEmpty;
@@ -65,7 +65,7 @@ internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte>
             return null;
         said.RemoveRange(0, end);
         _questions += message.Type == MessageType.Heartbeat ? 0 : 1;
-        Calls += message.Type is MessageType.Offer or MessageType.Fetch ? 1 : 0;
+        Calls += message.Type is MessageType.Offer or MessageType.Fetch or MessageType.StreamRequest ? 1 : 0;
         return message;
     }
 
@@ -90,7 +90,6 @@ internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte>
                 Receiver = heard.Sender,
                 Cluster = MessageHeader.IdOf(""),
                 Fingerprint = FrameBytes.Layout.Fingerprint,
-                Flags = header.Type == MessageType.Offer ? (uint)settings.Options.Exchange : header.Flags,
             }
         ).Write(next);
         return next;

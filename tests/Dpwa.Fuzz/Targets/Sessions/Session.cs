@@ -67,7 +67,9 @@ internal sealed class Session
         _cluster.Run(Rest);
         int before = _peer.Calls;
         Step();
-        _cluster.Run(_worker.Worker.Endpoint.Deadline);
+
+        // A one-way method dials in the background, so its last back-off may have only just begun.
+        _cluster.Run(Rest);
         Require(_peer.Calls > before, "the worker does not ask any more");
     }
 
@@ -77,9 +79,12 @@ internal sealed class Session
         _cluster.Run(Rest);
         WorkerParts worker = _worker.Worker;
         Require(_worker.Host.Connections == 0, "a connection is still open");
-        Require(!worker.Model!.Replica.Newest!.IsLeased, "a snapshot is still leased");
+
+        // A one-way method holds the lease of its anchor until it is disposed.
+        if (worker.Model!.Parts.Replica.Newest is { IsMutable: true })
+            worker.Model.Method.Dispose();
+        Require(worker.Model.Parts.Replica.Newest is not { IsLeased: true }, "a snapshot is still leased");
         Require(double.IsFinite(worker.Clock.Version.Clock) && worker.Clock.Version.Clock >= 0, "the clock is not a finite number ≥ 0");
-        Require(worker.Clock.Weight is > 0 and < double.PositiveInfinity, "the weight is not a number > 0");
         for (int i = 0; i < FrameBytes.Layout.Tensors.Length; i++)
             Require(FiniteCopy.IsFinite(_worker.Model.Segment(i), FrameBytes.Layout.Tensors[i].Type), "the model is not finite");
         foreach (PeerStatus status in worker.Endpoint.Peers.Statuses(_cluster.Now))

@@ -9,7 +9,7 @@ internal readonly struct SessionSettings(byte first, byte second)
     /// <summary>The bits of the first byte: the numbers in messages fit, the peer asks, the worker joins late and merges.</summary>
     public const byte Fits = 0x10, Asks = 0x20, HasEnds = 0x40;
 
-    private static readonly string[] Methods = ["dpwa", "gosgd", "ad-psgd", "ad-psgd"];
+    private static readonly string[] Methods = ["dpwa", "ad-psgd", "auto", "sparse"];
 
     public bool Has(byte bit) => (first & bit) != 0;
 
@@ -24,7 +24,6 @@ internal readonly struct SessionSettings(byte first, byte second)
         Workers = [new(Session.Name, "virtual", 1), new(Session.Peer, "virtual", 2)],
         Method = Methods[first & 3],
         FetchProbability = 1,
-        Codec = (first & 4) != 0 ? PayloadCodec.Difference : PayloadCodec.Float32,
         Interpolation = (second & 128) != 0 ? "loss" : "clock",
         Timeout = TimeSpan.FromSeconds(10),
         ExchangeDeadline = TimeSpan.FromSeconds(30),

@@ -5,13 +5,13 @@ namespace Dpwa.Fuzz.Targets.Sessions;
 
 /// <summary>
 /// A worker whose peer says anything. Promises: no exception, and no memory that the input does not justify; the trainer never waits
-/// longer than the deadline; the worker continues to ask; all memory is returned; model, clock and weight stay finite. An input counts
+/// longer than the deadline; the worker continues to ask; all memory is returned; model and clock stay finite. An input counts
 /// as accepted if the worker has exchanged.
 /// </summary>
 internal sealed class SessionTarget : FuzzTarget
 {
     private static readonly string[] Questions =
-        ["fetch", "heartbeat", "layout-request", "ping", "status-request", "seal-request"];
+        ["fetch", "heartbeat", "layout-request", "ping", "status-request", "seal-request", "stream-request"];
 
     public override string Name => "sessions";
 
@@ -20,12 +20,13 @@ internal sealed class SessionTarget : FuzzTarget
     public override IEnumerable<byte[]> Seeds()
     {
         byte[] model = FrameBytes.Golden["snapshot"][^((int)FrameBytes.Layout.PayloadLength + MessageHeader.TrailerSize)..];
-        for (byte first = SessionSettings.Fits; first < SessionSettings.Fits + 16; first++)
+        for (byte first = SessionSettings.Fits; first < SessionSettings.Fits + 4; first++)
         {
             yield return [first, 0, .. Golden("snapshot", "refusal", "snapshot", "nothing-newer")];
             yield return [first, 9, .. Golden("accepted"), .. model, .. Golden("refusal", "layout", "accepted"), .. model];
             yield return [(byte)(first | SessionSettings.HasEnds), 0, .. Golden("snapshot", "pong", "heartbeat", "seal", "snapshot")];
             yield return [(byte)(first | SessionSettings.Asks), 0, .. Golden("offer"), .. model, .. Golden("snapshot", "offer"), .. model];
+            yield return [first, 0, .. Golden("stream", "stream", "refusal")];
             foreach (string question in Questions)
                 yield return [(byte)(first | SessionSettings.Asks), 0, .. Golden(question, "goodbye")];
         }

@@ -11,22 +11,22 @@ namespace Dpwa.Tests.Faults.Judges;
 /// <summary>Judges takeovers and rejections: work is discarded only for more work, and nothing is decided in silence.</summary>
 internal sealed class DecisionJudge(Evidence evidence)
 {
-    /// <summary>The peers that each process has rejected.</summary>
-    private readonly HashSet<(ulong Incarnation, string Peer)> _rejections = [];
-
     /// <summary>How often in a row each process has rejected a peer's whole model, although its norm was not huge.</summary>
     private readonly Dictionary<(ulong Incarnation, ulong Peer), int> _inARow = [];
     private int _takeovers;
 
     public void Committing(VirtualWorker node, in ExchangePlan plan, in MessageHeader theirs, Snapshot own)
     {
-        if (plan.Action == ExchangeAction.Donate)
+        // At the start, the initial weights of the first worker win, although its peers may have taken a few more steps.
+        bool isStart = evidence.Plan.Options.Bootstrap == BootstrapSource.First
+            && own.Version.InitialWeights.DifferFrom(theirs.InitialWeights) && Math.Abs(own.Version.Clock - theirs.Clock) < 15;
+        if (plan.Action == ExchangeAction.Donate && !isStart)
             Assert.True(own.Ledger.Work > theirs.Work, "a worker wants to replace a model that has more work");
         if (plan.Action != ExchangeAction.Adopt)
             return;
 
         // The model may have changed since the plan was made.
-        TookOver(node.Worker.Model!.Replica.Newest!.Ledger.Work, theirs.Work);
+        TookOver(isStart ? 0 : node.Worker.Model!.Parts.Replica.Newest!.Ledger.Work, theirs.Work);
         evidence.Count(Occurrence.TakeoverOfSlowerClock, theirs.Clock < own.Version.Clock);
     }
 
@@ -37,6 +37,13 @@ internal sealed class DecisionJudge(Evidence evidence)
         _takeovers++;
     }
 
+    /// <summary>Notes a download of an anchor. <see cref="OneWayJudge"/> judges its values.</summary>
+    public void Downloaded()
+    {
+        evidence.Count(Occurrence.DownloadedAnchor);
+        _takeovers++;
+    }
+
     /// <summary>A late joiner has a model that a peer has published, or still its own.</summary>
     public void Joined(int worker, double[] own, in BootstrapResult result)
     {
@@ -44,25 +51,30 @@ internal sealed class DecisionJudge(Evidence evidence)
         ulong self = evidence.Cluster[worker].Worker.Endpoint.Incarnation;
         IEnumerable<double[]> sources =
             result.HasModel ? evidence.Published.Where(pair => pair.Key.Incarnation != self).Select(pair => pair.Value) : [own];
-        Assert.True(sources.Any(source => source.SequenceEqual(now)), "a late joiner has a torn model");
+
+        // An anchor changes while it is copied.
+        bool isAnchor = result.HasModel && evidence.Plan.EndsOneWay && evidence.Shared.IsSupersetOf(now.Index());
+        Assert.True(isAnchor || sources.Any(source => source.SequenceEqual(now)), "a late joiner has a torn model");
         evidence.Count(Occurrence.LateJoin, result.HasModel);
         _takeovers += result.HasModel ? 1 : 0;
     }
 
     public void Decided(VirtualWorker node, in MessageHeader theirs, Snapshot own, CommitOutcome outcome)
     {
-        Assert.True(evidence.Plan.HasFaults || outcome == CommitOutcome.Applied, $"without faults, a commit is {outcome}");
+        bool isRetired = outcome == CommitOutcome.Stale && node.Worker.Heartbeats.HasSwitchedMethod;
+        evidence.Count(Occurrence.SwitchDuringSwap, node.Worker.Heartbeats.HasSwitchedMethod);
+        Assert.True(evidence.Plan.HasFaults || isRetired || outcome == CommitOutcome.Applied, $"without faults, a commit is {outcome}");
         evidence.Count(Occurrence.StalePlan, outcome == CommitOutcome.Stale);
         evidence.Count(Occurrence.OwnOutlier, outcome == CommitOutcome.AppliedToOutlier);
         evidence.Count(Occurrence.NewNormal, outcome == CommitOutcome.Tolerated);
-        bool counts = outcome == CommitOutcome.Rejected && evidence.Plan.Layout.Grid.Count == 1
+        bool counts = outcome == CommitOutcome.Rejected
             && ModelValues.Norm(evidence.Of(theirs)) < 2.9 * ModelValues.Norm(evidence.Of(node, own));
         (ulong, ulong) pair = (node.Worker.Endpoint.Incarnation, theirs.Sender);
         _inARow[pair] = counts ? _inARow.GetValueOrDefault(pair) + 1 : 0;
         Assert.True(_inARow[pair] <= OutlierFilter.MaxRejections, "a rejection has not ended");
         if (outcome != CommitOutcome.Rejected)
             return;
-        _rejections.Add((node.Worker.Endpoint.Incarnation, node.Worker.Endpoint.NameOf(theirs.Sender)));
+        evidence.Rejections.Add((node.Worker.Endpoint.Incarnation, node.Worker.Endpoint.NameOf(theirs.Sender)));
         evidence.Count(Occurrence.Rejection);
     }
 
@@ -72,7 +84,7 @@ internal sealed class DecisionJudge(Evidence evidence)
         int logged = evidence.Plan.Logs.Lines.Count(IsTakeover);
         Assert.True(logged == _takeovers, $"the log does not have {_takeovers} takeovers");
         string[] lines = [.. evidence.Plan.Logs.Of(nameof(LogMessages.PeerRejected)).Select(line => line["Why"])];
-        foreach ((string peer, int processes) in _rejections.CountBy(key => key.Peer))
+        foreach ((string peer, int processes) in evidence.Rejections.CountBy(key => key.Peer))
             Assert.True(lines.Count(line => line.Contains(peer, StringComparison.Ordinal)) >= processes, $"{peer} was rejected in silence");
     }
 

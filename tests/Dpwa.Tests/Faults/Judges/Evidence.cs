@@ -16,14 +16,19 @@ internal sealed class Evidence(ClusterPlan plan, VirtualCluster cluster, ModelVa
     /// <summary>Each snapshot as it was when it was published.</summary>
     public Dictionary<(ulong Incarnation, ulong Sequence), double[]> Published { get; } = [];
 
-    /// <summary>The workers that have finished an exchange.</summary>
+    /// <summary>The workers that have finished an exchange, or applied a message.</summary>
     public HashSet<int> Active { get; } = [];
 
     /// <summary>The workers that have averaged, each with its peer. A swap counts only if both sides have applied it.</summary>
     public HashSet<(int Worker, int Peer)> Averaged { get; } = [];
 
-    /// <summary>The blocks that each worker has averaged with any peer.</summary>
-    public HashSet<(int Worker, int Block)> AveragedBlocks { get; } = [];
+    /// <summary>Each value that a snapshot or an anchor has had, if the run has a one-way method.</summary>
+    public HashSet<(int Element, double Value)> Shared { get; } = [];
+
+    /// <summary>The peers that each process has rejected.</summary>
+    public HashSet<(ulong Incarnation, string Peer)> Rejections { get; } = [];
+
+    public MessageJudge Messages { get; } = new(plan, cluster);
 
     public Dictionary<Occurrence, int> Occurrences { get; } = [];
 
@@ -32,6 +37,15 @@ internal sealed class Evidence(ClusterPlan plan, VirtualCluster cluster, ModelVa
     public double[] Of(VirtualWorker node, Snapshot snapshot) => Published[(node.Worker.Endpoint.Incarnation, snapshot.Sequence)];
 
     public double[] Of(in MessageHeader theirs) => Published[(theirs.Incarnation, theirs.Sequence)];
+
+    /// <summary>Records a snapshot that a worker publishes.</summary>
+    public double[] Publish(VirtualWorker node, Snapshot snapshot)
+    {
+        double[] published = Published[(node.Worker.Endpoint.Incarnation, snapshot.Sequence)] = values.Of(snapshot);
+        if (plan.EndsOneWay)
+            Shared.UnionWith(published.Index());
+        return published;
+    }
 
     public int IndexOf(string name) => plan.Options.Workers.Index().First(node => node.Item.Name == name).Index;
 

@@ -13,12 +13,21 @@ internal sealed class MergeJudge(Evidence evidence)
     private readonly double[] _recovered = evidence.Model(0);
 
     /// <summary>Merges all models, of which some may be far away.</summary>
-    public void Merge(int[] outliers)
+    /// <param name="outliers">The workers whose live models are far away.</param>
+    /// <param name="contribution">Returns the model that a worker merges, once it has begun to.</param>
+    public void Merge(int[] outliers, Func<int, double[]> contribution)
     {
-        double[][] before = [.. _workers.Select(evidence.Model)];
+        double[][] before = new double[_workers.Length][];
         var results = new MergeResult?[_workers.Length];
         foreach (int worker in _workers)
+        {
             evidence.Cluster.FinalMerge(worker, TimeSpan.FromSeconds(20), result => results[worker] = result);
+            before[worker] = contribution(worker);
+        }
+
+        // A worker that has missed most messages is left out as well.
+        int[] incomplete = [.. _workers.Where(worker => evidence.Cluster[worker].Worker.Clock.Version.IsIncomplete)];
+        Assert.True(evidence.Plan.HasFaults || incomplete.Length == 0, "without faults, a worker has missed most messages");
         for (int second = 0; second < 60 && results.Contains(null); second++)
             evidence.Cluster.Run(TimeSpan.FromSeconds(1));
         Assert.All(results, Assert.NotNull);
@@ -27,47 +36,27 @@ internal sealed class MergeJudge(Evidence evidence)
         int[][] missing = [.. results.Select(result => result!.Missing.Select(evidence.IndexOf).Order().ToArray())];
         bool isObvious = outliers is [int outlier] && IsObvious(before, outlier);
         bool mustBeAlike = isObvious || outliers.Length == 0 || !MayDisagree(after, missing);
-        bool isRounded = evidence.Plan.Logs.Of(nameof(LogMessages.MeanIsRounded)).Length > 0;
-        double[] errors = isRounded ? ErrorsOfDifferences(before) : new double[_values.Count];
         foreach (int worker in _workers)
         {
-            IsMean([.. _workers.Except(missing[worker]).Select(included => before[included])], after[worker], errors);
+            IsMean([.. _workers.Except(missing[worker]).Select(included => before[included])], after[worker]);
             if (mustBeAlike)
                 _values.Same(after[0], after[worker], .., $"w{worker} ends the merge with another model than w0");
             Assert.True(
-                (outliers.Length > 0 && !isObvious) || missing[worker].SequenceEqual(outliers),
+                (outliers.Length > 0 && !isObvious) || missing[worker].Except(incomplete).SequenceEqual(outliers.Except(incomplete)),
                 $"the merge leaves out [{string.Join(' ', missing[worker])}] instead of [{string.Join(' ', outliers)}]");
         }
 
         Assert.Equal(missing.Count(some => some.Length > 0), evidence.Plan.Logs.Of(nameof(LogMessages.RunEndedShort)).Length);
         evidence.Count(Occurrence.OutlierInMerge, isObvious);
-        evidence.Count(Occurrence.RoundedMean, isRounded);
     }
 
-    /// <summary>
-    /// Returns the error that differences may cause in each element. Each download and the seal are wrong by at most 1/14 and 1/32 of the
-    /// largest distance in the group. Running statistics stay exact.
-    /// </summary>
-    private double[] ErrorsOfDifferences(double[][] models)
-    {
-        double[] errors = new double[_values.Count];
-        for (int first = 0, end; first < errors.Length; first = end)
-        {
-            end = _values.EndOfGroup(first);
-            double distance = Enumerable.Range(first, end - first).Max(i => models.Max(model => model[i]) - models.Min(model => model[i]));
-            errors.AsSpan(first..end).Fill(_values.Tensors[first].Role == TensorRole.Parameter ? distance / 8 : 0);
-        }
-
-        return errors;
-    }
-
-    private void IsMean(double[][] models, double[] merged, double[] errors)
+    private void IsMean(double[][] models, double[] merged)
     {
         for (int i = 0; i < _values.Count; i++)
         {
             // The mean is rounded to its type after each model, which adds up to (N + 1)/4 of its last bit.
             double rounding = _values.Rounding(i, models.Max(model => Math.Abs(model[i]))) * Math.Max(1, (models.Length + 1) / 6.0);
-            _values.Near(i, models.Average(model => model[i]), merged[i], rounding + errors[i], "the merged model is not the mean");
+            _values.Near(i, models.Average(model => model[i]), merged[i], rounding, "the merged model is not the mean");
         }
     }
 
@@ -100,5 +89,5 @@ internal sealed class MergeJudge(Evidence evidence)
             && _workers.All(worker => Policies(worker).Outliers.CanJudge && Policies(worker).Outliers.TimesUsual(distance * distance) > 50);
     }
 
-    private WorkerPolicies Policies(int worker) => evidence.Cluster[worker].Worker.Model!.Policies;
+    private WorkerPolicies Policies(int worker) => evidence.Cluster[worker].Worker.Model!.Parts.Policies;
 }

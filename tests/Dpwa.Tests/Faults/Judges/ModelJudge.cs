@@ -1,3 +1,4 @@
+using Dpwa.Methods.Pairwise;
 using Dpwa.Model;
 using Dpwa.Policies;
 using Dpwa.Protocol;
@@ -32,20 +33,20 @@ internal sealed class ModelJudge(Evidence evidence, VirtualWorker node)
     /// <summary>Begins with the shared state that a late join has brought, if any.</summary>
     public void Begin()
     {
-        if (node.Worker.Model!.Replica.Newest is { } copy)
+        if (node.Worker.Model!.Parts.Replica.Newest is { } copy)
             (_newest, _loads) = (_synced = evidence.Of(node, copy), copy.Version.Loads);
     }
 
     /// <summary>Notes that the program has changed the model.</summary>
     public void Trained() => Live = _values.Of(node.Model);
 
-    public void Loaded() => _isLoaded = node.Worker.Model!.Method is not Gossip.Pull;
+    public void Loaded() => _isLoaded = node.Worker.Model!.Method is not PullMethod;
 
     /// <summary>Judges what has happened to the live model since its last known change.</summary>
     public void Check()
     {
         // If readers hold every snapshot, or after a takeover, the model gets its changes without publishing.
-        if (_newest != _synced && !node.Worker.Model!.Replica.HasRemoteUpdates)
+        if (_newest != _synced && !node.Worker.Model!.Parts.Replica.HasRemoteUpdates)
             Synced(isPublishedAsLoad: false);
         else
             _values.Same(Live, _values.Of(node.Model), .., "a model has changed without an exchange");
@@ -59,7 +60,7 @@ internal sealed class ModelJudge(Evidence evidence, VirtualWorker node)
         Check();
         Assert.True(own.Sequence >= _replacedAt, "a plan was committed although the model has been replaced since");
         if (plan.Action == ExchangeAction.Adopt)
-            (_isTakenOver, _replacedAt) = (true, node.Worker.Model!.Replica.Newest!.Sequence + 1);
+            (_isTakenOver, _replacedAt) = (true, node.Worker.Model!.Parts.Replica.Newest!.Sequence + 1);
         if (plan.Action == ExchangeAction.Average)
         {
             double distance = ModelValues.Distance(evidence.Of(node, own), evidence.Of(theirs));
@@ -69,30 +70,17 @@ internal sealed class ModelJudge(Evidence evidence, VirtualWorker node)
 
     public void Published(Snapshot next)
     {
-        double[] published = evidence.Published[(node.Worker.Endpoint.Incarnation, next.Sequence)] = _values.Of(next);
+        double[] published = evidence.Publish(node, next);
         if (!_isCommitting)
         {
             bool isLoad = _newest is not null && next.Version.Loads != _loads;
             if (_newest is not null)
                 Synced(isLoad);
-            JudgePublished(next, published);
+            _values.Same(Live, published, .., "the trainer has published something else than its model");
             (_synced, _replacedAt) = (published, isLoad ? next.Sequence : _replacedAt);
         }
 
         (_newest, _loads, _isCommitting) = (published, next.Version.Loads, false);
-    }
-
-    /// <summary>The window that is due is the live model's. Each other block is that too, or the one that was published before.</summary>
-    private void JudgePublished(Snapshot next, double[] published)
-    {
-        ModelRange due = node.Worker.Model!.Replica.Window.In(_values.Layout);
-        for (int block = 0; block < _values.Layout.Grid.Count; block++)
-        {
-            (int first, int end) = _values.ElementsOf(_values.Layout.Range(block, block + 1));
-            bool isKept = _newest is not null && _newest.AsSpan(first..end).SequenceEqual(published.AsSpan(first..end));
-            if (!isKept || due.Contains(block))
-                _values.Same(Live, published, first..end, "the trainer has published something else than its model");
-        }
     }
 
     private void Synced(bool isPublishedAsLoad)

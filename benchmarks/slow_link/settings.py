@@ -1,0 +1,51 @@
+"""The constants of the benchmark, and the list of its runs."""
+from typing import NamedTuple
+
+WORKERS, PARAMETERS, BATCH, CONTEXT = 4, 804_096, 12, 64
+STEP = 0.75  #: seconds to which each forward and backward pass is padded
+LONGEST_STEP = 1.1 * STEP  #: a run with a longer mean step time is repeated
+BUDGET = 600  #: the training time of a run, in steps
+CROSSING = 128  #: the steps that the float32 model needs to cross a link
+BYTES_PER_SECOND = 4 * PARAMETERS / (CROSSING * STEP)
+LATENCY = 0.01  #: seconds, each way
+SNAPSHOTS = 12  #: copies of the weights that are evaluated, evenly spread over the budget
+
+
+class Run(NamedTuple):
+    method: str
+    lr: float
+    accumulation: int = 1
+    rank: int = 0  #: the rank of PowerSGD's approximation
+    start: int = 0  #: start_powerSGD_iter
+    averages: int = 0  #: how often PostLocalSGD averages, including once at the end
+    layout: str = ""  #: "2 + 2" or "NAT", in place of four machines that all accept connections
+    budget: int = BUDGET
+    timeout_ms: int = 0  #: Dpwa's setting, if it is not the default. A full queue of these links alone takes a second.
+
+    @property
+    def setting(self):
+        changed = [f"{key} {getattr(self, key)}" for key, default in self._field_defaults.items() if getattr(self, key) != default]
+        return ", ".join([f"lr {self.lr}", *changed])
+
+    @property
+    def name(self):
+        return f"{self.method}: {self.setting}"
+
+
+RUNS = [
+    *(Run("alone", lr) for lr in (0.001, 0.002, 0.004, 0.008, 0.016)),
+    *(Run("alone", lr, budget=2 * BUDGET) for lr in (0.002, 0.008)),  # A single worker could keep training while the others merge.
+    Run("ddp", 0.001, accumulation=8),
+    Run("ddp", 0.003, accumulation=8),
+    Run("ddp", 0.001, accumulation=40),
+    Run("powersgd", 0.001, rank=2),
+    Run("powersgd", 0.001, rank=4),
+    Run("powersgd", 0.002, rank=4, accumulation=2),
+    Run("powersgd", 0.001, rank=2, start=2),
+    *(Run("localsgd", 0.002, averages=averages) for averages in (1, 2, 3)),
+    *(Run("localsgd", 0.008, averages=averages) for averages in (1, 3)),
+    Run("dpwa", 0.004, timeout_ms=10_000),
+    Run("dpwa", 0.008),
+    Run("dpwa", 0.004, layout="2 + 2"),
+    Run("dpwa", 0.004, layout="NAT", timeout_ms=10_000),
+]

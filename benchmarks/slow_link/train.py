@@ -1,0 +1,224 @@
+"""One worker of a run: nanoGPT's model for a CPU, and a training loop for each method. Started by __main__.py."""
+import itertools
+import json
+import math
+import os
+import sys
+import time
+from pathlib import Path
+
+import torch
+import torch.distributed as dist
+from settings import BATCH, CONTEXT, CROSSING, PARAMETERS, SNAPSHOTS, STEP, WORKERS, Run
+from torch import nn
+from torch.distributed.algorithms.ddp_comm_hooks import default_hooks, post_localSGD_hook, powerSGD_hook
+from torch.distributed.algorithms.model_averaging.averagers import PeriodicModelAverager
+from torch.distributed.optim import PostLocalSGDOptimizer
+
+LAYERS, WIDTH, HEADS, VOCABULARY = 4, 128, 4, 65
+WARMUP = 0.1  #: share of the schedule
+USABLE = 0.98  #: the share of the budget that a fixed number of steps may fill, because the optimizer takes time too
+ALL_REDUCE = 1.08 * 2 * (WORKERS - 1) / WORKERS * CROSSING  #: the steps that a ring all-reduce of the model takes, with headers
+
+
+class Gpt(nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.characters, self.positions = nn.Embedding(VOCABULARY, WIDTH), nn.Parameter(torch.empty(CONTEXT, WIDTH))
+        self.layers = nn.ModuleList(
+            nn.TransformerEncoderLayer(WIDTH, HEADS, 4 * WIDTH, 0, "gelu", batch_first=True, norm_first=True, bias=False)
+            for _ in range(LAYERS))
+        self.norm = nn.LayerNorm(WIDTH, bias=False)
+        for name, weight in self.named_parameters():
+            if weight.dim() == 2:
+                nn.init.normal_(weight, std=0.02 / (math.sqrt(2 * LAYERS) if "out_proj" in name or "linear2" in name else 1))
+
+    def forward(self, text):
+        """Returns the loss of predicting each next character of text [batch, CONTEXT + 1]."""
+        hidden, mask = self.characters(text[:, :-1]) + self.positions, nn.Transformer.generate_square_subsequent_mask(CONTEXT)
+        for layer in self.layers:
+            hidden = layer(hidden, mask, is_causal=True)
+        return nn.functional.cross_entropy((self.norm(hidden) @ self.characters.weight.T).flatten(0, 1), text[:, 1:].flatten())
+
+
+def schedule(progress):
+    """Returns the multiplier of the learning rate: a linear warm-up, then a cosine down to a tenth."""
+    return min((progress + 0.002) / WARMUP, 0.55 + 0.45 * math.cos(math.pi * max(0, min(1, progress) - WARMUP) / (1 - WARMUP)))
+
+
+class Worker:
+    """The part that all methods share: the model, the data, the padding of steps, and snapshots of the weights."""
+
+    def __init__(self, run, folder, text, rank):
+        self.run, self.rank, self.world_size = run, rank, 1 if run.method == "alone" else WORKERS
+        torch.manual_seed(1)
+        self.model, self.random = Gpt(), torch.Generator().manual_seed(rank)
+        assert len(self._weights()) == PARAMETERS
+        groups = [{"params": [p for p in self.model.parameters() if (p.dim() == 2) == decays], "weight_decay": 0.1 * decays}
+                  for decays in (True, False)]
+        self.optimizer = torch.optim.AdamW(groups, run.lr, betas=(0.9, 0.99), fused=True)
+        characters = torch.tensor(list(text.read_bytes())).unique(return_inverse=True)[1]
+        split = len(characters) * 9 // 10
+        self.training_set = characters[:split].unfold(0, CONTEXT + 1, 1)
+        self.validation_set = characters[split:].unfold(0, CONTEXT + 1, 4 * CONTEXT)  # A quarter of it, to save time.
+        self.store = dist.FileStore(str(folder / "store"), -1)
+        self.step_times, self.snapshots, self.updates = [], [], 0
+        self.overrun = 0.0  #: seconds by which earlier steps were too slow, and which the next ones make up for
+
+    def start(self):
+        """Starts the clock when all workers are ready."""
+        self.store.set(f"ready {self.rank}", "")
+        self.store.wait([f"ready {rank}" for rank in range(self.world_size)])
+        self.started = self.common_time("start")
+        self.snapshots.append((0.0, self._weights()))
+
+    def common_time(self, event):
+        """Returns the time at which the first worker reached an event. It goes through a file, so it costs no traffic."""
+        return float(self.store.compare_set(event, "", str(time.monotonic())))
+
+    def backward(self, model, accumulation=1):
+        self._step_began = time.monotonic()
+        (model(self.training_set[torch.randint(len(self.training_set), (BATCH,), generator=self.random)]) / accumulation).backward()
+
+    def pad(self):
+        """Sleeps for the rest of the step. Communication comes after this, so the padding never hides it."""
+        weights = self._weights()
+        time.sleep(max(0, self._step_began + STEP - self.overrun - time.monotonic()))
+        self.step_times.append(time.monotonic() - self._step_began)
+        self.overrun += self.step_times[-1] - STEP
+        self._before_update = (time.monotonic() - self.started, weights)
+
+    def set_lr(self, progress):
+        for group in self.optimizer.param_groups:
+            group["lr"] = self.run.lr * schedule(progress)
+
+    def update(self, optimizer):
+        nn.utils.clip_grad_norm_(self.model.parameters(), 1)
+        optimizer.step()
+        optimizer.zero_grad()
+        self.updates += 1
+        self.ended, interval = time.monotonic() - self.started, self.run.budget * STEP / SNAPSHOTS
+        if self.ended - self._before_update[0] > interval:
+            self.snapshots.append(self._before_update)  # The curve then shows the wait for the network.
+        if self.ended - self.snapshots[-1][0] > interval:
+            self.snapshots.append((self.ended, self._weights()))
+
+    def report(self):
+        """Returns the measurements. The first worker evaluates its snapshots now, so that this takes no training time."""
+        ends_with_average = self.run.method in ("localsgd", "dpwa")
+        snapshots = dict([*self.snapshots, *[self._before_update] * ends_with_average, (self.ended, self._weights())])
+        return {"started": self.started, "trained": self._before_update[0] if ends_with_average else self.ended, "ended": self.ended,
+                "steps": len(self.step_times), "updates": self.updates, "step": sum(self.step_times) / len(self.step_times),
+                "checksum": self._weights().double().sum().item(),
+                "curve": [(round(when, 1), round(self._loss(snapshots[when]), 4)) for when in sorted(snapshots) if self.rank == 0]}
+
+    def _weights(self):
+        return nn.utils.parameters_to_vector(self.model.parameters()).detach()
+
+    @torch.no_grad()
+    def _loss(self, weights):
+        model = Gpt()
+        nn.utils.vector_to_parameters(weights, model.parameters())
+        return sum(model(batch).item() * len(batch) for batch in self.validation_set.split(16)) / len(self.validation_set)
+
+
+def distribute(worker, state, hook, keep_buckets=True):
+    """Wraps the model in DDP. All ranks have the same seed, so it skips the initial broadcast, which would take 128 steps or more."""
+    def padded_hook(state, bucket):
+        worker.pad()
+        return hook(state, bucket)
+
+    dist.init_process_group("gloo", store=dist.PrefixStore("gloo", worker.store), rank=worker.rank, world_size=WORKERS)
+    # Rebuilding the buckets takes a broadcast in the forward pass, whose wait would count as step time. find_unused_parameters stops it.
+    model = nn.parallel.DistributedDataParallel(worker.model, init_sync=False, bucket_cap_mb=25, find_unused_parameters=keep_buckets)
+    model.register_comm_hook(state, padded_hook)
+    return model
+
+
+def train_synchronously(worker, model):
+    """Follows a schedule in wall time, and stops when another update would exceed the budget."""
+    run, previous = worker.run, 0
+    worker.start()
+    for update in itertools.count():
+        for _ in range(run.accumulation - 1):
+            with model.no_sync():
+                worker.backward(model, run.accumulation)
+            worker.pad()
+        worker.backward(model, run.accumulation)
+        progress = (worker.common_time(f"update {update}") - worker.started) / (run.budget * STEP)
+        worker.set_lr(progress)
+        worker.update(worker.optimizer)
+        worker.overrun = 0.0  # The other ranks have waited, so this time is lost, and must show in the mean step time.
+        # PowerSGD's first, uncompressed updates say nothing about the duration of the next one.
+        if progress + (progress - previous) * (update >= run.start) > 1:
+            return
+        previous = progress
+
+
+def alone(worker):
+    steps = int(USABLE * worker.run.budget)
+    worker.start()
+    for step in range(steps):
+        worker.backward(worker.model)
+        worker.pad()
+        worker.set_lr(step / steps)
+        worker.update(worker.optimizer)
+
+
+def ddp(worker):
+    train_synchronously(worker, distribute(worker, None, default_hooks.fp16_compress_hook))
+
+
+def powersgd(worker):
+    # PyTorch insists on two uncompressed updates, because DDP rebuilds its buckets after the first. They take a third of this short
+    # budget, but would not matter in a long run. So most runs skip them, which is safe because our DDP keeps its buckets.
+    state = powerSGD_hook.PowerSGDState(None, matrix_approximation_rank=worker.run.rank, start_powerSGD_iter=2)
+    state.start_powerSGD_iter = worker.run.start
+    hook = default_hooks.fp16_compress_wrapper(powerSGD_hook.powerSGD_hook)
+    train_synchronously(worker, distribute(worker, state, hook))
+
+
+def localsgd(worker):
+    """The last average comes after the budget, like Dpwa's final merge. There is no phase with DDP, whose steps cost an average each."""
+    averages = worker.run.averages
+    period = int((USABLE * worker.run.budget - (averages - 1) * ALL_REDUCE) / averages)
+    state = post_localSGD_hook.PostLocalSGDState(None, None, start_localSGD_iter=0, post_local_gradient_allreduce=False)
+    model = distribute(worker, state, post_localSGD_hook.post_localSGD_hook, keep_buckets=False)  # Keeping them would add an all-reduce.
+    optimizer = PostLocalSGDOptimizer(worker.optimizer, PeriodicModelAverager(period, warmup_steps=period - 1))
+    worker.start()
+    for step in range(averages * period):
+        worker.backward(model)
+        worker.set_lr(step / (averages * period))
+        worker.update(optimizer)
+
+
+def gossip(worker):
+    import dpwa
+
+    with dpwa.Training(worker.model, worker.optimizer, int(USABLE * worker.run.budget), scheduler=schedule) as training:
+        worker.start()
+        while not training.done:
+            worker.backward(worker.model)
+            worker.pad()
+            worker.update(worker.optimizer)  # The last one includes the final merge.
+
+
+def main(run, folder, text):
+    torch.set_num_threads(1)
+    if run.method == "dpwa":
+        import dpwa
+
+        dpwa.init()
+        rank = dpwa.worker_info().rank
+    else:
+        rank = int(os.environ["RANK"])
+    worker = Worker(run, folder, text, rank)
+    {"alone": alone, "ddp": ddp, "powersgd": powersgd, "localsgd": localsgd, "dpwa": gossip}[run.method](worker)
+    (folder / f"{rank}.json").write_text(json.dumps(worker.report()))
+    if dist.is_initialized():
+        dist.barrier()  # A rank that exits takes its unsent data with it.
+        dist.destroy_process_group()
+
+
+if __name__ == "__main__":
+    main(Run(*json.loads(sys.argv[1])), Path(sys.argv[2]), Path(sys.argv[3]))

@@ -1,0 +1,68 @@
+using Dpwa.Rpc;
+
+namespace Dpwa.Methods;
+
+/// <summary>A gossip method, as the rest of the worker sees it. A method owns its state and its messages.</summary>
+/// <remarks>The training thread calls the members that read or change the live model. Any thread may call the others.</remarks>
+internal interface IMethod : IDisposable
+{
+    /// <summary>Whether the next <see cref="BeginStep"/> reads the model.</summary>
+    bool SendReadsModel { get; }
+
+    /// <summary>Whether the next <see cref="EndStepAsync"/> may read the model.</summary>
+    bool WaitReadsModel { get; }
+
+    /// <summary>Whether a transfer that may change the shared state is in progress.</summary>
+    bool IsExchanging { get; }
+
+    /// <summary>Starts a training step, and counts it with <see cref="StepSchedule.Begin"/>.</summary>
+    void BeginStep(double loss);
+
+    /// <summary>
+    /// Ends a step, and applies the updates from peers. Returns null if a wait has not ended within <paramref name="limit"/>; the next
+    /// call continues it. <paramref name="hasModel"/> may be false only if <see cref="WaitReadsModel"/> is false.
+    /// </summary>
+    ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel);
+
+    /// <summary>Copies the model of a peer before the first step; see <see cref="StateTransfer.LateJoin.RunAsync"/>.</summary>
+    Task<BootstrapResult> JoinAsync(TimeSpan timeout, bool isOptional);
+
+    /// <summary>Replaces the live model with the one that <see cref="JoinAsync"/> has copied.</summary>
+    void TakeJoinedModel();
+
+    /// <summary>Records that the program has loaded weights during the training.</summary>
+    void WeightsLoaded();
+
+    /// <summary>Makes the live model the shared state for the final merge. Returns null if readers hold every snapshot for now.</summary>
+    LastModel? TryFinish();
+
+    /// <summary>
+    /// Starts or stops taking the peers' updates. After it has stopped, the shared state is final as soon as <see cref="IsExchanging"/> is
+    /// false.
+    /// </summary>
+    void Accept(bool accepts);
+
+    /// <summary>Answers an offer or a stream request.</summary>
+    ValueTask AnswerAsync(Link link);
+
+    /// <summary>Adds the method's name and state to the status.</summary>
+    WorkerDecisions Describe(WorkerDecisions decisions);
+
+    /// <summary>Ends the method's own connections, because the worker shuts down.</summary>
+    void Close()
+    {
+    }
+}
+
+/// <summary>The state of a worker's model after its last step.</summary>
+internal enum LastModel
+{
+    /// <summary>It contains a NaN or an infinity, so it cannot be merged.</summary>
+    NotFinite,
+
+    /// <summary>It is the shared state, and must not change until the merge.</summary>
+    Frozen,
+
+    /// <summary>It is the shared state, and takes the updates of peers that still train.</summary>
+    Following,
+}

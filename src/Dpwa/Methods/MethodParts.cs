@@ -1,0 +1,61 @@
+using Dpwa.Membership;
+using Dpwa.Model;
+using Dpwa.Policies;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Reporting;
+using Dpwa.Rpc;
+using Dpwa.StateTransfer;
+
+namespace Dpwa.Methods;
+
+/// <summary>Wires the parts of a worker that every method builds on. It decides nothing.</summary>
+internal sealed class MethodParts
+{
+    public MethodParts(
+        RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, IParameterSet model, ISnapshotMemory? memory, bool isRejoining)
+    {
+        (Endpoint, Heartbeats, Clock, Policies) = (endpoint, heartbeats, clock, new(endpoint.Options, model.Layout));
+        Replica = new(new(model.Layout, memory), clock, Policies, () => endpoint.Now);
+        (Results, Decisions) = (new(endpoint), new(endpoint, clock, Policies) { IsRejoining = isRejoining });
+        (Live, Steps, Contacts) = (new(endpoint, Replica, model), new(endpoint, clock, Policies), new(endpoint, clock, Results));
+        Comparison = new(endpoint, heartbeats, clock, Policies);
+        (Transfer, Server) = (new(endpoint, heartbeats, Replica, clock, Comparison), new(endpoint, Replica, clock));
+    }
+
+    public RpcEndpoint Endpoint { get; }
+
+    public Heartbeats Heartbeats { get; }
+
+    public ReplicaClock Clock { get; }
+
+    public WorkerPolicies Policies { get; }
+
+    public Replica Replica { get; }
+
+    public StepResults Results { get; }
+
+    public DecisionLog Decisions { get; }
+
+    public LiveModel Live { get; }
+
+    public StepSchedule Steps { get; }
+
+    public PeerContacts Contacts { get; }
+
+    public ModelComparison Comparison { get; }
+
+    public ModelTransfer Transfer { get; }
+
+    public SnapshotServer Server { get; }
+
+    /// <summary>Discovers the addresses of peers by gossip, or null if the options use another discovery method.</summary>
+    public required AddressGossip? Addresses { get; init; }
+
+    /// <summary>Wakes the training thread if it waits for an exchange.</summary>
+    public required Action ExchangeEnded { get; init; }
+
+    /// <summary>Creates a late join that copies a model with a function, or as an immutable snapshot.</summary>
+    public LateJoin NewLateJoin(CopyModel? copy = null, Func<MessageHeader, bool>? catchesUpWith = null) =>
+        new(Endpoint, Addresses, Clock, Decisions, copy ?? Transfer.CopyAsync) { CatchesUpWith = catchesUpWith ?? (static _ => false) };
+}

@@ -1,0 +1,353 @@
+using Dpwa.Methods.Streams;
+using Dpwa.Model;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Policies;
+using Dpwa.Progress;
+using Dpwa.Protocol;
+using Dpwa.Replicas;
+using Dpwa.Rpc;
+
+namespace Dpwa.Methods.OneWay;
+
+/// <summary>Makes a <see cref="OneWayMethod"/> a whole method: it follows the life of the run, and decides which packets count.</summary>
+internal sealed class OneWayHost : IMethod
+{
+    /// <summary>The share of missed broadcasts beyond which the model is left out of the final mean.</summary>
+    private const double MaxMissedShare = 0.5;
+
+    /// <summary>The squared ratio to the step before beyond which loaded weights are not the same as before.</summary>
+    private const double LoadedStep = 5 * 5;
+
+    private static readonly Pool<Ledger> Ledgers = new(static () => new());
+
+    private readonly MethodParts _parts;
+    private readonly string _name;
+    private readonly bool _requiresCommonModel;
+    private readonly MethodRunner _runner;
+    private readonly StepSamples _samples;
+    private readonly HostStaging _host;
+    private readonly AnchorDownload _download;
+    private DeviceStaging? _device;
+
+    /// <summary>The streams of the current run; null before its first step, and after its end.</summary>
+    private volatile StreamMesh? _mesh;
+
+    private bool _isInStep, _isLocal, _mayBeLoaded;
+
+    public OneWayHost(MethodParts parts, string name, OneWayMethod method)
+    {
+        (_parts, _name, _requiresCommonModel, _runner) = (parts, name, method.RequiresCommonModel, new(parts, method));
+        _samples = new(parts.Replica.Layout, parts.Policies, _runner);
+        (_host, _download) = (new(parts, _runner, _samples), new(parts, _runner));
+    }
+
+    public bool SendReadsModel => true;
+
+    public bool WaitReadsModel => true;
+
+    public bool IsExchanging => false;
+
+    private double MissedShare => _mesh?.Sequences.MissedShare ?? 0;
+
+    /// <summary>Returns true if there is a stream to a peer; otherwise, false.</summary>
+    public bool IsConnected(ulong peer) => _mesh?.Neighbors.StateOf(peer).SendsSince is not null;
+
+    /// <summary>Takes over the model's device, and opens the streams of this run. Further calls do nothing.</summary>
+    public void Open()
+    {
+        if (_device is null && _parts.Live.Device is { } device)
+        {
+            _device = new(_parts, device, _runner, _samples);
+            _parts.Live.Synchronized = _device.Pause;
+        }
+
+        if (_mesh is not null || _parts.Endpoint.IsClosing)
+            return;
+        var mesh = new StreamMesh(_parts.Endpoint, _parts.Contacts, MessageHeader.IdOf(_name), Receive) { Opened = RepeatLastLedger };
+        _runner.Connect(mesh.Neighbors);
+        (_mesh = mesh).Start();
+    }
+
+    public void BeginStep(double loss)
+    {
+        Open();
+        _download.HasTrainingEnded = false;
+        if (!_download.IsActive && !_runner.HasAnchor)
+            TryCreateAnchor();
+        _isLocal = !_parts.Steps.Begin();
+        if (!_isLocal)
+            _runner.Step();
+        _isInStep = true;
+    }
+
+    public ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
+    {
+        _runner.ThrowIfFailed();
+        bool isRestored = _mesh is not null && Share();
+        _parts.Decisions.StagesAsynchronously = _device is { IsRunning: true };
+        _parts.Decisions.Stepped();
+        if (_runner.Workers == 1 && _isInStep && !_isLocal)
+            _parts.Results.NoPeer();
+        _isInStep = false;
+        return new(_parts.Results.Take(isUnderWay: false) with { ModelWasReplaced = isRestored });
+    }
+
+    public Task<BootstrapResult> JoinAsync(TimeSpan timeout, bool isOptional)
+    {
+        Open();
+        return _parts.NewLateJoin(_download.CopyAsync, CatchesUpWith).RunAsync(timeout, isOptional);
+    }
+
+    public void TakeJoinedModel()
+    {
+        _parts.Live.AwaitDevice();
+        TakeReplacement();
+        _host.Update();
+    }
+
+    public void WeightsLoaded() => _mayBeLoaded = true;
+
+    public LastModel? TryFinish()
+    {
+        _download.HasTrainingEnded = true;
+        _download.Cancel();
+        Open();
+        TakeLoad();
+        TakeReplacement();
+        if (!_runner.HasAnchor && !TryCreateAnchor())
+            return LastModel.NotFinite;
+        _parts.Live.AwaitDevice();
+
+        // A change since the last step is a constraint or a mask, which the peers' updates would violate.
+        bool isConstrained = _device is not { HasSkippedStep: true } && _host.Sample() > 0;
+        if (isConstrained)
+            _device?.Discard(resets: false);
+        else
+            _device?.Flush();
+        if (_runner.HasFoundNotFinite && _parts.Live.Recovers)
+            _runner.ResetAll();
+        _parts.Clock.Stepped(workers: 1, MissedShare > MaxMissedShare);
+        _host.Finish(takesChanges: !isConstrained);
+        if (_runner.HasFoundNotFinite && !_parts.Live.Recovers)
+            return LastModel.NotFinite;
+        _runner.SendLedger();
+        if (isConstrained)
+            Freeze();
+        else
+            _parts.Replica.StampAnchor(_parts.Replica.Newest!, isFinal: false);
+
+        // Even with a frozen model, this worker must go on forwarding.
+        return LastModel.Following;
+    }
+
+    public void Accept(bool accepts)
+    {
+        if (accepts)
+            return;
+        Close();
+        Freeze();
+    }
+
+    public ValueTask AnswerAsync(Link link) =>
+        link.Theirs.Type != MessageType.StreamRequest ? link.RefuseAsync(RefusalReason.Unsupported)
+        : _mesh is { } mesh ? mesh.AnswerAsync(link)
+        : link.RefuseAsync(RefusalReason.Busy);
+
+    public WorkerDecisions Describe(WorkerDecisions decisions) => decisions with
+    {
+        Method = _name,
+        IsNonIid = false,
+        WaitsForExchanges = false,
+        StepsPerVisit = _runner.StepsPerVisit,
+        SendRate = _runner.SendRate,
+        MissedShare = MissedShare,
+    };
+
+    public void Close()
+    {
+        Interlocked.Exchange(ref _mesh, null)?.Close();
+        _download.Cancel();
+        _runner.Connect(null);
+    }
+
+    public void Dispose() => _runner.Release()?.Dispose();
+
+    /// <summary>Applies the peers' updates, and visits the blocks that are due. Returns true if the model has been restored.</summary>
+    private bool Share()
+    {
+        TakeLoad();
+        if (!_runner.HasAnchor)
+            return false;
+        TakeReplacement();
+        bool isIncomplete = MissedShare > MaxMissedShare;
+        _parts.Clock.Stepped(_isInStep ? _runner.Workers : 1, isIncomplete);
+        if (isIncomplete)
+            _parts.Endpoint.Log.Visible.Once("missed messages")?.MissesMessages();
+        if (_device is { IsRunning: true } && !_runner.HasResets && !_runner.HasFoundNotFinite && _device.TryQueue())
+        {
+            _parts.Live.Stepped();
+            return false;
+        }
+
+        _parts.Live.AwaitDevice();
+        _device?.Flush();
+        _host.Step();
+        if (_runner.HasFoundNotFinite)
+            return Recover();
+        _device?.Start();
+        _parts.Live.Stepped();
+        return false;
+    }
+
+    /// <summary>Restores a model that is not finite from the anchor. Returns false if that is turned off.</summary>
+    private bool Recover()
+    {
+        bool recovers = _parts.Live.Recovers;
+        if (recovers)
+        {
+            _runner.ResetAll();
+            _host.Update();
+        }
+
+        _runner.HasFoundNotFinite = false;
+        _parts.Live.LostStep(isRestored: recovers);
+        return recovers;
+    }
+
+    private bool TryCreateAnchor()
+    {
+        _parts.Live.AwaitDevice();
+        _device?.Discard(resets: false);
+        _parts.Replica.Clear();
+        Snapshot? anchor = _parts.Live.TryPublishAnchor(out bool isFinite);
+        _download.IsModelLost = !isFinite && _parts.Live.Recovers && _parts.Endpoint.Options.Bootstrap != BootstrapSource.None;
+        if (anchor is null)
+            return false;
+        _runner.Begin(anchor);
+        _host.Update();
+        return true;
+    }
+
+    /// <summary>Makes weights that the program has loaded the anchor, unless they are those that the model had anyway.</summary>
+    private void TakeLoad()
+    {
+        if (!_mayBeLoaded)
+            return;
+        _mayBeLoaded = false;
+        _parts.Live.AwaitDevice();
+        double usual = _samples.LastStep;
+        if (_runner.HasAnchor && !_download.TakeReplaced())
+        {
+            // Weights that are not finite cannot be an anchor, so they are restored from the old one.
+            (double step, double distance) = (_host.Sample(), _host.Measure());
+            _runner.HasFoundNotFinite |= !double.IsFinite(distance);
+            if (!double.IsFinite(distance) || (step <= LoadedStep * usual && IsSmall(distance)))
+                return;
+        }
+
+        _download.Cancel();
+        _parts.Clock.Load();
+        _parts.Policies.Loaded(_parts.Clock.Round);
+        _runner.Release()?.Dispose();
+        TryCreateAnchor();
+
+        bool IsSmall(double squared) => squared == 0 || _parts.Replica.IsSmallChange(squared);
+    }
+
+    /// <summary>
+    /// Gives the live model the ledger of an anchor that has just been copied. Its blocks are already marked for a reset.
+    /// </summary>
+    private void TakeReplacement()
+    {
+        if (!_download.TakeReplaced())
+            return;
+        _parts.Clock.Synced(isReplaced: true);
+        _mesh?.Sequences.Reset();
+    }
+
+    /// <summary>A peer that has missed this worker's last packet would otherwise train on samples that have already been read.</summary>
+    private void RepeatLastLedger()
+    {
+        if (_download.HasTrainingEnded)
+            _runner.SendLedger();
+    }
+
+    /// <summary>Makes the anchor an ordinary snapshot for the final merge.</summary>
+    private void Freeze()
+    {
+        using Snapshot? anchor = _runner.Release();
+        if (anchor is not null)
+            _parts.Replica.StampAnchor(anchor, isFinal: true);
+    }
+
+    /// <summary>A worker with the same initial weights that is not stale gets the peers' progress from their messages.</summary>
+    private bool CatchesUpWith(MessageHeader peer)
+    {
+        MessageHeader own = _parts.Clock.Stamp(default(MessageHeader));
+        bool hasSameStart = !own.InitialWeights.DifferFrom(peer.InitialWeights);
+        bool isComparable = (own.InitialWeights == default) == (peer.InitialWeights == default);
+        return _requiresCommonModel && hasSameStart && isComparable
+            && peer.Work - own.Work <= Staleness.SlackOf(_parts.Comparison.Pace, _parts.Endpoint.Options) / 2;
+    }
+
+    private bool Receive(ulong origin, PeerRecord neighbor, ReadOnlySpan<byte> packet)
+    {
+        Ledger ledger = Ledgers.Rent();
+        try
+        {
+            var messages = new WireReader(packet);
+            MessageHeader theirs = PacketFormat.ReadStatus(ref messages, ledger) with { Sender = origin };
+            if (!PacketFormat.HasValidMessages(messages, _runner.Blocks.Length))
+                return false;
+            if (_download.IsActive)
+                return !_download.Admits(theirs) || !_runner.Receive(origin, messages).IsMalformed;
+            MessageHeader own = _parts.Policies.Stamp(_parts.Clock.Stamp(default(MessageHeader)), _parts.Clock.Round);
+            if (_download.IsModelLost)
+                _download.Begin(neighbor);
+            if (!_runner.HasAnchor || LoadIsolation.KeepsApart(own, theirs))
+                return true;
+
+            // Staleness is judged before the ledgers merge, which would hide it.
+            ExchangeAction action = _requiresCommonModel ? Decide(own, theirs, ledger) : ExchangeAction.Average;
+            if (action == ExchangeAction.Adopt)
+                _download.Begin(neighbor);
+            if (action != ExchangeAction.Average)
+                return true;
+            Reception reception = _runner.Receive(origin, messages);
+            Note(reception, own, theirs, ledger, packet.Length);
+            return !reception.IsMalformed;
+        }
+        finally
+        {
+            Ledgers.Return(ledger);
+        }
+    }
+
+    private ExchangeAction Decide(in MessageHeader own, in MessageHeader theirs, Ledger theirLedger)
+    {
+        Ledger ledger = _parts.Clock.SharedLedger(Ledgers.Rent());
+        ExchangeAction action = Staleness.DecideOneWay(
+            new(own.Version, ledger), new(theirs.Version, theirLedger), _parts.Comparison.Pace, _parts.Endpoint.Options);
+        Ledgers.Return(ledger);
+        return action;
+    }
+
+    private void Note(in Reception reception, in MessageHeader own, in MessageHeader theirs, Ledger ledger, int bytes)
+    {
+        if (reception.IsApplied)
+        {
+            _parts.Clock.Received(theirs, ledger, _runner.Workers);
+            _parts.Policies.Averaged(theirs, peerStep: null);
+            _parts.Results.Received(theirs, bytes);
+            _parts.Endpoint.Peers.Record(theirs.Sender)?.MetInRound = _parts.Clock.Round;
+        }
+
+        // A diverging peer has outliers only in some packets, and stays reported as rejected in between.
+        if (reception.TimesUsual > 0 || (reception.IsApplied && !reception.IsSuspect))
+        {
+            var result = new CommitResult(reception.IsApplied ? CommitOutcome.Applied : CommitOutcome.Rejected, reception.TimesUsual);
+            _parts.Decisions.Exchanged(new(ExchangeAction.Average), own, theirs, result);
+        }
+    }
+}

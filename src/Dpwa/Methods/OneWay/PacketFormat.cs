@@ -1,0 +1,76 @@
+using Dpwa.Model;
+using Dpwa.Progress;
+using Dpwa.Protocol;
+
+namespace Dpwa.Methods.OneWay;
+
+/// <summary>
+/// Encodes and decodes a packet: the version and the ledger of its sender's model, and then any number of messages, each with the index of
+/// its block and its length.
+/// </summary>
+internal static class PacketFormat
+{
+    /// <summary>The maximum size of the index and the length before a message.</summary>
+    public const int MessageOverhead = 8;
+
+    private const int FromFirstBit = 1, IsolatedBit = 2, JumpedBit = 4;
+
+    /// <summary>Returns the maximum size of the part before the messages.</summary>
+    public static int MaxStatusBytes(Ledger ledger) => 24 + LedgerFormat.MaxBytes(ledger);
+
+    public static void WriteStatus(ref WireWriter writer, in MessageHeader status, Ledger ledger)
+    {
+        writer.Number((status.IsFromFirst ? FromFirstBit : 0) | (status.IsIsolated ? IsolatedBit : 0) | (status.HasJumped ? JumpedBit : 0));
+        writer.Fixed(status.Loads);
+        writer.Fixed(status.Lineage);
+        writer.Fixed(status.InitialWeights);
+        writer.Fixed((float)status.Clock);
+        writer.Fixed((float)status.Loss);
+        LedgerFormat.Write(ref writer, ledger);
+    }
+
+    /// <summary>Reads the part before the messages from untrusted bytes, into the fields of a header.</summary>
+    public static MessageHeader ReadStatus(ref WireReader reader, Ledger ledger)
+    {
+        long bits = reader.Number(FromFirstBit | IsolatedBit | JumpedBit);
+        var status = new MessageHeader
+        {
+            IsFromFirst = (bits & FromFirstBit) != 0,
+            IsIsolated = (bits & IsolatedBit) != 0,
+            HasJumped = (bits & JumpedBit) != 0,
+            Loads = reader.Fixed<byte>(),
+            Lineage = reader.Fixed<ushort>(),
+            InitialWeights = reader.Fixed<InitialWeights>(),
+            Clock = reader.Fixed<float>(),
+            Loss = reader.Fixed<float>(),
+        };
+        reader.Require(double.IsFinite(status.Clock) && status.Clock >= 0);
+        LedgerFormat.Read(ref reader, ledger);
+        return status with { Work = ledger.Work };
+    }
+
+    /// <summary>Writes a message, and returns the number of bytes.</summary>
+    public static int WriteMessage(Span<byte> destination, int block, ReadOnlySpan<byte> message)
+    {
+        var writer = new WireWriter(destination);
+        writer.Number(block);
+        writer.Number(message.Length);
+        message.CopyTo(destination[writer.Length..]);
+        return writer.Length + message.Length;
+    }
+
+    /// <summary>Reads the next message from untrusted bytes, for a model with a number of blocks.</summary>
+    public static ReadOnlySpan<byte> ReadMessage(scoped ref WireReader reader, int blocks, out int block)
+    {
+        block = (int)reader.Number(blocks - 1);
+        return reader.Take((int)reader.Number(WeightBlock.MaxMessageBytes));
+    }
+
+    /// <summary>Returns true if the rest of a packet consists of whole messages about existing blocks; otherwise, false.</summary>
+    public static bool HasValidMessages(WireReader reader, int blocks)
+    {
+        while (!reader.Rest.IsEmpty)
+            ReadMessage(ref reader, blocks, out _);
+        return reader.IsComplete;
+    }
+}

@@ -1,0 +1,139 @@
+using Dpwa.Methods.Streams;
+using Dpwa.Progress;
+using Dpwa.Protocol;
+
+namespace Dpwa.Methods.OneWay;
+
+/// <summary>Batches a method's messages into packets, and tells it how many bytes it may send. Its owner serializes the calls.</summary>
+internal sealed class Publisher(MethodParts parts)
+{
+    /// <summary>The size at which a packet is sent although its step has more messages.</summary>
+    private const int FullPacket = Frame.MaxContent / 4;
+
+    /// <summary>A packet should be this many times as large as its frame and status, so that a slow link carries mostly messages.</summary>
+    private const int MinOverheads = 8;
+
+    private readonly Ledger _ledger = new();
+    private readonly Packet _toAll = new(), _toOne = new();
+
+    /// <summary>The peer of the packet for one peer: 0 if none is available, and null until one has been drawn.</summary>
+    private ulong? _peer;
+
+    private int _overhead = Frame.HeaderSize;
+    private (long Round, long Bytes) _last;
+
+    /// <summary>The peers of the current run; null between runs.</summary>
+    public Neighbors? Neighbors { get; set; }
+
+    /// <summary>The number of workers whose messages arrive, plus this one.</summary>
+    public int Workers => 1 + (Neighbors?.Sources ?? 0);
+
+    /// <summary>The recent bytes per second for each peer.</summary>
+    public double Rate { get; private set; }
+
+    /// <summary>The number of messages so far, which wraps around.</summary>
+    public int Messages { get; private set; }
+
+    /// <summary>Called with each message, for tests.</summary>
+    public Action<ReadOnlySpan<byte>>? Appended { get; set; }
+
+    /// <summary>Whether the links have room for a packet that consists mostly of messages.</summary>
+    public bool HasRoom => Workers == 1 || Budget >= (MinOverheads - 1) * _overhead;
+
+    /// <summary>The bytes that all messages of the next packet may have.</summary>
+    public double Budget => Math.Max(0, (Neighbors?.Budget(Interval) ?? 0) - _overhead);
+
+    /// <summary>The time since the last round of visits, without pauses of the training.</summary>
+    private TimeSpan Interval => parts.Policies.Step * Math.Clamp(parts.Clock.Round - _last.Round, 1, 1000);
+
+    public void ToAll(int block, ReadOnlySpan<byte> message)
+    {
+        if (Append(_toAll, block, message) >= FullPacket)
+            Send(_toAll);
+    }
+
+    public bool ToOne(int block, ReadOnlySpan<byte> message)
+    {
+        if ((_peer ??= DrawPeer()) == 0)
+            return false;
+        if (Append(_toOne, block, message) >= FullPacket)
+            Send(_toOne);
+        return true;
+    }
+
+    /// <summary>Sends the messages so far.</summary>
+    public void Flush()
+    {
+        Send(_toAll);
+        Send(_toOne);
+        _peer = null;
+    }
+
+    /// <summary>Ends a round of visits. Without a message, it still sends the ledger, which peers need to divide the samples.</summary>
+    public void EndRound()
+    {
+        if (_toAll.Length + _toOne.Length == 0 && _peer is null)
+            Begin(_toAll);
+        Flush();
+        double seconds = Interval.TotalSeconds;
+        Rate = seconds > 0 ? Rate + 0.1 * (_last.Bytes / seconds - Rate) : Rate;
+        _last = (parts.Clock.Round, 0);
+    }
+
+    private ulong DrawPeer()
+    {
+        ulong exchange = parts.Contacts.NextExchange();
+        for (int tries = 0; tries < parts.Endpoint.Peers.Count && parts.Contacts.Draw(exchange, out _) is { } peer; tries++)
+        {
+            if (Neighbors?.StateOf(peer.Id).SendsSince is not null)
+                return peer.Id;
+        }
+
+        return 0;
+    }
+
+    private void Begin(Packet packet)
+    {
+        MessageHeader status = parts.Policies.Stamp(parts.Clock.Stamp(default(MessageHeader)), parts.Clock.Round);
+        var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(parts.Clock.SharedLedger(_ledger))));
+        PacketFormat.WriteStatus(ref writer, status with { Loss = parts.Live.Loss }, _ledger);
+        (packet.Length, _overhead) = (writer.Length, Frame.HeaderSize + writer.Length);
+    }
+
+    private int Append(Packet packet, int block, ReadOnlySpan<byte> message)
+    {
+        if (packet.Length == 0)
+            Begin(packet);
+        Messages++;
+        Appended?.Invoke(message);
+        return packet.Length += PacketFormat.WriteMessage(packet.Reserve(PacketFormat.MessageOverhead + message.Length), block, message);
+    }
+
+    private void Send(Packet packet)
+    {
+        if (packet.Length == 0)
+            return;
+        if (packet == _toAll)
+            Neighbors?.Broadcast(packet.Bytes);
+        else
+            Neighbors?.Send(_peer!.Value, packet.Bytes);
+        (_last.Bytes, packet.Length) = (_last.Bytes + packet.Length, 0);
+    }
+
+    private sealed class Packet
+    {
+        private byte[] _buffer = [];
+
+        public int Length { get; set; }
+
+        public ReadOnlySpan<byte> Bytes => _buffer.AsSpan(0, Length);
+
+        /// <summary>Returns memory for at least a number of further bytes.</summary>
+        public Span<byte> Reserve(int count)
+        {
+            if (_buffer.Length < Length + count)
+                Array.Resize(ref _buffer, 2 * (Length + count));
+            return _buffer.AsSpan(Length);
+        }
+    }
+}

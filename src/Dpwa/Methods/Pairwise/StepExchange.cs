@@ -1,0 +1,196 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Runtime.CompilerServices;
+using Dpwa.Peers;
+using Dpwa.Rpc;
+
+namespace Dpwa.Methods.Pairwise;
+
+/// <summary>
+/// Runs the exchange that a step starts: tries one peer after another until one accepts. After the first connection
+/// timeout, connections are opened in the background, so that unresponsive addresses cause no further delay.
+/// </summary>
+internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerContacts contacts, Action ended)
+{
+    private const string NoneConnected = "no peer is connected yet; connections are being opened in the background";
+
+    private readonly Lock _lock = new();
+    private readonly Dialer _dialer = new(endpoint);
+
+    /// <summary>The peers with a request in progress: at most one for each <see cref="Run"/>.</summary>
+    private readonly List<ulong> _asked = new(capacity: 2);
+    private Run? _first, _second;
+
+    /// <summary>Whether the exchange of this step, or of an earlier one, has not ended yet.</summary>
+    public bool IsUnderWay => _first is { IsUnderWay: true } || _second is { IsUnderWay: true };
+
+    /// <summary>Whether no exchange and no connection attempt is in progress, in either direction.</summary>
+    public bool IsIdle => !IsUnderWay && _dialer.IsIdle && !method.IsAnswering;
+
+    private bool MayAsk => endpoint is { IsClosing: false, IsEnding: false } && method.IsFree;
+
+    /// <summary>
+    /// Starts an exchange, and returns at its first wait. Does nothing if the previous exchange still blocks new ones.
+    /// </summary>
+    public void Begin()
+    {
+        Run run;
+        lock (_lock)
+        {
+            if (IsUnderWay && !method.MayAskAgain)
+                return;
+            run = _first is { IsUnderWay: true } ? _second ??= new(this, endpoint, ended) : _first ??= new(this, endpoint, ended);
+            if (run.IsUnderWay)
+                return;
+            run.IsUnderWay = true;
+        }
+
+        run.Begin();
+    }
+
+    /// <summary>Opens a connection for a later exchange.</summary>
+    private void Connect(PeerRecord peer) => _dialer.Begin(peer, (failure, cost) =>
+    {
+        if (failure.Text is not null && !(peer.HasSaidGoodbye && failure.IsAway))
+            contacts.Note(peer, contacts.Explain(peer, failure), cost);
+    });
+
+    /// <summary>Tries one peer after another. Returns true if an exchange succeeded.</summary>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    private async ValueTask<bool> AskPeersAsync()
+    {
+        ulong number = contacts.NextExchange();
+        TimeSpan end = endpoint.Now + endpoint.Deadline;
+
+        // Bound the loop, because two concurrent runs overwrite each other's record of the peers that they have tried.
+        for (int tried = 0; tried <= endpoint.Peers.Count && endpoint.Now < end; tried++)
+        {
+            if (Choose(number, out string? why) is not { } peer)
+            {
+                if (tried == 0 && why is not null)
+                    contacts.Failed(null, new(FailureKind.None, why));
+                return false;
+            }
+
+            if (!TryReserve(peer))
+                continue;
+            peer.IsDue = false;
+            TimeSpan asked = endpoint.Now;
+            Failure failure;
+            try
+            {
+                failure = await method.ExchangeAsync(peer).ConfigureAwait(false);
+                if (failure.Kind == FailureKind.OtherModel)
+                    failure = await contacts.ExplainAsync(peer, failure).ConfigureAwait(false);
+            }
+            catch (Exception e)
+            {
+                failure = (e as TransportException)?.Failure ?? endpoint.Unexpected(e);
+            }
+
+            Release(peer);
+            if (endpoint.IsClosing || method.IsRetired)
+                return false;
+            if (!endpoint.ConnectsAhead)
+                endpoint.Connections.Finished(peer);
+
+            if (contacts.Ended(peer, failure, cost: endpoint.Now - asked))
+                return true;
+            endpoint.ConnectsAhead |= failure.Kind == FailureKind.ConnectTimedOut;
+        }
+
+        return false;
+    }
+
+    /// <summary>Reserves a peer. Returns false if a request or connection attempt to it is already in progress.</summary>
+    private bool TryReserve(PeerRecord peer)
+    {
+        if (_dialer.IsDialing(peer.Id))
+            return false;
+        lock (_lock)
+        {
+            if (_asked.Contains(peer.Id))
+                return false;
+            _asked.Add(peer.Id);
+            return true;
+        }
+    }
+
+    /// <summary>Releases the reservation made by <see cref="TryReserve"/>.</summary>
+    private void Release(PeerRecord peer)
+    {
+        lock (_lock)
+            _asked.Remove(peer.Id);
+    }
+
+    private bool IsConnected(PeerRecord peer) => !_dialer.IsDialing(peer.Id) && endpoint.Connections.Find(peer) is not null;
+
+    /// <summary>Chooses a peer that this exchange has not tried yet. Returns null and a reason if there is none.</summary>
+    private PeerRecord? Choose(ulong number, out string? why)
+    {
+        // A custom rule must not be bypassed, so call it until it returns a connected peer or null.
+        bool isUsersRule = endpoint.Options.Rule is not null;
+        for (int skipped = 0; isUsersRule || skipped < Connections.MaxConnecting; skipped++)
+        {
+            why = null;
+            PeerRecord? peer = MayAsk ? contacts.Draw(number, out why) : null;
+            if (peer is null && skipped > 0)
+                break;
+            if (peer is null || !endpoint.ConnectsAhead || IsConnected(peer))
+                return peer;
+
+            // In a large cluster, a random peer is rarely connected. Connect to it now, and use one that an earlier step
+            // selected.
+            peer.IsDue = true;
+            Connect(peer);
+            if (!isUsersRule && TakeConnected(isDue: true) is { } earlier)
+                return earlier;
+        }
+
+        why = NoneConnected;
+        return isUsersRule ? null : TakeConnected(isDue: false);
+    }
+
+    private PeerRecord? TakeConnected(bool isDue)
+    {
+        IEnumerable<PeerRecord> connected = endpoint.Connections.Kept().Where(peer => peer.IsDue == isDue && IsConnected(peer));
+        return MayAsk ? connected.FirstOrDefault(endpoint.Peers.TryTake) : null;
+    }
+
+    /// <summary>A reusable slot for one exchange, which starts on the training thread and may end on any other.</summary>
+    private sealed class Run(StepExchange exchange, RpcEndpoint endpoint, Action ended)
+    {
+        private ConfiguredValueTaskAwaitable<bool>.ConfiguredValueTaskAwaiter _running;
+        private Action? _end;
+        private volatile bool _isUnderWay;
+
+        public bool IsUnderWay { get => _isUnderWay; set => _isUnderWay = value; }
+
+        public void Begin() => endpoint.Dispatcher.Run(this, static run => run.Dispatch());
+
+        [SuppressMessage("Reliability", "CA2012", Justification = "End takes the result, once. A Task would allocate in each step.")]
+        private void Dispatch()
+        {
+            _running = exchange.AskPeersAsync().ConfigureAwait(false).GetAwaiter();
+            if (_running.IsCompleted)
+                End();
+            else
+                _running.UnsafeOnCompleted(_end ??= End);
+        }
+
+        private void End()
+        {
+            try
+            {
+                _running.GetResult();
+            }
+            catch (Exception e)
+            {
+                // Log instead of throwing, because the training thread may be waiting for the exchange to end.
+                endpoint.Unexpected(e);
+            }
+
+            _isUnderWay = false;
+            ended();
+        }
+    }
+}

@@ -1,0 +1,185 @@
+using System.Numerics.Tensors;
+using Dpwa.Methods.OneWay;
+using Dpwa.Model;
+using Dpwa.Policies;
+
+namespace Dpwa;
+
+/// <summary>A block of the model during a call of a <see cref="OneWayMethod"/>, and the operations that the method can use.</summary>
+/// <remarks>
+/// <para>
+/// Besides the live weights, each worker has one copy of the model in host memory, the <i>anchor</i>. The engine sets it to the weights at
+/// the start, after a load, and while no peer is connected. A worker that joins late copies it, and a model with a NaN is restored from it,
+/// so the method must keep it close to the weights.
+/// </para>
+/// <para>
+/// The anchor has the model's element type. Methods compute in float32, whatever that type is. Changes of the live weights are queued,
+/// and take effect in order at the end of a later step.
+/// </para>
+/// </remarks>
+public sealed class WeightBlock
+{
+    /// <summary>The maximum number of values in a block.</summary>
+    public const int MaxLength = 4096;
+
+    /// <summary>The maximum size of a message in bytes.</summary>
+    public const int MaxMessageBytes = 64 * 1024;
+
+    private readonly PendingChanges _changes;
+    private readonly ChangeFilter _filter;
+    private readonly Publisher _publisher;
+    private readonly float[] _widened = new float[MaxLength];
+    private Snapshot _anchor = null!;
+    private Piece _piece;
+    private bool _isWidened;
+
+    internal WeightBlock(PendingChanges changes, ChangeFilter filter, Publisher publisher, Random random) =>
+        (_changes, _filter, _publisher, Random) = (changes, filter, publisher, random);
+
+    /// <summary>The index of the block, which is the same on all workers.</summary>
+    public int Index { get; private set; }
+
+    /// <summary>The number of values in the block.</summary>
+    public int Length { get; private set; }
+
+    /// <summary>The tensor that the block is part of.</summary>
+    public TensorInfo Tensor => _piece.Tensor;
+
+    /// <summary>The number of workers that are connected, including this one.</summary>
+    public int Workers { get; internal set; }
+
+    /// <summary>In a visit, the number of steps since the block's last visit; otherwise, 0.</summary>
+    public int Steps { get; internal set; }
+
+    /// <summary>
+    /// In a visit, the number of bytes that the links to most peers can carry for this block; otherwise, 0. Keep to it on average, or
+    /// messages are delayed and then dropped.
+    /// </summary>
+    public double Budget { get; internal set; }
+
+    /// <summary>A random number generator. Use it to keep simulations reproducible.</summary>
+    public Random Random { get; }
+
+    /// <summary>The values of the anchor. The span is valid until the anchor is changed.</summary>
+    public ReadOnlySpan<float> Anchor
+    {
+        get
+        {
+            if (_isWidened)
+                return _widened.AsSpan(0, Length);
+            _isWidened = Type != ElementType.Float32;
+            return NarrowTypes.AsFloats(Elements, Type, _widened);
+        }
+    }
+
+    /// <summary>The ID of the worker whose change is judged: the sender of the message, or 0 in a visit.</summary>
+    internal ulong Source { get; private set; }
+
+    /// <summary>How many times larger than usual the change was if <see cref="IsOutlier"/> has rejected one; otherwise, 0.</summary>
+    internal double TimesUsual { get; private set; }
+
+    internal Span<byte> Elements => _piece.In(_anchor);
+
+    private ElementType Type => _piece.Tensor.Type;
+
+    /// <summary>Reads some values of the anchor, which is faster than <see cref="Anchor"/> for a few.</summary>
+    /// <param name="indices">The positions in the block.</param>
+    /// <param name="values">Receives one value for each index.</param>
+    public void GetAnchor(ReadOnlySpan<int> indices, Span<float> values)
+    {
+        ReadOnlySpan<byte> elements = Elements;
+        ElementType type = Type;
+        for (int i = 0; i < indices.Length; i++)
+            values[i] = NarrowTypes.Get(elements, type, indices[i]);
+    }
+
+    /// <summary>Sets some values of the anchor.</summary>
+    /// <param name="indices">The positions in the block.</param>
+    /// <param name="values">One value for each index. Each is replaced with the nearest finite value of the element type.</param>
+    /// <exception cref="ArgumentException">A value is not finite.</exception>
+    public void SetAnchor(ReadOnlySpan<int> indices, Span<float> values)
+    {
+        Span<byte> elements = Elements;
+        (ElementType type, float largest) = (Type, Type.MaxValue());
+        ThrowUnlessFinite(values, indices.Length);
+        _isWidened = false;
+        for (int i = 0; i < indices.Length; i++)
+        {
+            NarrowTypes.Set(elements, type, indices[i], Math.Clamp(values[i], -largest, largest));
+            values[i] = NarrowTypes.Get(elements, type, indices[i]);
+        }
+    }
+
+    /// <summary>Sets all values of the anchor, each to the nearest finite value of the element type.</summary>
+    /// <exception cref="ArgumentException">The number of values is not <see cref="Length"/>, or a value is not finite.</exception>
+    public void SetAnchor(ReadOnlySpan<float> values)
+    {
+        ThrowUnlessFinite(values, Length);
+        Span<float> clamped = _widened.AsSpan(0, Length);
+        TensorPrimitives.Clamp(values, -Type.MaxValue(), Type.MaxValue(), clamped);
+        NarrowTypes.FromFloats(clamped, Type, Elements);
+        _isWidened = false;
+    }
+
+    /// <summary>Queues <c>x ← x + change</c> for all live weights of the block. A running variance falls by at most half.</summary>
+    /// <exception cref="ArgumentException">The number of values is not <see cref="Length"/>, or a value is not finite.</exception>
+    public void Add(ReadOnlySpan<float> change)
+    {
+        ThrowUnlessFinite(change, Length);
+        _changes.Add(Index, change);
+    }
+
+    /// <summary>Queues <c>x[i] ← scale · x[i] + offset</c> for some live weights of the block.</summary>
+    /// <param name="indices">The positions in the block.</param>
+    /// <param name="scale">The factor, from 0 to 1.</param>
+    /// <param name="offsets">One offset for each index.</param>
+    /// <exception cref="ArgumentException">An index or the factor is out of range, or an offset is missing or not finite.</exception>
+    public void Update(ReadOnlySpan<int> indices, float scale, ReadOnlySpan<float> offsets)
+    {
+        ThrowUnlessFinite(offsets, indices.Length);
+        if (scale is not (>= 0 and <= 1) || indices.ContainsAnyExceptInRange(0, Length - 1))
+            throw new ArgumentException($"The indices must be from 0 to {Length - 1}, and the scale from 0 to 1.", nameof(indices));
+        _changes.Update(Index, indices, scale, offsets);
+    }
+
+    /// <summary>Sends a message about this block to all peers.</summary>
+    /// <exception cref="ArgumentException">The message is longer than <see cref="MaxMessageBytes"/>.</exception>
+    public void SendToAll(ReadOnlySpan<byte> message) => _publisher.ToAll(Index, Checked(message));
+
+    /// <summary>
+    /// Sends a message about this block to one peer that is directly connected. <see cref="DpwaOptions.Topology"/> or
+    /// <see cref="DpwaOptions.Rule"/> selects the peer, once for all blocks that a step visits.
+    /// </summary>
+    /// <returns>false if no peer is available, so that the message is not sent; otherwise, true.</returns>
+    /// <exception cref="ArgumentException">The message is longer than <see cref="MaxMessageBytes"/>.</exception>
+    public bool SendToOne(ReadOnlySpan<byte> message) => _publisher.ToOne(Index, Checked(message));
+
+    /// <summary>
+    /// Judges a change that a peer proposes. Returns true if it is far larger than usual for this tensor, so that the message should be
+    /// ignored; otherwise, false. The engine logs such a rejection, and ends it if large changes keep coming.
+    /// </summary>
+    /// <param name="change">The largest absolute difference between a proposed value and the anchor.</param>
+    public bool IsOutlier(float change)
+    {
+        bool isOutlier = _filter.IsUnusual(Source, _piece.Index, change) && ChangeFilter.IsLarge(change, Anchor);
+        TimesUsual = _filter.Record(Source, _piece.Index, change, isOutlier);
+        return isOutlier;
+    }
+
+    /// <summary>Moves to the block of the next call.</summary>
+    internal void Select(Snapshot anchor, int index, in Piece piece, ulong source)
+    {
+        (_anchor, Index, _piece, Source, Length) = (anchor, index, piece, source, piece.Count);
+        (_isWidened, Steps, Budget, TimesUsual) = (false, 0, 0, 0);
+    }
+
+    private static void ThrowUnlessFinite(ReadOnlySpan<float> values, int count)
+    {
+        if (values.Length != count || (count > 0 && !TensorPrimitives.IsFiniteAll(values)))
+            throw new ArgumentException($"Expected {count} finite values.", nameof(values));
+    }
+
+    private static ReadOnlySpan<byte> Checked(ReadOnlySpan<byte> message) => message.Length <= MaxMessageBytes
+        ? message
+        : throw new ArgumentException($"The message has {message.Length} bytes, but the limit is {MaxMessageBytes}.", nameof(message));
+}

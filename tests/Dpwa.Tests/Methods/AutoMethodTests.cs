@@ -1,0 +1,66 @@
+namespace Dpwa.Tests.Methods;
+
+public class AutoMethodTests
+{
+    [Theory]
+    [InlineData(0.001)]
+    [InlineData(0.15)]
+    public void A_run_keeps_AD_PSGD_on_fast_links_whatever_their_latency(double latency)
+    {
+        using var run = new NoisyQuadratic(4) { Options = new(), Network = NoisyQuadratic.Links(0.05) with { Latency = latency } };
+        run.Train(150);
+        Assert.All(run.Workers, worker => Assert.Equal(GossipMethods.AdPsgd, worker.Decisions.Method));
+    }
+
+    [Theory]
+    [InlineData(4)]
+    [InlineData(128)]
+    public void On_slow_links_all_workers_switch_early_and_say_so_once(double stepsPerModel)
+    {
+        using var run = new NoisyQuadratic(4) { Options = new(), Network = NoisyQuadratic.Links(stepsPerModel) };
+
+        run.Train(50);
+        Assert.All(run.Workers, worker => Assert.Equal(GossipMethods.Sparse, worker.Decisions.Method));
+
+        // The first swaps fill the queues of the links, so that a request may time out.
+        int warnings = run.Warnings.Length;
+        run.Train(100);
+
+        Assert.All(run.Workers, worker => Assert.Single(worker.Logs.Of("MethodSwitched")));
+        Assert.InRange(run.WorstLoss, 0, NoisyQuadratic.LossAlone(150));
+        Assert.Equal(warnings, run.Warnings.Length);
+    }
+
+    [Fact]
+    public void A_method_that_is_set_never_changes()
+    {
+        using var run = new NoisyQuadratic(2) { Options = new() { Method = GossipMethods.AdPsgd }, Network = NoisyQuadratic.Links(4) };
+        run.Train(100);
+        Assert.All(run.Workers, worker => Assert.Equal(GossipMethods.AdPsgd, worker.Decisions.Method));
+    }
+
+    [Fact]
+    public void A_worker_that_hangs_is_no_slow_link()
+    {
+        using var run = new NoisyQuadratic(2) { Options = new() };
+        run.Train(20);
+
+        run.Cluster.Freeze(1, frozen: true);
+        run.Train(150, only: [0]);
+
+        Assert.Equal(GossipMethods.AdPsgd, run[0].Decisions.Method);
+    }
+
+    [Fact]
+    public void A_joiner_follows_the_method_of_the_run_although_its_own_links_are_fast()
+    {
+        using var run = new NoisyQuadratic(3) { Options = new() };
+        run.Connect(0, static options => options with { Method = GossipMethods.Sparse });
+        run.Train(100, only: [0, 1]);
+
+        run.Train(20);
+
+        Assert.All(run.Workers, worker => Assert.Equal(GossipMethods.Sparse, worker.Decisions.Method));
+        Assert.InRange(run[2].Loss / run[0].Loss, 0.8, 1.2);
+    }
+}

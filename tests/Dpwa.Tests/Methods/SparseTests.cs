@@ -1,0 +1,184 @@
+using Dpwa.Tests.Decisions;
+
+namespace Dpwa.Tests.Methods;
+
+/// <summary>What sparse gossip learns, and how it handles workers that are late, stale or broken.</summary>
+public class SparseTests
+{
+    private static readonly DpwaOptions Sparse = new() { Method = GossipMethods.Sparse };
+
+    [Theory]
+    [MemberData(nameof(Scenario.Types), MemberType = typeof(Scenario))]
+    public void Workers_of_every_element_type_learn_together_and_end_with_the_same_model(ElementType type)
+    {
+        using var run = new Scenario(4) { Options = Sparse, Type = type, UsesAdam = true };
+        using var alone = new Scenario(1) { Type = type, UsesAdam = true };
+
+        // The last worker learns only from its peers.
+        run[3].Rate = 0;
+        run.Train(200);
+        alone.Train(200);
+
+        Assert.True(run.WorstAccuracy > alone[0].Accuracy - 0.03, $"{run.WorstAccuracy}, and {alone[0].Accuracy} alone");
+        Assert.All(run.Merge(), result => Assert.Equal(3, result.Merged));
+        Assert.All(run.Workers, worker => Assert.Equal(run[0].Weights, worker.Weights));
+        Assert.Empty(run.Warnings);
+    }
+
+    [Fact]
+    public void A_worker_that_hears_nobody_trains_exactly_as_it_would_alone()
+    {
+        using var run = new NoisyQuadratic(2);
+        run.Train(100, only: [0]);
+        Assert.Equal(NoisyQuadratic.LossAlone(100), run[0].Loss);
+    }
+
+    [Fact]
+    public void More_workers_learn_more_although_the_model_takes_32_steps_to_send()
+    {
+        double[] losses = [NoisyQuadratic.LossAlone(200), LossOf(workers: 2), LossOf(workers: 6)];
+
+        Assert.True(losses[1] < 0.9 * losses[0] && losses[2] < 0.9 * losses[1], string.Join(", ", losses));
+
+        static double LossOf(int workers)
+        {
+            using var run = new NoisyQuadratic(workers) { Network = NoisyQuadratic.Links(stepsPerModel: 32) };
+            run.Train(200);
+            run.Merge();
+            Assert.Equal(0, run.Spread);
+            Assert.Empty(run.Warnings);
+            return run.WorstLoss;
+        }
+    }
+
+    [Fact]
+    public void A_start_that_is_15_steps_late_needs_no_download_and_costs_less_than_those_steps()
+    {
+        using var late = new NoisyQuadratic(2) { Network = NoisyQuadratic.Links(stepsPerModel: 100) };
+        using var together = new NoisyQuadratic(2) { Network = late.Network };
+
+        late.Train(15, only: [0]);
+        late.Train(135);
+        together.Train(135);
+
+        Assert.InRange(late.Cluster.Now / NoisyQuadratic.StepTime, 150, 155);
+        Assert.Null(late[1].Decisions.StateTransferSource);
+        Assert.True(late[0].Loss < together[0].Loss, $"{late[0].Loss}, and {together[0].Loss} without the first 15 steps");
+        Assert.True(late[0].Loss < NoisyQuadratic.LossAlone(150), $"{late[0].Loss}, and {NoisyQuadratic.LossAlone(150)} alone");
+    }
+
+    [Fact]
+    public void A_late_joiner_copies_a_model_that_is_fresh_when_its_slow_download_ends()
+    {
+        using var run = new NoisyQuadratic(3) { Network = NoisyQuadratic.Links(stepsPerModel: 32) };
+
+        // A worker that only listens has what has been published.
+        run[1].Rate = 0;
+        run.Train(100, only: [0, 1]);
+        (double Own, double Listener) joined = default;
+        run.Cluster.After(NoisyQuadratic.StepTime, () =>
+        {
+            run.Connect(2);
+            Assert.True(run[2].Dpwa.Bootstrap().HasModel);
+            joined = (run[2].Loss, run[1].Loss);
+        });
+        double before = run[1].Loss;
+        run.Train(150, only: [0, 1]);
+
+        Assert.InRange(joined.Listener, 0.01, 0.9 * before);
+        Assert.Equal(joined.Listener, joined.Own, (before - joined.Listener) / 2);
+    }
+
+    [Fact]
+    public void A_worker_that_was_away_copies_a_model_and_does_not_set_its_peers_back()
+    {
+        using var run = new NoisyQuadratic(3);
+        run.Train(10);
+        run.Cluster.Freeze(2, frozen: true);
+        run.Train(200, only: [0, 1]);
+        double before = run[0].Loss;
+
+        run.Cluster.Freeze(2, frozen: false);
+        run.Train(60);
+
+        Assert.NotNull(run[2].Decisions.StateTransferSource);
+        Assert.True(run.WorstLoss < before, $"{run.WorstLoss}, and {before} before");
+    }
+
+    [Fact]
+    public void A_worker_that_evaluates_keeps_up_without_a_download()
+    {
+        using var run = new NoisyQuadratic(3);
+        run.Train(10);
+        run.Train(200, only: [0, 1]);
+
+        run.Train(1);
+
+        Assert.Null(run[2].Decisions.StateTransferSource);
+        Assert.InRange(run[2].Loss / run[0].Loss, 0.5, 1.5);
+    }
+
+    [Fact]
+    public void Workers_with_different_initial_weights_adopt_those_of_the_first()
+    {
+        using var run = new NoisyQuadratic(3);
+        Array.Reverse(run[1].Weights);
+        run.Train(30);
+
+        Assert.InRange(run.Spread, 0, 0.1);
+        Assert.Equal([false, true, false], run.Workers.Select(worker => worker.Decisions.StateTransferSource is not null));
+    }
+
+    [Fact]
+    public void A_NaN_is_repaired_from_the_anchor_and_reaches_no_peer()
+    {
+        using var run = new NoisyQuadratic(3);
+        run.Train(100);
+        double before = run.WorstLoss;
+
+        run[1].Weights[12_345] = float.NaN;
+        run.Train(40);
+
+        Assert.Equal([0, 1, 0], run.Workers.Select(worker => worker.Results.Count(result => result.ModelWasReplaced)));
+        Assert.All(run.Workers, worker => Assert.InRange(worker.Loss, 0, before));
+        Assert.Equal("ModelNotFinite", Assert.Single(run.Warnings).Event);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_diverging_worker_harms_its_peers_only_without_the_outlier_filter(bool filters)
+    {
+        using var run = new NoisyQuadratic(3) { Options = Sparse with { Policies = new() { OutlierFilter = filters } } };
+        run.Train(100);
+        double before = run[0].Loss;
+
+        run[2].Rate = 2.05f;
+        run.Train(40);
+
+        Assert.Equal(filters, run[0].Loss < before && run[1].Loss < before);
+        Assert.Equal(filters, run[2].Logs.Of("OwnUpdatesDiscarded").Length > 0);
+    }
+
+    [Fact]
+    public void Weights_that_all_workers_load_are_not_pulled_back()
+    {
+        using var run = new NoisyQuadratic(3);
+        run.Train(20);
+        float[] saved = [.. run[0].Weights];
+        run.Train(200);
+        double undone = NoisyQuadratic.MeanSquare(saved, run[0].Weights);
+
+        // The workers load one after the other, and no longer learn.
+        foreach (NoisyQuadratic.Worker worker in run.Workers)
+        {
+            saved.CopyTo(worker.Weights, 0);
+            worker.Dpwa.WeightsLoaded();
+            worker.Rate = 0;
+            run.Train(3);
+        }
+
+        run.Train(100);
+        Assert.All(run.Workers, worker => Assert.InRange(NoisyQuadratic.MeanSquare(saved, worker.Weights), 0, undone / 1000));
+    }
+}
