@@ -11,19 +11,18 @@ public sealed class BenchTests : CommandTest
     private static readonly string[] Small = ["--size", "400kB", "--tensors", "7", "--steps", "6"];
 
     [Theory(Timeout = TestLimits.Milliseconds)]
-    [InlineData("tcp", "float32", 400_000, "dpwa", "--method", "dpwa", "--train-ms", "0", "--workers", "3", "--transport", "tcp")]
-    [InlineData("tcp", "difference", 50_000, "ad-psgd", "--codec", "difference", "--train-ms", "10")]
-    [InlineData("shared_memory", "float32", 400_000, "ad-psgd", "--train-ms", "10", "--transport", "shared_memory")]
-    public async Task Programs_find_every_figure_that_they_rely_on(
-        string transport, string codec, int bytes, string method, params string[] options)
+    [InlineData("tcp", "dpwa", "--method", "dpwa", "--train-ms", "0", "--workers", "3", "--transport", "tcp")]
+    [InlineData("tcp", "ad-psgd", "--train-ms", "10", "--transport", "tcp")]
+    [InlineData("shared_memory", "ad-psgd", "--train-ms", "10", "--transport", "shared_memory")]
+    public async Task Programs_find_every_figure_that_they_rely_on(string transport, string method, params string[] options)
     {
         await using DpwaProcess dpwa = await DpwaProcess.RunAsync(Folder.Location, ["bench", .. Small, .. options, "--json"]);
 
         Assert.True(dpwa.ExitCode == 0, dpwa.ErrorText);
         JsonElement answer = JsonDocument.Parse(dpwa.OutputText).RootElement;
-        Assert.Equal((transport, codec, method), (Text("transport"), Text("codec"), Text("method")));
+        Assert.Equal((transport, method), (Text("transport"), Text("method")));
         Assert.Equal((400_000, 7, 6), (Number("bytes"), Number("tensors"), Number("steps")));
-        Assert.InRange(Number("payload_bytes"), bytes, 1.1 * bytes);
+        Assert.InRange(Number("payload_bytes"), 400_000, 440_000);
         Assert.Equal(6 * Number("workers"), Number("measured_exchanges"));
         foreach (string name in new[] { "exchange_ms", "blocked_ms", "lost_ms" })
             Assert.True(

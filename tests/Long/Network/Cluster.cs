@@ -46,7 +46,7 @@ internal sealed class Cluster : IAsyncDisposable
 
         // The tests compare the values of a model with each other, and a difference is rounded at random.
         _config = _folder.Write(
-            "dpwa.yaml", $"nodes:\n{string.Concat(lines)}timeout_ms: {timeoutMilliseconds}\ncodec: float32\n{settings}\n");
+            "dpwa.yaml", $"nodes:\n{string.Concat(lines)}timeout_ms: {timeoutMilliseconds}\n{settings}\n");
     }
 
     public IReadOnlyList<string> Names { get; }

@@ -15,21 +15,22 @@ public class MutantTests(ITestOutputHelper output)
 
     [Theory]
     [MemberData(nameof(Names))]
-    public void A_bug_is_found(string mutant) => AssertFound(mutant, "ad-psgd", Mutants.All[mutant]);
+    public void A_bug_is_found(string mutant) => AssertFound(mutant, ["ad-psgd", "dpwa"], Mutants.All[mutant]);
 
     [Theory]
     [MemberData(nameof(OfOneWayMethods))]
     public void A_bug_in_a_one_way_method_is_found(string mutant) =>
-        AssertFound(mutant, OneWayMutants.All[mutant].Method, OneWayMutants.All[mutant].Mutate);
+        AssertFound(mutant, [OneWayMutants.All[mutant].Method], OneWayMutants.All[mutant].Mutate);
 
     [Theory]
     [MemberData(nameof(OfStaging))]
     public void A_bug_in_asynchronous_staging_is_found(string method) => Assert.NotNull(
         Mutants.FirstFailure(Mutants.OfStaging[method], typeof(AsyncStagingTests), nameof(AsyncStagingTests.FirstFailure), [30]));
 
-    private void AssertFound(string mutant, string method, Action<ModuleDefinition> mutate)
+    private void AssertFound(string mutant, string[] methods, Action<ModuleDefinition> mutate)
     {
-        string? failure = Mutants.FirstFailure(mutate, method, seeds: 500);
+        string? failure =
+            methods.Select(method => Mutants.FirstFailure(mutate, method, seeds: 500)).FirstOrDefault(text => text is not null);
         Assert.True(failure is not null, $"500 seeds find nothing wrong when {mutant}");
         output.WriteLine($"{mutant}: {failure.Split('\n')[0]}");
     }

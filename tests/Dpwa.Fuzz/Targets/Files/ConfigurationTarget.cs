@@ -28,7 +28,6 @@ internal sealed partial class ConfigurationTarget : FuzzTarget
         topology: hosts
         exchange_every: 2
         transport: shared_memory
-        codec: float32
         cluster: 'it''s'
         max_connections: 100
         max_serves: 8
