@@ -230,6 +230,9 @@ public sealed record DpwaOptions
     /// <summary>The file that the options were loaded from, or null.</summary>
     public string? Source { get; init; }
 
+    /// <summary><see cref="MaxUpload"/> in bytes per second.</summary>
+    internal double? MaxUploadBytesPerSecond => MaxUpload * 1e6 / 8;
+
     /// <summary>Returns the exchange deadline for a model of a given size.</summary>
     /// <param name="bytes">The size of the model in bytes.</param>
     /// <returns>
@@ -238,7 +241,7 @@ public sealed record DpwaOptions
     /// </returns>
     public TimeSpan DeadlineFor(long bytes)
     {
-        double slowLink = Math.Min(100, MaxUpload ?? 100) * 1e6 / 8;
+        double slowLink = Math.Min(12.5e6, MaxUploadBytesPerSecond ?? double.PositiveInfinity);
         var size = TimeSpan.FromSeconds(2 * bytes / slowLink);
         TimeSpan operations = 10 * Timeout;
         return ExchangeDeadline ?? (size > operations ? size : operations);

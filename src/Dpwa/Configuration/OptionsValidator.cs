@@ -38,7 +38,7 @@ internal static class OptionsValidator
         if (o.ExchangeDeadline < o.Timeout)
             yield return ("exchange_deadline_ms", $"exchange_deadline_ms must be at least timeout_ms: {o.Timeout.TotalMilliseconds}");
 
-        if (o.MaxUpload * 1e6 / 8 * o.Timeout.TotalSeconds < MinBytesPerTimeout)
+        if (o.MaxUploadBytesPerSecond * o.Timeout.TotalSeconds < MinBytesPerTimeout)
             yield return ("max_upload", $"at this max_upload, transfers would time out; raise timeout_ms to {MinTimeoutFor(o):0} or more");
         foreach ((string, string) conflict in GossipMethods.Conflicts(o))
             yield return conflict;
@@ -68,5 +68,5 @@ internal static class OptionsValidator
         throw ErrorList.Fatal(new(options.Source, 0, 0), $"no worker is named {Words.Quote(name)}{nearest} ({known})");
     }
 
-    private static double MinTimeoutFor(DpwaOptions o) => Math.Ceiling(1000 * MinBytesPerTimeout / (o.MaxUpload!.Value * 1e6 / 8));
+    private static double MinTimeoutFor(DpwaOptions o) => Math.Ceiling(1000 * MinBytesPerTimeout / o.MaxUploadBytesPerSecond!.Value);
 }

@@ -15,7 +15,7 @@ internal sealed class Upload(RpcEndpoint endpoint)
     /// <summary>The bytes of all messages, without the overhead of TCP and TLS.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
-    private double? BytesPerSecond => endpoint.Options.MaxUpload * 1e6 / 8;
+    private double? BytesPerSecond => endpoint.Options.MaxUploadBytesPerSecond;
 
     public void Sent(int bytes)
     {

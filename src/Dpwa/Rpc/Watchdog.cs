@@ -6,7 +6,7 @@ internal sealed class Watchdog : IDisposable
     /// <summary>
     /// The minimum number of bytes that must move within a timeout. It is low, because sparse gossip trains on very slow links.
     /// </summary>
-    public const int MinBytes = 4 * 1024;
+    private const int MinBytes = 4 * 1024;
 
     private readonly IDuplex _duplex;
     private readonly RpcEndpoint _endpoint;
