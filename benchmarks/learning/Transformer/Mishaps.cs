@@ -1,6 +1,6 @@
 namespace Dpwa.Benchmarks.Learning.Transformer;
 
-/// <summary>What goes wrong in a training.</summary>
+/// <summary>The fault that is injected into a training.</summary>
 internal enum Mishap
 {
     None,

@@ -1,6 +1,6 @@
 namespace Dpwa.Tests.Methods;
 
-/// <summary>How much sparse gossip sends, and by which routes.</summary>
+/// <summary>Tests the send rate and the routes of sparse gossip.</summary>
 public class PacingTests
 {
     private const int Steps = 200;

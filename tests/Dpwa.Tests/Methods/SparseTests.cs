@@ -2,7 +2,7 @@ using Dpwa.Tests.Decisions;
 
 namespace Dpwa.Tests.Methods;
 
-/// <summary>What sparse gossip learns, and how it handles workers that are late, stale or broken.</summary>
+/// <summary>Tests the convergence of sparse gossip, and its handling of workers that are late, stale or diverging.</summary>
 public class SparseTests
 {
     private static readonly DpwaOptions Sparse = new() { Method = GossipMethods.Sparse };
