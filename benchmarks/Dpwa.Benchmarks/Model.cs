@@ -30,7 +30,7 @@ internal sealed class Model : IParameterSet
     /// <summary>Returns a snapshot with a copy of the model.</summary>
     public Snapshot ToSnapshot()
     {
-        Snapshot snapshot = new SnapshotStore(Layout).TryWrite(Layout.Whole)!;
+        Snapshot snapshot = new SnapshotStore(Layout).TryWrite()!;
         ModelUpdate.Publish(this, snapshot);
         return snapshot;
     }

@@ -22,8 +22,7 @@ internal static class DpwaMethods
         if (method == Before)
         {
             throw new InvalidOperationException(
-                $"The results lack the line '{training}', which only the engine of that commit can train. "
-                    + "Restore the file from git, and use no more seeds than it has.");
+                $"The results lack the line '{training}', which only the engine of that commit can train. Restore the file from git.");
         }
     }
 

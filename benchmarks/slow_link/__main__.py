@@ -49,8 +49,6 @@ def launch(stack, run, network, folder, text):
     for i, machine in enumerate(network.machines):
         (home := folder / f"machine{i + 1}").mkdir()
         variables = {**os.environ, "PYTHONPATH": search_path, "OMP_NUM_THREADS": "1", "XDG_DATA_HOME": str(home)}
-        if run.timeout_ms:
-            (home / "dpwa.yaml").write_text(f"timeout_ms: {run.timeout_ms}\n")
         if run.method == "dpwa":
             role = ["--join", token] if token else ["--invite", "--workers", WORKERS]
             command = [sys.executable, "-m", "dpwa", "run", "--no-pin", *role, "--local", WORKERS // len(network.machines),

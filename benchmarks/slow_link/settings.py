@@ -20,7 +20,6 @@ class Run(NamedTuple):
     averages: int = 0  #: how often PostLocalSGD averages, including once at the end
     layout: str = ""  #: "2 + 2" or "NAT", in place of four machines that all accept connections
     budget: int = BUDGET
-    timeout_ms: int = 0  #: Dpwa's setting, if it is not the default. A full queue of these links alone takes a second.
 
     @property
     def setting(self):
@@ -44,8 +43,8 @@ RUNS = [
     Run("powersgd", 0.001, rank=2, start=2),
     *(Run("localsgd", 0.002, averages=averages) for averages in (1, 2, 3)),
     *(Run("localsgd", 0.008, averages=averages) for averages in (1, 3)),
-    Run("dpwa", 0.004, timeout_ms=10_000),
+    Run("dpwa", 0.004),
     Run("dpwa", 0.008),
     Run("dpwa", 0.004, layout="2 + 2"),
-    Run("dpwa", 0.004, layout="NAT", timeout_ms=10_000),
+    Run("dpwa", 0.004, layout="NAT"),
 ]

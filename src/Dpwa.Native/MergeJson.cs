@@ -23,6 +23,7 @@ internal static class MergeJson
         ["samples_read"] = summary.SamplesRead,
         ["samples_unread"] = summary.SamplesUnread,
         ["samples_read_twice"] = summary.SamplesReadTwice,
+        ["merge_time"] = summary.MergeTime.TotalSeconds,
         ["workers"] = new JsonArray([.. summary.Workers.Select(Of)]),
         ["saved_by"] = summary.SavedBy,
         ["saved_to"] = summary.SavedTo,

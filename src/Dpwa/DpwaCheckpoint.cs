@@ -33,12 +33,9 @@ public static class DpwaCheckpoint
     }
 
     /// <summary>Saves the connection's parameter set and the worker's training state.</summary>
-    /// <param name="path">The path of the checkpoint. Missing folders are created.</param>
-    /// <param name="connection">The worker's connection.</param>
-    /// <param name="notes">Your own metadata, such as the epoch. Keys that start with <c>dpwa.</c> are reserved.</param>
-    /// <exception cref="ArgumentException">A note has a reserved key or a null value.</exception>
+    /// <inheritdoc cref="Save(string, DpwaConnection, ReadOnlyMemory{float}, IReadOnlyDictionary{string, string})"
+    /// path="/*[not(self::summary or @name='parameters')]"/>
     /// <exception cref="InvalidOperationException">The connection has no parameter set.</exception>
-    /// <exception cref="DpwaCheckpointException">The file cannot be written. An existing file is unchanged.</exception>
     public static void Save(string path, DpwaConnection connection, IReadOnlyDictionary<string, string>? notes = null)
     {
         IParameterSet set = SetOf(connection);
@@ -57,7 +54,7 @@ public static class DpwaCheckpoint
     /// <param name="parameters">Receives the parameters. It must have the same length as the saved vector.</param>
     /// <returns>The notes that were saved with the checkpoint.</returns>
     /// <exception cref="DpwaCheckpointException">
-    /// The file does not exist, is damaged or does not match the vector. Nothing was changed, unless a read error occurred
+    /// The file does not exist, is damaged or belongs to a different model. Nothing was changed, unless a read error occurred
     /// after the file had been verified. In that case, <see cref="DpwaCheckpointException.IsTransient"/> is true.
     /// </exception>
     public static IReadOnlyDictionary<string, string> Load(string path, DpwaConnection connection, Memory<float> parameters)
@@ -67,17 +64,7 @@ public static class DpwaCheckpoint
     }
 
     /// <summary>Loads a checkpoint into the connection's parameter set.</summary>
-    /// <remarks>
-    /// Before the first <c>UpdateSend</c>, this resumes training: the worker's clock and progress are restored too. After
-    /// it, only the parameters are rolled back, and the worker keeps its clock.
-    /// </remarks>
-    /// <param name="path">The path of the checkpoint.</param>
-    /// <param name="connection">The worker's connection.</param>
-    /// <returns>The notes that were saved with the checkpoint.</returns>
-    /// <exception cref="DpwaCheckpointException">
-    /// The file does not exist, is damaged or belongs to a different model. Nothing was changed, unless a read error
-    /// occurred after the file had been verified. In that case, <see cref="DpwaCheckpointException.IsTransient"/> is true.
-    /// </exception>
+    /// <inheritdoc cref="Load(string, DpwaConnection, Memory{float})" path="/*[not(self::summary or @name='parameters')]"/>
     /// <exception cref="InvalidOperationException">The connection has no parameter set.</exception>
     public static IReadOnlyDictionary<string, string> Load(string path, DpwaConnection connection)
     {

@@ -60,8 +60,6 @@ public sealed record DpwaOptions
     /// <summary>The maximum of <see cref="Ranks"/>.</summary>
     internal const int MaxRanks = 1 << 20;
 
-    private readonly Configuration.Overridable<double> _fetchProbability = new(1);
-
     /// <summary>The workers, in rank order (<c>workers</c>). The order must be the same on all machines. The list is copied.</summary>
     public IReadOnlyList<WorkerAddress> Workers
     {
@@ -77,20 +75,14 @@ public sealed record DpwaOptions
     /// </summary>
     public DiscoveryOptions? Discovery { get; init; }
 
-    /// <summary>
-    /// The probability, from 0 to 1, that a step starts an exchange (<c>fetch_probability</c>). The default is 1, or 0.5
-    /// with the method <c>gosgd</c>.
-    /// </summary>
-    public double FetchProbability { get => _fetchProbability.Value; init => _fetchProbability = new(value, IsExplicit: true); }
+    /// <summary>The probability, from 0 to 1, that a step starts an exchange (<c>fetch_probability</c>). The default is 1.</summary>
+    public double FetchProbability { get; init; } = 1;
 
     /// <summary>
     /// The timeout of one network operation, such as connecting or transferring the next 4 KiB (<c>timeout_ms</c>). The
     /// default is 2.5 seconds.
     /// </summary>
-    /// <remarks>
-    /// The timeout for a response is shorter if the peer is known to respond quickly; see <see cref="PeerStatus.Latency"/>.
-    /// A peer is considered dead after 2.4 times this timeout without a heartbeat.
-    /// </remarks>
+    /// <remarks>A peer is considered dead after 2.4 times this timeout without a heartbeat.</remarks>
     public TimeSpan Timeout { get; init; } = TimeSpan.FromMilliseconds(2500);
 
     /// <summary>
@@ -118,19 +110,8 @@ public sealed record DpwaOptions
     /// </summary>
     public double DivergenceThreshold { get; init; }
 
-    /// <summary>
-    /// The gossip method (<c>method</c>), one of <see cref="GossipMethods.Names"/>. The default is <c>auto</c>. The method also determines
-    /// the default of <see cref="FetchProbability"/>.
-    /// </summary>
-    public string Method
-    {
-        get;
-        init
-        {
-            field = value;
-            _fetchProbability = _fetchProbability.OrDefault(GossipMethods.FetchProbabilityOf(value));
-        }
-    } = GossipMethods.Auto;
+    /// <summary>The gossip method (<c>method</c>), one of <see cref="GossipMethods.Names"/>. The default is <c>auto</c>.</summary>
+    public string Method { get; init; } = GossipMethods.Auto;
 
     /// <summary>
     /// Creates a method of your own, which runs in place of <see cref="Method"/>. It is called once for each worker. The default is null.

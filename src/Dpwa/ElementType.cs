@@ -1,5 +1,3 @@
-using System.Runtime.InteropServices;
-
 namespace Dpwa;
 
 /// <summary>The element type of a tensor. The values are part of the protocol.</summary>
@@ -46,14 +44,5 @@ internal static class ElementTypes
         ElementType.Float16 => (float)Half.MaxValue,
         ElementType.BFloat16 => BitConverter.Int32BitsToSingle(0x7F7F_0000),
         _ => float.MaxValue,
-    };
-
-    /// <summary>Returns the first element of some memory.</summary>
-    public static double Read(this ElementType type, ReadOnlySpan<byte> memory) => type switch
-    {
-        ElementType.Float32 => MemoryMarshal.Read<float>(memory),
-        ElementType.Float64 => MemoryMarshal.Read<double>(memory),
-        ElementType.Float16 => (double)MemoryMarshal.Read<Half>(memory),
-        _ => BitConverter.Int32BitsToSingle(MemoryMarshal.Read<ushort>(memory) << 16),
     };
 }

@@ -50,9 +50,6 @@ public static class GossipMethods
         ? new() { Method = method }
         : throw new ArgumentException($"Unknown method '{method}'. The available methods are {string.Join(", ", Names)}.", nameof(method));
 
-    /// <summary>Returns the default of <see cref="DpwaOptions.FetchProbability"/>.</summary>
-    internal static double FetchProbabilityOf(string method) => method == GoSgd ? 0.5 : 1;
-
     /// <summary>Returns the settings that the method cannot follow: the key to change, and the reason.</summary>
     internal static IEnumerable<(string Key, string Message)> Conflicts(DpwaOptions options)
     {

@@ -32,10 +32,7 @@ namespace Dpwa;
 public abstract class GossipRule
 {
     /// <summary>Selects the peer for the next exchange. The default implementation selects a random available peer.</summary>
-    /// <remarks>
-    /// The method is called again in the same step if the exchange fails, or if it covered only a fragment of the model on
-    /// a slow link.
-    /// </remarks>
+    /// <remarks>The method is called again in the same step if the exchange fails.</remarks>
     /// <param name="peers">The workers to choose from.</param>
     /// <returns>The name of the peer, or null to skip the exchange.</returns>
     public virtual string? ChoosePeer(PeerChoice peers)

@@ -20,9 +20,8 @@ public interface IParameterSet
 
     /// <summary>Waits until the device has finished the training step. The default implementation does nothing.</summary>
     /// <remarks>
-    /// Implement it if the tensors are on a GPU. Dpwa measures how long copying takes and copies less if it is slow.
-    /// Without this method, the remaining compute time counts as copy time, and the model is averaged less often than it
-    /// could be.
+    /// Implement it if the tensors are on a GPU. Otherwise, the remaining compute time counts as copy time, which makes
+    /// <c>method: auto</c> switch to sparse gossip.
     /// </remarks>
     void Synchronize()
     {

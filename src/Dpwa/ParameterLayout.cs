@@ -1,8 +1,6 @@
-using System.Buffers.Binary;
 using System.Collections.Immutable;
 using System.IO.Hashing;
 using System.Text;
-using System.Text.Unicode;
 using Dpwa.Model;
 
 namespace Dpwa;
@@ -17,17 +15,14 @@ namespace Dpwa;
 /// </remarks>
 public sealed class ParameterLayout : IEquatable<ParameterLayout>
 {
-    /// <summary>
-    /// The alignment of tensors in a payload, in bytes. It allows aligned vector instructions, and ensures that no element
-    /// spans two blocks.
-    /// </summary>
+    /// <summary>The alignment of tensors in a payload, in bytes. It allows aligned vector instructions.</summary>
     public const int Alignment = 64;
 
     /// <summary>The maximum size of a tensor in bytes (1 GiB). Use <see cref="Split"/> to divide a larger tensor.</summary>
     public const long MaxTensorBytes = 1L << 30;
 
     private readonly long[] _offsets;
-    private int[]? _firstPieces;
+    private long[]? _starts;
 
     /// <summary>Creates a layout of these tensors, in this order.</summary>
     /// <exception cref="ArgumentException">There is no tensor, two have the same name, a dimension is below 1, or a
@@ -73,17 +68,13 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     /// <summary>A 64-bit hash (XXH3) of the names, shapes, types and roles of all tensors.</summary>
     public ulong Fingerprint { get; }
 
-    /// <summary>The pieces in which a model of this layout is processed. Only for a worker's own layout: a peer's may be huge.</summary>
+    /// <summary>The pieces in which a model of this layout is processed.</summary>
     internal ImmutableArray<Piece> Pieces => field.IsDefault ? field = Piece.Of(this) : field;
 
-    /// <summary>The blocks of a payload.</summary>
-    internal BlockGrid Grid => field ??= new(this, BlockSize);
+    /// <summary>The largest piece, in bytes: a multiple of 64. The default fits into the second-level cache.</summary>
+    internal int PieceSize { get; init; } = 256 * 1024;
 
-    /// <summary>The size of a block in tests, whose models are tiny; otherwise, null.</summary>
-    internal int? BlockSize { get; init; }
-
-    /// <summary>The range of all blocks.</summary>
-    internal ModelRange Whole => Range(0, Grid.Count);
+    internal ModelRange Whole => new(0, PayloadLength);
 
     /// <summary>The length of <see cref="Encode"/> in bytes.</summary>
     internal int EncodedLength { get; }
@@ -116,111 +107,32 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
             yield return tensor with { Name = $"{tensor.Name}[{piece}]", Shape = [Math.Min(pieceElements, tensor.Elements - start)] };
     }
 
-    /// <summary>Returns the range of some blocks.</summary>
-    internal ModelRange Range(int firstBlock, int endBlock) =>
-        new(firstBlock, endBlock, Grid.OffsetOf(firstBlock), Grid.OffsetOf(endBlock));
+    /// <summary>Returns the pieces that overlap a range.</summary>
+    internal ReadOnlySpan<Piece> PiecesOf(ModelRange range) =>
+        range.Length == 0 ? [] : Pieces.AsSpan()[PieceAt(range.Start)..(PieceAt(range.End - 1) + 1)];
 
-    /// <summary>Returns the pieces of some blocks.</summary>
-    internal ReadOnlySpan<Piece> PiecesOf(int firstBlock, int endBlock) =>
-        Pieces.AsSpan()[FirstPieceOf(firstBlock)..FirstPieceOf(endBlock)];
-
-    /// <summary>Returns the index of a block's first piece; for the block after the last, the number of pieces.</summary>
-    internal int FirstPieceOf(int block) =>
-        (_firstPieces ??= [.. Pieces.Index().DistinctBy(piece => piece.Item.Block).Select(piece => piece.Index), Pieces.Length])[block];
+    /// <summary>Returns the index of the last piece that starts at or before an offset.</summary>
+    private int PieceAt(long offset) =>
+        Array.BinarySearch(_starts ??= [.. Pieces.Select(piece => piece.Offset)], offset) is var found && found >= 0 ? found : ~found - 1;
 
     /// <summary>Returns the offset of a tensor in a payload, in bytes.</summary>
     public long Offset(int index) => _offsets[index];
 
-    /// <summary>
-    /// Returns the canonical encoding of the layout: u32 count, then for each tensor u8 element type, u8 kind, u16
-    /// rank, rank × i64 dimensions, u16 length of the name, and the name in UTF-8. All numbers are little-endian.
-    /// </summary>
-    internal byte[] Encode()
+    /// <summary>Returns the layout as UTF-8, with a line for each tensor; see <see cref="TensorInfo.ToString"/>.</summary>
+    internal byte[] Encode() => Encoding.UTF8.GetBytes(string.Join('\n', Tensors.Select(tensor => tensor.ToString().Replace('\n', ' '))));
+
+    /// <summary>Describes the first difference to the result of another layout's <see cref="Encode"/>; null if there is none.</summary>
+    internal string? FirstDifference(ReadOnlySpan<byte> encoded)
     {
-        using var stream = new MemoryStream();
-        using var writer = new BinaryWriter(stream, Encoding.UTF8);
-        writer.Write((uint)Tensors.Length);
-        foreach (TensorInfo tensor in Tensors)
+        string[] own = Encoding.UTF8.GetString(Encode()).Split('\n'), theirs = Encoding.UTF8.GetString(encoded).Split('\n');
+        int i = own.AsSpan().CommonPrefixLength(theirs);
+        return (i < own.Length, i < theirs.Length) switch
         {
-            writer.Write((byte)tensor.Type);
-            writer.Write((byte)tensor.Role);
-            writer.Write(checked((ushort)tensor.Shape.Length));
-            foreach (long dimension in tensor.Shape)
-                writer.Write(dimension);
-            byte[] name = Encoding.UTF8.GetBytes(tensor.Name);
-            writer.Write(checked((ushort)name.Length));
-            writer.Write(name);
-        }
-
-        writer.Flush();
-        return stream.ToArray();
-    }
-
-    /// <summary>
-    /// Reads the result of <see cref="Encode"/> from untrusted bytes. Returns true if they are valid.
-    /// </summary>
-    internal static bool TryDecode(ReadOnlySpan<byte> bytes, out ParameterLayout? layout)
-    {
-        layout = null;
-        if (bytes.Length < 4)
-            return false;
-        uint count = BinaryPrimitives.ReadUInt32LittleEndian(bytes);
-        bytes = bytes[4..];
-        const int smallest = 6;
-        if (count == 0 || count > bytes.Length / smallest)
-            return false;
-        var tensors = new List<TensorInfo>((int)count);
-        for (uint i = 0; i < count; i++)
-        {
-            if (bytes.Length < 4)
-                return false;
-            var type = (ElementType)bytes[0];
-            var kind = (TensorRole)bytes[1];
-            int rank = BinaryPrimitives.ReadUInt16LittleEndian(bytes[2..]);
-            bytes = bytes[4..];
-            if (!Enum.IsDefined(type) || !Enum.IsDefined(kind) || bytes.Length < rank * 8 + 2)
-                return false;
-            long[] shape = new long[rank];
-            for (int d = 0; d < rank; d++)
-                shape[d] = BinaryPrimitives.ReadInt64LittleEndian(bytes[(d * 8)..]);
-            int nameLength = BinaryPrimitives.ReadUInt16LittleEndian(bytes[(rank * 8)..]);
-            bytes = bytes[(rank * 8 + 2)..];
-            if (bytes.Length < nameLength)
-                return false;
-            if (!Utf8.IsValid(bytes[..nameLength]))
-                return false;
-            tensors.Add(new TensorInfo(Encoding.UTF8.GetString(bytes[..nameLength]), [.. shape], type, kind));
-            bytes = bytes[nameLength..];
-        }
-
-        try
-        {
-            layout = bytes.IsEmpty ? new ParameterLayout(tensors) : null;
-        }
-        catch (Exception e) when (e is ArgumentException or OverflowException)
-        {
-            return false;
-        }
-
-        return layout is not null;
-    }
-
-    /// <summary>Returns a description of the first difference to another layout, or null if they are equal.</summary>
-    public string? FirstDifference(ParameterLayout theirs)
-    {
-        ArgumentNullException.ThrowIfNull(theirs);
-        for (int i = 0; i < Math.Min(Tensors.Length, theirs.Tensors.Length); i++)
-        {
-            if (!Tensors[i].Equals(theirs.Tensors[i]))
-                return $"tensor {i} is {Tensors[i]} here and {theirs.Tensors[i]} there";
-        }
-
-        if (Tensors.Length == theirs.Tensors.Length)
-            return null;
-        (TensorInfo extra, string where) = Tensors.Length > theirs.Tensors.Length
-            ? (Tensors[theirs.Tensors.Length], "here")
-            : (theirs.Tensors[Tensors.Length], "there");
-        return $"{extra} exists only {where}";
+            (true, true) => $"tensor {i} is {own[i]} here and {theirs[i]} there",
+            (true, false) => $"{own[i]} exists only here",
+            (false, true) => $"{theirs[i]} exists only there",
+            _ => null,
+        };
     }
 
     /// <inheritdoc/>

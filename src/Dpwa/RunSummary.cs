@@ -113,6 +113,9 @@ public sealed record RunSummary
     /// <summary>The number of redundant reads: samples that two workers read, or that were read again after work was lost.</summary>
     public long SamplesReadTwice { get; init; }
 
+    /// <summary>The time that this worker has spent in the final merge after all workers had finished training.</summary>
+    public TimeSpan MergeTime { get; init; }
+
     /// <summary>The work of each worker, in rank order. Step and sample counts are available for at most 128 workers.</summary>
     public IReadOnlyList<WorkerShare> Workers { get; init; } = [];
 
@@ -172,6 +175,8 @@ public sealed record RunSummary
 
         AppendWorkers(text);
         AppendUnattributed(text);
+        if (MergeTime.TotalSeconds >= 10)
+            text.Append(Text($"\n  The final merge took {MergeTime.TotalSeconds:N0} s."));
         if (SavedBy is not null)
             text.Append(SavedTo is null ? $"\n  {SavedBy} saves the final model." : $"\n  {SavedBy} saves the final model to {SavedTo}.");
         return text.ToString();

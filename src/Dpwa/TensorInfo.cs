@@ -29,22 +29,16 @@ public enum TensorRole : byte
 public sealed record TensorInfo(string Name, ImmutableArray<long> Shape, ElementType Type, TensorRole Role)
 {
     /// <summary>The number of elements.</summary>
-    public long Elements
-    {
-        get
-        {
-            long product = 1;
-            foreach (long dimension in Shape)
-                product = checked(product * dimension);
-            return product;
-        }
-    }
+    public long Elements => Shape.Aggregate(1L, static (product, dimension) => checked(product * dimension));
 
     /// <summary>The size in bytes, without padding.</summary>
     public long ByteLength => checked(Elements * Type.Size());
 
     /// <summary>Whether the values are variances.</summary>
     internal bool IsNeverNegative => Role != TensorRole.Parameter && Name.EndsWith("running_var", StringComparison.Ordinal);
+
+    /// <summary>The way in which a device adds a change to the tensor.</summary>
+    internal Model.TransferAction Addition => IsNeverNegative ? Model.TransferAction.AddToVariance : Model.TransferAction.Add;
 
     /// <inheritdoc/>
     public bool Equals(TensorInfo? other) =>

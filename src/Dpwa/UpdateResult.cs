@@ -86,29 +86,12 @@ public readonly record struct UpdateResult(
     /// </remarks>
     public bool ModelWasReplaced { get; init; }
 
-    /// <summary>Whether the worker's own exchange was averaged; false if only a peer's was.</summary>
-    internal bool HasFetched { get; init; }
-
     /// <summary>
     /// true if an exchange failed (<see cref="UpdateOutcome.Unreachable"/>, <see cref="UpdateOutcome.TimedOut"/> or
     /// <see cref="UpdateOutcome.Rejected"/>); otherwise, false.
     /// </summary>
     public bool HasFailed => Outcome.IsFailure();
-
-    /// <summary>
-    /// The result of an exchange that a peer started, if it was averaged in the same step; otherwise, null. If it was
-    /// the only exchange, the other properties repeat its values.
-    /// </summary>
-    public IncomingResult? Incoming { get; init; }
 }
-
-/// <summary>The result of an exchange that a peer started: a push or a swap.</summary>
-/// <param name="Peer">The name of the peer.</param>
-/// <param name="Factor">The mixing factor a in [0, 1].</param>
-/// <param name="PeerClock">The peer's clock when it published its parameters.</param>
-/// <param name="PeerLoss">The peer's loss when it published its parameters.</param>
-/// <param name="Bytes">The number of payload bytes received.</param>
-public readonly record struct IncomingResult(string Peer, double Factor, double PeerClock, double PeerLoss, long Bytes);
 
 /// <summary>The result of <c>Bootstrap</c>.</summary>
 /// <param name="Peer">The peer whose model was copied; null if no peer could provide one.</param>

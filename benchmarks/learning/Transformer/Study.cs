@@ -59,9 +59,15 @@ internal sealed class Study(string path, string directory, int seeds)
         double Loss(Recipe one) => double.MinNumber(FiguresOf(one).Loss, double.MaxValue);
     }
 
-    /// <summary>Returns the results of a recipe with each seed.</summary>
+    /// <summary>Returns the results of a recipe with each seed. For <see cref="DpwaMethods.Before"/>, those that were recorded.</summary>
     public Figures[] Results(Recipe recipe, int maxSeeds = int.MaxValue) =>
-        [.. Enumerable.Range(1, Math.Min(seeds, maxSeeds)).Select(seed => FiguresOf(recipe with { Seed = seed }))];
+    [
+        .. Enumerable
+            .Range(1, Math.Min(seeds, maxSeeds))
+            .Select(seed => recipe with { Seed = seed })
+            .Where(one => one.Seed == 1 || one.Method != DpwaMethods.Before || _file.Find(one.ToString()) is not null)
+            .Select(FiguresOf),
+    ];
 
     /// <summary>Returns the validation loss for a table: the median of the seeds, with the lowest and the highest.</summary>
     public string Cell(Recipe recipe, int maxSeeds = int.MaxValue) =>

@@ -64,6 +64,7 @@ class RunSummary:
         samples_read: The number of planned samples that the final model has trained on.
         samples_unread: The number of planned samples that it has not trained on.
         samples_read_twice: The number of samples that were read by two workers, or read again after work was lost.
+        merge_time: The seconds that this worker has spent in the final merge after all workers had finished training.
         workers: The work of each worker, ordered by rank.
         saved_by: The name of the worker that saves the model, if known.
         saved_to: The path of the model on that worker's machine, once it is known.
@@ -77,6 +78,7 @@ class RunSummary:
     samples_read: int
     samples_unread: int
     samples_read_twice: int
+    merge_time: float
     workers: tuple[WorkerShare, ...]
     saved_by: str | None
     saved_to: str | None

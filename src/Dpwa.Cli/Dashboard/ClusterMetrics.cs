@@ -63,7 +63,7 @@ internal static class ClusterMetrics
 
         foreach (WorkerView worker in view.Running)
         {
-            foreach (StatusReading reading in metric.Read(worker.Status!, maxPeers: 0))
+            foreach (StatusReading reading in metric.Read(worker.Status!, 0))
                 set(reading.Attribute is { } value ? [worker.Endpoint.Name, value] : [worker.Endpoint.Name], reading.Value);
         }
     }

@@ -29,7 +29,7 @@ internal sealed record ClusterView(DateTimeOffset At, IReadOnlyList<WorkerView> 
         && Workers.All(worker => worker.State is WatchState.Left or WatchState.Waiting);
 
     /// <summary>The estimated distance between the models in training; null if fewer than two workers report it.</summary>
-    public double? ConsensusDistance { get; } = Dpwa.Monitoring.ConsensusDistance.Estimate(
+    public double? ConsensusDistance { get; } = Watch.ConsensusDistance.Estimate(
         Workers.Where(worker => worker.State is WatchState.Running).Select(worker => worker.Status!));
 
     /// <summary>The largest minus the smallest clock of the workers in training, in steps; null if there are fewer than two.</summary>

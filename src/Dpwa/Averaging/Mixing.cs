@@ -1,4 +1,3 @@
-using System.Numerics.Tensors;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using Dpwa.Model;
@@ -44,25 +43,14 @@ internal static class Mixing
             return Blend.Add(As<double>(x), As<double>(newest), As<double>(before), As<double>(to), nonTemporal);
         else
             AverageWidened(x, x, newest, before, 1, type);
-        return to.IsEmpty ? FiniteCopy.IsFinite(x, type) : FiniteCopy.Copy(x, to, type);
+        return FiniteCopy.Copy(x, to, type);
     }
 
     /// <summary>Computes <c>to ← newest − before</c>. This is exact for values within a factor of 2 (Sterbenz lemma).</summary>
     public static void Subtract(Span<byte> to, ReadOnlySpan<byte> newest, ReadOnlySpan<byte> before, ElementType type)
     {
-        if (type == ElementType.Float32)
-        {
-            TensorPrimitives.Subtract(As<float>(newest), As<float>(before), As<float>(to));
-        }
-        else if (type == ElementType.Float64)
-        {
-            TensorPrimitives.Subtract(As<double>(newest), As<double>(before), As<double>(to));
-        }
-        else
-        {
-            to.Clear();
-            AverageWidened(to, to, newest, before, 1, type);
-        }
+        to.Clear();
+        Average(to, to, newest, before, 1, type);
     }
 
     /// <summary>

@@ -1,6 +1,5 @@
-using System.Numerics;
+using System.Numerics.Tensors;
 using System.Runtime.CompilerServices;
-using System.Runtime.InteropServices;
 using Dpwa.Model;
 
 namespace Dpwa.Averaging;
@@ -11,7 +10,7 @@ namespace Dpwa.Averaging;
 /// <param name="PeerSize">The sum of all <c>peer²</c>.</param>
 internal readonly record struct ModelDistance(double Squared, double OwnSize, double PeerSize)
 {
-    /// <summary>The number of 16-bit elements that are converted at a time.</summary>
+    /// <summary>The number of elements that are converted at a time.</summary>
     private const int Block = 1024;
 
     /// <summary>
@@ -47,50 +46,20 @@ internal readonly record struct ModelDistance(double Squared, double OwnSize, do
     private static ModelDistance Of(
         ReadOnlySpan<byte> after, ReadOnlySpan<byte> before, ReadOnlySpan<byte> own, double scale, ElementType type)
     {
-        if (type == ElementType.Float32)
-            return Of(As<float>(after), As<float>(before), As<float>(own), (float)scale);
-        if (type == ElementType.Float64)
-            return Of(As<double>(after), As<double>(before), As<double>(own), scale);
-
-        Span<float> a = stackalloc float[Block], b = stackalloc float[Block], x = stackalloc float[Block];
+        Span<float> first = stackalloc float[Block], second = stackalloc float[Block];
         ModelDistance sum = default;
-        for (int at = 0; at < own.Length; at += 2 * Block)
+        for (int at = 0, size = type.Size(); at < own.Length; at += size * Block)
         {
-            int length = Math.Min(2 * Block, own.Length - at), count = length / 2;
-            NarrowTypes.Widen(type, after.Slice(at, length), a[..count]);
-            NarrowTypes.Widen(type, before.Slice(at, length), b[..count]);
-            NarrowTypes.Widen(type, own.Slice(at, length), x[..count]);
-            sum += Of<float>(a, b, x[..count], (float)scale);
+            Range part = at..Math.Min(at + size * Block, own.Length);
+            Span<float> peer = first[..(own[part].Length / size)];
+            ReadOnlySpan<float> start = NarrowTypes.AsFloats(before[part], type, second);
+            TensorPrimitives.Subtract(NarrowTypes.AsFloats(after[part], type, first), start, peer);
+            double squared = scale * scale * TensorPrimitives.SumOfSquares<float>(peer);
+            ReadOnlySpan<float> x = NarrowTypes.AsFloats(own[part], type, second);
+            TensorPrimitives.MultiplyAdd(peer, (float)scale, x, peer);
+            sum += new ModelDistance(squared, TensorPrimitives.SumOfSquares(x), TensorPrimitives.SumOfSquares<float>(peer));
         }
 
         return sum;
     }
-
-    private static ModelDistance Of<T>(ReadOnlySpan<T> after, ReadOnlySpan<T> before, ReadOnlySpan<T> own, T scale)
-        where T : unmanaged, IFloatingPoint<T>
-    {
-        Vector<T> squares = Vector<T>.Zero, ownSquares = squares, peerSquares = squares;
-        int i = 0;
-        for (; i + Vector<T>.Count <= own.Length; i += Vector<T>.Count)
-        {
-            Vector<T> x = new(own[i..]), difference = (new Vector<T>(after[i..]) - new Vector<T>(before[i..])) * scale;
-            squares += difference * difference;
-            ownSquares += x * x;
-            peerSquares += (x + difference) * (x + difference);
-        }
-
-        ModelDistance sum = new(Sum(squares), Sum(ownSquares), Sum(peerSquares));
-        for (; i < own.Length; i++)
-        {
-            double x = double.CreateTruncating(own[i]), difference = double.CreateTruncating((after[i] - before[i]) * scale);
-            sum += new ModelDistance(difference * difference, x * x, (x + difference) * (x + difference));
-        }
-
-        return sum;
-
-        static double Sum(Vector<T> values) => double.CreateTruncating(Vector.Sum(values));
-    }
-
-    private static ReadOnlySpan<T> As<T>(ReadOnlySpan<byte> bytes)
-        where T : unmanaged => MemoryMarshal.Cast<byte, T>(bytes);
 }

@@ -24,13 +24,11 @@ internal static class ModelUpdate
         bool nonTemporal = UsesNonTemporalStores(snapshot.Length);
 
         // Copy backwards for cache locality: the end of the model was averaged last, and readers start at the beginning.
-        for (int i = pieces.Length - 1; i >= 0; i--)
-        {
-            if (!Copy(pieces[i].In(model), pieces[i].In(snapshot), pieces[i].Tensor.Type, nonTemporal))
-                return false;
-        }
-
-        return true;
+        bool isFinite = true;
+        for (int i = pieces.Length - 1; i >= 0 && isFinite; i--)
+            isFinite = FiniteCopy.Copy(pieces[i].In(model), pieces[i].In(snapshot), pieces[i].Tensor.Type, nonTemporal);
+        FiniteCopy.Fence();
+        return isFinite;
     }
 
     /// <summary>
@@ -38,31 +36,28 @@ internal static class ModelUpdate
     /// copies the result to the next snapshot. Returns true if the result is finite.
     /// </summary>
     /// <param name="model">The live model.</param>
-    /// <param name="plan">The plan, in which the blocks that change are marked.</param>
     /// <param name="newest">The shared state.</param>
     /// <param name="synced">The shared state at the last call.</param>
     /// <param name="next">The snapshot for the result, or null.</param>
-    public static bool Sync(IParameterSet model, CopyPlan plan, Snapshot newest, Snapshot synced, Snapshot? next)
+    /// <param name="hasChanged">Whether the live model has been written.</param>
+    public static bool Sync(IParameterSet model, Snapshot newest, Snapshot synced, Snapshot? next, out bool hasChanged)
     {
-        bool nonTemporal = next is not null && UsesNonTemporalStores(plan.Bytes), isFinite = true;
+        bool nonTemporal = next is not null && UsesNonTemporalStores(newest.Length), isFinite = true;
+        hasChanged = newest != synced;
         foreach (ref readonly Piece piece in newest.Layout.Pieces.AsSpan())
         {
             TensorInfo tensor = piece.Tensor;
             Span<byte> x = piece.In(model), to = next is null ? default : piece.In(next);
-            bool hasNews = !newest.Shares(synced, piece.Block);
-            bool isUsable = hasNews
+            bool isUsable = newest != synced
                 ? Mixing.Add(x, piece.In(newest), piece.In(synced), to, tensor, nonTemporal)
-                : Copy(x, to, tensor.Type, nonTemporal);
+                : FiniteCopy.Copy(x, to, tensor.Type, nonTemporal);
             if (!isUsable && tensor.Role != TensorRole.Parameter)
             {
-                // One bad batch can make a running variance non-finite. Restore only the statistic, and keep the weights'
-                // update.
+                // One bad batch can make a running variance non-finite. Restore only the statistic, and keep the weights' update.
                 piece.In(newest).CopyTo(x);
-                isUsable = hasNews = Copy(x, to, tensor.Type, nonTemporal: false);
+                (isUsable, hasChanged) = (FiniteCopy.Copy(x, to, tensor.Type, nonTemporal), true);
             }
 
-            if (hasNews)
-                plan.MarkChanged(piece.Block);
             isFinite &= isUsable;
         }
 
@@ -71,45 +66,12 @@ internal static class ModelUpdate
     }
 
     /// <summary>
-    /// Adds the training progress in blocks read from a device to the shared state, <c>next ← x + (newest − synced)</c>,
-    /// and stores x as the blocks' synced version. Returns true if both are finite, or null if there is no free memory.
-    /// </summary>
-    /// <param name="read">The blocks. Their values are overwritten.</param>
-    /// <param name="newest">The shared state.</param>
-    /// <param name="synced">The shared state that the live model already included when the blocks were read.</param>
-    /// <param name="next">The snapshot for the result, without blocks.</param>
-    public static bool? AddProgress(StagedBlocks read, Snapshot newest, Snapshot synced, Snapshot next)
-    {
-        bool nonTemporal = UsesNonTemporalStores(read.Bytes), isFinite = true;
-        for (int block = 0; block < newest.Layout.Grid.Count; block++)
-            next.Share(newest, block);
-        foreach (int block in read.Blocks)
-        {
-            bool hasNews = !newest.Shares(synced, block);
-            next.Share(read.Version, block); // releases the block's memory
-            if (!read.Version.TryAllocate(block) || (hasNews && !next.TryAllocate(block)))
-                return null;
-            if (!hasNews)
-                next.Share(read.Version, block);
-            foreach (ref readonly Piece piece in newest.Layout.PiecesOf(block, block + 1))
-            {
-                Span<byte> x = read.SpanOf(piece);
-                isFinite &= FiniteCopy.Copy(x, piece.In(read.Version), piece.Tensor.Type, nonTemporal)
-                    && (!hasNews || Mixing.Add(x, piece.In(newest), piece.In(synced), piece.In(next), piece.Tensor, nonTemporal));
-            }
-        }
-
-        FiniteCopy.Fence();
-        return isFinite;
-    }
-
-    /// <summary>
-    /// Averages a range of the model with a payload that has been checked: <c>x ← (1−a)·x + a·peer</c>. With a = 1 it becomes the peer's,
+    /// Averages the pieces in a range with a payload that has been checked: <c>x ← (1−a)·x + a·peer</c>. With a = 1 it becomes the peer's,
     /// bit for bit.
     /// </summary>
     public static void Mix(IParameterSet model, ModelRange range, IPayload peer, double a)
     {
-        foreach (Piece piece in range.PiecesOf(model.Layout))
+        foreach (Piece piece in model.Layout.PiecesOf(range))
         {
             Span<byte> x = piece.In(model);
 
@@ -133,7 +95,4 @@ internal static class ModelUpdate
 
         return (uint)hash | 1;
     }
-
-    private static bool Copy(ReadOnlySpan<byte> x, Span<byte> to, ElementType type, bool nonTemporal) =>
-        to.IsEmpty ? FiniteCopy.IsFinite(x, type) : FiniteCopy.Copy(x, to, type, nonTemporal);
 }

@@ -1,4 +1,4 @@
-using System.Runtime.InteropServices;
+using System.Numerics.Tensors;
 using Dpwa.Model;
 
 namespace Dpwa.Averaging;
@@ -15,120 +15,102 @@ internal sealed class StepSampler
     /// <summary>The maximum number of sampled tensors. On a device, each needs a separate copy.</summary>
     private const int MaxTensors = 32;
 
-    private readonly (int Index, Piece Part)[] _samples;
-    private readonly byte[] _last, _now;
-    private readonly float[] _step;
-    private float[] _correction, _pending;
+    private readonly Action<ReadOnlySpan<float>, ReadOnlySpan<float>> _stepped;
+    private readonly ParameterLayout _layout;
+    private readonly Piece[] _parts;
+    private readonly byte[] _samples;
+    private readonly float[] _last, _change, _correction;
 
-    public StepSampler(ParameterLayout layout)
+    /// <param name="layout">The layout.</param>
+    /// <param name="stepped">Called with each finite step, and with the correction since the step before.</param>
+    public StepSampler(ParameterLayout layout, Action<ReadOnlySpan<float>, ReadOnlySpan<float>> stepped)
     {
         int[] trained = [.. layout.Tensors.Index().Where(t => t.Item.Role == TensorRole.Parameter).Select(t => t.Index)];
         int tensors = Math.Min(trained.Length, MaxTensors), perTensor = Math.Max(MinPerTensor, Size / Math.Max(1, tensors));
         HashSet<int> sampled = [.. Enumerable.Range(0, tensors).Select(i => trained[i * (trained.Length - 1) / Math.Max(1, tensors - 1)])];
-        _samples =
+        _parts =
         [
-            .. from piece in layout.Pieces.Index()
-               let length = Math.Min(piece.Item.Length, perTensor * piece.Item.Tensor.Type.Size() - piece.Item.Start)
-               where length > 0 && sampled.Contains(piece.Item.Index)
-               select (piece.Index, piece.Item with { Length = length }),
+            .. from piece in layout.Pieces
+               let length = Math.Min(piece.Length, perTensor * piece.Tensor.Type.Size() - piece.Start)
+               where length > 0 && sampled.Contains(piece.Index)
+               select piece with { Length = length },
         ];
-        int count = _samples.Sum(sample => sample.Part.Length / sample.Part.Tensor.Type.Size());
-        (_step, _correction, _pending) = (new float[count], new float[count], new float[count]);
-        Bytes = _samples.Sum(sample => Padded(sample.Part));
-        (_last, _now) = (new byte[Bytes], new byte[Bytes]);
+        int count = _parts.Sum(part => part.Count);
+        (_last, _change, _correction) = (new float[count], new float[count], new float[count]);
+        (_layout, _samples, _stepped) = (layout, new byte[_parts.Sum(Padded)], stepped);
     }
 
     /// <summary>The total size of the samples in bytes.</summary>
-    public int Bytes { get; }
+    public int Bytes => _samples.Length;
 
-    /// <summary>The last step.</summary>
-    public ReadOnlySpan<float> Step => _step;
+    /// <summary>The squared norm of the last finite step.</summary>
+    public double LastStep { get; private set; }
 
-    /// <summary>The correction between that step and the one before.</summary>
-    public ReadOnlySpan<float> Correction => _correction;
-
-    /// <summary>Adds the samples to the ranges that a plan always reads.</summary>
-    public void AddTo(CopyPlan plan)
+    /// <summary>Creates a copy plan that always reads the samples.</summary>
+    public CopyPlan CreatePlan()
     {
-        foreach ((int index, Piece part) in _samples)
-            plan.AlwaysRead(index, part.Length);
+        var plan = new CopyPlan(_layout);
+        Array.ForEach(_parts, part => plan.AlwaysRead(part));
+        return plan;
     }
 
-    /// <summary>Appends the transfers that read the samples into a buffer of a device.</summary>
-    public void ListTransfers(List<DeviceTransfer> transfers, int buffer, int offset)
-    {
-        foreach ((_, Piece part) in _samples)
-        {
-            transfers.Add(new(TransferAction.Read, new(part.Index, part.Start, part.Length), buffer, offset));
-            offset += Padded(part);
-        }
-    }
+    /// <summary>Returns the transfers that read the samples into a buffer of a device.</summary>
+    public DeviceTransfer[] Transfers(int buffer, int offset) =>
+    [
+        .. _parts.Select((part, i) => new DeviceTransfer(
+            TransferAction.Read, new(part.Index, part.Start, part.Length), buffer, offset + _parts.Take(i).Sum(Padded))),
+    ];
 
     /// <summary>Returns the samples of a model. They are valid until the next call.</summary>
     public ReadOnlySpan<byte> Of(IParameterSet model)
     {
-        Span<byte> rest = _now;
-        foreach ((_, Piece part) in _samples)
+        Span<byte> rest = _samples;
+        foreach (Piece part in _parts)
         {
             part.In(model).CopyTo(rest);
             rest = rest[Padded(part)..];
         }
 
-        return _now;
+        return _samples;
     }
 
-    /// <summary>Returns true if the samples have changed since they were last recorded; otherwise, false.</summary>
-    public bool HasChanged(IParameterSet model) => !Of(model).SequenceEqual(_last);
-
-    /// <summary>Records the change since the last call as a training step. Returns true if anything changed.</summary>
-    public bool Trained(ReadOnlySpan<byte> samples)
+    /// <summary>Records the change since the last call as a training step. Returns its squared norm, which may not be finite.</summary>
+    public double Trained(ReadOnlySpan<byte> samples)
     {
-        Array.Clear(_step);
-        AddChange(samples, _step);
-        if (!_step.AsSpan().ContainsAnyExcept(0))
-            return false;
-        (_correction, _pending) = (_pending, _correction);
-        Array.Clear(_pending);
-        return true;
+        double squared = TensorPrimitives.SumOfSquares(ChangeTo(samples));
+        if (squared == 0)
+            return 0;
+        if (double.IsFinite(squared) && TensorPrimitives.IsFiniteAll<float>(_correction))
+            _stepped(_change, _correction);
+        Array.Clear(_correction);
+        LastStep = double.IsFinite(squared) ? squared : LastStep;
+        return squared;
     }
 
     /// <summary>Records the change since the last call as a gossip correction.</summary>
-    public void Corrected(ReadOnlySpan<byte> samples) => AddChange(samples, _pending);
+    public void Corrected(ReadOnlySpan<byte> samples) => TensorPrimitives.Add(_correction, ChangeTo(samples), _correction);
 
     /// <summary>Resets the baseline after the model has been replaced.</summary>
     public void Restart(IParameterSet model)
     {
-        AddChange(Of(model), _pending);
-        Array.Clear(_pending);
+        ChangeTo(Of(model));
+        Array.Clear(_correction);
     }
 
-    private static int Padded(in Piece part) => part.Length + 7 & -8;
+    private static int Padded(Piece part) => part.Length + 7 & -8;
 
-    private void AddChange(ReadOnlySpan<byte> samples, Span<float> sum)
+    private ReadOnlySpan<float> ChangeTo(ReadOnlySpan<byte> samples)
     {
-        Span<byte> last = _last;
-        foreach ((_, Piece part) in _samples)
+        _last.CopyTo(_change, 0);
+        Span<float> rest = _last;
+        foreach (Piece part in _parts)
         {
-            ReadOnlySpan<byte> now = samples[..part.Length];
-            sum = sum[AddDifference(now, last[..now.Length], part.Tensor.Type, sum)..];
-            now.CopyTo(last);
+            NarrowTypes.AsFloats(samples[..part.Length], part.Tensor.Type, rest).CopyTo(rest);
+            rest = rest[part.Count..];
             samples = samples[Padded(part)..];
-            last = last[Padded(part)..];
-        }
-    }
-
-    /// <summary>Adds <c>after − before</c> to a sum. Returns the number of elements.</summary>
-    private static int AddDifference(ReadOnlySpan<byte> after, ReadOnlySpan<byte> before, ElementType type, Span<float> sum)
-    {
-        int size = type.Size(), count = after.Length / size;
-        if (type == ElementType.Float32)
-        {
-            Blend.Add(sum[..count], MemoryMarshal.Cast<byte, float>(after), MemoryMarshal.Cast<byte, float>(before), default, false);
-            return count;
         }
 
-        for (int i = 0; i < count; i++)
-            sum[i] += (float)(type.Read(after[(i * size)..]) - type.Read(before[(i * size)..]));
-        return count;
+        TensorPrimitives.Subtract(_last, _change, _change);
+        return _change;
     }
 }

@@ -36,7 +36,7 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     public ModelDistance Measure()
     {
         ModelDistance sum = default;
-        foreach (Piece piece in Range.PiecesOf(result.Layout))
+        foreach (Piece piece in result.Layout.Pieces)
             sum += ModelDistance.FromAverage(result, _basis!, _own!, _factor, piece);
 
         return sum with { Squared = SquaredDistance };
@@ -46,8 +46,8 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     public bool TryComplete(Snapshot newest)
     {
         bool isFinite = true;
-        foreach (Piece piece in newest == _basis ? [] : Range.PiecesOf(result.Layout))
-            isFinite &= CatchUp(piece, newest);
+        foreach (Piece piece in newest == _basis ? [] : result.Layout.Pieces)
+            isFinite &= Mixing.Add(piece.In(result), piece.In(newest), piece.In(_basis!), to: default, piece.Tensor);
         return isFinite;
     }
 
@@ -69,13 +69,10 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     /// </summary>
     private bool Average(Piece piece, ReadOnlySpan<byte> theirs, bool nonTemporal)
     {
-        ReadOnlySpan<byte> own = _basis!.Shares(_own!, piece.Block) ? default : piece.In(_own!);
+        ReadOnlySpan<byte> own = _basis == _own ? default : piece.In(_own!);
         double a = _isMutual ? Mixing.HalfFor(piece.Tensor.Type) : _factor;
-        bool isFinite = Mixing.Average(piece.In(result), piece.In(_basis), theirs, own, a, piece.Tensor, nonTemporal, out double squared);
+        bool isFinite = Mixing.Average(piece.In(result), piece.In(_basis!), theirs, own, a, piece.Tensor, nonTemporal, out double squared);
         SquaredDistance += squared;
         return isFinite;
     }
-
-    private bool CatchUp(in Piece piece, Snapshot newest) =>
-        newest.Shares(_basis!, piece.Block) || Mixing.Add(piece.In(result), piece.In(newest), piece.In(_basis!), to: default, piece.Tensor);
 }

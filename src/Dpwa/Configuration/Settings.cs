@@ -30,8 +30,7 @@ internal static class Settings
             "The averaging algorithm. `auto` uses `ad-psgd` on fast links, and `sparse` on slow links and for large models.")
         { Default = "`auto`", More = "methods.md#methods" },
         new NumberSetting<DpwaOptions>("fetch_probability", 0, 1, o => o.FetchProbability, (o, v) => o with { FetchProbability = v },
-            "The probability that a step starts an exchange.")
-        { Default = "`1`; with `gosgd`, `0.5`" },
+            "The probability that a step starts an exchange."),
         new NumberSetting<DpwaOptions>("exchange_every", 1, int.MaxValue, o => o.ExchangeEvery, (o, v) => o with { ExchangeEvery = (int)v },
             "Exchange only every n steps, and train locally in between.")
         { IsWhole = true },

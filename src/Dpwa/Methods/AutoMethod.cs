@@ -26,11 +26,10 @@ internal sealed class AutoMethod : IMethod
     private readonly Func<OneWayHost> _createSparse;
     private readonly SlowSwapDetector _detector;
 
-    // The swaps in progress, and the bytes that each had received at the last step.
     private readonly List<(Link Link, TimeSpan Since)> _swaps = [];
-    private readonly List<(Link Link, long Bytes)> _received = [];
 
     private volatile OneWayHost? _sparse;
+    private TimeSpan _watchedAt;
     private string _reason = "a peer has switched to it";
 
     /// <param name="parts">The parts of the worker.</param>
@@ -148,13 +147,11 @@ internal sealed class AutoMethod : IMethod
     {
         foreach ((Link link, TimeSpan since) in _swaps)
         {
-            if (!_received.Contains((link, link.BytesReceived)) && _received.Count > 0)
+            if (since <= _watchedAt && link.ReceivedAt > _watchedAt)
                 Observe(link, _parts.Endpoint.Now - since, isComplete: false);
         }
 
-        _received.Clear();
-        foreach ((Link link, _) in _swaps)
-            _received.Add((link, link.BytesReceived));
+        _watchedAt = _parts.Endpoint.Now;
         string? reason;
         lock (_lock)
         {
@@ -173,12 +170,15 @@ internal sealed class AutoMethod : IMethod
             _detector.Swapped(link.Peer, duration - roundTrips, isComplete, step, _parts.Endpoint.Now);
     }
 
-    /// <summary>Frees the links of the last swaps. A peer with a stream has switched too, so it does not report the failure.</summary>
+    /// <summary>
+    /// Ends the last swaps, which would keep the link full for a long time. Only the side that has asked reports a broken swap, and not
+    /// once it has switched, which its stream shows.
+    /// </summary>
     private void AbortSwaps(OneWayHost sparse)
     {
         foreach ((Link link, _) in _swaps)
         {
-            if (sparse.IsConnected(link.Peer))
+            if (link.HasAnswer || sparse.IsConnected(link.Peer))
                 link.Abort();
         }
     }

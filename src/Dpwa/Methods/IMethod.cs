@@ -1,3 +1,4 @@
+using Dpwa.Protocol;
 using Dpwa.Rpc;
 
 namespace Dpwa.Methods;
@@ -7,13 +8,13 @@ namespace Dpwa.Methods;
 internal interface IMethod : IDisposable
 {
     /// <summary>Whether the next <see cref="BeginStep"/> reads the model.</summary>
-    bool SendReadsModel { get; }
+    bool SendReadsModel => true;
 
     /// <summary>Whether the next <see cref="EndStepAsync"/> may read the model.</summary>
-    bool WaitReadsModel { get; }
+    bool WaitReadsModel => true;
 
     /// <summary>Whether a transfer that may change the shared state is in progress.</summary>
-    bool IsExchanging { get; }
+    bool IsExchanging => false;
 
     /// <summary>Starts a training step, and counts it with <see cref="StepSchedule.Begin"/>.</summary>
     void BeginStep(double loss);
@@ -31,7 +32,9 @@ internal interface IMethod : IDisposable
     void TakeJoinedModel();
 
     /// <summary>Records that the program has loaded weights during the training.</summary>
-    void WeightsLoaded();
+    void WeightsLoaded()
+    {
+    }
 
     /// <summary>Makes the live model the shared state for the final merge. Returns null if readers hold every snapshot for now.</summary>
     LastModel? TryFinish();
@@ -43,7 +46,7 @@ internal interface IMethod : IDisposable
     void Accept(bool accepts);
 
     /// <summary>Answers an offer or a stream request.</summary>
-    ValueTask AnswerAsync(Link link);
+    ValueTask AnswerAsync(Link link) => link.RefuseAsync(RefusalReason.Unsupported);
 
     /// <summary>Adds the method's name and state to the status.</summary>
     WorkerDecisions Describe(WorkerDecisions decisions);

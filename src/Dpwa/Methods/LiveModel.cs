@@ -1,6 +1,7 @@
 using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Monitoring;
+using Dpwa.Policies;
 using Dpwa.Replicas;
 using Dpwa.Rpc;
 
@@ -8,12 +9,9 @@ namespace Dpwa.Methods;
 
 /// <summary>
 /// The model that the training thread updates. This class publishes it, applies the updates from peers, and warns about
-/// non-finite or untrained parameters. Each method stages the parts that it needs.
+/// non-finite parameters. Each method stages the parts that it needs.
 /// </summary>
-/// <param name="endpoint">The worker's endpoint.</param>
-/// <param name="replica">Its shared state.</param>
-/// <param name="model">The model.</param>
-internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, IParameterSet model)
+internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, WorkerPolicies policies, IParameterSet model)
 {
     /// <summary>The size of the parts in which a model is staged, where that spares a device's model a whole copy on the host.</summary>
     public const int MaxPartBytes = 32 << 20;
@@ -21,9 +19,7 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, IParamete
     /// <summary>The number of consecutive lost steps that triggers a warning.</summary>
     private const int ManyLostSteps = 20;
 
-    private TrainingCheck? _trainingCheck;
     private ConstantInfinities? _infinities;
-    private long _ticket;
     private int _lostSteps;
 
     /// <summary>The last finite loss, which is sent with the parameters.</summary>
@@ -31,87 +27,91 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, IParamete
 
     public IParameterSet Parameters => model;
 
-    /// <summary>The model's device if it may stage asynchronously; otherwise, null.</summary>
-    public IDeviceQueue? Device => endpoint.Options.Policies.AsyncStaging ? model as IDeviceQueue : null;
-
     /// <summary>Whether the model needs the training thread for each copy, because only that can hide constant infinities.</summary>
     public bool HasInfinities => _infinities?.Tensor is not null;
-
-    /// <summary>Whether the last step has produced a NaN or an infinity.</summary>
-    public bool HasLostStep => _lostSteps > 0;
 
     /// <summary>Whether a model that is not finite is restored.</summary>
     public bool Recovers => endpoint.Options.Policies.NanRecovery;
 
-    /// <summary>Completes the method's queued transfers, after the device has been synchronized.</summary>
-    public Action? Synchronized { get; set; }
+    /// <summary>Whether the last step has produced a NaN or an infinity.</summary>
+    public bool HasLostStep => _lostSteps > 0;
+
+    /// <summary>Stages the model in the background; null unless it is on a device that may do so.</summary>
+    public StagingQueue? Queue { get; } =
+        endpoint.Options.Policies.AsyncStaging && model is IDeviceQueue device ? new(device, model.Synchronize) : null;
 
     /// <summary>The time that the last <see cref="Sync"/> has taken, without waiting for the device.</summary>
     public TimeSpan SyncTime { get; private set; }
 
-    /// <summary>The blocks that <see cref="Open"/> stages.</summary>
-    public CopyPlan Plan => field ??= replica.CreatePlan();
+    /// <summary>The pieces that <see cref="Open"/> stages.</summary>
+    public CopyPlan Plan => field ??= Samples.CreatePlan();
+
+    /// <summary>Watches a sample of the weights in every step, for the policies.</summary>
+    public StepSampler Samples { get; } = new(model.Layout, policies.Learned);
 
     private ParameterLayout Layout => replica.Layout;
 
     private WorkerLog Log => endpoint.Log.Visible;
 
-    /// <summary>Returns the next ticket for the device. Tickets keep rising when the method changes.</summary>
-    public long NextTicket() => ++_ticket;
-
     /// <summary>Waits until the device has finished the step and all queued transfers.</summary>
     public void AwaitDevice()
     {
-        model.Synchronize();
-        Synchronized?.Invoke();
+        if (Queue is null)
+            model.Synchronize();
+        Queue?.Pause();
+    }
+
+    /// <summary>Like <see cref="AwaitDevice"/>, and drops the jobs that are ready, because the caller supersedes them.</summary>
+    public void StopDevice()
+    {
+        AwaitDevice();
+        Queue?.Discard(isLost: false);
     }
 
     /// <summary>Syncs the live model with the shared state, and restores it from that if it is not finite.</summary>
     public SyncResult Sync()
     {
-        AwaitDevice();
+        StopDevice();
         TimeSpan began = endpoint.Now;
         Open(Plan.Begin(Layout.Whole));
-        SyncResult result = replica.Sync(model, Plan, Loss);
-        bool isRestored = !result.IsFinite && Recovers && replica.Newest is not null;
-        if (isRestored)
-            replica.Recover(model, Plan);
+        ReadOnlySpan<byte> trained = Samples.Of(model);
+        SyncResult result = replica.Sync(model, Loss);
+        if (result.IsStep)
+        {
+            Samples.Trained(trained);
+            Samples.Corrected(Samples.Of(model));
+        }
+        else
+        {
+            Samples.Restart(model);
+        }
+
+        if (result.HasChanged)
+            Plan.MarkAllChanged();
         Close();
         SyncTime = endpoint.Now - began;
         if (result.IsFinite)
             Stepped();
         else
-            LostStep(isRestored);
+            LostStep(isRestored: Recovers && replica.Newest is not null);
         return result;
     }
 
     /// <summary>Like <see cref="Sync"/> after a merge, but stages a part at a time, because the merge holds two copies already.</summary>
     public void TakeMergedModel()
     {
-        AwaitDevice();
+        StopDevice();
         using Snapshot? merged = replica.IsMerging ? replica.LeaseNewest() : null;
-        for (int first = 0, blocks = MaxPartBytes / Layout.Grid.Size; merged is not null && first < Layout.Grid.Count; first += blocks)
-        {
-            ModelRange part = Layout.Range(first, Math.Min(first + blocks, Layout.Grid.Count));
-            Open(Plan.Begin(part));
-            ModelUpdate.Mix(model, part, merged, a: 1);
-            Plan.MarkChanged(part);
-            bool isComplete = part.EndBlock == Layout.Grid.Count && replica.TryEndMerge(model, merged);
-            Close();
-            if (isComplete)
-            {
-                Stepped();
-                return;
-            }
-        }
+        for (long start = 0; merged is not null && start < merged.Length; start += MaxPartBytes)
+            Mix(merged, new(start, Math.Min(start + MaxPartBytes, merged.Length)), factor: 1);
 
-        Sync();
+        if (merged is null || !replica.TryEndMerge(merged))
+            Sync();
     }
 
     /// <summary>Publishes the model as the anchor of a one-way method, and returns its lease; null if that is not possible now.</summary>
     public Snapshot? TryPublishAnchor(out bool isFinite)
     {
-        AwaitDevice();
         Open(Plan.Begin(Layout.Whole));
         Snapshot? anchor = replica.TryPublishAnchor(model, Loss, out isFinite);
         Close();
@@ -123,7 +123,7 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, IParamete
     /// <inheritdoc cref="Replica.TryPublishConstrained"/>
     public bool TryPublishConstrained()
     {
-        AwaitDevice();
+        StopDevice();
         Open(Plan.Begin(Layout.Whole));
         bool isPublished = replica.TryPublishConstrained(model, Loss);
         Close();
@@ -136,28 +136,22 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, IParamete
         Open(Plan.Begin(Layout.Whole));
         SyncResult result = replica.PublishCopy(model, loss);
         Close();
-        if (result.IsPublished)
-        {
-            WarnIfNotTrained();
-            return result;
-        }
-
-        DpwaMeter.PublishSkipped(endpoint.Name, result.IsFinite ? "readers" : "not_finite");
+        if (!result.IsPublished)
+            DpwaMeter.PublishSkipped(endpoint.Name, result.IsFinite ? "readers" : "not_finite");
         if (!result.IsFinite)
             Log.Once("not finite")?.NotPublishedNotFinite();
         return result;
     }
 
-    /// <summary>Averages the model with a peer's, and releases that. With the factor 1, the model is replaced.</summary>
-    public void Mix(IncomingPayload theirs, double factor)
+    /// <summary>Averages a range of the model with a peer's. With the factor 1, it is replaced.</summary>
+    public void Mix(IPayload theirs, ModelRange range, double factor)
     {
-        using (theirs)
-        {
-            Open(Plan.Begin(theirs.Range));
-            ModelUpdate.Mix(model, theirs.Range, theirs, factor);
-            Plan.MarkChanged(theirs.Range);
-            Close();
-        }
+        Open(Plan.Begin(range));
+        ModelUpdate.Mix(model, range, theirs, factor);
+        foreach (Piece piece in Layout.PiecesOf(range))
+            Plan.MarkChanged(piece);
+        Samples.Restart(model);
+        Close();
     }
 
     /// <summary>Returns a hash of the trained parameters, which is not 0.</summary>
@@ -171,30 +165,21 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, IParamete
     public string NotFiniteIn()
     {
         Plan.Begin(Layout.Whole).Load(model);
-        int index = 0;
-        while (index < Layout.Tensors.Length - 1 && FiniteCopy.IsFinite(model.Segment(index), Layout.Tensors[index].Type))
-            index++;
-        return NameOf(Layout.Tensors[index].Name);
+        return NameOf(Layout.Pieces.FirstOrDefault(IsNotFinite, Layout.Pieces[^1]).Tensor.Name);
+
+        bool IsNotFinite(Piece piece) => !FiniteCopy.IsFinite(piece.In(model), piece.Tensor.Type);
     }
 
-    /// <summary>Stages the planned blocks, and hides infinities that never change, such as those of a mask.</summary>
+    /// <summary>Stages the planned pieces, and hides infinities that never change, such as those of a mask.</summary>
     public void Open(CopyPlan plan)
     {
-        if (_infinities is null)
-            plan.Add(Layout.Whole);
-        plan.Load(model);
-        if (_infinities is null)
-        {
-            _infinities = ConstantInfinities.Find(model, Layout);
-            _infinities.AddTo(plan);
-            if (_infinities.Tensor is not null)
-                Log.HasInfinities(NameOf(_infinities.Tensor));
-        }
-
+        (_infinities is null ? plan.Begin(Layout.Whole) : plan).Load(model);
+        if (_infinities is null && (_infinities = new(model, plan)).Tensor is { } tensor)
+            Log.HasInfinities(NameOf(tensor));
         _infinities.Hide(model);
     }
 
-    /// <summary>Restores the infinities, and copies the changed blocks back.</summary>
+    /// <summary>Restores the infinities, and copies the changed pieces back.</summary>
     public void Close()
     {
         _infinities!.Restore(model);
@@ -202,11 +187,7 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, IParamete
     }
 
     /// <summary>Records a step after which the model is finite, as far as is known.</summary>
-    public void Stepped()
-    {
-        _lostSteps = 0;
-        WarnIfNotTrained();
-    }
+    public void Stepped() => _lostSteps = 0;
 
     /// <summary>Reports a step that has produced a NaN or an infinity, and repairs the optimizer if the model has been restored.</summary>
     public void LostStep(bool isRestored)
@@ -222,14 +203,4 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, IParamete
     }
 
     private static string NameOf(string tensor) => tensor.Length > 0 ? tensor : "the parameter vector";
-
-    private void WarnIfNotTrained()
-    {
-        _trainingCheck ??= new(Layout);
-        if (!_trainingCheck.Step())
-            return;
-        Plan.Begin(Layout.Whole).Load(model);
-        if (_trainingCheck.Look(model, out long unchanged) is { } tensor)
-            Log.ParametersNeverChange(unchanged / 1e6, TrainingCheck.Looks, tensor);
-    }
 }

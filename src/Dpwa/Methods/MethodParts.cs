@@ -18,7 +18,8 @@ internal sealed class MethodParts
         (Endpoint, Heartbeats, Clock, Policies) = (endpoint, heartbeats, clock, new(endpoint.Options, model.Layout));
         Replica = new(new(model.Layout, memory), clock, Policies, () => endpoint.Now);
         (Results, Decisions) = (new(endpoint), new(endpoint, clock, Policies) { IsRejoining = isRejoining });
-        (Live, Steps, Contacts) = (new(endpoint, Replica, model), new(endpoint, clock, Policies), new(endpoint, clock, Results));
+        Live = new(endpoint, Replica, Policies, model);
+        (Steps, Contacts) = (new(endpoint, clock, Policies), new(endpoint, clock, Results));
         Comparison = new(endpoint, heartbeats, clock, Policies);
         (Transfer, Server) = (new(endpoint, heartbeats, Replica, clock, Comparison), new(endpoint, Replica, clock));
     }

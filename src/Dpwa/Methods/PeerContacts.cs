@@ -78,9 +78,7 @@ internal sealed class PeerContacts(RpcEndpoint endpoint, ReplicaClock clock, Ste
         if (!response.IsSuccess)
             return failure;
         using IncomingPayload body = response.Body!;
-        string difference = ParameterLayout.TryDecode(body.AsSpan(), out ParameterLayout? theirs)
-            ? endpoint.Layout!.FirstDifference(theirs!) ?? "the tensors match, but the fingerprints differ"
-            : "its layout cannot be read";
+        string difference = endpoint.Layout!.FirstDifference(body.AsSpan()) ?? "the tensors match, but the fingerprints differ";
         return new(FailureKind.OtherModel, $"{endpoint.Describe(peer.Id)} runs another model: {UntrustedText.Printable(difference)}");
     }
 
@@ -99,9 +97,6 @@ internal sealed class PeerContacts(RpcEndpoint endpoint, ReplicaClock clock, Ste
             isFirstOfKind = peer.Failed(endpoint.Now, failure, cost, endpoint.Peers.NextRandom());
             _whyNoneIsAvailable = $"{NoneAvailable}. Last failure: {failure.Sentence}";
         }
-
-        if (failure.Kind == FailureKind.TimedOut)
-            peer.TimedOut(endpoint.Options.Timeout);
 
         if (isFirstOfKind)
         {

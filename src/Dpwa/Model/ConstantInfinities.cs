@@ -1,5 +1,3 @@
-using System.Runtime.InteropServices;
-
 namespace Dpwa.Model;
 
 /// <summary>
@@ -8,94 +6,47 @@ namespace Dpwa.Model;
 /// </summary>
 internal sealed class ConstantInfinities
 {
-    private readonly List<(int Tensor, int Offset, ulong Bits)> _values = [];
-    private readonly ParameterLayout _layout;
+    private readonly List<(Piece Piece, int Index, float Value)> _values = [];
 
-    private ConstantInfinities(ParameterLayout layout) => _layout = layout;
-
-    /// <summary>Finds the values in a model before its first step.</summary>
-    public static ConstantInfinities Find(IParameterSet model, ParameterLayout layout)
+    /// <summary>Finds the values in a model before its first step, and makes a plan read them always.</summary>
+    public ConstantInfinities(IParameterSet model, CopyPlan plan)
     {
-        var found = new ConstantInfinities(layout);
-        for (int i = 0; i < layout.Tensors.Length; i++)
+        foreach (Piece piece in model.Layout.Pieces.Where(piece => !FiniteCopy.IsFinite(piece.In(model), piece.Tensor.Type)))
         {
-            if (!FiniteCopy.IsFinite(model.Segment(i), layout.Tensors[i].Type))
-                found.AddFrom(model.Segment(i), i);
+            plan.AlwaysRead(piece);
+            for (int i = 0; i < piece.Count; i++)
+            {
+                // A NaN parameter is an error rather than a constant, so leave it to be reported.
+                float value = NarrowTypes.Get(piece.In(model), piece.Tensor.Type, i);
+                if (float.IsInfinity(value) || (float.IsNaN(value) && piece.Tensor.Role != TensorRole.Parameter))
+                    _values.Add((piece, i, value));
+            }
         }
-
-        return found;
     }
 
     /// <summary>The first tensor with such values; null if there is none.</summary>
-    public string? Tensor => _values.Count > 0 ? _layout.Tensors[_values[0].Tensor].Name : null;
-
-    /// <summary>Adds the tensors with such values to the ranges that a plan always reads.</summary>
-    public void AddTo(CopyPlan plan)
-    {
-        HashSet<int> tensors = [.. _values.Select(value => value.Tensor)];
-        foreach ((int index, Piece piece) in _layout.Pieces.Index().Where(piece => tensors.Contains(piece.Item.Index)))
-            plan.AlwaysRead(index, piece.Length);
-    }
+    public string? Tensor => _values.Count > 0 ? _values[0].Piece.Tensor.Name : null;
 
     /// <summary>Replaces the values: with 1 in a running variance, and with 0 elsewhere.</summary>
     public void Hide(IParameterSet model)
     {
         for (int i = _values.Count - 1; i >= 0; i--)
         {
-            (int tensor, int offset, _) = _values[i];
-            TensorInfo info = _layout.Tensors[tensor];
-            Span<byte> value = model.Segment(tensor).Slice(offset, info.Type.Size());
-            if (FiniteCopy.IsFinite(value, info.Type))
+            (Piece piece, int index, _) = _values[i];
+            if (float.IsFinite(NarrowTypes.Get(piece.In(model), piece.Tensor.Type, index)))
                 _values.RemoveAt(i);
-            else if (info.Role != TensorRole.Parameter && info.Name.EndsWith("var", StringComparison.Ordinal))
-                WriteOne(value, info.Type);
             else
-                value.Clear();
+                NarrowTypes.Set(piece.In(model), piece.Tensor.Type, index, IsVariance(piece.Tensor) ? 1 : 0);
         }
     }
 
     /// <summary>Puts the values back.</summary>
     public void Restore(IParameterSet model)
     {
-        foreach ((int tensor, int offset, ulong bits) in _values)
-            MemoryMarshal
-                .AsBytes(new ReadOnlySpan<ulong>(in bits))[.._layout.Tensors[tensor].Type.Size()]
-                .CopyTo(model.Segment(tensor)[offset..]);
+        foreach ((Piece piece, int index, float value) in _values)
+            NarrowTypes.Set(piece.In(model), piece.Tensor.Type, index, value);
     }
 
-    private void AddFrom(ReadOnlySpan<byte> values, int tensor)
-    {
-        TensorInfo info = _layout.Tensors[tensor];
-        int size = info.Type.Size();
-        for (int offset = 0; offset < values.Length; offset += size)
-        {
-            ReadOnlySpan<byte> value = values.Slice(offset, size);
-
-            // A NaN parameter is an error rather than a constant, so leave it to be reported.
-            if (FiniteCopy.IsFinite(value, info.Type) || (info.Role == TensorRole.Parameter && double.IsNaN(info.Type.Read(value))))
-                continue;
-            ulong bits = 0;
-            value.CopyTo(MemoryMarshal.AsBytes(new Span<ulong>(ref bits)));
-            _values.Add((tensor, offset, bits));
-        }
-    }
-
-    private static void WriteOne(Span<byte> value, ElementType type)
-    {
-        switch (type)
-        {
-            case ElementType.Float32:
-                MemoryMarshal.Write(value, 1f);
-                break;
-            case ElementType.Float64:
-                MemoryMarshal.Write(value, 1d);
-                break;
-            case ElementType.Float16:
-                MemoryMarshal.Write(value, Half.One);
-                break;
-            default:
-                MemoryMarshal.Write(value, (ushort)(BitConverter.SingleToUInt32Bits(1) >> 16));
-                break;
-        }
-    }
+    private static bool IsVariance(TensorInfo tensor) =>
+        tensor.Role != TensorRole.Parameter && tensor.Name.EndsWith("var", StringComparison.Ordinal);
 }

@@ -2,80 +2,61 @@ using System.Runtime.InteropServices;
 
 namespace Dpwa.Model;
 
-/// <summary>
-/// The blocks of the live model that one sync reads, and those that it has modified. Only these are copied from and to a
-/// device.
-/// </summary>
+/// <summary>The pieces of the live model that a call reads, and those that it has changed. Only these are staged.</summary>
 internal sealed class CopyPlan(ParameterLayout layout)
 {
     private const byte Copied = 1, Changed = 2;
 
-    private readonly byte[] _blocks = new byte[layout.Grid.Count];
+    private readonly byte[] _marks = new byte[layout.Pieces.Length];
     private readonly List<TensorRange> _ranges = [];
 
     /// <summary>The number of bytes at the start of each piece that every call reads, such as samples.</summary>
     private readonly int[] _alwaysRead = new int[layout.Pieces.Length];
 
-    /// <summary>The number of bytes that <see cref="Load"/> has staged.</summary>
-    public long Bytes { get; private set; }
-
     /// <summary>Starts a plan with a range.</summary>
     public CopyPlan Begin(ModelRange range)
     {
-        Array.Clear(_blocks);
-        Add(range);
+        Array.Clear(_marks);
+        foreach (ref readonly Piece piece in layout.PiecesOf(range))
+            Add(piece);
         return this;
     }
 
-    public void Add(ModelRange range) => _blocks.AsSpan(range.FirstBlock, range.Blocks).Fill(Copied);
+    public void Add(in Piece piece) => _marks[piece.Number] = Copied;
 
-    public void Add(int block) => _blocks[block] = Copied;
+    /// <summary>Includes a piece, or a part at its start, in every load.</summary>
+    public void AlwaysRead(in Piece part) => _alwaysRead[part.Number] = Math.Max(_alwaysRead[part.Number], part.Length);
 
-    /// <summary>Includes the first <paramref name="length"/> bytes of a piece in every load.</summary>
-    public void AlwaysRead(int piece, int length) => _alwaysRead[piece] = Math.Max(_alwaysRead[piece], length);
+    public void MarkChanged(in Piece piece) => _marks[piece.Number] = Changed;
 
-    /// <summary>Records that a block of the model was written.</summary>
-    public void MarkChanged(int block) => _blocks[block] = Changed;
+    /// <summary>Records that all planned pieces have been written.</summary>
+    public void MarkAllChanged() => _marks.AsSpan().Replace(Copied, Changed);
 
-    /// <summary>Records that a range of the model was written.</summary>
-    public void MarkChanged(ModelRange range) => _blocks.AsSpan(range.FirstBlock, range.Blocks).Fill(Changed);
+    /// <summary>Brings the planned pieces into host memory.</summary>
+    public void Load(IParameterSet model) => model.Load(RangesOf(Copied));
 
-    /// <summary>Brings the planned blocks into host memory.</summary>
-    public void Load(IParameterSet model)
-    {
-        Bytes = Collect(Copied);
-        model.Load(CollectionsMarshal.AsSpan(_ranges));
-    }
-
-    /// <summary>Copies the changed blocks back, if there are any.</summary>
+    /// <summary>Copies the changed pieces back, if there are any.</summary>
     public void Store(IParameterSet model)
     {
-        if (_blocks.AsSpan().Contains(Changed) && Collect(Changed) > 0)
-            model.Store(CollectionsMarshal.AsSpan(_ranges));
+        if (_marks.Contains(Changed))
+            model.Store(RangesOf(Changed));
     }
 
-    /// <summary>
-    /// Collects the ranges of the blocks whose mark is at least <paramref name="mark"/>. Returns their total length in
-    /// bytes.
-    /// </summary>
-    private long Collect(byte mark)
+    /// <summary>Returns the ranges of the pieces whose mark is at least <paramref name="mark"/>.</summary>
+    private ReadOnlySpan<TensorRange> RangesOf(byte mark)
     {
         _ranges.Clear();
-        long bytes = 0;
-        ReadOnlySpan<Piece> pieces = layout.Pieces.AsSpan();
-        for (int i = 0; i < pieces.Length; i++)
+        foreach (ref readonly Piece piece in layout.Pieces.AsSpan())
         {
-            ref readonly Piece piece = ref pieces[i];
-            int length = _blocks[piece.Block] >= mark ? piece.Length : mark == Copied ? _alwaysRead[i] : 0;
+            int length = _marks[piece.Number] >= mark ? piece.Length : mark == Copied ? _alwaysRead[piece.Number] : 0;
             if (length == 0)
                 continue;
-            bytes += length;
             if (_ranges is [.., var last] && last.Tensor == piece.Index && last.Start + last.Length == piece.Start)
                 _ranges[^1] = last with { Length = last.Length + length };
             else
                 _ranges.Add(new(piece.Index, piece.Start, length));
         }
 
-        return bytes;
+        return CollectionsMarshal.AsSpan(_ranges);
     }
 }

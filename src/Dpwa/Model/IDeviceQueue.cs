@@ -25,7 +25,7 @@ internal interface IDeviceQueue
     Span<byte> Buffer(int index);
 
     /// <summary>Queues transfers in their order. Returns false, and queues none, if that is not possible for the current model.</summary>
-    /// <param name="transfers">The transfers. All reads have the same buffer, and the additions from one buffer are adjacent.</param>
+    /// <param name="transfers">The changes from one buffer are adjacent. All reads have one buffer, and reach it after them.</param>
     /// <param name="ticket">A number that rises with each call.</param>
     bool TryQueue(ReadOnlySpan<DeviceTransfer> transfers, long ticket);
 }

@@ -2,14 +2,14 @@ using System.Collections.Immutable;
 
 namespace Dpwa.Model;
 
-/// <summary>The intersection of a tensor and a block. It fits into the CPU cache and is contiguous in every payload.</summary>
+/// <summary>A part of a tensor that fits into the CPU cache and is contiguous in every payload.</summary>
 /// <param name="Index">The index of the tensor.</param>
 /// <param name="Tensor">The tensor.</param>
 /// <param name="Start">The offset of the piece in the tensor.</param>
 /// <param name="Offset">The offset of the piece in a payload.</param>
 /// <param name="Length">The length in bytes; whole elements.</param>
-/// <param name="Block">The index of the block.</param>
-internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, long Offset, int Length, int Block)
+/// <param name="Number">Its index in <see cref="ParameterLayout.Pieces"/>.</param>
+internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, long Offset, int Length, int Number)
 {
     /// <summary>Returns the pieces of a layout, in order.</summary>
     public static ImmutableArray<Piece> Of(ParameterLayout layout)
@@ -20,9 +20,8 @@ internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, l
             for (int start = 0, length; start < tensor.ByteLength; start += length)
             {
                 long offset = layout.Offset(index) + start;
-                int block = layout.Grid.BlockAt(offset);
-                length = (int)Math.Min(layout.Grid.OffsetOf(block + 1) - offset, tensor.ByteLength - start);
-                pieces.Add(new(index, tensor, start, offset, length, block));
+                length = (int)Math.Min(layout.PieceSize - offset % layout.PieceSize, tensor.ByteLength - start);
+                pieces.Add(new(index, tensor, start, offset, length, pieces.Count));
             }
         }
 
@@ -46,11 +45,15 @@ internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, l
         }
     }
 
+    /// <summary>Returns the part of the piece that lies in a range, which must overlap it.</summary>
+    public Piece Within(ModelRange range)
+    {
+        long offset = Math.Max(Offset, range.Start);
+        return this with { Start = Start + (int)(offset - Offset), Offset = offset, Length = (int)(Math.Min(End, range.End) - offset) };
+    }
+
     /// <summary>Returns the bytes of the piece in a payload.</summary>
     public Span<byte> In(IPayload payload) => payload.Slice(Offset, Length).Span;
-
-    /// <summary>Returns the bytes of the piece in a snapshot.</summary>
-    public Span<byte> In(Snapshot snapshot) => snapshot.SpanOf(this);
 
     /// <summary>Returns the bytes of the piece in a live model.</summary>
     public Span<byte> In(IParameterSet model) => model.Segment(Index).Slice(Start, Length);

@@ -2,26 +2,23 @@ using Dpwa.Progress;
 
 namespace Dpwa.Model;
 
-/// <summary>
-/// An immutable version of the published parameters. It shares the blocks that have not changed with other snapshots (copy-on-write), and
-/// its memory is reused only when no reader has a lease on it.
-/// </summary>
-internal sealed class Snapshot : IPayload
+/// <summary>An immutable version of the published parameters. Its memory is reused only when no reader has a lease on it.</summary>
+/// <param name="layout">The layout.</param>
+/// <param name="memoryAt">Returns the memory for an offset and a length, aligned like the tensors in it.</param>
+internal sealed class Snapshot(ParameterLayout layout, Func<long, int, Memory<byte>> memoryAt) : IPayload
 {
-    private readonly BlockPool _pool;
-    private readonly BlockGrid _grid;
-    private readonly int[] _slots;
+    /// <summary>A model can be larger than a span. No piece crosses a multiple of this size.</summary>
+    private const long ChunkBytes = 1 << 30;
+
+    private readonly Memory<byte>[] _chunks =
+    [
+        .. from index in Enumerable.Range(0, (int)((layout.PayloadLength - 1) / ChunkBytes) + 1)
+           select memoryAt(index * ChunkBytes, (int)Math.Min(ChunkBytes, layout.PayloadLength - index * ChunkBytes)),
+    ];
+
     private int _leases;
 
-    /// <summary>Creates a snapshot without blocks.</summary>
-    public Snapshot(ParameterLayout layout, BlockPool pool)
-    {
-        (Layout, _grid, _pool, _slots) = (layout, layout.Grid, pool, new int[layout.Grid.Count]);
-        _slots.AsSpan().Fill(BlockPool.None);
-    }
-
-    /// <summary>The layout of the parameters.</summary>
-    public ParameterLayout Layout { get; }
+    public ParameterLayout Layout => layout;
 
     /// <summary>The sequence number of the snapshot, counted from the start of the worker.</summary>
     public ulong Sequence { get; internal set; }
@@ -53,56 +50,18 @@ internal sealed class Snapshot : IPayload
     /// </summary>
     public bool IsMutable { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
-    /// <summary>The slot of each block in the pool.</summary>
-    public ReadOnlySpan<int> Slots => _slots;
-
     /// <summary>The snapshot as the memory for a peer's parameters. Disposing that ends a lease.</summary>
     public IncomingPayload Incoming => field ??= new(this, Layout);
 
     /// <inheritdoc/>
     public Memory<byte> Slice(long offset, long length)
     {
-        int block = _grid.BlockAt(offset), end = block + 1;
-        Memory<byte> memory = _pool.From(_slots[block])[(int)(offset - _grid.OffsetOf(block))..];
-
-        // Merge adjacent slots, so that they are sent or received in one socket call.
-        while (_grid.OffsetOf(end) < offset + length && _slots[end] == _slots[end - 1] + 1)
-            end++;
-        return memory[..(int)Math.Min(Math.Min(length, memory.Length), _grid.OffsetOf(end) - offset)];
+        Memory<byte> rest = _chunks[offset / ChunkBytes][(int)(offset % ChunkBytes)..];
+        return rest[..(int)Math.Min(length, rest.Length)];
     }
 
-    /// <summary>A faster <see cref="Slice"/> for a piece.</summary>
-    public Span<byte> SpanOf(scoped in Piece piece) =>
-        _pool.From(_slots[piece.Block]).Span.Slice((int)(piece.Offset - _grid.OffsetOf(piece.Block)), piece.Length);
-
-    /// <summary>Returns true if another snapshot has the same version of a block; otherwise, false.</summary>
-    public bool Shares(Snapshot other, int block) => _slots[block] == other._slots[block];
-
-    /// <summary>Makes a block share its memory with another snapshot. Only the writer of this snapshot may call it.</summary>
-    public void Share(Snapshot other, int block) => _pool.Assign(ref _slots[block], other._slots[block]);
-
-    /// <summary>Allocates uninitialized memory for a block that has none. Returns false if the pool is exhausted.</summary>
-    public bool TryAllocate(int block)
-    {
-        if ((_slots[block] = _pool.TryTake()) == BlockPool.None)
-            return false;
-
-        // The padding between tensors is sent too, and must not reveal old memory.
-        foreach (ref readonly Piece piece in Layout.PiecesOf(block, block + 1))
-        {
-            if (piece.End % ParameterLayout.Alignment != 0)
-                Slice(piece.End, ParameterLayout.Aligned(piece.End) - piece.End).Span.Clear();
-        }
-
-        return true;
-    }
-
-    /// <summary>Releases all blocks.</summary>
-    public void Clear()
-    {
-        foreach (ref int slot in _slots.AsSpan())
-            _pool.Assign(ref slot, BlockPool.None);
-    }
+    /// <summary>Leaves the memory to the garbage collector. The values must not be read afterwards.</summary>
+    public void Free() => Array.Clear(_chunks);
 
     /// <summary>
     /// Takes a lease. Call it only on the published snapshot or as the writer, so that a lease never races with a write.

@@ -1,3 +1,5 @@
+using System.Runtime.InteropServices;
+
 namespace Dpwa.Model;
 
 /// <summary>
@@ -6,78 +8,64 @@ namespace Dpwa.Model;
 /// </summary>
 internal sealed class SnapshotStore(ParameterLayout layout, ISnapshotMemory? memory = null) : IDisposable
 {
-    /// <summary>The maximum number of snapshots.</summary>
-    internal const int Count = 16;
+    /// <summary>The maximum number of snapshots. Only slow readers can hold so many.</summary>
+    internal const int Count = 8;
 
-    private readonly BlockPool _pool = new(layout.Grid, memory);
     private readonly List<Snapshot> _snapshots = [];
-
-    /// <summary>A bit for each snapshot that has blocks.</summary>
-    private int _used;
-    private Snapshot? _published;
     private bool _isClosed;
 
     public ParameterLayout Layout => layout;
 
     /// <summary>The size of the memory that has been allocated.</summary>
-    public long Bytes => _pool.Bytes;
+    public long Bytes => _snapshots.Count * layout.PayloadLength;
 
-    /// <summary>
-    /// Returns an empty snapshot that is never published or recycled. Use it to hold references to other snapshots' blocks.
-    /// </summary>
-    public Snapshot CreatePrivate() => new(layout, _pool);
-
-    /// <summary>
-    /// Returns a snapshot with memory for a range, or null if readers hold all. Lease or publish it before the next call.
-    /// </summary>
-    public Snapshot? TryWrite(ModelRange range = default)
+    /// <summary>Returns a snapshot to overwrite, or null if readers hold all. Lease or publish it before the next call.</summary>
+    /// <param name="kept">The snapshots that the caller still needs.</param>
+    public Snapshot? TryWrite(params ReadOnlySpan<Snapshot?> kept)
     {
-        if (_isClosed)
-            return null;
-        for (int i = 0; i < _snapshots.Count; i++)
+        for (int i = 0; i < Count && !_isClosed && (i < _snapshots.Count || TryAdd()); i++)
         {
-            if ((_used >> i & 1) == 0 || _snapshots[i] == _published || _snapshots[i].IsLeased)
+            if (_snapshots[i].IsLeased || kept.Contains(_snapshots[i]))
                 continue;
             memory?.Withdraw(i);
-            _snapshots[i].Clear();
             _snapshots[i].IsMutable = false;
-            _used &= ~(1 << i);
+            return _snapshots[i];
         }
 
-        int index = int.TrailingZeroCount(~_used);
-        if (index == Count)
-            return null;
-        if (index == _snapshots.Count)
-            _snapshots.Add(CreatePrivate());
-        _used |= 1 << index;
-        for (int block = range.FirstBlock; block < range.EndBlock; block++)
-        {
-            if (!_snapshots[index].TryAllocate(block))
-                return null;
-        }
-
-        return _snapshots[index];
+        return null;
     }
 
-    /// <summary>Records the published snapshot. The previous one may be overwritten when its readers have finished.</summary>
-    public void Published(Snapshot snapshot)
-    {
-        _published = snapshot;
-        memory?.Publish(_snapshots.IndexOf(snapshot), snapshot.Sequence, snapshot.Slots);
-    }
+    /// <summary>Lets other processes read a snapshot that has been written.</summary>
+    public void Published(Snapshot snapshot) => memory?.Publish(_snapshots.IndexOf(snapshot), snapshot.Sequence);
 
-    /// <summary>Lets the published snapshot be overwritten too.</summary>
-    public void Unpublish() => _published = null;
-
-    /// <summary>
-    /// Frees the memory, after which no lease may be taken. If a lease is still held, freeing is left to the garbage
-    /// collector.
-    /// </summary>
+    /// <summary>Frees the memory, after which no lease may be taken. If one is still held, that is left to the garbage collector.</summary>
     public void Dispose()
     {
         _isClosed = true;
         memory?.Dispose();
-        if (!_snapshots.Exists(snapshot => snapshot.IsLeased))
-            _pool.Free();
+        if (_snapshots.Exists(snapshot => snapshot.IsLeased))
+            return;
+        _snapshots.ForEach(snapshot => snapshot.Free());
+        memory?.Free();
+    }
+
+    /// <summary>Returns memory that is pinned, so that sockets can access it directly, and aligned like the tensors in it.</summary>
+    private static Memory<byte> Allocate(int length)
+    {
+        byte[] array = GC.AllocateUninitializedArray<byte>(length + ParameterLayout.Alignment, pinned: true);
+        nint address = Marshal.UnsafeAddrOfPinnedArrayElement(array, 0);
+        return array.AsMemory((int)(-address & (ParameterLayout.Alignment - 1)), length);
+    }
+
+    private bool TryAdd()
+    {
+        if ((memory is null ? new(layout, (_, length) => Allocate(length)) : memory.TryCreate(_snapshots.Count)) is not { } snapshot)
+            return false;
+
+        // The padding between tensors is sent too, and must not reveal old memory.
+        foreach (Piece piece in layout.Pieces.Where(piece => piece.End % ParameterLayout.Alignment != 0))
+            snapshot.Slice(piece.End, ParameterLayout.Aligned(piece.End) - piece.End).Span.Clear();
+        _snapshots.Add(snapshot);
+        return true;
     }
 }

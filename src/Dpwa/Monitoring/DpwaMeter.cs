@@ -88,16 +88,12 @@ internal static class DpwaMeter
     {
         KeyValuePair<string, object?> of = Of(worker);
         Wait.Record(result.Waited.TotalSeconds, of, new("dpwa.outcome", OutcomeNames.Of(result.Outcome)));
-        if (result.HasFetched)
-        {
-            Exchange.Record(result.Transfer.TotalSeconds, of);
-            Mixed(of, result.Factor, result.Bytes);
-        }
-
-        if (result.Incoming is { } incoming)
-            Mixed(of, incoming.Factor, incoming.Bytes);
-        if (result.Outcome == UpdateOutcome.Averaged)
-            Staleness.Record(result.Age.TotalSeconds, of);
+        if (result.Outcome != UpdateOutcome.Averaged)
+            return;
+        Exchange.Record(result.Transfer.TotalSeconds, of);
+        Factor.Record(result.Factor, of);
+        Size.Record(result.Bytes, of);
+        Staleness.Record(result.Age.TotalSeconds, of);
     }
 
     public static void PublishSkipped(string worker, string reason) => Count(Skipped, Of(worker), new("dpwa.reason", reason));
@@ -118,12 +114,6 @@ internal static class DpwaMeter
         {
             // An exception from the user's listener must not end a connection.
         }
-    }
-
-    private static void Mixed(in KeyValuePair<string, object?> of, double factor, long bytes)
-    {
-        Factor.Record(factor, of);
-        Size.Record(bytes, of);
     }
 
     private static KeyValuePair<string, object?> Of(string worker) => new("dpwa.worker", worker);

@@ -76,13 +76,6 @@ internal static partial class LogMessages
     public static partial void StepsAreLost(this ILogger logger, int count);
 
     [LoggerMessage(
-        32,
-        LogLevel.Warning,
-        "{Megabytes:0} MB of the exchanged parameters have not changed in {Steps} steps, such as {Tensor}. If you do not train them, "
-            + "freeze them before you create the adapter, or exclude them, to save bandwidth.")]
-    public static partial void ParametersNeverChange(this ILogger logger, double megabytes, int steps, string tensor);
-
-    [LoggerMessage(
         24,
         LogLevel.Warning,
         "UpdateSend was called {Count} times without UpdateWait, so nothing is averaged. Call UpdateWait after each optimizer step.")]

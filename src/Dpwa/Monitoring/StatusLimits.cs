@@ -32,27 +32,9 @@ internal static class StatusLimits
         && s.Peers.Sum(p => (double)p.BytesReceived + p.BytesSent + p.Exchanges + p.Failures) <= MaxCounted
         && s.Exchanges.All(e => AreFinite(e.Factor, e.Waited) && AreCounts(e.Number, e.Round, e.Bytes));
 
-    private static bool AreFinite(params ReadOnlySpan<double?> values)
-    {
-        foreach (double? value in values)
-        {
-            if (value is { } given && !double.IsFinite(given))
-                return false;
-        }
+    private static bool AreFinite(params double?[] values) => values.OfType<double>().All(double.IsFinite);
 
-        return true;
-    }
-
-    private static bool AreCounts(params ReadOnlySpan<long?> values)
-    {
-        foreach (long? value in values)
-        {
-            if (value is { } given && !IsCount(given))
-                return false;
-        }
-
-        return true;
-    }
+    private static bool AreCounts(params long?[] values) => values.OfType<long>().All(IsCount);
 
     private static bool IsCount(long value) => value is >= 0 and <= MaxCounted;
 }

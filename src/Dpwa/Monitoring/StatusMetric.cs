@@ -23,23 +23,20 @@ internal readonly record struct StatusReading(double Value, string? Attribute = 
 /// worker's process, and by tools that query workers over the network. Names, units and attributes follow the
 /// OpenTelemetry conventions. All metrics have the attribute <c>dpwa.worker</c>. docs/monitoring.md lists them.
 /// </summary>
-internal sealed class StatusMetric
+/// <param name="Name">The name, for example <c>dpwa.steps</c>.</param>
+/// <param name="Kind">The kind.</param>
+/// <param name="Unit">The unit in UCUM notation, with counted things in braces; null if there is none.</param>
+/// <param name="Description">The description, a sentence.</param>
+/// <param name="Attribute">The attribute that distinguishes several values of one worker; null if there is only one value.</param>
+/// <param name="Read">Returns the values in a status. Peers beyond the given number are summed up under <c>_other</c>.</param>
+internal sealed record StatusMetric(
+    string Name, StatusMetricKind Kind, string? Unit, string Description, string? Attribute,
+    Func<WorkerStatus, int, IEnumerable<StatusReading>> Read)
 {
     private const string OtherPeers = "_other";
 
     private static readonly (PeerState State, string Name)[] States =
         [(PeerState.Available, "available"), (PeerState.BackingOff, "backing_off"), (PeerState.Left, "left")];
-
-    private readonly Func<WorkerStatus, int, IEnumerable<StatusReading>> _read;
-
-    private StatusMetric(
-        string name,
-        StatusMetricKind kind,
-        string? unit,
-        string description,
-        string? attribute,
-        Func<WorkerStatus, int, IEnumerable<StatusReading>> read
-    ) => (Name, Kind, Unit, Description, Attribute, _read) = (name, kind, unit, description, attribute, read);
 
     /// <summary>All metrics.</summary>
     public static IReadOnlyList<StatusMetric> All { get; } =
@@ -86,36 +83,8 @@ internal sealed class StatusMetric
         ) { IsOfPeers = true },
     ];
 
-    /// <summary>The name, for example <c>dpwa.steps</c>.</summary>
-    public string Name { get; }
-
-    /// <summary>The kind.</summary>
-    public StatusMetricKind Kind { get; }
-
-    /// <summary>The unit in UCUM notation, with counted things in braces; null if there is none.</summary>
-    public string? Unit { get; }
-
-    /// <summary>The description, a sentence.</summary>
-    public string Description { get; }
-
-    /// <summary>
-    /// The attribute that distinguishes several values of one worker; null if there is only one value.
-    /// </summary>
-    public string? Attribute { get; }
-
     /// <summary>Whether there is a value for each peer, so n² values in a cluster of n workers.</summary>
     public bool IsOfPeers { get; private init; }
-
-    /// <summary>Returns the values; none if the worker does not have the metric.</summary>
-    /// <param name="status">The status of the worker.</param>
-    /// <param name="maxPeers">The maximum number of peers with their own value. The counts of the others are summed up
-    /// under <c>_other</c>.</param>
-    public IEnumerable<StatusReading> Read(WorkerStatus status, int maxPeers)
-    {
-        ArgumentNullException.ThrowIfNull(status);
-        ArgumentOutOfRangeException.ThrowIfNegative(maxPeers);
-        return _read(status, maxPeers);
-    }
 
     private static StatusMetric Counter(string name, string unit, string description, Func<WorkerStatus, double?> value) =>
         new(name, StatusMetricKind.Counter, unit, description, null, One(value));

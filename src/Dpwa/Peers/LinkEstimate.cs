@@ -2,25 +2,14 @@ using Dpwa.Rpc;
 
 namespace Dpwa.Peers;
 
-/// <summary>
-/// Estimates a peer's latency and derives the response timeout as TCP does (RFC 6298): the smoothed latency plus four times
-/// its mean deviation. It uses single precision, because a large simulation has a million instances.
-/// </summary>
+/// <summary>Estimates a peer's speed. It uses single precision, because a large simulation has a million instances.</summary>
 internal struct LinkEstimate
 {
     /// <summary>Shorter bodies arrive in one piece and say nothing about the throughput.</summary>
     private const int MinBytes = 64 * 1024;
 
-    /// <summary>
-    /// The minimum margin beyond the smoothed latency, in seconds, as in RFC 6298. A garbage collection, a busy machine
-    /// or a packet lost twice delays a response by some tenths of a second, and a false timeout costs more than a second
-    /// of waiting.
-    /// </summary>
-    private const float MinMargin = 1;
-
     private float _latency;
     private float _roundTrip;
-    private float _deviation;
     private float _secondsPerByte;
     private bool _hasAnswered;
     private float _step;
@@ -39,17 +28,10 @@ internal struct LinkEstimate
     /// <summary>The time from one step of the peer to the next; null before it has taken ten.</summary>
     public readonly TimeSpan? Step => _step > 0 ? TimeSpan.FromSeconds(_step) : null;
 
-    private readonly float EstimatedTimeout => _latency + Math.Max(MinMargin, 4 * _deviation);
-
-    /// <summary>Returns the timeout for the start of a response: the given one, or less if the peer is known to be faster.</summary>
-    public readonly TimeSpan ResponseTimeout(TimeSpan bound) =>
-        _hasAnswered && EstimatedTimeout < bound.TotalSeconds ? TimeSpan.FromSeconds(EstimatedTimeout) : bound;
-
     /// <summary>Records the latency of a response.</summary>
     public void Answered(TimeSpan latency)
     {
         float seconds = (float)latency.TotalSeconds;
-        _deviation = _hasAnswered ? 0.75f * _deviation + 0.25f * Math.Abs(_latency - seconds) : seconds / 2;
         _latency = _hasAnswered ? 0.875f * _latency + 0.125f * seconds : seconds;
 
         // On a saturated link, few responses find an empty queue, so track the minimum. It rises slowly, in case the route
@@ -76,14 +58,5 @@ internal struct LinkEstimate
             return;
         float secondsPerByte = (float)(time.TotalSeconds / bytes);
         _secondsPerByte = _secondsPerByte > 0 ? 0.875f * _secondsPerByte + 0.125f * secondsPerByte : secondsPerByte;
-    }
-
-    /// <summary>
-    /// Records a request without a response. The real latency is unknown, so the next timeout is twice as long. Responses reduce it again.
-    /// </summary>
-    public void TimedOut(TimeSpan bound)
-    {
-        if (_hasAnswered && EstimatedTimeout < bound.TotalSeconds)
-            _deviation = (2 * EstimatedTimeout - _latency) / 4;
     }
 }

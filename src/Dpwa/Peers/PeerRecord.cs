@@ -1,7 +1,7 @@
 namespace Dpwa.Peers;
 
 /// <summary>
-/// The statistics of a peer and its link, which determine timeouts and when it is asked again. They do not say whether it is alive. A
+/// The statistics of a peer and its link, which determine when it is asked again. They do not say whether it is alive. A
 /// large simulation has a million of them, so the fields that few peers need are in a <see cref="PeerHealth"/>.
 /// </summary>
 internal sealed class PeerRecord(ulong id)
@@ -34,7 +34,7 @@ internal sealed class PeerRecord(ulong id)
         }
     }
 
-    /// <summary>The speed of the peer, which determines its timeouts.</summary>
+    /// <summary>The speed of the peer and its link.</summary>
     public LinkEstimate Estimate
     {
         get
@@ -125,20 +125,6 @@ internal sealed class PeerRecord(ulong id)
     {
         lock (_lock)
             return (_health ??= new()).Failed(now, failure, cost, jitter, MayBeStarting(now, failure));
-    }
-
-    /// <inheritdoc cref="LinkEstimate.TimedOut"/>
-    public void TimedOut(TimeSpan bound)
-    {
-        lock (_lock)
-            _estimate.TimedOut(bound);
-    }
-
-    /// <summary>Forgets the speed of the peer, so that its next response may take a whole timeout.</summary>
-    public void ForgetEstimate()
-    {
-        lock (_lock)
-            _estimate = default;
     }
 
     /// <summary>Clears the failures from before the peer's address was known.</summary>

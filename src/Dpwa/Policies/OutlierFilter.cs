@@ -3,15 +3,25 @@ using Dpwa.Averaging;
 
 namespace Dpwa.Policies;
 
-/// <summary>The verdict on two models that are about to be combined.</summary>
-internal enum Verdict
+/// <summary>The outcome of combining a peer's model with this worker's.</summary>
+internal enum CommitOutcome
 {
-    Accept,
+    Applied,
 
-    /// <summary>The peer is still an outlier, but its rejection has expired.</summary>
-    Tolerate,
-    PeerIsOutlier,
-    OwnIsOutlier,
+    /// <summary>Applied, but it is this worker's own model that is the outlier. In the final merge, the peer's has replaced it.</summary>
+    AppliedToOutlier,
+
+    /// <summary>Applied, although the peer's model is an outlier, because its rejection has ended.</summary>
+    Tolerated,
+
+    /// <summary>The peer's model is an outlier.</summary>
+    Rejected,
+
+    /// <summary>This worker's model was replaced after the plan was made, or has overtaken the model that was to replace it.</summary>
+    Stale,
+
+    /// <summary>Readers hold every snapshot, or the result is not finite.</summary>
+    Unwritable,
 }
 
 /// <summary>The context of an exchange that may explain why a peer's model is far away.</summary>
@@ -112,14 +122,14 @@ internal sealed class OutlierFilter
         return true;
     }
 
-    /// <summary>Judges a model before averaging. Every verdict except <see cref="Verdict.PeerIsOutlier"/> allows the average.</summary>
-    public Verdict Judge(in ModelDistance distance, in Encounter encounter)
+    /// <summary>Judges a model before averaging. Every verdict except <see cref="CommitOutcome.Rejected"/> allows the average.</summary>
+    public CommitOutcome Judge(in ModelDistance distance, in Encounter encounter)
     {
         if (!IsUnusual(distance, encounter))
         {
             _normalSize = distance.OwnSize;
             AcceptUsual(distance.Squared, encounter.Peer);
-            return Verdict.Accept;
+            return CommitOutcome.Applied;
         }
 
         bool isFar = IsFar(distance), isLarger = distance.PeerSize > distance.OwnSize;
@@ -137,34 +147,34 @@ internal sealed class OutlierFilter
         {
             CollectionsMarshal.GetValueRefOrAddDefault(_rejections, encounter.Peer, out _) += isHuge ? 0 : 1;
             _formerOutliers.Add(encounter.Peer);
-            return Verdict.PeerIsOutlier;
+            return CommitOutcome.Rejected;
         }
 
         _asOutlier += isFar && !isLarger ? 1 : 0;
         if (IsOwnHuge(distance) || (isFar && !isLarger && _asOutlier <= MaxRejections))
-            return Verdict.OwnIsOutlier;
+            return CommitOutcome.AppliedToOutlier;
         Remember(distance.Squared);
         if (rejections < MaxRejections)
-            return Verdict.Accept;
+            return CommitOutcome.Applied;
         _formerOutliers.Remove(encounter.Peer);
         _history.AsSpan().Fill(distance.Squared);
-        return Verdict.Tolerate;
+        return CommitOutcome.Tolerated;
     }
 
     /// <summary>Judges the model of a state transfer. It is expected to be far away, so only its norm is checked.</summary>
-    public Verdict JudgeStateTransfer(in ModelDistance distance, in Encounter encounter) =>
-        CanJudge && IsHuge(distance, encounter) ? Verdict.PeerIsOutlier : Verdict.Accept;
+    public CommitOutcome JudgeStateTransfer(in ModelDistance distance, in Encounter encounter) =>
+        CanJudge && IsHuge(distance, encounter) ? CommitOutcome.Rejected : CommitOutcome.Applied;
 
     /// <summary>
     /// Judges a model in the final merge, where an outlier cannot recover, so one of the two models is excluded. A worker
     /// gives up its own model only to a majority, or if it has reason to distrust it.
     /// </summary>
-    public Verdict JudgeFinal(in ModelDistance distance, in Encounter encounter)
+    public CommitOutcome JudgeFinal(in ModelDistance distance, in Encounter encounter)
     {
         if (!IsUnusual(distance, encounter))
-            return Verdict.Accept;
+            return CommitOutcome.Applied;
         if (encounter.Majority >= 0 && IsOwnHuge(distance))
-            return Verdict.OwnIsOutlier;
+            return CommitOutcome.AppliedToOutlier;
         bool wasRejected = _rejections.TryGetValue(encounter.Peer, out int rejections);
         bool isNewNormal = rejections >= MaxRejections || _asOutlier > MaxRejections;
         bool isNotBack = (wasRejected || _asOutlier > 0) && IsNoticeable(distance);
@@ -173,10 +183,10 @@ internal sealed class OutlierFilter
         // The norms show which model has diverged. If they are inconclusive, use this worker's recent jumps and verdicts.
         bool wasUnwell = (encounter.HasJumped || _asOutlier > 0) && !wasRejected && !IsLessNormal(distance.PeerSize, distance.OwnSize);
         bool distrustsOwn = encounter.Majority == 0 && (wasUnwell || IsLessNormal(distance.OwnSize, distance.PeerSize));
-        return IsHuge(distance, encounter) ? Verdict.PeerIsOutlier
-            : !isOneOutlier ? Verdict.Accept
-            : encounter.Majority > 0 || distrustsOwn ? Verdict.OwnIsOutlier
-            : Verdict.PeerIsOutlier;
+        return IsHuge(distance, encounter) ? CommitOutcome.Rejected
+            : !isOneOutlier ? CommitOutcome.Applied
+            : encounter.Majority > 0 || distrustsOwn ? CommitOutcome.AppliedToOutlier
+            : CommitOutcome.Rejected;
     }
 
     /// <summary>Returns how many times larger than usual a distance is.</summary>

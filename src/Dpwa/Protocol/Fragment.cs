@@ -2,19 +2,16 @@ using Dpwa.Model;
 
 namespace Dpwa.Protocol;
 
-/// <summary>A range of blocks, as encoded in a message. <c>default</c> means all blocks.</summary>
-/// <param name="First">The index of the first block.</param>
-/// <param name="Count">The number of blocks.</param>
+/// <summary>A range of a model in a message, in units of <see cref="ParameterLayout.Alignment"/>. <c>default</c> means all of it.</summary>
 internal readonly record struct Fragment(uint First, uint Count)
 {
-    public Fragment(ModelRange range)
-        : this((uint)range.FirstBlock, (uint)range.Blocks)
-    {
-    }
+    private const long Unit = ParameterLayout.Alignment;
+
+    public static Fragment Of(ModelRange range) => new((uint)(range.Start / Unit), (uint)(range.Length / Unit));
 
     /// <summary>Returns the range of the fragment; null unless it lies within the layout.</summary>
     public ModelRange? In(ParameterLayout layout) =>
         this == default ? layout.Whole
-        : Count > 0 && (long)First + Count <= layout.Grid.Count ? layout.Range((int)First, (int)(First + Count))
+        : Count > 0 && Unit * First + Unit * Count <= layout.PayloadLength ? new(Unit * First, Unit * First + Unit * Count)
         : null;
 }

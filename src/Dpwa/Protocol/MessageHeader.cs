@@ -19,7 +19,7 @@ internal readonly record struct MessageHeader
     /// <summary>The size of the checksum after a body in bytes. An empty body has none.</summary>
     public const int TrailerSize = 8;
 
-    public const byte CurrentVersion = 11;
+    public const byte CurrentVersion = 12;
 
     private const int FieldsOffset = 5, ChecksumOffset = Size - 8;
     private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, SwitchedBit = 8, IsolatedBit = 16, JumpedBit = 32;
@@ -132,7 +132,7 @@ internal readonly record struct MessageHeader
     /// <inheritdoc cref="ModelVersion.Lineage"/>
     public ushort Lineage { get; init; }
 
-    /// <summary>The blocks to transfer, in a fetch and in its response.</summary>
+    /// <summary>The part of the model to transfer, in a fetch and in its response.</summary>
     public Fragment Fragment { get; init; }
 
     /// <summary>The run that the sender belongs to.</summary>

@@ -1,25 +1,6 @@
+using Dpwa.Policies;
+
 namespace Dpwa.Replicas;
-
-/// <summary>The outcome of <see cref="Replica.Commit"/>.</summary>
-internal enum CommitOutcome
-{
-    Applied,
-
-    /// <summary>Applied, but it is this worker's own model that is the outlier. In the final merge, the peer's has replaced it.</summary>
-    AppliedToOutlier,
-
-    /// <summary>Applied, although the peer's model is an outlier, because its rejection has ended.</summary>
-    Tolerated,
-
-    /// <summary>The peer's model is an outlier.</summary>
-    Rejected,
-
-    /// <summary>This worker's model was replaced after the plan was made, or has overtaken the model that was to replace it.</summary>
-    Stale,
-
-    /// <summary>Readers hold every snapshot, or the result is not finite.</summary>
-    Unwritable,
-}
 
 /// <summary>The result of <see cref="Replica.Commit"/>.</summary>
 /// <param name="Outcome">The outcome.</param>
@@ -32,4 +13,6 @@ internal readonly record struct CommitResult(CommitOutcome Outcome, double Times
 /// <summary>The result of <see cref="Replica.Sync"/>.</summary>
 /// <param name="IsPublished">Whether the live model has become the shared state.</param>
 /// <param name="IsFinite">false if the live model had a NaN or an infinity.</param>
-internal readonly record struct SyncResult(bool IsPublished, bool IsFinite);
+/// <param name="HasChanged">Whether the live model has been written.</param>
+/// <param name="IsStep">Whether the model continues from the last sync, instead of having been loaded or replaced.</param>
+internal readonly record struct SyncResult(bool IsPublished, bool IsFinite, bool HasChanged = false, bool IsStep = false);

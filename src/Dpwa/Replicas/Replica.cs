@@ -1,4 +1,3 @@
-using System.Numerics.Tensors;
 using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Policies;
@@ -23,31 +22,23 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// </summary>
     private readonly Lock _writer = new(), _publishing = new();
     private readonly List<StreamingAverage> _averages = [];
-    private readonly StepSampler _sampler = new(store.Layout);
     private ulong _lastSequence;
 
-    /// <summary>The version of each block that the live model was last synced with.</summary>
-    private readonly Snapshot _synced = store.CreatePrivate();
+    /// <summary>The snapshot that the live model was last synced with; null if the next sync publishes or replaces the model.</summary>
+    private volatile Snapshot? _synced;
 
     /// <summary>The sequence number of the last snapshot that replaced the model, in a state transfer or a load.</summary>
     private ulong _replacedAt;
 
     // Flags for the next sync.
     private bool _replacesModel, _mayBeLoaded, _isMerging;
-    private volatile bool _hasRemoteUpdates;
     private bool _isDisposed;
-
-    /// <summary>Whether the last steps were read by a device, which may have skipped blocks.</summary>
-    private bool _isStaged;
-
-    /// <summary>The block at which the last correction ran out of space. The next one starts there, so that no block starves.</summary>
-    private int _nextCorrected;
 
     /// <summary>The current shared state, or null before the first sync and after disposal.</summary>
     public Snapshot? Newest { get; private set; }
 
-    /// <summary>Whether exchanges have changed blocks since their last <see cref="Sync"/>.</summary>
-    public bool HasRemoteUpdates => _hasRemoteUpdates;
+    /// <summary>Whether exchanges have changed the shared state since the last <see cref="Sync"/>.</summary>
+    public bool HasRemoteUpdates => Newest != _synced;
 
     /// <summary>Whether the live model waits for the result of the final merge. Only the training thread changes this.</summary>
     public bool IsMerging => _isMerging;
@@ -68,11 +59,6 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// <summary>Whether the next sync must be synchronous, as after a load. Read without the lock, it may lag by a step.</summary>
     public bool NeedsSync => Newest is null || _mayBeLoaded || _replacesModel;
 
-    /// <summary>The bytes that the samples take in each read of a device.</summary>
-    public int SampleBytes => (int)ParameterLayout.Aligned(2 * _sampler.Bytes);
-
-    private ModelRange Model => Layout.Whole;
-
     /// <summary>Leases the current shared state. Returns null if there is none.</summary>
     public Snapshot? LeaseNewest()
     {
@@ -80,11 +66,11 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             return Newest?.Lease();
     }
 
-    /// <summary>Returns memory for a range of a peer's parameters; null if readers hold all.</summary>
-    public IncomingPayload? TryRent(ModelRange range)
+    /// <summary>Returns memory for a peer's parameters; null if readers hold every snapshot.</summary>
+    public IncomingPayload? TryRent()
     {
         lock (_writer)
-            return store.TryWrite(range)?.Lease().Incoming.Expect(range);
+            return TryWrite()?.Lease().Incoming.Expect(Layout.Whole);
     }
 
     /// <summary>
@@ -94,7 +80,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     public StreamingAverage? TryBeginAverage(Snapshot own, bool isInMemory)
     {
         lock (_writer)
-            return store.TryWrite(Model) is { } next ? AverageIn(next).Begin(own, isInMemory ? Newest ?? own : own, factor: null) : null;
+            return TryWrite() is { } next ? AverageIn(next).Begin(own, isInMemory ? Newest ?? own : own, factor: null) : null;
     }
 
     /// <summary>
@@ -135,124 +121,65 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         }
     }
 
-    /// <summary>Creates a copy plan that always reads the sampled parameters.</summary>
-    public CopyPlan CreatePlan()
+    /// <summary>
+    /// Applies the updates from exchanges to the live model, <c>x ← x + (newest − synced)</c>, and publishes the result with a loss. If
+    /// readers hold every snapshot, a later call publishes it. A model that is not finite is restored, unless that is turned off.
+    /// </summary>
+    public SyncResult Sync(IParameterSet model, double loss)
     {
-        var plan = new CopyPlan(Layout);
-        _sampler.AddTo(plan);
-        return plan;
+        lock (_writer)
+        {
+            double moved = _mayBeLoaded && _synced is { } synced ? ModelDistance.Between(model, synced).Squared : double.NaN;
+            _mayBeLoaded &= moved != 0 && !policies.Outliers.IsSmallChange(moved);
+            SyncResult result = Newest is null || _mayBeLoaded ? PublishCopy(model, loss)
+                : _replacesModel ? new(IsPublished: false, IsFinite: true)
+                : AddRemoteUpdates(model, loss);
+            if (Newest is null || !(result.IsFinite ? _replacesModel : policies.Options.Policies.NanRecovery))
+                return result;
+
+            // A lost step stays in the ledger. Its batch may have caused the NaN, and would otherwise be retried forever.
+            clock.Synced(isReplaced: result.IsFinite);
+            ModelUpdate.Mix(model, Layout.Whole, Newest, a: 1);
+            MarkSynced();
+            return result with { HasChanged = true, IsStep = false };
+        }
     }
 
     /// <summary>
-    /// Applies the updates from exchanges to the live model, <c>x ← x + (newest − synced)</c>, and
-    /// publishes the result. If readers hold every snapshot, the training progress is published by a later call.
+    /// Publishes the progress in a copy of the live model from a device, <c>newest ← x + (newest − synced)</c>. Returns false if it is not
+    /// finite. If the next sync replaces the model, or readers hold every snapshot, the progress stays in the model.
     /// </summary>
-    /// <param name="model">The live model.</param>
-    /// <param name="plan">The plan, in which the blocks that change are marked.</param>
+    /// <param name="read">The copy, which is overwritten.</param>
+    /// <param name="corrected">The result of <see cref="WriteCorrection"/> if the copy includes that correction; or null.</param>
+    /// <param name="ledger">The work that it contains, which is overwritten too.</param>
     /// <param name="loss">The loss that is sent with it.</param>
-    public SyncResult Sync(IParameterSet model, CopyPlan plan, double loss)
+    public bool PublishRead(IParameterSet read, Snapshot? corrected, Ledger ledger, double loss)
     {
         lock (_writer)
         {
-            double moved = _mayBeLoaded ? ModelDistance.Between(model, _synced).Squared : 0;
-            _mayBeLoaded = moved != 0 && !policies.Outliers.IsSmallChange(moved);
-            if (Newest is null || _mayBeLoaded)
-                return PublishCopy(model, loss);
-            if (!_replacesModel)
-                return AddRemoteUpdates(model, plan, loss);
-            clock.Synced(isReplaced: true);
-            ReplaceModel(model, plan);
-            return new(IsPublished: false, IsFinite: true);
-        }
-    }
-
-    /// <summary>Wraps a host buffer of a device, for <see cref="PublishRead"/> or <see cref="WriteCorrection"/>.</summary>
-    public StagedBlocks CreateStaged(IDeviceQueue device, int index, bool isRead) =>
-        new(Layout, device, index, isRead ? SampleBytes : 0, store.CreatePrivate());
-
-    /// <summary>Appends the transfers that read the samples of a step, before or after its corrections.</summary>
-    public void ListSamples(List<DeviceTransfer> transfers, StagedBlocks read, bool isCorrected) =>
-        _sampler.ListTransfers(transfers, read.Index, isCorrected ? _sampler.Bytes : 0);
-
-    /// <summary>
-    /// Publishes the progress in blocks that a device has read. Returns false if they are not finite. If the next sync replaces the model,
-    /// or readers hold every snapshot, the progress stays in the model.
-    /// </summary>
-    /// <param name="blocks">The blocks.</param>
-    /// <param name="loss">The loss that is sent with them.</param>
-    /// <param name="isCorrected">Whether corrections came before the read, so that it has samples from before and after them.</param>
-    public bool PublishRead(StagedBlocks blocks, double loss, bool isCorrected)
-    {
-        lock (_writer)
-        {
-            if (_isDisposed || NeedsSync)
+            _synced = Newest is null || _replacesModel ? _synced : corrected ?? _synced;
+            using Snapshot? copy = NeedsSync ? null : TryWrite()?.Lease();
+            if (copy is null || (HasRemoteUpdates ? TryWrite() : copy) is not { } next)
                 return true;
-            _isStaged = true;
-            Snapshot? next = blocks.Bytes > 0 ? store.TryWrite() : null;
-            bool? isFinite = next is null ? null : ModelUpdate.AddProgress(blocks, Newest!, _synced, next);
-            if (_sampler.Trained(blocks.Reserved) && isFinite != false && float.IsFinite(TensorPrimitives.Sum(_sampler.Step)))
-                policies.Learned(_sampler.Step, _sampler.Correction);
-            if (isCorrected)
-                _sampler.Corrected(blocks.Reserved[_sampler.Bytes..]);
-            if (isFinite == true)
-            {
-                clock.Shared(blocks.Ledger);
-                Publish(Stamp(next!, loss));
-            }
-
-            EndTransfer(blocks, isSynced: isFinite == true);
-            return isFinite != false;
-        }
-    }
-
-    /// <summary>
-    /// Appends the updates from exchanges, <c>newest − synced</c>, to a correction. Returns true if some did not fit;
-    /// otherwise, false.
-    /// </summary>
-    /// <param name="correction">The correction.</param>
-    /// <param name="tryClaim">Returns false for a block that is in another transfer.</param>
-    public bool WriteCorrection(StagedBlocks correction, Func<int, bool> tryClaim)
-    {
-        lock (_writer)
-        {
-            if (_isDisposed || NeedsSync)
+            if (!ModelUpdate.Publish(read, copy) || (next != copy && !ModelUpdate.Sync(read, Newest!, _synced!, next, out _)))
                 return false;
-            correction.Ledger.CopyFrom(Newest!.Ledger);
-            for (int count = 0; count < Model.EndBlock; count++, _nextCorrected = (_nextCorrected + 1) % Model.EndBlock)
-            {
-                int block = _nextCorrected;
-                if (Newest.Shares(_synced, block))
-                    continue;
-                if (!correction.HasRoomFor(block))
-                    return true;
-                if (!tryClaim(block))
-                    continue;
-                correction.Add(block);
-                correction.Version.Share(Newest, block);
-                foreach (ref readonly Piece piece in Layout.PiecesOf(block, block + 1))
-                    Mixing.Subtract(correction.SpanOf(piece), piece.In(Newest), piece.In(_synced), piece.Tensor.Type);
-            }
-
-            _nextCorrected = 0;
-            return false;
+            clock.Shared(ledger);
+            Publish(next, loss);
+            _synced = copy;
+            return true;
         }
     }
 
-    /// <summary>Records that a device has added a correction to the live model, or never will.</summary>
-    public void EndCorrection(StagedBlocks correction, bool isAdded)
-    {
-        lock (_writer)
-            EndTransfer(correction, isSynced: isAdded && !_isDisposed && !_replacesModel);
-    }
-
-    /// <summary>Restores a non-finite live model from the shared state.</summary>
-    public void Recover(IParameterSet model, CopyPlan plan)
+    /// <summary>Writes <c>newest − synced</c> for a device, and leases the newest snapshot. Returns null if there are no updates.</summary>
+    public Snapshot? WriteCorrection(IParameterSet correction)
     {
         lock (_writer)
         {
-            // Keep the lost step in the ledger. Its batch may have caused the NaN, and would otherwise be retried forever.
-            clock.Synced(isReplaced: false);
-            ReplaceModel(model, plan);
+            if (NeedsSync || !HasRemoteUpdates)
+                return null;
+            foreach (Piece piece in Layout.Pieces)
+                Mixing.Subtract(piece.In(correction), piece.In(Newest!), piece.In(_synced!), piece.Tensor.Type);
+            return Newest!.Lease();
         }
     }
 
@@ -261,7 +188,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (_writer)
         {
-            if (store.TryWrite(Model) is not { } next)
+            if (TryWrite() is not { } next)
                 return new(IsPublished: false, IsFinite: true);
             if (!ModelUpdate.Publish(model, next))
                 return new(IsPublished: false, IsFinite: false);
@@ -273,9 +200,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
             }
 
             clock.Shared();
-            Publish(Stamp(next, loss));
+            Publish(next, loss);
 
-            _sampler.Restart(model);
             MarkSynced();
             return new(IsPublished: true, IsFinite: true);
         }
@@ -289,7 +215,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (_writer)
         {
-            (bool isPublished, isFinite) = PublishCopy(model, loss);
+            (bool isPublished, isFinite, _, _) = PublishCopy(model, loss);
             if (!isPublished)
                 return null;
             (_replacedAt, Newest!.IsMutable) = (Newest.Sequence, true);
@@ -322,10 +248,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         lock (_writer)
         {
             lock (_publishing)
-                (Newest, _hasRemoteUpdates, _replacesModel) = (null, false, false);
+                (Newest, _synced, _replacesModel) = (null, null, false);
             _replacedAt = _lastSequence + 1;
-            _synced.Clear();
-            store.Unpublish();
         }
     }
 
@@ -363,14 +287,13 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         lock (_writer)
         {
-            // On a device, blocks may differ by unpublished steps anyway, so only the samples can reveal a modification.
-            if (NeedsSync || (_isStaged && !_sampler.HasChanged(model)))
+            if (NeedsSync)
                 return false;
 
             // A larger change may be a jump, which a normal sync detects.
-            double changed = ModelDistance.Between(model, _synced).Squared;
+            double changed = ModelDistance.Between(model, _synced!).Squared;
             bool isConstrained = changed > 0 && policies.Outliers.IsSmallChange(changed)
-                && policies.Outliers.IsSmallChange(ModelDistance.Between(Newest!, _synced).Squared);
+                && policies.Outliers.IsSmallChange(ModelDistance.Between(Newest!, _synced!).Squared);
             if (!isConstrained || !PublishCopy(model, loss).IsPublished)
                 return false;
             _replacedAt = Newest!.Sequence;
@@ -385,21 +308,17 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     public void BeginMerge()
     {
         lock (_writer)
-        {
-            (_isMerging, _replacesModel, _mayBeLoaded, _hasRemoteUpdates) = (true, true, false, true);
-            _synced.Clear();
-        }
+            (_isMerging, _replacesModel, _mayBeLoaded, _synced) = (true, true, false, null);
     }
 
     /// <summary>Records that a snapshot has replaced the live model. Returns false if there is a newer one, which needs a sync.</summary>
-    public bool TryEndMerge(IParameterSet model, Snapshot taken)
+    public bool TryEndMerge(Snapshot taken)
     {
         lock (_writer)
         {
             if (Newest != taken)
                 return false;
             clock.Synced(isReplaced: true);
-            _sampler.Restart(model);
             MarkSynced();
             return true;
         }
@@ -411,7 +330,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         lock (_writer)
         {
             lock (_publishing)
-                (Newest, _hasRemoteUpdates, _isDisposed) = (null, false, true);
+                (Newest, _synced, _isDisposed) = (null, null, true);
             store.Dispose();
         }
     }
@@ -426,14 +345,13 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     {
         if (Newest?.Ledger.Work > ledger.Work && !ledger.IsFull && !NeedsSameStartAs(theirs))
         {
-            clock.JoinLineage(theirs);
+            clock.JoinLineage(theirs.Lineage, theirs);
             return new(CommitOutcome.Stale);
         }
 
-        bool isJudged = policies.Outliers.CanJudge && Newest is not null;
-        ModelDistance distance = isJudged ? ModelDistance.Between(model, Newest!) : default;
-        CommitResult result =
-            ResultOf(isJudged ? policies.Outliers.JudgeStateTransfer(distance, encounter) : Verdict.Accept, distance.Squared);
+        CommitResult result = default;
+        if (policies.Outliers.CanJudge && Newest is not null && ModelDistance.Between(model, Newest) is var distance)
+            result = ResultOf(policies.Outliers.JudgeStateTransfer(distance, encounter), distance.Squared);
         return result.IsApplied ? Apply(plan, theirs, ledger, own, model, result) : result;
     }
 
@@ -443,15 +361,14 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     private CommitResult Merge(
         ExchangePlan plan, Snapshot mean, in MessageHeader theirs, Ledger ledger, Snapshot own, in Encounter encounter)
     {
-        bool isJudged = policies.Outliers.CanJudge;
-        ModelDistance distance = isJudged ? ModelDistance.Between(mean, own) : default;
-        CommitResult result = ResultOf(isJudged ? policies.Outliers.JudgeFinal(distance, encounter) : Verdict.Accept, distance.Squared);
+        ModelDistance distance = policies.Outliers.CanJudge ? ModelDistance.Between(mean, own) : default;
+        CommitResult result = ResultOf(policies.Outliers.JudgeFinal(distance, encounter), distance.Squared);
         if (!result.IsApplied)
             return result;
         using StreamingAverage average = AverageIn(mean).Begin(own, basis: own, plan.Factor);
         plan = result.Outcome == CommitOutcome.AppliedToOutlier ? plan with { Factor = 1 } : plan;
         if (plan.Factor < 1)
-            average.ArrivedUntil(Model.End);
+            average.ArrivedUntil(Layout.PayloadLength);
         return average.IsFinite && average.TryComplete(own)
             ? Apply(plan, theirs, ledger, own, mean, result)
             : new(CommitOutcome.Rejected, double.PositiveInfinity);
@@ -460,20 +377,11 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     private CommitResult Judge(StreamingAverage average, in Encounter encounter)
     {
         bool isUsual = policies.Outliers.TryAccept(average.SquaredDistance, encounter.Peer, encounter.HasJumped);
-        return ResultOf(isUsual ? Verdict.Accept : policies.Outliers.Judge(average.Measure(), encounter), average.SquaredDistance);
+        return ResultOf(isUsual ? CommitOutcome.Applied : policies.Outliers.Judge(average.Measure(), encounter), average.SquaredDistance);
     }
 
-    private CommitResult ResultOf(Verdict verdict, double squared)
-    {
-        CommitOutcome outcome = verdict switch
-        {
-            Verdict.Accept => CommitOutcome.Applied,
-            Verdict.Tolerate => CommitOutcome.Tolerated,
-            Verdict.OwnIsOutlier => CommitOutcome.AppliedToOutlier,
-            _ => CommitOutcome.Rejected,
-        };
-        return new(outcome, verdict == Verdict.Accept ? 0 : policies.Outliers.TimesUsual(squared));
-    }
+    private CommitResult ResultOf(CommitOutcome outcome, double squared) =>
+        new(outcome, outcome == CommitOutcome.Applied ? 0 : policies.Outliers.TimesUsual(squared));
 
     private CommitResult Apply(
         in ExchangePlan plan, in MessageHeader theirs, Ledger ledger, Snapshot? own, Snapshot? next, CommitResult result)
@@ -482,72 +390,37 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         clock.Apply(plan, own?.Version ?? default, theirs, ledger, plan.Action == ExchangeAction.Adopt && NeedsSameStartAs(theirs));
         if (next is null)
             return result;
-        Publish(Stamp(next, Newest?.Loss ?? theirs.Loss));
-        _hasRemoteUpdates = true;
+        Publish(next, Newest?.Loss ?? theirs.Loss);
         if (plan.Action == ExchangeAction.Adopt)
             (_replacesModel, _replacedAt) = (true, next.Sequence);
         return result;
     }
 
-    private SyncResult AddRemoteUpdates(IParameterSet model, CopyPlan plan, double loss)
+    private SyncResult AddRemoteUpdates(IParameterSet model, double loss)
     {
-        bool hasStepped = _sampler.Trained(_sampler.Of(model));
-        _isStaged = false;
-        Snapshot? next = store.TryWrite(Model);
-        bool isFinite = ModelUpdate.Sync(model, plan, Newest!, _synced, next);
-        if (hasStepped && isFinite)
-            policies.Learned(_sampler.Step, _sampler.Correction);
+        Snapshot? next = TryWrite();
+        bool isFinite = ModelUpdate.Sync(model, Newest!, _synced!, next, out bool hasChanged);
         clock.Synced(isReplaced: false);
         if (isFinite && next is not null)
         {
             clock.Shared();
-            Publish(Stamp(next, loss));
+            Publish(next, loss);
         }
 
-        if (_hasRemoteUpdates)
-            _sampler.Corrected(_sampler.Of(model));
         MarkSynced();
-        return new(isFinite && next is not null, isFinite);
-    }
-
-    /// <summary>Overwrites the live model with the shared state.</summary>
-    private void ReplaceModel(IParameterSet model, CopyPlan plan)
-    {
-        ModelUpdate.Mix(model, Model, Newest!, a: 1);
-        plan.MarkChanged(Model);
-        _sampler.Restart(model);
-        MarkSynced();
+        return new(isFinite && next is not null, isFinite, hasChanged, IsStep: true);
     }
 
     /// <summary>Records that the live model contains the newest snapshot.</summary>
-    private void MarkSynced()
-    {
-        for (int block = 0; block < Layout.Grid.Count; block++)
-            _synced.Share(Newest!, block);
-        (_hasRemoteUpdates, _replacesModel, _mayBeLoaded, _isMerging) = (false, false, false, false);
-    }
+    private void MarkSynced() => (_synced, _replacesModel, _mayBeLoaded, _isMerging) = (Newest, false, false, false);
 
-    private void EndTransfer(StagedBlocks blocks, bool isSynced)
-    {
-        if (isSynced)
-        {
-            foreach (int block in blocks.Blocks)
-                _synced.Share(blocks.Version, block);
-            _hasRemoteUpdates = !_synced.Slots.SequenceEqual(Newest!.Slots);
-        }
+    private Snapshot? TryWrite() => store.TryWrite(Newest, _synced);
 
-        blocks.Version.Clear();
-    }
-
-    private Snapshot Stamp(Snapshot next, double loss)
+    private void Publish(Snapshot next, double loss)
     {
         (next.Sequence, next.Loss, next.PublishedAt) = (++_lastSequence, loss, now());
         clock.Stamp(next);
-        return next;
-    }
 
-    private void Publish(Snapshot next)
-    {
         // A peer may read the shared memory as soon as the snapshot can be leased.
         lock (_publishing)
         {

@@ -217,18 +217,11 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
         }
     }
 
-    /// <summary>Starts the same lineage as a peer that is copying this worker's model, unless this worker already has one.</summary>
-    public void FoundLineage(in MessageHeader theirs)
+    /// <summary>Joins a lineage without an exchange. If that is 0, it starts the same new one as the peer.</summary>
+    public void JoinLineage(ushort lineage, in MessageHeader theirs)
     {
         lock (_lock)
-            _version = _version with { Lineage = Joined(_version.Lineage, theirs) };
-    }
-
-    /// <summary>Joins a peer's lineage without copying its model.</summary>
-    public void JoinLineage(in MessageHeader theirs)
-    {
-        lock (_lock)
-            _version = _version with { Lineage = Joined(theirs.Lineage, theirs) };
+            _version = _version with { Lineage = Joined(lineage, theirs) };
     }
 
     /// <summary>Continues with the round of the peer whose model was copied before the first step.</summary>

@@ -120,7 +120,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
         if (endpoint.IsClosing && !link.IsUsed)
             return new(null, new(FailureKind.Leaving, "the request was canceled"));
         TimeSpan asked = endpoint.Now;
-        await link.AskAsync(request, ledger, peer.Estimate.ResponseTimeout(endpoint.Options.Timeout)).ConfigureAwait(false);
+        await link.AskAsync(request, ledger).ConfigureAwait(false);
         return ResponseOn(link, peer, request, asked);
     }
 
@@ -204,16 +204,9 @@ internal sealed class Connections(RpcEndpoint endpoint)
     private ValueTask AnswerAsync(Link link)
     {
         if (endpoint.Misdirected(link.Theirs) is { } reason)
-        {
-            link.Refuse(reason);
-            return default;
-        }
-
+            return link.RefuseAsync(reason);
         Register(link);
-        if (endpoint.Owner is { } owner)
-            return owner.AnswerAsync(link);
-        link.Refuse(RefusalReason.Unsupported);
-        return default;
+        return endpoint.Owner?.AnswerAsync(link) ?? link.RefuseAsync(RefusalReason.Unsupported);
     }
 
     /// <summary>

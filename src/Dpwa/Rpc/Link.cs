@@ -45,7 +45,6 @@ internal sealed class Link : IDisposable
     private InlineSignal? _response, _release;
     private byte[] _request = [];
     private int _requestLength;
-    private TimeSpan _responseTimeout;
     private bool _queuesIfBusy;
     private bool _isQueued;
     private bool _hasCaller;
@@ -123,8 +122,8 @@ internal sealed class Link : IDisposable
     /// <summary>Moves payloads, until the call has ended.</summary>
     public PayloadTransfer Transfer => _transfer ??= PayloadTransfer.Begin(this);
 
-    /// <summary>The number of payload bytes that have arrived, which shows other threads that a transfer makes progress.</summary>
-    public long BytesReceived { get; private set; }
+    /// <summary>The time at which payload bytes have last arrived, which shows other threads that a transfer makes progress.</summary>
+    public TimeSpan ReceivedAt { get; private set; }
 
     /// <summary>This connection's entry in a list of <see cref="ConnectionLimits"/>.</summary>
     public LinkedListNode<Link> ListNode { get; }
@@ -163,15 +162,14 @@ internal sealed class Link : IDisposable
     /// </summary>
     /// <param name="request">The request.</param>
     /// <param name="ledger">The ledger of the offered model, if any.</param>
-    /// <param name="timeout">The timeout for the response.</param>
-    public ValueTask AskAsync(in MessageHeader request, Ledger? ledger, TimeSpan timeout)
+    public ValueTask AskAsync(in MessageHeader request, Ledger? ledger)
     {
         if (_request.Length < Attachment.MaxMessageLength(ledger))
             _request = new byte[Attachment.MaxMessageLength(ledger)];
         _requestLength = Attachment.Write(_request, request, ledger);
 
         // If two offers collide, one exchange is enough. Any other request is queued behind the peer's.
-        (_responseTimeout, _queuesIfBusy) = (timeout, request.Type != MessageType.Offer);
+        _queuesIfBusy = request.Type != MessageType.Offer;
 
         // The next message may not come for hours, so the receive loop must not resume on the thread that ends the call.
         _release ??= new(host: Endpoint.Host);
@@ -297,7 +295,7 @@ internal sealed class Link : IDisposable
 
         Watchdog.Moved(moved.Sent + moved.Received);
         Endpoint.Upload.Sent(moved.Sent);
-        BytesReceived += moved.Received;
+        ReceivedAt = moved.Received > 0 ? Endpoint.Now : ReceivedAt;
         return moved;
     }
 
@@ -469,7 +467,7 @@ internal sealed class Link : IDisposable
         if (!TryEnter(LinkState.Asking))
             return false;
         _isQueued = false;
-        Watchdog.Start(_responseTimeout);
+        Watchdog.Start(Endpoint.Options.Timeout);
         Post(_request.AsSpan(0, _requestLength));
         return true;
     }

@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.IO.Hashing;
 using System.Runtime.CompilerServices;
 using Dpwa.Model;
 using Dpwa.Protocol;
@@ -24,7 +25,7 @@ internal sealed class PayloadTransfer
     private static readonly Pool<PayloadTransfer> Free = new(static () => new());
 
     private readonly byte[] _trailers = new byte[4 * ChecksumSize];
-    private Checksum _sent, _received;
+    private readonly XxHash3 _sent = new(), _received = new();
     private Link _link = null!;
     private IPayload? _outgoing;
     private IncomingPayload? _incoming;
@@ -64,7 +65,7 @@ internal sealed class PayloadTransfer
     /// <param name="incoming">The memory to receive into, or null. Its range applies to both directions.</param>
     /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
     public ValueTask<Failure> MoveAsync(IPayload? outgoing, IncomingPayload? incoming) =>
-        MoveAsync(outgoing, incoming, incoming?.Range ?? ModelRange.OfBytes(0, outgoing!.Length));
+        MoveAsync(outgoing, incoming, incoming?.Range ?? new(0, outgoing!.Length));
 
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     private async ValueTask<Failure> MoveAsync(IPayload? outgoing, IncomingPayload? incoming, ModelRange range)
@@ -185,12 +186,12 @@ internal sealed class PayloadTransfer
             Memory<byte> chunk = _outgoing!.Slice(_sendAt, Math.Min(_incoming is null ? OneWayChunk : Chunk, _range.End - _sendAt));
             chunk = _outgoing is Snapshot { IsMutable: true } ? StableCopyOf(chunk) : chunk;
             _sendAt += chunk.Length;
-            _sent.Append(chunk.Span, isWhole: chunk.Length == _range.Length);
+            _sent.Append(chunk.Span);
             return chunk;
         }
 
         _hasSentAll = true;
-        WriteUInt64LittleEndian(SentChecksum.Span, _sent.Value);
+        WriteUInt64LittleEndian(SentChecksum.Span, _sent.GetCurrentHashAsUInt64());
         return SentChecksum;
     }
 
@@ -214,13 +215,13 @@ internal sealed class PayloadTransfer
             return;
         }
 
-        _received.Append(NextToReceive().Span[..count], isWhole: count == _range.Length);
+        _received.Append(NextToReceive().Span[..count]);
 
         // A StreamingAverage averages here.
         _incoming!.ArrivedUntil(_receiveAt += count);
     }
 
-    private bool IsIntact() => _received.Value == ReadUInt64LittleEndian(ReceivedChecksum.Span);
+    private bool IsIntact() => _received.GetCurrentHashAsUInt64() == ReadUInt64LittleEndian(ReceivedChecksum.Span);
 
     private Failure Validate(IncomingPayload received, bool isIntact) =>
         !isIntact ? new(FailureKind.Checksum, $"{_link.PeerName} sent data that was corrupted in transit")

@@ -19,9 +19,9 @@ internal readonly record struct Response(Failure Failure, MessageHeader Header =
 }
 
 /// <summary>The memory for a model that is fetched.</summary>
-/// <param name="Rent">Returns memory for a range; null if there is none.</param>
+/// <param name="Rent">Returns memory for the whole model; null if there is none.</param>
 /// <param name="Ledger">Receives the model's ledger.</param>
-internal sealed record ModelSink(Func<ModelRange, IncomingPayload?> Rent, Ledger Ledger);
+internal sealed record ModelSink(Func<IncomingPayload?> Rent, Ledger Ledger);
 
 /// <summary>Sends the requests whose response has a body, such as a model, a layout or a seal.</summary>
 internal sealed class RpcClient(RpcEndpoint endpoint)
@@ -61,7 +61,7 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
         if (isModel)
             sink!.Ledger.CopyFrom(link.TheirLedger);
         IncomingPayload? body = isModel
-            ? (into ?? sink!.Rent(endpoint.Layout!.Whole))?.Expect(RangeOf(request)!.Value)
+            ? (into ?? sink!.Rent())?.Expect(RangeOf(request)!.Value)
             : IncomingPayload.Small((long)header.BodyLength);
         if (body is null)
         {

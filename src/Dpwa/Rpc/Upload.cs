@@ -15,6 +15,9 @@ internal sealed class Upload(RpcEndpoint endpoint)
     /// <summary>The bytes of all messages, without the overhead of TCP and TLS.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
+    /// <summary>Whether no further exchange should start. Requests are never delayed, so they could starve the payloads.</summary>
+    public bool IsOverLimit => BytesPerSecond is not null && _paidUntil > endpoint.Now + Burst;
+
     private double? BytesPerSecond => endpoint.Options.MaxUploadBytesPerSecond;
 
     public void Sent(int bytes)

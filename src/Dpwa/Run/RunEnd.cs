@@ -43,6 +43,9 @@ internal sealed class RunEnd(
     /// <summary>Whether a collector has requested this worker's model, so that its seal takes the model into account.</summary>
     public bool WasCollected { get; set; }
 
+    /// <summary>The time at which the wait for workers that still train has ended; null before that.</summary>
+    public TimeSpan? MergeBegan { get; private set; }
+
     /// <summary>Returns the final model; null if this worker has left, or the others have ended the run without it.</summary>
     public async Task<SealedModel?> RunAsync(EndRequest request)
     {
@@ -95,6 +98,7 @@ internal sealed class RunEnd(
                 continue;
             }
 
+            MergeBegan ??= step.Stage == RunStage.Finished ? null : endpoint.Now;
             bool goesOn = await TakeAsync(step).ConfigureAwait(false);
             if (step.Stage == RunStage.Returned)
                 return;

@@ -83,7 +83,7 @@ internal sealed class SealTransfer(
         {
             (ulong last, TimeSpan at) = _turn;
             bool isOver = last == 0 || record.IsGone(last) || record.Live.Any(entry => entry.Id == last && entry.Seal == seal)
-                || (endpoint.Now > at + heartbeats.Interval && !server.IsSendingTo(last));
+                || (endpoint.Now > at + heartbeats.Interval && !server.Frozen.IsDownloading(last));
             if (!isOver && last != peer && replica.Layout.PayloadLength > SmallModel)
                 return false;
             _turn = (peer, endpoint.Now);

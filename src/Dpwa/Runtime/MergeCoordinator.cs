@@ -111,14 +111,17 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     {
         // Discard the results of earlier exchanges, which the final model supersedes.
         model.Method.Accept(false);
-        model.Parts.Results.Forget();
+        model.Parts.Results.Take(otherwise: default);
         HasEndedRun = endsRun;
 
         RecordView record = _heartbeats.ViewWithCounts();
         string? endedBy = worker.Watch.EndedBy ?? (record.Self.Stage == RunStage.Returned && _final is null ? record.Saved?.Worker : null);
         if (_final is null)
             _heartbeats.Publish(self => self with { Stage = RunStage.Left });
-        RunSummary summary = Summaries.Of(record, _endpoint.Peers.Names, worker.Clock.LiveLedger(new()), _final, endedBy);
+        RunSummary summary = Summaries.Of(record, _endpoint.Peers.Names, worker.Clock.LiveLedger(new()), _final, endedBy) with
+        {
+            MergeTime = _endpoint.Now - model.End?.MergeBegan ?? TimeSpan.Zero,
+        };
         string[] missing = [.. summary.Workers.Where(share => share.Contribution != Contribution.Merged).Select(share => share.Name)];
         if (_final is null)
             return Reported(new(0, [.. missing.Except([_endpoint.Name])]) { Summary = summary });

@@ -97,7 +97,7 @@ internal sealed class RequestHandler(
     private ValueTask AnswerPingAsync(Link link, ModelParts? model)
     {
         if (link.Theirs.Flags == MessageHeader.Copy)
-            model?.Parts.Server.Release(link.Peer);
+            model?.Parts.Server.Frozen.Release(link.Peer);
         return link.AnswerAsync(endpoint.Message(MessageType.Pong, link.Peer), Encoding.UTF8.GetBytes(endpoint.Name));
     }
 }

@@ -43,7 +43,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         worker.Watch.Begin();
         worker.Watch.Check();
         (_parts.Live.Loss, HasTrained) = (loss, true);
-        _parts.Server.ReleaseExpired();
+        _parts.Server.Frozen.ReleaseExpired();
         _method.BeginStep(loss);
     }
 
@@ -109,7 +109,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
     public void Dispose()
     {
         _method.Dispose();
-        _parts.Server.ReleaseAll();
+        _parts.Server.Frozen.Release(static _ => true);
         _parts.Replica.Dispose();
     }
 

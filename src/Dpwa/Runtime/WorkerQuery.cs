@@ -116,9 +116,7 @@ internal sealed class WorkerQuery : IWorkerQuery
     [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
     private async Task<Response> AskAsync(MessageHeader request, CancellationToken ct)
     {
-        // No training depends on this request, so allow the full timeout instead of the adaptive one.
         _self.IsClosing = false;
-        _worker.ForgetEstimate();
         using CancellationTokenRegistration hangUp = ct.Register(HangUp);
         Response response = await _self.Client.AskAsync(_worker, request).ConfigureAwait(false);
 

@@ -27,9 +27,6 @@ internal sealed record DownloadRequest(string Purpose, uint Flags)
     /// Called after each fragment but the last, with the model so far. The range of its body is that fragment. Do not dispose it.
     /// </summary>
     public Action<DownloadedModel>? Progressed { get; init; }
-
-    /// <summary>Whether <see cref="Progressed"/> applies the peers' messages to the model so far.</summary>
-    public bool IsListening { get; init; }
 }
 
 /// <summary>The result of a download.</summary>
@@ -52,11 +49,8 @@ internal sealed record DownloadedModel(
 internal sealed class Download(
     RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, uint? fixedFragment, PeerRecord peer, DownloadRequest wanted)
 {
-    /// <summary>
-    /// The minimum size of a fragment and the maximum size of the first one, in bytes, and the maximum growth factor
-    /// between fragments.
-    /// </summary>
-    private const int MinBytes = 64 * 1024, MaxFirstBytes = 256 * 1024, MaxGrowth = 8;
+    /// <summary>The size of the first fragment and the least size of any, in bytes, and the growth from one to the next.</summary>
+    private const int FirstBytes = 16 * 1024, MinBytes = 1024, MaxGrowth = 8;
 
     /// <summary>The time until progress is first logged. Each later interval is longer by the same amount, up to a minute.</summary>
     private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(3), MaxReportPause = TimeSpan.FromMinutes(1);
@@ -65,31 +59,30 @@ internal sealed class Download(
     private readonly ModelSink _sink = new(replica.TryRent, new());
     private readonly TimeSpan _began = endpoint.Now;
     private TimeSpan _progressedAt, _reportedAt = endpoint.Now, _reportPause = ReportAfter;
-    private double _bytesPerSecond = double.PositiveInfinity;
+    private double _nextBytes = FirstBytes;
 
     /// <summary>Returns the model or the failure. The caller disposes the result.</summary>
     public async ValueTask<DownloadedModel> RunAsync()
     {
-        // A caller that keeps the arrived part up to date cannot do so during the first fragment.
-        ModelRange all = _layout.Whole, first = Next(0, all, wanted.IsListening ? MinBytes : MaxFirstBytes);
-        MessageHeader request = Request(wanted.Sequence, first == all ? default : new(first));
+        ModelRange all = _layout.Whole, first = FragmentAt(0);
+        MessageHeader request = Request(wanted.Sequence, first == all ? default : Fragment.Of(first));
         Response result = await FetchAsync(request, into: null).ConfigureAwait(false);
         if (result.Body is not { } body)
             return new(result.Failure, default, null, _sink.Ledger);
 
         ModelRange done = body.Range;
         Progressed(result, done, all);
-        for (long last = done.Length; done != all;)
+        while (done != all)
         {
-            ModelRange next = Next(done.EndBlock, all, MaxGrowth * last);
-            Response response = await FetchAsync(Request(result.Header.Sequence, new(next)), body).ConfigureAwait(false);
+            ModelRange next = FragmentAt(done.End);
+            Response response = await FetchAsync(Request(result.Header.Sequence, Fragment.Of(next)), body).ConfigureAwait(false);
 
             // A restarted peer numbers its snapshots from 1 again.
             bool isRestarted = response.IsSuccess && response.Header.Incarnation != result.Header.Incarnation;
             Failure failure = isRestarted ? new(FailureKind.NotReady, "the peer has been restarted") : response.Failure;
             if (failure.Text is null)
             {
-                (done, last, result) = (_layout.Range(0, next.EndBlock), next.Length, response);
+                (done, result) = (new(0, next.End), response);
                 Progressed(result, done, all);
             }
 
@@ -132,26 +125,26 @@ internal sealed class Download(
             wanted.Progressed?.Invoke(new(default, last.Header, last.Body, _sink.Ledger));
     }
 
-    /// <summary>
-    /// Returns the next fragment, sized to take half a timeout or four round trips, whichever is longer.
-    /// </summary>
-    private ModelRange Next(int firstBlock, ModelRange all, long maxBytes)
-    {
-        double seconds = Math.Max(endpoint.Options.Timeout.TotalSeconds / 2, 4 * peer.Estimate.RoundTrip.TotalSeconds);
-        long bytes = fixedFragment ?? (long)Math.Clamp(seconds * _bytesPerSecond, MinBytes, Math.Max(MinBytes, maxBytes));
-        long blocks = bytes / _layout.Grid.Size;
-        return _layout.Range(firstBlock, (int)Math.Min(all.EndBlock, firstBlock + Math.Max(1, blocks)));
-    }
+    private ModelRange FragmentAt(long start) =>
+        new(start, Math.Min(_layout.PayloadLength, start + ParameterLayout.Aligned(fixedFragment ?? (long)Math.Max(MinBytes, _nextBytes))));
 
+    /// <summary>
+    /// Fetches a fragment, and sizes the next one to take a heartbeat interval or eight round trips. A larger one would fill the queue of
+    /// a slow link, so that heartbeats are lost. A failure halves the size, so that even a connection that keeps breaking makes progress.
+    /// </summary>
     private async ValueTask<Response> FetchAsync(MessageHeader request, IncomingPayload? into)
     {
         TimeSpan asked = endpoint.Now;
         Response response = await endpoint.Client.AskAsync(peer, request, _sink, into).ConfigureAwait(false);
         if (!response.IsSuccess)
+        {
+            _nextBytes /= 2;
             return response;
-        _progressedAt = endpoint.Now;
-        _bytesPerSecond = response.Body!.Range.Length / (endpoint.Now - asked).TotalSeconds;
+        }
 
+        double seconds = Math.Max(heartbeats.Interval.TotalSeconds, 8 * peer.Estimate.RoundTrip.TotalSeconds);
+        _progressedAt = endpoint.Now;
+        _nextBytes = response.Body!.Range.Length * Math.Min(MaxGrowth, seconds / (_progressedAt - asked).TotalSeconds);
         return response;
     }
 

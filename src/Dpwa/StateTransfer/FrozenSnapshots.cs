@@ -3,59 +3,67 @@ using Dpwa.Rpc;
 
 namespace Dpwa.StateTransfer;
 
-/// <summary>
-/// Pins the snapshots that peers download in fragments, so that all fragments are of one version, even after a
-/// reconnection. It has no lock: its owner serializes the calls.
-/// </summary>
+/// <summary>Pins the snapshots that peers download in fragments, so that all are of one version, even after a reconnection.</summary>
 internal sealed class FrozenSnapshots(RpcEndpoint endpoint)
 {
-    /// <summary>The maximum number of pinned versions. As training continues, each one soon costs a full copy of the model.</summary>
-    private const int MaxVersions = 2;
+    /// <summary>The limits of the versions, each of which is a copy of the model, and of the clients, which can use any name.</summary>
+    private const int MaxVersions = 2, MaxPeers = 64;
 
-    /// <summary>The maximum number of clients. It must be limited, because a client can fetch under any name.</summary>
-    private const int MaxPeers = 64;
+    private readonly Lock _lock = new();
+    private readonly List<Kept> _kept = [];
 
-    private readonly List<(ulong Peer, Snapshot Snapshot, TimeSpan AskedAt)> _kept = [];
+    /// <summary>Leases a snapshot that is kept. Returns null if there is none with this number.</summary>
+    public Snapshot? Lease(ulong sequence)
+    {
+        lock (_lock)
+            return sequence == 0 ? null : Find(sequence)?.Snapshot.Lease();
+    }
 
-    /// <summary>Returns a snapshot that is kept, or null.</summary>
-    public Snapshot? Find(ulong sequence) => _kept.Find(kept => kept.Snapshot.Sequence == sequence).Snapshot;
-
-    /// <summary>
-    /// Returns true if a peer has asked for a fragment within the time that one may take, and wants more; otherwise, false.
-    /// </summary>
-    public bool HasAskedRecently(ulong peer) =>
-        _kept.Exists(kept => kept.Peer == peer && kept.AskedAt >= endpoint.Now - endpoint.Deadline);
+    /// <summary>Returns true if a peer has asked for a fragment within the time that one may take, and wants more.</summary>
+    public bool IsDownloading(ulong peer)
+    {
+        lock (_lock)
+            return _kept.Exists(kept => kept.Peer == peer && !IsOlder(kept, endpoint.Deadline));
+    }
 
     /// <summary>Keeps a snapshot for a peer's next request. Returns false if others are fetching too many versions.</summary>
     public bool TryKeep(ulong peer, Snapshot snapshot)
     {
-        // Evict stalled downloads and unknown clients first, so that they cannot block peers.
-        if (IsFull(peer, snapshot))
+        lock (_lock)
         {
-            Release(peer: null, askedBefore: endpoint.Now - 2 * endpoint.Options.Timeout);
-            foreach (ulong stranger in _kept.Select(kept => kept.Peer).Where(other => IsMember(peer) && !IsMember(other)).ToArray())
-                Release(stranger);
+            // Evict stalled downloads and unknown clients first, so that they cannot block peers.
+            if (IsFull(peer, snapshot))
+                Release(kept => IsOlder(kept, 2 * endpoint.Options.Timeout) || (IsMember(peer) && !IsMember(kept.Peer)));
+            if (IsFull(peer, snapshot))
+                return false;
+            Release(peer);
+            _kept.Add(new(peer, snapshot.Lease(), endpoint.Now));
+            return true;
         }
-
-        if (IsFull(peer, snapshot))
-            return false;
-        snapshot.Lease();
-        Release(peer);
-        _kept.Add((peer, snapshot, endpoint.Now));
-        return true;
     }
 
     /// <summary>Releases the snapshot of a peer that needs it no more.</summary>
-    public void Release(ulong peer) => Release(peer, TimeSpan.MinValue);
+    public void Release(ulong peer) => Release(kept => kept.Peer == peer);
 
     /// <summary>Releases abandoned snapshots after two deadlines: one for a fragment, and one for the peer's retries.</summary>
     public void ReleaseExpired()
     {
         if (_kept.Count > 0)
-            Release(peer: null, askedBefore: endpoint.Now - 2 * endpoint.Deadline);
+            Release(kept => IsOlder(kept, 2 * endpoint.Deadline));
     }
 
-    public void ReleaseAll() => Release(peer: null, TimeSpan.MaxValue);
+    public void Release(Predicate<Kept> isOver)
+    {
+        lock (_lock)
+        {
+            foreach (Kept kept in _kept.FindAll(isOver).Where(_kept.Remove))
+                kept.Snapshot.Dispose();
+        }
+    }
+
+    private Kept? Find(ulong sequence) => _kept.Find(kept => kept.Snapshot.Sequence == sequence);
+
+    private bool IsOlder(Kept kept, TimeSpan age) => kept.AskedAt < endpoint.Now - age;
 
     private bool IsMember(ulong peer) => endpoint.Peers.Find(peer) is not null;
 
@@ -65,14 +73,5 @@ internal sealed class FrozenSnapshots(RpcEndpoint endpoint)
         return wanted.Length > MaxPeers || wanted.Distinct().Count() > MaxVersions;
     }
 
-    private void Release(ulong? peer, TimeSpan askedBefore)
-    {
-        for (int i = _kept.Count - 1; i >= 0; i--)
-        {
-            if (_kept[i].Peer != peer && _kept[i].AskedAt >= askedBefore)
-                continue;
-            _kept[i].Snapshot.Dispose();
-            _kept.RemoveAt(i);
-        }
-    }
+    internal sealed record Kept(ulong Peer, Snapshot Snapshot, TimeSpan AskedAt);
 }

@@ -12,13 +12,14 @@ namespace Dpwa.StateTransfer;
 internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, ReplicaClock clock)
 {
     private readonly Lock _lock = new();
-    private readonly FrozenSnapshots _frozen = new(endpoint);
 
     /// <summary>The numbers of the snapshots that are being sent, one for each receiver.</summary>
     private readonly List<ulong> _serving = [];
 
     /// <summary>The number of versions that are sent at a time. Slow receivers must not hold the memory that exchanges need.</summary>
     public int MaxVersions { get; set; } = 2;
+
+    public FrozenSnapshots Frozen { get; } = new(endpoint);
 
     public async ValueTask AnswerAsync(Link link)
     {
@@ -34,8 +35,8 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
         {
             // This worker keeps training during a long copy. Without a common lineage, the peer would then have to copy the
             // model again.
-            if (request is { Flags: MessageHeader.Copy, Sequence: 0 } && link.Record is not null)
-                clock.FoundLineage(request);
+            if (request is { Flags: MessageHeader.Copy, Sequence: 0 } && link.Record is not null && clock.Version.Lineage == 0)
+                clock.JoinLineage(lineage: 0, request);
             ModelRange range = request.Fragment.In(replica.Layout)!.Value;
             bool isMutable = snapshot.IsMutable;
             MessageHeader answer = isMutable
@@ -54,45 +55,18 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
         }
     }
 
-    /// <summary>Returns true if a peer is in the middle of a download; otherwise, false.</summary>
-    public bool IsSendingTo(ulong peer)
-    {
-        lock (_lock)
-            return _frozen.HasAskedRecently(peer);
-    }
-
-    /// <summary>Frees the version that a peer has downloaded.</summary>
-    public void Release(ulong peer)
-    {
-        lock (_lock)
-            _frozen.Release(peer);
-    }
-
-    /// <inheritdoc cref="FrozenSnapshots.ReleaseExpired"/>
-    public void ReleaseExpired()
-    {
-        lock (_lock)
-            _frozen.ReleaseExpired();
-    }
-
-    public void ReleaseAll()
-    {
-        lock (_lock)
-            _frozen.ReleaseAll();
-    }
-
     private Snapshot? TryBegin(in MessageHeader request, out RefusalReason reason)
     {
-        using Snapshot? newest = replica.LeaseNewest();
+        using Snapshot? newest = replica.LeaseNewest(), frozen = Frozen.Lease(request.Sequence);
         lock (_lock)
         {
-            Snapshot? wanted = request.Sequence == 0 || request.Sequence == newest?.Sequence ? newest : _frozen.Find(request.Sequence);
+            Snapshot? wanted = request.Sequence == 0 || request.Sequence == newest?.Sequence ? newest : frozen;
             bool isSeries = request.Fragment != default;
 
             // An anchor is sent with the current version, which no longer describes one that has been replaced.
             reason = wanted is null || (wanted.IsMutable && wanted != newest) ? RefusalReason.NotReady
                 : request.Fragment.In(replica.Layout) is null ? RefusalReason.Unsupported
-                : !MayServe(request.Sender, wanted.Sequence) || (isSeries && !_frozen.TryKeep(request.Sender, wanted)) ? RefusalReason.Busy
+                : !MayServe(request.Sender, wanted.Sequence) || (isSeries && !Frozen.TryKeep(request.Sender, wanted)) ? RefusalReason.Busy
                 : RefusalReason.None;
             if (reason != RefusalReason.None)
                 return null;

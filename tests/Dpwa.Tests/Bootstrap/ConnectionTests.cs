@@ -112,7 +112,7 @@ public class ConnectionTests
         mesh.Cluster.Run(VirtualMesh.Batch);
         joiner.UpdateWait(1);
 
-        Assert.NotNull(mesh.Workers[0].UpdateWait(theirs, 1).Incoming);
+        Assert.Equal(UpdateOutcome.Averaged, mesh.Workers[0].UpdateWait(theirs, 1).Outcome);
         Assert.Equal([1f, 2f, 3f], mine.Values);
         Assert.Equal([1f, 2f, 3f], theirs);
     }

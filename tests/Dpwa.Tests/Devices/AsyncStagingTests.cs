@@ -3,7 +3,7 @@ using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Devices;
 
-/// <summary>Tests AD-PSGD with models on a device that stages them in the background, in virtual time.</summary>
+/// <summary>Tests models on a device that stages them in the background, in virtual time.</summary>
 public class AsyncStagingTests
 {
     private const int Length = 1 << 15, Bytes = 2 * Length * sizeof(float), SampleBytes = 32 << 10;
@@ -35,7 +35,11 @@ public class AsyncStagingTests
     }
 
     [Fact]
-    public void The_sum_of_the_models_is_conserved_whatever_the_device_does() => Assert.Null(FirstFailure(seeds: 30));
+    public void The_sum_of_the_models_is_conserved_whatever_the_device_does() => Assert.Null(FirstLostStep(seeds: 30));
+
+    [Fact]
+    public void Sparse_gossip_brings_the_steps_of_one_worker_to_the_others_whatever_their_devices_do() =>
+        Assert.Null(FirstWrongListener(seeds: 6));
 
     [Theory]
     [InlineData(1)]
@@ -59,16 +63,19 @@ public class AsyncStagingTests
         cluster.Train(20);
         cluster[1].Drift = 0.001f;
         cluster.Train(3, only: 1);
+
+        // Another swap would prepare the correction anew.
+        cluster[0].Dpwa.RemovePeer("w2");
         Devices(cluster)[0].Drain();
         Assert.True(Inside.StateOf(cluster[0].Dpwa)!.HasRemoteUpdates);
 
         Array.ForEach(cluster[0].Device, tensor => tensor.AsSpan().Fill(5));
         cluster[0].Dpwa.WeightsLoaded();
-        cluster.Train(1, only: 0);
+        cluster.Train(3, only: 0);
         Devices(cluster)[0].Drain();
 
-        // The step has changed one of 16 values.
-        Assert.InRange(cluster[0].Device[1].Count(value => value != 5), 1, Length / 16);
+        // Each step has changed one of 16 values.
+        Assert.InRange(cluster[0].Device[1].Count(value => value != 5), 1, 3 * Length / 16);
     }
 
     [Fact]
@@ -110,6 +117,25 @@ public class AsyncStagingTests
         }
     }
 
+    [Theory]
+    [InlineData(GossipMethods.AdPsgd)]
+    [InlineData(GossipMethods.Sparse)]
+    public void A_worker_that_survives_an_exception_of_its_device_goes_on_exchanging(string method)
+    {
+        using DeviceCluster cluster = Start(workers: 2, options: GossipMethods.Options(method));
+        cluster.Train(5);
+        cluster.Cluster.Run(DeviceCluster.StepTime);
+        Devices(cluster)[0].IsOutOfMemory = true;
+        cluster[0].Dpwa.UpdateSend(1);
+        Assert.Throws<InvalidOperationException>(() => cluster[0].Dpwa.UpdateWait(1));
+        double before = cluster[1].Device[1].Average();
+
+        (Devices(cluster)[0].IsOutOfMemory, cluster[0].Drift) = (false, 0.001f);
+        cluster.Train(100);
+
+        Assert.InRange(cluster[1].Device[1].Average() - before, 0.01, 0.1);
+    }
+
     [Fact]
     public void The_switch_turns_it_off()
     {
@@ -118,8 +144,22 @@ public class AsyncStagingTests
         Assert.Equal((6, false), (Devices(cluster)[0].Synchronizations, cluster[0].Decisions.StagesAsynchronously));
     }
 
-    /// <summary>Trains clusters with random devices and links, and returns the first whose merged model lacks a step; or null.</summary>
+    /// <summary>Runs the tests that must find the <see cref="Faults.Mutants.OfStaging"/>, and returns the first failure; or null.</summary>
     public static string? FirstFailure(int seeds)
+    {
+        try
+        {
+            new AsyncStagingTests().Loaded_weights_get_no_correction_that_was_prepared_for_the_old_ones();
+            return FirstLostStep(seeds) ?? FirstWrongListener(seeds);
+        }
+        catch (Exception e)
+        {
+            return e.ToString();
+        }
+    }
+
+    /// <summary>Trains clusters with random devices and links, and returns the first whose merged model lacks a step; or null.</summary>
+    private static string? FirstLostStep(int seeds)
     {
         for (int seed = 0; seed < seeds; seed++)
         {
@@ -136,6 +176,33 @@ public class AsyncStagingTests
                 !(Math.Abs(initial[i] + cluster.Workers.Average(worker => worker.Learned[1][i]) - cluster[0].Device[1][i]) < 1e-5));
             if (wrong > 0)
                 return $"seed {seed}: {wrong} values are not the mean of all steps";
+        }
+
+        return null;
+    }
+
+    /// <summary>
+    /// Lets one worker learn, and returns the first seed with which the models do not follow it; or null. A read that is out of order with
+    /// a change looks like a residual, which the listener would publish.
+    /// </summary>
+    private static string? FirstWrongListener(int seeds)
+    {
+        for (int seed = 0; seed < seeds; seed++)
+        {
+            var random = new Random(1000 + 7919 * seed);
+            using DeviceCluster cluster = Start(random.Next(2, 4), options: GossipMethods.Options("sparse"));
+            foreach (QueuedWorker worker in Devices(cluster))
+                (worker.Lag, worker.Noise) = (0.1 * (1 << random.Next(6)), worker.Index == 0 ? 0.1f : 0);
+
+            float[] initial = [.. cluster[0].Device[1]];
+            cluster.Train(10);
+            cluster[0].Noise = 0;
+            cluster.Train(200);
+            double learned = cluster[0].Learned[1].Sum(step => step * step);
+            double error = cluster.Workers.Max(worker =>
+                Enumerable.Range(0, Length).Sum(i => Math.Pow(initial[i] + cluster[0].Learned[1][i] - worker.Device[1][i], 2)));
+            if (!(error < 1e-3 * learned) || cluster.Workers.Any(worker => worker.Logs.Warnings.Length > 0))
+                return $"seed {seed}: the squared error is {error / learned} times that of the steps";
         }
 
         return null;

@@ -27,6 +27,9 @@ internal sealed class QueuedWorker(ParameterLayout layout, int index, VirtualClu
     /// <summary>The probability that it refuses a step.</summary>
     public double Refusals { get; set; }
 
+    /// <summary>Whether it throws instead of queuing a step.</summary>
+    public bool IsOutOfMemory { get; set; }
+
     public int Synchronizations { get; private set; }
 
     private TimeSpan Delay => _chance.NextDouble() * Lag * DeviceCluster.StepTime;
@@ -50,14 +53,17 @@ internal sealed class QueuedWorker(ParameterLayout layout, int index, VirtualClu
 
     public bool TryQueue(ReadOnlySpan<DeviceTransfer> transfers, long ticket)
     {
+        if (IsOutOfMemory)
+            throw new InvalidOperationException("The device is out of memory.");
         if (_chance.NextDouble() < Refusals)
             return false;
         DeviceTransfer[] all = [.. transfers];
-        foreach (DeviceTransfer read in all.Where(transfer => transfer.Action == TransferAction.Read))
+        ILookup<bool, DeviceTransfer> byKind = all.ToLookup(transfer => transfer.Action == TransferAction.Read);
+        foreach (DeviceTransfer read in byKind[true].Where(read => byKind[false].All(change => change.Buffer != read.Buffer)))
             InBuffer(read).Fill(float.NaN);
         Enqueue(() =>
         {
-            Array.ForEach(all, Run);
+            Run(all);
             cluster.After(Delay, () => Arrived!(ticket));
         });
         return true;
@@ -81,17 +87,34 @@ internal sealed class QueuedWorker(ParameterLayout layout, int index, VirtualClu
         });
     }
 
-    private void Run(DeviceTransfer transfer)
+    /// <summary>The reads reach the host after all changes, which may come from the same buffer.</summary>
+    private void Run(DeviceTransfer[] transfers)
     {
-        Span<float> x = MemoryMarshal.Cast<byte, float>(OnDevice(transfer.Range)), buffer = InBuffer(transfer);
-        StagedBytes += transfer.Range.Length;
-        if (transfer.Action == TransferAction.Read)
+        List<(DeviceTransfer Transfer, byte[] Bytes)> reads = [];
+        foreach (DeviceTransfer transfer in transfers)
         {
-            x.CopyTo(buffer);
+            StagedBytes += transfer.Range.Length;
+            if (transfer.Action == TransferAction.Read)
+                reads.Add((transfer, OnDevice(transfer.Range).ToArray()));
+            else
+                Change(transfer);
+        }
+
+        foreach ((DeviceTransfer read, byte[] bytes) in reads)
+            bytes.CopyTo(Buffer(read.Buffer)[read.Offset..]);
+    }
+
+    private void Change(DeviceTransfer transfer)
+    {
+        Span<float> x = Device[transfer.Range.Tensor].AsSpan(transfer.Range.Start / sizeof(float)), buffer = InBuffer(transfer);
+        if (transfer.Action == TransferAction.Update)
+        {
+            foreach ((int index, float scale, float offset) in MemoryMarshal.Cast<float, IndexUpdate>(buffer))
+                x[index] = scale * x[index] + offset;
             return;
         }
 
-        for (int i = 0; i < x.Length; i++)
+        for (int i = 0; i < buffer.Length; i++)
             x[i] += transfer.Action == TransferAction.AddToVariance ? Math.Max(buffer[i], -x[i] / 2) : buffer[i];
     }
 

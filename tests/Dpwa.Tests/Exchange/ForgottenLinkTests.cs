@@ -40,8 +40,8 @@ public class ForgottenLinkTests
         Assert.All(Enumerable.Range(0, Workers).SelectMany(i => cluster[i].Worker.Endpoint.Peers.Statuses(cluster.Now)), peer =>
             Assert.True(peer.LastFailure is Dpwa.FailureKind.None && peer.Failures <= 1, $"{peer.Failures}: {peer.LastError}"));
 
-        // This model is one block, which sparse gossip visits in every eighth step.
-        Assert.InRange(averaged, Workers * steps / (method == "sparse" ? 8 : 2), Workers * steps);
+        // This model is one block, which sparse gossip visits in every eighth step, and GoSGD in every second.
+        Assert.InRange(averaged, Workers * steps / (method switch { "sparse" => 8, "gosgd" => 4, _ => 2 }), Workers * steps);
     }
 
     [Fact]

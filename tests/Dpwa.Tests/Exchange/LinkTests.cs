@@ -35,9 +35,9 @@ public class LinkTests
 
         async Task<Thread> ExchangeAsync()
         {
-            await a.AskAsync(offer, ledger: null, _worker.Options.Timeout).ConfigureAwait(false);
+            await a.AskAsync(offer, ledger: null).ConfigureAwait(false);
             a.Release();
-            ValueTask response = b.AskAsync(offer, ledger: null, _worker.Options.Timeout);
+            ValueTask response = b.AskAsync(offer, ledger: null);
             ofB.Start();
             SpinWait.SpinUntil(() => b.HasAnswer && ofB.ThreadState.HasFlag(ThreadState.WaitSleepJoin));
             await response.ConfigureAwait(false);

@@ -18,8 +18,8 @@ public class OfferTests
 
         UpdateResult asker = mesh.Workers[0].UpdateWait(_models[0], 1), asked = mesh.Workers[1].UpdateWait(_models[1], 1);
 
-        Assert.Equal((UpdateOutcome.Averaged, "w2", 0.5, null), (asker.Outcome, asker.Peer, asker.Factor, asker.Incoming));
-        Assert.Equal((UpdateOutcome.Averaged, "w1", 0.5, "w1"), (asked.Outcome, asked.Peer, asked.Factor, asked.Incoming?.Peer));
+        Assert.Equal((UpdateOutcome.Averaged, "w2", 0.5), (asker.Outcome, asker.Peer, asker.Factor));
+        Assert.Equal((UpdateOutcome.Averaged, "w1", 0.5), (asked.Outcome, asked.Peer, asked.Factor));
         Assert.Equal([[8.5f], [4.5f]], _models);
         mesh.AssertNothingIsLeased();
     }

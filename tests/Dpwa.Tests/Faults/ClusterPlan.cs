@@ -23,7 +23,7 @@ internal sealed class ClusterPlan
         Workers = Random.Next(2, HasSlowLink ? 4 : method is "dpwa" or "ad-psgd" ? 9 : 7);
         Layout = new((HasSlowLink ? ParameterLayout.Flat(Random.Next(600, 800)) : DrawLayout()).Tensors)
         {
-            BlockSize = HasSlowLink ? 512 : Pick<int?>(null, null, 64, 128),
+            PieceSize = HasSlowLink ? 512 : Pick(1 << 18, 1 << 18, 64, 128),
         };
         Options = GossipMethods.Options(method) with
         {
@@ -117,7 +117,7 @@ internal sealed class ClusterPlan
 
     public override string ToString() =>
         $"{Workers} workers, {Options.Method}, every {Options.ExchangeEvery}, bootstrap {Options.Bootstrap}, "
-        + $"{(IsNonIid ? "non-IID" : "IID")}, hub {Hub}, {Layout.Grid.Count} blocks, {string.Join(", ", Layout.Tensors)}";
+        + $"{(IsNonIid ? "non-IID" : "IID")}, hub {Hub}, {Layout.Pieces.Length} pieces, {string.Join(", ", Layout.Tensors)}";
 
     private static bool IsOneWay(string method) => method is not ("dpwa" or "ad-psgd");
 

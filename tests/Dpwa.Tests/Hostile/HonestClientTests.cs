@@ -53,8 +53,7 @@ public class HonestClientTests
         await using AttackedWorker worker = await AttackedWorker.Published();
         (MessageHeader header, byte[] body) = await Ask(worker, Request(MessageType.LayoutRequest));
         Assert.Equal(MessageType.Layout, header.Type);
-        Assert.True(ParameterLayout.TryDecode(body, out ParameterLayout? layout));
-        Assert.Equal(ParameterLayout.Flat(Answers.Length), layout);
+        Assert.Equal($"parameters float32[{Answers.Length}]", System.Text.Encoding.UTF8.GetString(body));
     }
 
     [Fact]

@@ -194,7 +194,7 @@ public abstract class LyingPeerSuite(string method)
     [Fact]
     public void A_peer_that_lies_about_its_model_is_rejected()
     {
-        IsOtherModel([1, 2, 3, 4, 5], "its layout cannot be read");
+        IsOtherModel([1, 2, 3, 4, 5], "tensor 0 is parameters float32");
         IsOtherModel(ParameterLayout.Flat(Answers.Length).Encode(), "the tensors match, but the fingerprints differ");
     }
 

@@ -32,6 +32,17 @@ public class AutoMethodTests
     }
 
     [Fact]
+    public void The_last_swap_does_not_hold_up_the_first_sparse_messages()
+    {
+        using var run = new NoisyQuadratic(2) { Options = new(), Network = NoisyQuadratic.Links(stepsPerModel: 256) };
+
+        run.Train(100);
+
+        Assert.All(run.Workers, worker => Assert.Contains(worker.Results, result => result.Outcome == UpdateOutcome.Averaged));
+        Assert.Empty(run.Warnings);
+    }
+
+    [Fact]
     public void A_method_that_is_set_never_changes()
     {
         using var run = new NoisyQuadratic(2) { Options = new() { Method = GossipMethods.AdPsgd }, Network = NoisyQuadratic.Links(4) };

@@ -17,7 +17,9 @@ internal sealed class NoisyQuadratic(int workers) : IDisposable
 
     public static readonly TimeSpan StepTime = TimeSpan.FromMilliseconds(100);
 
-    private static readonly float[] Start = Uniform(Length, seed: 1), Optimum = Uniform(Length, seed: 2);
+    public static readonly float[] Optimum = Uniform(Length, seed: 2);
+
+    private static readonly float[] Start = Uniform(Length, seed: 1);
     private static readonly float[] Noise = Uniform(2 * Length, seed: 3);
 
     public DpwaOptions Options { get; init; } = new() { Method = GossipMethods.Sparse };
@@ -120,6 +122,9 @@ internal sealed class NoisyQuadratic(int workers) : IDisposable
 
         public float Rate { get; set; } = 0.005f;
 
+        /// <summary>The largest error of a component of the gradient.</summary>
+        public float NoiseLevel { get; set; } = 10;
+
         public int Steps { get; private set; }
 
         public DpwaConnection Dpwa { get; set; } = null!;
@@ -139,7 +144,7 @@ internal sealed class NoisyQuadratic(int workers) : IDisposable
         public void Learn()
         {
             TensorPrimitives.Subtract(Weights, Optimum, _gradient);
-            TensorPrimitives.MultiplyAdd(Noise.AsSpan(_random.Next(Length), Length), 10, _gradient, _gradient);
+            TensorPrimitives.MultiplyAdd(Noise.AsSpan(_random.Next(Length), Length), NoiseLevel, _gradient, _gradient);
             TensorPrimitives.MultiplyAdd(_gradient, -Rate, Weights, Weights);
             Steps++;
         }

@@ -97,4 +97,17 @@ public class PacingTests
         Assert.Equal(run[0].Loss, run[3].Loss, 0.02);
         Assert.All(run.Merge(), result => Assert.Equal(3, result.Merged));
     }
+
+    [Fact]
+    public void Offers_that_are_refused_in_every_step_obey_the_upload_limit_too()
+    {
+        const int limit = 800;
+        var options = new DpwaOptions { Method = GossipMethods.AdPsgd, MaxUpload = 8 * limit / 1e6, Timeout = TimeSpan.FromMinutes(5) };
+        using var run = new NoisyQuadratic(2) { Options = options };
+        run.Connect(1);
+
+        run.Train(300, only: [0]);
+
+        Assert.InRange(run[0].Dpwa.Status.BytesSent / run.Cluster.Now.TotalSeconds, limit / 2, 1.05 * limit);
+    }
 }

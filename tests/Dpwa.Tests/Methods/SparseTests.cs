@@ -51,6 +51,58 @@ public class SparseTests
         }
     }
 
+    /// <summary>As SGD does in sharp directions, each worker makes the same whole correction between two visits.</summary>
+    [Theory]
+    [InlineData(0.001)]
+    [InlineData(0.4)]
+    public void Corrections_that_all_workers_make_do_not_overshoot(double latency)
+    {
+        using var run = new NoisyQuadratic(4) { Network = new() { Latency = latency } };
+        foreach (NoisyQuadratic.Worker worker in run.Workers)
+        {
+            (worker.Rate, worker.NoiseLevel) = (0.5f, 0);
+            NoisyQuadratic.Optimum.AsSpan(64).CopyTo(worker.Weights.AsSpan(64));
+        }
+
+        double start = run[0].Loss;
+        run.Train(200);
+
+        // An oscillation passes through the optimum, so look at a whole cycle of visits.
+        for (int step = 0; step < 8; step++)
+        {
+            run.Train(1);
+            Assert.InRange(run.WorstLoss / start, 0, 1e-6);
+        }
+    }
+
+    [Fact]
+    public void Workers_gain_even_if_a_step_has_room_for_only_a_few_values()
+    {
+        using var run = new NoisyQuadratic(4) { Network = NoisyQuadratic.Links(stepsPerModel: 512) };
+
+        run.Train(400);
+
+        Assert.InRange(run.WorstLoss / NoisyQuadratic.LossAlone(400), 0, 0.91);
+        Assert.Empty(run.Warnings);
+    }
+
+    [Fact]
+    public void The_merge_completes_although_no_connection_carries_a_whole_model_and_reports_its_time()
+    {
+        using var run = new NoisyQuadratic(3) { Network = NoisyQuadratic.Links(stepsPerModel: 64) };
+        run.Cluster.Faults = random => new() { CutAt = random.Next(4_000, 24_000) };
+        run.Train(50);
+        TimeSpan began = run.Cluster.Now;
+
+        MergeResult[] results = run.Merge();
+
+        Assert.Equal(0, run.Spread);
+        Assert.All(results, result => Assert.Equal(2, result.Merged));
+        RunSummary slowest = results.Select(result => result.Summary).MaxBy(summary => summary.MergeTime)!;
+        Assert.InRange(slowest.MergeTime, 3 * 64 * NoisyQuadratic.StepTime, run.Cluster.Now - began);
+        Assert.Contains($"The final merge took {slowest.MergeTime.TotalSeconds:0} s.", slowest.ToString(), StringComparison.Ordinal);
+    }
+
     [Fact]
     public void A_start_that_is_15_steps_late_needs_no_download_and_costs_less_than_those_steps()
     {

@@ -207,7 +207,7 @@ public class RejectionTests
         {
             IDuplex duplex = await host.ConnectAsync(peer);
             using var link = new Link(duplex, Worker("w2", options, host), MessageHeader.IdOf(peer.Name));
-            Task asking = link.AskAsync(Frames.Request(MessageType.Ping, "w2"), ledger: null, options.Timeout).AsTask();
+            Task asking = link.AskAsync(Frames.Request(MessageType.Ping, "w2"), ledger: null).AsTask();
             await link.ServeAsync(_ => default, _ => { });
             await asking;
             Assert.False(link.HasAnswer);

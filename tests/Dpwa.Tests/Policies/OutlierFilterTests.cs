@@ -13,20 +13,22 @@ public class OutlierFilterTests
     public void A_rejection_ends_and_its_distance_becomes_normal()
     {
         OutlierFilter filter = Experienced(Own);
-        Verdict[] verdicts = [.. Enumerable.Range(0, OutlierFilter.MaxRejections + 2).Select(_ => filter.Judge(Between(Own, Far), Peer))];
+        CommitOutcome[] verdicts =
+            [.. Enumerable.Range(0, OutlierFilter.MaxRejections + 2).Select(_ => filter.Judge(Between(Own, Far), Peer))];
         Assert.Equal(
-            [.. Enumerable.Repeat(Verdict.PeerIsOutlier, OutlierFilter.MaxRejections), Verdict.Tolerate, Verdict.Accept], verdicts);
+            [.. Enumerable.Repeat(CommitOutcome.Rejected, OutlierFilter.MaxRejections), CommitOutcome.Tolerated, CommitOutcome.Applied],
+            verdicts);
     }
 
     [Fact]
     public void A_model_with_many_times_the_norm_never_becomes_normal()
     {
         OutlierFilter filter = Experienced(Own);
-        Assert.All(Enumerable.Range(0, 1000), _ => Assert.Equal(Verdict.PeerIsOutlier, filter.Judge(Between(Own, Huge), Peer)));
-        Assert.Equal(Verdict.PeerIsOutlier, filter.Judge(Between(Own, Huge), Peer with { HasJumped = true }));
-        Assert.Equal(Verdict.PeerIsOutlier, filter.Judge(Between(Own, [1e4, 0, 0]), Peer with { StepsApart = 1e30, ClockRatio = 1e30 }));
-        Assert.Equal(Verdict.PeerIsOutlier, filter.JudgeStateTransfer(Between(Own, Huge), Peer));
-        Assert.Equal(Verdict.PeerIsOutlier, filter.JudgeFinal(Between(Own, Huge), Peer));
+        Assert.All(Enumerable.Range(0, 1000), _ => Assert.Equal(CommitOutcome.Rejected, filter.Judge(Between(Own, Huge), Peer)));
+        Assert.Equal(CommitOutcome.Rejected, filter.Judge(Between(Own, Huge), Peer with { HasJumped = true }));
+        Assert.Equal(CommitOutcome.Rejected, filter.Judge(Between(Own, [1e4, 0, 0]), Peer with { StepsApart = 1e30, ClockRatio = 1e30 }));
+        Assert.Equal(CommitOutcome.Rejected, filter.JudgeStateTransfer(Between(Own, Huge), Peer));
+        Assert.Equal(CommitOutcome.Rejected, filter.JudgeFinal(Between(Own, Huge), Peer));
     }
 
     /// <summary>
@@ -35,10 +37,10 @@ public class OutlierFilterTests
     [Fact]
     public void Steps_without_each_other_explain_a_distance()
     {
-        Assert.Equal(Verdict.PeerIsOutlier, Experienced(Own).Judge(Between(Own, Far), Peer with { StepsApart = 11 }));
-        Assert.Equal(Verdict.Accept, Experienced(Own).Judge(Between(Own, Far), Peer with { StepsApart = 200 }));
-        Assert.Equal(Verdict.Accept, Experienced(Own).JudgeFinal(Between(Own, Far), Peer with { StepsApart = 200 }));
-        Assert.Equal(Verdict.Accept, Experienced(Own).JudgeStateTransfer(Between(Own, Huge), Peer with { ClockRatio = 10 }));
+        Assert.Equal(CommitOutcome.Rejected, Experienced(Own).Judge(Between(Own, Far), Peer with { StepsApart = 11 }));
+        Assert.Equal(CommitOutcome.Applied, Experienced(Own).Judge(Between(Own, Far), Peer with { StepsApart = 200 }));
+        Assert.Equal(CommitOutcome.Applied, Experienced(Own).JudgeFinal(Between(Own, Far), Peer with { StepsApart = 200 }));
+        Assert.Equal(CommitOutcome.Applied, Experienced(Own).JudgeStateTransfer(Between(Own, Huge), Peer with { ClockRatio = 10 }));
     }
 
     /// <summary>Otherwise, all workers would follow one whose weights were wiped.</summary>
@@ -46,23 +48,23 @@ public class OutlierFilterTests
     public void A_worker_that_has_jumped_does_not_reject_the_place_that_it_came_from()
     {
         double[] wiped = [0, 0, 0];
-        Assert.Equal(Verdict.Accept, Experienced(Own).Judge(Between(wiped, Own), Peer with { HasJumped = true }));
-        Assert.Equal(Verdict.OwnIsOutlier, Experienced(Own).JudgeFinal(Between(wiped, Own), Peer with { HasJumped = true }));
-        Assert.Equal(Verdict.PeerIsOutlier, Experienced(Own).JudgeFinal(Between(Own, wiped), Peer));
+        Assert.Equal(CommitOutcome.Applied, Experienced(Own).Judge(Between(wiped, Own), Peer with { HasJumped = true }));
+        Assert.Equal(CommitOutcome.AppliedToOutlier, Experienced(Own).JudgeFinal(Between(wiped, Own), Peer with { HasJumped = true }));
+        Assert.Equal(CommitOutcome.Rejected, Experienced(Own).JudgeFinal(Between(Own, wiped), Peer));
     }
 
     [Fact]
     public void A_peer_that_has_jumped_alone_or_was_an_outlier_before_is_rejected_sooner()
     {
         ModelDistance nearer = Between(Own, [1.3, 1, 1]);
-        Assert.Equal(Verdict.Accept, Experienced(Own).Judge(nearer, Peer));
-        Assert.Equal(Verdict.PeerIsOutlier, Experienced(Own).Judge(nearer, Peer with { PeerHasJumped = true }));
-        Assert.Equal(Verdict.Accept, Experienced(Own).Judge(nearer, Peer with { PeerHasJumped = true, HasJumped = true }));
+        Assert.Equal(CommitOutcome.Applied, Experienced(Own).Judge(nearer, Peer));
+        Assert.Equal(CommitOutcome.Rejected, Experienced(Own).Judge(nearer, Peer with { PeerHasJumped = true }));
+        Assert.Equal(CommitOutcome.Applied, Experienced(Own).Judge(nearer, Peer with { PeerHasJumped = true, HasJumped = true }));
 
         OutlierFilter filter = Experienced(Own);
         filter.Judge(Between(Own, Far), Peer);
-        Assert.Equal(Verdict.Accept, filter.Judge(Between(Own, Own), Peer));
-        Assert.Equal(Verdict.PeerIsOutlier, filter.Judge(nearer, Peer));
+        Assert.Equal(CommitOutcome.Applied, filter.Judge(Between(Own, Own), Peer));
+        Assert.Equal(CommitOutcome.Rejected, filter.Judge(nearer, Peer));
     }
 
     [Fact]
@@ -71,7 +73,7 @@ public class OutlierFilterTests
     [Fact]
     public void The_switch_accepts_everything() =>
         Assert.Equal(
-            Verdict.Accept, Experienced(Own, new() { Policies = new() { OutlierFilter = false } }).Judge(Between(Own, Huge), Peer));
+            CommitOutcome.Applied, Experienced(Own, new() { Policies = new() { OutlierFilter = false } }).Judge(Between(Own, Huge), Peer));
 
     /// <summary>Otherwise, a cluster could fall apart.</summary>
     [Theory]
@@ -94,7 +96,7 @@ public class OutlierFilterTests
         double[] Model() => [.. Enumerable.Range(0, 3).Select(_ => (random.NextDouble() - 0.5) * Math.Pow(10, random.Next(3)))];
 
         bool IsRejected(double[] own, double[] peer) =>
-            Experienced(own, new() { Bootstrap = bootstrap }).Judge(Between(own, peer), Peer) == Verdict.PeerIsOutlier;
+            Experienced(own, new() { Bootstrap = bootstrap }).Judge(Between(own, peer), Peer) == CommitOutcome.Rejected;
     }
 
     /// <summary>Returns a filter that has seen ten peers at the usual distance.</summary>
@@ -102,7 +104,7 @@ public class OutlierFilterTests
     {
         var filter = new OutlierFilter(options ?? new(), ParameterLayout.Flat(3));
         for (int i = 0; i < 10; i++)
-            Assert.Equal(Verdict.Accept, filter.Judge(Between(own, [own[0] + usual, own[1], own[2]]), Peer));
+            Assert.Equal(CommitOutcome.Applied, filter.Judge(Between(own, [own[0] + usual, own[1], own[2]]), Peer));
         return filter;
     }
 

@@ -107,7 +107,7 @@ public class GoldenFrameTests
         var cluster = new VirtualCluster(new DpwaOptions { Workers = [new("w2", "virtual", 1)] }, GoldenFrames.Layout, seed: 1);
         using var link = new Link(duplex, cluster[0].Worker.Endpoint);
         Task asked = header.Type.IsRequest()
-            ? link.AskAsync(header, GoldenFrames.LedgerOf(name), TimeSpan.FromSeconds(1)).AsTask()
+            ? link.AskAsync(header, GoldenFrames.LedgerOf(name)).AsTask()
             : Task.CompletedTask;
         await link.ServeAsync(AnswerAsync, notified: _ => Assert.Fail("nobody has sent a heartbeat"));
         await asked;

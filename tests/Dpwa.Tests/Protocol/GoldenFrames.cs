@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using System.Text;
+using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Membership;
 using Dpwa.Progress;
 using Dpwa.Protocol;
@@ -13,12 +14,7 @@ namespace Dpwa.Tests.Protocol;
 /// </summary>
 internal static class GoldenFrames
 {
-    public static readonly ParameterLayout Layout = new(
-    [
-        new TensorInfo("layer.weight", [2, 3], ElementType.Float32, TensorRole.Parameter),
-        new TensorInfo("norm.running_var", [], ElementType.Float64, TensorRole.Statistic),
-        new TensorInfo("größe", [1], ElementType.BFloat16, TensorRole.Parameter),
-    ]);
+    public static readonly ParameterLayout Layout = FrameBytes.Layout;
 
     private static readonly RunTerms Terms = new(DataKind.Divided, LengthUnit.Epochs, Samples: 50_000, Length: 2);
     private static readonly Seal Sealed = new(Progress: 0.5, Contributors: 2, Collector: 0, Nonce: 0x61626364, EndsRun: false);

@@ -18,20 +18,13 @@ public class ParameterLayoutTests
         select new ParameterLayout(named);
 
     [Fact]
-    public void A_layout_arrives_as_it_was_and_any_changed_byte_makes_it_another_or_none() =>
+    public void Any_changed_byte_of_a_layout_is_reported_as_a_difference() =>
         Gen.Select(Layouts, Gen.Int[0, int.MaxValue], Gen.Byte[1, 255]).Sample((layout, at, change) =>
         {
             byte[] bytes = layout.Encode();
-            Assert.True(ParameterLayout.TryDecode(bytes, out ParameterLayout? same));
-            Assert.Equal((layout, layout.Fingerprint, layout.PayloadLength), (same, same!.Fingerprint, same.PayloadLength));
-            Assert.Null(layout.FirstDifference(same));
-
+            Assert.Null(layout.FirstDifference(bytes));
             bytes[at % bytes.Length] ^= change;
-            if (ParameterLayout.TryDecode(bytes, out ParameterLayout? other))
-            {
-                Assert.NotEqual(layout.Fingerprint, other!.Fingerprint);
-                Assert.NotNull(layout.FirstDifference(other));
-            }
+            Assert.NotNull(layout.FirstDifference(bytes));
         });
 
     /// <summary>The Python library dpwa is limited to 4 GiB.</summary>
@@ -53,9 +46,11 @@ public class ParameterLayoutTests
     public void The_first_difference_of_two_models_is_named_on_both_sides()
     {
         ParameterLayout mine = Of("b", [3]);
-        Assert.Equal("tensor 1 is b float32[3] here and b float16[4] there", mine.FirstDifference(Of("b", [4], ElementType.Float16)));
-        Assert.Contains("statistic", mine.FirstDifference(Of("b", [3], kind: TensorRole.Statistic)), StringComparison.OrdinalIgnoreCase);
-        Assert.Equal("b float32[3] exists only here", mine.FirstDifference(new(mine.Tensors[..1])));
+        Assert.Equal("tensor 1 is b float32[3] here and b float16[4] there", Difference(Of("b", [4], ElementType.Float16)));
+        Assert.Contains("statistic", Difference(Of("b", [3], kind: TensorRole.Statistic)), StringComparison.OrdinalIgnoreCase);
+        Assert.Equal("b float32[3] exists only here", Difference(new(mine.Tensors[..1])));
+
+        string? Difference(ParameterLayout theirs) => mine.FirstDifference(theirs.Encode());
 
         static ParameterLayout Of(
             string name, long[] shape, ElementType type = ElementType.Float32, TensorRole kind = TensorRole.Parameter) =>

@@ -29,7 +29,9 @@ internal static class RunJudge
         worker.Logs.Of(nameof(LogMessages.WorkDiscarded)).Length == 0
         && worker.Logs.Lines
             .SkipWhile(line => !line.Is(nameof(LogMessages.TookOver)))
-            .Any(line => line.Is(nameof(LogMessages.Downloading), ("Purpose", DownloadRequest.ToCatchUp)));
+            .Any(line =>
+                line.Is(nameof(LogMessages.Downloading), ("Purpose", DownloadRequest.ToCatchUp))
+                || line.Is(nameof(LogMessages.WeightsWereStale)));
 
     private static IEnumerable<string> OfSamples(SimulatedRun run, Save save)
     {

@@ -21,7 +21,7 @@ internal static class RunMutants
             Argument(Method(module, typeof(ReplicaClock), "Combine"), "isReplaced", 0)),
         ["leaving ends the run"] = ("crash, leave", LeavingEndsTheRun),
         ["stale weights count half"] = ("sleep", module => Returns(Method(module, typeof(Staleness), "IsStale"), 0)),
-        ["a copy has no grace"] = ("slow join", module =>
+        ["a copy has no grace"] = ("slow joiner", module =>
             Returns(Method(module, typeof(ModelHistory), "get_" + nameof(ModelHistory.Grace)), 0)),
         ["the schedule waits for exchanges"] = ("every 16", module => Returns(Method(module, typeof(SchedulePosition), "Remember"), null)),
         ["the lowest rank collects"] = ("NAT", module => Returns(Method(module, typeof(PeerTable), nameof(PeerTable.CountMet)), 0)),

@@ -50,6 +50,17 @@ internal sealed record RunScenario
         ["crash, leave"] = new() { IsUnequal = true, Faults = [RunFault.Crash, RunFault.Leave] },
         ["slow join"] =
             new() { WorldSize = 4, Steps = 400, TransferSteps = 60, Faults = [RunFault.LateStart], Cost = 20, CopiesOnce = true },
+        ["slow joiner"] = new()
+        {
+            WorldSize = 4,
+            Steps = 400,
+            TransferSteps = 60,
+            Faults = [RunFault.LateStart],
+            HasOneSlowLink = true,
+            Methods = ["ad-psgd"],
+            Cost = 20,
+            CopiesOnce = true,
+        },
         ["sleep"] =
             new() { WorldSize = 4, Steps = 300, Faults = [RunFault.Sleep, RunFault.Sleep, RunFault.Stop], MaxSetback = 48, Cost = 3 },
         ["resume"] = new() { IsUnequal = true, Faults = [RunFault.Resume] },
@@ -89,6 +100,9 @@ internal sealed record RunScenario
 
     /// <summary>The number of steps that sending the model takes; 0 for a fast network.</summary>
     public int TransferSteps { get; init; }
+
+    /// <summary>Whether only the worker that starts late is on a slow link, so that its copy is old when it arrives.</summary>
+    public bool HasOneSlowLink { get; init; }
 
     public RunFault[] Faults { get; init; } = [];
 

@@ -45,7 +45,7 @@ internal sealed class SimulatedRun : IDisposable
         // A plan in steps is twice as long if the worker with the largest batches founds it.
         int padded = (int)(scenario.TransferSteps * StepTime.TotalSeconds * SlowBytesPerSecond / sizeof(float));
         int length = Math.Max(padded, SimulatedWorker.FirstSample + (scenario.CountsSteps ? 2 : 1) * Total);
-        Layout = new(ParameterLayout.Flat(length).Tensors) { BlockSize = padded == 0 ? Math.Max(64, length / 4) : null };
+        Layout = new(ParameterLayout.Flat(length).Tensors) { PieceSize = padded == 0 ? 64 * Math.Max(1, length / 256) : 1 << 16 };
         _options = GossipMethods.Options(scenario.Methods[seed % scenario.Methods.Length]) with
         {
             // The distances between the marks of the samples are nothing like those of a training.
@@ -63,6 +63,8 @@ internal sealed class SimulatedRun : IDisposable
             Faults = scenario.BreaksConnections ? BrokenConnection : null,
             EndedRuns = _random.Next(2) == 0 ? new(_folder.FullName, scope: "") : null,
         };
+        foreach (int rank in Enumerable.Range(0, _worldSize).Where(rank => scenario.HasOneSlowLink && rank != _hub))
+            Cluster.Network.SetRate(rank, 1000 * SlowBytesPerSecond);
     }
 
     public RunScenario Scenario { get; }
@@ -105,7 +107,7 @@ internal sealed class SimulatedRun : IDisposable
     {
         RunFault[] faults =
             [.. Enumerable.Range(0, Scenario.Faults.Length == 0 ? 0 : _random.Next(1, 4)).Select(_ => Choose(Scenario.Faults))];
-        int late = faults.Contains(RunFault.LateStart) ? _random.Next(_worldSize) : -1;
+        int late = Scenario.HasOneSlowLink ? _hub : faults.Contains(RunFault.LateStart) ? _random.Next(_worldSize) : -1;
         for (int rank = 0; rank < _worldSize; rank++)
             StartLater(rank, rank == late ? _random.Next(Scenario.Steps) : _random.NextDouble(), isRestarted: false);
         foreach (RunFault fault in faults)

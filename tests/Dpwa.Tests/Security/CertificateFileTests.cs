@@ -1,3 +1,4 @@
+using Dpwa.Cli.Commands;
 using Dpwa.Security;
 using Dpwa.Tests.Support;
 

@@ -119,8 +119,8 @@ public class VirtualNetworkTests
         UpdateResult within = Step(cluster);
         Assert.Equal(UpdateOutcome.TimedOut, within.Outcome);
 
-        // The response times out after a second. Because the connection was idle, the node retries once on a new one.
-        Assert.InRange(within.Waited, TimeSpan.FromSeconds(1), Pair.Timeout + TimeSpan.FromSeconds(1.1));
+        // Because the connection was idle, the worker retries once on a new one.
+        Assert.InRange(within.Waited, Pair.Timeout, 2 * Pair.Timeout);
         cluster.Run(TimeSpan.FromSeconds(120));
 
         // The node first connects to the peer again in the background.

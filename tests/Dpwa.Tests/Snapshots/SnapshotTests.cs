@@ -84,35 +84,19 @@ public class SnapshotTests
         });
 
     [Fact]
-    public void Snapshots_share_the_blocks_that_have_not_changed_and_take_no_memory_for_them()
+    public void A_snapshot_that_its_owner_still_needs_is_not_given_out_to_write()
     {
-        var layout = ParameterLayout.Flat(1 << 20);
-        var store = new SnapshotStore(layout);
-        Snapshot first = store.TryWrite(layout.Whole)!.Lease(), newest = first;
-        first.Slice(0, first.Length).Span.Fill(1);
-        store.Published(first);
-        for (int step = 0; step < 100; step++)
-        {
-            ModelRange changed = layout.Range(step % 4, step % 4 + 1);
-            Snapshot next = store.TryWrite(changed)!;
-            next.Slice(changed.Start, changed.Length).Span.Fill(2);
-            foreach (int block in Enumerable.Range(0, layout.Grid.Count).Where(block => !changed.Contains(block)))
-                next.Share(newest, block);
-            store.Published(newest = next);
-        }
-
-        Assert.Equal(-1, first.Slice(0, first.Length).Span.IndexOfAnyExcept((byte)1));
-        Assert.Equal([2, 2, 2, 2, 1, 1], layout.Pieces[..6].Select(piece => (int)piece.In(newest)[0]));
-        Assert.Equal(layout.Grid.Count + 4, newest.Slots.ToArray().Union(first.Slots.ToArray()).Count());
+        var store = new SnapshotStore(Layout);
+        Snapshot first = store.TryWrite()!, second = store.TryWrite(first)!;
+        Assert.Equal(3, new[] { first, second, store.TryWrite(first, second) }.Distinct().Count());
+        Assert.Same(first, store.TryWrite(second));
     }
 
     [Fact]
-    public void Memory_that_is_used_again_has_no_old_values_between_the_tensors()
+    public void New_memory_has_no_old_values_between_the_tensors()
     {
-        var store = new SnapshotStore(Layout);
-        store.TryWrite(Layout.Whole)!.AsSpan().Fill(7);
-        Span<byte> bytes = store.TryWrite(Layout.Whole)!.AsSpan();
-        Assert.Equal(Layout.Tensors.Sum(tensor => tensor.ByteLength), bytes.Count((byte)7));
+        Snapshot snapshot = new SnapshotStore(Layout, new UsedMemory()).TryWrite()!;
+        Assert.Equal(Layout.Tensors.Sum(tensor => tensor.ByteLength), snapshot.AsSpan().Count((byte)7));
     }
 
     private static byte[] Payload(Random random)
@@ -136,5 +120,20 @@ public class SnapshotTests
             bytes.Slice(at, next.Length).CopyTo(next);
             incoming.ArrivedUntil(at += next.Length);
         }
+    }
+
+    private sealed class UsedMemory : ISnapshotMemory
+    {
+        public Snapshot TryCreate(int index) => new(Layout, (_, length) => Enumerable.Repeat((byte)7, length).ToArray());
+
+        public void Withdraw(int index)
+        {
+        }
+
+        public void Publish(int index, ulong sequence) => throw new NotSupportedException();
+
+        public void Free() => throw new NotSupportedException();
+
+        public void Dispose() => throw new NotSupportedException();
     }
 }

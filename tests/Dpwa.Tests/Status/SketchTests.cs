@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Dpwa.Cli.Watch;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Tests.Protocol;

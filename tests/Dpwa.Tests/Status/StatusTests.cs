@@ -1,6 +1,7 @@
 using System.Net;
 using System.Text;
 using Dpwa.Cli.Run.Machine;
+using Dpwa.Cli.Watch;
 using Dpwa.Monitoring;
 using Dpwa.Network;
 using Dpwa.Protocol;

@@ -7,5 +7,5 @@ internal static class LoneSnapshot
 {
     /// <summary>Returns a leased snapshot with memory for a whole layout.</summary>
     public static Snapshot Of(ParameterLayout layout) =>
-        new SnapshotStore(layout).TryWrite(layout.Whole)!.Lease();
+        new SnapshotStore(layout).TryWrite()!.Lease();
 }

@@ -76,7 +76,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
             string name = _endpoint.NameOf(peer.Id);
             if (copied.IsSuccess)
             {
-                parts.Results.TookOver(copied.Header, began, parts.Replica.Layout.PayloadLength);
+                parts.Results.Add(parts.Results.Of(copied.Header, factor: 1, began, parts.Replica.Layout.PayloadLength));
                 parts.Decisions.Met(ExchangeAction.Adopt, own, copied.Header);
             }
             else if (!copied.Failure.IsNormal)
@@ -119,12 +119,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
     {
         try
         {
-            DownloadRequest listening = request with
-            {
-                IsWanted = () => IsCurrent(request),
-                Progressed = part => Arrived(request, part),
-                IsListening = true,
-            };
+            DownloadRequest listening = request with { IsWanted = () => IsCurrent(request), Progressed = part => Arrived(request, part) };
             using DownloadedModel model = await parts.Transfer.DownloadAsync(peer, listening).ConfigureAwait(false);
             lock (_lock)
                 return IsCurrent(request) ? Complete(model) : Canceled;

@@ -6,7 +6,7 @@ namespace Dpwa.Methods.OneWay;
 /// Runs a one-way method on the training thread: for a model in host memory, and for rare events on a device. It stages only the blocks
 /// that it needs, a part at a time, so a model on a device needs no whole copy on the host.
 /// </summary>
-internal sealed class HostStaging(MethodParts parts, MethodRunner runner, StepSamples samples)
+internal sealed class HostStaging(MethodParts parts, MethodRunner runner)
 {
     /// <summary>The share of a step that visits may take.</summary>
     private const double MaxShare = 0.1;
@@ -41,7 +41,8 @@ internal sealed class HostStaging(MethodParts parts, MethodRunner runner, StepSa
     public double Sample()
     {
         _live.Open(_live.Plan.Begin(default));
-        double squared = samples.Trained(samples.Of(_live.Parameters));
+        double squared = _live.Samples.Trained(_live.Samples.Of(_live.Parameters));
+        runner.HasFoundNotFinite |= !double.IsFinite(squared);
         _live.Close();
         return squared;
     }
@@ -69,7 +70,7 @@ internal sealed class HostStaging(MethodParts parts, MethodRunner runner, StepSa
                 if (pass == Pass.Update && !runner.Affects(next) && !round.Contains(next, blocks.Length))
                     continue;
                 _part.Add(next);
-                plan.Add(blocks[next].Block);
+                plan.Add(blocks[next]);
                 bytes += blocks[next].Length;
             }
 
@@ -82,11 +83,11 @@ internal sealed class HostStaging(MethodParts parts, MethodRunner runner, StepSa
                 else if (pass != Pass.Update)
                     runner.Finish(block, elements, takesChanges: pass == Pass.Finish);
                 else if (runner.Update(block, elements, visits: round.Contains(block, blocks.Length)))
-                    plan.MarkChanged(blocks[block].Block);
+                    plan.MarkChanged(blocks[block]);
             }
 
             if (next == blocks.Length)
-                samples.Corrected(samples.Of(_live.Parameters));
+                _live.Samples.Corrected(_live.Samples.Of(_live.Parameters));
             _live.Close();
         }
     }

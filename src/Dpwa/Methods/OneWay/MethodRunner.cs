@@ -88,7 +88,7 @@ internal sealed class MethodRunner
     /// <summary>Throws the first exception of the method since the last call, if there is one.</summary>
     public void ThrowIfFailed() => Interlocked.Exchange(ref _error, null)?.Throw();
 
-    /// <summary>Raises the limit of the pending changes. On a device, those of a whole round wait until the next job takes them.</summary>
+    /// <summary>Raises the limit of the pending changes.</summary>
     public void AllowPending(long bytes)
     {
         lock (_lock)

@@ -6,6 +6,7 @@ using Dpwa.Policies;
 using Dpwa.Progress;
 using Dpwa.Protocol;
 using Dpwa.Replicas;
+using Dpwa.Reporting;
 using Dpwa.Rpc;
 
 namespace Dpwa.Methods.OneWay;
@@ -25,10 +26,9 @@ internal sealed class OneWayHost : IMethod
     private readonly string _name;
     private readonly bool _requiresCommonModel;
     private readonly MethodRunner _runner;
-    private readonly StepSamples _samples;
     private readonly HostStaging _host;
     private readonly AnchorDownload _download;
-    private DeviceStaging? _device;
+    private StagingQueue? _device;
 
     /// <summary>The streams of the current run; null before its first step, and after its end.</summary>
     private volatile StreamMesh? _mesh;
@@ -38,15 +38,8 @@ internal sealed class OneWayHost : IMethod
     public OneWayHost(MethodParts parts, string name, OneWayMethod method)
     {
         (_parts, _name, _requiresCommonModel, _runner) = (parts, name, method.RequiresCommonModel, new(parts, method));
-        _samples = new(parts.Replica.Layout, parts.Policies, _runner);
-        (_host, _download) = (new(parts, _runner, _samples), new(parts, _runner));
+        (_host, _download) = (new(parts, _runner), new(parts, _runner));
     }
-
-    public bool SendReadsModel => true;
-
-    public bool WaitReadsModel => true;
-
-    public bool IsExchanging => false;
 
     private double MissedShare => _mesh?.Sequences.MissedShare ?? 0;
 
@@ -56,10 +49,10 @@ internal sealed class OneWayHost : IMethod
     /// <summary>Takes over the model's device, and opens the streams of this run. Further calls do nothing.</summary>
     public void Open()
     {
-        if (_device is null && _parts.Live.Device is { } device)
+        if (_device is null && (_device = _parts.Live.Queue) is not null)
         {
-            _device = new(_parts, device, _runner, _samples);
-            _parts.Live.Synchronized = _device.Pause;
+            var first = new VisitJob(_parts, _device.Device, _runner);
+            _device.Use(first, new VisitJob(_parts, _device.Device, _runner, first));
         }
 
         if (_mesh is not null || _parts.Endpoint.IsClosing)
@@ -87,10 +80,10 @@ internal sealed class OneWayHost : IMethod
         bool isRestored = _mesh is not null && Share();
         _parts.Decisions.StagesAsynchronously = _device is { IsRunning: true };
         _parts.Decisions.Stepped();
-        if (_runner.Workers == 1 && _isInStep && !_isLocal)
-            _parts.Results.NoPeer();
+        bool isAlone = _runner.Workers == 1 && _isInStep && !_isLocal;
         _isInStep = false;
-        return new(_parts.Results.Take(isUnderWay: false) with { ModelWasReplaced = isRestored });
+        UpdateResult quiet = isAlone ? StepResults.Nothing(UpdateOutcome.NoPeer, "no peer is connected") : StepResults.Nothing();
+        return new(_parts.Results.Take(quiet) with { ModelWasReplaced = isRestored });
     }
 
     public Task<BootstrapResult> JoinAsync(TimeSpan timeout, bool isOptional)
@@ -122,7 +115,7 @@ internal sealed class OneWayHost : IMethod
         // A change since the last step is a constraint or a mask, which the peers' updates would violate.
         bool isConstrained = _device is not { HasSkippedStep: true } && _host.Sample() > 0;
         if (isConstrained)
-            _device?.Discard(resets: false);
+            _device?.Discard(isLost: false);
         else
             _device?.Flush();
         if (_runner.HasFoundNotFinite && _parts.Live.Recovers)
@@ -195,7 +188,10 @@ internal sealed class OneWayHost : IMethod
         _host.Step();
         if (_runner.HasFoundNotFinite)
             return Recover();
-        _device?.Start();
+
+        // On a device, the changes of a whole round wait for the next job. 16-bit weights make twice their size in float32 changes.
+        if (!_parts.Live.HasInfinities && _device?.TryStart() is true)
+            _runner.AllowPending(2L * _device.Device.BufferBytes);
         _parts.Live.Stepped();
         return false;
     }
@@ -217,8 +213,7 @@ internal sealed class OneWayHost : IMethod
 
     private bool TryCreateAnchor()
     {
-        _parts.Live.AwaitDevice();
-        _device?.Discard(resets: false);
+        _parts.Live.StopDevice();
         _parts.Replica.Clear();
         Snapshot? anchor = _parts.Live.TryPublishAnchor(out bool isFinite);
         _download.IsModelLost = !isFinite && _parts.Live.Recovers && _parts.Endpoint.Options.Bootstrap != BootstrapSource.None;
@@ -236,7 +231,7 @@ internal sealed class OneWayHost : IMethod
             return;
         _mayBeLoaded = false;
         _parts.Live.AwaitDevice();
-        double usual = _samples.LastStep;
+        double usual = _parts.Live.Samples.LastStep;
         if (_runner.HasAnchor && !_download.TakeReplaced())
         {
             // Weights that are not finite cannot be an anchor, so they are restored from the old one.

@@ -159,7 +159,7 @@ internal sealed class AdPsgd(
     {
         IncomingPayload? memory = _averagesOnArrival && plan.Action == ExchangeAction.Average
             ? replica.TryBeginAverage(own, isInMemory: link.Memory is not null)
-            : replica.TryRent(replica.Layout.Whole);
+            : replica.TryRent();
         if (memory is null)
             link.Abort();
         return memory ?? throw new TransportException(link.NoMemory);
@@ -177,11 +177,12 @@ internal sealed class AdPsgd(
             policies.Averaged(theirs, link.Record?.Estimate.Step);
             if (plan.Action == ExchangeAction.Adopt)
                 clock.Grace = WorkSince(began, link);
-            results.Averaged(link, plan.Factor, began, replica.Layout.PayloadLength, isOwn);
+            link.Record?.Received(replica.Layout.PayloadLength, endpoint.Now - (isOwn ? link.Record.AnsweredAt : began));
+            results.Add(results.Of(theirs, plan.Factor, began, replica.Layout.PayloadLength));
         }
         else if (isOwn && result.Outcome != CommitOutcome.Stale)
         {
-            results.Rejected(theirs, decisions.WhyNotApplied(theirs, result));
+            results.Add(results.Rejection(theirs, decisions.WhyNotApplied(theirs, result)));
         }
     }
 

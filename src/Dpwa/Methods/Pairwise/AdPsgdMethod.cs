@@ -1,6 +1,7 @@
 using Dpwa.Monitoring;
 using Dpwa.Protocol;
 using Dpwa.Replicas;
+using Dpwa.Reporting;
 using Dpwa.Rpc;
 
 namespace Dpwa.Methods.Pairwise;
@@ -11,7 +12,9 @@ internal sealed class AdPsgdMethod : IMethod
     private readonly MethodParts _parts;
     private readonly LiveModel _live;
     private readonly Replica _replica;
-    private readonly AsyncStaging? _staging;
+    private readonly SyncJob? _job;
+    private readonly StagingQueue? _staging;
+    private readonly Action _beginExchange;
     private readonly Func<bool> _hasExchanged;
 
     /// <summary>The number of exchanges that the last step has started early, and when it began with that.</summary>
@@ -24,12 +27,12 @@ internal sealed class AdPsgdMethod : IMethod
         (_parts, _live, _replica) = (parts, parts.Live, parts.Replica);
         Swaps = new(parts.Endpoint, _replica, parts.Clock, parts.Policies, parts.Comparison, parts.Decisions, parts.Results);
         Exchange = new(parts.Endpoint, Swaps, parts.Contacts, parts.ExchangeEnded);
-        _hasExchanged = () => !Exchange.IsUnderWay;
+        (_hasExchanged, _beginExchange) = (() => !Exchange.IsUnderWay, Exchange.Begin);
         parts.Endpoint.Connections.ExchangesAreMutual = true;
-        if (_live.Device is not { } device)
+        if ((_staging = _live.Queue) is null)
             return;
-        _staging = new(device, _replica, parts.Clock, Exchange.Begin);
-        (Swaps.Applied, _live.Synchronized) = (_staging.PrepareCorrections, _staging.Stop);
+        _staging.Use(_job = new(parts, _staging.Device));
+        Swaps.Applied = () => _staging.Refresh(_job);
     }
 
     public AdPsgd Swaps { get; }
@@ -51,14 +54,17 @@ internal sealed class AdPsgdMethod : IMethod
             _live.Sync();
         bool exchanges = _parts.Steps.Begin() && _ahead.Count == 0;
         (_ahead, CopyTime) = (default, default);
-        if (exchanges && _staging?.TryDeferExchange() != true)
+
+        // The exchange waits until the last read has been published, so that the peer does not get an older model.
+        if (exchanges && _staging?.TryDefer(_beginExchange) != true)
             Exchange.Begin();
     }
 
     /// <summary>With non-IID data, this may also start the next exchange and wait for it.</summary>
     public async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
     {
-        UpdateResult result = _parts.Results.Take(Exchange.IsUnderWay);
+        UpdateOutcome quiet = Exchange.IsUnderWay ? UpdateOutcome.InProgress : UpdateOutcome.Skipped;
+        UpdateResult result = _parts.Results.Take(StepResults.Nothing(quiet));
         if (!hasModel)
             return result;
         result = result with { ModelWasReplaced = ShareProgress() };
@@ -88,7 +94,7 @@ internal sealed class AdPsgdMethod : IMethod
 
     public LastModel? TryFinish()
     {
-        // A change since the last sync is a constraint, which averaging would undo, unless a step was local or was not sampled.
+        // A change since the last sync is a constraint, which averaging would undo, unless a step was local or has not been read.
         bool mayBeConstrained = _parts.Endpoint.Options.ExchangeEvery == 1 && _staging is not { HasSkippedStep: true };
         if (mayBeConstrained && _live.TryPublishConstrained())
             return LastModel.Frozen;
@@ -107,9 +113,7 @@ internal sealed class AdPsgdMethod : IMethod
 
     public WorkerDecisions Describe(WorkerDecisions decisions) => decisions with { Method = GossipMethods.AdPsgd };
 
-    public void Dispose()
-    {
-    }
+    public void Dispose() => _job?.Drop(isLost: false);
 
     /// <summary>Shares the progress of a step. Returns true if the model was not finite and has been replaced.</summary>
     private bool ShareProgress()
@@ -119,17 +123,14 @@ internal sealed class AdPsgdMethod : IMethod
             return false;
 
         // On the device, a NaN is found one or two steps late, and then handled by a sync.
-        bool mayQueue = _staging is { CanQueue: true } && !_live.HasInfinities && _parts.Policies.NextWait() is null;
-        _parts.Decisions.StagesAsynchronously = mayQueue;
-        bool needsSync = !mayQueue || _staging!.HasFoundNotFinite || _live.HasLostStep || _replica.NeedsSync;
-        if (!needsSync && _staging!.TryQueue(_live.NextTicket(), _live.Loss))
-        {
-            _live.Stepped();
+        bool mayQueue = _job is { Fits: true } && !_live.HasInfinities && _parts.Policies.NextWait() is null;
+        bool needsSync = !mayQueue || _job!.HasFoundNotFinite || _live.HasLostStep || _replica.NeedsSync;
+        _parts.Decisions.StagesAsynchronously = mayQueue && (needsSync || _staging!.TryStart());
+        if (!needsSync && _staging!.IsRunning && _staging.TryQueue())
             return false;
-        }
-
         bool isFinite = _live.Sync().IsFinite;
         CopyTime = _live.SyncTime;
+        _job?.HasFoundNotFinite = false;
         return !isFinite && _live.Recovers;
     }
 

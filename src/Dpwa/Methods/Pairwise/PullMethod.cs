@@ -1,4 +1,8 @@
+using System.Runtime.CompilerServices;
 using Dpwa.Model;
+using Dpwa.Peers;
+using Dpwa.Policies;
+using Dpwa.Progress;
 using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Reporting;
@@ -6,19 +10,28 @@ using Dpwa.Rpc;
 
 namespace Dpwa.Methods.Pairwise;
 
-/// <summary>The training thread's side of <see cref="Pull"/>: it publishes a copy of the model, and waits for a peer's.</summary>
-internal sealed class PullMethod : IMethod
+/// <summary>
+/// The method of the original dpwa library (arXiv 1611.04581): each step publishes a copy of the model, downloads a peer's, waits for it,
+/// and averages it into the model. The peer is unchanged. As in the original, the snapshot of a paused peer can be used repeatedly.
+/// </summary>
+internal sealed class PullMethod : IMethod, IExchange
 {
     private readonly MethodParts _parts;
-    private readonly Pull _pull;
+    private readonly RpcEndpoint _endpoint;
+    private readonly MemorySharing _sharing;
     private readonly MixingFactor _factor;
+    private readonly ModelSink _sink;
+    private readonly Ledger _own = new();
     private readonly Func<bool> _hasExchanged;
+
+    /// <summary>The peer's parameters, until the training thread takes them, and the message that has brought them.</summary>
+    private IncomingPayload? _fetched;
+    private (MessageHeader Header, TimeSpan AskedAt) _response;
 
     public PullMethod(MethodParts parts)
     {
-        (_parts, _factor) = (parts, new(parts.Endpoint, parts.Clock));
-        _pull = new(parts.Endpoint, parts.Replica, parts.Clock, parts.Comparison, parts.Decisions, parts.Results);
-        Exchange = new(parts.Endpoint, _pull, parts.Contacts, parts.ExchangeEnded);
+        (_parts, _endpoint, _sharing, _factor) = (parts, parts.Endpoint, new(parts.Endpoint), new(parts.Endpoint, parts.Clock));
+        (_sink, Exchange) = (new(parts.Replica.TryRent, new()), new(parts.Endpoint, this, parts.Contacts, parts.ExchangeEnded));
         _hasExchanged = () => !Exchange.IsUnderWay;
 
         // Each peer gets the snapshot of the step in which it asks.
@@ -29,9 +42,9 @@ internal sealed class PullMethod : IMethod
 
     public bool SendReadsModel => _parts.Steps.ExchangesNext;
 
-    public bool WaitReadsModel => true;
-
     public bool IsExchanging => Exchange.IsUnderWay;
+
+    public bool IsFree => Volatile.Read(ref _fetched) is null;
 
     public void BeginStep(double loss)
     {
@@ -44,28 +57,42 @@ internal sealed class PullMethod : IMethod
             Exchange.Begin();
     }
 
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    public async ValueTask<Failure> ExchangeAsync(PeerRecord peer)
+    {
+        Failure failure = await _sharing.AgreeAsync(peer).ConfigureAwait(false);
+        if (failure.Text is not null)
+            return failure;
+        TimeSpan asked = _endpoint.Now;
+        MessageHeader request = _endpoint.Message(MessageType.Fetch, peer.Id);
+        Response response = await _endpoint.Client.AskAsync(peer, request, _sink).ConfigureAwait(false);
+        failure = response.IsSuccess ? _factor.JudgeLossOf(response.Header) : response.Failure;
+        if (failure.Text is not null)
+        {
+            response.Body?.Dispose();
+            return failure;
+        }
+
+        peer.Received(response.Body!.Length, _endpoint.Now - peer.AnsweredAt);
+        _response = (response.Header, asked);
+        Volatile.Write(ref _fetched, response.Body);
+        return default;
+    }
+
     public async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
     {
         if (!await wait(_hasExchanged, limit).ConfigureAwait(false))
             return null;
         if (_factor.ProblemOf(loss) is { } problem)
             return StepResults.Nothing(UpdateOutcome.Skipped, problem);
-        if (_pull.IsFree)
-            return _parts.Results.Take(isUnderWay: false);
-        UpdateResult result = _pull.Take(loss, out IncomingPayload? theirs);
-        if (theirs is not null)
-            _parts.Live.Mix(theirs, result.Factor);
-        return result;
+        UpdateResult earlier = _parts.Results.Take(StepResults.Nothing());
+        using IncomingPayload? theirs = Interlocked.Exchange(ref _fetched, null);
+        return theirs is null ? earlier : Mix(theirs, _response.Header, loss);
     }
 
     public Task<BootstrapResult> JoinAsync(TimeSpan timeout, bool isOptional) => _parts.NewLateJoin().RunAsync(timeout, isOptional);
 
     public void TakeJoinedModel() => _parts.Live.Sync();
-
-    /// <summary>Does nothing, because each step publishes the model as it is.</summary>
-    public void WeightsLoaded()
-    {
-    }
 
     public LastModel? TryFinish()
     {
@@ -74,12 +101,25 @@ internal sealed class PullMethod : IMethod
     }
 
     /// <summary>Drops the parameters of a last pull, which the final model supersedes.</summary>
-    public void Accept(bool accepts) => _pull.Discard();
-
-    /// <summary>Refuses, because a pull uses a fetch request instead, which every worker serves.</summary>
-    public ValueTask AnswerAsync(Link link) => link.RefuseAsync(RefusalReason.Unsupported);
+    public void Accept(bool accepts) => Dispose();
 
     public WorkerDecisions Describe(WorkerDecisions decisions) => decisions with { Method = GossipMethods.Pull };
 
-    public void Dispose() => _pull.Discard();
+    public void Dispose() => Interlocked.Exchange(ref _fetched, null)?.Dispose();
+
+    /// <summary>Averages the models. The clock becomes <c>c_i ← a·c_j + (1−a)·c_i</c>, where c_j is that of the peer's model.</summary>
+    private UpdateResult Mix(IncomingPayload model, in MessageHeader theirs, double loss)
+    {
+        UpdateResult result = _parts.Results.Of(theirs, factor: 0, _response.AskedAt, model.Length);
+        if (_factor.Compute(theirs, result.Age, loss, out double a) is { } unusable)
+            return _parts.Results.Rejection(theirs, $"the parameters of {result.Peer} are not averaged: {unusable}");
+
+        MessageHeader own = _parts.Clock.Stamp(default(MessageHeader));
+        ExchangeAction action = _parts.Comparison.Decide(own.Version, _parts.Clock.LiveLedger(_own), theirs, _sink.Ledger, allowsLag: true);
+        ExchangePlan plan = action == ExchangeAction.Average ? new(ExchangeAction.Mix) { Factor = a } : new(action);
+        _parts.Clock.Pulled(plan, theirs, _sink.Ledger);
+        _parts.Decisions.Met(plan.Action, own, theirs);
+        _parts.Live.Mix(model, model.Range, plan.Factor);
+        return result with { Factor = plan.Factor };
+    }
 }

@@ -14,19 +14,18 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
     private const string NoneConnected = "no peer is connected yet; connections are being opened in the background";
 
     private readonly Lock _lock = new();
-    private readonly Dialer _dialer = new(endpoint);
 
-    /// <summary>The peers with a request in progress: at most one for each <see cref="Run"/>.</summary>
-    private readonly List<ulong> _asked = new(capacity: 2);
+    /// <summary>The peers that a <see cref="Run"/> is asking, and those that are being connected to in the background.</summary>
+    private readonly HashSet<ulong> _asked = [], _dialing = [];
     private Run? _first, _second;
 
     /// <summary>Whether the exchange of this step, or of an earlier one, has not ended yet.</summary>
     public bool IsUnderWay => _first is { IsUnderWay: true } || _second is { IsUnderWay: true };
 
     /// <summary>Whether no exchange and no connection attempt is in progress, in either direction.</summary>
-    public bool IsIdle => !IsUnderWay && _dialer.IsIdle && !method.IsAnswering;
+    public bool IsIdle => !IsUnderWay && _dialing.Count == 0 && !method.IsAnswering;
 
-    private bool MayAsk => endpoint is { IsClosing: false, IsEnding: false } && method.IsFree;
+    private bool MayAsk => endpoint is { IsClosing: false, IsEnding: false, Upload.IsOverLimit: false } && method.IsFree;
 
     /// <summary>
     /// Starts an exchange, and returns at its first wait. Does nothing if the previous exchange still blocks new ones.
@@ -47,12 +46,25 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
         run.Begin();
     }
 
-    /// <summary>Opens a connection for a later exchange.</summary>
-    private void Connect(PeerRecord peer) => _dialer.Begin(peer, (failure, cost) =>
+    /// <summary>Opens a connection for a later exchange. It sends a ping, because peers close connections without a request.</summary>
+    private void Connect(PeerRecord peer)
     {
-        if (failure.Text is not null && !(peer.HasSaidGoodbye && failure.IsAway))
-            contacts.Note(peer, contacts.Explain(peer, failure), cost);
-    });
+        lock (_lock)
+        {
+            if (_dialing.Count == Connections.MaxConnecting || !_dialing.Add(peer.Id))
+                return;
+        }
+
+        endpoint.Start(async () =>
+        {
+            TimeSpan began = endpoint.Now;
+            Failure failure = (await endpoint.Client.PingAsync(peer).ConfigureAwait(false)).Failure;
+            lock (_lock)
+                _dialing.Remove(peer.Id);
+            if (failure.Text is not null && !(peer.HasSaidGoodbye && failure.IsAway))
+                contacts.Note(peer, contacts.Explain(peer, failure), cost: endpoint.Now - began);
+        });
+    }
 
     /// <summary>Tries one peer after another. Returns true if an exchange succeeded.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
@@ -87,7 +99,8 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
                 failure = (e as TransportException)?.Failure ?? endpoint.Unexpected(e);
             }
 
-            Release(peer);
+            lock (_lock)
+                _asked.Remove(peer.Id);
             if (endpoint.IsClosing || method.IsRetired)
                 return false;
             if (!endpoint.ConnectsAhead)
@@ -104,25 +117,16 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
     /// <summary>Reserves a peer. Returns false if a request or connection attempt to it is already in progress.</summary>
     private bool TryReserve(PeerRecord peer)
     {
-        if (_dialer.IsDialing(peer.Id))
-            return false;
         lock (_lock)
-        {
-            if (_asked.Contains(peer.Id))
-                return false;
-            _asked.Add(peer.Id);
-            return true;
-        }
+            return !_dialing.Contains(peer.Id) && _asked.Add(peer.Id);
     }
 
-    /// <summary>Releases the reservation made by <see cref="TryReserve"/>.</summary>
-    private void Release(PeerRecord peer)
+    private bool IsConnected(PeerRecord peer)
     {
+        bool isOpen = endpoint.Connections.Find(peer) is not null;
         lock (_lock)
-            _asked.Remove(peer.Id);
+            return isOpen && !_dialing.Contains(peer.Id);
     }
-
-    private bool IsConnected(PeerRecord peer) => !_dialer.IsDialing(peer.Id) && endpoint.Connections.Find(peer) is not null;
 
     /// <summary>Chooses a peer that this exchange has not tried yet. Returns null and a reason if there is none.</summary>
     private PeerRecord? Choose(ulong number, out string? why)

@@ -13,7 +13,7 @@ namespace Dpwa.Methods.Sparse;
 /// <code>
 /// visit:          where |x − φ| is largest: φ ← x, quantized, and send (indices, φ) to all
 ///                 x ← φ + exp(−3·p)·(x − φ), where p is the share of the block that peers have published since the last visit
-/// receive (i, v): x[i] ← v + 0.75·(x[i] − φ[i]), and φ[i] ← v
+/// receive (i, v): x[i] ← v + ½·(x[i] − φ[i]), and φ[i] ← v
 /// </code>
 /// <para>The method combines ideas of SparseLoCo (arXiv 2508.15706) and CocktailSGD (Wang et al., ICML 2023).</para>
 /// </remarks>
@@ -25,10 +25,17 @@ internal sealed class SparseGossip : OneWayMethod
     /// <summary>The largest share of a block that a visit publishes.</summary>
     private const double MaxDensity = 0.25;
 
+    /// <summary>The strength of the pull towards the anchor.</summary>
+    private const float Pull = 3;
+
     /// <summary>
-    /// The strength of the pull towards the anchor, and the share of its residual that a weight keeps if a peer publishes it.
+    /// The share of its residual that a weight keeps if a peer publishes it. If all workers have made the same correction, as SGD does in
+    /// sharp directions, they add up to less than 1 + ½ + ¼ + … = 2 times as much, so that the error still shrinks.
     /// </summary>
-    private const float Pull = 3, Retained = 0.75f;
+    private const float Retained = 0.5f;
+
+    /// <summary>The size to aim for on a very slow link. A message with only a few values would consist mostly of its header.</summary>
+    private const int MinValues = 16;
 
     /// <summary>The bytes that the engine adds to a message.</summary>
     private const int Overhead = 2;
@@ -64,7 +71,8 @@ internal sealed class SparseGossip : OneWayMethod
         Span<float> residual = _residual.AsSpan(0, block.Length);
         TensorPrimitives.Subtract(weights, block.Anchor, residual);
         double wanted = block.Length * Math.Min(MaxDensity, block.Steps * Rate / block.Workers);
-        double count = Math.Min(wanted, block.Budget * _sent.Values / _sent.Bytes) + block.Random.NextDouble();
+        double allowed = Math.Min(wanted, block.Budget * _sent.Values / _sent.Bytes), unit = Math.Clamp(wanted, 1, MinValues);
+        double count = (allowed >= unit ? allowed : block.Random.NextDouble() * unit < allowed ? unit : 0) + block.Random.NextDouble();
         if (TopK.Select(residual, (int)count, _values, _indices) is var chosen and > 0)
             Publish(block, weights, residual, _indices.AsSpan(0, chosen));
 

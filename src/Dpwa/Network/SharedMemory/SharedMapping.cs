@@ -8,7 +8,7 @@ namespace Dpwa.Network.SharedMemory;
 /// <summary>A shared file that is mapped into this process.</summary>
 /// <remarks>
 /// The first page holds the nonce that identifies the file and the sequence number of each snapshot (0 while it is
-/// invalid). It is followed by each snapshot's table of slots, and then by the slots. The garbage collector unmaps the
+/// invalid). It is followed by the snapshots. The garbage collector unmaps the
 /// file. Call <see cref="Dispose"/> only if no snapshot is in use.
 /// </remarks>
 internal sealed unsafe class SharedMapping : IDisposable
@@ -17,17 +17,16 @@ internal sealed unsafe class SharedMapping : IDisposable
 
     private readonly MemoryMappedViewAccessor _view;
     private readonly byte* _start;
-    private readonly BlockGrid _grid;
-    private readonly Memory<byte>[] _chunks;
+    private readonly ParameterLayout _layout;
 
     /// <summary>Maps a file that was created for this layout.</summary>
-    public SharedMapping(SafeFileHandle handle, BlockGrid grid, MemoryMappedFileAccess access)
+    public SharedMapping(SafeFileHandle handle, ParameterLayout layout, MemoryMappedFileAccess access)
     {
-        (_grid, _chunks) = (grid, new Memory<byte>[BlockPool.MaxChunks(grid)]);
+        _layout = layout;
 
         // The mapping stays valid after the file is closed, so a reader keeps no descriptor open.
         using var file = MemoryMappedFile.CreateFromFile(
-            handle, mapName: null, LengthOf(grid), access, HandleInheritability.None, leaveOpen: true);
+            handle, mapName: null, LengthOf(layout), access, HandleInheritability.None, leaveOpen: true);
         _view = file.CreateViewAccessor(0, 0, access);
 
         // AcquirePointer would keep the mapping until the process ends, unless it is disposed.
@@ -36,33 +35,17 @@ internal sealed unsafe class SharedMapping : IDisposable
 
     public ref ulong Nonce => ref ((ulong*)_start)[0];
 
-    /// <summary>Returns the length of the file. Only the chunks that are used take memory.</summary>
-    public static long LengthOf(BlockGrid grid) => OffsetOf(grid, BlockPool.MaxChunks(grid));
+    /// <summary>Returns the length of the file. Only the snapshots that are used take memory.</summary>
+    public static long LengthOf(ParameterLayout layout) => OffsetOf(layout, SnapshotStore.Count);
 
-    /// <summary>Returns the offset of a chunk of slots in the file.</summary>
-    public static long OffsetOf(BlockGrid grid, int chunk) =>
-        ((Page + (long)SnapshotStore.Count * grid.Count * sizeof(int) + (Page - 1)) & -Page) + (long)chunk * ChunkLength(grid);
-
-    public static int ChunkLength(BlockGrid grid) => BlockPool.SlotsPerChunk(grid) * grid.Size;
+    /// <summary>Returns the offset of a snapshot in the file.</summary>
+    public static long OffsetOf(ParameterLayout layout, int index) => Page + index * layout.PayloadLength;
 
     /// <summary>Returns the sequence number of a snapshot.</summary>
     public ref ulong Sequence(int index) => ref ((ulong*)_start)[1 + index];
 
-    /// <summary>Returns the slots of a snapshot's blocks.</summary>
-    public Span<int> Table(int index) => new((int*)(_start + Page) + (long)index * _grid.Count, _grid.Count);
-
-    /// <summary>Returns the memory of a chunk.</summary>
-    public Memory<byte> Chunk(int chunk) => _chunks[chunk].IsEmpty
-        ? _chunks[chunk] = new Part(this, _start + OffsetOf(_grid, chunk), ChunkLength(_grid)).Memory
-        : _chunks[chunk];
-
-    /// <summary>Returns the memory of a slot. The index is untrusted, so an invalid one is mapped to slot 0.</summary>
-    public Memory<byte> Slot(int slot)
-    {
-        int perChunk = BlockPool.SlotsPerChunk(_grid);
-        (int chunk, int index) = Math.DivRem((uint)slot < _chunks.Length * perChunk ? slot : 0, perChunk);
-        return Chunk(chunk).Slice(index * _grid.Size, _grid.Size);
-    }
+    public Snapshot SnapshotAt(int index) =>
+        new(_layout, (offset, length) => new Part(this, _start + OffsetOf(_layout, index) + offset, length).Memory);
 
     public void Dispose() => _view.Dispose();
 

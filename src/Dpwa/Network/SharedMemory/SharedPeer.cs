@@ -13,13 +13,10 @@ internal sealed class SharedPeer : IPeerMemory
     public const string FileName = "dpwa";
 
     private readonly SharedMapping _mapping;
-    private readonly Payload[] _snapshots;
+    private readonly Snapshot[] _snapshots;
 
-    private SharedPeer(SharedMapping mapping, ParameterLayout layout)
-    {
-        _mapping = mapping;
-        _snapshots = [.. Enumerable.Range(0, SnapshotStore.Count).Select(index => new Payload(mapping, layout, index))];
-    }
+    private SharedPeer(SharedMapping mapping) =>
+        (_mapping, _snapshots) = (mapping, [.. Enumerable.Range(0, SnapshotStore.Count).Select(mapping.SnapshotAt)]);
 
     /// <summary>Opens a peer's memory. Returns null if that is not possible.</summary>
     /// <param name="bytes">The encoded ticket; untrusted.</param>
@@ -38,10 +35,10 @@ internal sealed class SharedPeer : IPeerMemory
             return null;
         try
         {
-            using SafeFileHandle file = Memfd.Open(ticket.Process, ticket.Descriptor, SharedMapping.LengthOf(layout.Grid));
-            var mapping = new SharedMapping(file, layout.Grid, MemoryMappedFileAccess.Read);
+            using SafeFileHandle file = Memfd.Open(ticket.Process, ticket.Descriptor, SharedMapping.LengthOf(layout));
+            var mapping = new SharedMapping(file, layout, MemoryMappedFileAccess.Read);
             if (mapping.Nonce == ticket.Nonce)
-                return new SharedPeer(mapping, layout);
+                return new SharedPeer(mapping);
             mapping.Dispose();
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
@@ -80,22 +77,5 @@ internal sealed class SharedPeer : IPeerMemory
         }
 
         return -1;
-    }
-
-    /// <summary>A snapshot in memory that this process cannot write to.</summary>
-    private sealed class Payload(SharedMapping mapping, ParameterLayout layout, int index) : IPayload
-    {
-        public long Length => layout.PayloadLength;
-
-        public Memory<byte> Slice(long offset, long length)
-        {
-            int block = layout.Grid.BlockAt(offset);
-            Memory<byte> slot = mapping.Slot(mapping.Table(index)[block]);
-            return slot.Slice((int)(offset - layout.Grid.OffsetOf(block)), (int)Math.Min(length, layout.Grid.OffsetOf(block + 1) - offset));
-        }
-
-        public void Dispose()
-        {
-        }
     }
 }

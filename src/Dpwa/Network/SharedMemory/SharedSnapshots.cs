@@ -23,13 +23,12 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
     public SharedSnapshots(ParameterLayout layout)
     {
         _layout = layout;
-        _file = Memfd.Create(SharedPeer.FileName, SharedMapping.LengthOf(layout.Grid));
+        _file = Memfd.Create(SharedPeer.FileName, SharedMapping.LengthOf(layout));
         try
         {
             // Without memory for one model, the worker could never publish.
-            int chunks = (layout.Grid.Count - 1) / BlockPool.SlotsPerChunk(layout.Grid) + 1;
-            Memfd.Reserve(_file, 0, SharedMapping.OffsetOf(layout.Grid, chunks));
-            _mapping = new SharedMapping(_file, layout.Grid, MemoryMappedFileAccess.ReadWrite);
+            Memfd.Reserve(_file, 0, SharedMapping.OffsetOf(layout, 1));
+            _mapping = new SharedMapping(_file, layout, MemoryMappedFileAccess.ReadWrite);
         }
         catch
         {
@@ -67,16 +66,16 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
     public IPeerMemory? TryOpen(ReadOnlySpan<byte> ticket, out string problem) => SharedPeer.TryOpen(ticket, _layout, out problem);
 
     /// <inheritdoc/>
-    public Memory<byte> TryAllocate(int chunk)
+    public Snapshot? TryCreate(int index)
     {
         try
         {
-            Memfd.Reserve(_file, SharedMapping.OffsetOf(_layout.Grid, chunk), SharedMapping.ChunkLength(_layout.Grid));
-            return _mapping.Chunk(chunk);
+            Memfd.Reserve(_file, SharedMapping.OffsetOf(_layout, index), _layout.PayloadLength);
+            return _mapping.SnapshotAt(index);
         }
         catch (IOException)
         {
-            return default;
+            return null;
         }
     }
 
@@ -91,13 +90,8 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
     }
 
     /// <inheritdoc/>
-    public void Publish(int index, ulong sequence, ReadOnlySpan<int> slots)
-    {
-        slots.CopyTo(_mapping.Table(index));
-
-        // A volatile write comes after all values, on ARM too. The writer has already fenced its non-temporal stores.
-        Volatile.Write(ref _mapping.Sequence(index), sequence);
-    }
+    /// <remarks>A volatile write comes after all values, on ARM too. The writer has already fenced its non-temporal stores.</remarks>
+    public void Publish(int index, ulong sequence) => Volatile.Write(ref _mapping.Sequence(index), sequence);
 
     /// <inheritdoc/>
     public void Free() => _mapping.Dispose();

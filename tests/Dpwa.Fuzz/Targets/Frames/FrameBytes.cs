@@ -18,10 +18,12 @@ internal static class FrameBytes
             .ToDictionary(f => Path.GetFileNameWithoutExtension(f), File.ReadAllBytes, StringComparer.Ordinal);
 
     /// <summary>The model of the golden frames.</summary>
-    public static ParameterLayout Layout { get; } =
-        ParameterLayout.TryDecode(Body("layout"), out ParameterLayout? layout)
-            ? layout!
-            : throw new InvalidOperationException("the golden layout cannot be read");
+    public static ParameterLayout Layout { get; } = new(
+    [
+        new TensorInfo("layer.weight", [2, 3], ElementType.Float32, TensorRole.Parameter),
+        new TensorInfo("norm.running_var", [], ElementType.Float64, TensorRole.Statistic),
+        new TensorInfo("größe", [1], ElementType.BFloat16, TensorRole.Parameter),
+    ]);
 
     /// <summary>
     /// Returns the body of a golden frame that has no attachment, or the content of the attachment of one without a body.

@@ -41,7 +41,7 @@ internal sealed class SparseRule(Evidence evidence, ExpectedWeights expected) : 
 
         int[] published = Apply(call, message, after);
         foreach (int i in published)
-            expected.Append(call.First + i, 0.75, after[i] - 0.75 * call.Before[i], ModelValues.Largest(after[i], call.Before[i]));
+            expected.Append(call.First + i, 0.5, after[i] - 0.5 * call.Before[i], ModelValues.Largest(after[i], call.Before[i]));
         _heard[call.Block.Index] += published.Length;
         evidence.Count(Occurrence.SparseMessage);
         evidence.Count(Occurrence.SparseMessageOf16Bits, call.Block.Tensor.Type.Size() == 2);

@@ -81,7 +81,7 @@ public sealed partial class TicketTests : IDisposable
         try
         {
             using SafeFileHandle file = File.OpenHandle(path, FileMode.Open, FileAccess.ReadWrite);
-            RandomAccess.SetLength(file, SharedMapping.LengthOf(Layout.Grid));
+            RandomAccess.SetLength(file, SharedMapping.LengthOf(Layout));
             string problem = AssertNothingOpens((_ticket with { Descriptor = (int)file.DangerousGetHandle() }).Encode());
             Assert.Equal("the peer runs on another host, in another container, or as another user", problem);
         }
@@ -110,7 +110,7 @@ public sealed partial class TicketTests : IDisposable
     [Fact]
     public void Memory_that_is_shared_cannot_be_truncated()
     {
-        long length = SharedMapping.LengthOf(Layout.Grid);
+        long length = SharedMapping.LengthOf(Layout);
         using SafeFileHandle file = Memfd.Open(_ticket.Process, _ticket.Descriptor, length);
         Assert.ThrowsAny<Exception>(() => RandomAccess.SetLength(file, 0));
         Assert.Equal(length, RandomAccess.GetLength(file));
@@ -121,7 +121,7 @@ public sealed partial class TicketTests : IDisposable
     public void Memory_that_can_be_truncated_is_not_read()
     {
         using var file = new SafeFileHandle(MemfdCreate("dpwa", 0), ownsHandle: true);
-        RandomAccess.SetLength(file, SharedMapping.LengthOf(Layout.Grid));
+        RandomAccess.SetLength(file, SharedMapping.LengthOf(Layout));
         File.SetUnixFileMode(file, UnixFileMode.UserRead | UnixFileMode.UserWrite);
         string problem = AssertNothingOpens((_ticket with { Descriptor = (int)file.DangerousGetHandle() }).Encode());
         Assert.Equal("the memory does not belong to a worker of this user", problem);
@@ -132,7 +132,7 @@ public sealed partial class TicketTests : IDisposable
     public void A_process_of_the_same_user_can_write_into_what_it_reads()
     {
         using SafeFileHandle file = Memfd.Open(
-            _ticket.Process, _ticket.Descriptor, SharedMapping.LengthOf(Layout.Grid));
+            _ticket.Process, _ticket.Descriptor, SharedMapping.LengthOf(Layout));
         byte[] written = [1, 2, 3], read = new byte[3];
         RandomAccess.Write(file, written, 4096);
         Assert.Equal(3, RandomAccess.Read(file, read, 4096));

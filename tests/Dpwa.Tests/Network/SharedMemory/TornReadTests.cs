@@ -10,11 +10,12 @@ namespace Dpwa.Tests.Network.SharedMemory;
 [SupportedOSPlatform("linux")]
 public sealed class TornReadTests : IDisposable
 {
-    private static readonly ParameterLayout Layout = ParameterLayout.Flat(20_000);
+    private static readonly ParameterLayout Layout = new(ParameterLayout.Flat(20_000).Tensors) { PieceSize = 1 << 16 };
     private static readonly int Half = Layout.Pieces.Length / 2;
 
     private readonly SnapshotStore _store;
     private readonly IPeerMemory _peer;
+    private Snapshot? _published;
     private ulong _newest;
 
     public TornReadTests()
@@ -45,7 +46,7 @@ public sealed class TornReadTests : IDisposable
     {
         Publish();
         Assert.True(_peer.IsIntact(1));
-        _store.TryWrite();
+        _store.TryWrite(_published);
         Assert.False(_peer.IsIntact(1));
         Assert.Null(_peer.Snapshot(1));
         Assert.True(_peer.IsIntact(2));
@@ -132,12 +133,12 @@ public sealed class TornReadTests : IDisposable
     /// <summary>Publishes a model in which each value is the number of the snapshot.</summary>
     private Snapshot Publish()
     {
-        Snapshot next = _store.TryWrite(Layout.Whole)!;
+        Snapshot next = _store.TryWrite(_published)!;
         ulong sequence = _newest + 1;
         foreach (Piece piece in Layout.Pieces)
             MemoryMarshal.Cast<byte, float>(piece.In(next)).Fill(sequence);
         next.Sequence = sequence;
-        _store.Published(next);
+        _store.Published(_published = next);
         Volatile.Write(ref _newest, sequence);
         return next;
     }

@@ -1,4 +1,4 @@
-namespace Dpwa.Monitoring;
+namespace Dpwa.Cli.Watch;
 
 /// <summary>
 /// Estimates the consensus distance from the workers' sketches (<see cref="WorkerStatus.Sketch"/>):

@@ -5,29 +5,23 @@ using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Exchange;
 
-/// <summary>
-/// Tests timeouts that adapt to a peer's earlier response times, and the default deadline, which depends on the size of
-/// the model.
-/// </summary>
-public class AdaptiveTimeTests
+/// <summary>Tests the timeout, and the default deadline, which depends on the size of the model.</summary>
+public class TimeoutTests
 {
     private const double Megabytes = 1e6;
 
     [Fact]
-    public void A_peer_that_was_fast_and_has_gone_silent_costs_a_second_and_not_a_minute()
+    public void A_peer_that_was_fast_may_take_the_whole_timeout_as_it_does_behind_a_full_queue()
     {
-        using var scene = new Scene(TimeSpan.FromSeconds(60));
+        using var scene = new Scene(TimeSpan.FromSeconds(10));
+        for (int i = 0; i < 10; i++)
+            scene.Step();
+        scene.Latency = 9;
         Assert.Equal(UpdateOutcome.Averaged, scene.Step().Outcome);
-        Assert.Equal(0.01, scene.Peer.Latency!.Value.TotalSeconds, 1e-6);
-        scene.Latency = double.PositiveInfinity;
-        UpdateResult silent = scene.Step();
-        Assert.Equal(UpdateOutcome.TimedOut, silent.Outcome);
-        Assert.Equal(1.01, scene.Waited, 1e-3);
-        Assert.Matches("did not respond.* within 1.01 s", silent.Reason);
     }
 
     [Fact]
-    public void A_peer_of_which_nothing_is_known_is_given_the_whole_time_out()
+    public void A_silent_peer_costs_the_timeout()
     {
         using var scene = new Scene(TimeSpan.FromSeconds(60)) { Latency = double.PositiveInfinity };
         Assert.Equal(UpdateOutcome.TimedOut, scene.Step().Outcome);
@@ -42,29 +36,6 @@ public class AdaptiveTimeTests
         scene.Latency = double.PositiveInfinity;
         scene.Step();
         Assert.Equal(0.3, scene.Waited, 0.02);
-    }
-
-    /// <summary>
-    /// The peer becomes slower for good. The timeout doubles until it is long enough, and from then on no step fails.
-    /// </summary>
-    [Fact]
-    public void A_peer_that_answers_later_from_now_on_is_found_again_by_doubling()
-    {
-        using var scene = new Scene(TimeSpan.FromSeconds(10));
-        for (int i = 0; i < 10; i++)
-            scene.Step();
-        scene.Latency = 3;
-        var waits = new List<double>();
-        while (scene.Step().Outcome == UpdateOutcome.TimedOut)
-        {
-            waits.Add(Math.Round(scene.Waited, 1));
-            Assert.InRange(waits.Count, 1, 10);
-        }
-
-        Assert.Equal([1, 2], waits);
-        for (int i = 0; i < 20; i++)
-            Assert.Equal(UpdateOutcome.Averaged, scene.Step().Outcome);
-        Assert.Equal(3, scene.Peer.Latency!.Value.TotalSeconds, 0.3);
     }
 
     /// <summary>8 MB take 0.64 s at 100 Mbit/s (12.5 MB/s). With a timeout of 0.1 s, that is a large model.</summary>
@@ -117,7 +88,7 @@ public class AdaptiveTimeTests
     }
 
     /// <summary>
-    /// Tests unequal links with widely varying latency. Adaptive timeouts must not mistake a slow peer for a dead one.
+    /// Tests unequal links with widely varying latency. A slow peer must not be mistaken for a dead one.
     /// If all nodes send requests as fast as they can, transfers queue up, and a few steps move on to another peer.
     /// With a pull, each step lasts as long as its transfer, and any number of peers may ask a worker at once.
     /// </summary>

@@ -1,7 +1,8 @@
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
+using Dpwa.Security;
 
-namespace Dpwa.Security;
+namespace Dpwa.Cli.Commands;
 
 /// <summary>
 /// The authority of a cluster. Workers accept every certificate that it has signed. Its private key can sign new ones,
