@@ -118,7 +118,6 @@ internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, Result
     public void End(bool hasSaved)
     {
         if (hasSaved && !_isWriting)
-
             Announce();
         else if (!_isOver)
             heartbeats.Publish(self => self with { Stage = RunStage.Returned, Saves = false });

@@ -25,8 +25,8 @@ from ._shards import Shard, is_distributed, shard_of
 from ._staging import empty_bytes
 from ._updates import Update, apply_updates
 
-# A buffer holds the reads of one step: all of a model up to WHOLE_BYTES, otherwise about 1/16 of it, within these bounds.
-WHOLE_BYTES, LARGE_PARTS, LEAST_BYTES, MOST_BYTES = 64 << 20, 16, 32 << 20, 1 << 30
+# A buffer holds the reads of one step. Its size is USUAL_BYTES, less for a small model, or 1/16 of a large model.
+USUAL_BYTES, MOST_BYTES, LARGE_PARTS = 64 << 20, 1 << 30, 16
 
 # The engine pads each tensor, and also reads a few sampled elements.
 PADDING, SAMPLE_BYTES = 64, 128 << 10
@@ -121,7 +121,9 @@ class AsyncStaging:
         return is_open and all(_fits(tensor, self._device, self._types[index]) for index, tensor in tensors.items())
 
     def _try_to_allocate(self, tensors: Sequence[torch.Tensor]) -> None:
-        size = _buffer_size(sum(tensor.numel() * tensor.element_size() + PADDING for tensor in tensors) + SAMPLE_BYTES)
+        model = sum(tensor.numel() * tensor.element_size() + PADDING for tensor in tensors)
+        wanted = min(model, max(USUAL_BYTES - SAMPLE_BYTES, model // LARGE_PARTS)) + SAMPLE_BYTES
+        size = min(1 << (wanted - 1).bit_length(), MOST_BYTES)  # PyTorch rounds pinned allocations up to a power of two
         device = tensors[0].device
         try:
             buffers = [empty_bytes(size, device) for _ in range(2)]
@@ -255,13 +257,6 @@ class _Arrivals:
         expected.put(None)
         if thread is not threading.current_thread():
             thread.join()
-
-
-def _buffer_size(model: int) -> int:
-    """Returns a power of two, because PyTorch rounds pinned allocations up to one."""
-    if model <= WHOLE_BYTES:
-        return 1 << (model - 1).bit_length()
-    return min(max(LEAST_BYTES, 1 << round(math.log2(model / LARGE_PARTS))), MOST_BYTES)
 
 
 def _fits(tensor: torch.Tensor, device: torch.device | None, dtype: torch.dtype) -> bool:

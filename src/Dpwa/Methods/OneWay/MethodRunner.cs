@@ -166,14 +166,14 @@ internal sealed class MethodRunner
             return _isWhole ? _schedule.Next(_publisher.HasRoom, time, tryClaim) : default;
     }
 
-    /// <summary>Divides the budget of the links among the blocks of a round.</summary>
-    public void BeginRound(in VisitRound round)
+    /// <summary>Divides the budget of the links, up to a number of bytes for each peer, among the blocks of a round.</summary>
+    public void BeginRound(in VisitRound round, double maxBytes = double.PositiveInfinity)
     {
         if (round.Count == 0)
             return;
         lock (_lock)
         {
-            _budgetPerValue = _publisher.Budget / Math.Max(1, round.Values);
+            _budgetPerValue = Math.Min(_publisher.Budget, maxBytes) / Math.Max(1, round.Values);
             if (_parts.Policies.HasJumped)
                 _filter.Suspect(source: 0);
         }

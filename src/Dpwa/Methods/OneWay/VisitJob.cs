@@ -72,7 +72,9 @@ internal sealed class VisitJob : IDeviceJob
         if (!double.IsFinite(_samples.Trained(_device.Buffer(_dense))))
             _runner.HasFoundNotFinite = true;
         _samples.Corrected(_device.Buffer(_dense)[_samples.Bytes..]);
-        _runner.BeginRound(_round);
+
+        // An equal peer must fit the updates from all others into one buffer per job, and a published value takes at least a byte.
+        _runner.BeginRound(_round, maxBytes: _device.BufferBytes / IndexUpdate.Size / Math.Max(1, _runner.Workers - 1));
         foreach ((int block, int offset) in _reads)
         {
             _runner.VisitCopy(block, Copy(block, offset));
