@@ -195,6 +195,10 @@ internal sealed class AutoMethod : IMethod
             TimeSpan elapsed = _parts.Endpoint.Now - began;
             if (elapsed > SlowDownload && elapsed > 4 * peer.Estimate.Step)
                 Decide("downloading the model takes several training steps");
+
+            // Fragments carry the step count of their snapshot, so only a ping shows how fast the peer trains.
+            if (elapsed > SlowDownload / 2 && peer.Estimate.Step is null)
+                _parts.Endpoint.Start(async () => await _parts.Endpoint.Client.PingAsync(peer).ConfigureAwait(false));
             return !_parts.Heartbeats.HasSwitchedMethod;
         }
     }

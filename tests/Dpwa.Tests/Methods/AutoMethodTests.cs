@@ -43,6 +43,20 @@ public class AutoMethodTests
     }
 
     [Fact]
+    public void A_worker_that_starts_15_steps_late_gives_up_a_slow_download_and_catches_up_without_one()
+    {
+        using var run = new NoisyQuadratic(2) { Options = new(), Network = NoisyQuadratic.Links(stepsPerModel: 100) };
+
+        run.Train(15, only: [0]);
+        run.Train(135);
+
+        // It takes two seconds to find out that the link is slow.
+        Assert.InRange(run.Cluster.Now / NoisyQuadratic.StepTime, 150, 175);
+        Assert.Null(run[1].Decisions.StateTransferSource);
+        Assert.InRange(run.WorstLoss, 0, 0.9 * NoisyQuadratic.LossAlone(150));
+    }
+
+    [Fact]
     public void A_method_that_is_set_never_changes()
     {
         using var run = new NoisyQuadratic(2) { Options = new() { Method = GossipMethods.AdPsgd }, Network = NoisyQuadratic.Links(4) };

@@ -283,7 +283,7 @@ internal sealed class OneWayHost : IMethod
         bool hasSameStart = !own.InitialWeights.DifferFrom(peer.InitialWeights);
         bool isComparable = (own.InitialWeights == default) == (peer.InitialWeights == default);
         return _requiresCommonModel && hasSameStart && isComparable
-            && peer.Work - own.Work <= Staleness.SlackOf(_parts.Comparison.Pace, _parts.Endpoint.Options) / 2;
+            && peer.Work - own.Work <= Staleness.SlackOf(_parts.Comparison.Pace, _parts.Endpoint.Options);
     }
 
     private bool Receive(ulong origin, PeerRecord neighbor, ReadOnlySpan<byte> packet)
