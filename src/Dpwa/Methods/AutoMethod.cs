@@ -30,7 +30,7 @@ internal sealed class AutoMethod : IMethod
 
     private volatile OneWayHost? _sparse;
     private TimeSpan _watchedAt;
-    private string _reason = "a peer has switched to it";
+    private string _reason = "the run has switched to it";
 
     /// <param name="parts">The parts of the worker.</param>
     /// <param name="createSparse">Creates sparse gossip.</param>

@@ -47,6 +47,18 @@ internal sealed class ChangeFilter(bool isOn, int tensors)
             && (change > ManyTimes * history.Usual || IsSuspect(source) || IsHuge(change));
     }
 
+    /// <summary>
+    /// Returns true if the program has edited a block, as by pruning, clipping or initializing it anew. Such a sudden change removes a part
+    /// of the old weights, by four standard deviations more than a random direction would, whereas a diverging optimizer adds to them.
+    /// </summary>
+    public bool IsEdit(int tensor, ReadOnlySpan<float> anchor, ReadOnlySpan<float> residual)
+    {
+        float change = Math.Abs(TensorPrimitives.MaxMagnitude(residual));
+        return isOn && _tensors[tensor].Cycles >= MinCycles && change > SeveralTimes * _tensors[tensor].Usual && IsLarge(change, anchor)
+            && TensorPrimitives.Dot(anchor, residual) < -TensorPrimitives.SumOfSquares(residual) / 4
+            && TensorPrimitives.CosineSimilarity(anchor, residual) < -4 / Math.Sqrt(anchor.Length);
+    }
+
     /// <summary>Records a verdict. Returns how many times larger than usual an outlier is, and 0 for an accepted change.</summary>
     public double Record(ulong source, int tensor, float change, bool isOutlier)
     {

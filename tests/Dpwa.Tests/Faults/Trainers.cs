@@ -52,6 +52,9 @@ internal sealed class Trainers
         process.Parts.Replica.Published = copy => _evidence.Publish(process.Node, copy);
         Cluster.Bootstrap(worker, TimeSpan.FromSeconds(5), result =>
         {
+            // A process that is killed after the last fragment has still logged its takeover.
+            if (result.HasModel)
+                _decisions.Copied();
             if (process.Node.Host.IsDown)
                 return;
             _decisions.Joined(worker, own, result);

@@ -212,6 +212,32 @@ public class SparseTests
         Assert.Equal(filters, run[2].Logs.Of("OwnUpdatesDiscarded").Length > 0);
     }
 
+    [Theory]
+    [InlineData("pruned", 0)]
+    [InlineData("pruned", 40)]
+    [InlineData("initialized anew", 40)]
+    public void Weights_that_all_workers_edit_stay_edited(string edit, int laterSteps)
+    {
+        using var run = new NoisyQuadratic(3);
+        Array.ForEach(run.Workers, worker => worker.NoiseLevel = 1);
+        run.Train(100);
+        float[] old = [.. run[0].Weights];
+        float[] edited = edit == "pruned" ? [.. old.Select((weight, i) => i % 2 == 0 ? 0 : weight)] : [.. old.Reverse()];
+
+        foreach (NoisyQuadratic.Worker worker in run.Workers)
+        {
+            edited.CopyTo(worker.Weights, 0);
+            worker.Rate = 0;
+        }
+
+        run.Train(laterSteps);
+        run.Merge();
+
+        // Messages that were sent before the edit still change a few weights.
+        Assert.InRange(NoisyQuadratic.MeanSquare(edited, run[0].Weights) / NoisyQuadratic.MeanSquare(edited, old), 0, 0.02);
+        Assert.Empty(run.Warnings);
+    }
+
     [Fact]
     public void Weights_that_all_workers_load_are_not_pulled_back()
     {

@@ -278,7 +278,8 @@ internal sealed class MethodRunner
         {
             if (takesChanges)
                 _pending[block]?.ApplyTo(copy, Blocks[block].Tensor);
-            if (_isWhole && !_pending.Resets(block) && IsFinite(block, Compare(block, copy)) && (Workers == 1 || !HasDiverged()))
+            if (_isWhole && !_pending.Resets(block) && IsFinite(block, Compare(block, copy))
+                && (Workers == 1 || IsEdited(block) || !HasDiverged()))
                 copy.CopyTo(_block.Elements);
             _pending.Reset(block);
         }
@@ -340,6 +341,13 @@ internal sealed class MethodRunner
         if (!IsFinite(block, squared))
             return;
         _filter.Saw(Math.Abs(TensorPrimitives.MaxMagnitude(_block.Anchor)));
+        if (IsEdited(block))
+        {
+            // All workers make the same edit, so publishing it would apply it twice.
+            elements.CopyTo(_block.Elements);
+            return;
+        }
+
         if (HasDiverged())
         {
             // Without peers, the worker trains as it would alone, and only its anchor waits.
@@ -406,6 +414,9 @@ internal sealed class MethodRunner
             _pending.Reset(block);
         return false;
     }
+
+    private bool IsEdited(int block) => _block.Tensor.Role == TensorRole.Parameter
+        && _filter.IsEdit(Blocks[block].Index, _block.Anchor, _residual.AsSpan(0, _block.Length));
 
     /// <summary>Judges the residual of the selected block.</summary>
     private bool HasDiverged()

@@ -44,6 +44,9 @@ internal sealed class DecisionJudge(Evidence evidence)
         _takeovers++;
     }
 
+    /// <summary>Notes a copy before the first step.</summary>
+    public void Copied() => _takeovers++;
+
     /// <summary>A late joiner has a model that a peer has published, or still its own.</summary>
     public void Joined(int worker, double[] own, in BootstrapResult result)
     {
@@ -56,7 +59,6 @@ internal sealed class DecisionJudge(Evidence evidence)
         bool isAnchor = result.HasModel && evidence.Plan.EndsOneWay && evidence.Shared.IsSupersetOf(now.Index());
         Assert.True(isAnchor || sources.Any(source => source.SequenceEqual(now)), "a late joiner has a torn model");
         evidence.Count(Occurrence.LateJoin, result.HasModel);
-        _takeovers += result.HasModel ? 1 : 0;
     }
 
     public void Decided(VirtualWorker node, in MessageHeader theirs, Snapshot own, CommitOutcome outcome)

@@ -83,7 +83,11 @@ internal sealed class MergeJudge(Evidence evidence)
         // If the norms are about the same, or there is no third worker, only a jump tells which model has moved.
         int[] jumped = [.. _workers.Where(worker => Policies(worker).HasJumped)];
         bool haveSameNorm = Math.Max(size, healthySize) < 2 * Math.Min(size, healthySize);
-        bool isAmbiguous = (haveSameNorm && jumped.Any(w => w != outlier)) || (healthy.Length == 1 && !jumped.SequenceEqual([outlier]));
+
+        // A one-way method takes a change that removes part of the weights for an edit, which then is that worker's normal model.
+        bool mayBeEdit = evidence.Plan.EndsOneWay && healthy[0].Zip(models[outlier], (old, now) => old * (now - old)).Sum() < 0;
+        bool isAmbiguous = (haveSameNorm && jumped.Any(w => w != outlier))
+            || (healthy.Length == 1 && (mayBeEdit || !jumped.SequenceEqual([outlier])));
         return ((isFar && !isAmbiguous) || size > 4 * healthySize)
             && healthy.All(model => ModelValues.Distance(model, _recovered) < 0.1 * healthySize)
             && _workers.All(worker => Policies(worker).Outliers.CanJudge && Policies(worker).Outliers.TimesUsual(distance * distance) > 50);

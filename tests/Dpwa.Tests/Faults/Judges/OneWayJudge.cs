@@ -80,10 +80,15 @@ internal sealed class OneWayJudge : OneWayMethod
         (_isDownloaded, _mustBeLoad) = (IsDownloading, false);
         _evidence.Count(Occurrence.LoadedAnchor, _isLoaded && !_isDownloaded);
         _weights.Restart(_values.Of(_node.Model));
-        if (_isDownloaded)
-            Array.Fill(_anchor, double.NaN);
-        else
+        if (!_isDownloaded)
+        {
             Record(0, _values.Of(_node.Model));
+            return;
+        }
+
+        // The outlier filter forgets what was usual for the old model.
+        Array.Fill(_anchor, double.NaN);
+        Array.Clear(_calmVisits);
     }
 
     public override void Visit(WeightBlock block, ReadOnlySpan<float> weights)
@@ -170,8 +175,9 @@ internal sealed class OneWayJudge : OneWayMethod
         {
             (int first, int end) = (_values.FirstOf(block), _values.FirstOf(block + 1));
 
-            // Without peers, the anchor follows the model.
-            if (Runner.Workers == 1 && anchor.AsSpan(first..end).SequenceEqual(now.AsSpan(first..end)))
+            // Without peers, and after an edit, the anchor follows the model.
+            bool mayFollow = Runner.Workers == 1 || MayBeEdit(first, now[first..end]);
+            if (mayFollow && anchor.AsSpan(first..end).SequenceEqual(now.AsSpan(first..end)))
                 Record(first, anchor[first..end]);
             if (isRestored)
                 _values.Same(anchor, now, first..end, "a restored model is not the anchor");
@@ -241,6 +247,13 @@ internal sealed class OneWayJudge : OneWayMethod
             && all.All(i => Math.Abs(block[i] - anchor[i]) <= _weights.Rounding(first + i, anchor[i]));
         _evidence.Count(Occurrence.DiscardedResidual, isDiscarded);
         return isDiscarded;
+    }
+
+    /// <summary>Returns true if a block's difference from the anchor removes a part of the anchor.</summary>
+    private bool MayBeEdit(int first, double[] block)
+    {
+        double[] anchor = _anchor[first..(first + block.Length)];
+        return anchor.Zip(block, (old, now) => old * (now - old)).Sum() < -0.24 * Math.Pow(ModelValues.Distance(anchor, block), 2);
     }
 
     private double[] Look(WeightBlock block)
