@@ -1,5 +1,4 @@
-using System.Numerics.Tensors;
-using System.Runtime.InteropServices;
+using Dpwa.Tests.Configuration;
 
 namespace Dpwa.Tests.Methods;
 
@@ -9,14 +8,22 @@ public class OneWayMethodTests
     [Fact]
     public void A_custom_method_gets_visits_and_messages_and_the_engine_ends_its_run()
     {
-        using var run = new NoisyQuadratic(3) { Options = new() { CustomMethod = static () => new Averaging() } };
+        using var run = new NoisyQuadratic(3) { Options = new() { CustomMethod = static () => new HalfwayAveraging() } };
         run.Train(100);
 
-        Assert.All(run.Workers, worker => Assert.Equal(nameof(Averaging), worker.Decisions.Method));
+        Assert.All(run.Workers, worker => Assert.Equal(nameof(HalfwayAveraging), worker.Decisions.Method));
         Assert.InRange(run.Spread, 0, 0.02);
         Assert.InRange(run.WorstLoss, 0, NoisyQuadratic.LossAlone(100));
         Assert.All(run.Merge(), result => Assert.Equal(2, result.Merged));
         Assert.Equal(0, run.Spread);
+    }
+
+    [Fact]
+    public void The_guide_shows_that_method()
+    {
+        string source = File.ReadAllText(Configs.RepositoryFile("tests", "Dpwa.Tests", "Methods", $"{nameof(HalfwayAveraging)}.cs"));
+        string guide = File.ReadAllText(Configs.RepositoryFile("docs", "methods.md"));
+        Assert.Contains(source[source.IndexOf("internal class", StringComparison.Ordinal)..], guide, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -52,34 +59,7 @@ public class OneWayMethodTests
         Assert.All(run.Workers.SelectMany(worker => worker.Weights), weight => Assert.Equal(3.5, weight, 0.001));
     }
 
-    /// <summary>Sends whole blocks to one peer, which moves halfway towards them.</summary>
-    private class Averaging : OneWayMethod
-    {
-        private readonly float[] _change = new float[WeightBlock.MaxLength];
-
-        public override void Reset(int blocks)
-        {
-        }
-
-        public override void Visit(WeightBlock block, ReadOnlySpan<float> weights)
-        {
-            block.SetAnchor(weights);
-            block.SendToOne(MemoryMarshal.AsBytes(weights));
-        }
-
-        public override bool Receive(string peer, WeightBlock block, ReadOnlySpan<byte> message)
-        {
-            Span<float> change = _change.AsSpan(0, block.Length);
-            TensorPrimitives.Subtract(MemoryMarshal.Cast<byte, float>(message), block.Anchor, change);
-            TensorPrimitives.Divide(change, 2, change);
-            block.Add(change);
-            TensorPrimitives.Add(block.Anchor, change, change);
-            block.SetAnchor(change);
-            return true;
-        }
-    }
-
-    private sealed class Throwing : Averaging
+    private sealed class Throwing : HalfwayAveraging
     {
         public override bool Receive(string peer, WeightBlock block, ReadOnlySpan<byte> message) =>
             throw new InvalidOperationException("my mistake");
