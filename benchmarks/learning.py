@@ -80,7 +80,7 @@ def losses(runs, method, workers, link, slowdown):
 def draw_transformer(runs):
     """Draws the cells of the main table. The methods of a cell are side by side, so that equal losses do not hide each other."""
     title, subtitle = "Validation loss of a transformer after the same time and bytes", "Lower is better"
-    chart, low, high = Chart(960, 500, f"{title}. {subtitle}."), 1.7, 2.6
+    chart, low, high = Chart(960, 500, f"{title}. {subtitle}."), 1.7, 2.7
     chart.text(24, 36, title, size=19, weight=600)
     chart.text(24, 59, subtitle, "soft", 15)
     left = 64
