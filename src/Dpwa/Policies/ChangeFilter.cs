@@ -27,7 +27,7 @@ internal sealed class ChangeFilter(bool isOn, int tensors)
     private readonly Dictionary<ulong, long> _rejectedIn = [];
 
     private long _cycle;
-    private float _largestWeight, _largestInCycle;
+    private float _largestWeight;
 
     /// <summary>Returns true if a change is large relative to the weights of its block; otherwise, false.</summary>
     public static bool IsLarge(float change, ReadOnlySpan<float> anchor) =>
@@ -79,7 +79,7 @@ internal sealed class ChangeFilter(bool isOn, int tensors)
     }
 
     /// <summary>Records the largest magnitude in a block of the anchor.</summary>
-    public void Saw(float weight) => _largestInCycle = Math.Max(_largestInCycle, weight);
+    public void Saw(float weight) => _largestWeight = Math.Max(_largestWeight, weight);
 
     /// <summary>Forgets what is usual, because the model has been replaced with one from a later stage of the training.</summary>
     public void Reset() => Array.Clear(_tensors);
@@ -87,7 +87,7 @@ internal sealed class ChangeFilter(bool isOn, int tensors)
     /// <summary>Updates what is usual.</summary>
     public void EndCycle()
     {
-        (_cycle, _largestWeight, _largestInCycle) = (_cycle + 1, _largestInCycle, 0);
+        _cycle++;
         foreach (ref History history in _tensors.AsSpan())
         {
             // A slower peer is not heard in every cycle, so only an accepted change of its own starts the count again.
@@ -104,7 +104,7 @@ internal sealed class ChangeFilter(bool isOn, int tensors)
         }
     }
 
-    /// <summary>A change of several times the largest weight in the whole model never becomes normal by being repeated.</summary>
+    /// <summary>A change of several times the largest weight that the model has had never becomes normal by being repeated.</summary>
     private bool IsHuge(float change) => change > SeveralTimes * _largestWeight;
 
     /// <summary>The usual change of a tensor, and the largest accepted and rejected ones in this cycle.</summary>

@@ -67,6 +67,10 @@ internal sealed class Download(
         ModelRange all = _layout.Whole, first = FragmentAt(0);
         MessageHeader request = Request(wanted.Sequence, first == all ? default : Fragment.Of(first));
         Response result = await FetchAsync(request, into: null).ConfigureAwait(false);
+
+        // A stale worker that gives up trains on, and soon has too much work of its own to count as stale.
+        if (result.Failure.Kind is FailureKind.Checksum or FailureKind.Broken && wanted.IsWanted())
+            result = await FetchAsync(request, into: null).ConfigureAwait(false);
         if (result.Body is not { } body)
             return new(result.Failure, default, null, _sink.Ledger);
 
