@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes docs/images/top.svg anew: four workers learn digits, one is killed and started again, and 'dpwa top' is captured from a terminal (tmux) of 124 columns. A minute.
+# Makes docs/images/top.svg anew: four workers learn digits, one is killed and started again, and 'dpwa top' is captured from a terminal (tmux) of 136 columns. A minute.
 #
 #   bash docs/images/top.sh
 #
@@ -17,7 +17,7 @@ cd "$work"
 
 "${dpwa[@]}" init --workers 4 --port $((20000 + RANDOM % 10000)) > /dev/null
 "${dpwa[@]}" run --restart on-failure --json -- dotnet "$digits" --non-iid --steps 3000 --pause 20 > run.jsonl &
-"${terminal[@]}" new-session -d -x 124 -y 20 "${dpwa[*]} top"
+"${terminal[@]}" new-session -d -x 136 -y 20 "${dpwa[*]} top"
 sleep 30
 kill -9 "$(sed -nE 's/.*"event":"started","worker":"w3","processId":([0-9]+).*/\1/p' run.jsonl | tail -1)"
 sleep 8
