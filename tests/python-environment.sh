@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Prints the path of a Python interpreter that has the packages of python/tests/requirements.txt.
 #
-#   python=$(bash tests/python-environment.sh)
+#   python=$(bash tests/python-environment.sh [FILE])      FILE: other requirements in python/tests
 #
 # The first call creates the environment (1.5 GB) in ~/.cache/dpwa, with micromamba, or else with pip. All checkouts reuse it until the
 # requirements change. Installs a C and a C++ compiler with apt-get if they are missing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-mapfile -t requirements < <(grep '^[a-z]' python/tests/requirements.txt)
+mapfile -t requirements < <(grep '^[a-z]' "python/tests/${1:-requirements.txt}")
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/dpwa
 environment=$cache/python-$(sha256sum <<< "${requirements[*]}" | cut -c 1-12)
 

@@ -4,6 +4,7 @@
 #
 #   bash tests/python.sh                      everything; takes about eight minutes on two cores
 #   bash tests/python.sh --build              only builds the package, into artifacts/python
+#   bash tests/python.sh --oldest             the tests of the integrations, with the oldest versions of the frameworks that are supported
 #   bash tests/python.sh PYTEST_ARGUMENT...   only some tests, such as: python/tests/test_run.py -k saves
 #
 # DPWA_TEST_DEVICE (cpu, simulated or cuda) and DPWA_TEST_METHOD (default: auto) choose the device and the method of selected tests:
@@ -38,6 +39,11 @@ pytest() { timeout 1800 "$python" -m pytest -q -p no:cacheprovider -n $(($(nproc
 
 build
 [ "${1-}" != --build ] || exit 0
+if [ "${1-}" = --oldest ]; then
+  python=$(bash tests/python-environment.sh requirements-oldest.txt)
+  DPWA_TEST_DEVICE=cpu pytest python/tests/test_{auto,conformance,frameworks,oracle,run,whole_run}.py "${@:2}"
+  exit
+fi
 [ $# = 0 ] || exec "$python" -m pytest "$@"
 
 lint &

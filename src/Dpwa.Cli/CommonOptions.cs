@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.Globalization;
 using Dpwa.Cli.Run;
+using Dpwa.Configuration;
 using Dpwa.Launchers;
 
 namespace Dpwa.Cli;
@@ -40,6 +41,19 @@ internal static class CommonOptions
 
     public static Option<double> AnswerTimeout() =>
         Value("--timeout", "SECONDS", "Time to wait for each worker's response.", 2.0).AtLeast(0.001).AtMostADay();
+
+    public static Option<HostAndPort?> Address(string name, string description) => new(name)
+    {
+        Description = description,
+        HelpName = "HOST:PORT",
+        CustomParser = result =>
+        {
+            var address = HostAndPort.TryParse(result.Tokens[0].Value);
+            if (address is null)
+                result.AddError($"{name} must be a reachable host with an optional port, such as 203.0.113.5:23700.");
+            return address;
+        },
+    };
 
     public static Option<string> Logs() =>
         Value("--logs", "DIR", "Log directory, which also identifies the run.", RunDirectory.DefaultPath);

@@ -15,6 +15,8 @@ internal static class DpwaCommandLine
         new HelpOption { Recursive = true, Action = new HelpWithExamples() },
         new VersionOption(),
         new RunCommand(arguments),
+        new TokenCommand(),
+        new RelayCommand(),
         new InviteCommand(),
         new StopCommand(),
         new StatusCommand(),

@@ -40,6 +40,9 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
     private object? _state;
     private Moved _moved;
 
+    /// <summary>The second pending call of a relay, which sends and receives in separate calls.</summary>
+    private SecondCall? _second;
+
     private VirtualDuplex(VirtualHost owner, int window)
     {
         (_owner, _incoming.LastSent) = (owner, owner.Cluster.Now);
@@ -79,6 +82,8 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
             return new(moved);
         if (hesitates)
             WakeLater();
+        if (_continuation is not null)
+            return new((_second = new(send, receive, new())).Done.Task);
         (_send, _receive) = (send, receive);
         return new(this, token: 0);
     }
@@ -214,15 +219,25 @@ internal sealed class VirtualDuplex : IDuplex, IValueTaskSource<Moved>
         if (_owner.IsFrozen)
         {
             _owner.Deliver(Wake);
+            return;
         }
-        else if (!_owner.IsDown && _continuation is { } next && TryMove(_send, _receive) is { } moved)
+
+        if (!_owner.IsDown && _continuation is { } next && TryMove(_send, _receive) is { } moved)
         {
             (_continuation, _moved) = (null, moved);
             next(_state);
         }
+
+        if (!_owner.IsDown && _second is { } second && TryMove(second.Send, second.Receive) is { } movedToo)
+        {
+            _second = null;
+            second.Done.SetResult(movedToo);
+        }
     }
 
     private void WakeLater() => Cluster.Events.At(Cluster.Now + Cluster.Network.Latency(), EventPhase.Network, Woken, this);
+
+    private sealed record SecondCall(ReadOnlyMemory<byte> Send, Memory<byte> Receive, TaskCompletionSource<Moved> Done);
 }
 
 /// <summary>The faults on one direction of a connection, counted in bytes from its start.</summary>

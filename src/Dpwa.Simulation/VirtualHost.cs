@@ -46,14 +46,16 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, WorkerAddre
 
     public void Run(Func<ValueTask> work) => cluster.Events.Watch(work());
 
+    public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer) => ConnectAsync(peer, cluster.PeerTimeout);
+
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<IDuplex> ConnectAsync(WorkerAddress peer)
+    public async ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan patience)
     {
         int to = cluster.IndexOf(peer);
         if (cluster.Network.IsSeparated(index, to, cluster.Now) || cluster.IsDropped?.Invoke(index, to) is true)
         {
             // There is no answer, not even a refusal.
-            await cluster.Events.Until(cluster.Now + cluster.PeerTimeout);
+            await cluster.Events.Until(cluster.Now + patience);
             throw new TransportException(new(FailureKind.ConnectTimedOut, $"{peer} did not accept a connection"));
         }
 
@@ -62,7 +64,7 @@ internal sealed class VirtualHost(VirtualCluster cluster, int index, WorkerAddre
         VirtualHost? there = cluster.Host(to);
         bool isBlocked = cluster.IsBehindFirewall?.Invoke(to) is true;
         if (IsDown || there is not { IsDown: false } || isBlocked || cluster.Network.HasFailed(index, to, cluster.Now))
-            throw new TransportException(new(FailureKind.Unreachable, $"{peer} cannot be reached"));
+            throw new TransportException(new(FailureKind.Unreachable, $"{peer} cannot be reached") { IsRefused = there?.IsDown is true });
         (VirtualDuplex mine, VirtualDuplex theirs) = VirtualDuplex.Pair(this, there);
         there.Deliver(() => cluster.Events.Watch(there.Accept!(theirs)));
         return mine;

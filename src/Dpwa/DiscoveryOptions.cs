@@ -27,6 +27,16 @@ public sealed record DiscoveryOptions
     /// </summary>
     public int? Gossip { get; init; }
 
+    /// <summary>
+    /// With <see cref="Gossip"/>, the addresses (<c>host:port</c>) of relays or of workers with any name, with which this worker stays in
+    /// touch. <c>dpwa run</c> sets them from its token. The default is none. The list is copied.
+    /// </summary>
+    public IReadOnlyList<string> Seeds
+    {
+        get;
+        init => field = Configuration.ValueList<string>.Of(value ?? []);
+    } = Configuration.ValueList<string>.Empty;
+
     /// <summary>The number of workers that a launcher has started; 0 if it is not known.</summary>
     internal int Workers { get; init; }
 

@@ -1,8 +1,8 @@
 namespace Dpwa;
 
 /// <summary>
-/// The base class of the exceptions that Dpwa throws for an invalid configuration, an unusable listening address or a
-/// checkpoint error. A failure of a peer never causes an exception.
+/// The base class of the exceptions that Dpwa throws for an invalid configuration, an unusable listening address, a
+/// checkpoint error, or a lost route to the other workers. A failure of a peer never causes an exception during training.
 /// </summary>
 public abstract class DpwaException : Exception
 {
@@ -83,4 +83,20 @@ public sealed class DpwaCheckpointException : DpwaException
 
     /// <summary>true for an I/O error, such as a full disk; false if the file is missing or invalid.</summary>
     public override bool IsTransient { get; }
+}
+
+/// <summary>
+/// The exception that the final merge throws if this worker has lost its only route to peers that may still be running, such as its
+/// relay. Each of them would otherwise save a different model. The message names the checkpoint with this worker's model.
+/// </summary>
+public sealed class DpwaCutOffException : DpwaException
+{
+    /// <summary>Creates an exception with this message.</summary>
+    public DpwaCutOffException(string message)
+        : base(message)
+    {
+    }
+
+    /// <inheritdoc/>
+    public override bool IsTransient => true;
 }

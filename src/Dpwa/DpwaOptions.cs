@@ -92,6 +92,12 @@ public sealed record DpwaOptions
     public TimeSpan? ExchangeDeadline { get; init; }
 
     /// <summary>
+    /// How long the final merge and model transfers wait for a peer that has fallen silent without exiting, as in a network outage
+    /// (<c>outage_timeout_ms</c>). The default is three minutes. With zero, a silent peer counts as dead. Training never waits.
+    /// </summary>
+    public TimeSpan OutageTimeout { get; init; } = TimeSpan.FromMinutes(3);
+
+    /// <summary>
     /// Specifies how the method <c>dpwa</c> computes the mixing factor (<c>interpolation</c>): <c>constant</c> (the
     /// default) uses <see cref="ConstantValue"/>, <c>clock</c> favors the model with more steps, and <c>loss</c> favors the
     /// model with the lower loss.
@@ -213,6 +219,9 @@ public sealed record DpwaOptions
 
     /// <summary><see cref="MaxUpload"/> in bytes per second.</summary>
     internal double? MaxUploadBytesPerSecond => MaxUpload * 1e6 / 8;
+
+    /// <summary>Whether the run has a token. Its cluster name then belongs to no other experiment.</summary>
+    internal bool HasToken => Discovery is { Seeds.Count: > 0 };
 
     /// <summary>Returns the exchange deadline for a model of a given size.</summary>
     /// <param name="bytes">The size of the model in bytes.</param>

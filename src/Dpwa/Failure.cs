@@ -85,6 +85,9 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
     /// <summary>The authentication failure, if that is the cause.</summary>
     public IdentityFault Identity { get; init; }
 
+    /// <summary>Whether the peer's machine or a relay has answered that nobody listens. In a network outage, nothing answers.</summary>
+    public bool IsRefused { get; init; }
+
     /// <summary>
     /// true if the peer did not respond at all; otherwise, false. Only the first failure of a peer that is down is
     /// worth a log message.

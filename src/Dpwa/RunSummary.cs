@@ -52,6 +52,11 @@ public enum Contribution
     /// The worker never joined the run. It did not start, or it has a different model or different training settings.
     /// </summary>
     Absent,
+
+    /// <summary>
+    /// The worker fell silent without exiting. If only its network failed, it may have finished the run too, and saved its own model.
+    /// </summary>
+    Silent,
 }
 
 /// <summary>
@@ -160,6 +165,13 @@ public sealed record RunSummary
     /// </summary>
     internal bool HasLostFinalModel { get; init; }
 
+    /// <summary>The warning that a silent worker may have saved another model; null if no worker is silent.</summary>
+    internal string? SilenceWarning =>
+        Workers.Where(worker => worker.Contribution == Contribution.Silent).Take(MaxListed).Select(worker => worker.Name).ToArray()
+            is { Length: > 0 } names
+            ? $"If only the network has failed, {string.Join(", ", names)} may have finished the run too, and saved a different model."
+            : null;
+
     private long Unattributed => SamplesRead - Workers.Sum(worker => worker.Samples);
 
     private string WhyIncomplete =>
@@ -184,7 +196,7 @@ public sealed record RunSummary
             text.Append(Text($"\n  The final merge took {MergeTime.TotalSeconds:N0} s."));
         if (SavedBy is not null)
             text.Append($"\n  {SavedBy} " + (SavedTo is null ? "saves the final model." : $"has saved the final model to {SavedTo}"));
-        return text.ToString();
+        return text.Append(SilenceWarning is null ? "" : $"\n  {SilenceWarning}").ToString();
     }
 
     private static string Text(FormattableString text) => text.ToString(CultureInfo.InvariantCulture);
@@ -200,6 +212,7 @@ public sealed record RunSummary
         Contribution.NotCollected => "left out: still training or unreachable",
         Contribution.Stale => "left out: its weights were stale",
         Contribution.Outlier => "left out as an outlier",
+        Contribution.Silent => "left out: it stopped responding",
         _ => "never joined",
     };
 

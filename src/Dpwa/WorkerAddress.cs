@@ -34,7 +34,7 @@ public sealed record WorkerAddress(string Name, string Host, int Port)
     public string? Source { get; init; }
 
     /// <summary>Returns <c>name at host:port</c>.</summary>
-    public override string ToString() => HasAddress ? $"{Name} at {Address}" : Name;
+    public override string ToString() => !HasAddress ? Name : Name is "" ? Address : $"{Name} at {Address}";
 
     /// <summary>false for a worker whose address this one must still learn from its peers; otherwise, true.</summary>
     internal bool HasAddress => Host is not "";

@@ -64,7 +64,8 @@ class _Launcher:
 
         # Secrets go into the environment because other users can read command lines. A new session keeps the kernel's
         # interrupts from reaching the launcher.
-        variables = {**os.environ, "DPWA_TOKEN": token or "", "DPWA_KERNEL": f"{self._server.getsockname()[1]} {self._secret}"}
+        variables = {**os.environ, "DPWA_TOKEN": token or "", "DPWA_KERNEL": f"{self._server.getsockname()[1]} {self._secret}",
+                     "DPWA_REQUIRE_JOIN": "0"}
         command = [PROGRAM, "run", "--json", "--no-pin", "--wait", str(wait), *options, "--", sys.executable, "-I", STAND_IN]
         self._process = subprocess.Popen(command, env=variables, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                          stderr=subprocess.STDOUT, encoding="utf-8", start_new_session=True)

@@ -202,6 +202,11 @@ def set_training(training: Training) -> None:
     _training = training
 
 
+def current_training() -> Training | None:
+    """Returns the training that has started last."""
+    return _training
+
+
 def require_no_group_of_workers() -> None:
     """Calls :func:`init`, or raises an error if a process group already spans several workers."""
     import torch

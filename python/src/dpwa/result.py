@@ -25,7 +25,8 @@ class WorkerShare:
         samples: The number of samples that it trained on, or 0 if the run had no planned length.
         contribution: ``"merged"`` if its last model is part of the final average. Otherwise, the reason why not:
             ``"gone"`` (it failed or left), ``"not_collected"`` (it was still training or was unreachable), ``"stale"``
-            (it lagged far behind), ``"outlier"``, or ``"absent"`` (it never joined).
+            (it lagged far behind), ``"outlier"``, ``"absent"`` (it never joined), or ``"silent"`` (it stopped responding
+            without exiting, and may have finished the run alone).
         bytes_sent: The number of bytes that it has sent since its last restart, as of its last heartbeat. Transfers
             through shared memory and the overhead of TCP and TLS are not included.
     """

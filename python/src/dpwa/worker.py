@@ -287,7 +287,8 @@ class Worker:
         """Replaces the model with the average of all workers' models. Call it in every worker after the last batch.
 
         It waits for workers that are still training and keeps averaging with them, so a worker that finishes early does
-        not end the run. It does not wait for workers that have failed. Save the model before you close the worker.
+        not end the run. It does not wait for workers that have exited. For one that is silent, as in a network outage, it
+        waits up to ``outage_timeout_ms``. Save the model before you close the worker.
 
         Args:
             loss (Tensor | float): The loss of the last batch.
@@ -302,6 +303,8 @@ class Worker:
 
         Raises:
             ValueError: If ``wait`` is negative or not finite.
+            RuntimeError: If this worker has lost its only route to peers that may still be running. The message names
+                the checkpoint with its model.
         """
         if wait is not None and not 0 <= wait < float("inf"):
             raise ValueError(f"wait must be a finite, non-negative number of seconds, but got {wait}.")

@@ -2,6 +2,8 @@ using System.CommandLine;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
+using Dpwa.Configuration;
+using Dpwa.Launchers;
 using Dpwa.Security;
 using static Dpwa.Cli.CommonOptions;
 
@@ -11,7 +13,7 @@ internal sealed class InviteCommand : DpwaCommand
 {
     private readonly Option<string> _logs = Logs();
     private readonly Option<HostAndPort?> _address =
-        HostAndPort.Option("--address", "Address at which the new machine can reach this one. [default: the address of the run]");
+        Address("--address", "Address at which the new machine can reach this one. [default: the address of the run]");
     private readonly Option<bool> _json = JsonOption();
 
     public InviteCommand()
@@ -37,10 +39,14 @@ internal sealed class InviteCommand : DpwaCommand
         return Task.FromResult(ExitCode.Ok);
     }
 
-    private static JoinToken? TokenOf(string? config, HostAndPort? address) =>
-        config is not null
-        && DpwaOptions.Load(config) is { Discovery.Gossip: { } workers, ClusterKey.File: { } file } options
-        && options.Workers.FirstOrDefault(RunningCluster.IsHere) is { } own
-            ? JoinToken.Of(SecretFile.ReadSecret(options.Locate(file), "the cluster key").Trim(), workers, address?.Of(own) ?? own)
-            : null;
+    /// <summary>Returns a token with this machine's address, followed by those of the run's own token.</summary>
+    private static JoinToken? TokenOf(string? config, HostAndPort? address)
+    {
+        if (config is null || DpwaOptions.Load(config) is not { Discovery.Gossip: { } workers, ClusterKey.File: { } file } options
+            || options.Workers.FirstOrDefault(RunningCluster.IsHere) is not { } own)
+            return null;
+        IEnumerable<WorkerAddress> seeds = options.Discovery.Seeds.Select(seed => HostAndPort.TryParse(seed)!.Anyone);
+        string key = SecretFile.ReadSecret(options.Locate(file), "the cluster key").Trim();
+        return JoinToken.Of(key, workers, seeds.Where(seed => !OwnAddress.IsLoopback(seed.Host)).Prepend(address?.Of(own) ?? own));
+    }
 }

@@ -30,10 +30,10 @@ internal sealed class RunCommand : DpwaCommand
     };
     private readonly Option<int?> _workers = Value<int?>(
         "--workers", "N",
-        "Number of workers to start. With --invite, the total across all machines. [default: all local workers in the configuration]")
+        "Number of workers to start. With --invite, the maximum across all machines. [default: all local workers in the configuration]")
         .AtLeast(1);
     private readonly Option<string[]> _names = Value<string[]>(
-        "--names", "w1,w2", "Start only these workers, regardless of their hosts. With --join, replace these workers of a lost machine.");
+        "--names", "w1,w2", "Start only these workers, regardless of their hosts. With --join, take these ranks instead of any free ones.");
     private readonly Option<int?> _gpus = Value<int?>(
         "--gpus-per-worker", "N",
         "Number of GPUs to reserve for each worker, such as one per torchrun rank. [default: 1, shared if there are too few]").AtLeast(1);
@@ -59,6 +59,7 @@ internal sealed class RunCommand : DpwaCommand
             "Launch and supervise the workers on this machine.",
             "dpwa run --workers 2 -- python train.py",
             "dpwa run --workers 4 --restart on-failure -- dotnet out/MyTraining.dll",
+            "dpwa run --join $TOKEN -- trl sft --config sft.yaml",
             "dpwa run --invite --workers 3 -- python train.py",
             "dpwa run --workers 2 --gpus-per-worker 4 -- torchrun --standalone --nproc-per-node 4 train.py",
             "dpwa run --config cluster.yaml --detach -- ./train")
@@ -94,12 +95,13 @@ internal sealed class RunCommand : DpwaCommand
             : isUnderScheduler ? WorkerGroup.SchedulerGrace : WorkerGroup.DefaultGrace;
         using var directory = RunDirectory.Claim(RunDirectory.OfTask(arguments.GetRequiredValue(_logs)), grace, request.Names);
         using RunFile? runFile = request.Launched is { } launched ? RunFile.TryWrite(launched.RunFile, launched.Options) : null;
-        using JoinedRun? joined = joining is null ? null : await JoinAsync(joining, request, directory);
-        RunPlan plan = await RunPlan.MakeAsync(
-            joined is null ? request : request with { Config = joined.Config, Names = joined.Names }, directory, ct);
+        Action<LaunchEvent> show = Output(arguments);
+        await using JoinedRun? joined = joining is null ? null : await JoinAsync(joining, request, directory, show);
+        if (joining is not null && joined is null) return ExitCode.Ok;
+        request = joined is null ? request : request with { Config = joined.Config, Names = joined.Names, ArePortsChecked = true };
+        RunPlan plan = await RunPlan.MakeAsync(request, directory, ct);
         plan = plan with { Notes = [.. plan.Notes, .. joined?.Notes ?? []] };
         using var claims = new WorkerClaims(plan);
-        Action<LaunchEvent> show = Output(arguments);
         using var group = new WorkerGroup(plan.Workers, what => show(what))
         {
             OnEnd = claims.Release,
@@ -110,7 +112,7 @@ internal sealed class RunCommand : DpwaCommand
             OnStart = restartCount => joined?.RecordStart(restartCount),
             RunId = directory.Record.RunId,
             Record = directory.Record.ToJson(),
-            SummaryFolder = directory.SummaryFolder,
+            Files = directory.OpenLauncherFiles(),
         };
         using CancellationTokenRegistration marking = group.Stopping.Register(directory.MarkStopping);
         using var signals = new StopSignals(group);
@@ -131,27 +133,46 @@ internal sealed class RunCommand : DpwaCommand
         return results.All(result => result.IsSuccess) ? ExitCode.Ok : signals.ExitCode ?? ExitCode.Failed;
     }
 
-    private static Task<JoinedRun> JoinAsync(JoinRequest joining, RunRequest request, RunDirectory directory)
+    /// <summary>Returns null if the run is complete, so that there is nothing to do.</summary>
+    private static async Task<JoinedRun?> JoinAsync(
+        JoinRequest joining, RunRequest request, RunDirectory directory, Action<LaunchEvent> show)
     {
         // Validate first, so that a typo does not use up a rank.
         RunPlan.FindProgram(request.Command[0]);
         request.Gpus.Check(joining.Local ?? 1, request.GpusPerWorker, request.Command);
         directory.UseCommand(request.Command, request.GpusPerWorker);
-        return JoinedRun.EnterAsync(joining, request.Command, request.Config, directory);
+        try
+        {
+            return await JoinedRun.EnterAsync(joining, request.Command, request.Config, directory, text => show(new RunWaits(text)));
+        }
+        catch (RunCompletedException e)
+        {
+            show(new RunWaits(e.Message));
+            return null;
+        }
     }
 
     /// <param name="watched">The workers to ask for the progress of the run; null if it is not shown.</param>
     private static async Task<IReadOnlyList<WorkerResult>> RunWorkersAsync(WorkerGroup group, JoinedRun? joined, RunPlan? watched)
     {
         if (joined is not null) await joined.MeetAsync(text => group.Raise(new RunWaits(text)), group.Stopping);
+        using IDisposable housekeeping = Housekeeping.Start();
         using var ended = new CancellationTokenSource();
         var helpers = Task.WhenAll(
-            joined?.RememberAsync(ended.Token) ?? Task.CompletedTask,
+            joined?.WatchAsync(ended.Token) ?? Task.CompletedTask,
             watched is null ? Task.CompletedTask : ProgressWatch.RunAsync(watched, what => group.Raise(what), ended.Token));
-        IReadOnlyList<WorkerResult> results = await group.RunAsync();
+        Task<IReadOnlyList<WorkerResult>> running = group.RunAsync();
+        if (joined is not null && await Task.WhenAny(running, joined.Lost) != running)
+        {
+            group.Raise(new RankLost((await joined.Lost).Name));
+            group.Stop();
+        }
+
+        IReadOnlyList<WorkerResult> results = await running;
         await ended.CancelAsync();
         await helpers;
-        if (results.All(result => result.IsSuccess)) joined?.Finish();
+        if (joined is not null && results.All(result => result.IsSuccess))
+            await joined.FinishAsync(isRunComplete: results.Any(result => result.HasCompletedRun));
         return results;
     }
 

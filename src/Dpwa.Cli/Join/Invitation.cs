@@ -22,7 +22,7 @@ internal sealed record Invitation(JoinToken Token, IReadOnlyList<string> Command
     {
         get
         {
-            (string host, string address) = (Token.Inviter.Host, Token.Inviter.Address);
+            (string host, string address) = (Token.Addresses[0].Host, Token.Addresses[0].Address);
             yield return OwnAddress.IsLoopback(host)
                 ? $"Workers will connect to {address}, a loopback address, so other machines need a tunnel to this one."
                 : IPAddress.TryParse(host, out IPAddress? number) && Private.Any(network => network.Contains(number))

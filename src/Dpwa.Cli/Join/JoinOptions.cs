@@ -2,7 +2,6 @@ using System.CommandLine;
 using System.CommandLine.Parsing;
 using System.Net;
 using Dpwa.Cli.Run;
-using Dpwa.Cli.Run.Processes;
 using Dpwa.Configuration;
 using Dpwa.Security;
 using static Dpwa.Cli.CommonOptions;
@@ -11,11 +10,11 @@ namespace Dpwa.Cli.Join;
 
 /// <summary>The request to start a run that other machines can join, or to join one.</summary>
 /// <param name="Token">The token of the run to join; null to invite.</param>
-/// <param name="Workers">The number of workers on all machines.</param>
+/// <param name="Workers">The maximum number of workers on all machines.</param>
 /// <param name="Local">The number of workers on this machine.</param>
-/// <param name="Names">The workers to replace; empty to use this machine's earlier ranks, or free ones.</param>
-/// <param name="Wait">How long to wait for the other machines.</param>
-internal sealed record JoinRequest(JoinToken? Token, int Workers, int? Local, IReadOnlyList<string> Names, TimeSpan Wait)
+/// <param name="Names">The workers to run; empty to use this machine's earlier ranks, or free ones.</param>
+/// <param name="Wait">How long to wait for a rank and for the other machines; null for the defaults.</param>
+internal sealed record JoinRequest(JoinToken? Token, int Workers, int? Local, IReadOnlyList<string> Names, TimeSpan? Wait)
 {
     /// <summary>The address at which others reach this machine; null for that of its network card.</summary>
     public HostAndPort? Address { get; init; }
@@ -23,7 +22,7 @@ internal sealed record JoinRequest(JoinToken? Token, int Workers, int? Local, IR
     /// <summary>The port to listen on, if the user has named one.</summary>
     public int? Port { get; init; }
 
-    /// <summary>The address at which this machine reaches the inviter, if that is not the one in the token.</summary>
+    /// <summary>The address at which this machine reaches the first address of the token, if that differs.</summary>
     public HostAndPort? Via { get; init; }
 }
 
@@ -32,20 +31,17 @@ internal sealed record JoinRequest(JoinToken? Token, int Workers, int? Local, IR
 /// <param name="names">The option for the workers to start.</param>
 internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
 {
-    private const string TokenVariable = "DPWA_TOKEN";
-    private const double UsualWait = 300;
-
     private readonly Option<bool> _invite =
         Flag("--invite", "Start a multi-machine run, and print a token that other machines use to join. Requires --workers.");
     private readonly Option<string?> _join = new("--join")
     {
-        Description = $"Join a run. Takes a token or a file that contains it; without a value, reads {TokenVariable}.",
+        Description = $"Join a run. Takes a token or a file that contains it; without a value, reads {TokenArgument.Variable}.",
         HelpName = "TOKEN",
         Arity = ArgumentArity.ZeroOrOne,
     };
     private readonly Option<int?> _local =
         Value<int?>("--local", "N", "Number of workers on this machine (with --invite or --join). [default: 1]").AtLeast(1);
-    private readonly Option<HostAndPort?> _address = HostAndPort.Option(
+    private readonly Option<HostAndPort?> _address = Address(
         "--address", "Address at which other machines can reach this one (with --invite or --join). [default: detected]");
     private readonly Option<int?> _port = Value<int?>(
         "--port", "PORT",
@@ -53,9 +49,12 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
             + $"[default: the port of --address, {ConfigurationTemplate.DefaultFirstPort} with --invite, or a free port]")
         .AtLeast(1).AtMost(IPEndPoint.MaxPort);
     private readonly Option<HostAndPort?> _via =
-        HostAndPort.Option("--via", "Connect to this address instead of the one in the token, such as a tunnel (with --join).");
+        Address("--via", "Connect to this address instead of the one in the token, such as a tunnel (with --join).");
     private readonly Option<double?> _wait = Value<double?>(
-        "--wait", "SECONDS", $"Time to wait for all workers to join (with --invite or --join). [default: {UsualWait}]")
+        "--wait", "SECONDS",
+        "Time to wait for a rank, and then for all workers to join (with --invite or --join). "
+            + $"[default: {RankSearch.UsualWait.TotalSeconds} for a rank; then {Gathering.UsualWait.TotalSeconds} if the token is from "
+            + "--invite, otherwise 0]")
         .AtLeast(0).AtMostADay();
 
     public Option[] All => [_invite, _join, _local, _address, _port, _via, _wait];
@@ -81,11 +80,10 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
     /// <exception cref="DpwaConfigurationException">The token is invalid.</exception>
     public JoinRequest? Request(ParseResult arguments)
     {
-        string? variable = Environment.GetEnvironmentVariable(TokenVariable);
+        JoinToken? token = arguments.GetResult(_join) is null ? null : TokenArgument.Read(arguments.GetValue(_join), "--join");
 
         // The workers inherit this process's variables, and programs log theirs.
-        Environment.SetEnvironmentVariable(TokenVariable, null);
-        JoinToken? token = arguments.GetResult(_join) is null ? null : ReadToken(arguments.GetValue(_join), variable);
+        Environment.SetEnvironmentVariable(TokenArgument.Variable, null);
         if (token is null && !arguments.GetValue(_invite)) return null;
 
         int count = token?.Workers ?? arguments.GetValue(workers)!.Value;
@@ -94,28 +92,11 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         if (local > count) throw new LaunchException($"--local is {local}, but the whole run has only {count} workers.");
         if (chosen.FirstOrDefault(name => WorkerNames.IndexOf(name, count) is null) is { } unknown)
             throw new LaunchException($"Unknown worker {Words.Quote(unknown)}. The workers of this run are named w1 to w{count}.");
-        return new(token, count, local, chosen, TimeSpan.FromSeconds(arguments.GetValue(_wait) ?? UsualWait))
+        return new(token, count, local, chosen, arguments.GetValue(_wait) is { } wait ? TimeSpan.FromSeconds(wait) : null)
         {
             Address = arguments.GetValue(_address),
             Port = arguments.GetValue(_port),
             Via = arguments.GetValue(_via),
         };
-    }
-
-    private static JoinToken ReadToken(string? argument, string? variable)
-    {
-        if (argument is null)
-        {
-            return string.IsNullOrWhiteSpace(variable)
-                ? throw new LaunchException($"--join requires a token. Pass it directly, in a file, or in {TokenVariable}.")
-                : JoinToken.Parse(variable);
-        }
-
-        if (File.Exists(argument)) return JoinToken.Parse(SecretFile.ReadPublic(argument, "a token"));
-        OwnArguments.Hide(argument);
-        return argument.TrimStart().StartsWith(JoinToken.Prefix, StringComparison.Ordinal)
-            ? JoinToken.Parse(argument)
-            : throw new LaunchException($"The value of --join is neither a file nor a token (tokens start with '{JoinToken.Prefix}'). "
-                + "Run 'dpwa invite' on the first machine to print the token again.");
     }
 }

@@ -1,12 +1,11 @@
-using System.Net;
 using System.Text;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
-using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
 using Dpwa.Configuration;
-using Dpwa.Launchers;
+using Dpwa.Network;
 using Dpwa.Peers;
+using Dpwa.Rendezvous;
 using Dpwa.Rpc;
 using Dpwa.Runtime;
 using Dpwa.Security;
@@ -14,31 +13,39 @@ using Dpwa.Security;
 namespace Dpwa.Cli.Join;
 
 /// <summary>
-/// This machine's part of a run that machines join with a token. It reserves ranks for the local workers, and writes the
+/// This machine's part of a run that machines join with a token. It holds ranks for the local workers, and writes the
 /// configuration with which they and <c>dpwa status</c> find their peers.
 /// </summary>
-internal sealed class JoinedRun : IDisposable
+internal sealed class JoinedRun : IAsyncDisposable
 {
     private static readonly TimeSpan RememberEvery = TimeSpan.FromSeconds(2);
+
+    /// <summary>The time that the other machines need to learn from this one's lobby that the run starts.</summary>
+    private static readonly TimeSpan TimeToSpread = TimeSpan.FromSeconds(1);
 
     private readonly JoinRequest _request;
     private readonly SavedRun _saved;
     private readonly RunDirectory _directory;
+    private readonly OwnPlace _place;
     private readonly DpwaOptions _settings;
-    private WorkerAddress[] _own = [];
+    private readonly RunContacts _contacts;
+    private readonly LeaseKeeper _keeper;
+    private SocketHost? _lobby;
 
-    private JoinedRun(JoinRequest request, SavedRun saved, DpwaOptions settings, RunDirectory directory)
+    private JoinedRun(JoinRequest request, SavedRun saved, OwnPlace place, DpwaOptions settings, RunDirectory directory)
     {
-        (_request, _saved, _directory, EarlierStarts) = (request, saved, directory, saved.Record.Starts);
+        (_request, _saved, _place, _directory, EarlierStarts) = (request, saved, place, directory, saved.Record.Starts);
         _settings = settings with
         {
             Cluster = saved.Record.Cluster,
             ClusterKey = new(saved.KeyFile),
             Tls = null,
-            Discovery = new() { Gossip = request.Workers },
+            Discovery = new() { Gossip = request.Workers, Seeds = [.. place.Seeds.Select(seed => seed.Address)] },
             Workers = [],
             Source = null,
         };
+        _contacts = new(_settings, place.Seeds, () => Known);
+        _keeper = new(_contacts);
     }
 
     /// <summary>The path of the configuration of this machine's workers.</summary>
@@ -53,80 +60,92 @@ internal sealed class JoinedRun : IDisposable
     public List<string> Notes { get; } = [];
 
     /// <summary>The token for other machines if this one invites; otherwise, null.</summary>
-    public JoinToken? Invitation => _request.Token is null ? JoinToken.Of(_saved.ReadKey(), _request.Workers, _own[0]) : null;
+    public JoinToken? Invitation => _request.Token is null ? JoinToken.Of(_saved.ReadKey(), _request.Workers, _place.First) : null;
 
-    private WorkerAddress? Inviter => _request.Token?.Inviter is { } inviter ? _request.Via?.Of(inviter) ?? inviter : null;
+    /// <inheritdoc cref="LeaseKeeper.Lost"/>
+    public Task<RankLease> Lost => _keeper.Lost;
+
+    private IEnumerable<WorkerAddress> Known =>
+        AddressList.TryDecode(Encoding.UTF8.GetBytes(_saved.Record.Addresses), _request.Workers) ?? [];
 
     /// <summary>The options with all addresses that are known. Two machines behind routers may have the same one.</summary>
-    private DpwaOptions Options
+    private DpwaOptions Options => _settings with
     {
-        get
-        {
-            IEnumerable<WorkerAddress> known =
-                AddressList.TryDecode(Encoding.UTF8.GetBytes(_saved.Record.Addresses), _request.Workers) ?? [];
-            IEnumerable<WorkerAddress> all = [.. _own, .. new[] { Inviter }.OfType<WorkerAddress>(), .. known];
-            return _settings with
-            {
-                Workers = [.. all.DistinctBy(worker => worker.Name).DistinctBy(worker => worker.Address, StringComparer.OrdinalIgnoreCase)
-                    .OrderBy(worker => WorkerNames.IndexOf(worker.Name, _request.Workers))],
-            };
-        }
-    }
+        Workers =
+        [
+            .. Names.Select(_place.Of).Concat(Known)
+                .DistinctBy(worker => worker.Name).DistinctBy(worker => worker.Address, StringComparer.OrdinalIgnoreCase)
+                .OrderBy(worker => WorkerNames.IndexOf(worker.Name, _request.Workers)),
+        ],
+    };
 
-    /// <summary>Reserves this machine's ranks, which may need the inviter's answer, and writes the configuration.</summary>
+    /// <summary>Gets ranks for this machine, which may mean waiting for the run, and writes the configuration.</summary>
     /// <param name="request">The request.</param>
     /// <param name="command">The program of the workers, and its arguments.</param>
     /// <param name="file">The user's configuration, whose other settings apply; null for the default one, if it exists.</param>
     /// <param name="directory">The log directory of the run.</param>
+    /// <param name="say">Receives the messages for the user while this machine waits.</param>
     /// <exception cref="LaunchException">This machine cannot take part.</exception>
+    /// <exception cref="RunCompletedException">The run is complete.</exception>
     /// <exception cref="DpwaConfigurationException">The user's configuration is invalid.</exception>
     public static async Task<JoinedRun> EnterAsync(
-        JoinRequest request, IReadOnlyList<string> command, string? file, RunDirectory directory)
+        JoinRequest request, IReadOnlyList<string> command, string? file, RunDirectory directory, Action<string> say)
     {
         file ??= File.Exists(RunPlan.DefaultConfig) ? RunPlan.DefaultConfig : null;
         DpwaOptions settings = file is null ? new() : ConfigurationReader.Load(file, workers: []);
         (SavedRun saved, string? note) = RunChoice.Make(request, command, directory.Record.Logs!);
-        var joined = new JoinedRun(request, saved, settings, directory);
-        if (note is not null) joined.Notes.Add(note);
-        if (file is not null) joined.Notes.Add($"This run uses the settings in {file}, except for its workers and encryption.");
+        JoinedRun? joined = null;
         try
         {
+            if (saved.Record.IsFinished) saved.WriteKey(request.Token!.Key);
+            int count = request.Names.Count > 0 ? request.Names.Count : request.Local ?? Math.Max(1, saved.Record.Names.Length);
+            joined = new(request, saved, await OwnPlace.ChooseAsync(request, count, saved.Record.Port), settings, directory);
+            if (note is not null) joined.Notes.Add(note);
+            if (file is not null) joined.Notes.Add($"This run uses the settings in {file}, except for its workers and encryption.");
             if (saved.Record.IsFinished) await joined.ReopenAsync();
-            await joined.TakeRanksAsync();
+            joined.OpenLobby();
+            await joined.TakeRanksAsync(count, say);
             return joined;
         }
         catch
         {
+            if (saved.Record.IsFinished) saved.DeleteKey();
             if (saved.Record.Names.Length == 0) saved.Delete();
+            await (joined?.DisposeAsync() ?? default);
             saved.Dispose();
             throw;
         }
     }
 
-    /// <summary>Waits for the other machines.</summary>
-    /// <exception cref="LaunchException">This machine has joined with a token, and no worker answers.</exception>
+    /// <summary>Waits for the other machines if that is wanted, and frees the port of the first worker.</summary>
+    /// <exception cref="LaunchException">The run has stopped answering.</exception>
     public async Task MeetAsync(Action<string> say, CancellationToken ct)
     {
-        await using var lobby = new Lobby(Options, _own);
-
-        // Save each arrival, so that this machine does not assign the same rank again after a crash.
-        lobby.Arrived += () => Remember(lobby.Workers);
-        await lobby.WaitAsync(_request.Wait, Inviter, say, ct);
-        Remember(lobby.Workers);
+        await Gathering.WaitAsync(_keeper, _request.Workers, _request.Wait, say, ct);
+        if (ct.IsCancellationRequested) return;
+        _keeper.Start();
+        if (_lobby is not null && _request.Wait != TimeSpan.Zero && Names.Count < _request.Workers)
+            await Task.Delay(TimeToSpread, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await CloseLobbyAsync();
     }
 
-    /// <summary>Stores the addresses that this machine's first worker learns, so that a restart needs no particular machine.</summary>
-    public async Task RememberAsync(CancellationToken ct)
+    /// <summary>
+    /// Stores the addresses that this machine's first worker learns, so that a restart needs no particular machine. If that worker reports
+    /// two processes with a name of this machine, the leases decide which one stays.
+    /// </summary>
+    public async Task WatchAsync(CancellationToken ct)
     {
         DpwaOptions options = Options;
-        using WorkerQuery query = Operator.Of(options, options.Timeout).Query(RunningCluster.FromHere(_own[0]), options);
+        using WorkerQuery query = Operator.Of(options, options.Timeout).Query(RunningCluster.FromHere(_place.Of(Names[0], 0)), options);
         while (!ct.IsCancellationRequested)
         {
             await Task.Delay(RememberEvery, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             try
             {
-                IReadOnlyList<PeerStatus> peers = (await query.AskAsync(withSketch: false, ct)).Peers;
-                Remember(peers.Select(peer => HostAndPort.TryParse(peer.Endpoint)?.Of(new(peer.Name, "", 0))).OfType<WorkerAddress>());
+                WorkerStatus status = await query.AskAsync(withSketch: false, ct);
+                Remember(status.Peers);
+                foreach (RankLease lease in _keeper.Leases.Where(lease => status.DuplicateNames.Contains(lease.Name)))
+                    await _keeper.DefendAsync(lease);
             }
             catch (TransportException)
             {
@@ -142,74 +161,79 @@ internal sealed class JoinedRun : IDisposable
             BestEffort.Run(() => _saved.Save(saved => saved with { Starts = Math.Max(saved.Starts, restartCount + 1) }));
     }
 
-    /// <summary>Stores that this machine has completed the run, so that it does not train again by mistake.</summary>
-    public void Finish()
+    /// <summary>Stores that this machine's workers have succeeded, so that it does not train again by mistake.</summary>
+    /// <param name="isRunComplete">true if they have the final model, so that no other machine should train either.</param>
+    public async Task FinishAsync(bool isRunComplete)
     {
         BestEffort.Run(() => _saved.Save(saved => saved with { IsFinished = true }));
         _saved.DeleteKey();
+        if (isRunComplete) await _keeper.CompleteAsync();
     }
 
-    public void Dispose() => _saved.Dispose();
+    public async ValueTask DisposeAsync()
+    {
+        _keeper.Dispose();
+        await CloseLobbyAsync();
+        _saved.Dispose();
+    }
 
-    /// <summary>Rejoins a run that this machine has completed, if the inviter still runs it, for example after a failure.</summary>
+    /// <summary>Rejoins a run that this machine has completed, if others still run it, for example after a failure.</summary>
     /// <exception cref="LaunchException">The run is over.</exception>
     private async Task ReopenAsync()
     {
-        _saved.WriteKey(_request.Token!.Key);
-        if (!await Admission.AnswersAsync(_settings, Inviter!))
+        RankReply[] replies = await _contacts.AskAsync(_contacts.Seeds, new(RankAction.Probe));
+        if (replies.FirstOrDefault(reply => reply.Answer?.Verdict == RankVerdict.Completed) is { } completed)
+            throw new RunCompletedException(completed.From);
+        if (replies.All(reply => reply.Answer is null))
         {
-            _saved.DeleteKey();
             throw new LaunchException("The run of this token has already completed: this machine's workers have finished, and "
-                + $"{Inviter!.Address} no longer responds. To train again, run 'dpwa run --invite' and join with the new token.");
+                + $"{_request.Token!.Addresses[0]} no longer responds. To train again, create a new token.");
         }
 
         _saved.Save(saved => saved with { IsFinished = false });
     }
 
-    private async Task TakeRanksAsync()
+    /// <summary>Answers at this machine's address in the token until its first worker does, so that machines can join meanwhile.</summary>
+    private void OpenLobby()
     {
-        string[] earlier = _saved.Record.Names;
-        int count = _request.Names.Count > 0 ? _request.Names.Count : _request.Local ?? Math.Max(1, earlier.Length);
-        int port = ChoosePort(count);
-        string[] names = [.. _request.Names.Count > 0 ? _request.Names : earlier.Take(count)];
-        while (names.Length < count)
-        {
-            names = [.. names, Inviter is { } inviter
-                ? await Admission.AskAsync(_settings, inviter, needed: count - names.Length, _request.Wait, Console.Error.WriteLine)
-                : Enumerable.Range(0, count).Select(WorkerNames.NameOf).Except(names).First()];
+        if (!_place.IsSeed) return;
+        bool invites = _request.Token is null;
+        _lobby = new(_settings, Lobby.Name);
+        var lobby = new Lobby(_settings, _lobby, isNew: invites && Names.Count == 0, isGathering: invites);
+        WorkerListener.Open(_lobby, _place.Of(Lobby.Name, 0), _settings, lobby.Endpoint.Log, lobby.Endpoint.Connections.AcceptedAsync);
+    }
 
-            // This rank is now reserved, even if the next request fails.
-            _saved.Save(saved => saved with { Names = names });
+    private ValueTask CloseLobbyAsync() => Interlocked.Exchange(ref _lobby, null)?.DisposeAsync() ?? default;
+
+    private async Task TakeRanksAsync(int count, Action<string> say)
+    {
+        RankLease[] earlier = [.. Names.Zip(_saved.Record.Leases, (name, lease) => new RankLease(RankOf(name), lease))];
+        var search = new RankSearch(_contacts, _request.Wait, say);
+        for (int i = 0; i < count; i++)
+        {
+            int? wanted = _request.Names.Count > 0 ? RankOf(_request.Names[i]) : null;
+            IEnumerable<RankLease> fitting = wanted is null ? earlier.Skip(i) : earlier.Where(lease => lease.Rank == wanted);
+            _keeper.Add(await search.AcquireAsync(fitting.Cast<RankLease?>().FirstOrDefault(), wanted));
         }
 
-        _saved.Save(saved => saved with { Names = names, Port = port });
-        var first = new WorkerAddress("", OwnAddress.Find(), port) { Listen = LaunchEnvironment.AllAddresses };
-        first = _request.Address?.Of(first) ?? first;
-        _own = [.. names.Select((name, i) => first with { Name = name, Port = first.Port + i, ListenPort = port + i })];
+        _saved.Save(saved => saved with
+        {
+            Names = [.. _keeper.Leases.Select(lease => lease.Name)],
+            Leases = [.. _keeper.Leases.Select(lease => lease.Lease)],
+            Port = _place.First.ListenPort!.Value,
+        });
         WriteConfig();
-
-        string share = $"{string.Join(", ", names)} ({names.Length} of {Screen.Plural(_request.Workers, "worker")})";
+        string share = $"{string.Join(", ", Names)} ({count} of {Screen.Plural(_request.Workers, "worker")})";
         Notes.Add(earlier.Length == 0 ? $"This machine runs {share}." : $"This machine rejoins as {share}.");
+
+        int RankOf(string name) => WorkerNames.IndexOf(name, _request.Workers)!.Value;
     }
 
-    /// <summary>Returns the first of <paramref name="count"/> consecutive ports on which the workers can listen.</summary>
-    /// <exception cref="LaunchException">The user has chosen one that is in use.</exception>
-    private int ChoosePort(int count)
+    private void Remember(IEnumerable<PeerStatus> peers)
     {
-        int? chosen = _request.Port ?? _request.Address?.Port ?? (_request.Token is null ? ConfigurationTemplate.DefaultFirstPort : null);
-        int port = chosen ?? _saved.Record.Port;
-        if (Math.Max(port, _request.Address?.Port ?? 0) + count - 1 > IPEndPoint.MaxPort)
-            throw new LaunchException($"The port is too high: {count} workers need {count} consecutive ports. Choose a lower port.");
-        if (port > 0 && FreePorts.AreFree(IPAddress.Any, port, count)) return port;
-        return chosen is null
-            ? FreePorts.FindRange(IPAddress.Any, count, new Random())
-            : throw new LaunchException($"Cannot listen on port {port}{(count > 1 ? $" or one of the next {count - 1}" : "")}: it is in "
-                + "use or not permitted. Stop the program that uses it, or choose another port with --port.");
-    }
-
-    private void Remember(IEnumerable<WorkerAddress> workers)
-    {
-        string addresses = Encoding.UTF8.GetString(AddressList.Encode(workers.Where(worker => !Names.Contains(worker.Name))));
+        IEnumerable<WorkerAddress?> others = peers.Where(peer => !Names.Contains(peer.Name))
+            .Select(peer => HostAndPort.TryParse(peer.Endpoint)?.Of(new(peer.Name, "", 0)));
+        string addresses = Encoding.UTF8.GetString(AddressList.Encode(others.OfType<WorkerAddress>()));
         if (addresses == _saved.Record.Addresses) return;
         try
         {

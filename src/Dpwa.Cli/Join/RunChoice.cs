@@ -22,7 +22,7 @@ internal static class RunChoice
         // Machines may use different commands, for example for their batch sizes, so this is not an error.
         return (own, own.Record.Command.SequenceEqual(command) ? null
             : $"The command differs from the one used earlier ({Invitation.Format(own.Record.Command)}), but the token is the same, so the "
-                + "workers continue from that run's model. For a new experiment, run 'dpwa run --invite' again and use the new token.");
+                + "workers continue from that run's model. For a new experiment, use a new token.");
     }
 
     private static (SavedRun, string?) Invite(int workers, IReadOnlyList<string> command, string logs)

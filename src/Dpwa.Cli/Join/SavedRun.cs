@@ -16,6 +16,9 @@ internal sealed record SavedRunRecord(string Cluster, int Workers, string Machin
     /// <summary>The names of this machine's workers.</summary>
     public string[] Names { get; init; } = [];
 
+    /// <summary>The leases of their ranks, in the same order.</summary>
+    public ulong[] Leases { get; init; } = [];
+
     /// <summary>The port of the first of them; 0 if it has none yet.</summary>
     public int Port { get; init; }
 
@@ -129,7 +132,8 @@ internal sealed class SavedRun : IDisposable
         try
         {
             SavedRunRecord? record = JsonSerializer.Deserialize(File.ReadAllText(RecordFile(folder)), JsonTypes.Default.SavedRunRecord);
-            bool isComplete = record is { Names: not null, Addresses: not null, Command: not null };
+            bool isComplete = record is { Names: { } names, Leases: { } leases, Addresses: not null, Command: not null }
+                && names.Length == leases.Length;
             return isComplete && (record!.IsFinished || File.Exists(Path.Combine(folder, "key"))) ? record : null;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or JsonException)

@@ -5,8 +5,7 @@ namespace Dpwa.Cli.Run;
 /// <summary>The configuration file that <c>dpwa init</c> writes, with comments for users.</summary>
 internal sealed record ConfigurationTemplate(int Workers, string Host, int FirstPort)
 {
-    /// <summary>Below the range that systems use for outgoing connections.</summary>
-    public const int DefaultFirstPort = 23_700;
+    public const int DefaultFirstPort = HostAndPort.DefaultPort;
 
     /// <summary>Only this machine can reach the workers.</summary>
     public const string DefaultHost = "127.0.0.1";

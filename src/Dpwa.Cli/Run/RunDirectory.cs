@@ -1,5 +1,6 @@
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
+using Dpwa.Run;
 
 namespace Dpwa.Cli.Run;
 
@@ -42,9 +43,6 @@ internal sealed class RunDirectory : IDisposable
     public string? JoinedConfig { get; private set; }
 
     public string SupervisorLog => Path.Combine(Location, "dpwa-run.log");
-
-    /// <summary>The folder for the workers' summaries; null if this run has no writable state.</summary>
-    public string? SummaryFolder => _state?.Folder is { } folder ? Path.Combine(folder, $"summaries-{Record.RunId}") : null;
 
     /// <summary>The path of the configuration that this run writes if the user's has no list of workers.</summary>
     public string TemporaryConfig => Path.GetFullPath(Path.Combine(_state?.Folder ?? Location, ConfigName));
@@ -182,6 +180,9 @@ internal sealed class RunDirectory : IDisposable
     /// <summary>Notes the command that other machines should run. It is recorded with the configuration.</summary>
     public void UseCommand(IReadOnlyList<string> command, int? gpusPerWorker) =>
         Record = Record with { Command = command, GpusPerWorker = gpusPerWorker };
+
+    /// <summary>Returns the files through which the workers report; null if this run has no writable state.</summary>
+    public LauncherFiles? OpenLauncherFiles() => _state?.Folder is { } folder ? new(Path.Combine(folder, $"workers-{Record.RunId}")) : null;
 
     public void Dispose() => Task.Run(Release).Wait(Timeout);
 

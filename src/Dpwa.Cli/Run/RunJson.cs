@@ -29,6 +29,8 @@ internal static class RunJson
         }),
         RunInvites invites => (Information, "invitation", invites.Invitation.ToJson()),
         RunWaits waits => (Information, "waiting", new() { ["text"] = waits.Text }),
+        RankLost lost => (Error, "rankLost", new() { ["worker"] = lost.Worker }),
+        WorkerHasNotJoined late => (Warning, "notJoined", new() { ["worker"] = late.Worker, ["seconds"] = late.After.TotalSeconds }),
         RunDetached { Directory: var directory } =>
             (Information, "background", new() { ["supervisor"] = directory.Record.Supervisor.Id, ["log"] = directory.SupervisorLog }),
         WorkerStarted started => (Information, "started", new()
@@ -47,7 +49,7 @@ internal static class RunJson
             ["lines"] = log.Lines,
             ["reason"] = log.Why,
         }),
-        WorkerExited exited => (exited.Outcome is WorkerOutcome.Failed or WorkerOutcome.Killed ? Error : Information, "exited", new()
+        WorkerExited exited => (exited.Outcome is WorkerOutcome.Succeeded or WorkerOutcome.Stopped ? Information : Error, "exited", new()
         {
             ["worker"] = exited.Worker,
             ["exitCode"] = exited.ExitCode,

@@ -27,6 +27,9 @@ internal sealed record RunRequest(
     /// <summary>The number of GPUs that each worker needs for itself; null for one, which workers may share.</summary>
     public int? GpusPerWorker { get; init; }
 
+    /// <summary>Whether the ports are known to be free, or held by this process for its workers.</summary>
+    public bool ArePortsChecked { get; init; }
+
     /// <summary>The number of processes that share the CPUs of a worker. A script that hides torchrun has one for each GPU.</summary>
     public int Ranks => Torchrun.RanksOf(Command) ?? GpusPerWorker ?? 1;
 }
@@ -66,7 +69,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         WorkerAddress[] chosen = await ChooseAsync(request, file, options, notes, ct);
 
         // If some workers failed at once, the others would train alone, on a part of the data.
-        IReadOnlyList<string> problems = new PortCheck(new SocketHost(options, identity: null), options).FindProblems(chosen);
+        IReadOnlyList<string> problems =
+            request.ArePortsChecked ? [] : new PortCheck(new SocketHost(options, identity: null), options).FindProblems(chosen);
         if (problems.Count > 0) throw new LaunchException(string.Join(Environment.NewLine, problems));
         foreach (WorkerAddress worker in chosen) WorkerIdentity.Load(options, worker.Name)?.Certificate.TargetCertificate.Dispose();
 
@@ -160,7 +164,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         const string threadsVariable = "OMP_NUM_THREADS";
         if (threads is not null && Environment.GetEnvironmentVariable(threadsVariable) is null)
             environment[threadsVariable] = $"{Math.Max(1, threads.Value / request.Ranks)}";
-        return new(name, [request.Command[0], .. request.Command.Skip(1).Select(Fill)], environment);
+        return new(name, [request.Command[0], .. request.Command.Skip(1).Select(Fill)], environment) { HasPeers = worldSize > 1 };
 
         string Fill(string argument) => argument
             .Replace("{name}", name, StringComparison.Ordinal)
@@ -170,8 +174,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
 
     private static string FindConfig(RunRequest request, RunDirectory directory, List<string> notes)
     {
-        if ((request.Config ?? directory.JoinedConfig) is { } config) return config;
-        if (File.Exists(DefaultConfig)) return DefaultConfig;
+        if ((request.Config ?? directory.JoinedConfig ?? (File.Exists(DefaultConfig) ? DefaultConfig : null)) is { } config)
+            return request.Workers is { } local ? WithWorkers(config, local, directory, notes) : config;
         if (request.Workers is not { } count)
         {
             throw new LaunchException($"There is no {DefaultConfig} in this directory. Pass --workers N to run N local workers, "
@@ -184,6 +188,19 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         string workers = Screen.Plural(count, "worker");
         notes.Add($"There is no {DefaultConfig}, so this run uses a generated configuration with {workers}: {directory.ConfigCopy}");
         return path;
+    }
+
+    /// <summary>Returns a configuration that has workers. If the user's has only settings, it is a copy with local workers.</summary>
+    private static string WithWorkers(string config, int count, RunDirectory directory, List<string> notes)
+    {
+        DpwaOptions settings = ConfigurationReader.Load(config, workers: [], prefersFile: true);
+        if (settings is not { Workers.Count: 0, Discovery: null }) return config;
+        int first = FreePorts.FindRange(IPAddress.Loopback, count, new Random());
+        IEnumerable<WorkerAddress> workers = Enumerable.Range(0, count)
+            .Select(rank => new WorkerAddress(WorkerNames.NameOf(rank), ConfigurationTemplate.DefaultHost, first + rank));
+        RunFile.Write(directory.TemporaryConfig, settings with { Workers = [.. workers] });
+        notes.Add($"This run uses the settings in {config}, with {Screen.Plural(count, "local worker")}: {directory.ConfigCopy}");
+        return directory.TemporaryConfig;
     }
 
     private static async Task<WorkerAddress[]> ChooseAsync(

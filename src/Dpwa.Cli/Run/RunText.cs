@@ -14,6 +14,12 @@ internal sealed class RunText
     private const string Us = "dpwa";
     private const int Utf8 = 65001, BarLength = 20;
 
+    private const string NeverJoined = $"""
+        A program that never joins the run trains a model of its own in each worker, and they may have overwritten each other's files.
+        Programs that use Hugging Face's Trainer or Lightning's join by themselves. In any other, add dpwa.join() or DpwaTraining.Join().
+        If the command does not train, or starts the program in a container, set {WorkerGroup.RequireJoinVariable}=0.
+        """;
+
     /// <summary>How often the state of a bar becomes a line, where it cannot be drawn in place.</summary>
     private static readonly TimeSpan BarInterval = TimeSpan.FromMinutes(1);
 
@@ -80,10 +86,14 @@ internal sealed class RunText
                 foreach (string line in finished.Summaries.SelectMany(text => text.Split('\n'))) Console.Out.WriteLine(_out.Foreign(line));
                 if (finished.Summaries.Count == 0 && _lastProgress is { Done: < 1 } last)
                     Console.Out.WriteLine($"The workers ended without a final merge. The last progress seen was {last.Percent}.");
+                if (finished.Results.Any(result => result.Outcome is WorkerOutcome.NeverJoined)) Console.Out.WriteLine(NeverJoined);
+                break;
+            case RunWaits waits:
+                foreach (string line in waits.Text.Split('\n')) Say(line.TrimEnd());
                 break;
             default:
-                bool isWrong = what is OutputMissing or LogIncomplete or GroupKilling
-                    or WorkerExited { Outcome: WorkerOutcome.Failed or WorkerOutcome.Killed };
+                bool isWrong = what is OutputMissing or LogIncomplete or GroupKilling or RankLost
+                    or WorkerExited { Outcome: not (WorkerOutcome.Succeeded or WorkerOutcome.Stopped) };
                 Say(Describe(what), isWrong);
                 break;
         }
@@ -91,7 +101,10 @@ internal sealed class RunText
 
     private static string Describe(LaunchEvent what) => what switch
     {
-        RunWaits waits => waits.Text,
+        RankLost lost => $"Another machine has taken over {lost.Worker} while this one was unreachable, so this one stops. Run the same "
+            + "command again to get a free rank.",
+        WorkerHasNotJoined late => $"{late.Worker} has not joined the run after {late.After.TotalSeconds:0} s. That is normal while it "
+            + "loads. If it already trains, it trains alone: stop it, and add dpwa.join() to its loop.",
         OutputMissing missing => $"The console dropped {Screen.Plural(missing.Lines, "line")} of output: {missing.Why}.",
         LogIncomplete { Lines: { } lines } log =>
             $"{log.LogFile} is missing {Screen.Plural(lines, "line")} of {log.Worker}'s output: {log.Why}.",
@@ -119,6 +132,7 @@ internal sealed class RunText
         WorkerOutcome.Succeeded => "finished",
         WorkerOutcome.Stopped => "stopped",
         WorkerOutcome.Killed => "killed",
+        WorkerOutcome.NeverJoined => "failed: it never joined the run",
         _ => $"failed: {ExitCodes.Describe(exitCode)}",
     };
 

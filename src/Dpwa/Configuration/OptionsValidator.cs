@@ -44,6 +44,8 @@ internal static class OptionsValidator
             yield return conflict;
         if (o.Discovery is { } m && new object?[] { m.Gossip, m.Folder, m.Dns, m.Command }.Count(source => source is not null) != 1)
             yield return ("discovery", "discovery needs exactly one of gossip, folder, dns and command");
+        if (o.Discovery is { Gossip: null, Seeds.Count: > 0 })
+            yield return ("discovery", "discovery.seeds requires discovery.gossip");
         if (o.Discovery?.Gossip is { } workers
             && o.Workers.FirstOrDefault(worker => WorkerNames.IndexOf(worker.Name, workers) is null) is { } other)
             yield return ("workers", $"with 'gossip: {workers}', the workers are named w1 to w{workers}, not {Words.Quote(other.Name)}");

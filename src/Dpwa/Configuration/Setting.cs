@@ -120,6 +120,35 @@ internal sealed class NumberSetting<T>(
     }
 }
 
+/// <summary>A list of strings.</summary>
+internal sealed class ListSetting<T>(string key, Func<T, IReadOnlyList<string>> get, Func<T, string[], T> set, Func<string, string?> fault)
+    : Setting<T>(key, meaning: "")
+{
+    public override string Expected => "a list of strings";
+
+    public override T Read(T options, YamlValue value, string name, ErrorList errors)
+    {
+        if (value is not YamlList list || !list.Items.All(item => item is YamlScalar { Text: not null }))
+        {
+            errors.Add(value.Location, $"{name} must be {Expected}, but is {value}");
+            return options;
+        }
+
+        YamlScalar[] items = [.. list.Items.Cast<YamlScalar>()];
+        foreach (YamlScalar item in items.Where(item => fault(item.Text!) is not null))
+            errors.Add(item.Location, $"{name} {fault(item.Text!)}");
+        return set(options, [.. items.Select(item => item.Text!)]);
+    }
+
+    public override void Check(T options, string name, ErrorList errors)
+    {
+        foreach (string problem in get(options).Select(item => fault(item ?? "")).OfType<string>())
+            errors.Add(default, $"{name} {problem}");
+    }
+
+    public override string? Write(T options) => get(options) is [] ? null : $"[{string.Join(", ", get(options).Select(Words.Yaml))}]";
+}
+
 /// <summary>One of several words.</summary>
 internal class WordSetting(
     string key, IReadOnlyList<string> words, Func<DpwaOptions, string> get, Func<DpwaOptions, string, DpwaOptions> set, string meaning)

@@ -19,6 +19,7 @@ internal static class Settings
                 {
                     IsWhole = true,
                 },
+                new ListSetting<DiscoveryOptions>("seeds", o => o.Seeds, (o, v) => o with { Seeds = v }, HostAndPort.FaultOf),
                 new TextSetting<DiscoveryOptions>("folder", o => o.Folder, (o, v) => o with { Folder = v }, TextRules.NotEmpty),
                 new TextSetting<DiscoveryOptions>("dns", o => o.Dns, (o, v) => o with { Dns = v }, TextRules.Host),
                 new NumberSetting<DiscoveryOptions>("port", 1, 65_535, o => o.Port, (o, v) => o with { Port = (int)v }) { IsWhole = true },
@@ -45,6 +46,10 @@ internal static class Settings
             Default = "10 × `timeout_ms` or more",
             More = "#timeouts",
         },
+        new NumberSetting<DpwaOptions>(
+            "outage_timeout_ms", 0, DayInMs, o => o.OutageTimeout.TotalMilliseconds, (o, v) => o with { OutageTimeout = Time(v) },
+            "How long the final merge and model transfers wait for a peer that has fallen silent, in milliseconds.")
+        { More = "reliability.md#network-outages" },
         new EnumSetting<TransportChoice>(
             "transport", ["auto", "tcp", "shared_memory"], o => o.Transport, (o, v) => o with { Transport = v },
             "How parameters are transferred. `auto` uses shared memory within a machine and TCP otherwise.")

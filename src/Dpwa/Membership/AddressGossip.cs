@@ -8,8 +8,7 @@ using Dpwa.Rpc;
 namespace Dpwa.Membership;
 
 /// <summary>
-/// Discovers workers by gossip: periodically exchanges this worker's address list with a connected peer, and assigns free
-/// ranks to new workers.
+/// Discovers workers by gossip: periodically exchanges this worker's address list with a connected peer.
 /// </summary>
 /// <remarks>
 /// A worker without a connection keeps trying to open one, because it may be behind NAT, where no peer can connect to it.
@@ -27,9 +26,6 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     private readonly HashSet<ulong> _asking = [];
     private readonly Dictionary<ulong, TimeSpan> _askedAt = [];
 
-    /// <summary>The ranks (counted from 1) that this worker has assigned, by the random number of each request.</summary>
-    private readonly Dictionary<ulong, int> _given = [];
-
     /// <summary>
     /// The addresses that workers have announced. Configured addresses are not gossiped, because they may be local tunnels.
     /// </summary>
@@ -38,37 +34,25 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     private TimeSpan _pause = MinPause;
     private Failure _lastFailure = new(FailureKind.Unreachable, "no other worker has joined");
     private bool _hasMet, _hasFailed;
+    private int _seedsStarting = endpoint.Options.Discovery!.Seeds.Count;
 
-    /// <summary>Whether the first attempts to reach a peer are still in progress.</summary>
+    /// <summary>Whether the first attempts to reach a peer or a seed are still in progress.</summary>
     public bool IsStarting
     {
         get
         {
             lock (_lock)
-                return !_hasMet && !_hasFailed && _asking.Count > 0;
+                return !_hasMet && (_seedsStarting > 0 || (!_hasFailed && _asking.Count > 0));
         }
     }
 
     /// <summary>The last failure to reach a peer; null once this worker has met one.</summary>
-    public Failure? FailureToMeet
+    private Failure? FailureToMeet
     {
         get
         {
             lock (_lock)
                 return _hasMet ? null : _lastFailure;
-        }
-    }
-
-    /// <summary>Whether this worker has met a peer that has a model.</summary>
-    public bool HasMetTraining { get; private set; }
-
-    /// <summary>The names of the workers that have announced an address.</summary>
-    public string[] Announced
-    {
-        get
-        {
-            lock (_lock)
-                return [.. _announced.Values.Select(worker => worker.Name)];
         }
     }
 
@@ -103,7 +87,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     /// </summary>
     public async ValueTask AnswerAsync(Link link)
     {
-        Met(link.Theirs);
+        Volatile.Write(ref _hasMet, true);
         if (link.Theirs.Sequence == XxHash3.HashToUInt64(_list))
         {
             link.Refuse(RefusalReason.NothingNewer);
@@ -115,34 +99,35 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         await SendListAsync(link).ConfigureAwait(false);
     }
 
-    /// <summary>Assigns a free rank to a new worker.</summary>
-    public ValueTask AdmitAsync(Link link)
+    /// <summary>Exchanges lists with a peer, or with a relay, which has an endpoint of its own. Returns the failure, if any.</summary>
+    public async ValueTask<Failure> SwapAsync(RpcEndpoint from, PeerRecord peer)
     {
-        int number;
-        lock (_lock)
+        try
         {
-            if (!_given.TryGetValue(link.Theirs.Sequence, out number) && (number = FreeRank(needed: link.Theirs.Flags)) != 0)
-                _given[link.Theirs.Sequence] = number;
-        }
+            MessageHeader request = from.Message(MessageType.AddressRequest, peer.Id) with { Sequence = XxHash3.HashToUInt64(_list) };
+            using ResponseLease answer = await from.Connections.AskAsync(peer, request).ConfigureAwait(false);
+            if (answer.Failure.Kind is not (FailureKind.None or FailureKind.NothingNewer))
+                return answer.Failure;
+            if (answer.Failure.Text is null)
+            {
+                await SendListAsync(answer.Link!).ConfigureAwait(false);
+                await ReceiveListAsync(answer.Link!).ConfigureAwait(false);
+            }
 
-        link.Answer(endpoint.Message(MessageType.Rank, link.Peer) with { Flags = (uint)number });
-        return default;
+            Volatile.Write(ref _hasMet, true);
+            return default;
+        }
+        catch (Exception e)
+        {
+            return (e as TransportException)?.Failure ?? endpoint.Unexpected(e);
+        }
     }
 
-    /// <summary>
-    /// Returns a free rank, counted from 1, or 0 if fewer than <paramref name="needed"/> are free. Each worker searches
-    /// from its own rank, so that two workers rarely assign the same one at the same time.
-    /// </summary>
-    private int FreeRank(uint needed)
+    /// <summary>Records the end of the first attempt to reach a seed.</summary>
+    public void SeedWasTried(in Failure failure)
     {
-        IReadOnlyList<WorkerAddress> addresses = endpoint.Peers.Workers;
-        int[] free =
-        [
-            .. Enumerable.Range(endpoint.Peers.Self, addresses.Count)
-                .Select(index => index % addresses.Count + 1)
-                .Where(number => !addresses[number - 1].HasAddress && !_given.ContainsValue(number)),
-        ];
-        return free.Length >= needed ? free.FirstOrDefault() : 0;
+        lock (_lock)
+            (_seedsStarting, _lastFailure) = (_seedsStarting - 1, failure.Text is null ? _lastFailure : failure);
     }
 
     private async Task RunAsync()
@@ -150,7 +135,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         while (!endpoint.IsClosing)
         {
             foreach (PeerRecord peer in ChoosePeers())
-                endpoint.Start(() => SwapAsync(peer));
+                endpoint.Start(() => AskAsync(peer));
             if (FailureToMeet is { } failure && endpoint.Now > LongSearch && endpoint.Peers.Count > 0)
                 endpoint.Log.Visible.Once("no members")?.DiscoveryFailed("gossip", $"{failure.Text}. It will keep trying");
             await endpoint.PauseAsync(NextPause()).ConfigureAwait(false);
@@ -196,39 +181,15 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         }
     }
 
-    private async Task SwapAsync(PeerRecord peer)
+    private async Task AskAsync(PeerRecord peer)
     {
-        Failure failure;
-        try
-        {
-            MessageHeader request = endpoint.Message(MessageType.AddressRequest, peer.Id) with { Sequence = XxHash3.HashToUInt64(_list) };
-            using ResponseLease answer = await endpoint.Connections.AskAsync(peer, request).ConfigureAwait(false);
-            failure = answer.Failure;
-            if (failure.Kind is FailureKind.None or FailureKind.NothingNewer)
-                Met(answer.Link!.Theirs);
-            if (failure.Text is null)
-            {
-                await SendListAsync(answer.Link!).ConfigureAwait(false);
-                await ReceiveListAsync(answer.Link!).ConfigureAwait(false);
-            }
-        }
-        catch (Exception e)
-        {
-            failure = (e as TransportException)?.Failure ?? endpoint.Unexpected(e);
-        }
-
+        Failure failure = await SwapAsync(endpoint, peer).ConfigureAwait(false);
         lock (_lock)
         {
             _asking.Remove(peer.Id);
-            if (failure.Kind is not (FailureKind.None or FailureKind.NothingNewer))
+            if (failure.Text is not null)
                 (_lastFailure, _hasFailed) = (failure, _hasFailed || _asking.Count == 0);
         }
-    }
-
-    private void Met(in MessageHeader theirs)
-    {
-        lock (_lock)
-            (_hasMet, HasMetTraining) = (true, HasMetTraining || theirs.Fingerprint != 0);
     }
 
     private async ValueTask SendListAsync(Link link)

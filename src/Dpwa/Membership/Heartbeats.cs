@@ -1,4 +1,5 @@
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Progress;
 using Dpwa.Protocol;
 using Dpwa.Rpc;
@@ -33,7 +34,7 @@ internal sealed class Heartbeats
     private RunId _id;
     private RunTerms _terms;
     private int _expected;
-    private bool _isStarted, _isClosed, _hasNews, _hasFinished;
+    private bool _isStarted, _isClosed, _hasNews, _hasFinished, _awaitsSilent;
     private volatile bool _hasSwitchedMethod;
 
     /// <summary>The last heartbeat of the previous run, for peers that are still waiting for that run to end.</summary>
@@ -58,7 +59,7 @@ internal sealed class Heartbeats
         get
         {
             lock (_lock)
-                return _view ??= _record.ToView();
+                return _view ??= _record.ToView(_awaitsSilent);
         }
     }
 
@@ -95,6 +96,20 @@ internal sealed class Heartbeats
     {
         if (_endpoint.Peers.WorkerCount <= ManyWorkers)
             Start();
+    }
+
+    /// <summary>Sets whether the <see cref="View"/> counts silent peers as live, so that an outage does not split the run.</summary>
+    public void AwaitSilent(bool awaits)
+    {
+        lock (_lock)
+            (_awaitsSilent, _view) = (awaits, null);
+    }
+
+    /// <inheritdoc cref="RunRecord.MayBeInOutage"/>
+    public bool MayBeInOutage(ulong peer)
+    {
+        lock (_lock)
+            return _record.MayBeInOutage(peer);
     }
 
     /// <summary>Sets <see cref="HasSwitchedMethod"/>.</summary>
@@ -135,7 +150,7 @@ internal sealed class Heartbeats
     public RecordView ViewWithCounts()
     {
         lock (_lock)
-            return _view = _record.ToView();
+            return _view = _record.ToView(_awaitsSilent);
     }
 
     /// <summary>Changes this worker's entry, and tells the peers if it differs.</summary>
@@ -305,6 +320,7 @@ internal sealed class Heartbeats
             ExpectNewPeers();
             foreach (Link link in links.Where(link => link.IsTransferring))
                 _record.HeardDirectly(link.Peer, link.Record?.Incarnation ?? 0);
+            _record.Judge(EvidenceOf);
             (hasNews, _hasNews, _view, record) = (_hasNews, false, null, _record.ToMessage());
             (tick, heard, hasFinished, _hasFinished) = (_record.Ticks, _record.RecentlyHeard(), _hasFinished, false);
         }
@@ -320,6 +336,18 @@ internal sealed class Heartbeats
         _routes.Dial(tick, heard, needsAny: links.Length < Fanout);
         Changed?.Invoke();
         return hasNews ? record.Entries.Count : 0;
+    }
+
+    private Evidence EvidenceOf(WorkerEntry entry)
+    {
+        (PeerRecord? peer, IRelays? relays, TimeSpan now) = (_endpoint.Peers.Record(entry.Id), _endpoint.Dialer.Relays, _endpoint.Now);
+
+        // A peer also closes connections that it no longer needs, so an earlier end means nothing.
+        TimeSpan recently = now - (FailureDetector.Dead + FailureDetector.Usual) * Interval;
+        bool isDirect = peer is { WasMetDirectly: true } && peer.Incarnation >= entry.Incarnation;
+        return new(
+            HasHungUp: peer is null || peer.HungUpAt > recently || relays?.EndedBy is not null,
+            OpenTicks: isDirect ? long.MaxValue : (long?)((now - relays?.ReachableSince) / Interval));
     }
 
     /// <summary>Sends the record on a connection that has just been opened.</summary>
@@ -388,7 +416,10 @@ internal sealed class Heartbeats
 
     private RunRecord NewRecord() => new(
         new(_endpoint.Name, _rank) { Incarnation = _endpoint.Incarnation, Ranks = _endpoint.Options.Ranks }, () => _endpoint.Upload.Bytes,
-        _endpoint.Options.Policies.StallDetection);
+        _endpoint.Options.Policies.StallDetection)
+    {
+        OutageTicks = (long)Math.Ceiling(_endpoint.Options.OutageTimeout / Interval),
+    };
 
     private RunId NewId(byte number) => new(_endpoint.Nonce(number) | 1, number, RunStanding.Drawn);
 }

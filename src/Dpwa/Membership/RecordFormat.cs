@@ -4,7 +4,8 @@ using Dpwa.Protocol;
 namespace Dpwa.Membership;
 
 /// <summary>The record as a heartbeat carries it.</summary>
-/// <param name="Entries">The entries, each with the sender's ticks since the last sign of life of its worker.</param>
+/// <param name="Entries">The entries, each with the sender's ticks since the last sign of life of its worker. For a dead worker, that is
+/// <see cref="FailureDetector.Dead"/> plus its <see cref="Fate"/>.</param>
 /// <param name="Stop">The explicit end of the run, if there is one.</param>
 /// <param name="Saved">The best final model that is known to be saved, or null.</param>
 internal sealed record RecordMessage(IReadOnlyList<(WorkerEntry Entry, int Silence)> Entries, StopRequest? Stop, SavedResult? Saved);
@@ -66,7 +67,7 @@ internal static class RecordFormat
         var reader = new WireReader(bytes);
         var entries = new (WorkerEntry, int)[reader.Number(MaxEntries)];
         for (int i = 0; i < entries.Length; i++)
-            entries[i] = (ReadEntry(ref reader), (int)reader.Number(FailureDetector.Dead));
+            entries[i] = (ReadEntry(ref reader), (int)reader.Number(FailureDetector.Dead + (int)Fate.Lost));
         long bits = reader.Number(HasStopBit | HasSavedBit);
         StopRequest? stop = (bits & HasStopBit) == 0 ? null : new(ReadName(ref reader), reader.Text());
         SavedResult? saved = (bits & HasSavedBit) == 0 ? null : ReadSaved(ref reader);

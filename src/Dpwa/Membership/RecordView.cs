@@ -4,12 +4,21 @@ namespace Dpwa.Membership;
 /// An immutable view of the <see cref="RunRecord"/>, with the peers split into live and gone by the failure detector.
 /// </summary>
 /// <param name="Self">This worker's entry.</param>
-/// <param name="Live">The peers that are alive and have not left.</param>
+/// <param name="Live">The peers that are alive and have not left. At the end of a run, it includes the <see cref="Silent"/> ones.</param>
 /// <param name="Gone">The other peers.</param>
 /// <param name="Stop">The explicit end of the run, if there is one.</param>
 /// <param name="Saved">The best final model that is known to be saved, or null.</param>
 internal sealed record RecordView(WorkerEntry Self, WorkerEntry[] Live, WorkerEntry[] Gone, StopRequest? Stop, SavedResult? Saved)
 {
+    /// <summary>The peers that have timed out without exiting, and may be back within the outage timeout.</summary>
+    public WorkerEntry[] Silent { get; init; } = [];
+
+    /// <summary>The peers that have timed out, and to which this worker has no route. They may well be running.</summary>
+    public WorkerEntry[] CutOff { get; init; } = [];
+
+    /// <summary>The peers that count as dead only because they have stayed silent.</summary>
+    public WorkerEntry[] Lost { get; init; } = [];
+
     /// <summary>The entries of all workers.</summary>
     public IEnumerable<WorkerEntry> All => Live.Concat(Gone).Prepend(Self);
 

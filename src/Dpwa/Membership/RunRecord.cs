@@ -1,5 +1,10 @@
 namespace Dpwa.Membership;
 
+/// <summary>What the transport knows about a peer that has timed out.</summary>
+/// <param name="HasHungUp">Whether its machine has closed its connections, around its last sign of life or later.</param>
+/// <param name="OpenTicks">For how many ticks there has been a route that does not depend on other workers; null if there is none.</param>
+internal readonly record struct Evidence(bool HasHungUp, long? OpenTicks);
+
 /// <summary>
 /// The gossiped record of a run: an entry for each worker, the explicit stop, and the saved result. It is a state-based CRDT, so records
 /// can be merged in any order. It has no lock and does no I/O.
@@ -17,6 +22,9 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     private readonly StallDetector _stall = new();
     private readonly Dictionary<ulong, WorkerEntry> _peers = [];
 
+    /// <summary>The missing peers without a route, as of the last <see cref="Judge"/>.</summary>
+    private readonly HashSet<ulong> _cutOff = [];
+
     /// <summary>This worker's counts from before its last restart, and since.</summary>
     private (long Steps, long Samples) _before, _own;
     private readonly long _sentBefore = bytesSent?.Invoke() ?? 0;
@@ -25,6 +33,9 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     public WorkerEntry Self => _self with { Steps = _before.Steps + _own.Steps, Samples = _before.Samples + _own.Samples };
 
     public long Ticks => _detector.Ticks;
+
+    /// <summary>The number of ticks for which a silent peer may only be unreachable.</summary>
+    public long OutageTicks { get; init; }
 
     public StopRequest? Stop { get; private set; }
 
@@ -56,6 +67,30 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         _stall.Tick(_peers.Values.Select(peer => peer.Steps).DefaultIfEmpty().Average());
         Publish(_self);
     }
+
+    /// <summary>Decides the fate of the peers that have timed out. Silence counts only while there is a route to the peer.</summary>
+    public void Judge(Func<WorkerEntry, Evidence> evidenceOf)
+    {
+        _cutOff.Clear();
+        foreach (WorkerEntry peer in _peers.Values.Where(IsMissing))
+        {
+            (bool hasHungUp, long? open) = evidenceOf(peer);
+            long missing = _detector.TicksMissing(peer.Id)!.Value;
+
+            // A peer that has exited during a long silence may have finished the run first.
+            if (hasHungUp)
+                _detector.Settle(peer.Id, missing < 2 * FailureDetector.Dead ? Fate.Exited : Fate.Lost);
+            else if (Math.Min(open ?? 0, missing) >= OutageTicks)
+                _detector.Settle(peer.Id, Fate.Lost);
+            else if (open is null)
+                _cutOff.Add(peer.Id);
+        }
+    }
+
+    /// <summary>Returns true if a peer has been quiet for longer than usual, but may still return; otherwise, false.</summary>
+    public bool MayBeInOutage(ulong id) =>
+        OutageTicks > 0 && _peers.GetValueOrDefault(id) is { Heartbeat: > 0 } peer
+        && (IsLive(peer) ? _detector.SilenceOf(id) > FailureDetector.Usual : IsSilent(peer));
 
     /// <summary>Replaces this worker's entry.</summary>
     public void Publish(WorkerEntry entry) => _self = entry with
@@ -110,7 +145,7 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         .. _peers.Values
             .Where(peer => peer is { Heartbeat: > 0, Stage: not RunStage.Collecting })
             .Select(peer => peer.Id)
-            .Where(peer => _detector.SilenceOf(peer) <= FailureDetector.Timeout / 3),
+            .Where(peer => _detector.SilenceOf(peer) <= FailureDetector.Usual),
     ];
 
     /// <summary>
@@ -143,16 +178,38 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
 
     /// <summary>Returns the record for a heartbeat. It includes the dead, whose counts the summary needs.</summary>
     public RecordMessage ToMessage() => new(
-        [(Self, 0), .. _peers.Values.Where(peer => peer.Heartbeat > 0).Select(peer => (peer, _detector.SilenceOf(peer.Id)))], Stop, Saved);
+        [(Self, 0), .. _peers.Values.Where(peer => peer.Heartbeat > 0).Select(peer => (peer, SilenceToTell(peer.Id)))], Stop, Saved);
 
-    public RecordView ToView() =>
-        new(Self, [.. _peers.Values.Where(IsLive)], [.. _peers.Values.Where(peer => !IsLive(peer))], Stop, Saved);
+    /// <param name="awaitsSilent">true to count silent peers as live, as the end of a run does.</param>
+    public RecordView ToView(bool awaitsSilent = false)
+    {
+        WorkerEntry[] live = [.. _peers.Values.Where(Counts)], gone = [.. _peers.Values.Where(peer => !Counts(peer))];
+        return new(Self, live, gone, Stop, Saved)
+        {
+            Silent = Array.FindAll(awaitsSilent ? live : gone, IsSilent),
+            CutOff = _cutOff.Count == 0 ? [] : [.. _peers.Values.Where(peer => _cutOff.Contains(peer.Id) && IsMissing(peer))],
+            Lost = Array.FindAll(gone, peer => peer.Stage != RunStage.Left && _detector.FateOf(peer.Id) == Fate.Lost),
+        };
+
+        bool Counts(WorkerEntry peer) => IsLive(peer) || (awaitsSilent && IsSilent(peer));
+    }
 
     private bool IsLive(WorkerEntry peer) => peer.Stage != RunStage.Left && _detector.IsAlive(peer.Id);
 
+    private bool IsMissing(WorkerEntry peer) =>
+        peer is { Heartbeat: > 0, Stage: not RunStage.Left } && _detector.TicksMissing(peer.Id) is not null;
+
+    private bool IsSilent(WorkerEntry peer) =>
+        IsMissing(peer) && (!_cutOff.Contains(peer.Id) || _detector.TicksMissing(peer.Id) < OutageTicks);
+
+    private int SilenceToTell(ulong peer) => _detector.SilenceOf(peer) + (int)_detector.FateOf(peer);
+
     private bool Merge(WorkerEntry entry, int silence)
     {
+        // Only workers with a route to a peer can judge it, and the others take their word.
         WorkerEntry? known = _peers.GetValueOrDefault(entry.Id);
+        if (silence > FailureDetector.Dead && entry.Heartbeat >= known?.Heartbeat)
+            _detector.Settle(entry.Id, (Fate)(silence - FailureDetector.Dead));
         if (entry.Heartbeat <= (known?.Heartbeat ?? 0))
             return false;
         _peers[entry.Id] = entry;

@@ -441,4 +441,22 @@ internal static partial class LogMessages
         "So many updates arrived between two steps that this worker has dropped some of its unpublished progress to save memory. That "
             + "is harmless after an evaluation. If its steps are always much slower than its peers', give it smaller batches.")]
     public static partial void UnpublishedProgressDropped(this ILogger logger);
+
+    [LoggerMessage(
+        155,
+        LogLevel.Warning,
+        "No response from {Workers}. In case that is a network outage, the {What} waits for up to {Seconds:0} s ('outage_timeout_ms').")]
+    public static partial void WaitsForSilent(this ILogger logger, string workers, string what, double seconds);
+
+    [LoggerMessage(156, LogLevel.Warning, "This worker has lost its relay: {Why}. It keeps training, and reconnects when it can.")]
+    public static partial void RelayLost(this ILogger logger, string why);
+
+    [LoggerMessage(157, LogLevel.Information, "This worker has reached the relay at {Address} again.")]
+    public static partial void RelayIsBack(this ILogger logger, string address);
+
+    [LoggerMessage(158, LogLevel.Information, "This worker continues from {Path}, which it wrote when it was cut off from its peers.")]
+    public static partial void ResumesAfterCutOff(this ILogger logger, string path);
+
+    [LoggerMessage(159, LogLevel.Warning, "This worker does not continue from the checkpoint that it wrote when it was cut off. {Why}")]
+    public static partial void CannotResumeAfterCutOff(this ILogger logger, string why);
 }

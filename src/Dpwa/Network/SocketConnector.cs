@@ -10,26 +10,24 @@ internal static class SocketConnector
 {
     private static readonly TimeSpan PerAddressTimeout = TimeSpan.FromMilliseconds(500);
 
+    /// <summary>
+    /// Connects through a proxy if there is one. If that refuses, the connection is direct, because clusters often set a proxy for the
+    /// internet without listing their own machines in <c>NO_PROXY</c>.
+    /// </summary>
     /// <exception cref="TransportException">The worker cannot be reached, or the attempt was cancelled.</exception>
-    public static NonBlockingSocket Connect(WorkerAddress worker, CancellationToken cancellationToken)
+    public static NonBlockingSocket Connect(WorkerAddress worker, Proxy? proxy, CancellationToken cancellationToken)
     {
+        string? proxyFailure = null;
         try
         {
-            IPAddress[] addresses = IPAddress.TryParse(worker.Host, out IPAddress? literal)
-                ? [literal]
-                : InOrder(LookUp(worker.Host, cancellationToken));
-            foreach (IPAddress address in addresses[..^1])
-            {
-                if (TryConnect(worker, address, cancellationToken) is { } socket)
-                    return new(socket, isAccepted: false);
-            }
-
-            return new(Connect(worker, addresses[^1], cancellationToken), isAccepted: false);
+            Socket? tunnel = proxy is null ? null : TryConnect(proxy, worker, cancellationToken, out proxyFailure);
+            return new(tunnel ?? ConnectToAny(worker, cancellationToken), isAccepted: false);
         }
         catch (Exception e) when (e is SocketException or OperationCanceledException)
         {
-            string why = e is SocketException { SocketErrorCode: SocketError.ConnectionRefused } ? "connection refused" : e.Message;
-            throw new TransportException(new(FailureKind.Unreachable, $"{worker} cannot be reached: {why}"), e);
+            bool isRefused = e is SocketException { SocketErrorCode: SocketError.ConnectionRefused };
+            string why = proxy is null ? $": {Reason(e)}" : $" through {proxy}: {proxyFailure ?? "no answer in time"}";
+            throw new TransportException(new(FailureKind.Unreachable, $"{worker} cannot be reached{why}") { IsRefused = isRefused }, e);
         }
     }
 
@@ -40,6 +38,44 @@ internal static class SocketConnector
     public static IPAddress[] InOrder(IPAddress[] addresses) => addresses.Length > 0
         ? [.. addresses.OrderBy(a => a.AddressFamily == AddressFamily.InterNetwork ? 0 : 1)]
         : throw new SocketException((int)SocketError.HostNotFound);
+
+    private static string Reason(Exception e) =>
+        e is SocketException { SocketErrorCode: SocketError.ConnectionRefused } ? "connection refused" : e.Message;
+
+    private static Socket? TryConnect(Proxy proxy, WorkerAddress worker, CancellationToken cancellationToken, out string? failure)
+    {
+        (Socket? socket, failure) = (null, null);
+        try
+        {
+            socket = ConnectToAny(proxy.Address, cancellationToken);
+            using (cancellationToken.Register(() => OpenSockets.Close(socket)))
+                proxy.Open(socket, worker);
+            cancellationToken.ThrowIfCancellationRequested();
+            return socket;
+        }
+        catch (Exception e) when (e is SocketException or IOException or ObjectDisposedException)
+        {
+            if (socket is not null)
+                OpenSockets.Close(socket);
+            cancellationToken.ThrowIfCancellationRequested();
+            failure = Reason(e);
+            return null;
+        }
+    }
+
+    private static Socket ConnectToAny(WorkerAddress worker, CancellationToken cancellationToken)
+    {
+        IPAddress[] addresses = IPAddress.TryParse(worker.Host, out IPAddress? literal)
+            ? [literal]
+            : InOrder(LookUp(worker.Host, cancellationToken));
+        foreach (IPAddress address in addresses[..^1])
+        {
+            if (TryConnect(worker, address, cancellationToken) is { } socket)
+                return socket;
+        }
+
+        return Connect(worker, addresses[^1], cancellationToken);
+    }
 
     /// <summary>Resolves a name. A lookup cannot be cancelled, so only the waiting is.</summary>
     private static IPAddress[] LookUp(string host, CancellationToken cancellationToken) =>

@@ -43,24 +43,27 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
         return listener.EndPoints;
     }
 
-    public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer)
+    public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer) => ConnectAsync(peer, options.Timeout);
+
+    public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan patience)
     {
         using var late = new CancellationTokenSource(options.Timeout, Time);
-        using CancellationTokenRegistration giveUp = _closing.Token.Register(late.Cancel);
-        IDuplex? duplex = null;
+        using CancellationTokenSource silent = patience < options.Timeout ? new(patience, Time) : new();
+        using CancellationTokenRegistration giveUp = _closing.Token.Register(late.Cancel), giveUpToo = late.Token.Register(silent.Cancel);
+        (Proxy? proxy, IDuplex? duplex) = (Proxy.For(peer, Environment.GetEnvironmentVariable), null);
         try
         {
-            duplex = Open(SocketConnector.Connect(peer, late.Token), $"{peer}");
+            duplex = Open(SocketConnector.Connect(peer, proxy, silent.Token), $"{peer}");
             if (duplex is TlsDuplex encrypted)
-                encrypted.Authenticate(peer.Name, late.Token);
+                encrypted.Authenticate(peer.Name is "" ? null : peer.Name, late.Token);
             return new(duplex);
         }
-        catch (TransportException e) when (late.IsCancellationRequested)
+        catch (TransportException e) when ((duplex is null ? silent : late).IsCancellationRequested)
         {
-            string time = $"within {options.Timeout.TotalSeconds:0.###} s";
+            string time = $"within {(duplex is null ? patience : options.Timeout).TotalSeconds:0.###} s";
             throw new TransportException(
                 duplex is null
-                    ? new(FailureKind.ConnectTimedOut, $"{peer} did not accept a connection {time}")
+                    ? new(FailureKind.ConnectTimedOut, proxy is null ? $"{peer} did not accept a connection {time}" : e.Failure.Text)
                     : new(FailureKind.TimedOut, $"{peer} accepted the connection but did not complete the TLS handshake {time}"),
                 e);
         }

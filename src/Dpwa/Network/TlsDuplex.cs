@@ -44,9 +44,9 @@ internal sealed class TlsDuplex : IDuplex
     public HandshakeStage Stage =>
         Identity is not null ? HandshakeStage.Authenticated : _handshake.HasAnswered ? HandshakeStage.Answered : HandshakeStage.Waiting;
 
-    /// <summary>Performs the handshake of the side that has connected.</summary>
+    /// <summary>Performs the handshake of the side that has connected. Without an expected name, any member may answer.</summary>
     /// <exception cref="TransportException">The other side is not the expected worker, or rejects this one.</exception>
-    public void Authenticate(string expected, CancellationToken cancellationToken)
+    public void Authenticate(string? expected, CancellationToken cancellationToken)
     {
         try
         {

@@ -42,7 +42,7 @@ internal sealed class TlsHandshake(
 
     /// <summary>Performs the handshake of the side that has connected. Returns the peer's name.</summary>
     /// <exception cref="TransportException">The peer is not the expected worker, or the handshake has failed.</exception>
-    public string Connect(string expected)
+    public string Connect(string? expected)
     {
         var peer = new PeerCertificate(remote, expected, time);
         try

@@ -1,5 +1,16 @@
 namespace Dpwa.Peers;
 
+/// <summary>The way on which this worker's connections have reached a peer at its present address.</summary>
+internal enum PeerRoute : byte
+{
+    None,
+
+    /// <summary>Only through a relay.</summary>
+    Relayed,
+
+    Direct,
+}
+
 /// <summary>
 /// The statistics of a peer and its link, which determine when it is asked again. They do not say whether it is alive. A
 /// large simulation has a million of them, so the fields that few peers need are in a <see cref="PeerHealth"/>.
@@ -52,6 +63,20 @@ internal sealed class PeerRecord(ulong id)
 
     /// <summary>Whether the peer has ever answered on a connection of this worker. If not, perhaps only the peer can connect.</summary>
     public bool HasAccepted { get; private set; }
+
+    public PeerRoute Route { get; set; }
+
+    /// <summary>Whether a message of the peer's present process has come without a relay.</summary>
+    public bool WasMetDirectly { get; private set; }
+
+    /// <summary>
+    /// The time at which the peer's machine has last closed or refused a connection, as it does when the process exits. It is the
+    /// minimum if a message or a timeout has followed.
+    /// </summary>
+    public TimeSpan HungUpAt { get; set; } = TimeSpan.MinValue;
+
+    /// <summary>The time at which the peer's last message has arrived.</summary>
+    public TimeSpan HeardAt { get; private set; }
 
     /// <summary>Whether the peer was selected while it was not connected, and is still waiting for that exchange.</summary>
     public bool IsDue { get; set; }
@@ -154,7 +179,7 @@ internal sealed class PeerRecord(ulong id)
     /// Records a message of the peer. If it was restarted, had shut down or was unreachable, it is asked again at once. If it was only slow
     /// or sent bad data, its messages do not reset its back-off.
     /// </summary>
-    public void MessageReceived(TimeSpan now, ulong incarnation, ulong round)
+    public void MessageReceived(TimeSpan now, ulong incarnation, ulong round, bool isRelayed = false)
     {
         lock (_lock)
         {
@@ -165,7 +190,8 @@ internal sealed class PeerRecord(ulong id)
                 (_health ??= new()).Restarted(now, Incarnation, incarnation);
             _health?.MessageReceived(now, isRestarted);
             _estimate.Reached(round, now);
-            Incarnation = incarnation;
+            WasMetDirectly = !isRelayed || (WasMetDirectly && !isRestarted);
+            (Incarnation, HeardAt, HungUpAt) = (incarnation, now, TimeSpan.MinValue);
         }
     }
 

@@ -99,10 +99,24 @@ internal sealed class PeerTable
                 _configured.TryAdd(id, known);
                 if (!known.HasAddress)
                     _records.GetValueOrDefault(id)?.ForgetFailures();
+                else if (known.Address != worker.Address)
+                    _records.GetValueOrDefault(id)?.Route = PeerRoute.None;
                 known = worker;
             }
 
             Use(new(workers));
+        }
+    }
+
+    /// <summary>Records an address at which a worker has answered, as if it had been configured.</summary>
+    public void Found(WorkerAddress worker)
+    {
+        lock (_lock)
+        {
+            ulong id = MessageHeader.IdOf(worker.Name);
+            if (Find(id) is { HasAddress: false })
+                Learn([worker]);
+            _configured[id] = worker;
         }
     }
 

@@ -19,7 +19,7 @@ internal readonly record struct MessageHeader
     /// <summary>The size of the checksum after a body in bytes. An empty body has none.</summary>
     public const int TrailerSize = 8;
 
-    public const byte CurrentVersion = 13;
+    public const byte CurrentVersion = 14;
 
     private const int FieldsOffset = 5, ChecksumOffset = Size - 8;
     private const int DuplicateNameBit = 1, NonIidBit = 2, RejectsBit = 4, SwitchedBit = 8, IsolatedBit = 16, JumpedBit = 32;
@@ -105,7 +105,7 @@ internal readonly record struct MessageHeader
     /// <summary>The age of the snapshot in microseconds when this message was created.</summary>
     public ulong AgeMicroseconds { get; init; }
 
-    /// <summary>In a status request, the ID of the peer whose status the receiver should fetch; 0 for its own.</summary>
+    /// <summary>The ID of the third worker that a status request or a message of a relay is about, or 0.</summary>
     public ulong Subject { get => AgeMicroseconds; init => AgeMicroseconds = value; }
 
     /// <summary>The sender's clock when it published the snapshot.</summary>

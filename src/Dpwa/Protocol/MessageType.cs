@@ -80,14 +80,29 @@ internal enum MessageType : byte
     /// <summary>Accepts an <see cref="AddressRequest"/>. The list of the side that has asked follows, and then that of the other.</summary>
     Addresses = 22,
 
-    /// <summary>
-    /// Requests a free rank. The sequence is a random number that stays the same in retries. The flags are the number of
-    /// ranks that the machine still needs. No body.
-    /// </summary>
+    /// <summary>Acquires or renews the lease of a rank, which is the sequence. The flags have the rank and the machine's state.</summary>
     RankRequest = 23,
 
-    /// <summary>Assigns a rank to a new worker. The flags are the rank plus 1, or 0 if too few ranks are free. No body.</summary>
+    /// <summary>Answers <see cref="RankRequest"/> with the lease, and with the ranks that are held.</summary>
     Rank = 24,
+
+    /// <summary>Asks a relay to connect the sender to the subject or, without a subject, to a worker that calls it. No body.</summary>
+    CircuitRequest = 25,
+
+    /// <summary>Accepts a <see cref="CircuitRequest"/>. From then on, the connection leads to the subject. No body.</summary>
+    Circuit = 26,
+
+    /// <summary>
+    /// Asks a relay whether workers call the sender. If none does, the relay holds the request for a part of the sender's timeout, which
+    /// the flags give in milliseconds. No body.
+    /// </summary>
+    CallsRequest = 27,
+
+    /// <summary>
+    /// Answers <see cref="CallsRequest"/>. The flags are the number of new calls. The subject is a worker that has completed the run,
+    /// or 0. No body.
+    /// </summary>
+    Calls = 28,
 }
 
 /// <summary>Extensions of <see cref="MessageType"/>.</summary>
@@ -105,7 +120,9 @@ internal static class MessageTypes
                 or MessageType.StatusRequest
                 or MessageType.SealRequest
                 or MessageType.AddressRequest
-                or MessageType.RankRequest;
+                or MessageType.RankRequest
+                or MessageType.CircuitRequest
+                or MessageType.CallsRequest;
 
     /// <summary>Returns true if a message is a valid response to a request: a refusal, or the type with the next number.</summary>
     public static bool Answers(this MessageType type, MessageType request) =>

@@ -150,7 +150,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
             return new(null, fault);
         }
 
-        link.Record = endpoint.MessageReceived(link.Theirs);
+        link.Record = endpoint.MessageReceived(link.Theirs, link.Duplex.IsRelayed);
         peer.Answered(endpoint.Now, endpoint.Now - asked, isOnOwnConnection: link.IsMine);
         return new(link, link.Theirs.Type == MessageType.Refusal ? MessageChecks.OfRefusal(link, link.Theirs.Reason) : default);
     }
@@ -229,7 +229,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
         // Otherwise, requests to two peers would share the connection.
         if (link.CarriesOwnRequests && link.Theirs.Sender != link.Peer)
             throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent a request under another worker's name"));
-        link.Record = endpoint.MessageReceived(link.Theirs);
+        link.Record = endpoint.MessageReceived(link.Theirs, link.Duplex.IsRelayed);
         Link? evicted;
         lock (_lock)
         {
@@ -281,6 +281,13 @@ internal sealed class Connections(RpcEndpoint endpoint)
         Find(_theirs, peer)?.Abort();
     }
 
+    /// <summary>Exempts a connection from the limits, because it no longer carries requests.</summary>
+    public void Detach(Link link)
+    {
+        lock (_lock)
+            _limits.Remove(link);
+    }
+
     public Link[] All()
     {
         lock (_lock)
@@ -308,7 +315,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
             try
             {
                 endpoint.Dispatcher.WaitUntilDispatched();
-                link = new Link(await ConnectToAnyAsync(addresses).ConfigureAwait(false), endpoint, peer.Id);
+                link = new Link(await endpoint.Dialer.ConnectAsync(peer, addresses).ConfigureAwait(false), endpoint, peer.Id);
             }
             catch (Exception e)
             {
@@ -345,21 +352,6 @@ internal sealed class Connections(RpcEndpoint endpoint)
         redundant?.Retire();
     }
 
-    private async ValueTask<IDuplex> ConnectToAnyAsync(WorkerAddress[] addresses)
-    {
-        for (int i = 0; ; i++)
-        {
-            try
-            {
-                return await endpoint.Host.ConnectAsync(addresses[i]).ConfigureAwait(false);
-            }
-            catch (TransportException) when (i + 1 < addresses.Length)
-            {
-                // The failure at the last address is reported.
-            }
-        }
-    }
-
     private void Ended(Link link)
     {
         link.Dispose();
@@ -371,11 +363,23 @@ internal sealed class Connections(RpcEndpoint endpoint)
                 links.Remove(link.Peer);
         }
 
+        if (link is { Record: { } peer, WasClosedByPeer: { } wasClosed, Duplex.IsRelayed: false })
+            NoteEnd(peer, link, wasClosed);
         Failure failure = link.Error?.Failure ?? default;
         if (!link.IsFailureKnown && (failure.IsBadPayload || failure.Kind is FailureKind.TimedOut or FailureKind.NotAuthenticated))
             Rejected(link, failure);
         if (failure.Kind == FailureKind.Leaving && link.Theirs.Sender == link.Peer && endpoint.Misdirected(link.Theirs) is null)
             SaidGoodbye(link);
+    }
+
+    /// <summary>A process that exits hangs up out of the blue. After a silence, the peer has rather timed out, as in an outage.</summary>
+    private void NoteEnd(PeerRecord peer, Link link, bool wasClosedByPeer)
+    {
+        TimeSpan recently = endpoint.Now - 0.8 * endpoint.Options.Timeout;
+        if (!wasClosedByPeer)
+            peer.HungUpAt = TimeSpan.MinValue;
+        else if (peer.HeardAt > recently || link.ReceivedAt > recently)
+            peer.HungUpAt = endpoint.Now;
     }
 
     /// <summary>Reports a client that misbehaves. Each one is counted, but only the first of its kind is logged.</summary>

@@ -14,6 +14,10 @@ internal interface IHost
     /// <summary>Connects to a peer.</summary>
     /// <exception cref="TransportException">The peer cannot be reached.</exception>
     ValueTask<IDuplex> ConnectAsync(WorkerAddress peer);
+
+    /// <summary>Connects to a peer, but gives up early if its machine does not answer within a time.</summary>
+    /// <exception cref="TransportException">The peer cannot be reached.</exception>
+    ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan patience) => ConnectAsync(peer);
 }
 
 /// <summary>A full-duplex byte stream: the only abstraction of the network that an exchange uses.</summary>
@@ -24,6 +28,9 @@ internal interface IDuplex : IDisposable
 
     /// <summary>The name that the peer has proved with its certificate; null if the connection is not encrypted.</summary>
     string? Identity { get; }
+
+    /// <summary>Whether a relay carries the connection, so that its end says nothing about the peer.</summary>
+    bool IsRelayed => false;
 
     /// <summary>A key for the remote machine, so that a flood evicts its own connections first.</summary>
     ulong Source => 0;
@@ -46,7 +53,7 @@ internal interface IDuplex : IDisposable
 
     /// <summary>
     /// Sends from one buffer and receives into the other, and waits until at least one byte has been transferred. A result
-    /// of zero bytes means that the connection has ended.
+    /// of zero bytes means that the connection has ended. One call may only send while another one only receives.
     /// </summary>
     /// <exception cref="TransportException">The peer was rejected when it sent its first bytes.</exception>
     ValueTask<Moved> MoveAsync(ReadOnlyMemory<byte> send, Memory<byte> receive);

@@ -27,7 +27,7 @@ internal sealed class Link : IDisposable
     private PayloadTransfer? _transfer;
     private string? _busy;
     private bool _isRetired, _lingers;
-    private volatile bool _isServed;
+    private volatile bool _isServed, _isAborted;
     private byte[] _attachment = [];
 
     // The heartbeat that is waiting for a call to end, and the number of ticks that a heartbeat has been unanswered, or −1.
@@ -150,6 +150,15 @@ internal sealed class Link : IDisposable
 
     /// <summary>Whether the connection has ended in a call of this worker, whose caller reports the failure.</summary>
     public bool IsFailureKnown { get; private set; }
+
+    /// <summary>
+    /// For a connection that has ended: true if the other side has closed it, false if that side has fallen silent, and null if this
+    /// side has closed it for another reason.
+    /// </summary>
+    public bool? WasClosedByPeer =>
+        Watchdog.HasExpired || (_isRetired && _silentTicks > 1) ? false
+        : _isAborted || Error?.Failure.IsAway is false ? null
+        : true;
 
     /// <summary>Whether no call is in progress.</summary>
     public bool IsFree => _state == LinkState.Free;
@@ -325,7 +334,11 @@ internal sealed class Link : IDisposable
     }
 
     /// <summary>Ends the connection. May be called on any thread.</summary>
-    public void Abort() => Duplex.Abort();
+    public void Abort()
+    {
+        _isAborted = true;
+        Duplex.Abort();
+    }
 
     public void Dispose()
     {

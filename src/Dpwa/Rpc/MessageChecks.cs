@@ -26,8 +26,8 @@ internal static class MessageChecks
             throw new TransportException(IdentityFailures.Found(from.Remote, IdentityFault.OtherSender, name));
         }
 
-        bool hasNoBody =
-            header.Type is MessageType.Refusal or MessageType.Accepted or MessageType.Stream or MessageType.Addresses or MessageType.Rank;
+        bool hasNoBody = header.Type is MessageType.Refusal or MessageType.Accepted or MessageType.Stream or MessageType.Addresses
+            or MessageType.Circuit or MessageType.Calls;
         bool isNotice = header.Type is MessageType.Heartbeat or MessageType.Goodbye;
         if (header.AttachmentLength > (isNotice || HasLedger(header.Type) ? Attachment.MaxBytes : 0))
             throw Wrong(FailureKind.Protocol, $"sent an attachment of {header.AttachmentLength:N0} bytes, which is too long");

@@ -49,7 +49,7 @@ internal sealed class RpcClient(RpcEndpoint endpoint)
             return new(response.Failure) { Cause = response.Cause };
         Link link = response.Link!;
         MessageHeader header = link.Theirs;
-        if (header.Type == MessageType.Rank)
+        if (header.Type == MessageType.Calls)
             return new(default, header);
         if (Check(request, header, link) is { Text: not null } fault)
         {

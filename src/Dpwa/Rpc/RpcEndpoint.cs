@@ -24,7 +24,7 @@ internal sealed class RpcEndpoint
 
         // A tool has no incarnation, but may have the certificate of a worker.
         Peers = new(workers, incarnation == 0 ? 0 : Id, random);
-        (Connections, Client, Upload) = (new(this), new(this), new(this));
+        (Connections, Dialer, Client, Upload) = (new(this), new(this), new(this), new(this));
     }
 
     /// <summary>The worker that answers requests; null for a tool, which refuses all.</summary>
@@ -50,6 +50,8 @@ internal sealed class RpcEndpoint
     public PeerTable Peers { get; }
 
     public Connections Connections { get; }
+
+    public Dialer Dialer { get; }
 
     public RpcClient Client { get; }
 
@@ -140,12 +142,12 @@ internal sealed class RpcEndpoint
     /// Records a message of a peer. If two processes use the sender's name or, as the sender says, this worker's, that is
     /// reported once. Returns the sender's record, if it is a peer.
     /// </summary>
-    public PeerRecord? MessageReceived(in MessageHeader message)
+    public PeerRecord? MessageReceived(in MessageHeader message, bool isRelayed = false)
     {
         // Tools may have the certificate of a worker, but no incarnation.
         PeerRecord? peer = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
         TimeSpan now = Now;
-        peer?.MessageReceived(now, message.Incarnation, message.Round);
+        peer?.MessageReceived(now, message.Incarnation, message.Round, isRelayed);
         bool isOwnName = message.HasDuplicateName && message.Receiver == Id;
         if (isOwnName)
         {

@@ -26,7 +26,7 @@ internal sealed class Collector(
 
     private readonly List<string> _contributors = [endpoint.Name], _outliers = [], _stale = [];
 
-    /// <summary>Returns the contents of the mean; null if this worker has shut down.</summary>
+    /// <summary>Returns the contents of the mean; null if this worker has shut down, or has been cut off from a peer.</summary>
     public async ValueTask<SealedModel?> RunAsync()
     {
         // The record of a large cluster lacks most workers, so each peer is asked unless it is known to have no model to give.
@@ -45,7 +45,8 @@ internal sealed class Collector(
         }
 
         using Snapshot? mean = replica.LeaseNewest();
-        if (mean is null || endpoint.IsClosing)
+        bool isCutOff = !heartbeats.View.CutOff.All(peer => _contributors.Concat(_outliers).Concat(_stale).Contains(peer.Name));
+        if (mean is null || endpoint.IsClosing || isCutOff)
             return null;
         uint nonce = endpoint.Nonce(mean.Sequence);
         double progress = mean.Ledger.Plan.Exists ? mean.Ledger.Coverage : mean.Ledger.Work;
@@ -67,6 +68,7 @@ internal sealed class Collector(
                 return;
             }
 
+            attempt = heartbeats.MayBeInOutage(peer.Id) ? 0 : attempt;
             int attempts = model.Failure.Kind == FailureKind.ConnectTimedOut ? MaxSilentAttempts : MaxAttempts;
             if (!model.Failure.MayPass || attempt >= attempts || heartbeats.View.IsGone(peer.Id) || endpoint.IsClosing)
                 return;

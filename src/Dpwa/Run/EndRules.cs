@@ -36,19 +36,28 @@ internal static class EndRules
             ? []
             : record.Live.Where(peer => peer.Stage == RunStage.Training);
 
+    /// <summary>Returns true if a worker without a sealed model is cut off from peers, and has nobody else to wait for.</summary>
+    public static bool IsStranded(RecordView record) =>
+        record.CutOff is not [] && record.Silent is [] && !record.Self.Seal.Exists && !Awaited(record).Any()
+        && !record.Live.Any(peer => peer.Stage is RunStage.Collecting or RunStage.Fetching);
+
     /// <summary>Elects the collector: the worker that can reach the most peers, so that workers behind NAT are included.</summary>
     public static WorkerEntry CollectorIn(RecordView record) => record.Live
         .Where(peer => peer.Stage == RunStage.Ready)
         .Aggregate(record.Self, (best, peer) => peer.Reach > best.Reach || (peer.Reach == best.Reach && peer.Precedes(best)) ? peer : best);
 
-    /// <summary>The collector is elected only when all are ready, so all elect it from the same entries.</summary>
+    /// <summary>
+    /// The collector is elected only when all are ready, so all elect it from the same entries. A worker that is cut off from peers does
+    /// not collect, because each of them would do the same.
+    /// </summary>
     private static RunStage Gather(RecordView record)
     {
         bool isUnderWay = record.AnyIs(RunStage.Collecting);
         if (Awaited(record).Any() && !isUnderWay)
             return RunStage.Finished;
         bool areAllReady = record.Self.Stage == RunStage.Ready && !record.AnyIs(RunStage.Finished);
-        return areAllReady && !isUnderWay && CollectorIn(record) == record.Self ? RunStage.Collecting : RunStage.Ready;
+        bool collects = areAllReady && !isUnderWay && record.CutOff is [] && CollectorIn(record) == record.Self;
+        return collects ? RunStage.Collecting : RunStage.Ready;
     }
 
     /// <summary>

@@ -12,12 +12,17 @@ internal static class Reachability
     /// <summary>The number of peers that are tried at the same time, so that silent addresses cost one timeout together.</summary>
     public const int MaxAtOnce = 8;
 
-    /// <summary>Returns the number of peers that this worker has met and can still reach.</summary>
-    public static int Count(RpcEndpoint endpoint, RecordView record)
+    /// <summary>Returns the number of peers that this worker has met and can still reach, or will reach after an outage.</summary>
+    public static int Count(RpcEndpoint endpoint, Heartbeats heartbeats)
     {
-        // Collect this first: the callback runs under the peer table's lock, and must not take the connections' lock.
-        HashSet<ulong> connected = [.. endpoint.Connections.All().Where(link => !link.HasEnded).Select(link => link.Peer)];
-        return endpoint.Peers.CountMet(id => record.IsGone(id) || (endpoint.Peers.Record(id)!.IsUnreachable && !connected.Contains(id)));
+        // Collect these first: the callback runs under the peer table's lock, and must take no other one.
+        RecordView record = heartbeats.View;
+        HashSet<ulong> near =
+        [
+            .. endpoint.Connections.All().Where(link => !link.HasEnded).Select(link => link.Peer),
+            .. record.Live.Select(peer => peer.Id).Where(heartbeats.MayBeInOutage),
+        ];
+        return endpoint.Peers.CountMet(id => record.IsGone(id) || (endpoint.Peers.Record(id)!.IsUnreachable && !near.Contains(id)));
     }
 
     /// <summary>
@@ -45,7 +50,8 @@ internal static class Reachability
                 try
                 {
                     Response pong = await endpoint.Client.PingAsync(peer).ConfigureAwait(false);
-                    hasAccepted[index] = pong.Failure.Kind is not (FailureKind.Unreachable or FailureKind.ConnectTimedOut);
+                    hasAccepted[index] =
+                        pong.Failure.Kind is not (FailureKind.Unreachable or FailureKind.ConnectTimedOut or FailureKind.NoRoute);
                 }
                 finally
                 {

@@ -23,12 +23,13 @@ internal sealed record EndRequest(TimeSpan? Wait, bool IsLeaving = false)
 /// </summary>
 /// <param name="endpoint">This worker.</param>
 /// <param name="heartbeats">The record.</param>
+/// <param name="watch">Knows whether the run has ended without this worker.</param>
 /// <param name="replica">The shared state.</param>
 /// <param name="method">The method of exchanging.</param>
 /// <param name="collector">Computes the mean, if this worker is elected.</param>
 /// <param name="seals">Fetches it otherwise.</param>
 internal sealed class RunEnd(
-    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, IMethod method, Collector collector, SealTransfer seals)
+    RpcEndpoint endpoint, Heartbeats heartbeats, RunWatch watch, Replica replica, IMethod method, Collector collector, SealTransfer seals)
 {
     private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10), ReportAfter = TimeSpan.FromSeconds(3);
 
@@ -38,7 +39,13 @@ internal sealed class RunEnd(
     /// <summary>The seals that were made while this worker still trained.</summary>
     private Seal[] _earlier = [];
 
+    /// <summary>The time at which a stranded worker gives up; null while it is not stranded.</summary>
+    private TimeSpan? _givesUpAt;
+
     public SealTransfer Seals => seals;
+
+    /// <summary>The peers because of which this worker has given up; empty if it has not.</summary>
+    public string[] CutOffFrom { get; private set; } = [];
 
     /// <summary>Whether a collector has requested this worker's model, so that its seal takes the model into account.</summary>
     public bool WasCollected { get; set; }
@@ -46,7 +53,7 @@ internal sealed class RunEnd(
     /// <summary>The time at which the wait for workers that still train has ended; null before that.</summary>
     public TimeSpan? MergeBegan { get; private set; }
 
-    /// <summary>Returns the final model; null if this worker has left, or the others have ended the run without it.</summary>
+    /// <summary>Returns the final model; null if this worker has left or is cut off, or the others have ended the run without it.</summary>
     public async Task<SealedModel?> RunAsync(EndRequest request)
     {
         heartbeats.Changed += _alarm.Ring;
@@ -55,6 +62,7 @@ internal sealed class RunEnd(
             RecordView record = heartbeats.View;
             _earlier = [.. record.Live.Select(peer => peer.Seal), record.Saved?.Seal ?? default];
             Enter(new(RunStage.Finished));
+            heartbeats.AwaitSilent(!request.IsLeaving);
 
             // Finishing triggers another connection attempt to dead peers. Give it time, because the network may have
             // recovered.
@@ -80,7 +88,7 @@ internal sealed class RunEnd(
         TimeSpan? wait = request.Wait < heartbeats.Interval ? heartbeats.Interval : request.Wait;
         TimeSpan began = endpoint.Now, deadline = began + wait ?? TimeSpan.MaxValue;
         TimeSpan expectedUntil = began + (FailureDetector.Dead + 1) * heartbeats.Interval;
-        while (!endpoint.IsClosing)
+        while (!endpoint.IsClosing && !GivesUp(request, began))
         {
             WorkerEntry[] trainers = [.. EndRules.Awaited(heartbeats.View)];
             if (trainers.Length > 0 && endpoint.Now >= deadline)
@@ -111,6 +119,22 @@ internal sealed class RunEnd(
         }
     }
 
+    /// <summary>Returns true if this worker ends without a final model, because the run is over or it is cut off from its peers.</summary>
+    private bool GivesUp(EndRequest request, TimeSpan began)
+    {
+        RecordView record = heartbeats.View;
+        if (seals.Held is null && (watch.EndedBy is not null || (request.IsLeaving && record.CutOff is not [])))
+            return true;
+
+        // A worker that has a route to these peers may be about to report that they are dead.
+        TimeSpan soon = endpoint.Now + FailureDetector.Timeout * heartbeats.Interval;
+        _givesUpAt = EndRules.IsStranded(record) ? _givesUpAt ?? soon : null;
+        if (!(endpoint.Now >= _givesUpAt && endpoint.Now >= began + endpoint.Options.OutageTimeout))
+            return false;
+        CutOffFrom = [.. record.CutOff.OrderBy(peer => peer.Rank).Select(peer => peer.Name)];
+        return true;
+    }
+
     /// <summary>Takes a step. Returns false if nothing more can be done until the record changes.</summary>
     private async ValueTask<bool> TakeAsync(EndStep step)
     {
@@ -130,7 +154,7 @@ internal sealed class RunEnd(
         // The reach is fixed when a worker becomes ready, so that all elect the collector from the same numbers.
         RecordView record = heartbeats.View;
         int reach = record.Self.Stage != RunStage.Finished ? record.Self.Reach
-            : step.Stage == RunStage.Ready ? Reachability.Count(endpoint, record)
+            : step.Stage == RunStage.Ready ? Reachability.Count(endpoint, heartbeats)
             : 0;
         heartbeats.Publish(self => self with { Stage = step.Stage, Saves = step.Saves, Reach = reach });
     }
@@ -155,7 +179,11 @@ internal sealed class RunEnd(
 
     private void ReportWait(IEnumerable<WorkerEntry> trainers, TimeSpan? wait)
     {
-        foreach (WorkerEntry trainer in trainers.Where(trainer => _reported.Add(trainer.Name)))
+        RecordView record = heartbeats.View;
+        string[] silent = [.. record.Silent.Union(record.CutOff).OrderBy(peer => peer.Rank).Select(peer => peer.Name)];
+        if (silent.Where(name => endpoint.Log.Visible.Once("silent", name) is not null).ToArray() is { Length: > 0 } names)
+            endpoint.Log.Visible.WaitsForSilent(string.Join(", ", names), "final merge", endpoint.Options.OutageTimeout.TotalSeconds);
+        foreach (WorkerEntry trainer in trainers.Where(trainer => !silent.Contains(trainer.Name) && _reported.Add(trainer.Name)))
             endpoint.Log.Visible.MergeWaits(
                 trainer.Name, wait is { } limit ? $"for up to {limit.TotalSeconds:0} s" : "until it has finished");
     }

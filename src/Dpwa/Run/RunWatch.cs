@@ -19,7 +19,7 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
     private TimeSpan? _warnsAt;
 
     /// <summary>The worker that has saved the model of a run that ended while this one was away; null if there is none.</summary>
-    public string? EndedBy { get; private set; }
+    public string? EndedBy { get => field ?? EndedByAtRelay; private set; }
 
     /// <summary>Whether the run was stopped, or has its final model. A worker that leaves or finishes early does not end it.</summary>
     public bool IsEnding
@@ -31,6 +31,10 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
             return record.Self.Stage < RunStage.Returned && (record.Stop is not null || isSealed || EndedBy is not null);
         }
     }
+
+    /// <summary>A relay learns only that a program has ended, which says nothing about a later run of this process.</summary>
+    private string? EndedByAtRelay =>
+        endpoint.Dialer.Relays?.EndedBy is { } worker && heartbeats.Id.Number <= 1 && !heartbeats.View.HasCompany ? worker : null;
 
     /// <summary>
     /// Checks once whether a restarted worker's run has already ended. Call it after the worker has tried to reach its
@@ -47,7 +51,7 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
         bool isResuming = id.Standing is RunStanding.Returning or RunStanding.Restored;
         if (!hasPeers || !isResuming || endpoint.Peers.CountMet(static _ => false) > 0)
             return;
-        if (saver is null)
+        if (saver is null && EndedBy is null)
         {
             // When all workers resume together, the first one is always alone for a moment. That is no reason for a warning.
             endpoint.Log.Visible.NoPeerYet();
@@ -90,6 +94,7 @@ internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, Ende
 
     private void FoundNobody(string? saver)
     {
+        saver ??= EndedBy;
         if (saver is not null)
         {
             endpoint.Log.Visible.RunHasEnded(saver);

@@ -57,8 +57,10 @@ internal sealed class SealTransfer(
     public async ValueTask<bool> TryFetchAsync(Seal wanted)
     {
         RecordView record = heartbeats.View;
-        if (_attempts.Seal != wanted || record.AnyIs(RunStage.Fetching))
-            _attempts = (wanted, endpoint.Now, _attempts.Seal == wanted ? _attempts.Failures : 0);
+        if (_attempts.Seal != wanted || record.Live.Any(peer => peer.Seal == wanted && heartbeats.MayBeInOutage(peer.Id)))
+            _attempts = (wanted, endpoint.Now, 0);
+        else if (record.AnyIs(RunStage.Fetching))
+            _attempts.Since = endpoint.Now;
         if (await ChooseHolderAsync(record, wanted).ConfigureAwait(false) is { } holder && await FetchAsync(holder).ConfigureAwait(false))
             return true;
 

@@ -53,6 +53,7 @@ internal static class Summaries
                 : final?.Outliers.Contains(name) is true ? Contribution.Outlier
                 : final?.Stale.Contains(name) is true ? Contribution.Stale
                 : entry is not { IsHeardOf: true } ? Contribution.Absent
+                : record.Lost.Concat(record.Silent).Contains(entry) && entry.Seal != final?.Seal ? Contribution.Silent
                 : record.IsGone(entry.Id) && entry.Seal != final?.Seal ? Contribution.Gone
                 : Contribution.NotCollected;
             yield return new(name, entry?.Steps ?? 0, entry?.Samples ?? 0, contribution)

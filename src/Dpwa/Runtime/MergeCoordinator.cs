@@ -34,6 +34,9 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     /// </summary>
     public bool HasEndedRun { get; private set; }
 
+    /// <summary>The peers because of which the last merge has given up; empty if it has not.</summary>
+    public string[] CutOffFrom { get; private set; } = [];
+
     /// <summary>
     /// Replaces the model with the final one of the run. Returns null after <paramref name="limit"/>, and the next call continues. From
     /// then until its next step, this worker neither starts nor accepts exchanges.
@@ -66,7 +69,8 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         (_hasBegun, _final) = (false, _isActive ? null : _reached);
         if (model.Parts.Replica.HasRemoteUpdates)
             model.Parts.Live.TakeMergedModel();
-        return End(endsRun: _final is not null || !request.IsLeaving);
+        CutOffFrom = model.End!.CutOffFrom;
+        return End(endsRun: _final is not null || (!request.IsLeaving && CutOffFrom is []));
     }
 
     /// <summary>Starts a new run if the worker trains again after a final merge. Does nothing otherwise.</summary>
@@ -75,12 +79,13 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         if (!_endpoint.IsEnding)
             return;
         _saving?.End();
+        _heartbeats.AwaitSilent(false);
         if (HasEndedRun)
             _heartbeats.BeginNextRun();
         else
             _heartbeats.Publish(self => self with { Stage = RunStage.Training });
         worker.Watch.BeginNextRun();
-        (_saving, model.End, HasEndedRun, _endpoint.IsEnding) = (null, null, false, false);
+        (_saving, model.End, HasEndedRun, _endpoint.IsEnding, CutOffFrom) = (null, null, false, false, []);
         model.Method.Accept(true);
     }
 
@@ -91,7 +96,7 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     {
         model.Parts.Replica.BeginMerge();
 
-        RunEnd end = model.End = model.NewEnd();
+        RunEnd end = model.End = model.NewEnd(worker.Watch);
         _hasBegun = _isActive = true;
         _endpoint.Start(async () =>
         {
@@ -176,22 +181,28 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
         if (summary.Workers.Count < expected && _final is not null)
             _endpoint.Log.Visible.MergeWithoutUnknown(summary.Workers.Count, expected, _endpoint.Options.Discovery!.ToString());
 
-        bool isWhole = summary.Outcome is RunOutcome.Completed or RunOutcome.Finished && result.Missing.Count == 0;
+        // With a token, the world size is only an upper limit.
+        string[] missed = [.. summary.Workers.Where(IsMissed).Select(share => share.Name)];
+        bool isWhole = summary.Outcome is RunOutcome.Completed or RunOutcome.Finished && missed is [];
         uint run = _heartbeats.Id.Value;
-        bool isPassedOn = worker.Start.Summaries?.TryWrite(run, _endpoint.Name, summary) is true;
+        bool isPassedOn = worker.Start.Launcher?.TryWrite(run, _endpoint.Name, summary) is true;
         if (isPassedOn && result.Saving is { } saving)
-            saving.Confirmed += () => worker.Start.Summaries!.TryWrite(run, _endpoint.Name, result.Summary);
-        string text = (result.Saves && !isPassedOn) || _final is null ? summary.ToString() : Briefly(result, summary);
+            saving.Confirmed += () => worker.Start.Launcher!.TryWrite(run, _endpoint.Name, result.Summary);
+        string text = (result.Saves && !isPassedOn) || _final is null ? summary.ToString() : Briefly(summary, missed);
         if (!isWhole)
             _endpoint.Log.Visible.RunEndedShort(text);
         else if (summary.Workers.Count > 1)
             _endpoint.Log.Visible.RunEnded(text);
         return result;
+
+        bool IsMissed(WorkerShare share) =>
+            share.Contribution != Contribution.Merged && (share.Contribution != Contribution.Absent || !_endpoint.Options.HasToken);
     }
 
-    private static string Briefly(MergeResult result, RunSummary summary) =>
+    private static string Briefly(RunSummary summary, string[] missed) =>
         $"{summary.Headline} {summary.SavedBy} saves the final model"
-        + (result.Missing.Count == 0 ? "." : $", which does not include the last steps of {string.Join(", ", result.Missing.Take(8))}.");
+        + (missed is [] ? "." : $", which does not include the last steps of {string.Join(", ", missed.Take(8))}.")
+        + (summary.SilenceWarning is null ? "" : $" {summary.SilenceWarning}");
 
     private void WarnIfEndedApart()
     {

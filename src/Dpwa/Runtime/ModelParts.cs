@@ -14,9 +14,10 @@ internal sealed class ModelParts(MethodParts parts)
     public RunEnd? End { get; set; }
 
     /// <summary>Creates the end of a run.</summary>
-    public RunEnd NewEnd() => new(
+    public RunEnd NewEnd(RunWatch watch) => new(
         parts.Endpoint,
         parts.Heartbeats,
+        watch,
         parts.Replica,
         Method,
         new(parts.Endpoint, parts.Heartbeats, parts.Replica, parts.Transfer, parts.Comparison, parts.Decisions),

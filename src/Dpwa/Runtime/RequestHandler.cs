@@ -1,17 +1,22 @@
 using System.Text;
 using Dpwa.Membership;
 using Dpwa.Protocol;
+using Dpwa.Rendezvous;
 using Dpwa.Replicas;
 using Dpwa.Rpc;
 
 namespace Dpwa.Runtime;
 
 /// <summary>Passes the messages of peers and tools to the parts of a worker. It never waits for training, nor training for it.</summary>
-internal sealed class RequestHandler(
-    RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, AddressGossip? addresses, bool isLobby)
+internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, AddressGossip? addresses)
     : IEndpointOwner
 {
     private static readonly ulong Operator = MessageHeader.IdOf(WorkerAddress.Operator);
+
+    private readonly Admission? _admission = addresses is null || endpoint.Options.ClusterKey is null ? null : new(endpoint)
+    {
+        Running = () => heartbeats.View.Live.Where(peer => peer.Heartbeat > 0).Select(peer => peer.Name).Append(endpoint.Name),
+    };
 
     private volatile ModelParts? _model;
     private StatusForwarding? _forwarding;
@@ -26,11 +31,7 @@ internal sealed class RequestHandler(
     public MessageHeader Stamp(in MessageHeader message) => heartbeats.Stamp(clock.Stamp(message));
 
     /// <inheritdoc/>
-    public void Notified(Link link)
-    {
-        if (!isLobby)
-            heartbeats.Received(link);
-    }
+    public void Notified(Link link) => heartbeats.Received(link);
 
     /// <inheritdoc/>
     public ValueTask AnswerAsync(Link link)
@@ -48,7 +49,7 @@ internal sealed class RequestHandler(
             MessageType.LayoutRequest =>
                 link.AnswerAsync(endpoint.Message(MessageType.Layout, link.Peer), model!.Parts.Replica.Layout.Encode()),
             MessageType.AddressRequest => addresses!.AnswerAsync(link),
-            MessageType.RankRequest => addresses!.AdmitAsync(link),
+            MessageType.RankRequest => _admission!.AnswerAsync(link),
             MessageType.StatusRequest when request.Subject != 0 =>
                 LazyInitializer.EnsureInitialized(ref _forwarding, () => new(endpoint)).AnswerAsync(link),
             MessageType.StatusRequest when Status is { } status =>
@@ -65,7 +66,7 @@ internal sealed class RequestHandler(
         if (request is { Type: MessageType.Ping, Flags: not MessageHeader.Schedules } or { Type: MessageType.StatusRequest })
             return null;
         if (request.Type == MessageType.RankRequest)
-            return addresses is null || endpoint.Options.ClusterKey is null ? RefusalReason.Unsupported : null;
+            return _admission is null ? RefusalReason.Unsupported : null;
         if (request.Sender == Operator && !isPeer)
             return RefusalReason.Unsupported;
         if (endpoint.IsClosing)

@@ -43,7 +43,7 @@ internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
         worker.Watch.Begin();
         worker.Watch.Check();
         (_parts.Live.Loss, HasTrained) = (loss, true);
-        _parts.Server.Frozen.ReleaseExpired();
+        _parts.Server.Frozen.ReleaseExpired(worker.Heartbeats);
         _method.BeginStep(loss);
     }
 

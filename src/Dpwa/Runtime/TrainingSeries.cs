@@ -19,14 +19,14 @@ internal sealed record WorkerStart
     /// <summary>Whether this process left a run without a final merge and is now rejoining it.</summary>
     public bool IsRejoining { get; init; }
 
-    /// <summary>Whether the worker only spreads addresses, and takes no part in a run.</summary>
-    public bool IsLobby { get; init; }
-
     /// <summary>The markers of runs that have ended, or null.</summary>
     public EndedRuns? EndedRuns { get; init; }
 
-    /// <summary>Takes the summary to a launcher that prints it, or null.</summary>
-    public SummaryFiles? Summaries { get; init; }
+    /// <summary>The files that <c>dpwa run</c> reads, or null.</summary>
+    public LauncherFiles? Launcher { get; init; }
+
+    /// <summary>The folder for the checkpoint of a worker that is cut off; null to write none.</summary>
+    public string? RescueFolder { get; init; }
 }
 
 /// <summary>
@@ -44,20 +44,28 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     private readonly ConcurrentDictionary<(string Cluster, string Worker), (byte Number, bool IsRejoining)> _next = new();
 
     public static TrainingSeries OfThisProcess { get; } = new(
-        RestartCounts.Any(name => Environment.GetEnvironmentVariable(name) is not (null or "" or "0")), EndedRuns.OfThisUser);
+        RestartCounts.Any(name => Environment.GetEnvironmentVariable(name) is not (null or "" or "0")), EndedRuns.OfThisUser)
+    {
+        RescueFolder = ".",
+    };
+
+    /// <inheritdoc cref="WorkerStart.RescueFolder"/>
+    public string? RescueFolder { get; init; }
 
     /// <summary>Returns how a new connection begins. The first one of a process joins a run with any number.</summary>
     public WorkerStart Next(DpwaOptions options, WorkerAddress self, DataShard shard)
     {
+        // A token belongs to one run, so a machine that arrives at its very end does not begin another one.
         bool isFirst = !_next.TryGetValue(Key(options, self), out (byte Number, bool IsRejoining) next);
         return new()
         {
             Shard = shard,
             RunNumber = next.Number,
             IsRejoining = next.IsRejoining,
-            IsReturning = next.IsRejoining || (isFirst && isRestarted),
+            IsReturning = next.IsRejoining || (isFirst && (isRestarted || options.HasToken)),
             EndedRuns = endedRuns?.Invoke(options),
-            Summaries = this == OfThisProcess ? SummaryFiles.OfThisProcess : null,
+            Launcher = this == OfThisProcess ? LauncherFiles.OfThisProcess : null,
+            RescueFolder = RescueFolder,
         };
     }
 

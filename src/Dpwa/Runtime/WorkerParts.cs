@@ -2,6 +2,7 @@ using Dpwa.Membership;
 using Dpwa.Model;
 using Dpwa.Progress;
 using Dpwa.Protocol;
+using Dpwa.Rendezvous;
 using Dpwa.Replicas;
 using Dpwa.Rpc;
 using Dpwa.Run;
@@ -14,6 +15,7 @@ namespace Dpwa.Runtime;
 internal sealed class WorkerParts
 {
     private readonly RequestHandler _handler;
+    private readonly Seeds? _seeds;
 
     /// <summary>Creates the parts. The caller then lets the endpoint accept connections, and calls <see cref="Begin"/>.</summary>
     public WorkerParts(RpcEndpoint endpoint, WorkerStart start, IWaiter waiter)
@@ -25,7 +27,8 @@ internal sealed class WorkerParts
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint);
         Watch = new(endpoint, Heartbeats, start.EndedRuns);
         Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
-        endpoint.Owner = _handler = new(endpoint, Heartbeats, Clock, Addresses, start.IsLobby);
+        endpoint.Dialer.Relays = _seeds = endpoint.Options.HasToken ? new Seeds(endpoint, Addresses!, Heartbeats) : null;
+        endpoint.Owner = _handler = new(endpoint, Heartbeats, Clock, Addresses);
     }
 
     public RpcEndpoint Endpoint { get; }
@@ -52,11 +55,12 @@ internal sealed class WorkerParts
     /// <inheritdoc cref="RequestHandler.Status"/>
     public Func<MessageHeader, byte[]>? Status { get => _handler.Status; set => _handler.Status = value; }
 
-    /// <summary>Starts to send heartbeats.</summary>
+    /// <summary>Starts to send heartbeats, and to call the addresses of the token.</summary>
     public void Begin()
     {
-        if (!Start.IsLobby)
-            Heartbeats.StartIfSmall();
+        Heartbeats.StartIfSmall();
+        _seeds?.Start();
+        Start.Launcher?.Mark(Endpoint.Name, WorkerMark.Joined);
     }
 
     /// <summary>Sets the live model, once, and the memory for its snapshots if other processes should read them.</summary>

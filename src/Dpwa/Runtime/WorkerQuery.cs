@@ -3,6 +3,7 @@ using System.Text;
 using Dpwa.Model;
 using Dpwa.Peers;
 using Dpwa.Protocol;
+using Dpwa.Rendezvous;
 using Dpwa.Rpc;
 using Microsoft.Extensions.Logging.Abstractions;
 
@@ -88,15 +89,14 @@ internal sealed class WorkerQuery : IWorkerQuery
                 $"a different worker is listening at the address of {_address}: {name}"));
     }
 
-    /// <summary>Requests a free rank from the worker. Returns the rank plus 1, or 0 if too few ranks are free.</summary>
-    /// <param name="number">A random number. A retry with the same number gets the same rank.</param>
-    /// <param name="needed">The number of ranks that the machine still needs, including this one.</param>
-    /// <exception cref="TransportException">No worker answers, or a different one does; the failure has the details.</exception>
-    public async Task<uint> AskForRankAsync(ulong number, int needed)
+    /// <summary>Sends a request for a rank to whoever listens at the address: a worker, a lobby or a relay.</summary>
+    /// <exception cref="TransportException">No member of the run answers; the failure has the details.</exception>
+    public async Task<RankAnswer> AskAsync(RankRequest request, CancellationToken ct = default)
     {
-        MessageHeader request = _self.Message(MessageType.RankRequest, _worker.Id) with { Sequence = number, Flags = (uint)needed };
-        Response response = await AskAsync(request, CancellationToken.None).ConfigureAwait(false);
-        return response.Header.Flags;
+        Response response = await AskAsync(request.In(_self.Message(MessageType.RankRequest, to: 0)), ct).ConfigureAwait(false);
+        using IPayload body = response.Body!;
+        return RankAnswer.TryDecode(body.AsSpan())
+            ?? throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid answer"));
     }
 
     /// <inheritdoc/>

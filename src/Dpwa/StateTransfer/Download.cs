@@ -61,6 +61,9 @@ internal sealed class Download(
     private TimeSpan _progressedAt, _reportedAt = endpoint.Now, _reportPause = ReportAfter;
     private double _nextBytes = FirstBytes;
 
+    /// <summary>The time since which other peers respond although this one does not; null if they do not.</summary>
+    private TimeSpan? _othersRespondSince;
+
     /// <summary>Returns the model or the failure. The caller disposes the result.</summary>
     public async ValueTask<DownloadedModel> RunAsync()
     {
@@ -161,13 +164,32 @@ internal sealed class Download(
         }
         else
         {
-            bool isGone = heartbeats.View.IsGone(peer.Id) || endpoint.Peers.Find(peer.Id) is null;
+            bool waits = WaitsForOutage();
+            _progressedAt = waits ? endpoint.Now : _progressedAt;
+            bool isGone = (!waits && heartbeats.View.IsGone(peer.Id)) || endpoint.Peers.Find(peer.Id) is null;
             if (!failure.MayPass || isGone || endpoint.Now > _progressedAt + endpoint.Deadline)
                 return false;
             await endpoint.PauseAsync(endpoint.Options.Timeout / 10).ConfigureAwait(false);
         }
 
         return !endpoint.IsClosing && wanted.IsWanted();
+    }
+
+    /// <summary>Returns true if the peer is silent and may return. A copy does not wait if other peers could provide the model.</summary>
+    private bool WaitsForOutage()
+    {
+        bool isSilent = heartbeats.MayBeInOutage(peer.Id);
+        bool hasOthers = isSilent && wanted.Flags == MessageHeader.Copy
+            && heartbeats.View.Live.Any(other => other.Heartbeat > 0 && !heartbeats.MayBeInOutage(other.Id));
+        _othersRespondSince = hasOthers ? _othersRespondSince ?? endpoint.Now : null;
+        if (isSilent && !hasOthers && heartbeats.View.Silent.Any(silent => silent.Id == peer.Id))
+        {
+            endpoint.Log.Visible.Once("silent", endpoint.NameOf(peer.Id))?
+                .WaitsForSilent(endpoint.NameOf(peer.Id), "download of its model", endpoint.Options.OutageTimeout.TotalSeconds);
+        }
+
+        // After an outage, the peers reconnect one after the other.
+        return isSilent && !(endpoint.Now > _othersRespondSince + 2 * endpoint.Options.Timeout);
     }
 
     private void Report(ModelRange done, ModelRange all)

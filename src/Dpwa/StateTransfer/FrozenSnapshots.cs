@@ -1,3 +1,4 @@
+using Dpwa.Membership;
 using Dpwa.Model;
 using Dpwa.Rpc;
 
@@ -46,10 +47,21 @@ internal sealed class FrozenSnapshots(RpcEndpoint endpoint)
     public void Release(ulong peer) => Release(kept => kept.Peer == peer);
 
     /// <summary>Releases abandoned snapshots after two deadlines: one for a fragment, and one for the peer's retries.</summary>
-    public void ReleaseExpired()
+    /// <param name="heartbeats">Tells which peers may return from an outage. Their snapshots are kept.</param>
+    public void ReleaseExpired(Heartbeats heartbeats)
     {
-        if (_kept.Count > 0)
-            Release(kept => IsOlder(kept, 2 * endpoint.Deadline));
+        if (_kept.Count == 0)
+            return;
+        lock (_lock)
+        {
+            for (int i = 0; i < _kept.Count; i++)
+            {
+                if (IsOlder(_kept[i], endpoint.Deadline) && heartbeats.MayBeInOutage(_kept[i].Peer))
+                    _kept[i] = _kept[i] with { AskedAt = endpoint.Now - endpoint.Deadline };
+            }
+        }
+
+        Release(kept => IsOlder(kept, 2 * endpoint.Deadline));
     }
 
     public void Release(Predicate<Kept> isOver)

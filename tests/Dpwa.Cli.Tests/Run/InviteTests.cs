@@ -5,7 +5,7 @@ using Dpwa.Security;
 
 namespace Dpwa.Cli.Tests.Run;
 
-/// <summary>Tests <c>dpwa run --invite</c> and <c>--join</c> on one machine. tests/Long has the tests on several.</summary>
+/// <summary>Tests tokens, relays, <c>dpwa run --invite</c> and <c>--join</c> on one machine. tests/Long has the tests on several.</summary>
 public sealed class InviteTests : CommandTest
 {
     private readonly int _port = FreePorts.FindRange(IPAddress.Any, 1, new Random());
@@ -46,29 +46,70 @@ public sealed class InviteTests : CommandTest
         string token = await TokenAsync(first);
         await first.Output.FirstAsync(line => line.Contains("has share 1 of 3"));
 
-        Assert.Contains("The token does not belong to the run", (await RunAsync("stranger", "--join", NewToken())).ErrorText);
-        Assert.Contains("fewer than 3 of its 3 ranks", (await RunAsync("large", "--join", token, "--local", "3")).ErrorText);
-        Command byFile = await RunAsync("second", "--join", Folder.Write("token.txt", $"{token}\n"));
-        Assert.Contains("This machine runs w2 (1 of 3 workers).", byFile.OutputText);
+        Assert.Contains("the token does not belong to the run", (await RunAsync("stranger", "--join", NewToken())).ErrorText);
+        await using DpwaProcess second = Start("second", "--join", Folder.Write("token.txt", $"{token}\n"));
+        await second.Output.FirstAsync(line => line.Contains("This machine runs w2 (1 of 3 workers)."));
         Dictionary<string, string> variables = new(Home("third")) { ["DPWA_TOKEN"] = token };
         Command byVariable = await Command.RunAsync(Folder.Location, variables, "run", "--logs", "third", "--join", "--", "env");
         Assert.Contains("DPWA_NAME=w3", byVariable.OutputText);
         Assert.DoesNotContain(token, byVariable.OutputText);
-        Assert.Contains("all 3 ranks are taken", (await RunAsync("fourth", "--join", token)).ErrorText);
-        Assert.Contains("This machine rejoins as w2 (1 of 3 workers).", (await RunAsync("second", "--join", token)).OutputText);
+        Assert.Contains("w2 is still running", (await RunAsync("fourth", "--join", token, "--names", "w2", "--wait", "0")).ErrorText);
+        Assert.Contains("This machine rejoins as w3 (1 of 3 workers).", (await RunAsync("third", "--join", token)).OutputText);
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]
-    public async Task An_inviter_that_is_killed_while_it_waits_remembers_who_has_come()
+    public async Task Machines_start_before_their_relay_take_over_a_dead_rank_and_do_not_train_a_complete_run_again()
+    {
+        string token = (await DpwaAsync("token", "--workers", "2", $"127.0.0.1:{_port}")).OutputText;
+        await using DpwaProcess first = Start("first", "--join", token);
+        await first.Output.FirstAsync(line => line.Contains("Check that 'dpwa relay' or a worker runs there"));
+        await using DpwaProcess relay = StartOn("relay", "relay", token);
+        await first.Output.FirstAsync(line => line.Contains("has share 1 of 2"));
+        await using DpwaProcess old = Start("old", "--join", token);
+        await old.Output.FirstAsync(line => line.Contains("knows all"));
+
+        await using DpwaProcess successor = Start("successor", "--join", token);
+        await successor.Output.FirstAsync(line => line.Contains("all 2 ranks are in use"));
+        await old.SignalAsync("KILL");
+        await successor.Output.FirstAsync(line => line.Contains("has share 2 of 2"));
+
+        Folder.Write("end", "");
+        Assert.Equal((0, 0), (await first.ExitCodeAsync(), await successor.ExitCodeAsync()));
+        await relay.SignalAsync("TERM");
+        Assert.Equal(0, await relay.ExitCodeAsync());
+        await using DpwaProcess again = StartOn("relay", "relay", token);
+        Command late = await RunAsync("late", "--join", token);
+        Assert.Equal((0, false), (late.ExitCode, File.Exists(Folder["started"])));
+        Assert.Contains("The run of this token is already complete", late.OutputText);
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task A_machine_whose_rank_was_taken_over_stops_and_says_so()
+    {
+        await using DpwaProcess first = Start("first", "--invite", "--workers", "2", "--address", $"127.0.0.1:{_port}", "--wait", "0");
+        string token = await TokenAsync(first);
+        await using DpwaProcess old = StartOn("old", "run", "--logs", "old", "--join", token, "--", "sleep", "600");
+        await old.Output.FirstAsync(line => line.Contains("w2 started"));
+        await old.SignalAsync("STOP");
+
+        await using DpwaProcess successor = Start("successor", "--join", token);
+        await successor.Output.FirstAsync(line => line.Contains("has share 2 of 2"));
+        await old.SignalAsync("CONT");
+
+        Assert.Equal(1, await old.ExitCodeAsync());
+        Assert.Contains("Another machine has taken over w2", old.OutputText);
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task An_inviter_that_is_killed_while_it_waits_learns_again_who_has_come()
     {
         string[] invite = ["--invite", "--workers", "3", "--address", $"127.0.0.1:{_port}"];
-        string token;
-        await using (DpwaProcess first = Start("first", invite))
-        {
-            token = await TokenAsync(first);
-            await using DpwaProcess second = Start("second", "--join", token);
-            await first.Output.FirstAsync(line => line.Contains("w2 joined"));
-        }
+        await using DpwaProcess first = Start("first", invite);
+        string token = await TokenAsync(first);
+        await using DpwaProcess second = Start("second", "--join", token);
+        await first.Output.FirstAsync(line => line.Contains("w2 joined"));
+        await first.SignalAsync("KILL");
+        await first.ExitCodeAsync();
 
         await using DpwaProcess again = Start("first", invite);
 
@@ -135,11 +176,13 @@ public sealed class InviteTests : CommandTest
     private static async Task<string> TokenAsync(DpwaProcess inviter) =>
         (await inviter.Output.FirstAsync(line => line.Contains("--join"))).Trim().Split(' ')[3];
 
-    private DpwaProcess Start(string machine, params string[] options) => DpwaProcess.StartCommand(Folder.Location, Home(machine), [
-        "dotnet", DpwaProcess.PathOf("Dpwa.Cli.dll"), "run", "--logs", machine, .. options,
-        "--", "dotnet", DpwaProcess.Worker, "member", "end"]);
+    private DpwaProcess Start(string machine, params string[] options) =>
+        StartOn(machine, ["run", "--logs", machine, .. options, "--", "dotnet", DpwaProcess.Worker, "member", "end"]);
 
-    private string NewToken() => JoinToken.Of(JoinToken.NewKey(), workers: 3, new("w1", "127.0.0.1", _port))!.Encode();
+    private DpwaProcess StartOn(string machine, params string[] arguments) =>
+        DpwaProcess.StartCommand(Folder.Location, Home(machine), ["dotnet", DpwaProcess.PathOf("Dpwa.Cli.dll"), .. arguments]);
+
+    private string NewToken() => JoinToken.Of(JoinToken.NewKey(), workers: 3, new WorkerAddress("", "127.0.0.1", _port))!.Encode();
 
     private Dictionary<string, string> Home(string machine)
     {

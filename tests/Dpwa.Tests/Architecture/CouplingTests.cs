@@ -15,6 +15,7 @@ public sealed partial class CouplingTests : IDisposable
     [Theory]
     [InlineData("Progress")]
     [InlineData("Membership")]
+    [InlineData("Rendezvous")]
     [InlineData("StateTransfer")]
     [InlineData("Methods")]
     [InlineData("Methods.Pairwise")]

@@ -17,6 +17,7 @@ public class FinalMergeTests
         {
             Workers = [.. Enumerable.Range(0, nodes).Select(i => new WorkerAddress($"w{i}", "virtual", 45_000 + i))],
             Timeout = TimeSpan.FromMilliseconds(200),
+            OutageTimeout = TimeSpan.FromSeconds(2),
             Bootstrap = bootstraps ? BootstrapSource.Peer : BootstrapSource.None,
             FetchProbability = exchanges ? GossipMethods.Options(method).FetchProbability : 0,
         },

@@ -166,7 +166,8 @@ public sealed class MergeTopologyTests : IDisposable
     private VirtualCluster Cluster(int workers, int seed, TimeSpan? timeout = null)
     {
         DpwaOptions options = new DpwaOptions { Policies = new() { OutlierFilter = false }, LoggerFactory = _logs }.Workers(workers);
-        return new(options with { Timeout = timeout ?? options.Timeout }, ParameterLayout.Flat(3), seed);
+        options = timeout is { } shorter ? options with { Timeout = shorter, OutageTimeout = 5 * shorter } : options;
+        return new(options, ParameterLayout.Flat(3), seed);
     }
 
     /// <summary>Lets worker i merge the model 2^i. Returns the results, which fill as the simulation goes on.</summary>

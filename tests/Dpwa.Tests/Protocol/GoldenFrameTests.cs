@@ -63,11 +63,14 @@ public class GoldenFrameTests
     [Fact]
     public void The_values_of_the_enumerations_are_those_of_the_protocol()
     {
-        Assert.Equal([.. Enumerable.Range(1, 15), .. Enumerable.Range(17, 8)], Enum.GetValues<MessageType>().Select(v => (int)v));
+        Assert.Equal([.. Enumerable.Range(1, 15), .. Enumerable.Range(17, 12)], Enum.GetValues<MessageType>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<FrameKind>().Select(v => (int)v));
         Assert.Equal(Enumerable.Range(0, 9), Enum.GetValues<RunStage>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RunStanding>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<DataKind>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2], Enum.GetValues<Fate>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<Dpwa.Rendezvous.RankAction>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2, 3], Enum.GetValues<Dpwa.Rendezvous.RankVerdict>().Select(v => (int)v));
         Assert.Equal([0, 1], Enum.GetValues<LengthUnit>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14], Enum.GetValues<RefusalReason>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4, 5, 6, 7, 8, 9], Enum.GetValues<IdentityFault>().Select(v => (int)v));

@@ -4,6 +4,7 @@ using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Membership;
 using Dpwa.Progress;
 using Dpwa.Protocol;
+using Dpwa.Rendezvous;
 using Dpwa.Run;
 
 namespace Dpwa.Tests.Protocol;
@@ -14,6 +15,8 @@ namespace Dpwa.Tests.Protocol;
 /// </summary>
 internal static class GoldenFrames
 {
+    private const ulong Lease = 0x4142434445464748;
+
     public static readonly ParameterLayout Layout = FrameBytes.Layout;
 
     private static readonly RunTerms Terms = new(DataKind.Divided, LengthUnit.Epochs, Samples: 50_000, Length: 2);
@@ -94,8 +97,13 @@ internal static class GoldenFrames
             new SealedModel(Sealed, ["w1", "w2"], ["w3"], ["w4"]).Encode()),
         ("address-request", Asking with { Type = MessageType.AddressRequest, Sequence = 0x3132333435363738 }, []),
         ("addresses", Answering with { Type = MessageType.Addresses }, []),
-        ("place-request", Asking with { Type = MessageType.RankRequest, Sequence = 0x4142434445464748 }, []),
-        ("place", Answering with { Type = MessageType.Rank, Flags = 3 }, []),
+        ("rank-request", new RankRequest(RankAction.Run, Rank: 2, Lease).In(Asking with { Type = MessageType.RankRequest }), []),
+        ("rank", Answering with { Type = MessageType.Rank },
+            new RankAnswer(RankVerdict.Granted, Rank: 2, Lease) { HasStarted = true, Held = [true, false, true] }.Encode()),
+        ("circuit-request", Asking with { Type = MessageType.CircuitRequest, Subject = MessageHeader.IdOf("w3") }, []),
+        ("circuit", Answering with { Type = MessageType.Circuit, Subject = MessageHeader.IdOf("w3") }, []),
+        ("calls-request", Asking with { Type = MessageType.CallsRequest, Flags = 2500 }, []),
+        ("calls", Answering with { Type = MessageType.Calls, Flags = 2 }, []),
     ];
 
     /// <summary>Returns the ledger that follows the header of a message, or null.</summary>

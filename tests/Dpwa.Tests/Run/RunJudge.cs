@@ -11,8 +11,13 @@ internal static class RunJudge
     {
         if (run.Running.Any())
             return [$"it hangs: {string.Join(", ", run.Running.Select(worker => $"w{worker.Rank + 1} {worker.Dpwa.Status.Phase}"))}"];
+        bool hasGivenUp = run.Workers.Any(worker => worker.HasGivenUp);
+        if (hasGivenUp && !run.HasLostRoute)
+            return ["a worker has given up although its route has come back"];
         if (run.Saves.Count == 0)
-            return ["nobody has saved"];
+            return hasGivenUp ? [] : ["nobody has saved"];
+        if (run.Scenario.HasOneModel && run.Saves.DistinctBy(save => save.Seal).Count() > 1)
+            return [$"there are several final models: {string.Join("; ", run.Saves.Select(save => save.Summary))}"];
         return [.. run.Saves.SelectMany(save => OfSamples(run, save)), .. OfEnd(run), .. OfTraining(run)];
     }
 
@@ -68,7 +73,7 @@ internal static class RunJudge
             yield return "connected workers have ended with different models";
         if (!run.WasCutOff && run.Workers.Any(worker => worker.Logs.Of(nameof(LogMessages.SealNotDelivered)).Length > 0))
             yield return "a connected worker has waited in vain for a sealed model";
-        if (run.Scenario.BreaksConnections)
+        if (run.Scenario.BreaksConnections || run.Scenario.HasFaults)
             yield break;
         if (run.Saves is not [{ Worker.Rank: 0 } only])
             yield return $"the savers are {string.Join(", ", run.Saves.Select(save => $"w{save.Worker.Rank + 1}"))}";
@@ -85,7 +90,7 @@ internal static class RunJudge
 
         // A straggler switches its method only at the end of its step, and misses the messages until then.
         bool mayCopy = scenario.MayCopy || (scenario.HasStraggler && run.Method == "auto" && copies == 1);
-        if (copies > 0 && !scenario.BreaksConnections && !mayCopy)
+        if (copies > 0 && !scenario.BreaksConnections && !scenario.HasFaults && !mayCopy)
             yield return $"a worker has copied a model {copies} times";
         if (scenario.CopiesOnce && run.Workers.Any(CopiesAgain))
             yield return "a worker has begun another copy after its first";

@@ -12,6 +12,13 @@ internal enum RunFault
     /// <summary>All workers die, and another number of them starts from checkpoints of different ages.</summary>
     Resume,
     Stop,
+
+    /// <summary>No machine reaches any other, for less than the outage timeout.</summary>
+    Outage,
+    RelayRestart,
+
+    /// <summary>The relay, or the only worker that is reachable, disappears for good.</summary>
+    HubLoss,
 }
 
 internal enum NetworkShape
@@ -21,12 +28,17 @@ internal enum NetworkShape
     /// <summary>One worker is reachable, and all others are behind routers.</summary>
     Star,
     Chain,
+
+    /// <summary>All workers are behind routers, and know only the address of a relay.</summary>
+    Relay,
 }
 
 /// <summary>A kind of run. A seed chooses the details.</summary>
 internal sealed record RunScenario
 {
-    private static readonly RunFault[] AllFaults = Enum.GetValues<RunFault>();
+    private static readonly RunFault[] AllFaults = [.. Enum.GetValues<RunFault>().Where(fault => fault <= RunFault.Stop)];
+    private static readonly RunFault[] RelayFaults = [.. AllFaults.Except([RunFault.Resume]), RunFault.Outage, RunFault.RelayRestart];
+    private static readonly NetworkShape[] UsualShapes = [NetworkShape.Mesh, NetworkShape.Star, NetworkShape.Relay];
 
     public static IReadOnlyDictionary<string, RunScenario> All { get; } = new Dictionary<string, RunScenario>
     {
@@ -67,7 +79,36 @@ internal sealed record RunScenario
         ["partition"] = new() { IsUnequal = true, Faults = [RunFault.Partition] },
         ["crash at end"] = new() { Shapes = [NetworkShape.Mesh, NetworkShape.Mesh, NetworkShape.Star], EndFaults = [RunFault.Crash] },
         ["crash at slow end"] = new() { WorldSize = 3, Steps = 40, TransferSteps = 4, EndFaults = [RunFault.Crash] },
-        ["everything"] = new() { IsUnequal = true, Shapes = Enum.GetValues<NetworkShape>(), Faults = AllFaults, EndFaults = AllFaults },
+        ["everything"] = new()
+        {
+            IsUnequal = true,
+            Shapes = [NetworkShape.Mesh, NetworkShape.Star, NetworkShape.Chain],
+            Faults = AllFaults,
+            EndFaults = AllFaults,
+            Cost = 2,
+        },
+        ["relay"] = new() { IsUnequal = true, Shapes = [NetworkShape.Relay], MayCopy = true, Cost = 2 },
+        ["relay, everything"] = new() { Shapes = [NetworkShape.Relay], Faults = RelayFaults, EndFaults = RelayFaults, Cost = 4 },
+        ["outage at end"] = new() { Shapes = UsualShapes, EndFaults = [RunFault.Outage, RunFault.Partition], HasOneModel = true, Cost = 2 },
+        ["outage at slow end"] = new()
+        {
+            WorldSize = 3,
+            Steps = 40,
+            TransferSteps = 20,
+            Shapes = UsualShapes,
+            EndFaults = [RunFault.Outage, RunFault.Partition, RunFault.RelayRestart],
+            HasOneModel = true,
+            Cost = 4,
+        },
+        ["hub lost"] = new()
+        {
+            WorldSize = 4,
+            Steps = 300,
+            Shapes = [NetworkShape.Star, NetworkShape.Relay],
+            Faults = [RunFault.HubLoss],
+            HasOneModel = true,
+            Cost = 10,
+        },
     };
 
     /// <summary>The number of workers; null for two to six.</summary>
@@ -109,8 +150,11 @@ internal sealed record RunScenario
     /// <summary>The faults that strike after the first worker has finished.</summary>
     public RunFault[] EndFaults { get; init; } = [];
 
-    /// <summary>Whether connections are cut, damaged or silenced at random bytes. They are in all scenarios with faults.</summary>
-    public bool BreaksConnections { get => field || HasFaults; init; }
+    /// <summary>Whether connections are cut, damaged or silenced at random bytes. They are in most scenarios with faults.</summary>
+    public bool BreaksConnections { get => field || (HasFaults && !HasOneModel); init; }
+
+    /// <summary>Whether the faults must not lead to two final models.</summary>
+    public bool HasOneModel { get; init; }
 
     public bool HasFaults => Faults.Length + EndFaults.Length > 0;
 

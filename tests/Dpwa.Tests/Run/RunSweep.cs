@@ -29,7 +29,7 @@ internal static class RunSweep
 
             if (broken.Length > 0)
                 failure = $"Seed {seed} of '{scenario}' with {run.Method} ({string.Join("; ", run.History)}): {string.Join('\n', broken)}";
-            else
+            else if (run.Saves.Count > 0)
                 runs.Add(FiguresOf(run));
         }
 

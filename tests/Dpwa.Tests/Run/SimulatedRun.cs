@@ -51,13 +51,14 @@ internal sealed class SimulatedRun : IDisposable
             // The distances between the marks of the samples are nothing like those of a training.
             Policies = new() { OutlierFilter = false },
             ExchangeEvery = scenario.ExchangeEvery,
+            OutageTimeout = 600 * StepTime,
         };
         var network = new VirtualNetworkSettings
         {
             Partitions = _partitions,
             BytesPerSecond = scenario.TransferSteps > 0 ? SlowBytesPerSecond : default(Distribution?),
         };
-        Cluster = new(_options.Workers(_machines.Length), seed, network)
+        Cluster = new(_options.Workers(_machines.Length + 1), seed, network)
         {
             IsDropped = (from, to) => !CanConnect(from, to),
             Faults = scenario.BreaksConnections ? BrokenConnection : null,
@@ -65,6 +66,8 @@ internal sealed class SimulatedRun : IDisposable
         };
         foreach (int rank in Enumerable.Range(0, _worldSize).Where(rank => scenario.HasOneSlowLink && rank != _hub))
             Cluster.Network.SetRate(rank, 1000 * SlowBytesPerSecond);
+        if (_shape == NetworkShape.Relay)
+            StartRelay();
     }
 
     public RunScenario Scenario { get; }
@@ -95,12 +98,20 @@ internal sealed class SimulatedRun : IDisposable
     /// <summary>Whether a worker was out of reach at the end, or has come back after it.</summary>
     public bool WasCutOff => _disturbedAt > EndBegan - Recovery;
 
+    /// <summary>Whether a machine that has connected others has ended before them.</summary>
+    public bool HasLostRoute => _shape == NetworkShape.Relay
+        ? Cluster.Host(RelayIndex)!.IsDown
+        : Workers.Any(worker => (worker.WasKilled || worker.Result?.Saving is not null) && Scenario.HasFaults);
+
     public bool WasStopped { get; private set; }
 
     /// <summary>The number of processes that have ended before they had the final model.</summary>
     public int Deaths => Workers.Count(worker => worker.Result?.Saving is null);
 
     public IEnumerable<SimulatedWorker> Running => Workers.Where(worker => worker.IsRunning);
+
+    /// <summary>The machine of the relay, after those of the workers.</summary>
+    private int RelayIndex => _machines.Length;
 
     /// <summary>Runs until all processes have exited, or for much too long.</summary>
     public void Run()
@@ -203,9 +214,22 @@ internal sealed class SimulatedRun : IDisposable
         if (Cluster.Now > StepTime)
             _disturbedAt = EndBegan is null ? _disturbedAt : Cluster.Now;
         Workers.Add(new(this, rank, _machines[rank].Batch, _machines[rank].Slowdown));
-        Workers[^1].Start(
-            _options.Workers(_worldSize), _checkpoints.TryGetValue(rank, out (float[], WorkerState) saved) ? saved : null, isRestarted);
+        Workers[^1].Start(OptionsOf(rank), _checkpoints.TryGetValue(rank, out (float[], WorkerState) saved) ? saved : null, isRestarted);
     });
+
+    private DpwaOptions OptionsOf(int rank)
+    {
+        IReadOnlyList<WorkerAddress> all = _options.Workers(RelayIndex + 1).Workers;
+        return _shape != NetworkShape.Relay
+            ? _options.Workers(_worldSize)
+            : _options with { Workers = [all[rank]], Discovery = new() { Gossip = _worldSize, Seeds = [all[RelayIndex].Address] } };
+    }
+
+    private void StartRelay()
+    {
+        if (Cluster.Host(RelayIndex) is not { IsDown: false })
+            Cluster.StartRelay(RelayIndex, new() { Discovery = new() { Gossip = _worldSize } });
+    }
 
     private void Switch()
     {
@@ -256,6 +280,17 @@ internal sealed class SimulatedRun : IDisposable
                 victim.Dpwa.EndTraining("early stopping");
                 WasStopped = true;
                 break;
+            case RunFault.Outage:
+                _partitions.AddRange(Enumerable.Range(0, _worldSize).Select(rank =>
+                    new NetworkPartition(rank, rank, Cluster.Now, Cluster.Now + later * StepTime)));
+                break;
+            case RunFault.RelayRestart when _shape == NetworkShape.Relay:
+                Cluster.Kill(RelayIndex, silently: _random.Next(2) == 0);
+                After(later, StartRelay);
+                break;
+            case RunFault.HubLoss when running.All(worker => Inside.RecordOf(worker.Dpwa).View.Live.All(peer => peer.Heartbeat > 0)):
+                Cluster.Kill(_shape == NetworkShape.Relay ? RelayIndex : _hub, silently: _random.Next(2) == 0);
+                break;
         }
     }
 
@@ -263,6 +298,7 @@ internal sealed class SimulatedRun : IDisposable
     {
         NetworkShape.Star => to == _hub,
         NetworkShape.Chain => Math.Abs(from - to) == 1,
+        NetworkShape.Relay => to == RelayIndex,
         _ => true,
     };
 
@@ -278,6 +314,9 @@ internal sealed class SimulatedRun : IDisposable
 
         bool AreLinked(SimulatedWorker one, SimulatedWorker other) =>
             one.IsAwake && other.IsAwake && !Cluster.Network.IsSeparated(one.Rank, other.Rank, Cluster.Now)
-            && (CanConnect(one.Rank, other.Rank) || CanConnect(other.Rank, one.Rank));
+            && (CanConnect(one.Rank, other.Rank) || CanConnect(other.Rank, one.Rank) || IsRelayed(one));
+
+        bool IsRelayed(SimulatedWorker worker) =>
+            Cluster.Host(RelayIndex) is { IsDown: false } && !Cluster.Network.IsSeparated(worker.Rank, RelayIndex, Cluster.Now);
     }
 }

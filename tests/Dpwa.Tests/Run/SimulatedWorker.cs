@@ -41,6 +41,9 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     /// <summary>Whether the process has ended before its program did.</summary>
     public bool WasKilled { get; private set; } = true;
 
+    /// <summary>Whether the final merge has failed, because the worker was cut off from its peers.</summary>
+    public bool HasGivenUp { get; private set; }
+
     /// <summary>The samples of all steps.</summary>
     public long Samples { get; private set; }
 
@@ -77,7 +80,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
         IsTraining = false;
         if (IsRunning && !IsLeaving)
             run.Finished();
-        while (await GoesOnAsync(TimeSpan.Zero) && (Result = Dpwa.FinalMerge(0, wait: null, TimeSpan.Zero)) is null)
+        while (await GoesOnAsync(TimeSpan.Zero) && !TryMerge())
             await GoesOnAsync(SimulatedRun.StepTime / 4);
         if (Result?.Saving is { } saving)
         {
@@ -91,6 +94,19 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
         WasKilled = !IsRunning || IsLeaving;
         if (IsRunning)
             await Dpwa.DisposeAsync();
+    }
+
+    /// <summary>Returns false if the final merge has not ended yet.</summary>
+    private bool TryMerge()
+    {
+        try
+        {
+            return (Result = Dpwa.FinalMerge(0, wait: null, TimeSpan.Zero)) is not null;
+        }
+        catch (DpwaCutOffException)
+        {
+            return HasGivenUp = true;
+        }
     }
 
     private async ValueTask TrainAsync()

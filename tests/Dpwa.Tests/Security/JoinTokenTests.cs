@@ -6,14 +6,15 @@ public class JoinTokenTests
 {
     private const string Key = "00112233445566778899aabbccddeeff";
 
-    private static readonly JoinToken Token = JoinToken.Of(Key, workers: 3, new("w2", "203.0.113.5", 23_700))!;
+    private static readonly JoinToken Token = JoinToken.Of(Key, workers: 3, new("w2", "203.0.113.5", 23_700), new("", "fd08::1", 443))!;
 
     [Fact]
     public void A_token_survives_a_mail_program_that_breaks_its_line()
     {
         var read = JoinToken.Parse($" {Token.Encode().Insert(30, "\r\n  ")}\n");
 
-        Assert.Equal((Key, 3, Token.Inviter, Token.Cluster), (read.Key, read.Workers, read.Inviter, read.Cluster));
+        Assert.Equal((Key, 3, Token.Cluster), (read.Key, read.Workers, read.Cluster));
+        Assert.Equal(["203.0.113.5:23700", "[fd08::1]:443"], read.Addresses.Select(address => $"{address}"));
     }
 
     [Fact]
@@ -33,7 +34,7 @@ public class JoinTokenTests
     [Fact]
     public void Each_training_has_its_own_key_and_cluster()
     {
-        JoinToken[] tokens = [.. Enumerable.Range(0, 100).Select(_ => JoinToken.Of(JoinToken.NewKey(), 3, Token.Inviter)!)];
+        JoinToken[] tokens = [.. Enumerable.Range(0, 100).Select(_ => JoinToken.Of(JoinToken.NewKey(), 3, Token.Addresses)!)];
 
         Assert.Equal(tokens.Length, tokens.Select(token => token.Cluster).Distinct().Count());
     }

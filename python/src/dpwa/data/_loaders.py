@@ -18,8 +18,8 @@ from ._ranks import replace, sizes_of, undivided
 from ._share import Batching, Share
 from ._streams import GROUP, Items, StreamOrder
 
-# The attributes in which the wrappers of accelerate and timm keep their DataLoader.
-INNER = ("base_dataloader", "loader")
+# The attributes in which the wrappers of accelerate, Fabric and timm keep their DataLoader.
+INNER = ("base_dataloader", "_dataloader", "loader")
 
 # With these samplers, any slice of the order is a valid batch. Others may group samples, as for contrastive losses or
 # GRPO.
@@ -33,7 +33,7 @@ def divide(loader: Any, info: WorkerInfo, *, divide_data: bool | None = None, se
     """Returns a shallow copy of a loader that yields this worker's share of the data. The original is not modified.
 
     Args:
-        loader (DataLoader): A ``DataLoader`` over the whole dataset, or a wrapper of one from accelerate or timm.
+        loader (DataLoader): A ``DataLoader`` over the whole dataset, or a wrapper of one from accelerate, Fabric or timm.
         info: The rank and world size of this worker.
         divide_data: Whether to shard the data; see :class:`dpwa.Training`.
         seed: The seed for shuffling.

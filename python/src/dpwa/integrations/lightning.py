@@ -18,8 +18,9 @@ from .. import launch
 from .._schedules import Pace
 from ..data import Feed, divide, length_of, share_of, unsharded
 from ..training import Training
+from . import versions
 from .counters import make_plain
-from .lightning_loops import RunLoops
+from .lightning_loops import USED, RunLoops
 from .lightning_ranks import AllRanks, OneProcess
 
 # Callbacks that would make each worker train something different, with advice for the error message.
@@ -28,6 +29,8 @@ REFUSED = {
     "BatchSizeFinder": "Tune with a single worker, and pass the result to all.",
     "StochasticWeightAveraging": "Use the WeightAveraging callback instead; Dpwa merges its average across workers.",
 }
+
+_used_package: str | None = None
 
 
 class DpwaStrategy:
@@ -281,6 +284,7 @@ class _Launcher:
         self.inner: Any = None  #: the launcher that starts the other ranks of an island
 
     def launch(self, function: Callable[..., Any], *args: Any, trainer: Any, **kwargs: Any) -> Any:
+        versions.require(_package().partition(".")[0], trainer, USED)
         loop, data = trainer.fit_loop, trainer._data_connector
         if self._world_size > 1:
             for name in REFUSED.keys() & _callbacks_of(trainer):
@@ -301,9 +305,15 @@ class _Launcher:
             self.inner.kill(signum)
 
 
+def use_package(name: str) -> None:
+    """Chooses between ``lightning.pytorch`` and ``pytorch_lightning``, for a caller that knows the class of the Trainer."""
+    global _used_package
+    _used_package = name
+
+
 def _package() -> str:
     is_older = "lightning" not in sys.modules and ("pytorch_lightning" in sys.modules or not importlib.util.find_spec("lightning"))
-    return "pytorch_lightning" if is_older else "lightning.pytorch"
+    return _used_package or ("pytorch_lightning" if is_older else "lightning.pytorch")
 
 
 def _base_for(strategy: Any) -> Any:

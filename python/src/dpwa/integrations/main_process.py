@@ -1,4 +1,4 @@
-"""Makes accelerate and transformers show the run's main process, rank and world size.
+"""Makes accelerate, transformers and Fabric show the run's main process, rank and world size.
 
 These frameworks must themselves keep seeing rank 0 and world size 1 (or the island's values), because they size their
 collectives and their shards by them. So the values depend on who asks: the frameworks' own code gets those of its process
@@ -12,6 +12,7 @@ from types import FrameType
 from typing import Any, Callable
 
 from .. import launch
+from . import fabric, versions
 
 # The packages whose code pairs the rank and the world size with collectives, and the classes whose subclasses do.
 FRAMEWORKS = {"accelerate", "transformers", "trl", "peft"}
@@ -31,7 +32,10 @@ def patch_frameworks(info: launch.WorkerInfo) -> None:
     """Patches the frameworks that have been imported so far."""
     global _info
     _info = info
-    for module, patch in (("accelerate", _patch_accelerate), ("transformers.training_args", _patch_arguments)):
+    patch_fabric = functools.partial(fabric.patch, info=info)
+    patches: dict[str, Callable[[Any], None]] = {"accelerate": _patch_accelerate, "transformers.training_args": _patch_arguments,
+                                                 "lightning.fabric.fabric": patch_fabric, "lightning_fabric.fabric": patch_fabric}
+    for module, patch in patches.items():
         if module in sys.modules and module not in _patched:
             _patched.add(module)
             patch(sys.modules[module])
@@ -39,6 +43,8 @@ def patch_frameworks(info: launch.WorkerInfo) -> None:
 
 def _patch_accelerate(accelerate: Any) -> None:
     state = accelerate.PartialState
+    versions.require("accelerate", state, ("is_main_process", "main_process_first", "local_main_process_first", "on_main_process"))
+    versions.require("accelerate", accelerate.Accelerator, ["save_state"])
     state.is_main_process = property(_is_main_for_caller)
     state.main_process_first = state.local_main_process_first = _main_process_first
     state.on_main_process = lambda _, function=None: _only_if(launch.is_main_process, function)
@@ -51,6 +57,7 @@ def _patch_accelerate(accelerate: Any) -> None:
 
 
 def _patch_arguments(module: Any) -> None:
+    versions.require("transformers", module.TrainingArguments, ("should_save", "main_process_first"))
     module.TrainingArguments.should_save = property(_is_main)
     module.TrainingArguments.main_process_first = _main_process_first
 

@@ -14,11 +14,17 @@ from transformers import Trainer
 
 from .. import _island, launch
 from ..data import divide, length_of
-from . import main_process
+from . import main_process, versions
 from .trainer_checkpoints import RUN, EarlierRun, best_so_far, choose_checkpoint, list_checkpoints, move_aside, next_step
 from .trainer_events import Passes, RunEvents
 
 T = TypeVar("T", bound=Trainer)
+
+# The members of the Trainer that _Worker overrides, and the callback handler, which RunEvents extends.
+OVERRIDDEN = ("is_world_process_zero", "train", "hyperparameter_search", "get_train_dataloader", "set_initial_training_values",
+              "training_step", "save_model", "_inner_training_loop", "_load_rng_state", "_save_optimizer_and_scheduler",
+              "_load_optimizer_and_scheduler", "_maybe_log_save_evaluate", "_determine_best_metric", "_save_checkpoint",
+              "callback_handler.on_pre_optimizer_step")
 
 
 def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bool | None = None, ema: Any = None,
@@ -45,7 +51,7 @@ def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bo
 
     Raises:
         RuntimeError: If a process group exists that is not an island, which means that :func:`dpwa.init` was called too
-            late.
+            late, or if the installed version of transformers is not supported.
         ValueError: If the run has several workers and ``save_on_each_node`` is set.
 
     Example::
@@ -59,6 +65,7 @@ def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bo
         trainer.train()
         trainer.save_model()
     """
+    versions.require("transformers", trainer, OVERRIDDEN)
     launch.require_no_group_of_workers()
     info = launch.worker_info(name, config_file)
     if info.world_size > 1:

@@ -19,11 +19,16 @@ internal sealed record RunInvites(Invitation Invitation) : LaunchEvent;
 /// <summary>A progress message while the run waits for other machines.</summary>
 internal sealed record RunWaits(string Text) : LaunchEvent;
 
+/// <summary>Another machine has taken over a rank of this one, which was unreachable.</summary>
+internal sealed record RankLost(string Worker) : LaunchEvent;
+
 /// <summary>The run continues in the background.</summary>
 internal sealed record RunDetached(RunDirectory Directory) : LaunchEvent;
 
 /// <param name="Restarts">0 for the first start.</param>
 internal sealed record WorkerStarted(string Worker, int ProcessId, CpuSet? Cpus, int Restarts) : LaunchEvent;
+
+internal sealed record WorkerHasNotJoined(string Worker, TimeSpan After) : LaunchEvent;
 
 internal sealed record WorkerOutput(string Worker, string Text, bool IsError) : LaunchEvent;
 
@@ -67,10 +72,15 @@ internal enum WorkerOutcome
     Stopped,
     // Because it did not end in time.
     Killed,
+    // It has exited with 0, but trained alone or not at all.
+    NeverJoined,
 }
 
 /// <summary>The end of a worker's last process, and the time since its first one started.</summary>
 internal sealed record WorkerResult(string Name, WorkerOutcome Outcome, int ExitCode, int Restarts, TimeSpan Elapsed, string? LogFile)
 {
     public bool IsSuccess => Outcome is WorkerOutcome.Succeeded;
+
+    /// <summary>Whether the worker has had the final model of a run that needs no more training.</summary>
+    public bool HasCompletedRun { get; init; }
 }

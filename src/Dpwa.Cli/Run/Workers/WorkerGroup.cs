@@ -12,6 +12,9 @@ internal sealed class WorkerGroup : IDisposable
     public const string RunIdVariable = "DPWA_RUN_ID";
     public const string RestartCountVariable = "DPWA_RESTART_COUNT";
 
+    /// <summary>The environment variable whose value 0 accepts programs that never join, or whose joining cannot be seen.</summary>
+    public const string RequireJoinVariable = "DPWA_REQUIRE_JOIN";
+
     /// <summary>The default grace period. A large checkpoint takes longer than the 30 s of Slurm and Kubernetes.</summary>
     public static readonly TimeSpan DefaultGrace = TimeSpan.FromMinutes(2);
 
@@ -48,8 +51,15 @@ internal sealed class WorkerGroup : IDisposable
     /// <summary>The <see cref="RunRecord"/> that the workers carry; null for none.</summary>
     public string? Record { get; init; }
 
-    /// <summary>The folder in which the workers leave their summaries; null if they print them themselves.</summary>
-    public string? SummaryFolder { get; init; }
+    /// <summary>The files through which the workers report; null if they print their summaries themselves, and are not checked.</summary>
+    public LauncherFiles? Files { get; init; }
+
+    /// <summary>The time after which a worker that has not joined causes a warning; null if workers need not join.</summary>
+    public TimeSpan? TimeToJoin { get; init; } =
+        Environment.GetEnvironmentVariable(RequireJoinVariable) is "0" ? null : TimeSpan.FromSeconds(30);
+
+    /// <summary>The folder with the <see cref="PythonHooks"/>; null if they are off.</summary>
+    public string? Hooks { get; private set; }
 
     /// <summary>The time that workers have to end before they are killed.</summary>
     public TimeSpan Grace { get; init; } = DefaultGrace;
@@ -98,13 +108,13 @@ internal sealed class WorkerGroup : IDisposable
             ThreadPool.SetMinThreads(threads + (2 * _workers.Length), ports);
         }
 
-        Guard = Guard.Start(Grace);
+        (Guard, Hooks) = (Guard.Start(Grace), Files is null ? null : PythonHooks.TryWrite(Files.Folder));
         WorkerResult[] results = await Task.WhenAll(_workers.Select(worker => worker.RunAsync()));
 
         // A daemon or a build server has left the session of its worker, but still has the variable of this run.
         await new MarkedTree(RunId).EndAsync(CleanupGrace, Killing);
         Guard?.Dismiss();
-        Raise(new GroupFinished(results, SummaryFolder is null ? [] : new SummaryFiles(SummaryFolder).Take()));
+        Raise(new GroupFinished(results, Files?.Take() ?? []));
 
         // If the run ends by itself, wait until its output is read, for example by 'less'. If it was stopped, not for long.
         Task shown = _events.CompleteAsync();

@@ -13,7 +13,11 @@ namespace Dpwa.Cli.Run.Workers;
 /// <param name="Environment">Variables to add to those of this process.</param>
 /// <param name="Cpus">The CPUs to pin the worker to; null for all.</param>
 internal sealed record WorkerSpec(
-    string Name, IReadOnlyList<string> Command, Dictionary<string, string?> Environment, CpuSet? Cpus = null, string? LogFile = null);
+    string Name, IReadOnlyList<string> Command, Dictionary<string, string?> Environment, CpuSet? Cpus = null, string? LogFile = null)
+{
+    /// <summary>Whether the run has other workers, so that a program that trains without joining it would be a mistake.</summary>
+    public bool HasPeers { get; init; }
+}
 
 /// <summary>One worker of a group: its process and leftover child processes, its log, and its restarts.</summary>
 internal sealed class WorkerProcess
@@ -64,6 +68,8 @@ internal sealed class WorkerProcess
         }
     }
 
+    private bool HasYetToJoin => _spec.HasPeers && _group is { TimeToJoin: not null, Files: not null } && !Has(WorkerMark.Joined);
+
     /// <summary>Runs until the worker has ended and will not be restarted.</summary>
     public async Task<WorkerResult> RunAsync()
     {
@@ -73,10 +79,13 @@ internal sealed class WorkerProcess
             long started = Stopwatch.GetTimestamp();
             (WorkerOutcome outcome, int exitCode) = await RunOnceAsync(restarts);
             if (Stopwatch.GetElapsedTime(started) >= Recovered) inRow = 0;
-            if (outcome is WorkerOutcome.Failed && await WaitForRestartAsync(inRow, restarts + 1)) continue;
+            if (outcome is WorkerOutcome.Failed && !Has(WorkerMark.CutOff) && await WaitForRestartAsync(inRow, restarts + 1)) continue;
             _group.OnEnd(Name);
             await CloseLogAsync();
-            return new(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile);
+            return new(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile)
+            {
+                HasCompletedRun = Has(WorkerMark.Completed),
+            };
         }
     }
 
@@ -116,7 +125,9 @@ internal sealed class WorkerProcess
         using var reading = new CancellationTokenSource();
         _group.Raise(new WorkerStarted(Name, process.Id, _spec.Cpus, restarts));
         var output = Task.WhenAll(ReadAsync(process.StandardOutput, isError: false), ReadAsync(process.StandardError, isError: true));
-        await process.WaitForExitAsync(CancellationToken.None);
+        TimeSpan never = Timeout.InfiniteTimeSpan;
+        using (_group.Time.CreateTimer(_ => WarnUnlessJoined(), state: null, _group.TimeToJoin ?? never, never))
+            await process.WaitForExitAsync(CancellationToken.None);
 
         int left = await tree.IsGoneWithinAsync(Settle, _group.Killing) ? 0 : tree.CountAlive();
         if (left == 0) await FinishReadingAsync();
@@ -154,7 +165,8 @@ internal sealed class WorkerProcess
         start.Environment[WorkerGroup.RunIdVariable] = _group.RunId;
         start.Environment[WorkerGroup.RestartCountVariable] = $"{restartCount}";
         start.Environment[RunRecord.Variable] = _group.Record;
-        start.Environment[SummaryFiles.Variable] = _group.SummaryFolder;
+        start.Environment[LauncherFiles.Variable] = _group.Files?.Folder;
+        if (_spec.HasPeers && _group.Hooks is { } hooks) PythonHooks.AddTo(start.Environment, hooks);
         foreach (string variable in UnbufferedVariables) start.Environment.TryAdd(variable, "1");
         string stopEvent = $"dpwa-{Guid.NewGuid():N}";
         if (OperatingSystem.IsWindows())
@@ -195,7 +207,14 @@ internal sealed class WorkerProcess
     {
         if (_group.Killing.IsCancellationRequested && exitCode == ExitCodes.BySignal(Libc.SigKill)) return WorkerOutcome.Killed;
         if (_group.StopSignal is { } signal && (exitCode == 0 || exitCode == ExitCodes.BySignal(signal))) return WorkerOutcome.Stopped;
-        return exitCode == 0 ? WorkerOutcome.Succeeded : WorkerOutcome.Failed;
+        return exitCode != 0 ? WorkerOutcome.Failed : HasYetToJoin ? WorkerOutcome.NeverJoined : WorkerOutcome.Succeeded;
+    }
+
+    private bool Has(WorkerMark mark) => _group.Files?.HasMark(Name, mark) ?? false;
+
+    private void WarnUnlessJoined()
+    {
+        if (HasYetToJoin) _group.Raise(new WorkerHasNotJoined(Name, _group.TimeToJoin!.Value));
     }
 
     private void Take(IReadOnlyList<string> lines, bool isError)

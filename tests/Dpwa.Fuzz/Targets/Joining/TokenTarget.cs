@@ -23,7 +23,7 @@ internal sealed class TokenTarget : FuzzTarget
 
     public override IEnumerable<byte[]> Seeds() => Texts(
         from host in (string[])["203.0.113.5", "fd08::1", "pc.example.org"]
-        select JoinToken.Of(Key, workers: 3, new("w2", host, 23_700))!.Encode());
+        select JoinToken.Of(Key, workers: 3, new("", host, 23_700), new("", "relay", 443))!.Encode());
 
     /// <summary>Corrects the checksum.</summary>
     public override byte[] Repair(byte[] input, Random random)
@@ -50,11 +50,13 @@ internal sealed class TokenTarget : FuzzTarget
             return false;
         }
 
-        new DpwaOptions { Cluster = token.Cluster, Discovery = new() { Gossip = token.Workers }, Workers = [token.Inviter] }.Validate();
-        ForPeople.Check(token.Inviter.Address);
+        string[] seeds = [.. token.Addresses.Select(address => address.Address)];
+        new DpwaOptions { Cluster = token.Cluster, Discovery = new() { Gossip = token.Workers, Seeds = seeds } }.Validate();
+        ForPeople.Check(string.Join(' ', seeds));
         Require(!token.ToString().Contains(token.Key, StringComparison.Ordinal), "a description shows the key");
         var again = JoinToken.Parse(token.Encode());
-        Require((again.Key, again.Workers, again.Inviter) == (token.Key, token.Workers, token.Inviter), "a token changes when written");
+        Require((again.Key, again.Workers) == (token.Key, token.Workers), "a token changes when written");
+        Require(again.Addresses.SequenceEqual(token.Addresses), "the addresses of a token change when written");
         return true;
     }
 }

@@ -2,19 +2,39 @@ using System.Globalization;
 
 namespace Dpwa.Run;
 
+/// <summary>What a worker has told its launcher.</summary>
+internal enum WorkerMark
+{
+    /// <summary>The program has created a worker.</summary>
+    Joined,
+
+    /// <summary>The worker has the final model of a run to which training on would add nothing.</summary>
+    Completed,
+
+    /// <summary>The worker has lost the route to its peers, so a restart would make it finish alone.</summary>
+    CutOff,
+}
+
 /// <summary>
-/// Passes the summaries of runs from the workers to <c>dpwa run</c>, which prints them last, whatever the workers' logging hides. Each
-/// worker has a file for each run.
+/// The files through which workers report to <c>dpwa run</c>: a few marks, and the summary of each run, which the launcher prints last,
+/// whatever the workers' logging hides.
 /// </summary>
 /// <param name="folder">The folder of the files.</param>
-internal sealed class SummaryFiles(string folder)
+internal sealed class LauncherFiles(string folder)
 {
     /// <summary>The environment variable with which the launcher names the folder.</summary>
-    public const string Variable = "DPWA_SUMMARIES";
+    public const string Variable = "DPWA_LAUNCHER_FILES";
 
     /// <summary>The folder of the launcher that has started this process, or null.</summary>
-    public static SummaryFiles? OfThisProcess { get; } =
+    public static LauncherFiles? OfThisProcess { get; } =
         Environment.GetEnvironmentVariable(Variable) is { Length: > 0 } set ? new(set) : null;
+
+    public string Folder => folder;
+
+    /// <summary>Sets a mark of a worker, if the folder can be written.</summary>
+    public void Mark(string worker, WorkerMark mark) => TryWrite(PathOf(worker, mark), "");
+
+    public bool HasMark(string worker, WorkerMark mark) => File.Exists(PathOf(worker, mark));
 
     /// <summary>Writes or replaces a worker's summary. Returns false if that fails.</summary>
     public bool TryWrite(uint run, string worker, RunSummary summary)
@@ -24,16 +44,9 @@ internal sealed class SummaryFiles(string folder)
             : summary.SavedTo is null ? $"{summary with { SavedBy = null }}\n  No worker has reported a path of the final model."
             : $"{summary}";
         int standing = !hasModel ? 0 : summary.SavedTo is null ? 1 : 2;
-        try
-        {
-            Directory.CreateDirectory(folder);
-            File.WriteAllText(Path.Combine(folder, string.Create(CultureInfo.InvariantCulture, $"{run:x8}.{standing}.{worker}")), text);
-            return true;
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            return false;
-        }
+        if (hasModel && (summary.Outcome is not RunOutcome.Incomplete || summary.HasLostOwnData))
+            Mark(worker, WorkerMark.Completed);
+        return TryWrite(Path.Combine(folder, string.Create(CultureInfo.InvariantCulture, $"{run:x8}.{standing}.{worker}")), text);
     }
 
     /// <summary>Returns the best-informed summary of each run, oldest first, and deletes the folder. Returns none if that fails.</summary>
@@ -56,4 +69,20 @@ internal sealed class SummaryFiles(string folder)
             return [];
         }
     }
+
+    private static bool TryWrite(string path, string text)
+    {
+        try
+        {
+            Directory.CreateDirectory(Path.GetDirectoryName(path)!);
+            File.WriteAllText(path, text);
+            return true;
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            return false;
+        }
+    }
+
+    private string PathOf(string worker, WorkerMark mark) => Path.Combine(folder, $"{mark}", Uri.EscapeDataString(worker));
 }

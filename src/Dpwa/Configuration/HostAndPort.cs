@@ -1,30 +1,25 @@
-using System.CommandLine;
 using System.Globalization;
 using System.Net;
-using Dpwa.Configuration;
 
-namespace Dpwa.Cli.Join;
+namespace Dpwa.Configuration;
 
 /// <summary>An address as users type it: <c>host</c>, <c>host:port</c> or <c>[IPv6]:port</c>.</summary>
 internal sealed record HostAndPort(string Host, int? Port)
 {
-    public static Option<HostAndPort?> Option(string name, string description) => new(name)
-    {
-        Description = description,
-        HelpName = "HOST:PORT",
-        CustomParser = result =>
-        {
-            HostAndPort? address = TryParse(result.Tokens[0].Value);
-            if (address is null)
-                result.AddError($"{name} must be a reachable host with an optional port, such as 203.0.113.5:23700.");
-            return address;
-        },
-    };
+    /// <summary>The default port of workers and relays. It is below the range that systems use for outgoing connections.</summary>
+    public const int DefaultPort = 23_700;
+
+    /// <summary>The address of whoever listens here, whatever its name.</summary>
+    public WorkerAddress Anyone => Of(new("", "", DefaultPort));
 
     /// <summary>Returns a worker at this address. It keeps its port if this address has none.</summary>
     public WorkerAddress Of(WorkerAddress worker) => worker with { Host = Host, Port = Port ?? worker.Port };
 
-    internal static HostAndPort? TryParse(string text)
+    /// <summary>Returns the error message for an address, or null if it is valid.</summary>
+    public static string? FaultOf(string text) =>
+        TryParse(text) is null ? $"must have addresses such as 203.0.113.5:23700, but has {Words.Quote(text)}" : null;
+
+    public static HostAndPort? TryParse(string text)
     {
         int colon = text.LastIndexOf(':');
         bool hasPort = colon >= 0 && (text.IndexOf(':', StringComparison.Ordinal) == colon || text[..colon].EndsWith(']'));

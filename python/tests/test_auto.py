@@ -1,0 +1,143 @@
+"""Programs that ``dpwa run`` turns into workers without an edit, the checks of the frameworks' versions, and Lightning Fabric."""
+import collections
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+from unittest import mock
+
+import torch
+import unchanged
+from teams import TIMEOUT, InFolder, Net, Settings, needs, weights_in
+from torch.utils.data import DataLoader
+
+import dpwa
+from dpwa.integrations import auto, versions
+
+ANNOUNCEMENT = "Dpwa was applied automatically"
+
+
+class Unchanged(InFolder):
+    def launch(self, *command, **variables):
+        return subprocess.run([sys.executable, "-m", "dpwa", "run", "--workers", "2", "--no-pin", "--", sys.executable, *command],
+                              cwd=self.folder, env={**os.environ, "XDG_DATA_HOME": str(self.folder / "data"), **variables}, text=True,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=TIMEOUT)
+
+    def assert_one_training(self, run, final):
+        self.assertEqual(0, run.returncode, run.stdout)
+        self.assertEqual(1, (self.folder / "dpwa-logs/w2.log").read_text().count(ANNOUNCEMENT))
+        read = collections.Counter(int(word) for file in self.folder.glob("samples-*") for word in file.read_text().split())
+        self.assertEqual([], [number for number in range(unchanged.SAMPLES) if read[number] < unchanged.EPOCHS])
+        self.assertLess(read.total(), 1.5 * unchanged.EPOCHS * unchanged.SAMPLES)
+        results = [json.loads(file.read_text()) for file in self.folder.glob("result-*")]
+        self.assertEqual([weights_in(self.folder / final)] * 2, [result["weights"] for result in results])
+        self.assertLess(max(result["rate"] for result in results), 0.05)
+        return results
+
+    @needs("transformers", "accelerate")
+    def test_a_subclass_of_the_trainer_joins_with_options_from_the_environment(self):
+        run = self.launch(unchanged.__file__, "trainer", DPWA_EXCLUDE="local")
+
+        first, second = self.assert_one_training(run, "out/model.safetensors")
+        self.assertNotEqual(first["local"], second["local"])
+
+    @needs("transformers", "accelerate")
+    def test_a_program_that_also_calls_dpwa_joins_once(self):
+        self.assert_one_training(self.launch(unchanged.__file__, "trainer", "--explicit"), "out/model.safetensors")
+
+    @needs("pytorch_lightning")
+    def test_a_lightning_script_for_ddp_on_two_nodes_joins(self):
+        self.assert_one_training(self.launch(unchanged.__file__, "lightning"), "out/final.ckpt")
+
+    def test_the_hooks_leave_a_sitecustomize_working_import_nothing_early_and_have_a_switch(self):
+        (self.folder / "own/transformers").mkdir(parents=True)
+        (self.folder / "own/sitecustomize.py").write_text("MARK = 'own'")
+        (self.folder / "own/transformers/training_args.py").write_text("class TrainingArguments:\n    def __post_init__(self): pass")
+        program = ("import sys, sitecustomize; early = 'dpwa' in sys.modules; from transformers.training_args import TrainingArguments; "
+                   "print(sitecustomize.MARK, early, hasattr(TrainingArguments.__post_init__, '__wrapped__'))")
+        (self.folder / "own/transformers/__init__.py").touch()
+        path = os.pathsep.join([str(self.folder / "own"), os.environ.get("PYTHONPATH", "")])
+
+        for switch, expected in (("", "own False True"), ("0", "own False False")):
+            run = self.launch("-c", program, PYTHONPATH=path, DPWA_AUTO=switch)
+            self.assertIn(expected, run.stdout)
+            self.assertEqual(1, run.returncode)
+            self.assertIn("never joined the run", run.stdout)
+
+    def test_an_invalid_option_is_an_error(self):
+        with mock.patch.dict(os.environ, DPWA_SCALE_LR="0", DPWA_INCLUDE="a.*, b"):
+            self.assertEqual({"scale_lr": False, "include": ["a.*", "b"]}, auto.options())
+        with mock.patch.dict(os.environ, DPWA_SCALE_LR="no"), self.assertRaisesRegex(dpwa.ConfigurationError, "must be 0 or 1"):
+            auto.options()
+
+
+class Versions(InFolder):
+    def test_the_package_has_the_bounds_of_the_error_and_the_oldest_versions_are_tested(self):
+        here = Path(__file__).parent
+        project, oldest = (here.parent / "pyproject.toml").read_text(), (here / "requirements-oldest.txt").read_text()
+        for package, (first, limit) in versions.SUPPORTED.items():
+            self.assertEqual({f">={first},<{limit}"}, set(re.findall(f'"{package}([>=][^"]*)"', project)))
+            self.assertIn(f"\n{package}=={first}.", oldest)
+
+    @needs("transformers", "accelerate")
+    def test_a_trainer_without_an_overridden_method_is_refused_before_it_trains(self):
+        error, = self.team(1).run(without_method, "_determine_best_metric")
+
+        self.assertRegex(error, r"transformers \S+, whose Trainer lacks _determine_best_metric.*'transformers>=4")
+
+    @needs("transformers", "accelerate")
+    def test_every_private_method_that_is_overridden_is_checked(self):
+        from transformers import Trainer
+
+        from dpwa.integrations.transformers import OVERRIDDEN, _Worker
+
+        overridden = {name for name, value in vars(_Worker).items() if callable(value) and hasattr(Trainer, name)}
+        self.assertLessEqual(overridden - {"get_total_train_batch_size"}, set(OVERRIDDEN))
+
+
+def without_method(me, name):
+    from transformers import Trainer, TrainingArguments
+
+    from dpwa.transformers import prepare_trainer
+
+    trainer = Trainer(Net(me, Settings()), TrainingArguments("out", use_cpu=True, report_to="none"))
+    delattr(Trainer, name)
+    try:
+        prepare_trainer(trainer)
+    except RuntimeError as error:
+        return str(error)
+
+
+@needs("lightning")
+class Fabric(InFolder):
+    def test_its_loader_is_divided_and_only_the_main_process_saves_and_prints(self):
+        (first, weights), (second, same) = self.team(2).run(with_fabric, None, None)
+
+        self.assertEqual([(0, 2, True), (1, 2, False)], [first, second])
+        self.assert_read()
+        self.assertEqual(weights, same)
+        self.assertEqual(["before-0", "final-0"], sorted(path.stem for path in self.folder.glob("*.ckpt")))
+        self.assertEqual(weights, torch.load(self.folder / "final-0.ckpt", weights_only=False)["model"]["layer.weight"].tolist())
+        self.assertEqual([True, False], ["printed" in (self.folder / f"output{rank}").read_text() for rank in (0, 1)])
+
+
+def with_fabric(me, _):
+    import lightning
+
+    dpwa.init()
+    fabric, net = lightning.Fabric(accelerator="cpu", devices=1), Net(me, Settings())
+    net, optimizer = fabric.setup(net, torch.optim.SGD(net.parameters(), 0.01))
+    loader = fabric.setup_dataloaders(DataLoader([{"number": number} for number in range(960)], 8, shuffle=True))
+    loader, ranks = dpwa.join(net, optimizer, loader, epochs=2), (fabric.global_rank, fabric.world_size, fabric.is_global_zero)
+    fabric.save(f"before-{me.rank}.ckpt", {"model": net})
+    fabric.print("printed", flush=True)
+    for _ in range(2):
+        for batch in loader:
+            optimizer.zero_grad()
+            fabric.backward(net(**batch)["loss"])
+            optimizer.step()
+    loader.finish()
+    fabric.save(f"final-{me.rank}.ckpt", {"model": net, "optimizer": optimizer})
+    return ranks, net.layer.weight.tolist()

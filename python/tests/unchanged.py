@@ -1,0 +1,73 @@
+"""Training programs that do not mention Dpwa, for test_auto.py. The argument chooses one. Each notes its samples and its last rate."""
+import json
+import os
+import sys
+import time
+
+import torch
+from torch.utils.data import DataLoader
+
+SAMPLES, EPOCHS, RATE, NAME = 480, 2, 0.01, os.environ.get("DPWA_NAME")
+
+
+class Net(torch.nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.layer, self.local = torch.nn.Linear(4, 1), torch.nn.Parameter(torch.zeros(1))
+
+    def forward(self, number, labels=None):
+        with open(f"samples-{NAME}", "a") as file:
+            print(*number.tolist(), file=file)
+        while not all(os.path.exists(f"samples-w{rank}") for rank in (1, 2)):
+            time.sleep(0.01)
+        time.sleep(0.01 if NAME == "w1" else 0.03)
+        inputs = (number[:, None] * torch.arange(1.0, 5)).sin()
+        return {"loss": (self.layer(inputs) - inputs.sum(1, keepdim=True)).square().mean() + (self.local - int(NAME[1])).square().sum()}
+
+
+def with_trainer(net, data):
+    from transformers import Trainer, TrainingArguments
+
+    class OwnTrainer(Trainer):
+        def __init__(self, *arguments, **options):
+            super().__init__(*arguments, **options)
+            self.is_initialized = True
+
+    args = TrainingArguments("out", use_cpu=True, disable_tqdm=True, learning_rate=RATE, num_train_epochs=EPOCHS, report_to="none")
+    trainer = OwnTrainer(net, args, train_dataset=data)
+    if "--explicit" in sys.argv:
+        from dpwa.transformers import prepare_trainer
+        prepare_trainer(trainer)
+    trainer.train()
+    trainer.save_model()
+    return trainer.optimizer
+
+
+def with_lightning(net, data):
+    import pytorch_lightning as pl
+
+    class Module(pl.LightningModule):
+        def __init__(self):
+            super().__init__()
+            self.net = net
+
+        def training_step(self, batch):
+            return self.net(**batch)["loss"]
+
+        def configure_optimizers(self):
+            optimizer = torch.optim.AdamW(self.parameters(), RATE)
+            scheduler = torch.optim.lr_scheduler.LinearLR(optimizer, 1, 0, self.trainer.estimated_stepping_batches)
+            return {"optimizer": optimizer, "lr_scheduler": {"scheduler": scheduler, "interval": "step"}}
+
+    trainer = pl.Trainer(strategy="ddp", accelerator="cpu", devices=4, num_nodes=2, max_epochs=EPOCHS, logger=False,
+                         enable_checkpointing=False, enable_progress_bar=False, enable_model_summary=False)
+    trainer.fit(Module(), DataLoader(data, 8, shuffle=True))
+    trainer.save_checkpoint("out/final.ckpt")
+    return trainer.optimizers[0]
+
+
+if __name__ == "__main__":
+    model = Net()
+    used = globals()[f"with_{sys.argv[1]}"](model, [{"number": number} for number in range(SAMPLES)])
+    with open(f"result-{NAME}", "w") as result:
+        json.dump({"weights": model.layer.weight.tolist(), "local": model.local.item(), "rate": used.param_groups[0]["lr"] / RATE}, result)

@@ -1,0 +1,104 @@
+using System.CommandLine;
+using System.Globalization;
+using System.Net;
+using Dpwa.Cli.Join;
+using Dpwa.Cli.Output;
+using Dpwa.Cli.Run;
+using Dpwa.Cli.Watch;
+using Dpwa.Launchers;
+using Dpwa.Network;
+using Dpwa.Rendezvous;
+using Dpwa.Security;
+using static Dpwa.Cli.CommonOptions;
+
+namespace Dpwa.Cli.Commands;
+
+internal sealed class RelayCommand : DpwaCommand
+{
+    private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(500);
+
+    private readonly Argument<string?> _token = new("TOKEN")
+    {
+        Description = $"The token of the run, or a file that contains it. [default: {TokenArgument.Variable}]",
+        Arity = ArgumentArity.ZeroOrOne,
+    };
+    private readonly Option<int?> _port =
+        Value<int?>("--port", "PORT", "Port to listen on. [default: the port in the token]").AtLeast(1).AtMost(IPEndPoint.MaxPort);
+
+    public RelayCommand()
+        : base(
+            "relay",
+            "Admit the workers of a run, and connect those that cannot reach each other.",
+            "dpwa relay token.txt",
+            "dpwa relay --port 8443")
+    {
+        Add(_token);
+        AddOptions(_port);
+    }
+
+    protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
+    {
+        JoinToken token = TokenArgument.Read(arguments.GetValue(_token), "'dpwa relay'");
+        int port = arguments.GetValue(_port) ?? (await OwnPlace.FindOwnAsync(token.Addresses) ?? token.Addresses[0]).Port;
+        var options = new DpwaOptions { Cluster = token.Cluster, Discovery = new() { Gossip = token.Workers } };
+        using IDisposable housekeeping = Housekeeping.Start();
+        using var quit = new Quit(readsKeys: false, ct);
+        await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, Relay.Name));
+        var relay = new Relay(options, host);
+        RememberCompletion(relay.Admission, token.Cluster);
+        try
+        {
+            host.Listen(new(Relay.Name, LaunchEnvironment.AllAddresses, port), relay.Endpoint.Connections.AcceptedAsync);
+        }
+        catch (DpwaBindException e)
+        {
+            throw new LaunchException($"Cannot listen on port {port}: {e.InnerException!.Message}. Stop the program that uses it, or "
+                + "forward the token's port to another one and pass --port.", e);
+        }
+
+        Say($"The relay listens on port {port}, for up to {Screen.Plural(token.Workers, "worker")}.");
+        await ReportAsync(relay, token.Workers, quit.Token);
+        Say($"The relay has stopped, after forwarding {Numbers.Bytes(relay.Switchboard.BytesForwarded)}.");
+        return ExitCode.Ok;
+    }
+
+    /// <summary>
+    /// Keeps the only state that a restart would lose: that the run is complete, so that a late machine does not train it again.
+    /// </summary>
+    private static void RememberCompletion(Admission admission, string cluster)
+    {
+        if (RunState.UserData is not { } data) return;
+        string folder = Path.Combine(data, "completed"), file = Path.Combine(folder, cluster);
+        BestEffort.Run(() => admission.CompletedBy = int.TryParse(File.ReadAllText(file), out int rank) ? rank : null);
+        admission.Completed += rank => BestEffort.Run(() =>
+        {
+            Directory.CreateDirectory(folder);
+            TextFile.Write(file, $"{rank}");
+        });
+    }
+
+    /// <summary>Prints each change until the user stops the relay. A console that blocks does not hold up the traffic.</summary>
+    private static async Task ReportAsync(Relay relay, int workers, CancellationToken ct)
+    {
+        HashSet<string> connected = [];
+        for (bool wasComplete = false; !ct.IsCancellationRequested; await Pause())
+        {
+            string[] now = relay.Switchboard.Connected;
+            string traffic = $"{Numbers.Bytes(relay.Switchboard.BytesForwarded)} forwarded";
+            foreach (string name in connected.Except(now).ToList().Where(connected.Remove))
+                Say($"{name} disconnected ({connected.Count} of {workers} workers, {traffic}).");
+            foreach (string name in now.Where(connected.Add))
+                Say($"{name} connected ({connected.Count} of {workers} workers, {traffic}).");
+            if (!wasComplete && (wasComplete = relay.Admission.CompletedBy is not null))
+                Say("The run is complete. Machines that join from now on exit without training.");
+        }
+
+        async Task Pause() => await Task.Delay(Interval, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
+
+    private static void Say(string text)
+    {
+        string time = TimeProvider.System.GetLocalNow().ToString("yyyy-MM-dd HH:mm:ss", CultureInfo.InvariantCulture);
+        Console.Out.WriteLine($"{Ansi.OnOutput.Colour(time, Ansi.Dim)}  {text}");
+    }
+}

@@ -1,0 +1,87 @@
+using System.Diagnostics;
+using System.Security.Cryptography;
+using Dpwa.Configuration;
+using Dpwa.Rendezvous;
+
+namespace Dpwa.Cli.Join;
+
+/// <summary>The right of a machine to run the worker of a rank.</summary>
+internal readonly record struct RankLease(int Rank, ulong Lease)
+{
+    public string Name => WorkerNames.NameOf(Rank);
+}
+
+/// <summary>The exception that ends a launch without an error, because the work that it asks for is done.</summary>
+internal sealed class RunCompletedException(WorkerAddress from)
+    : Exception($"The run of this token is already complete, as {from} reports. To train again, create a new token.");
+
+/// <summary>Finds ranks for a machine. It keeps trying while the run cannot be reached or is full: machines start in any order.</summary>
+/// <param name="contacts">The addresses to ask.</param>
+/// <param name="wait">The time after which it gives up; null for the default.</param>
+/// <param name="say">Receives the messages for the user.</param>
+internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<string> say)
+{
+    public static readonly TimeSpan UsualWait = TimeSpan.FromMinutes(10);
+
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(500);
+
+    private readonly long _start = Stopwatch.GetTimestamp();
+    private readonly TimeSpan _limit = wait ?? UsualWait;
+    private bool _hasSaidSilent, _hasSaidFull;
+
+    private bool IsOver => Stopwatch.GetElapsedTime(_start) >= _limit;
+
+    /// <summary>Returns the lease of one rank.</summary>
+    /// <param name="earlier">The lease from before a restart, which is kept unless another machine has taken its rank.</param>
+    /// <param name="wanted">The only rank that the user accepts; null for any.</param>
+    /// <exception cref="LaunchException">The run cannot be reached, belongs to another token, or has no free rank.</exception>
+    /// <exception cref="RunCompletedException">The run is complete.</exception>
+    public async Task<RankLease> AcquireAsync(RankLease? earlier, int? wanted)
+    {
+        for (ulong number = NewNumber(); ; await Task.Delay(Pause))
+        {
+            WorkerAddress[] reached = await ReachAsync(mayGoAlone: earlier is not null);
+            if ((earlier ?? (reached is [] ? null : await TryAcquireAsync(reached[0], wanted, number))) is not { } lease) continue;
+            if (reached is [] && _limit > TimeSpan.Zero) continue;
+
+            // Another relay or worker may have given the same rank to another machine.
+            RankReply[] replies = await contacts.AskAsync(reached, new(RankAction.Wait, lease.Rank, lease.Lease));
+            if (replies.All(reply => reply.Answer?.Verdict != RankVerdict.Taken)) return lease;
+            if (earlier is not null) say($"Another machine has taken over {lease.Name}, so this one needs a new rank.");
+            (earlier, number) = (null, NewNumber());
+        }
+    }
+
+    private static ulong NewNumber() => (uint)RandomNumberGenerator.GetInt32(1, int.MaxValue);
+
+    /// <summary>Returns the addresses that answer. Those that know the running workers come first.</summary>
+    private async Task<WorkerAddress[]> ReachAsync(bool mayGoAlone)
+    {
+        RankReply[] replies = await contacts.AskAsync(contacts.All, new(RankAction.Probe));
+        if (replies.FirstOrDefault(reply => reply.Answer?.Verdict == RankVerdict.Completed) is { } completed)
+            throw new RunCompletedException(completed.From);
+        WorkerAddress[] reached =
+            [.. replies.Where(reply => reply.Answer is not null).OrderBy(reply => !reply.Answer!.HasStarted).Select(reply => reply.From)];
+
+        // A machine must not train alone by mistake, unless its user does not want to wait at all.
+        if (reached.Length > 0 || (mayGoAlone && _limit == TimeSpan.Zero)) return reached;
+        bool isHopeless = replies.Take(contacts.Seeds.Count).All(reply => reply.Failure is { IsAway: false, IsNormal: false });
+        if (IsOver || isHopeless) throw new LaunchException($"Cannot join the run: {RunContacts.Explain(replies[0])}");
+        if (!_hasSaidSilent) say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for the run: {RunContacts.Explain(replies[0])}");
+        _hasSaidSilent = true;
+        return [];
+    }
+
+    private async Task<RankLease?> TryAcquireAsync(WorkerAddress address, int? wanted, ulong number)
+    {
+        RankAnswer? answer = (await contacts.AskAsync([address], new(RankAction.Acquire, wanted, number)))[0].Answer;
+        if (answer is { Verdict: RankVerdict.Granted }) return new(answer.Rank, answer.Lease);
+        if (answer is not { Verdict: RankVerdict.Taken }) return null;
+        string full = wanted is { } rank ? $"{WorkerNames.NameOf(rank)} is still running" : $"all {answer.Held.Length} ranks are in use";
+        if (IsOver)
+            throw new LaunchException($"Cannot join the run: {full}. A rank becomes free a few seconds after its machine has failed.");
+        if (!_hasSaidFull) say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for a free rank: {full}.");
+        _hasSaidFull = true;
+        return null;
+    }
+}

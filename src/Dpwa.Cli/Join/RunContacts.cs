@@ -1,0 +1,62 @@
+using Dpwa.Cli.Watch;
+using Dpwa.Rendezvous;
+using Dpwa.Rpc;
+using Dpwa.Runtime;
+
+namespace Dpwa.Cli.Join;
+
+/// <summary>The answer from an address, or the reason why there is none.</summary>
+internal sealed record RankReply(WorkerAddress From, RankAnswer? Answer, Failure Failure = default);
+
+/// <summary>The addresses at which a run assigns its ranks.</summary>
+/// <param name="options">The run's options, including its key.</param>
+/// <param name="seeds">The addresses of the token.</param>
+/// <param name="known">Returns the last known addresses of the other workers, which outlive those of the token.</param>
+internal sealed class RunContacts(DpwaOptions options, IReadOnlyList<WorkerAddress> seeds, Func<IEnumerable<WorkerAddress>> known)
+{
+    private const int MaxKnown = 16;
+
+    private readonly Operator _me = Operator.Of(options, options.Timeout);
+
+    public IReadOnlyList<WorkerAddress> Seeds => seeds;
+
+    /// <summary>The addresses of the token, followed by some of the workers.</summary>
+    public IEnumerable<WorkerAddress> All => seeds.Union(known().Take(MaxKnown).Select(worker => worker with { Name = "" }));
+
+    public static async Task<RankReply> AskAsync(WorkerQuery query, WorkerAddress address, RankRequest request, CancellationToken ct)
+    {
+        try
+        {
+            return new(address, await query.AskAsync(request, ct));
+        }
+        catch (TransportException e)
+        {
+            return new(address, null, e.Failure);
+        }
+    }
+
+    /// <summary>Returns a query that keeps its connection.</summary>
+    public WorkerQuery Open(WorkerAddress address) => _me.Query(address, options);
+
+    /// <summary>Sends a request to several addresses at once, and returns their replies in the same order.</summary>
+    public Task<RankReply[]> AskAsync(IEnumerable<WorkerAddress> addresses, RankRequest request) =>
+        Task.WhenAll(addresses.Select(async address =>
+        {
+            using WorkerQuery query = Open(address);
+            return await AskAsync(query, address, request, CancellationToken.None);
+        }));
+
+    /// <summary>Returns the description of a failed attempt to reach the run, with its remedies.</summary>
+    public static string Explain(RankReply reply) => reply.Failure switch
+    {
+        { IsAway: true } or { Kind: FailureKind.NotReady } => $"""
+            {reply.Failure.Text}.
+            - Check that 'dpwa relay' or a worker runs there. If that machine has failed, get a new token with 'dpwa invite' on another one.
+            - Check that its firewall allows port {reply.From.Port}.
+            - If this machine reaches {reply.From.Host} at another address, pass --via. If it is this machine, pass --address {reply.From}.
+            """,
+        { Identity: IdentityFault.OtherAuthority or IdentityFault.Encrypted } =>
+            $"the token does not belong to the run at {reply.From}. Use the token with which that machine was started.",
+        _ => $"{reply.Failure.Sentence}.",
+    };
+}

@@ -1,0 +1,104 @@
+using Dpwa.Configuration;
+using Dpwa.Protocol;
+
+namespace Dpwa.Rendezvous;
+
+/// <summary>What a machine asks for. The values are part of the protocol.</summary>
+internal enum RankAction : byte
+{
+    /// <summary>Only asks for the state of the run.</summary>
+    Probe,
+
+    /// <summary>Asks for a new lease.</summary>
+    Acquire,
+
+    /// <summary>Renews a lease, before the machine has started its workers.</summary>
+    Wait,
+
+    /// <summary>Renews a lease, after it has started them.</summary>
+    Run,
+
+    /// <summary>Reports that the machine's workers have ended with the final model.</summary>
+    Complete,
+}
+
+/// <summary>The answer to a <see cref="RankRequest"/>. The values are part of the protocol.</summary>
+internal enum RankVerdict : byte
+{
+    Granted,
+
+    /// <summary>Other machines hold the rank, or all ranks.</summary>
+    Taken,
+
+    /// <summary>A rank may be free, but its holder still has time to renew its lease.</summary>
+    NotYet,
+
+    /// <summary>The run is complete.</summary>
+    Completed,
+}
+
+/// <summary>A request for the lease of a rank.</summary>
+/// <param name="Action">What the machine asks for.</param>
+/// <param name="Rank">The rank; null for any.</param>
+/// <param name="Lease">The lease to renew. To acquire one, a random 32-bit number that stays the same in retries.</param>
+internal readonly record struct RankRequest(RankAction Action, int? Rank = null, ulong Lease = 0)
+{
+    /// <summary>Reads an untrusted request. Returns null if it is invalid.</summary>
+    public static RankRequest? TryRead(in MessageHeader header, int workers)
+    {
+        (uint action, int rank) = (header.Flags >> 16, (ushort)header.Flags - 1);
+        bool isValid = action <= (uint)RankAction.Complete && rank < workers && (rank >= 0 || action <= (uint)RankAction.Acquire);
+        return isValid ? new((RankAction)action, rank < 0 ? null : rank, header.Sequence) : null;
+    }
+
+    public MessageHeader In(in MessageHeader header) =>
+        header with { Flags = (uint)((int)Action << 16 | (Rank + 1 ?? 0)), Sequence = Lease };
+}
+
+/// <summary>The body of the answer to a <see cref="RankRequest"/>.</summary>
+/// <param name="Verdict">The decision.</param>
+/// <param name="Rank">The rank that was granted.</param>
+/// <param name="Lease">Its lease.</param>
+internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease = 0)
+{
+    /// <summary>Whether each rank is held by a machine.</summary>
+    public bool[] Held { get; init; } = [];
+
+    /// <summary>Whether a machine has started its workers.</summary>
+    public bool HasStarted { get; init; }
+
+    /// <summary>Whether the machines should wait for each other, because a user is still passing the token around.</summary>
+    public bool IsGathering { get; init; }
+
+    /// <summary>Reads untrusted bytes. Returns null if they are invalid.</summary>
+    public static RankAnswer? TryDecode(ReadOnlySpan<byte> bytes)
+    {
+        var reader = new WireReader(bytes);
+        var verdict = (RankVerdict)reader.Number((long)RankVerdict.Completed);
+        var answer = new RankAnswer(verdict, (int)reader.Number(WorkerNames.MaxWorkers - 1), reader.Fixed<ulong>())
+        {
+            HasStarted = reader.Number(1) == 1,
+            IsGathering = reader.Number(1) == 1,
+            Held = new bool[reader.Number(WorkerNames.MaxWorkers)],
+        };
+        ReadOnlySpan<byte> bits = reader.Take((answer.Held.Length + 7) / 8);
+        for (int rank = 0; rank < answer.Held.Length && !reader.HasFailed; rank++)
+            answer.Held[rank] = (bits[rank / 8] >> rank % 8 & 1) == 1;
+        return reader.IsComplete ? answer : null;
+    }
+
+    public byte[] Encode()
+    {
+        byte[] bytes = new byte[6 * WireWriter.MaxNumber + Held.Length / 8];
+        var writer = new WireWriter(bytes);
+        writer.Number((long)Verdict);
+        writer.Number(Rank);
+        writer.Fixed(Lease);
+        writer.Number(HasStarted ? 1 : 0);
+        writer.Number(IsGathering ? 1 : 0);
+        writer.Number(Held.Length);
+        foreach (bool[] eight in Held.Chunk(8))
+            writer.Fixed((byte)eight.Select((isHeld, bit) => isHeld ? 1 << bit : 0).Sum());
+        return bytes[..writer.Length];
+    }
+}

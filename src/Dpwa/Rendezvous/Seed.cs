@@ -1,0 +1,198 @@
+using Dpwa.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Peers;
+using Dpwa.Protocol;
+using Dpwa.Rpc;
+using Microsoft.Extensions.Logging.Abstractions;
+
+namespace Dpwa.Rendezvous;
+
+/// <summary>
+/// Keeps a worker in touch with one address of its token. A relay or any worker may answer there, now or later, and another one after a
+/// restart.
+/// </summary>
+internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartbeats heartbeats, WorkerAddress address)
+{
+    private static readonly ulong RelayId = MessageHeader.IdOf(Relay.Name);
+
+    private readonly Lock _lock = new();
+    private readonly WorkerAddress _relay = address with { Name = Relay.Name };
+    private TimeSpan? _relaysSince;
+    private bool _wasTried, _hasLostRelay;
+
+    /// <summary>The worker that has answered last; 0 if none has.</summary>
+    private ulong _worker;
+
+    /// <summary>The time since which a relay has answered here without a break; null if none does.</summary>
+    public TimeSpan? RelaysSince
+    {
+        get
+        {
+            lock (_lock)
+                return _relaysSince;
+        }
+
+        private set
+        {
+            lock (_lock)
+                _relaysSince = value;
+        }
+    }
+
+    /// <inheritdoc cref="IRelays.EndedBy"/>
+    public string? EndedBy { get; private set; }
+
+    /// <summary>Runs until the worker shuts down, or finds that the address is its own.</summary>
+    public async Task RunAsync()
+    {
+        // Connecting blocks, so it must follow a pause, which resumes on a thread of its own.
+        for (TimeSpan pause = TimeSpan.Zero; _worker != endpoint.Id; pause = heartbeats.Interval)
+        {
+            await endpoint.PauseAsync(pause).ConfigureAwait(false);
+            if (endpoint.IsClosing)
+                return;
+            if (!endpoint.Connections.IsConnected(_worker) && !heartbeats.View.Live.Any(peer => peer.Id == _worker && peer.Heartbeat > 0))
+                Tried(await VisitAsync().ConfigureAwait(false));
+        }
+    }
+
+    /// <summary>Asks the relay for a connection to a peer or, without one, to a worker that calls this one.</summary>
+    /// <exception cref="TransportException">The relay cannot be reached, or has no connection to the peer.</exception>
+    public async ValueTask<IDuplex> OpenCircuitAsync(string? peer)
+    {
+        ulong subject = peer is null ? 0 : MessageHeader.IdOf(peer);
+        MessageHeader request = endpoint.Message(MessageType.CircuitRequest, RelayId) with { Subject = subject };
+        (IDuplex duplex, MessageHeader answer) = await CallAsync(_relay, request).ConfigureAwait(false);
+        if (answer.Type == MessageType.Circuit && endpoint.Peers.Find(answer.Subject) is { } other)
+            return new RelayedDuplex(duplex, other.Name);
+        duplex.Dispose();
+        throw new TransportException(
+            new(FailureKind.NoRoute, $"{peer} is not connected to the {_relay}") { IsRefused = answer.Reason == RefusalReason.Leaving });
+    }
+
+    /// <summary>Finds out who answers at the address. If that is a relay, returns only when it is lost.</summary>
+    private async ValueTask<Failure> VisitAsync()
+    {
+        MessageHeader pong;
+        try
+        {
+            // As a tool, so that a worker does not take this connection for its own requests.
+            MessageHeader ping = endpoint.Message(MessageType.Ping, to: 0) with { Incarnation = 0 };
+            (IDuplex duplex, pong) = await CallAsync(address, ping).ConfigureAwait(false);
+            duplex.Dispose();
+        }
+        catch (TransportException e)
+        {
+            return e.Failure;
+        }
+
+        if (pong.Cluster != endpoint.Cluster)
+            return new(FailureKind.OtherCluster, $"{address} belongs to a different cluster");
+        if (pong.Sender == RelayId)
+            return await StayWithRelayAsync().ConfigureAwait(false);
+        _worker = pong.Sender;
+        if (endpoint.Peers.Record(_worker) is not { } peer)
+            return default;
+        endpoint.Peers.Found(address with { Name = endpoint.NameOf(_worker) });
+        return await addresses.SwapAsync(endpoint, peer).ConfigureAwait(false);
+    }
+
+    /// <summary>Asks the relay for calls, accepts them, and exchanges addresses in between.</summary>
+    private async ValueTask<Failure> StayWithRelayAsync()
+    {
+        // A relay is no worker, so it stays out of this worker's peers and connections.
+        var client = new RpcEndpoint(
+            new(endpoint.Name, "", 0), endpoint.Options, new([_relay]), new Random(0), endpoint.Incarnation, endpoint.Host,
+            new WorkerLog(NullLogger.Instance));
+        (PeerRecord relay, uint timeout) = (client.Peers.Record(RelayId)!, (uint)endpoint.Options.Timeout.TotalMilliseconds);
+        Failure failure = await addresses.SwapAsync(client, relay).ConfigureAwait(false);
+        while (failure.Text is null && !endpoint.IsClosing)
+        {
+            Attached();
+            MessageHeader request = client.Message(MessageType.CallsRequest, RelayId) with { Flags = timeout };
+            Response calls = await client.Client.AskAsync(relay, request).ConfigureAwait(false);
+            EndedBy = endpoint.Peers.Find(calls.Header.Subject)?.Name ?? EndedBy;
+            for (uint call = 0; call < Math.Min(calls.Header.Flags, endpoint.Options.MaxConnections); call++)
+                endpoint.Host.Run(AcceptAsync);
+            bool isIdle = calls is { IsSuccess: true, Header.Flags: 0 };
+            failure = isIdle ? await addresses.SwapAsync(client, relay).ConfigureAwait(false) : calls.Failure;
+        }
+
+        client.Connections.Drop(RelayId);
+        if (RelaysSince is not null && !endpoint.IsClosing)
+        {
+            _hasLostRelay = true;
+            endpoint.Log.Visible.Sometimes("relay lost", address.Address)?.RelayLost(failure.Text!);
+        }
+
+        RelaysSince = null;
+        return failure;
+    }
+
+    private void Attached()
+    {
+        RelaysSince ??= endpoint.Now;
+        Tried(default);
+        if (_hasLostRelay)
+            endpoint.Log.Visible.Sometimes("relay is back", address.Address)?.RelayIsBack(address.Address);
+        _hasLostRelay = false;
+    }
+
+    private void Tried(in Failure failure)
+    {
+        if (!_wasTried)
+            addresses.SeedWasTried(failure);
+        _wasTried = true;
+    }
+
+    private async ValueTask AcceptAsync()
+    {
+        IDuplex duplex;
+        try
+        {
+            duplex = await OpenCircuitAsync(peer: null).ConfigureAwait(false);
+        }
+        catch (TransportException)
+        {
+            // The caller reports the failure, and calls again.
+            return;
+        }
+
+        await endpoint.Connections.AcceptedAsync(duplex).ConfigureAwait(false);
+    }
+
+    /// <summary>Opens a connection, sends a request, and reads only the header of the response. The caller owns the connection.</summary>
+    /// <exception cref="TransportException">There is no valid response.</exception>
+    private async ValueTask<(IDuplex Duplex, MessageHeader Response)> CallAsync(WorkerAddress to, MessageHeader request)
+    {
+        IDuplex duplex;
+        try
+        {
+            duplex = await endpoint.Host.ConnectAsync(to).ConfigureAwait(false);
+        }
+        catch (TransportException e)
+        {
+            // A relay that is down says nothing about the peers behind it.
+            throw new TransportException(e.Failure with { IsRefused = false }, e);
+        }
+
+        try
+        {
+            using var watchdog = new Watchdog(duplex, endpoint, isAsking: request.Type == MessageType.Ping);
+            duplex.Post(Attachment.Message(request, []));
+            byte[] header = new byte[MessageHeader.Size];
+            for (int have = 0, count; have < header.Length; have += count)
+            {
+                if ((count = (await duplex.MoveAsync(default, header.AsMemory(have)).ConfigureAwait(false)).Received) == 0)
+                    throw new TransportException(new(FailureKind.Unreachable, $"{to} did not respond"));
+            }
+
+            return (duplex, MessageChecks.Read(header, duplex));
+        }
+        catch (TransportException)
+        {
+            duplex.Dispose();
+            throw;
+        }
+    }
+}
