@@ -18,8 +18,9 @@
 
 - name: Deployment guides
 - { name: Several machines, href: several-machines.md }
+- { name: Spot machines, href: spot.md }
 - { name: Notebooks and rented GPUs, href: notebooks.md }
-- { name: "NAT, tunnels and containers", href: networks.md }
+- { name: "NAT, proxies and tunnels", href: networks.md }
 - { name: Slurm and MPI, href: slurm.md }
 - { name: Kubernetes and Compose, href: kubernetes.md }
 - { name: Windows, href: windows.md }

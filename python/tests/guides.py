@@ -5,6 +5,7 @@ The class Documents in test_progress.py checks that each line of a guide's block
 # ruff: noqa: B007
 import copy
 import glob
+import importlib.util
 import math
 import os
 import signal
@@ -271,10 +272,31 @@ def island():
     assert os.path.exists("final/.metadata")
 
 
+def with_fabric():
+    import lightning as L
+
+    model, optimizer, loader, _ = create()
+    dpwa.init()
+    fabric = L.Fabric(devices=1)
+    model, optimizer = fabric.setup(model, optimizer)
+    loader = dpwa.join(model, optimizer, fabric.setup_dataloaders(loader), epochs=EPOCHS)
+    for _ in range(loader.training.epoch, EPOCHS):
+        for batch in loader:
+            optimizer.zero_grad()
+            fabric.backward(compute_loss(model, batch))
+            optimizer.step()
+
+    loader.finish()
+    fabric.save("final.ckpt", {"model": model})
+    assert os.path.exists("final.ckpt")
+
+
 if __name__ == "__main__":
     for guide in (plain_loop, context_manager, one_curve, accumulation_and_mixed_precision, early_stopping, without_a_loader,
                   preemption_and_resume, best_model, adapter_checkpoint, original_library, safetensors_file):
         guide()
+    if importlib.util.find_spec("lightning"):
+        with_fabric()
     torch.distributed.init_process_group("gloo", store=torch.distributed.HashStore(), rank=0, world_size=1)
     dpwa.init(island=True)
     island()

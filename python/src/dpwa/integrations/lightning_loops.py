@@ -17,8 +17,8 @@ PATCHED = ("on_run_start", "advance", "_should_check_val_fx")
 # The private members of a Trainer that Dpwa patches or sets.
 USED = (*(f"fit_loop.epoch_loop.{name}" for name in (*PATCHED, "_batches_that_stepped", "batch_progress", "_should_check_val_epoch",
                                                      "automatic_optimization.optim_progress")),
-        "fit_loop.epoch_progress", "fit_loop._combined_loader", "_logger_connector.log_metrics", "_logger_connector._first_loop_iter",
-        "_data_connector.prepare_data", "_accelerator_connector.use_distributed_sampler")
+        "fit_loop.epoch_progress", "fit_loop.restarted_mid_epoch", "fit_loop._combined_loader", "_logger_connector.log_metrics",
+        "_logger_connector._first_loop_iter", "_data_connector.prepare_data", "_accelerator_connector.use_distributed_sampler")
 
 
 class RunLoops:

@@ -66,6 +66,7 @@ def prepare_trainer(trainer: T, *, divide_data: bool | None = None, scale_lr: bo
         trainer.save_model()
     """
     versions.require("transformers", trainer, OVERRIDDEN)
+    versions.require("transformers", sys.modules[Trainer.__module__], ["skip_first_batches"])
     launch.require_no_group_of_workers()
     info = launch.worker_info(name, config_file)
     if info.world_size > 1:
@@ -166,7 +167,14 @@ class _Worker(Trainer):
         if self.dpwa:
             self.dpwa.close()  # left by an earlier train(), or by a retry of auto_find_batch_size
         self.dpwa, self._is_setting_up, self._has_final_checkpoint = None, True, False
-        return super()._inner_training_loop(*args, **kwargs)
+        # Before transformers 4.57, the Trainer reads ignore_data_skip before RunEvents can set it.
+        module: Any = sys.modules[Trainer.__module__]
+        skip = module.skip_first_batches
+        module.skip_first_batches = lambda loader, *count: loader if self.args.ignore_data_skip else skip(loader, *count)
+        try:
+            return super()._inner_training_loop(*args, **kwargs)
+        finally:
+            module.skip_first_batches = skip
 
     def _load_rng_state(self, checkpoint: str | None) -> None:
         # Restoring it would give all workers the random numbers of the worker that wrote the checkpoint.

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterable
 
 #: The oldest version that the tests run with, and the first major version that they do not. pyproject.toml has the same bounds.
-SUPPORTED = {"transformers": ("4.51", "6"), "accelerate": ("1.5", "2"), "lightning": ("2.3", "3")}
+SUPPORTED = {"transformers": ("4.51", "6"), "accelerate": ("1.5", "2"), "lightning": ("2.5", "3")}
 
 
 def require(package: str, owner: object, members: Iterable[str]) -> None:
@@ -14,13 +14,13 @@ def require(package: str, owner: object, members: Iterable[str]) -> None:
 
     Args:
         package: The name of the framework's top-level module.
-        owner: A class or an object of the framework.
+        owner: A module, a class or an object of the framework.
         members: The names of its attributes. A name can have dots.
     """
     missing = [name for name in members if functools.reduce(_member, name.split("."), owner) is _member]
     if missing:
         oldest, limit = SUPPORTED["lightning" if "lightning" in package else package]
-        name = owner.__name__ if isinstance(owner, type) else type(owner).__name__
+        name = getattr(owner, "__name__", type(owner).__name__)
         raise RuntimeError(f"Dpwa does not support {package} {getattr(sys.modules[package], '__version__', '')}, whose {name} lacks "
                            f"{', '.join(missing)}. Install a supported version: pip install '{package}>={oldest},<{limit}'. If this one "
                            "is in that range, it is newer than Dpwa: upgrade Dpwa, or use an earlier release.")
