@@ -8,7 +8,6 @@ It exits with 1 unless, under Dpwa, all samples are read, the learning rate has 
 import argparse
 import json
 import os
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -46,10 +45,10 @@ def create_model_and_data():
 
 
 def programs():
-    trainer = f"""--model_name_or_path {model} --output_dir out --use_cpu --bf16 --report_to none --per_device_train_batch_size {BATCH}
-                  --learning_rate {RATE} --lr_scheduler_type cosine --warmup_steps 20 --logging_steps 50""".split()
+    trainer = f"""--model_name_or_path {model} --output_dir out --use_cpu true --bf16 true --report_to none --logging_steps 50
+                  --per_device_train_batch_size {BATCH} --learning_rate {RATE} --lr_scheduler_type cosine --warmup_steps 20""".split()
     (folder / "sft.yaml").write_text(f"datasets: [{{path: json, data_files: {data}}}]\nnum_train_epochs: 1\n")
-    yield "trl sft", [shutil.which("trl") or sys.exit("Install trl."), "sft", "--config", folder / "sft.yaml", *trainer]
+    yield "trl sft", ["trl", "sft", "--config", folder / "sft.yaml", *trainer]
     if options.run_clm:
         clm = [sys.executable, options.run_clm.resolve(), "--train_file", data, "--validation_file", data, "--block_size", LENGTH, *trainer]
         yield "run_clm.py", [*clm, "--do_train", "--num_train_epochs", 1]
@@ -63,6 +62,8 @@ def run(name, launcher, command, validation):
     place.mkdir()
     variables = {"PYTHONPATH": os.pathsep.join([str(HERE), os.environ.get("PYTHONPATH", "")]), "HF_HOME": str(folder / "cache"),
                  "HF_HUB_OFFLINE": "1", "OMP_NUM_THREADS": "1", "XDG_DATA_HOME": str(folder / "state")}
+    if launcher == "DDP" and command[0] == "trl":  # that command is a launcher itself, so torchrun gets the script that it starts
+        command = [sys.executable, "-m", "trl.scripts.sft", *command[2:]]
     with open(place / "output", "w") as output:
         if subprocess.run(map(str, LAUNCHERS[launcher] + command), cwd=place, env={**os.environ, **variables}, stdout=output,
                           stderr=output).returncode:

@@ -21,12 +21,12 @@ ACCURACY = r"Test accuracy: ([\d.]+)%"
 # The trainings are so short that, on a busy machine, one worker could complete them before the other has started.
 BEGIN_TOGETHER = """
 import pathlib, time, dpwa
-def create(self, *arguments, usual=dpwa.Training.__init__, folder=pathlib.Path({folder!r}), **options):
-    usual(self, *arguments, **options)
-    (folder / f"ready{{self.rank}}").touch()
+from torch.optim.optimizer import register_optimizer_step_pre_hook
+@register_optimizer_step_pre_hook
+def begin_together(*_, folder=pathlib.Path({folder!r})):
+    (folder / f"ready{{dpwa.worker_info().rank}}").touch()
     while len(list(folder.glob("ready*"))) < 2:
         time.sleep(0.01)
-dpwa.Training.__init__ = create
 """
 
 

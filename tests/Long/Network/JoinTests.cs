@@ -116,8 +116,9 @@ public class JoinTests
         await machines.LoseAsync("w1");
         await machines.KillAllAsync("w3");
         DpwaProcess again = users.Type("w3", line);
+        await SeeAsync(again, "has share 3 of 3");
         string invitation = await SeeAsync(users.Type("w2", users.Command("dpwa invite")), "--join");
-        DpwaProcess replacement = users.Type("w4", users.Command("--names").Replace("TOKEN", invitation.Split(' ')[3]));
+        DpwaProcess replacement = users.Type("w4", invitation);
 
         await SeeAsync(replacement, "has share 1 of 3");
         await Task.WhenAll(SeeAsync(again, "knows all"), SeeAsync(replacement, "knows all"));

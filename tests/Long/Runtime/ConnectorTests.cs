@@ -29,7 +29,7 @@ public class ConnectorTests
             });
             giveUp.Start();
             start.SignalAndWait();
-            Exception? failure = Record.Exception(() => SocketConnector.Connect(node, late.Token).Dispose());
+            Exception? failure = Record.Exception(() => SocketConnector.Connect(node, proxy: null, late.Token).Dispose());
             giveUp.Join();
             Assert.True(failure is null or TransportException, $"{failure}");
             while (listener.Poll(0, SelectMode.SelectRead))
