@@ -51,6 +51,10 @@ class Unchanged(InFolder):
     def test_a_lightning_script_for_ddp_on_two_nodes_joins(self):
         self.assert_one_training(self.launch(unchanged.__file__, "lightning"), "out/final.ckpt")
 
+        self.assertEqual(["first-w1"], [file.name for file in self.folder.glob("first-*")])
+        first_batch = [int(word) for word in (self.folder / "samples-w1").read_text().split()[:8]]
+        self.assertGreater(max(first_batch) - min(first_batch), 64, "DDP would have shuffled")
+
     def test_the_hooks_leave_a_sitecustomize_working_import_nothing_early_and_have_a_switch(self):
         (self.folder / "own/transformers").mkdir(parents=True)
         (self.folder / "own/sitecustomize.py").write_text("MARK = 'own'")

@@ -33,6 +33,9 @@ def with_trainer(net, data):
             super().__init__(*arguments, **options)
             self.is_initialized = True
 
+        def train(self, **options):
+            return super().train(**options)
+
     args = TrainingArguments("out", use_cpu=True, disable_tqdm=True, learning_rate=RATE, num_train_epochs=EPOCHS, report_to="none")
     trainer = OwnTrainer(net, args, train_dataset=data)
     if "--explicit" in sys.argv:
@@ -45,6 +48,8 @@ def with_trainer(net, data):
 
 def with_lightning(net, data):
     import pytorch_lightning as pl
+
+    pl.utilities.rank_zero_only(lambda: open(f"first-{NAME}", "w").close())()
 
     class Module(pl.LightningModule):
         def __init__(self):
@@ -61,7 +66,7 @@ def with_lightning(net, data):
 
     trainer = pl.Trainer(strategy="ddp", accelerator="cpu", devices=4, num_nodes=2, max_epochs=EPOCHS, logger=False,
                          enable_checkpointing=False, enable_progress_bar=False, enable_model_summary=False)
-    trainer.fit(Module(), DataLoader(data, 8, shuffle=True))
+    trainer.fit(Module(), DataLoader(data, 8))
     trainer.save_checkpoint("out/final.ckpt")
     return trainer.optimizers[0]
 

@@ -42,7 +42,8 @@ class StepRates:
                                     one.register_step_post_hook(outermost(self._stepped)))]
         if is_scaled and any(map(_is_adam, optimizers)):
             # Logged as a warning because many scripts hide lower levels.
-            LOGGER.warning("Dpwa multiplies Adam's learning rate by up to sqrt(N) for N live workers. Pass scale_lr=False to disable this.")
+            LOGGER.warning("Dpwa multiplies Adam's learning rate by up to sqrt(N) for N live workers. Pass scale_lr=False to disable this, "
+                           "or set DPWA_SCALE_LR=0 if the program does not call Dpwa.")
 
     def scale(self, adam_factor: float, size: float) -> None:
         """Sets the factors for the next step.

@@ -128,6 +128,11 @@ internal sealed class RunCommand : DpwaCommand
 
         group.Raise(new RunPlanned(plan));
         IReadOnlyList<WorkerResult> results = await RunWorkersAsync(group, joined, AsJson(arguments) ? null : plan);
+        if (joined is not null && results.All(result => result.IsSuccess))
+        {
+            joined.Finish();
+            if (results.Any(result => result.HasCompletedRun)) await joined.CompleteAsync(text => show(new RunWaits(text)), group.Stopping);
+        }
 
         // A run that was stopped has not done its work: a shell loop must end, and Kubernetes must replace the pod.
         return results.All(result => result.IsSuccess) ? ExitCode.Ok : signals.ExitCode ?? ExitCode.Failed;
@@ -171,8 +176,6 @@ internal sealed class RunCommand : DpwaCommand
         IReadOnlyList<WorkerResult> results = await running;
         await ended.CancelAsync();
         await helpers;
-        if (joined is not null && results.All(result => result.IsSuccess))
-            await joined.FinishAsync(isRunComplete: results.Any(result => result.HasCompletedRun));
         return results;
     }
 

@@ -11,7 +11,7 @@ internal sealed class TokenCommand : DpwaCommand
     {
         Description = "Addresses or DNS names of the relays, or of machines that train and have an open port. "
             + $"The default port is {HostAndPort.DefaultPort}.",
-        Arity = new(1, JoinToken.MaxAddresses),
+        Arity = new(0, JoinToken.MaxAddresses),
     };
     private readonly Option<int> _workers =
         Value<int>("--workers", "N", "Maximum number of workers on all machines.").AtLeast(1).AtMost(WorkerNames.MaxWorkers);
@@ -30,10 +30,18 @@ internal sealed class TokenCommand : DpwaCommand
 
     protected override Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
-        IEnumerable<WorkerAddress> addresses = arguments.GetRequiredValue(_addresses).Select(text =>
-            (text.StartsWith('-') ? null : HostAndPort.TryParse(text)?.Anyone)
-            ?? throw new LaunchException($"{Words.Quote(text)} is not a reachable host with an optional port, such as 203.0.113.5:23700."));
-        Console.Out.WriteLine(JoinToken.Of(JoinToken.NewKey(), arguments.GetValue(_workers), addresses)!.Encode());
+        WorkerAddress[] addresses = [.. arguments.GetValue(_addresses)?.Select(Parse) ?? []];
+        if (addresses is [])
+            throw new LaunchException("Name a relay or a machine with an open port, as in 'dpwa token --workers 8 relay.example.com'.");
+        int workers = arguments.GetValue(_workers);
+        Console.Out.WriteLine(JoinToken.Of(JoinToken.NewKey(), workers, addresses)!.Encode());
+        Console.Error.WriteLine($"Workers will connect to {string.Join(" or ", addresses.Select(address => address.Address))}. "
+            + "The token contains the run's secret key, so treat it like a password.");
         return Task.FromResult(ExitCode.Ok);
     }
+
+    /// <summary>Also rejects an option, a lone port and a user name, which would be found out only on the machines.</summary>
+    private static WorkerAddress Parse(string text) =>
+        (text.StartsWith('-') || text.Contains('@') || text.All(char.IsAsciiDigit) ? null : HostAndPort.TryParse(text)?.Anyone)
+        ?? throw new LaunchException($"{Words.Quote(text)} is not a host with an optional port, such as relay.example.com:23700.");
 }

@@ -31,6 +31,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     private readonly RunContacts _contacts;
     private readonly LeaseKeeper _keeper;
     private SocketHost? _lobby;
+    private bool _goesAlone;
 
     private JoinedRun(JoinRequest request, SavedRun saved, OwnPlace place, DpwaOptions settings, RunDirectory directory)
     {
@@ -71,6 +72,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <summary>The options with all addresses that are known. Two machines behind routers may have the same one.</summary>
     private DpwaOptions Options => _settings with
     {
+        OutageTimeout = _goesAlone ? TimeSpan.Zero : _settings.OutageTimeout,
         Workers =
         [
             .. Names.Select(_place.Of).Concat(Known)
@@ -162,13 +164,14 @@ internal sealed class JoinedRun : IAsyncDisposable
     }
 
     /// <summary>Stores that this machine's workers have succeeded, so that it does not train again by mistake.</summary>
-    /// <param name="isRunComplete">true if they have the final model, so that no other machine should train either.</param>
-    public async Task FinishAsync(bool isRunComplete)
+    public void Finish()
     {
         BestEffort.Run(() => _saved.Save(saved => saved with { IsFinished = true }));
         _saved.DeleteKey();
-        if (isRunComplete) await _keeper.CompleteAsync();
     }
+
+    /// <inheritdoc cref="LeaseKeeper.CompleteAsync"/>
+    public Task CompleteAsync(Action<string> say, CancellationToken ct) => _keeper.CompleteAsync(say, ct);
 
     public async ValueTask DisposeAsync()
     {
@@ -216,6 +219,7 @@ internal sealed class JoinedRun : IAsyncDisposable
             _keeper.Add(await search.AcquireAsync(fitting.Cast<RankLease?>().FirstOrDefault(), wanted));
         }
 
+        _goesAlone = search.GoesAlone;
         _saved.Save(saved => saved with
         {
             Names = [.. _keeper.Leases.Select(lease => lease.Name)],

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Collections.Immutable;
+using System.Diagnostics;
 using Dpwa.Rendezvous;
 using Dpwa.Runtime;
 
@@ -11,10 +12,14 @@ internal sealed class LeaseKeeper : IDisposable
     /// <summary>The time between two renewals before the workers start. Their answers tell when to start.</summary>
     private static readonly TimeSpan WhileWaiting = TimeSpan.FromMilliseconds(200);
 
+    /// <summary>The time for which a machine tries to report the end of the run. A relay may just be restarting.</summary>
+    private static readonly TimeSpan TimeToReport = TimeSpan.FromMinutes(1);
+
     private readonly RunContacts _contacts;
     private readonly CancellationTokenSource _disposed = new();
     private readonly TaskCompletionSource<RankLease> _lost = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly ConcurrentDictionary<WorkerAddress, RankReply> _replies = new();
+    private readonly ConcurrentDictionary<WorkerAddress, bool> _relays = new();
     private volatile ImmutableList<RankLease> _leases = [];
     private volatile RankAction _action = RankAction.Wait;
 
@@ -46,8 +51,24 @@ internal sealed class LeaseKeeper : IDisposable
     }
 
     /// <summary>Tells the relays that the run is complete, so that machines that start later do not train it again.</summary>
-    public Task CompleteAsync() => _contacts.AskAsync(
-        Replies.Where(reply => reply.Answer is not null).Select(reply => reply.From), new(RankAction.Complete, _leases[0].Rank));
+    /// <param name="say">Receives the messages for the user.</param>
+    /// <param name="ct">Ends the attempts.</param>
+    public async Task CompleteAsync(Action<string> say, CancellationToken ct)
+    {
+        long start = Stopwatch.GetTimestamp();
+        for (bool isFirst = true; !_relays.IsEmpty && !ct.IsCancellationRequested; isFirst = false)
+        {
+            RankReply[] replies = await _contacts.AskAsync(_relays.Keys, new(RankAction.Complete, _leases[0].Rank));
+            if (replies.Any(reply => reply.Answer is not null) || Stopwatch.GetElapsedTime(start) > TimeToReport) return;
+            if (isFirst)
+            {
+                say($"Trying for up to {TimeToReport.TotalSeconds:0} s to tell the relay that the run is complete. Until it knows, a new "
+                    + "machine would train the run again.");
+            }
+
+            await Task.Delay(Admission.RenewEvery, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
 
     // The token source owns nothing, and the renewals may still read it.
     public void Dispose() => _disposed.Cancel();
@@ -71,6 +92,7 @@ internal sealed class LeaseKeeper : IDisposable
 
     private void Note(RankReply reply, RankLease lease)
     {
+        if (reply.Answer is { IsFromRelay: true }) _relays[reply.From] = true;
         if (reply.Answer?.Verdict == RankVerdict.Taken) _lost.TrySetResult(lease);
     }
 }

@@ -23,11 +23,16 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
 {
     public static readonly TimeSpan UsualWait = TimeSpan.FromMinutes(10);
 
+    private const uint MaxIncrement = 1 << 16;
+
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(500);
 
     private readonly long _start = Stopwatch.GetTimestamp();
     private readonly TimeSpan _limit = wait ?? UsualWait;
     private bool _hasSaidSilent, _hasSaidFull;
+
+    /// <summary>Whether the machine starts without having reached the run, because its user does not want to wait at all.</summary>
+    public bool GoesAlone { get; private set; }
 
     private bool IsOver => Stopwatch.GetElapsedTime(_start) >= _limit;
 
@@ -38,11 +43,14 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     /// <exception cref="RunCompletedException">The run is complete.</exception>
     public async Task<RankLease> AcquireAsync(RankLease? earlier, int? wanted)
     {
+        // The lease must outrank its saved self, because a copy of this machine's disk may be using that.
+        earlier = earlier is { } saved ? saved with { Lease = saved.Lease + NewNumber() % MaxIncrement + 1 } : null;
         for (ulong number = NewNumber(); ; await Task.Delay(Pause))
         {
             WorkerAddress[] reached = await ReachAsync(mayGoAlone: earlier is not null);
             if ((earlier ?? (reached is [] ? null : await TryAcquireAsync(reached[0], wanted, number))) is not { } lease) continue;
             if (reached is [] && _limit > TimeSpan.Zero) continue;
+            GoesAlone = reached is [];
 
             // Another relay or worker may have given the same rank to another machine.
             RankReply[] replies = await contacts.AskAsync(reached, new(RankAction.Wait, lease.Rank, lease.Lease));
@@ -74,12 +82,16 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
 
     private async Task<RankLease?> TryAcquireAsync(WorkerAddress address, int? wanted, ulong number)
     {
-        RankAnswer? answer = (await contacts.AskAsync([address], new(RankAction.Acquire, wanted, number)))[0].Answer;
+        // The other side decides within the time of a lease, but only if it keeps hearing from somebody.
+        var request = new RankRequest(RankAction.Acquire, wanted, number);
+        RankAnswer? answer;
+        while ((answer = (await contacts.AskAsync([address], request))[0].Answer) is { Verdict: RankVerdict.NotYet })
+            await Task.Delay(Pause);
         if (answer is { Verdict: RankVerdict.Granted }) return new(answer.Rank, answer.Lease);
         if (answer is not { Verdict: RankVerdict.Taken }) return null;
         string full = wanted is { } rank ? $"{WorkerNames.NameOf(rank)} is still running" : $"all {answer.Held.Length} ranks are in use";
-        if (IsOver)
-            throw new LaunchException($"Cannot join the run: {full}. A rank becomes free a few seconds after its machine has failed.");
+        full += ". A rank becomes free a few seconds after its machine has failed";
+        if (IsOver) throw new LaunchException($"Cannot join the run: {full}.");
         if (!_hasSaidFull) say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for a free rank: {full}.");
         _hasSaidFull = true;
         return null;

@@ -56,7 +56,7 @@ internal sealed class RunContacts(DpwaOptions options, IReadOnlyList<WorkerAddre
             - If this machine reaches {reply.From.Host} at another address, pass --via. If it is this machine, pass --address {reply.From}.
             """,
         { Identity: IdentityFault.OtherAuthority or IdentityFault.Encrypted } =>
-            $"the token does not belong to the run at {reply.From}. Use the token with which that machine was started.",
+            $"the token does not belong to the run at {reply.From}. Use the token of the relay or the worker that runs there.",
         _ => $"{reply.Failure.Sentence}.",
     };
 }

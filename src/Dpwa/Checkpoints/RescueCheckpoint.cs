@@ -47,6 +47,7 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
             file.Load([.. LiveTensor.Of(model)]);
             model.Store();
             RunCheckpoint.Import(state, worker.Clock, worker.Heartbeats);
+            worker.Heartbeats.AwaitRestored();
             worker.Endpoint.Log.Visible.ResumesAfterCutOff(Path.GetFullPath(File));
         }
         catch (DpwaCheckpointException e)

@@ -136,6 +136,16 @@ internal sealed class Heartbeats
         }
     }
 
+    /// <inheritdoc cref="RunRecord.AwaitRestored"/>
+    public void AwaitRestored()
+    {
+        lock (_lock)
+        {
+            _record.AwaitRestored();
+            _view = null;
+        }
+    }
+
     /// <summary>Counts a step of this worker.</summary>
     public void CountStep(long samples)
     {
@@ -320,7 +330,7 @@ internal sealed class Heartbeats
             ExpectNewPeers();
             foreach (Link link in links.Where(link => link.IsTransferring))
                 _record.HeardDirectly(link.Peer, link.Record?.Incarnation ?? 0);
-            _record.Judge(EvidenceOf);
+            _record.Judge(EvidenceOf, IsUnanswered());
             (hasNews, _hasNews, _view, record) = (_hasNews, false, null, _record.ToMessage());
             (tick, heard, hasFinished, _hasFinished) = (_record.Ticks, _record.RecentlyHeard(), _hasFinished, false);
         }
@@ -349,6 +359,11 @@ internal sealed class Heartbeats
             HasHungUp: peer is null || peer.HungUpAt > recently || relays?.EndedBy is not null,
             OpenTicks: isDirect ? long.MaxValue : (long?)((now - relays?.ReachableSince) / Interval));
     }
+
+    /// <summary>A relay counts only after the time that its workers need to meet.</summary>
+    private bool IsUnanswered() =>
+        _endpoint.Dialer.Relays is { HasMetWorker: false } relays
+        && !(_endpoint.Now - relays.ReachableSince > FailureDetector.Dead * Interval);
 
     /// <summary>Sends the record on a connection that has just been opened.</summary>
     private void Announce(Link link) => link.Notify(Message(flags: 0), expectsReply: true);

@@ -25,6 +25,9 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     /// <summary>The missing peers without a route, as of the last <see cref="Judge"/>.</summary>
     private readonly HashSet<ulong> _cutOff = [];
 
+    /// <summary>Whether no address of the token has led anywhere at the last <see cref="Judge"/>.</summary>
+    private bool _isUnanswered;
+
     /// <summary>This worker's counts from before its last restart, and since.</summary>
     private (long Steps, long Samples) _before, _own;
     private readonly long _sentBefore = bytesSent?.Invoke() ?? 0;
@@ -61,6 +64,16 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
             _peers[saved.Id] = saved with { Heartbeat = 0, Stage = RunStage.Training, Seal = default };
     }
 
+    /// <summary>Counts the workers of a checkpoint as just heard, so that the end of the run waits for them as in an outage.</summary>
+    public void AwaitRestored()
+    {
+        foreach (WorkerEntry peer in _peers.Values.Where(peer => peer is { Heartbeat: 0, Steps: > 0 }).ToArray())
+        {
+            _peers[peer.Id] = peer with { Heartbeat = 1 };
+            _detector.Heard(peer.Id);
+        }
+    }
+
     public void Tick()
     {
         _detector.Tick();
@@ -69,8 +82,11 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
     }
 
     /// <summary>Decides the fate of the peers that have timed out. Silence counts only while there is a route to the peer.</summary>
-    public void Judge(Func<WorkerEntry, Evidence> evidenceOf)
+    /// <param name="evidenceOf">Returns what is known about a peer.</param>
+    /// <param name="isUnanswered">true if the worker has a token, and no address of it leads anywhere.</param>
+    public void Judge(Func<WorkerEntry, Evidence> evidenceOf, bool isUnanswered)
     {
+        _isUnanswered = isUnanswered && OutageTicks > 0;
         _cutOff.Clear();
         foreach (WorkerEntry peer in _peers.Values.Where(IsMissing))
         {
@@ -187,12 +203,18 @@ internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, 
         return new(Self, live, gone, Stop, Saved)
         {
             Silent = Array.FindAll(awaitsSilent ? live : gone, IsSilent),
-            CutOff = _cutOff.Count == 0 ? [] : [.. _peers.Values.Where(peer => _cutOff.Contains(peer.Id) && IsMissing(peer))],
+            CutOff = CutOff(),
             Lost = Array.FindAll(gone, peer => peer.Stage != RunStage.Left && _detector.FateOf(peer.Id) == Fate.Lost),
         };
 
         bool Counts(WorkerEntry peer) => IsLive(peer) || (awaitsSilent && IsSilent(peer));
     }
+
+    /// <summary>A worker that has met nobody, and cannot ask, does not know whether it is alone in the run.</summary>
+    private WorkerEntry[] CutOff() =>
+        _isUnanswered && _peers.Values.All(peer => peer.Heartbeat == 0) ? [.. _peers.Values]
+        : _cutOff.Count == 0 ? []
+        : [.. _peers.Values.Where(peer => _cutOff.Contains(peer.Id) && IsMissing(peer))];
 
     private bool IsLive(WorkerEntry peer) => peer.Stage != RunStage.Left && _detector.IsAlive(peer.Id);
 

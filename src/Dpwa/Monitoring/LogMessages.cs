@@ -325,8 +325,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         133,
         LogLevel.Warning,
-        "This worker cannot reach any of its peers, so it trains alone until one responds. If they have already finished the run, stop "
-            + "this worker.")]
+        "This worker cannot reach any of its peers, so it trains alone until one responds. Stop it only if they have already "
+            + "finished the run.")]
     public static partial void TrainsOnAlone(this ILogger logger);
 
     [LoggerMessage(

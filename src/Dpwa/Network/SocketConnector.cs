@@ -17,7 +17,7 @@ internal static class SocketConnector
     /// <exception cref="TransportException">The worker cannot be reached, or the attempt was cancelled.</exception>
     public static NonBlockingSocket Connect(WorkerAddress worker, Proxy? proxy, CancellationToken cancellationToken)
     {
-        string? proxyFailure = null;
+        (string Text, bool IsDown)? proxyFailure = null;
         try
         {
             Socket? tunnel = proxy is null ? null : TryConnect(proxy, worker, cancellationToken, out proxyFailure);
@@ -25,8 +25,9 @@ internal static class SocketConnector
         }
         catch (Exception e) when (e is SocketException or OperationCanceledException)
         {
-            bool isRefused = e is SocketException { SocketErrorCode: SocketError.ConnectionRefused };
-            string why = proxy is null ? $": {Reason(e)}" : $" through {proxy}: {proxyFailure ?? "no answer in time"}";
+            // While the proxy is down, a refusal may come from the firewall that makes it necessary.
+            bool isRefused = e is SocketException { SocketErrorCode: SocketError.ConnectionRefused } && proxyFailure?.IsDown is not true;
+            string why = proxy is null ? $": {Reason(e)}" : $" through {proxy}: {proxyFailure?.Text ?? "no answer in time"}";
             throw new TransportException(new(FailureKind.Unreachable, $"{worker} cannot be reached{why}") { IsRefused = isRefused }, e);
         }
     }
@@ -42,7 +43,8 @@ internal static class SocketConnector
     private static string Reason(Exception e) =>
         e is SocketException { SocketErrorCode: SocketError.ConnectionRefused } ? "connection refused" : e.Message;
 
-    private static Socket? TryConnect(Proxy proxy, WorkerAddress worker, CancellationToken cancellationToken, out string? failure)
+    private static Socket? TryConnect(
+        Proxy proxy, WorkerAddress worker, CancellationToken cancellationToken, out (string Text, bool IsDown)? failure)
     {
         (Socket? socket, failure) = (null, null);
         try
@@ -58,7 +60,7 @@ internal static class SocketConnector
             if (socket is not null)
                 OpenSockets.Close(socket);
             cancellationToken.ThrowIfCancellationRequested();
-            failure = Reason(e);
+            failure = (Reason(e), IsDown: socket is null);
             return null;
         }
     }

@@ -70,6 +70,9 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
     /// <summary>Whether the machines should wait for each other, because a user is still passing the token around.</summary>
     public bool IsGathering { get; init; }
 
+    /// <summary>Whether a relay has sent the answer. It is not part of the body.</summary>
+    public bool IsFromRelay { get; init; }
+
     /// <summary>Reads untrusted bytes. Returns null if they are invalid.</summary>
     public static RankAnswer? TryDecode(ReadOnlySpan<byte> bytes)
     {

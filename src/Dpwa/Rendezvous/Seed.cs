@@ -39,6 +39,9 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
         }
     }
 
+    /// <inheritdoc cref="IRelays.HasMetWorker"/>
+    public bool HasMetWorker { get; private set; }
+
     /// <inheritdoc cref="IRelays.EndedBy"/>
     public string? EndedBy { get; private set; }
 
@@ -91,6 +94,7 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
         if (pong.Sender == RelayId)
             return await StayWithRelayAsync().ConfigureAwait(false);
         _worker = pong.Sender;
+        HasMetWorker |= _worker != MessageHeader.IdOf(Lobby.Name);
         if (endpoint.Peers.Record(_worker) is not { } peer)
             return default;
         endpoint.Peers.Found(address with { Name = endpoint.NameOf(_worker) });

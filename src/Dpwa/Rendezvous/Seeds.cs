@@ -16,6 +16,9 @@ internal sealed class Seeds(RpcEndpoint endpoint, AddressGossip addresses, Heart
     public TimeSpan? ReachableSince => _all.Min(seed => seed.RelaysSince);
 
     /// <inheritdoc/>
+    public bool HasMetWorker => Array.Exists(_all, static seed => seed.HasMetWorker);
+
+    /// <inheritdoc/>
     public string? EndedBy => Array.Find(_all, static seed => seed.EndedBy is not null)?.EndedBy;
 
     public void Start()

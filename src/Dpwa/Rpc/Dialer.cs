@@ -8,6 +8,9 @@ internal interface IRelays
     /// <summary>The time since which a relay has answered without a break; null if none answers.</summary>
     TimeSpan? ReachableSince { get; }
 
+    /// <summary>Whether a worker, possibly this one, has answered at an address of the token instead of a relay.</summary>
+    bool HasMetWorker { get; }
+
     /// <summary>A worker that has told a relay that the run is complete; null if none has.</summary>
     string? EndedBy { get; }
 

@@ -95,8 +95,9 @@ internal sealed class WorkerQuery : IWorkerQuery
     {
         Response response = await AskAsync(request.In(_self.Message(MessageType.RankRequest, to: 0)), ct).ConfigureAwait(false);
         using IPayload body = response.Body!;
-        return RankAnswer.TryDecode(body.AsSpan())
+        RankAnswer answer = RankAnswer.TryDecode(body.AsSpan())
             ?? throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid answer"));
+        return answer with { IsFromRelay = response.Header.Sender == MessageHeader.IdOf(Relay.Name) };
     }
 
     /// <inheritdoc/>

@@ -29,6 +29,19 @@ public sealed class InviteTests : CommandTest
         Assert.False(File.Exists(Folder["started"]));
     }
 
+    [Theory]
+    [InlineData("", "Name a relay")]
+    [InlineData(" host 443", "'443' is not a host")]
+    [InlineData(" host --port 443", "'--port' is not a host")]
+    [InlineData(" me@host", "'me@host' is not a host")]
+    public async Task A_token_needs_valid_addresses(string addresses, string message)
+    {
+        Command run = await DpwaAsync($"token --workers 2{addresses}".Split(' '));
+
+        Assert.Equal((2, ""), (run.ExitCode, run.OutputText));
+        Assert.Contains(message, run.ErrorText);
+    }
+
     [Fact(Timeout = TestLimits.Milliseconds)]
     public async Task An_address_that_nobody_answers_at_gets_advice_and_leaves_no_key_behind()
     {
@@ -81,6 +94,22 @@ public sealed class InviteTests : CommandTest
         Command late = await RunAsync("late", "--join", token);
         Assert.Equal((0, false), (late.ExitCode, File.Exists(Folder["started"])));
         Assert.Contains("The run of this token is already complete", late.OutputText);
+    }
+
+    [Fact(Timeout = TestLimits.Milliseconds)]
+    public async Task A_relay_that_is_down_at_the_end_learns_of_it_after_its_restart()
+    {
+        string token = (await DpwaAsync("token", "--workers", "1", $"127.0.0.1:{_port}")).OutputText;
+        await using DpwaProcess relay = StartOn("relay", "relay", token), only = Start("only", "--join", token);
+        await only.Output.FirstAsync(line => line.Contains("knows all"));
+        await relay.SignalAsync("KILL");
+
+        Folder.Write("end", "");
+        await only.Output.FirstAsync(line => line.Contains("to tell the relay that the run is complete"));
+        await using DpwaProcess again = StartOn("relay", "relay", token);
+
+        await again.Output.FirstAsync(line => line.Contains("The run is complete"));
+        Assert.Equal(0, await only.ExitCodeAsync());
     }
 
     [Fact(Timeout = TestLimits.Milliseconds)]

@@ -83,6 +83,15 @@ public sealed class ProxyTests : IDisposable
             (await Assert.ThrowsAsync<TransportException>(() => connecting)).Failure.Text);
     }
 
+    [Fact]
+    public void A_refusal_does_not_show_that_a_peer_has_exited_while_the_proxy_is_down()
+    {
+        Assert.Equal([true, false], [IsRefused(null), IsRefused(new("ALL_PROXY", new("http://127.0.0.1:1")))]);
+
+        static bool IsRefused(Proxy? proxy) =>
+            Assert.Throws<TransportException>(() => SocketConnector.Connect(new("w1", "127.0.0.1", 1), proxy, default)).Failure.IsRefused;
+    }
+
     public void Dispose() => _listener.Dispose();
 
     private Task<NonBlockingSocket> ConnectAsync(string url, string host, int port) => Task.Run(() =>

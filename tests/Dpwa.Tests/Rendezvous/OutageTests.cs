@@ -88,12 +88,34 @@ public sealed class OutageTests : IDisposable
 
         _workers.ForEach(worker => _cluster.Kill(worker.Rank));
         StartRelay(FirstRelay);
-        Worker[] again = [.. Enumerable.Range(0, 3).Select(rank => Start(rank, WithRelays(rank)))];
+        List<Worker> again = [];
+        for (int rank = 0; rank < 3; _cluster.Run(Outage / 4), rank++)
+            again.Add(Start(rank, WithRelays(rank)));
         RunToEnd();
 
         AssertOneModel(again);
         Assert.All(again, worker => Assert.Equal(0, worker.StepsTaken));
         Assert.Equal(mean, again[0].Weights, (one, other) => Math.Abs(one - other) < 1e-3);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Workers_that_have_met_nobody_do_not_finish_without_their_relay(bool returns)
+    {
+        StartWithRelays();
+        _cluster.Kill(FirstRelay);
+        _cluster.Kill(SecondRelay);
+        _cluster.Run(Outage / 2);
+        Assert.All(_workers, worker => Assert.True(worker is { HasTrained: true, HasEnded: false }));
+
+        if (returns)
+            StartRelay(FirstRelay);
+        RunToEnd();
+
+        Assert.Equal(returns ? 0 : 3, _workers.Count(worker => worker.Error?.Contains("lost its only route") is true));
+        Assert.Equal(returns ? 1 : 0, _workers.Count(worker => worker.Result?.Saves is true));
+        Assert.Equal(returns ? 1 : 3, _workers.Select(worker => string.Join(' ', worker.Weights)).Distinct().Count());
     }
 
     [Fact]

@@ -66,6 +66,23 @@ public sealed class RunKindTests : IDisposable
     }
 
     [Fact]
+    public void A_trial_in_which_a_worker_takes_no_step_still_counts_for_it()
+    {
+        using var training = new Scenario(2);
+        for (int trial = 0; trial < 3; trial++)
+        {
+            foreach (Trainee worker in training.Workers)
+                training.StartLoop(worker, dpwa => dpwa.Steps(20), after: trial == 1 ? 100 * worker.Index : 0);
+            training.RunLoops();
+
+            Assert.Equal(trial == 1, training[1].Merged!.Summary.Workers[1].Steps == 0);
+            Assert.Equal(training[0].Weights, training[1].Weights);
+            Array.ForEach(training.Workers, worker => worker.Dpwa.Dispose());
+            Array.ForEach(training.Workers, worker => training.Connect(worker));
+        }
+    }
+
+    [Fact]
     public void Own_data_of_different_sizes_are_all_read_and_end_in_one_model()
     {
         using var training = new Scenario(2);

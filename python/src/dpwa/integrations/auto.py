@@ -74,10 +74,14 @@ def _patch_trainer(module: Any) -> None:
 
 
 def _patch_lightning(module: Any) -> None:
+    package = module.__name__.removesuffix(".trainer.trainer")
+    if "RANK" not in os.environ:  # a script can use rank_zero_only before it has a Trainer
+        sys.modules[f"{package}.utilities.rank_zero"].rank_zero_only.rank = int(os.environ.get("DPWA_RANK", 0))
+
     @_around(module.Trainer, "__init__")
     def _(initialize: Callable[..., None], trainer: Any, *arguments: Any, **keywords: Any) -> None:
         if _applies():
-            keywords.update(_lightning_arguments(module.__name__.removesuffix(".trainer.trainer"), keywords))
+            keywords.update(_lightning_arguments(package, keywords))
             _announce("this Lightning Trainer is a worker of the run, with DpwaStrategy as its strategy")
         initialize(trainer, *arguments, **keywords)
 

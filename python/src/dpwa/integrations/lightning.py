@@ -12,7 +12,7 @@ from typing import Any, Callable
 
 import torch
 from torch.optim.swa_utils import AveragedModel
-from torch.utils.data import DistributedSampler, IterableDataset
+from torch.utils.data import DistributedSampler, IterableDataset, RandomSampler, SequentialSampler
 
 from .. import launch
 from .._schedules import Pace
@@ -118,6 +118,9 @@ class DpwaStrategy:
         if isinstance(self, AllRanks) and (is_stream or isinstance(getattr(dataloader, "sampler", None), DistributedSampler)):
             is_left_alone = False  # the Trainer reports the island's rank, so the script has not sharded among workers
         divide_data = False if self._divide_data is None and is_left_alone else self._divide_data
+        is_in_order = type(getattr(dataloader, "sampler", None)) is SequentialSampler
+        if is_in_order and not is_left_alone and divide_data is not False and self._info.world_size > 1:
+            dataloader = _shuffled(dataloader)
         loader, self._is_own = divide(dataloader, self._info, divide_data=divide_data, seed=self._seed), divide_data is False
         if (share := share_of(loader)) is not None:
             share.epoch = trainer.current_epoch
@@ -347,6 +350,13 @@ def _averages_of(trainer: Any) -> list[AveragedModel]:
 def _steps_per_epoch(trainer: Any) -> Any:
     batches = trainer.num_training_batches
     return math.ceil(batches / trainer.accumulate_grad_batches) if math.isfinite(batches) else math.inf
+
+
+def _shuffled(loader: Any) -> Any:
+    """Under DDP, Lightning shuffles the training data even without ``shuffle=True``, and scripts rely on that."""
+    data = importlib.import_module(f"{_package()}.utilities.data")
+    versions.require(_package().partition(".")[0], data, ["_update_dataloader"])
+    return data._update_dataloader(loader, RandomSampler(loader.dataset))
 
 
 def _only_loader(trainer: Any) -> Any:

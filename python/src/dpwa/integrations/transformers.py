@@ -111,11 +111,16 @@ class _Worker(Trainer):
         self._earlier = EarlierRun(found[found.index(resumed) + 1:] if resumed in found else found)
         self._has_written_last = self._info.world_size == 1
         try:
-            output = super().train(checkpoint, *args, **kwargs)
+            # A subclass may accept only keywords, or no arguments.
+            given = {"resume_from_checkpoint": checkpoint} if checkpoint else {}
+            output = super().train(checkpoint, *args, **kwargs) if args else super().train(**given, **kwargs)
         except BaseException:
             if self.dpwa:
                 self.dpwa.close()
             raise
+        if self.dpwa is None:
+            raise RuntimeError(f"{type(self).__name__}.train() has a loop of its own, so it has trained without the other workers. Add "
+                               "dpwa.join() to that loop, and remove any call to prepare_trainer().")
         self.dpwa.finish()
         return output
 
