@@ -82,7 +82,8 @@ def run(name, launcher, command, validation):
 
 
 held_out = create_model_and_data()
-print(f"The logs are in {folder}. Learning rates are multiples of the script's.\n")
+print(f"The logs are in {folder}. Learning rates are those of the schedule, as a multiple of its peak.\n")
 print("| Program | Launcher | Steps | Unread | Read twice | Peak rate | Last rate | Saved model is both workers' | Loss |")
 print("|---|---|--:|--:|--:|--:|--:|---|--:|")
-sys.exit(not all([run(name, launcher, command, held_out) for name, command in programs() if options.only in name for launcher in LAUNCHERS]))
+results = [run(name, launcher, command, held_out) for name, command in programs() if options.only in name for launcher in LAUNCHERS]
+sys.exit(not all(results))

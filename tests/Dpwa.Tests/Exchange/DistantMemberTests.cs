@@ -45,6 +45,13 @@ public class DistantMemberTests
         Assert.Equal(Tries, _served);
     }
 
+    /// <summary>Changes the target of the flood.</summary>
+    protected void ReplaceWorkerWithRelay()
+    {
+        _cluster.Kill(0);
+        _cluster.StartRelay(0, new() { Discovery = new() { Gossip = 2 } });
+    }
+
     private static TimeSpan Milliseconds(double count) => TimeSpan.FromMilliseconds(count);
 
     /// <summary>Floods for two seconds. The member tries to connect in the second one.</summary>
@@ -72,7 +79,7 @@ public class DistantMemberTests
 
     private (VirtualDuplex Client, Handshaking Server) Connect(ulong source)
     {
-        VirtualHost worker = _cluster[0].Host;
+        VirtualHost worker = _cluster.Host(0)!;
         (VirtualDuplex client, VirtualDuplex accepted) = VirtualDuplex.Pair(_cluster[1].Host, worker);
         var server = new Handshaking(accepted, source);
         worker.Run(() => worker.Accept!(server));
@@ -100,4 +107,10 @@ public class DistantMemberTests
 
         public void Dispose() => inner.Dispose();
     }
+}
+
+/// <summary>Runs the same floods against a relay.</summary>
+public sealed class DistantMemberOfRelayTests : DistantMemberTests
+{
+    public DistantMemberOfRelayTests() => ReplaceWorkerWithRelay();
 }
