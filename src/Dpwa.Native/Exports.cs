@@ -240,7 +240,7 @@ internal static unsafe partial class Exports
                 DpwaConfigurationException => Status.Configuration,
                 DpwaBindException => Status.Address,
                 ArgumentException or OverflowException => Status.Argument,
-                InvalidOperationException => Status.State,
+                InvalidOperationException or DpwaCutOffException => Status.State,
                 _ => Status.Internal,
             };
 

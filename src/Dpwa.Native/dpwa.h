@@ -28,8 +28,8 @@ enum dpwa_status {
   DPWA_CONFIGURATION = 3, /* the configuration or a pattern is invalid; the message has one line for each problem */
   DPWA_ADDRESS = 4,       /* the worker cannot listen on its address; a retry may help */
   DPWA_ARGUMENT = 5,      /* an argument is invalid, or the size of a tensor has changed */
-  DPWA_STATE = 6,         /* the worker is closed, is in use or has already started training, or its staging callback
-                             failed */
+  DPWA_STATE = 6,         /* the worker is closed, is in use or has already started training, its staging callback
+                             failed, or it is cut off from its peers in the final merge */
   DPWA_INTERNAL = 7       /* a bug in the library; please report it */
 };
 

@@ -11,7 +11,7 @@ namespace Dpwa.Tests.Exchange;
 /// </summary>
 public class DistantMemberTests
 {
-    private const int Tries = 20;
+    private const int Tries = 120, FloodSeconds = 6;
     private const ulong MemberSource = 1;
 
     private readonly VirtualCluster _cluster = new(
@@ -54,15 +54,15 @@ public class DistantMemberTests
 
     private static TimeSpan Milliseconds(double count) => TimeSpan.FromMilliseconds(count);
 
-    /// <summary>Floods for two seconds. The member tries to connect in the second one.</summary>
+    /// <summary>The member tries to connect from the second second of the flood on, often enough to measure a share.</summary>
     private void Run(int rate, bool sendsHello, Func<int, ulong> source)
     {
         HandshakeStage stage = sendsHello ? HandshakeStage.Answered : HandshakeStage.Waiting;
-        foreach (int i in Enumerable.Range(0, 2 * rate))
+        foreach (int i in Enumerable.Range(0, FloodSeconds * rate))
             _cluster.After(Milliseconds(i * 1000.0 / rate), () => Connect(source(i)).Server.Stage = stage);
         foreach (int i in Enumerable.Range(0, Tries))
-            _cluster.After(Milliseconds(1000.1 + 41 * i), ConnectMember);
-        _cluster.Run(TimeSpan.FromSeconds(2));
+            _cluster.After(Milliseconds(1000.1 + 40 * i), ConnectMember);
+        _cluster.Run(TimeSpan.FromSeconds(FloodSeconds));
     }
 
     private void ConnectMember()
