@@ -86,6 +86,8 @@ eventually is_idle
 grep -q PREEMPTION worker-?.log
 expect 4 "sbatch array.sbatch: one is pre-empted and returns" worker-?.log
 
+# The node vanishes without closing its connections, so the final merge would wait three minutes for it.
+echo 'outage_timeout_ms: 10000' >> dpwa.yaml
 "$slurm" run sbatch train.sbatch dotnet out/Digits.dll "${options[@]}" --steps 10000 > /dev/null
 eventually grep '"step":1000' train.log
 eventually watch_finds 4
