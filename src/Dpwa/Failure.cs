@@ -85,6 +85,9 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
     /// <summary>The authentication failure, if that is the cause.</summary>
     public IdentityFault Identity { get; init; }
 
+    /// <summary>Whether no connection to the peer could be opened, directly or through a relay.</summary>
+    public bool IsConnectFailure => Kind is FailureKind.Unreachable or FailureKind.ConnectTimedOut or FailureKind.NoRoute;
+
     /// <summary>Whether the peer's machine or a relay has answered that nobody listens. In a network outage, nothing answers.</summary>
     public bool IsRefused { get; init; }
 

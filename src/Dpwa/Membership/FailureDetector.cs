@@ -1,6 +1,6 @@
 namespace Dpwa.Membership;
 
-/// <summary>What has become of a peer that has timed out. The values are part of the protocol.</summary>
+/// <summary>The verdict on a peer that has timed out. The values are part of the protocol.</summary>
 internal enum Fate
 {
     /// <summary>It may be dead, or only unreachable.</summary>

@@ -1,6 +1,6 @@
 namespace Dpwa.Membership;
 
-/// <summary>What the transport knows about a peer that has timed out.</summary>
+/// <summary>The transport's observations of a peer that has timed out.</summary>
 /// <param name="HasHungUp">Whether its machine has closed its connections, around its last sign of life or later.</param>
 /// <param name="OpenTicks">For how many ticks there has been a route that does not depend on other workers; null if there is none.</param>
 internal readonly record struct Evidence(bool HasHungUp, long? OpenTicks);

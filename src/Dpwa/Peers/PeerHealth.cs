@@ -91,7 +91,7 @@ internal sealed class PeerHealth
         TimeSpan first = cost > FirstBackOff ? cost : FirstBackOff, max = cost > MaxBackOff ? cost : MaxBackOff;
         TimeSpan next = first * Math.Pow(2, Math.Min(_backOffs++, 10));
         BackOff(now, next < max ? next : max, jitter);
-        if (cost > Stall && failure.Kind is not (FailureKind.Unreachable or FailureKind.ConnectTimedOut or FailureKind.NoRoute))
+        if (cost > Stall && !failure.IsConnectFailure)
             _stalledUntil = _retryAt;
         return isFirstOfKind;
     }

@@ -3,7 +3,7 @@ using Dpwa.Protocol;
 
 namespace Dpwa.Rendezvous;
 
-/// <summary>What a machine asks for. The values are part of the protocol.</summary>
+/// <summary>The operation of a rank request. The values are part of the protocol.</summary>
 internal enum RankAction : byte
 {
     /// <summary>Only asks for the state of the run.</summary>
@@ -38,7 +38,7 @@ internal enum RankVerdict : byte
 }
 
 /// <summary>A request for the lease of a rank.</summary>
-/// <param name="Action">What the machine asks for.</param>
+/// <param name="Action">The operation.</param>
 /// <param name="Rank">The rank; null for any.</param>
 /// <param name="Lease">The lease to renew. To acquire one, a random 32-bit number that stays the same in retries.</param>
 internal readonly record struct RankRequest(RankAction Action, int? Rank = null, ulong Lease = 0)

@@ -13,6 +13,9 @@ internal sealed class Relay : Lobby
     /// <summary>The name in the certificate of every relay.</summary>
     public new const string Name = "relay";
 
+    /// <summary>The sender in the messages of every relay.</summary>
+    public static readonly ulong Id = MessageHeader.IdOf(Name);
+
     private readonly AddressGossip _addresses;
 
     /// <summary>Creates a relay. The caller then lets the endpoint accept connections.</summary>

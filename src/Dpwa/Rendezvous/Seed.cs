@@ -13,8 +13,6 @@ namespace Dpwa.Rendezvous;
 /// </summary>
 internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartbeats heartbeats, WorkerAddress address)
 {
-    private static readonly ulong RelayId = MessageHeader.IdOf(Relay.Name);
-
     private readonly Lock _lock = new();
     private readonly WorkerAddress _relay = address with { Name = Relay.Name };
     private TimeSpan? _relaysSince;
@@ -64,7 +62,7 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
     public async ValueTask<IDuplex> OpenCircuitAsync(string? peer)
     {
         ulong subject = peer is null ? 0 : MessageHeader.IdOf(peer);
-        MessageHeader request = endpoint.Message(MessageType.CircuitRequest, RelayId) with { Subject = subject };
+        MessageHeader request = endpoint.Message(MessageType.CircuitRequest, Relay.Id) with { Subject = subject };
         (IDuplex duplex, MessageHeader answer) = await CallAsync(_relay, request).ConfigureAwait(false);
         if (answer.Type == MessageType.Circuit && endpoint.Peers.Find(answer.Subject) is { } other)
             return new RelayedDuplex(duplex, other.Name);
@@ -91,7 +89,7 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
 
         if (pong.Cluster != endpoint.Cluster)
             return new(FailureKind.OtherCluster, $"{address} belongs to a different cluster");
-        if (pong.Sender == RelayId)
+        if (pong.Sender == Relay.Id)
             return await StayWithRelayAsync().ConfigureAwait(false);
         _worker = pong.Sender;
         HasMetWorker |= _worker != MessageHeader.IdOf(Lobby.Name);
@@ -108,12 +106,12 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
         var client = new RpcEndpoint(
             new(endpoint.Name, "", 0), endpoint.Options, new([_relay]), new Random(0), endpoint.Incarnation, endpoint.Host,
             new WorkerLog(NullLogger.Instance));
-        (PeerRecord relay, uint timeout) = (client.Peers.Record(RelayId)!, (uint)endpoint.Options.Timeout.TotalMilliseconds);
+        (PeerRecord relay, uint timeout) = (client.Peers.Record(Relay.Id)!, (uint)endpoint.Options.Timeout.TotalMilliseconds);
         Failure failure = await addresses.SwapAsync(client, relay).ConfigureAwait(false);
         while (failure.Text is null && !endpoint.IsClosing)
         {
             Attached();
-            MessageHeader request = client.Message(MessageType.CallsRequest, RelayId) with { Flags = timeout };
+            MessageHeader request = client.Message(MessageType.CallsRequest, Relay.Id) with { Flags = timeout };
             Response calls = await client.Client.AskAsync(relay, request).ConfigureAwait(false);
             EndedBy = endpoint.Peers.Find(calls.Header.Subject)?.Name ?? EndedBy;
             for (uint call = 0; call < Math.Min(calls.Header.Flags, endpoint.Options.MaxConnections); call++)
@@ -122,7 +120,7 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
             failure = isIdle ? await addresses.SwapAsync(client, relay).ConfigureAwait(false) : calls.Failure;
         }
 
-        client.Connections.Drop(RelayId);
+        client.Connections.Drop(Relay.Id);
         if (RelaysSince is not null && !endpoint.IsClosing)
         {
             _hasLostRelay = true;

@@ -2,7 +2,7 @@ using System.Globalization;
 
 namespace Dpwa.Run;
 
-/// <summary>What a worker has told its launcher.</summary>
+/// <summary>An event that a worker reports to its launcher.</summary>
 internal enum WorkerMark
 {
     /// <summary>The program has created a worker.</summary>

@@ -50,8 +50,7 @@ internal static class Reachability
                 try
                 {
                     Response pong = await endpoint.Client.PingAsync(peer).ConfigureAwait(false);
-                    hasAccepted[index] =
-                        pong.Failure.Kind is not (FailureKind.Unreachable or FailureKind.ConnectTimedOut or FailureKind.NoRoute);
+                    hasAccepted[index] = !pong.Failure.IsConnectFailure;
                 }
                 finally
                 {

@@ -97,7 +97,7 @@ internal sealed class WorkerQuery : IWorkerQuery
         using IPayload body = response.Body!;
         RankAnswer answer = RankAnswer.TryDecode(body.AsSpan())
             ?? throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid answer"));
-        return answer with { IsFromRelay = response.Header.Sender == MessageHeader.IdOf(Relay.Name) };
+        return answer with { IsFromRelay = response.Header.Sender == Relay.Id };
     }
 
     /// <inheritdoc/>

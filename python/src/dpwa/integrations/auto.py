@@ -15,7 +15,7 @@ from typing import Any, Callable
 from .. import launch
 from .._native.engine import ConfigurationError, tell
 
-# A program that has imported one of these uses Dpwa itself, and is left alone.
+# A program that has imported one of these uses Dpwa itself, and is not patched.
 OWN_USE = ("dpwa.transformers", "dpwa.lightning", "dpwa.adapters.pytorch", "dpwa.adapters.numpy")
 
 SWITCHES = {"divide_data": "DPWA_DIVIDE_DATA", "scale_lr": "DPWA_SCALE_LR", "include_frozen": "DPWA_INCLUDE_FROZEN"}
@@ -57,7 +57,7 @@ def options() -> dict[str, Any]:
 def _patch_training_arguments(module: Any) -> None:
     @_around(module.TrainingArguments, "__post_init__")
     def _(initialize: Callable[..., None], *arguments: Any, **keywords: Any) -> None:
-        if not any(name in sys.modules for name in OWN_USE):
+        if not _uses_dpwa():
             launch.init()
         initialize(*arguments, **keywords)
 
@@ -107,10 +107,14 @@ def _lightning_arguments(package: str, given: dict[str, Any]) -> dict[str, Any]:
     return {"strategy": lightning.DpwaStrategy(strategy, **options()), "devices": devices, "num_nodes": 1}
 
 
+def _uses_dpwa() -> bool:
+    return any(name in sys.modules for name in OWN_USE)
+
+
 @functools.cache
 def _applies() -> bool:
     """Decides only once, because the integrations import the same modules."""
-    return not any(name in sys.modules for name in OWN_USE)
+    return not _uses_dpwa()
 
 
 @functools.cache
