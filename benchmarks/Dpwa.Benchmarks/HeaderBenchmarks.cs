@@ -5,18 +5,16 @@ using Dpwa.Protocol;
 namespace Dpwa.Benchmarks;
 
 /// <summary>
-/// Reads and writes a message header. The baseline is the hash of its bytes, which both directions need.
+/// Reads and writes the envelope of a message. The baseline is the hash of its bytes, which both directions need.
 /// </summary>
 public class HeaderBenchmarks
 {
-    private readonly byte[] _bytes = new byte[MessageHeader.Size];
-    private readonly MessageHeader _header = new()
+    private readonly byte[] _bytes = new byte[Envelope.Size];
+    private readonly Envelope _header = new()
     {
         Type = MessageType.Snapshot,
-        Sender = MessageHeader.IdOf("w1"),
-        Receiver = MessageHeader.IdOf("w2"),
-        Clock = 17.5,
-        Loss = 0.25,
+        Sender = Envelope.IdOf("w1"),
+        Receiver = Envelope.IdOf("w2"),
         BodyLength = 45_000_000,
     };
 
@@ -24,11 +22,11 @@ public class HeaderBenchmarks
     public void Setup() => _header.Write(_bytes);
 
     [Benchmark(Baseline = true)]
-    public ulong Hash() => XxHash3.HashToUInt64(_bytes.AsSpan(0, MessageHeader.Size - 8));
+    public ulong Hash() => XxHash3.HashToUInt64(_bytes.AsSpan(0, Envelope.Size - 8));
 
     [Benchmark]
     public void Write() => _header.Write(_bytes);
 
     [Benchmark]
-    public int Read() => (int)MessageHeader.TryRead(_bytes, out _);
+    public int Read() => (int)Envelope.TryRead(_bytes, out _);
 }

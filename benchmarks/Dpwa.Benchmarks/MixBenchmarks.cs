@@ -2,7 +2,6 @@ using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
 using BenchmarkDotNet.Attributes;
 using Dpwa.Averaging;
-using Dpwa.Model;
 
 namespace Dpwa.Benchmarks;
 
@@ -29,8 +28,8 @@ public class MixBenchmarks
     [Benchmark(Baseline = true)]
     public void Plain_blend()
     {
-        Span<float> mine = MemoryMarshal.Cast<byte, float>(_mine.Payload.AsSpan());
-        TensorPrimitives.Lerp(mine, MemoryMarshal.Cast<byte, float>(_peer.Payload.AsSpan()), (float)Factor, mine);
+        Span<float> mine = MemoryMarshal.Cast<byte, float>(_mine.Bytes);
+        TensorPrimitives.Lerp(mine, MemoryMarshal.Cast<byte, float>(_peer.Bytes), (float)Factor, mine);
     }
 
     [Benchmark]

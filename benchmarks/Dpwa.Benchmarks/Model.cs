@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using Dpwa.Averaging;
 using Dpwa.Model;
+using Dpwa.Protocol;
 
 namespace Dpwa.Benchmarks;
 
@@ -9,12 +10,13 @@ internal sealed class Model : IParameterSet
 {
     private const int Groups = 20;
 
-    private readonly BytesPayload _memory;
+    private readonly byte[] _memory;
 
     public Model(int elements, ElementType type = ElementType.Float32)
     {
         Layout = LayoutOf(elements, type);
-        _memory = new(GC.AllocateArray<byte>((int)Layout.PayloadLength, pinned: true));
+        _memory = GC.AllocateArray<byte>((int)Layout.PayloadLength, pinned: true);
+        Payload = new BytesPayload(_memory);
         var random = new Random(1);
         for (int i = 0; i < Layout.Tensors.Length; i++)
             Fill(Segment(i), type, random);
@@ -23,7 +25,9 @@ internal sealed class Model : IParameterSet
     public ParameterLayout Layout { get; }
 
     /// <summary>The whole model as one payload.</summary>
-    public IPayload Payload => _memory;
+    public IPayload Payload { get; }
+
+    public Span<byte> Bytes => _memory;
 
     public Span<byte> Segment(int index) => _memory.AsSpan().Slice((int)Layout.Offset(index), (int)Layout.Tensors[index].ByteLength);
 

@@ -20,14 +20,14 @@ public class ReceiveBenchmarks
     public void Setup()
     {
         _model = new Model(4 << 20);
-        _body = new IncomingPayload(_model.Payload, _model.Layout).Expect(_model.Layout.Whole);
+        _body = _model.ToSnapshot().Incoming.Expect(_model.Layout.Whole);
     }
 
     [Benchmark(Baseline = true)]
     public ulong Hash()
     {
         _hash.Reset();
-        for (ReadOnlySpan<byte> rest = _body.AsSpan(); !rest.IsEmpty; rest = rest[Math.Min(Piece, rest.Length)..])
+        for (ReadOnlySpan<byte> rest = _body.Slice(0, _body.Length).Span; !rest.IsEmpty; rest = rest[Math.Min(Piece, rest.Length)..])
             _hash.Append(rest[..Math.Min(Piece, rest.Length)]);
         return _hash.GetCurrentHashAsUInt64();
     }

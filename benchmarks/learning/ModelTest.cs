@@ -1,3 +1,4 @@
+using Dpwa.Protocol;
 using TorchSharp;
 using static TorchSharp.torch;
 

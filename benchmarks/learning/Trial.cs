@@ -1,5 +1,6 @@
 using System.Globalization;
 using Dpwa.Data;
+using Dpwa.Rendezvous;
 using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Runs;
 using Dpwa.Simulation.Training;

@@ -1,5 +1,6 @@
 using System.Globalization;
 using Dpwa.Examples.CharGpt.Model;
+using Dpwa.Rendezvous;
 
 namespace Dpwa.Examples.CharGpt;
 

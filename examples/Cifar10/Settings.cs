@@ -2,6 +2,7 @@ using System.Text.RegularExpressions;
 using Dpwa.Data;
 using Dpwa.Examples.Vision;
 using Dpwa.Examples.Vision.Data;
+using Dpwa.Rendezvous;
 using Microsoft.Extensions.Logging;
 using TorchSharp;
 

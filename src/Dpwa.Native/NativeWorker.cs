@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using Dpwa.Model;
-using Dpwa.Monitoring;
 using Dpwa.Replicas;
 
 namespace Dpwa.Native;

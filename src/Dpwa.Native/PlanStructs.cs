@@ -1,5 +1,6 @@
 using Dpwa.Membership;
 using Dpwa.Progress;
+using Dpwa.Rendezvous;
 
 namespace Dpwa.Native;
 

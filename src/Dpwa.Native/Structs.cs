@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Dpwa.Launchers;
 using Dpwa.Model;
 
 namespace Dpwa.Native;

@@ -1,3 +1,4 @@
+using Dpwa.Launchers;
 using Dpwa.Progress;
 using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Loading;

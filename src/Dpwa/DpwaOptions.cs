@@ -1,3 +1,4 @@
+using Dpwa.Rendezvous;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 

@@ -165,7 +165,7 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
 }
 
 /// <summary>The reason why a peer could not be authenticated. The values are part of the protocol.</summary>
-internal enum IdentityFault : uint
+internal enum IdentityFault : byte
 {
     /// <summary>No fault.</summary>
     None = 0,

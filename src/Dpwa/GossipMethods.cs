@@ -1,4 +1,6 @@
 using System.Collections.Immutable;
+using Dpwa.Methods;
+using Dpwa.Methods.Pairwise;
 
 namespace Dpwa;
 

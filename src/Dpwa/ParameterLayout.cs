@@ -2,6 +2,7 @@ using System.Collections.Immutable;
 using System.IO.Hashing;
 using System.Text;
 using Dpwa.Model;
+using Dpwa.Protocol;
 
 namespace Dpwa;
 
@@ -74,7 +75,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     /// <summary>The largest piece, in bytes: a multiple of 64. The default fits into the second-level cache.</summary>
     internal int PieceSize { get; init; } = 256 * 1024;
 
-    internal ModelRange Whole => new(0, PayloadLength);
+    internal ByteRange Whole => new(0, PayloadLength);
 
     /// <summary>The length of <see cref="Encode"/> in bytes.</summary>
     internal int EncodedLength { get; }
@@ -108,7 +109,7 @@ public sealed class ParameterLayout : IEquatable<ParameterLayout>
     }
 
     /// <summary>Returns the pieces that overlap a range.</summary>
-    internal ReadOnlySpan<Piece> PiecesOf(ModelRange range) =>
+    internal ReadOnlySpan<Piece> PiecesOf(ByteRange range) =>
         range.Length == 0 ? [] : Pieces.AsSpan()[PieceAt(range.Start)..(PieceAt(range.End - 1) + 1)];
 
     /// <summary>Returns the index of the last piece that starts at or before an offset.</summary>

@@ -1,4 +1,5 @@
 using System.Net;
+using Dpwa.Rpc;
 using Dpwa.Tests.Shared;
 
 namespace Dpwa.Monitoring.Tests;

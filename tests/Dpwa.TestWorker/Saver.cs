@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Runtime.InteropServices;
 using Dpwa.Checkpoints;
+using Dpwa.Model;
 
 namespace Dpwa.TestWorker;
 

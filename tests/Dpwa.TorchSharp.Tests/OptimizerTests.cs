@@ -1,6 +1,6 @@
 using Dpwa.Monitoring;
-using Dpwa.Tests.Support;
 using Dpwa.Simulation.Training;
+using Dpwa.Tests.Support;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

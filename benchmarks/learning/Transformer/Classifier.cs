@@ -1,4 +1,5 @@
 using Dpwa.Data;
+using Dpwa.Protocol;
 using Dpwa.TorchSharp;
 using TorchSharp;
 using TorchSharp.Modules;

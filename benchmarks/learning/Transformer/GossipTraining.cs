@@ -1,3 +1,4 @@
+using Dpwa.Configuration;
 using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Runs;
 using Dpwa.Simulation.Training;

@@ -1,4 +1,6 @@
 using System.Globalization;
+using Dpwa.Rendezvous;
+using Dpwa.Rpc;
 
 namespace Dpwa.Benchmarks.Learning.Transformer;
 

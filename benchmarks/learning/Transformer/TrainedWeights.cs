@@ -1,3 +1,4 @@
+using Dpwa.Launchers;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Dpwa.Rendezvous;
 using TorchSharp;
 
 namespace Dpwa.Examples.Vision.Data;

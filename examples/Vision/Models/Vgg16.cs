@@ -1,3 +1,4 @@
+using Dpwa.Rpc;
 using TorchSharp;
 using static TorchSharp.torch;
 using static TorchSharp.torch.nn;

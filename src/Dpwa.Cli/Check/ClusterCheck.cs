@@ -3,6 +3,7 @@ using System.Net.Sockets;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
+using Dpwa.Monitoring;
 using Dpwa.Network;
 using Dpwa.Rpc;
 using Dpwa.Runtime;

@@ -1,5 +1,6 @@
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
+using Dpwa.Rpc;
 using Dpwa.Security;
 
 namespace Dpwa.Cli.Check;

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using Dpwa.Cli.Bench;
 using Dpwa.Cli.Output;
+using Dpwa.Configuration;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Simulate;
+using Dpwa.Configuration;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Problems;

@@ -3,7 +3,6 @@ using Dpwa.Cli.Check;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Watch;
-using Dpwa.Monitoring;
 using Spectre.Console;
 using static Dpwa.Cli.CommonOptions;
 

@@ -1,7 +1,6 @@
 using System.Text.Json.Nodes;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
-using Dpwa.Monitoring;
 using Microsoft.Data.Sqlite;
 
 namespace Dpwa.Cli.Dashboard;

@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using System.Security.Cryptography;
 using Dpwa.Configuration;
+using Dpwa.Launchers;
 using Dpwa.Rendezvous;
 
 namespace Dpwa.Cli.Join;

@@ -1,11 +1,11 @@
 using System.Net;
-using Dpwa.Network;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Configuration;
 using Dpwa.Launchers;
+using Dpwa.Network;
 using Dpwa.Security;
 
 namespace Dpwa.Cli.Run;

@@ -1,7 +1,6 @@
 using System.Globalization;
 using System.Text.Json.Nodes;
 using Dpwa.Cli.Output;
-using Dpwa.Monitoring;
 using Dpwa.Simulation.Runs;
 using Spectre.Console;
 

@@ -1,5 +1,4 @@
 using System.Globalization;
-using Dpwa.Monitoring;
 using Dpwa.Simulation.Problems;
 using Dpwa.Simulation.Runs;
 using ScottPlot;

@@ -1,5 +1,4 @@
 using Dpwa.Cli.Output;
-using Dpwa.Monitoring;
 
 namespace Dpwa.Cli.Watch;
 

@@ -1,8 +1,6 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Configuration;
-using Dpwa.Monitoring;
 using Dpwa.Runtime;
-using Dpwa.Security;
 
 namespace Dpwa.Cli.Watch;
 

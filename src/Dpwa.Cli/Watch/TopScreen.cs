@@ -1,6 +1,5 @@
 using System.Globalization;
 using Dpwa.Cli.Output;
-using Dpwa.Monitoring;
 using Spectre.Console;
 using Spectre.Console.Rendering;
 

@@ -1,6 +1,5 @@
 using System.Text.Json.Nodes;
 using Dpwa.Cli.Output;
-using Dpwa.Monitoring;
 
 namespace Dpwa.Cli.Watch;
 

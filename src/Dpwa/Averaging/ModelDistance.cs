@@ -17,11 +17,12 @@ internal readonly record struct ModelDistance(double Squared, double OwnSize, do
     /// Recovers the distance of a piece from <c>average = basis + factor·(peer − own)</c>. The peer's values are no longer
     /// available, because they are averaged in place as they arrive.
     /// </summary>
-    public static ModelDistance FromAverage(Snapshot average, Snapshot basis, Snapshot own, double factor, in Piece piece) =>
+    public static ModelDistance FromAverage(
+        ParameterBuffer average, ParameterBuffer basis, ParameterBuffer own, double factor, in Piece piece) =>
         Of(piece.In(average), piece.In(basis), piece.In(own), 1 / factor, piece.Tensor.Type);
 
     /// <summary>Compares the live model, in the role of the peer, with a snapshot.</summary>
-    public static ModelDistance Between(IParameterSet model, Snapshot own)
+    public static ModelDistance Between(IParameterSet model, ParameterBuffer own)
     {
         ModelDistance sum = default;
         foreach (Piece piece in own.Layout.Pieces)
@@ -30,7 +31,7 @@ internal readonly record struct ModelDistance(double Squared, double OwnSize, do
     }
 
     /// <summary>Compares two snapshots in the same way.</summary>
-    public static ModelDistance Between(Snapshot other, Snapshot own)
+    public static ModelDistance Between(ParameterBuffer other, ParameterBuffer own)
     {
         ModelDistance sum = default;
         foreach (Piece piece in own.Layout.Pieces)

@@ -1,5 +1,6 @@
 using System.IO.Hashing;
 using Dpwa.Model;
+using Dpwa.Protocol;
 
 namespace Dpwa.Averaging;
 
@@ -18,7 +19,7 @@ internal static class ModelUpdate
     /// Copies the model into a snapshot that has no readers. Returns false if a value is not finite, in which case the
     /// snapshot must not be published.
     /// </summary>
-    public static bool Publish(IParameterSet model, Snapshot snapshot)
+    public static bool Publish(IParameterSet model, ParameterBuffer snapshot)
     {
         ReadOnlySpan<Piece> pieces = snapshot.Layout.Pieces.AsSpan();
         bool nonTemporal = UsesNonTemporalStores(snapshot.Length);
@@ -40,7 +41,7 @@ internal static class ModelUpdate
     /// <param name="synced">The shared state at the last call.</param>
     /// <param name="next">The snapshot for the result, or null.</param>
     /// <param name="hasChanged">Whether the live model has been written.</param>
-    public static bool Sync(IParameterSet model, Snapshot newest, Snapshot synced, Snapshot? next, out bool hasChanged)
+    public static bool Sync(IParameterSet model, ParameterBuffer newest, ParameterBuffer synced, ParameterBuffer? next, out bool hasChanged)
     {
         bool nonTemporal = next is not null && UsesNonTemporalStores(newest.Length), isFinite = true;
         hasChanged = newest != synced;
@@ -69,7 +70,7 @@ internal static class ModelUpdate
     /// Averages the pieces in a range with a payload that has been checked: <c>x ← (1−a)·x + a·peer</c>. With a = 1 it becomes the peer's,
     /// bit for bit.
     /// </summary>
-    public static void Mix(IParameterSet model, ModelRange range, IPayload peer, double a)
+    public static void Mix(IParameterSet model, ByteRange range, IPayload peer, double a)
     {
         foreach (Piece piece in model.Layout.PiecesOf(range))
         {

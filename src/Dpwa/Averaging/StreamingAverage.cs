@@ -7,14 +7,14 @@ namespace Dpwa.Averaging;
 /// state. Each piece is received, checked and averaged while it is in the CPU cache. The result is valid only after the
 /// whole payload has passed its checks.
 /// </summary>
-internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result, result.Layout)
+internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result)
 {
     private Snapshot? _own, _basis;
     private double _factor;
     private bool _isMutual, _nonTemporal;
 
     /// <summary>The mean, after <see cref="TryComplete"/>.</summary>
-    public Snapshot Result => result;
+    public Snapshot Result => Memory;
 
     /// <summary>The squared distance of the two models, once the peer's has arrived.</summary>
     public double SquaredDistance { get; private set; }
@@ -25,8 +25,8 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     /// <param name="factor">The mixing factor; null if both workers move half-way, which must conserve the sum of their models.</param>
     public StreamingAverage Begin(Snapshot own, Snapshot basis, double? factor)
     {
-        Expect(result.Layout.Whole);
-        result.Lease();
+        Expect(Result.Layout.Whole);
+        Result.Lease();
         (_own, _basis, _factor, _isMutual, SquaredDistance) = (own.Lease(), basis.Lease(), factor ?? 0.5, factor is null, 0);
         _nonTemporal = ModelUpdate.UsesNonTemporalStores(Range.Length);
         return this;
@@ -36,8 +36,8 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     public ModelDistance Measure()
     {
         ModelDistance sum = default;
-        foreach (Piece piece in result.Layout.Pieces)
-            sum += ModelDistance.FromAverage(result, _basis!, _own!, _factor, piece);
+        foreach (Piece piece in Result.Layout.Pieces)
+            sum += ModelDistance.FromAverage(Result, _basis!, _own!, _factor, piece);
 
         return sum with { Squared = SquaredDistance };
     }
@@ -46,13 +46,13 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     public bool TryComplete(Snapshot newest)
     {
         bool isFinite = true;
-        foreach (Piece piece in newest == _basis ? [] : result.Layout.Pieces)
-            isFinite &= Mixing.Add(piece.In(result), piece.In(newest), piece.In(_basis!), to: default, piece.Tensor);
+        foreach (Piece piece in newest == _basis ? [] : Result.Layout.Pieces)
+            isFinite &= Mixing.Add(piece.In(Result), piece.In(newest), piece.In(_basis!), to: default, piece.Tensor);
         return isFinite;
     }
 
     /// <summary>The piece has arrived in the memory of the result, and is averaged there.</summary>
-    private protected override bool Use(Piece piece) => Average(piece, piece.In(result), nonTemporal: false);
+    private protected override bool Use(Piece piece) => Average(piece, piece.In(Result), nonTemporal: false);
 
     private protected override bool Read(Piece piece, ReadOnlySpan<byte> source) => Average(piece, source, _nonTemporal);
 
@@ -71,7 +71,7 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
     {
         ReadOnlySpan<byte> own = _basis == _own ? default : piece.In(_own!);
         double a = _isMutual ? Mixing.HalfFor(piece.Tensor.Type) : _factor;
-        bool isFinite = Mixing.Average(piece.In(result), piece.In(_basis!), theirs, own, a, piece.Tensor, nonTemporal, out double squared);
+        bool isFinite = Mixing.Average(piece.In(Result), piece.In(_basis!), theirs, own, a, piece.Tensor, nonTemporal, out double squared);
         SquaredDistance += squared;
         return isFinite;
     }

@@ -1,3 +1,5 @@
+using Dpwa.Rendezvous;
+
 namespace Dpwa.Configuration;
 
 /// <summary>Checks options that were set in code, by the same rules as a file, and settings that cannot be combined.</summary>

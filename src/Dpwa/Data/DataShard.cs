@@ -44,5 +44,5 @@ public readonly record struct DataShard
     }
 
     /// <summary>Returns all of the data, in an order that depends on the worker's name.</summary>
-    internal static DataShard OfAll(string name) => new(0, 1) { Order = MessageHeader.IdOf(name) };
+    internal static DataShard OfAll(string name) => new(0, 1) { Order = Envelope.IdOf(name) };
 }

@@ -147,8 +147,8 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     private int Refresh()
     {
         IReadOnlyList<WorkerAddress> found = _list.ReadAsync(_stop.Token).GetAwaiter().GetResult();
-        ulong id = MessageHeader.IdOf(_self.Name);
-        Use([.. found.Where(worker => worker.Name != _self.Name && ArePeers(MessageHeader.IdOf(worker.Name), id, found.Count))]);
+        ulong id = Envelope.IdOf(_self.Name);
+        Use([.. found.Where(worker => worker.Name != _self.Name && ArePeers(Envelope.IdOf(worker.Name), id, found.Count))]);
         return found.Count;
     }
 

@@ -1,11 +1,24 @@
 using System.IO.Hashing;
-using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Protocol;
 using Dpwa.Rpc;
 
 namespace Dpwa.Membership;
+
+/// <summary>Offers an exchange of address lists, which the receiver refuses if its own list has the same hash.</summary>
+internal readonly record struct AddressRequest(ulong ListHash) : IMessage
+{
+    public MessageType Type => MessageType.AddressRequest;
+
+    public static AddressRequest Read(Link link)
+    {
+        WireReader fields = link.TheirFields;
+        return link.Valid(new AddressRequest(fields.Fixed<ulong>()), fields);
+    }
+
+    public void Write(ref WireWriter writer) => writer.Fixed(ListHash);
+}
 
 /// <summary>
 /// Discovers workers by gossip: periodically exchanges this worker's address list with a connected peer.
@@ -75,7 +88,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
         {
             int before = _announced.Count;
             foreach (WorkerAddress worker in addresses)
-                _announced[MessageHeader.IdOf(worker.Name)] = worker;
+                _announced[Envelope.IdOf(worker.Name)] = worker;
             endpoint.Peers.Learn(addresses);
             (_list, _pause) = (AddressList.Encode(_announced.Values), _announced.Count > before ? MinPause : _pause);
         }
@@ -88,13 +101,13 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     public async ValueTask AnswerAsync(Link link)
     {
         Volatile.Write(ref _hasMet, true);
-        if (link.Theirs.Sequence == XxHash3.HashToUInt64(_list))
+        if (AddressRequest.Read(link).ListHash == XxHash3.HashToUInt64(_list))
         {
             link.Refuse(RefusalReason.NothingNewer);
             return;
         }
 
-        link.Answer(endpoint.Message(MessageType.Addresses, link.Peer));
+        link.Answer(MessageType.Addresses);
         await ReceiveListAsync(link).ConfigureAwait(false);
         await SendListAsync(link).ConfigureAwait(false);
     }
@@ -104,7 +117,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     {
         try
         {
-            MessageHeader request = from.Message(MessageType.AddressRequest, peer.Id) with { Sequence = XxHash3.HashToUInt64(_list) };
+            var request = new AddressRequest(XxHash3.HashToUInt64(_list));
             using ResponseLease answer = await from.Connections.AskAsync(peer, request).ConfigureAwait(false);
             if (answer.Failure.Kind is not (FailureKind.None or FailureKind.NothingNewer))
                 return answer.Failure;
@@ -203,25 +216,12 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     private async ValueTask ReceiveListAsync(Link link)
     {
         int workers = endpoint.Options.Discovery!.Gossip!.Value;
-        int length = BitConverter.ToInt32(await ReceiveAsync(link, sizeof(int)).ConfigureAwait(false));
+        int length = BitConverter.ToInt32(await link.Transfer.ReceiveAsync(sizeof(int)).ConfigureAwait(false));
         if (length <= 0 || length > AddressList.MaxBytes(workers)
-            || AddressList.TryDecode(await ReceiveAsync(link, length).ConfigureAwait(false), workers) is not { } addresses)
-            throw Abort(link, new(FailureKind.Protocol, $"{link.PeerName} sent an address list that is invalid for {workers} workers"));
+            || AddressList.TryDecode(await link.Transfer.ReceiveAsync(length).ConfigureAwait(false), workers) is not { } addresses)
+            throw link.Abort(new(FailureKind.Protocol, $"{link.PeerName} sent an address list that is invalid for {workers} workers"));
         lock (_lock)
             Announce([.. addresses.Where(worker => IsNews(worker, from: link.Peer))]);
-    }
-
-    private static async ValueTask<byte[]> ReceiveAsync(Link link, int length)
-    {
-        using var bytes = IncomingPayload.Small(length);
-        Failure failure = await link.Transfer.MoveAsync(outgoing: null, bytes).ConfigureAwait(false);
-        return failure.Text is null ? bytes.AsSpan().ToArray() : throw Abort(link, failure);
-    }
-
-    private static TransportException Abort(Link link, in Failure failure)
-    {
-        link.Abort();
-        return new(failure);
     }
 
     /// <summary>
@@ -230,7 +230,7 @@ internal sealed class AddressGossip(RpcEndpoint endpoint)
     /// </summary>
     private bool IsNews(WorkerAddress worker, ulong from)
     {
-        ulong id = MessageHeader.IdOf(worker.Name);
+        ulong id = Envelope.IdOf(worker.Name);
         if (endpoint.Peers.Record(id) is not { } peer)
             return false;
         return !_announced.TryGetValue(id, out WorkerAddress? known)

@@ -38,7 +38,7 @@ internal sealed class Heartbeats
     private volatile bool _hasSwitchedMethod;
 
     /// <summary>The last heartbeat of the previous run, for peers that are still waiting for that run to end.</summary>
-    private (MessageHeader Header, byte[] Record)? _farewell;
+    private (RunId Run, byte[] Message)? _farewell;
 
     /// <param name="endpoint">This worker.</param>
     /// <param name="rank">Its rank.</param>
@@ -84,11 +84,17 @@ internal sealed class Heartbeats
     /// <summary>Whether any worker of this run has switched its method. Every message carries this flag, and it is never cleared.</summary>
     public bool HasSwitchedMethod => _hasSwitchedMethod;
 
-    /// <summary>Adds the run's ID and terms to a message.</summary>
-    public MessageHeader Stamp(in MessageHeader message)
+    /// <summary>The fingerprint of the model's layout; 0 until that is known.</summary>
+    public ulong Fingerprint { get; set; }
+
+    /// <summary>The stamp of this worker's messages, without its round.</summary>
+    public RunStamp Stamp
     {
-        lock (_lock)
-            return message with { Run = _id, Terms = _terms, HasSwitchedMethod = _hasSwitchedMethod };
+        get
+        {
+            lock (_lock)
+                return new(_id, _terms, Fingerprint, _hasSwitchedMethod);
+        }
     }
 
     /// <summary>Starts to gossip, unless the cluster is large.</summary>
@@ -192,45 +198,44 @@ internal sealed class Heartbeats
     /// <summary>Leaves a run that has ended, and begins the next one of this process. The terms stay until others are declared.</summary>
     public void BeginNextRun()
     {
-        MessageHeader header = _endpoint.Message(MessageType.Heartbeat, to: 0) with { Flags = MessageHeader.Reply };
         byte[] last;
         lock (_lock)
         {
             if (_isClosed)
                 return;
-            last = Leave();
-            (_farewell, _id, _record, _view) = ((header, last), NewId(_id.NextNumber), NewRecord(), null);
+            last = _endpoint.Encode(new RawMessage(MessageType.HeartbeatReply, Leave()), to: 0);
+            (_farewell, _id, _record, _view) = ((_id, last), NewId(_id.NextNumber), NewRecord(), null);
             ExpectPeers();
         }
 
         foreach (Link link in _routes.Open())
-            link.Notify(Attachment.Message(header, last), expectsReply: false);
+            link.Notify(last, expectsReply: false);
     }
 
     /// <summary>
-    /// Returns the reason to reject the sender of a message, or null if it belongs to this run. In that case, the run IDs
+    /// Returns the reason to reject the sender of a link's last message, or null if it belongs to this run. In that case, the run IDs
     /// are merged.
     /// </summary>
-    public RefusalReason? Admit(in MessageHeader message)
+    public RefusalReason? Admit(Link link)
     {
-        ulong fingerprint = _endpoint.Layout?.Fingerprint ?? 0;
+        (Envelope message, RunStamp theirs) = (link.Theirs, RunStamp.Of(link));
         lock (_lock)
         {
-            RunId? id = _id.Meet(message.Run, _record.Knows(message.Sender, message.Incarnation));
+            RunId? id = _id.Meet(theirs.Run, _record.Knows(message.Sender, message.Incarnation));
             RefusalReason? refusal =
                 id is null ? RefusalReason.OtherRun
-                : fingerprint != 0 && message.Fingerprint != 0 && fingerprint != message.Fingerprint ? RefusalReason.OtherModel
-                : _terms.ConflictWith(message.Terms) ? RefusalReason.OtherTerms
+                : Fingerprint != 0 && theirs.Fingerprint != 0 && Fingerprint != theirs.Fingerprint ? RefusalReason.OtherModel
+                : _terms.ConflictWith(theirs.Terms) ? RefusalReason.OtherTerms
                 : null;
             _id = refusal is null ? id!.Value : _id;
-            if (refusal is null && message.HasSwitchedMethod)
+            if (refusal is null && theirs.HasSwitchedMethod)
                 SwitchMethod();
             if (refusal is null && _isStarted && _record.Restarted(message.Sender, message.Incarnation))
                 _view = null;
 
             // Wait for a peer that is still in the previous trial of a sweep. Otherwise, it would never catch up with this
             // worker.
-            if (message.Run.Number != 0 && message.Run.NextNumber == _id.Number && message.Type != MessageType.Goodbye)
+            if (theirs.Run.Number != 0 && theirs.Run.NextNumber == _id.Number && message.Type != MessageType.Goodbye)
                 _record.IsComing(message.Sender);
             if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms)
             {
@@ -248,17 +253,16 @@ internal sealed class Heartbeats
     /// <exception cref="TransportException">The record is invalid.</exception>
     public void Received(Link link)
     {
-        MessageHeader message = link.Theirs;
         RefusalReason? refusal;
         RunRecord record;
 
         // The training thread may start the next run at any time, and this message must not be merged into that run's
         // record.
         lock (_lock)
-            (refusal, record) = (Admit(message), _record);
-        if (refusal is null && !link.TheirAttachment.IsEmpty)
+            (refusal, record) = (Admit(link), _record);
+        if (refusal is null && !link.TheirFields.Rest.IsEmpty)
         {
-            RecordMessage theirs = RecordFormat.TryDecode(link.TheirAttachment)
+            RecordMessage theirs = RecordFormat.TryDecode(link.TheirFields.Rest)
                 ?? throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent an invalid heartbeat"));
             Start();
             lock (_lock)
@@ -267,8 +271,8 @@ internal sealed class Heartbeats
 
         if (refusal is not null)
             Report(link, refusal.Value);
-        if (message is { Type: MessageType.Heartbeat, Flags: not MessageHeader.Reply })
-            link.Notify(ReplyTo(message, isAdmitted: refusal is null), expectsReply: false);
+        if (link.Theirs.Type == MessageType.Heartbeat)
+            link.Notify(refusal is null ? Encode(MessageType.HeartbeatReply) : ReplyToStranger(RunStamp.Of(link)), expectsReply: false);
         if (Volatile.Read(ref _hasNews))
             _alarm.Ring();
         Changed?.Invoke();
@@ -316,8 +320,8 @@ internal sealed class Heartbeats
     private int Beat(bool isTick)
     {
         Link[] links = _routes.Open();
-        MessageHeader header = _endpoint.Message(MessageType.Heartbeat, to: 0);
-        RecordMessage record;
+        byte[] message;
+        int entries;
         HashSet<ulong> heard;
         long tick;
         bool hasNews, hasFinished;
@@ -331,12 +335,13 @@ internal sealed class Heartbeats
             foreach (Link link in links.Where(link => link.IsTransferring))
                 _record.HeardDirectly(link.Peer, link.Record?.Incarnation ?? 0);
             _record.Judge(EvidenceOf, IsUnanswered());
-            (hasNews, _hasNews, _view, record) = (_hasNews, false, null, _record.ToMessage());
+            RecordMessage record = _record.ToMessage();
+            (hasNews, _hasNews, _view, entries) = (_hasNews, false, null, record.Entries.Count);
+            message = links.Length > 0 && (hasNews || isTick) ? Encode(MessageType.Heartbeat, record) : [];
             (tick, heard, hasFinished, _hasFinished) = (_record.Ticks, _record.RecentlyHeard(), _hasFinished, false);
         }
 
         Link[] due = hasNews ? links : isTick ? _routes.Next(links, Fanout, quietSince: _endpoint.Now - Interval / 2) : [];
-        byte[] message = due.Length == 0 ? [] : Attachment.Message(header, RecordFormat.Encode(record));
         foreach (Link link in due)
             link.Notify(message, expectsReply: true);
         if (isTick)
@@ -345,7 +350,7 @@ internal sealed class Heartbeats
             _routes.RetryAll();
         _routes.Dial(tick, heard, needsAny: links.Length < Fanout);
         Changed?.Invoke();
-        return hasNews ? record.Entries.Count : 0;
+        return hasNews ? entries : 0;
     }
 
     private Evidence EvidenceOf(WorkerEntry entry)
@@ -366,29 +371,25 @@ internal sealed class Heartbeats
         && !(_endpoint.Now - relays.ReachableSince > FailureDetector.Dead * Interval);
 
     /// <summary>Sends the record on a connection that has just been opened.</summary>
-    private void Announce(Link link) => link.Notify(Message(flags: 0), expectsReply: true);
+    private void Announce(Link link) => link.Notify(Encode(MessageType.Heartbeat), expectsReply: true);
 
-    private byte[] ReplyTo(in MessageHeader theirs, bool isAdmitted)
+    private byte[] ReplyToStranger(in RunStamp theirs)
     {
-        if (isAdmitted)
-            return Message(MessageHeader.Reply);
         lock (_lock)
         {
-            if (_farewell is var (header, last) && header.Run.Meet(theirs.Run, isKnown: false) is not null)
-                return Attachment.Message(header, last);
+            if (_farewell is var (run, last) && run.Meet(theirs.Run, isKnown: false) is not null)
+                return last;
         }
 
-        // The header is enough for the peer to see why it was rejected.
-        return Attachment.Message(_endpoint.Message(MessageType.Heartbeat, to: 0) with { Flags = MessageHeader.Reply }, []);
+        // The stamp is enough for the peer to see why it was rejected.
+        return _endpoint.Encode(new RawMessage(MessageType.HeartbeatReply), to: 0);
     }
 
-    private byte[] Message(uint flags)
+    /// <summary>Encodes the record under the lock, so that it is of the same run as the stamp.</summary>
+    private byte[] Encode(MessageType type, RecordMessage? record = null)
     {
-        MessageHeader header = _endpoint.Message(MessageType.Heartbeat, to: 0) with { Flags = flags };
-        RecordMessage record;
         lock (_lock)
-            record = _record.ToMessage();
-        return Attachment.Message(header, RecordFormat.Encode(record));
+            return _endpoint.Encode(new RawMessage(type, RecordFormat.Encode(record ?? _record.ToMessage())), to: 0);
     }
 
     /// <summary>Logs a rejected peer. A peer with a different model is reported elsewhere, with the tensor that differs.</summary>

@@ -1,4 +1,6 @@
+using Dpwa.Launchers;
 using Dpwa.Protocol;
+using Dpwa.Run;
 
 namespace Dpwa.Membership;
 
@@ -83,7 +85,7 @@ internal readonly record struct DataHashes(uint FirstBatches, uint Order, Stable
 /// <param name="Rank">Its rank.</param>
 internal sealed record WorkerEntry(string Name, int Rank)
 {
-    public ulong Id { get; } = MessageHeader.IdOf(Name);
+    public ulong Id { get; } = Envelope.IdOf(Name);
 
     /// <summary>The size of the worker; see <see cref="DpwaOptions.Ranks"/>.</summary>
     public int Ranks { get; init; } = 1;

@@ -1,6 +1,7 @@
 using Dpwa.Membership;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Pairwise;
+using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Policies;
@@ -137,7 +138,7 @@ internal sealed class AutoMethod : IMethod
             log.MethodSwitched(_reason);
         if (_parts.Policies.IsNonIid)
             log.SparseWithNonIid("they seem to be");
-        else if (_parts.Heartbeats.Stamp(default).Terms.Data == DataKind.Own && _parts.Endpoint.Peers.Count > 0)
+        else if (_parts.Heartbeats.Stamp.Terms.Data == DataKind.Own && _parts.Endpoint.Peers.Count > 0)
             log.SparseWithNonIid("they may be, because each worker has its own data set");
         return _sparse = _createSparse();
     }
@@ -183,11 +184,11 @@ internal sealed class AutoMethod : IMethod
         }
     }
 
-    private ValueTask<Response> CopyUnlessSlowAsync(PeerRecord peer, DownloadRequest request)
+    private ValueTask<Response<ModelInfo>> CopyUnlessSlowAsync(PeerRecord peer, DownloadRequest request)
     {
         TimeSpan began = _parts.Endpoint.Now;
         return _parts.Heartbeats.HasSwitchedMethod
-            ? new(new Response(new(FailureKind.NothingNewer, "the run has switched its method")))
+            ? new(new Response<ModelInfo>(new(FailureKind.NothingNewer, "the run has switched its method")))
             : _parts.Transfer.CopyAsync(peer, request with { IsWanted = IsWanted });
 
         bool IsWanted()
@@ -195,10 +196,6 @@ internal sealed class AutoMethod : IMethod
             TimeSpan elapsed = _parts.Endpoint.Now - began;
             if (elapsed > SlowDownload && elapsed > 4 * peer.Estimate.Step)
                 Decide("downloading the model takes several training steps");
-
-            // Fragments carry the step count of their snapshot, so only a ping shows how fast the peer trains.
-            if (elapsed > SlowDownload / 2 && peer.Estimate.Step is null)
-                _parts.Endpoint.Start(async () => await _parts.Endpoint.Client.PingAsync(peer).ConfigureAwait(false));
             return !_parts.Heartbeats.HasSwitchedMethod;
         }
     }

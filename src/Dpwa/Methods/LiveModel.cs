@@ -2,6 +2,7 @@ using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Policies;
+using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Rpc;
 
@@ -144,7 +145,7 @@ internal sealed class LiveModel(RpcEndpoint endpoint, Replica replica, WorkerPol
     }
 
     /// <summary>Averages a range of the model with a peer's. With the factor 1, it is replaced.</summary>
-    public void Mix(IPayload theirs, ModelRange range, double factor)
+    public void Mix(IPayload theirs, ByteRange range, double factor)
     {
         Open(Plan.Begin(range));
         ModelUpdate.Mix(model, range, theirs, factor);

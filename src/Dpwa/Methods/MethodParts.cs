@@ -1,7 +1,6 @@
 using Dpwa.Membership;
 using Dpwa.Model;
 using Dpwa.Policies;
-using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Reporting;
 using Dpwa.Rpc;
@@ -13,13 +12,13 @@ namespace Dpwa.Methods;
 internal sealed class MethodParts
 {
     public MethodParts(
-        RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, IParameterSet model, ISnapshotMemory? memory, bool isRejoining)
+        RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, IParameterSet model, ISlotMemory? memory, bool isRejoining)
     {
         (Endpoint, Heartbeats, Clock, Policies) = (endpoint, heartbeats, clock, new(endpoint.Options, model.Layout));
         Replica = new(new(model.Layout, memory), clock, Policies, () => endpoint.Now);
         (Results, Decisions) = (new(endpoint), new(endpoint, clock, Policies) { IsRejoining = isRejoining });
         Live = new(endpoint, Replica, Policies, model);
-        (Steps, Contacts) = (new(endpoint, clock, Policies), new(endpoint, clock, Results));
+        (Steps, Contacts) = (new(endpoint, clock, Policies), new(endpoint, model.Layout, clock, Results));
         Comparison = new(endpoint, heartbeats, clock, Policies);
         (Transfer, Server) = (new(endpoint, heartbeats, Replica, clock, Comparison), new(endpoint, Replica, clock));
         Schedules = new(endpoint);
@@ -60,7 +59,7 @@ internal sealed class MethodParts
     public required Action ExchangeEnded { get; init; }
 
     /// <summary>Creates a late join that copies a model with a function, or as an immutable snapshot.</summary>
-    public LateJoin NewLateJoin(CopyModel? copy = null, Func<MessageHeader, bool>? catchesUpWith = null) =>
+    public LateJoin NewLateJoin(CopyModel? copy = null, Func<ModelInfo, bool>? catchesUpWith = null) =>
         new(Endpoint, Addresses, Clock, Decisions, Schedules, copy ?? Transfer.CopyAsync)
         {
             CatchesUpWith = catchesUpWith ?? (static _ => false),

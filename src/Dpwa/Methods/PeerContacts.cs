@@ -1,4 +1,3 @@
-using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Protocol;
@@ -9,7 +8,7 @@ using Dpwa.Rpc;
 namespace Dpwa.Methods;
 
 /// <summary>Selects peers by the worker's rule, and records and reports how the attempts to reach them end.</summary>
-internal sealed class PeerContacts(RpcEndpoint endpoint, ReplicaClock clock, StepResults results)
+internal sealed class PeerContacts(RpcEndpoint endpoint, ParameterLayout layout, ReplicaClock clock, StepResults results)
 {
     private const string NoPeers =
         "this worker has no peers, because it is the only one in its configuration. Add others under 'workers' or with AddPeer";
@@ -73,12 +72,11 @@ internal sealed class PeerContacts(RpcEndpoint endpoint, ReplicaClock clock, Ste
     /// <summary>Fetches the layout of a peer with a different model, to name the first difference in the failure.</summary>
     public async ValueTask<Failure> ExplainAsync(PeerRecord peer, Failure failure)
     {
-        Response response =
-            await endpoint.Client.AskAsync(peer, endpoint.Message(MessageType.LayoutRequest, peer.Id)).ConfigureAwait(false);
-        if (!response.IsSuccess)
+        long maxBytes = 4L * layout.EncodedLength + 64 * 1024;
+        var request = new RawMessage(MessageType.LayoutRequest);
+        if ((await endpoint.Client.GetAsync(peer, request, maxBytes).ConfigureAwait(false)).Value is not { } theirs)
             return failure;
-        using IncomingPayload body = response.Body!;
-        string difference = endpoint.Layout!.FirstDifference(body.AsSpan()) ?? "the tensors match, but the fingerprints differ";
+        string difference = layout.FirstDifference(theirs) ?? "the tensors match, but the fingerprints differ";
         return new(FailureKind.OtherModel, $"{endpoint.Describe(peer.Id)} runs another model: {UntrustedText.Printable(difference)}");
     }
 

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Dpwa.Protocol;
 
 namespace Dpwa.Model;
 
@@ -14,7 +15,7 @@ internal sealed class CopyPlan(ParameterLayout layout)
     private readonly int[] _alwaysRead = new int[layout.Pieces.Length];
 
     /// <summary>Starts a plan with a range.</summary>
-    public CopyPlan Begin(ModelRange range)
+    public CopyPlan Begin(ByteRange range)
     {
         Array.Clear(_marks);
         foreach (ref readonly Piece piece in layout.PiecesOf(range))

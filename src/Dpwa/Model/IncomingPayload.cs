@@ -1,9 +1,10 @@
+using Dpwa.Protocol;
+
 namespace Dpwa.Model;
 
-/// <summary>The body of a message that is being received. Each piece is checked while it is in the CPU cache.</summary>
-/// <param name="memory">The memory that the body fills. The body takes over its lease.</param>
-/// <param name="layout">The layout of the parameters; null for a small body.</param>
-internal class IncomingPayload(IPayload memory, ParameterLayout? layout) : IPayload
+/// <summary>A peer's parameters while they are being received. Each piece is checked while it is in the CPU cache.</summary>
+/// <param name="memory">The memory that they fill. This object takes over its lease.</param>
+internal class IncomingPayload(Snapshot memory) : IPayloadSink, IDisposable
 {
     /// <summary>The number of pieces of <see cref="Range"/> that have been used.</summary>
     private int _used;
@@ -13,21 +14,17 @@ internal class IncomingPayload(IPayload memory, ParameterLayout? layout) : IPayl
     /// <inheritdoc/>
     public long Length => memory.Length;
 
-    /// <summary>The memory that the body fills: for parameters, a snapshot that is not published.</summary>
-    public IPayload Memory => memory;
+    /// <summary>The memory that the parameters fill: a snapshot that is not published.</summary>
+    public Snapshot Memory => memory;
 
     /// <summary>The part that arrives. The rest of the memory is undefined.</summary>
-    public ModelRange Range { get; private set; }
+    public ByteRange Range { get; private set; }
 
     /// <summary>Whether all values that have arrived are finite.</summary>
     public bool IsFinite { get; private set; }
 
-    /// <summary>Returns memory for a small body.</summary>
-    public static IncomingPayload Small(long length) =>
-        new IncomingPayload(new BytesPayload(new byte[length]), layout: null).Expect(new(0, length));
-
     /// <summary>Prepares for the next body, or for another part of it.</summary>
-    public IncomingPayload Expect(ModelRange range)
+    public IncomingPayload Expect(ByteRange range)
     {
         (Range, IsFinite, _used, _held) = (range, true, 0, 1);
         return this;
@@ -36,7 +33,7 @@ internal class IncomingPayload(IPayload memory, ParameterLayout? layout) : IPayl
     /// <summary>Processes the pieces that are complete, now that the memory is filled up to an offset.</summary>
     public void ArrivedUntil(long offset)
     {
-        ReadOnlySpan<Piece> pieces = layout is null ? [] : layout.PiecesOf(Range);
+        ReadOnlySpan<Piece> pieces = memory.Layout.PiecesOf(Range);
         for (; IsFinite && _used < pieces.Length && pieces[_used].Within(Range) is var piece && piece.End <= offset; _used++)
             IsFinite = Use(piece);
     }
@@ -44,7 +41,7 @@ internal class IncomingPayload(IPayload memory, ParameterLayout? layout) : IPayl
     /// <summary>Takes the parameters from memory instead of a connection.</summary>
     public void Read(IPayload source)
     {
-        foreach (Piece piece in layout!.PiecesOf(Range))
+        foreach (Piece piece in memory.Layout.PiecesOf(Range))
             IsFinite &= Read(piece.Within(Range), piece.Within(Range).In(source));
         FiniteCopy.Fence();
     }

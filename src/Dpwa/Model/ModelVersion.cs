@@ -1,6 +1,6 @@
 namespace Dpwa.Model;
 
-/// <summary>The history of a model, which every snapshot and every message carries.</summary>
+/// <summary>The history of a model, which every snapshot carries.</summary>
 internal readonly record struct ModelVersion
 {
     /// <summary>The number of steps, averaged like the model.</summary>

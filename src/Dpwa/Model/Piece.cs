@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Dpwa.Protocol;
 
 namespace Dpwa.Model;
 
@@ -46,7 +47,7 @@ internal readonly record struct Piece(int Index, TensorInfo Tensor, int Start, l
     }
 
     /// <summary>Returns the part of the piece that lies in a range, which must overlap it.</summary>
-    public Piece Within(ModelRange range)
+    public Piece Within(ByteRange range)
     {
         long offset = Math.Max(Offset, range.Start);
         return this with { Start = Start + (int)(offset - Offset), Offset = offset, Length = (int)(Math.Min(End, range.End) - offset) };

@@ -1,24 +1,13 @@
 using Dpwa.Progress;
+using Dpwa.Protocol;
 
 namespace Dpwa.Model;
 
 /// <summary>An immutable version of the published parameters. Its memory is reused only when no reader has a lease on it.</summary>
-/// <param name="layout">The layout.</param>
-/// <param name="memoryAt">Returns the memory for an offset and a length, aligned like the tensors in it.</param>
-internal sealed class Snapshot(ParameterLayout layout, Func<long, int, Memory<byte>> memoryAt) : IPayload
+internal sealed class Snapshot(ParameterLayout layout, Func<long, int, Memory<byte>> memoryAt)
+    : ParameterBuffer(layout, memoryAt), IPublishedPayload, IDisposable
 {
-    /// <summary>A model can be larger than a span. No piece crosses a multiple of this size.</summary>
-    private const long ChunkBytes = 1 << 30;
-
-    private readonly Memory<byte>[] _chunks =
-    [
-        .. from index in Enumerable.Range(0, (int)((layout.PayloadLength - 1) / ChunkBytes) + 1)
-           select memoryAt(index * ChunkBytes, (int)Math.Min(ChunkBytes, layout.PayloadLength - index * ChunkBytes)),
-    ];
-
     private int _leases;
-
-    public ParameterLayout Layout => layout;
 
     /// <summary>The sequence number of the snapshot, counted from the start of the worker.</summary>
     public ulong Sequence { get; internal set; }
@@ -38,9 +27,6 @@ internal sealed class Snapshot(ParameterLayout layout, Func<long, int, Memory<by
     /// <summary>The time of publication, by the worker's own time.</summary>
     public TimeSpan PublishedAt { get; internal set; }
 
-    /// <inheritdoc/>
-    public long Length => Layout.PayloadLength;
-
     /// <summary>Whether a reader has a lease.</summary>
     public bool IsLeased => Volatile.Read(ref _leases) > 0;
 
@@ -51,17 +37,7 @@ internal sealed class Snapshot(ParameterLayout layout, Func<long, int, Memory<by
     public bool IsMutable { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>The snapshot as the memory for a peer's parameters. Disposing that ends a lease.</summary>
-    public IncomingPayload Incoming => field ??= new(this, Layout);
-
-    /// <inheritdoc/>
-    public Memory<byte> Slice(long offset, long length)
-    {
-        Memory<byte> rest = _chunks[offset / ChunkBytes][(int)(offset % ChunkBytes)..];
-        return rest[..(int)Math.Min(length, rest.Length)];
-    }
-
-    /// <summary>Leaves the memory to the garbage collector. The values must not be read afterwards.</summary>
-    public void Free() => Array.Clear(_chunks);
+    public IncomingPayload Incoming => field ??= new(this);
 
     /// <summary>
     /// Takes a lease. Call it only on the published snapshot or as the writer, so that a lease never races with a write.

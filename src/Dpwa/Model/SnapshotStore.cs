@@ -1,4 +1,6 @@
 using System.Runtime.InteropServices;
+using Dpwa.Protocol;
+using Dpwa.Rpc;
 
 namespace Dpwa.Model;
 
@@ -6,10 +8,10 @@ namespace Dpwa.Model;
 /// A worker's snapshots: the published one, the next one, and more if others are still in use, for example by an exchange, a slow reader
 /// or a late worker. Only one thread at a time may call it.
 /// </summary>
-internal sealed class SnapshotStore(ParameterLayout layout, ISnapshotMemory? memory = null) : IDisposable
+internal sealed class SnapshotStore(ParameterLayout layout, ISlotMemory? memory = null) : IDisposable
 {
     /// <summary>The maximum number of snapshots. Only slow readers can hold so many.</summary>
-    internal const int Count = 8;
+    internal const int Count = ISlotMemory.Count;
 
     private readonly List<Snapshot> _snapshots = [];
     private bool _isClosed;
@@ -59,8 +61,10 @@ internal sealed class SnapshotStore(ParameterLayout layout, ISnapshotMemory? mem
 
     private bool TryAdd()
     {
-        if ((memory is null ? new(layout, (_, length) => Allocate(length)) : memory.TryCreate(_snapshots.Count)) is not { } snapshot)
+        IPayload? slot = memory?.TryAllocate(_snapshots.Count);
+        if (memory is not null && slot is null)
             return false;
+        var snapshot = new Snapshot(layout, (offset, length) => slot?.Slice(offset, length) ?? Allocate(length));
 
         // The padding between tensors is sent too, and must not reveal old memory.
         foreach (Piece piece in layout.Pieces.Where(piece => piece.End % ParameterLayout.Alignment != 0))

@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Diagnostics.Metrics;
 using System.Reflection;
+using Dpwa.Policies;
 
 namespace Dpwa.Monitoring;
 

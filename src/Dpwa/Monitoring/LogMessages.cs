@@ -1,3 +1,4 @@
+using Dpwa.Membership;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Monitoring;

@@ -1,3 +1,5 @@
+using Dpwa.Model;
+
 namespace Dpwa.Monitoring;
 
 /// <summary>Bounds for the status of another worker, which is untrusted input that gets summed, plotted and stored.</summary>

@@ -1,5 +1,3 @@
-using Dpwa.Rpc;
-
 namespace Dpwa.Peers;
 
 /// <summary>Estimates a peer's speed. It uses single precision, because a large simulation has a million instances.</summary>

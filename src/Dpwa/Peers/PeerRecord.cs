@@ -179,7 +179,7 @@ internal sealed class PeerRecord(ulong id)
     /// Records a message of the peer. If it was restarted, had shut down or was unreachable, it is asked again at once. If it was only slow
     /// or sent bad data, its messages do not reset its back-off.
     /// </summary>
-    public void MessageReceived(TimeSpan now, ulong incarnation, ulong round, bool isRelayed = false)
+    public void MessageReceived(TimeSpan now, ulong incarnation, bool isRelayed = false)
     {
         lock (_lock)
         {
@@ -189,10 +189,16 @@ internal sealed class PeerRecord(ulong id)
             if (isRestarted && Incarnation != 0)
                 (_health ??= new()).Restarted(now, Incarnation, incarnation);
             _health?.MessageReceived(now, isRestarted);
-            _estimate.Reached(round, now);
             WasMetDirectly = !isRelayed || (WasMetDirectly && !isRestarted);
             (Incarnation, HeardAt, HungUpAt) = (incarnation, now, TimeSpan.MinValue);
         }
+    }
+
+    /// <inheritdoc cref="LinkEstimate.Reached"/>
+    public void Reached(ulong round, TimeSpan now)
+    {
+        lock (_lock)
+            _estimate.Reached(round, now);
     }
 
     public PeerStatus StatusAs(WorkerAddress worker, TimeSpan now)

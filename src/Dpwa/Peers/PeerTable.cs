@@ -60,7 +60,7 @@ internal sealed class PeerTable
     {
         lock (_lock)
         {
-            ulong id = MessageHeader.IdOf(worker.Name);
+            ulong id = Envelope.IdOf(worker.Name);
             bool hasMoved = Find(id) is { } known && known != worker;
             if (hasMoved)
                 _records.Remove(id);
@@ -92,7 +92,7 @@ internal sealed class PeerTable
             WorkerAddress[] workers = [.. _workers.Workers];
             foreach (WorkerAddress worker in announced)
             {
-                ulong id = MessageHeader.IdOf(worker.Name);
+                ulong id = Envelope.IdOf(worker.Name);
                 if (_workers.IndexOf(id) < 0)
                     continue;
                 ref WorkerAddress known = ref workers[_workers.IndexOf(id)];
@@ -113,7 +113,7 @@ internal sealed class PeerTable
     {
         lock (_lock)
         {
-            ulong id = MessageHeader.IdOf(worker.Name);
+            ulong id = Envelope.IdOf(worker.Name);
             if (Find(id) is { HasAddress: false })
                 Learn([worker]);
             _configured[id] = worker;
@@ -138,7 +138,7 @@ internal sealed class PeerTable
     {
         lock (_lock)
         {
-            ulong id = MessageHeader.IdOf(name);
+            ulong id = Envelope.IdOf(name);
             if (id == _self || _workers.IndexOf(id) < 0)
                 return false;
             Use(_workers.Without(name));
@@ -177,9 +177,9 @@ internal sealed class PeerTable
             choseNone = name is null && (Count > _records.Count || _records.Values.Any(IsEligible));
             if (name is null)
                 return null;
-            PeerRecord peer = Record(MessageHeader.IdOf(name))
+            PeerRecord peer = Record(Envelope.IdOf(name))
                 ?? throw new ArgumentException(
-                    $"it chose '{name}', which is {(MessageHeader.IdOf(name) == _self ? "this worker itself" : "not a worker")}");
+                    $"it chose '{name}', which is {(Envelope.IdOf(name) == _self ? "this worker itself" : "not a worker")}");
             return TryTake(peer) ? peer : null;
         }
     }
@@ -211,7 +211,7 @@ internal sealed class PeerTable
 
     public bool IsAvailable(string name)
     {
-        ulong id = MessageHeader.IdOf(name);
+        ulong id = Envelope.IdOf(name);
         return _records.TryGetValue(id, out PeerRecord? record) ? IsEligible(record) : id != _self && _workers.IndexOf(id) >= 0;
     }
 

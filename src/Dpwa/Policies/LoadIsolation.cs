@@ -1,4 +1,4 @@
-using Dpwa.Protocol;
+using Dpwa.Model;
 
 namespace Dpwa.Policies;
 
@@ -15,7 +15,7 @@ internal sealed class LoadIsolation(bool isOn)
     private bool _hasAveraged = true;
 
     /// <summary>Returns true if two workers must not average now; otherwise, false.</summary>
-    public static bool KeepsApart(in MessageHeader one, in MessageHeader other) =>
+    public static bool KeepsApart(in ModelInfo one, in ModelInfo other) =>
         one.Version.Loads != other.Version.Loads && (one.IsIsolated || other.IsIsolated);
 
     public bool IsActive(long round) => round < _until;

@@ -1,5 +1,5 @@
 using System.Numerics.Tensors;
-using Dpwa.Protocol;
+using Dpwa.Model;
 
 namespace Dpwa.Policies;
 
@@ -97,11 +97,11 @@ internal sealed class WorkerPolicies
             return _wait.NextWait(_nonIid.IsNonIid, exchanges, waited);
     }
 
-    /// <summary>Adds the findings that peers need to a message.</summary>
-    public MessageHeader Stamp(in MessageHeader message, long round)
+    /// <summary>Adds the findings that peers need to the description of a model.</summary>
+    public ModelInfo Annotate(in ModelInfo info, long round)
     {
         lock (_lock)
-            return message with { IsNonIid = _nonIid.SeesBias, IsIsolated = _isolation.IsActive(round), HasJumped = _jumps.HasJumped };
+            return info with { IsNonIid = _nonIid.SeesBias, IsIsolated = _isolation.IsActive(round), HasJumped = _jumps.HasJumped };
     }
 
     /// <summary>Records the duration of an exchange that this worker has begun.</summary>
@@ -119,9 +119,9 @@ internal sealed class WorkerPolicies
     }
 
     /// <summary>Records an exchange or a one-way message that has been applied.</summary>
-    /// <param name="theirs">The peer's message.</param>
+    /// <param name="theirs">The description of the peer's model.</param>
     /// <param name="peerStep">The duration of the peer's steps, if it is known.</param>
-    public void Averaged(in MessageHeader theirs, TimeSpan? peerStep)
+    public void Averaged(in ModelInfo theirs, TimeSpan? peerStep)
     {
         lock (_lock)
         {

@@ -1,3 +1,5 @@
+using Dpwa.Rendezvous;
+
 namespace Dpwa.Progress;
 
 /// <summary>

@@ -1,108 +1,78 @@
 namespace Dpwa.Protocol;
 
-/// <summary>The type of a message. The values are part of the protocol.</summary>
+/// <summary>
+/// The type of a message. The values are part of the protocol, and the response to a request has the next value. The fields are defined
+/// by the <see cref="IMessage"/> of the same name, if there are any.
+/// </summary>
 internal enum MessageType : byte
 {
-    /// <summary>Requests the receiver's published parameters. No body.</summary>
+    /// <summary>Requests the receiver's published parameters, which are the body of the response.</summary>
     Fetch = 1,
-
-    /// <summary>Answers <see cref="Fetch"/> with the published parameters, in the sender's layout.</summary>
     Snapshot = 2,
 
-    /// <summary>Refuses a request, with a <see cref="RefusalReason"/>. No body.</summary>
+    /// <summary>Refuses any request, with a <see cref="RefusalReason"/>.</summary>
     Refusal = 3,
 
-    /// <summary>Requests the receiver's layout. No body.</summary>
+    /// <summary>Requests the layout of the receiver's model, which is the body of the response.</summary>
     LayoutRequest = 4,
-
-    /// <summary>Answers <see cref="LayoutRequest"/> with the result of <see cref="ParameterLayout.Encode"/>.</summary>
     Layout = 5,
 
-    /// <summary>Says that the sender shuts down, with its last record. No answer.</summary>
+    /// <summary>Says that the sender shuts down, with its last record. It is not a request.</summary>
     Goodbye = 6,
 
-    /// <summary>Asks for the receiver's name and state. No body.</summary>
+    /// <summary>Asks for the progress of the receiver's model.</summary>
     Ping = 7,
-
-    /// <summary>
-    /// Answers <see cref="Ping"/> with the worker's name in UTF-8; clock, loss and fingerprint are in the header.
-    /// </summary>
     Pong = 8,
 
-    /// <summary>Requests access to the receiver's snapshots in shared memory. No body.</summary>
+    /// <summary>Requests shared memory. After the response, both sides exchange the tickets with which they open it.</summary>
     MapRequest = 9,
-
-    /// <summary>
-    /// Answers <see cref="MapRequest"/>. Both sides then exchange the tickets with which they open each other's shared
-    /// memory.
-    /// </summary>
     Map = 10,
 
-    /// <summary>Offers a swap of models. The sequence is the number of the snapshot, which follows once the offer is accepted.</summary>
+    /// <summary>Offers a swap of models. After the response, both sides send their parameters at the same time.</summary>
     Offer = 11,
+    Acceptance = 12,
 
-    /// <summary>Accepts an <see cref="Offer"/>. Both sides then send their parameters at the same time.</summary>
-    Accepted = 12,
-
-    /// <summary>
-    /// Carries the sender's record. It is not a request, and may be sent whenever the sender has no call in progress.
-    /// </summary>
+    /// <summary>Carries the sender's record. It is not a request, and may be sent whenever the sender has no call in progress.</summary>
     Heartbeat = 13,
 
-    /// <summary>Asks to turn a new connection into a stream of one-way messages. No body.</summary>
+    /// <summary>Turns a new connection into a stream. After the response, it carries only frames and their receipts.</summary>
     StreamRequest = 14,
-
-    /// <summary>Accepts a <see cref="StreamRequest"/>. From then on, the connection carries only frames and their receipts.</summary>
     Stream = 15,
 
-    /// <summary>
-    /// Requests the receiver's status. The sequence is the number of the last exchange that the client already has.
-    /// With <see cref="MessageHeader.WithSketch"/> in the flags, the answer includes a sketch of the parameters. No
-    /// body.
-    /// </summary>
-    StatusRequest = 17,
+    /// <summary>A heartbeat that answers one, and needs no answer itself.</summary>
+    HeartbeatReply = 16,
 
-    /// <summary>Answers <see cref="StatusRequest"/> with a <see cref="WorkerStatus"/> as JSON.</summary>
+    /// <summary>Requests the receiver's status, which is the body of the response, as JSON.</summary>
+    StatusRequest = 17,
     Status = 18,
 
-    /// <summary>Asks which sealed model the receiver holds. No body.</summary>
+    /// <summary>Asks which sealed model the receiver holds.</summary>
     SealRequest = 19,
-
-    /// <summary>
-    /// Answers <see cref="SealRequest"/>. The sequence identifies the snapshot, and the body has the seal and its
-    /// contributors.
-    /// </summary>
     Seal = 20,
 
-    /// <summary>Offers the addresses that the sender knows. The sequence is the hash of its list. No body.</summary>
+    /// <summary>Offers the addresses that the sender knows. After the response, its list follows, and then the receiver's.</summary>
     AddressRequest = 21,
-
-    /// <summary>Accepts an <see cref="AddressRequest"/>. The list of the side that has asked follows, and then that of the other.</summary>
     Addresses = 22,
 
-    /// <summary>Acquires or renews the lease of a rank, which is the sequence. The flags have the rank and the machine's state.</summary>
+    /// <summary>Acquires or renews the lease of a rank.</summary>
     RankRequest = 23,
-
-    /// <summary>Answers <see cref="RankRequest"/> with the lease, and with the ranks that are held.</summary>
     Rank = 24,
 
-    /// <summary>Asks a relay to connect the sender to the subject or, without a subject, to a worker that calls it. No body.</summary>
+    /// <summary>Asks a relay for a connection to another worker. After the response, this connection leads to that worker.</summary>
     CircuitRequest = 25,
-
-    /// <summary>Accepts a <see cref="CircuitRequest"/>. From then on, the connection leads to the subject. No body.</summary>
     Circuit = 26,
 
-    /// <summary>
-    /// Asks a relay whether workers call the sender. If none does, the relay holds the request for a part of the sender's timeout, which
-    /// the flags give in milliseconds. No body.
-    /// </summary>
+    /// <summary>Asks a relay whether workers call the sender.</summary>
     CallsRequest = 27,
-
-    /// <summary>
-    /// Answers <see cref="CallsRequest"/>. The flags are the number of new calls. The subject is a worker that has completed the run,
-    /// or 0. No body.
-    /// </summary>
     Calls = 28,
+
+    /// <summary>Asks whoever listens at an address for its name.</summary>
+    GreetingRequest = 29,
+    Greeting = 30,
+
+    /// <summary>Requests the state of the receiver's learning-rate schedules, which is the body of the response.</summary>
+    ScheduleRequest = 31,
+    Schedule = 32,
 }
 
 /// <summary>Extensions of <see cref="MessageType"/>.</summary>
@@ -110,23 +80,24 @@ internal static class MessageTypes
 {
     /// <summary>Returns true if a message expects a response.</summary>
     public static bool IsRequest(this MessageType type) =>
-        type
-            is MessageType.Fetch
-                or MessageType.LayoutRequest
-                or MessageType.Ping
-                or MessageType.MapRequest
-                or MessageType.Offer
-                or MessageType.StreamRequest
-                or MessageType.StatusRequest
-                or MessageType.SealRequest
-                or MessageType.AddressRequest
-                or MessageType.RankRequest
-                or MessageType.CircuitRequest
-                or MessageType.CallsRequest;
+        type is MessageType.Fetch or MessageType.LayoutRequest or MessageType.Ping or MessageType.MapRequest or MessageType.Offer
+            or MessageType.StreamRequest or MessageType.StatusRequest or MessageType.SealRequest or MessageType.AddressRequest
+            or MessageType.RankRequest or MessageType.CircuitRequest or MessageType.CallsRequest or MessageType.GreetingRequest
+            or MessageType.ScheduleRequest;
 
-    /// <summary>Returns true if a message is a valid response to a request: a refusal, or the type with the next number.</summary>
-    public static bool Answers(this MessageType type, MessageType request) =>
-        type == MessageType.Refusal || type == request + 1;
+    /// <summary>Returns true if a message is neither a request nor a response.</summary>
+    public static bool IsNotice(this MessageType type) =>
+        type is MessageType.Heartbeat or MessageType.HeartbeatReply or MessageType.Goodbye;
+
+    /// <summary>Returns true if a request is for whoever listens at an address, even if that is not the expected worker.</summary>
+    public static bool IsForAnyone(this MessageType type) => type is MessageType.GreetingRequest or MessageType.RankRequest;
+
+    /// <summary>Returns true if a body follows a message.</summary>
+    public static bool HasBody(this MessageType type) =>
+        type is MessageType.Snapshot or MessageType.Layout or MessageType.Status or MessageType.Seal or MessageType.Schedule;
+
+    /// <summary>Returns true if a message is a valid response to a request.</summary>
+    public static bool Answers(this MessageType type, MessageType request) => type == MessageType.Refusal || type == request + 1;
 }
 
 /// <summary>The reason for a refusal. The values are part of the protocol.</summary>
@@ -154,8 +125,7 @@ internal enum RefusalReason : byte
     NotShared = 8,
 
     /// <summary>
-    /// The other side could not be authenticated. <see cref="MessageHeader.Flags"/> is the <see cref="IdentityFault"/>.
-    /// The connection is closed.
+    /// The other side could not be authenticated because of <see cref="Envelope.Fault"/>. The connection is closed.
     /// </summary>
     NotAuthenticated = 9,
 
@@ -165,7 +135,7 @@ internal enum RefusalReason : byte
     /// <summary>One of the two workers has just loaded weights, and the other has not.</summary>
     Isolated = 11,
 
-    /// <summary>The two workers belong to different runs. The header of the refusal tells how.</summary>
+    /// <summary>The two workers belong to different runs. The stamp of the refusal tells how.</summary>
     OtherRun = 12,
 
     /// <summary>The sender belongs to the cluster, but is not a peer of the receiver.</summary>

@@ -3,7 +3,7 @@ using System.Text;
 
 namespace Dpwa.Protocol;
 
-/// <summary>Writes the fields of an attachment or a small body into memory that is large enough.</summary>
+/// <summary>Writes the fields of a message or a small body into memory that is large enough.</summary>
 internal ref struct WireWriter(Span<byte> destination)
 {
     /// <summary>The maximum size of a <see cref="Number"/>.</summary>
@@ -31,6 +31,15 @@ internal ref struct WireWriter(Span<byte> destination)
     {
         MemoryMarshal.Write(_destination[Length..], in value);
         Length += sizeof(T);
+    }
+
+    public void Flag(bool value) => Number(value ? 1 : 0);
+
+    /// <summary>Writes bytes without their length.</summary>
+    public void Bytes(ReadOnlySpan<byte> bytes)
+    {
+        bytes.CopyTo(_destination[Length..]);
+        Length += bytes.Length;
     }
 
     /// <summary>Writes the length of a string in bytes, and its UTF-8.</summary>
@@ -74,6 +83,8 @@ internal ref struct WireReader(ReadOnlySpan<byte> source)
         Require(false);
         return 0;
     }
+
+    public bool Flag() => Number(1) == 1;
 
     public unsafe T Fixed<T>()
         where T : unmanaged => Take(sizeof(T)) is { IsEmpty: false } bytes ? MemoryMarshal.Read<T>(bytes) : default;

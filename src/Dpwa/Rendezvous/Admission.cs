@@ -42,7 +42,7 @@ internal sealed class Admission(RpcEndpoint endpoint, bool isNew = false)
 
     public ValueTask AnswerAsync(Link link)
     {
-        if (RankRequest.TryRead(link.Theirs, endpoint.Peers.WorkerCount) is not { } request)
+        if (RankRequest.TryRead(link, endpoint.Peers.WorkerCount) is not { } request)
             return link.RefuseAsync(RefusalReason.Unsupported);
         HashSet<int?> running = [.. Running().Select(name => WorkerNames.IndexOf(name, endpoint.Peers.WorkerCount))];
         RankAnswer answer;
@@ -56,6 +56,6 @@ internal sealed class Admission(RpcEndpoint endpoint, bool isNew = false)
         if (request.Action == RankAction.Complete && !wasComplete)
             Completed?.Invoke(request.Rank!.Value);
         answer = answer with { HasStarted = answer.HasStarted || running.Count > 0, IsGathering = IsGathering };
-        return link.AnswerAsync(endpoint.Message(MessageType.Rank, link.Peer), answer.Encode());
+        return link.AnswerAsync(answer);
     }
 }

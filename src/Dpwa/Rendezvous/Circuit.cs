@@ -1,4 +1,5 @@
 using System.Buffers;
+using Dpwa.Model;
 using Dpwa.Rpc;
 
 namespace Dpwa.Rendezvous;

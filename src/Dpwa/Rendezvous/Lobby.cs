@@ -1,4 +1,3 @@
-using System.Text;
 using Dpwa.Configuration;
 using Dpwa.Monitoring;
 using Dpwa.Protocol;
@@ -40,19 +39,10 @@ internal class Lobby : IEndpointOwner
     public Admission Admission { get; }
 
     /// <inheritdoc/>
-    public MessageHeader Stamp(in MessageHeader message) => message;
-
-    /// <inheritdoc/>
     public virtual ValueTask AnswerAsync(Link link) => link.Theirs.Type switch
     {
-        MessageType.Ping => link.AnswerAsync(Endpoint.Message(MessageType.Pong, link.Peer), Encoding.UTF8.GetBytes(Endpoint.Name)),
+        MessageType.GreetingRequest => link.AnswerAsync(new Greeting(Endpoint.Name)),
         MessageType.RankRequest => Admission.AnswerAsync(link),
         _ => link.RefuseAsync(RefusalReason.NotReady),
     };
-
-    /// <inheritdoc/>
-    public void Notified(Link link)
-    {
-        // Heartbeats go from worker to worker.
-    }
 }

@@ -1,5 +1,7 @@
 using Dpwa.Configuration;
+using Dpwa.Launchers;
 using Dpwa.Protocol;
+using Dpwa.Rpc;
 
 namespace Dpwa.Rendezvous;
 
@@ -41,26 +43,35 @@ internal enum RankVerdict : byte
 /// <param name="Action">The operation.</param>
 /// <param name="Rank">The rank; null for any.</param>
 /// <param name="Lease">The lease to renew. To acquire one, a random 32-bit number that stays the same in retries.</param>
-internal readonly record struct RankRequest(RankAction Action, int? Rank = null, ulong Lease = 0)
+internal readonly record struct RankRequest(RankAction Action, int? Rank = null, ulong Lease = 0) : IMessage
 {
-    /// <summary>Reads an untrusted request. Returns null if it is invalid.</summary>
-    public static RankRequest? TryRead(in MessageHeader header, int workers)
+    public MessageType Type => MessageType.RankRequest;
+
+    /// <summary>Reads the request on a link. Returns null if it is invalid for this number of workers.</summary>
+    public static RankRequest? TryRead(Link link, int workers)
     {
-        (uint action, int rank) = (header.Flags >> 16, (ushort)header.Flags - 1);
-        bool isValid = action <= (uint)RankAction.Complete && rank < workers && (rank >= 0 || action <= (uint)RankAction.Acquire);
-        return isValid ? new((RankAction)action, rank < 0 ? null : rank, header.Sequence) : null;
+        WireReader fields = link.TheirFields;
+        (var action, int rank) = ((RankAction)fields.Number((long)RankAction.Complete), (int)fields.Number(workers) - 1);
+        var request = new RankRequest(action, rank < 0 ? null : rank, fields.Fixed<ulong>());
+        return fields.IsComplete && (rank >= 0 || action <= RankAction.Acquire) ? request : null;
     }
 
-    public MessageHeader In(in MessageHeader header) =>
-        header with { Flags = (uint)((int)Action << 16 | (Rank + 1 ?? 0)), Sequence = Lease };
+    public void Write(ref WireWriter writer)
+    {
+        writer.Number((long)Action);
+        writer.Number(Rank + 1 ?? 0);
+        writer.Fixed(Lease);
+    }
 }
 
-/// <summary>The body of the answer to a <see cref="RankRequest"/>.</summary>
+/// <summary>The answer to a <see cref="RankRequest"/>.</summary>
 /// <param name="Verdict">The decision.</param>
 /// <param name="Rank">The rank that was granted.</param>
 /// <param name="Lease">Its lease.</param>
-internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease = 0)
+internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease = 0) : IMessage
 {
+    public MessageType Type => MessageType.Rank;
+
     /// <summary>Whether each rank is held by a machine.</summary>
     public bool[] Held { get; init; } = [];
 
@@ -70,18 +81,17 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
     /// <summary>Whether the machines should wait for each other, because a user is still passing the token around.</summary>
     public bool IsGathering { get; init; }
 
-    /// <summary>Whether a relay has sent the answer. It is not part of the body.</summary>
+    /// <summary>Whether a relay has sent the answer. It comes from the envelope.</summary>
     public bool IsFromRelay { get; init; }
 
-    /// <summary>Reads untrusted bytes. Returns null if they are invalid.</summary>
-    public static RankAnswer? TryDecode(ReadOnlySpan<byte> bytes)
+    /// <summary>Reads untrusted fields. Returns null if they are invalid.</summary>
+    public static RankAnswer? TryRead(WireReader reader)
     {
-        var reader = new WireReader(bytes);
         var verdict = (RankVerdict)reader.Number((long)RankVerdict.Completed);
         var answer = new RankAnswer(verdict, (int)reader.Number(WorkerNames.MaxWorkers - 1), reader.Fixed<ulong>())
         {
-            HasStarted = reader.Number(1) == 1,
-            IsGathering = reader.Number(1) == 1,
+            HasStarted = reader.Flag(),
+            IsGathering = reader.Flag(),
             Held = new bool[reader.Number(WorkerNames.MaxWorkers)],
         };
         ReadOnlySpan<byte> bits = reader.Take((answer.Held.Length + 7) / 8);
@@ -90,18 +100,15 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
         return reader.IsComplete ? answer : null;
     }
 
-    public byte[] Encode()
+    public void Write(ref WireWriter writer)
     {
-        byte[] bytes = new byte[6 * WireWriter.MaxNumber + Held.Length / 8];
-        var writer = new WireWriter(bytes);
         writer.Number((long)Verdict);
         writer.Number(Rank);
         writer.Fixed(Lease);
-        writer.Number(HasStarted ? 1 : 0);
-        writer.Number(IsGathering ? 1 : 0);
+        writer.Flag(HasStarted);
+        writer.Flag(IsGathering);
         writer.Number(Held.Length);
         foreach (bool[] eight in Held.Chunk(8))
             writer.Fixed((byte)eight.Select((isHeld, bit) => isHeld ? 1 << bit : 0).Sum());
-        return bytes[..writer.Length];
     }
 }

@@ -14,7 +14,7 @@ internal sealed class Relay : Lobby
     public new const string Name = "relay";
 
     /// <summary>The sender in the messages of every relay.</summary>
-    public static readonly ulong Id = MessageHeader.IdOf(Name);
+    public static readonly ulong Id = Envelope.IdOf(Name);
 
     private readonly AddressGossip _addresses;
 
@@ -33,8 +33,8 @@ internal sealed class Relay : Lobby
     {
         MessageType.AddressRequest when link.Record is not null => _addresses.AnswerAsync(link),
         MessageType.CallsRequest when link.Record is not null => Switchboard.AnnounceCallsAsync(link),
-        MessageType.CircuitRequest when link.Record is not null && link.Theirs.Subject == 0 => Switchboard.AcceptAsync(link),
-        MessageType.CircuitRequest when link.Record is not null => Switchboard.CallAsync(link),
+        MessageType.CircuitRequest when link.Record is not null =>
+            CircuitMessage.Read(link).Peer is not 0 and var callee ? Switchboard.CallAsync(link, callee) : Switchboard.AcceptAsync(link),
         _ => base.AnswerAsync(link),
     };
 }

@@ -61,10 +61,10 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
     /// <exception cref="TransportException">The relay cannot be reached, or has no connection to the peer.</exception>
     public async ValueTask<IDuplex> OpenCircuitAsync(string? peer)
     {
-        ulong subject = peer is null ? 0 : MessageHeader.IdOf(peer);
-        MessageHeader request = endpoint.Message(MessageType.CircuitRequest, Relay.Id) with { Subject = subject };
-        (IDuplex duplex, MessageHeader answer) = await CallAsync(_relay, request).ConfigureAwait(false);
-        if (answer.Type == MessageType.Circuit && endpoint.Peers.Find(answer.Subject) is { } other)
+        var request = new CircuitMessage(MessageType.CircuitRequest, peer is null ? 0 : Envelope.IdOf(peer));
+        (IDuplex duplex, Envelope answer, byte[] fields) =
+            await CallAsync(_relay, endpoint.NewEnvelope(request.Type, Relay.Id), request).ConfigureAwait(false);
+        if (answer.Type == MessageType.Circuit && endpoint.Peers.Find(new WireReader(fields).Fixed<ulong>()) is { } other)
             return new RelayedDuplex(duplex, other.Name);
         duplex.Dispose();
         throw new TransportException(
@@ -74,12 +74,12 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
     /// <summary>Finds out who answers at the address. If that is a relay, returns only when it is lost.</summary>
     private async ValueTask<Failure> VisitAsync()
     {
-        MessageHeader pong;
+        Envelope greeting;
         try
         {
             // As a tool, so that a worker does not take this connection for its own requests.
-            MessageHeader ping = endpoint.Message(MessageType.Ping, to: 0) with { Incarnation = 0 };
-            (IDuplex duplex, pong) = await CallAsync(address, ping).ConfigureAwait(false);
+            Envelope envelope = endpoint.NewEnvelope(MessageType.GreetingRequest, to: 0) with { Incarnation = 0 };
+            (IDuplex duplex, greeting, _) = await CallAsync(address, envelope, Greeting.Request).ConfigureAwait(false);
             duplex.Dispose();
         }
         catch (TransportException e)
@@ -87,12 +87,12 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
             return e.Failure;
         }
 
-        if (pong.Cluster != endpoint.Cluster)
+        if (greeting.Cluster != endpoint.Cluster)
             return new(FailureKind.OtherCluster, $"{address} belongs to a different cluster");
-        if (pong.Sender == Relay.Id)
+        if (greeting.Sender == Relay.Id)
             return await StayWithRelayAsync().ConfigureAwait(false);
-        _worker = pong.Sender;
-        HasMetWorker |= _worker != MessageHeader.IdOf(Lobby.Name);
+        _worker = greeting.Sender;
+        HasMetWorker |= _worker != Envelope.IdOf(Lobby.Name);
         if (endpoint.Peers.Record(_worker) is not { } peer)
             return default;
         endpoint.Peers.Found(address with { Name = endpoint.NameOf(_worker) });
@@ -106,18 +106,18 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
         var client = new RpcEndpoint(
             new(endpoint.Name, "", 0), endpoint.Options, new([_relay]), new Random(0), endpoint.Incarnation, endpoint.Host,
             new WorkerLog(NullLogger.Instance));
-        (PeerRecord relay, uint timeout) = (client.Peers.Record(Relay.Id)!, (uint)endpoint.Options.Timeout.TotalMilliseconds);
+        PeerRecord relay = client.Peers.Record(Relay.Id)!;
         Failure failure = await addresses.SwapAsync(client, relay).ConfigureAwait(false);
         while (failure.Text is null && !endpoint.IsClosing)
         {
             Attached();
-            MessageHeader request = client.Message(MessageType.CallsRequest, Relay.Id) with { Flags = timeout };
-            Response calls = await client.Client.AskAsync(relay, request).ConfigureAwait(false);
-            EndedBy = endpoint.Peers.Find(calls.Header.Subject)?.Name ?? EndedBy;
-            for (uint call = 0; call < Math.Min(calls.Header.Flags, endpoint.Options.MaxConnections); call++)
+            (failure, Calls calls) = await client.Client
+                .AskAsync(relay, new CallsRequest(endpoint.Options.Timeout), static (link, _) => Calls.Read(link)).ConfigureAwait(false);
+            EndedBy = endpoint.Peers.Find(calls.CompletedBy)?.Name ?? EndedBy;
+            for (uint call = 0; call < Math.Min(calls.Count, endpoint.Options.MaxConnections); call++)
                 endpoint.Host.Run(AcceptAsync);
-            bool isIdle = calls is { IsSuccess: true, Header.Flags: 0 };
-            failure = isIdle ? await addresses.SwapAsync(client, relay).ConfigureAwait(false) : calls.Failure;
+            if (failure.Text is null && calls.Count == 0)
+                failure = await addresses.SwapAsync(client, relay).ConfigureAwait(false);
         }
 
         client.Connections.Drop(Relay.Id);
@@ -163,9 +163,10 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
         await endpoint.Connections.AcceptedAsync(duplex).ConfigureAwait(false);
     }
 
-    /// <summary>Opens a connection, sends a request, and reads only the header of the response. The caller owns the connection.</summary>
+    /// <summary>Opens a connection, sends a request, and reads the response without its body. The caller owns the connection.</summary>
     /// <exception cref="TransportException">There is no valid response.</exception>
-    private async ValueTask<(IDuplex Duplex, MessageHeader Response)> CallAsync(WorkerAddress to, MessageHeader request)
+    private async ValueTask<(IDuplex Duplex, Envelope Response, byte[] Fields)> CallAsync<T>(WorkerAddress to, Envelope envelope, T request)
+        where T : IMessage
     {
         IDuplex duplex;
         try
@@ -180,21 +181,30 @@ internal sealed class Seed(RpcEndpoint endpoint, AddressGossip addresses, Heartb
 
         try
         {
-            using var watchdog = new Watchdog(duplex, endpoint, isAsking: request.Type == MessageType.Ping);
-            duplex.Post(Attachment.Message(request, []));
-            byte[] header = new byte[MessageHeader.Size];
-            for (int have = 0, count; have < header.Length; have += count)
-            {
-                if ((count = (await duplex.MoveAsync(default, header.AsMemory(have)).ConfigureAwait(false)).Received) == 0)
-                    throw new TransportException(new(FailureKind.Unreachable, $"{to} did not respond"));
-            }
-
-            return (duplex, MessageChecks.Read(header, duplex));
+            using var watchdog = new Watchdog(duplex, endpoint, isAsking: request.Type == MessageType.GreetingRequest);
+            using (var encoded = EncodedMessage.Of(envelope, sender: null, request))
+                duplex.Post(encoded.Bytes);
+            Envelope response = MessageChecks.ReadEnvelope(await ReceiveAsync(Envelope.Size).ConfigureAwait(false), duplex);
+            byte[] content = await ReceiveAsync(response.ContentWithChecksum).ConfigureAwait(false);
+            MessageChecks.CheckContent(content, duplex);
+            return (duplex, response, content[response.StampLength..response.ContentLength]);
         }
         catch (TransportException)
         {
             duplex.Dispose();
             throw;
+        }
+
+        async ValueTask<byte[]> ReceiveAsync(int length)
+        {
+            byte[] bytes = new byte[length];
+            for (int have = 0, count; have < length; have += count)
+            {
+                if ((count = (await duplex.MoveAsync(default, bytes.AsMemory(have)).ConfigureAwait(false)).Received) == 0)
+                    throw new TransportException(new(FailureKind.Unreachable, $"{to} did not respond"));
+            }
+
+            return bytes;
         }
     }
 }

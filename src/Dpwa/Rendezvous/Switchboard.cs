@@ -10,8 +10,6 @@ namespace Dpwa.Rendezvous;
 /// </summary>
 internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
 {
-    private const uint MaxTimeoutMs = 10 * 60 * 1000;
-
     private readonly Lock _lock = new();
     private readonly Dictionary<ulong, Line> _lines = [];
 
@@ -32,12 +30,13 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
     public ValueTask AnnounceCallsAsync(Link link)
     {
         Pending request;
+        TimeSpan timeout = CallsRequest.Read(link).Timeout;
         link.Watchdog.EndCall();
         lock (_lock)
         {
             Line line = _lines.GetValueOrDefault(link.Peer) ?? (_lines[link.Peer] = new());
             (line.WasSteady, line.Link, line.AskedAt) = (line.Link == link && IsOpen(line), link, endpoint.Now);
-            line.Timeout = TimeSpan.FromMilliseconds(Math.Min(link.Theirs.Flags, MaxTimeoutMs));
+            line.Timeout = timeout;
             request = line.Request = new(link);
             request.Timer = After(line.Unannounced > 0 ? TimeSpan.Zero : 0.4 * line.Timeout, () => Announce(line, request));
         }
@@ -46,14 +45,14 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
     }
 
     /// <summary>Holds a worker's connection until the peer that it calls has accepted, and their circuit has ended.</summary>
-    public ValueTask CallAsync(Link link)
+    public ValueTask CallAsync(Link link, ulong callee)
     {
         var call = new Pending(link);
         RefusalReason refusal;
         link.Watchdog.EndCall();
         lock (_lock)
         {
-            Line? line = _lines.GetValueOrDefault(link.Theirs.Subject);
+            Line? line = _lines.GetValueOrDefault(callee);
             refusal = line is not null && IsOpen(line) ? RefusalReason.None
                 : line is not null && HasHungUp(line) ? RefusalReason.Leaving
                 : RefusalReason.NotReady;
@@ -89,7 +88,7 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
         foreach ((Link end, Link other) in new[] { (link, call.Link), (call.Link, link) })
         {
             endpoint.Connections.Detach(end);
-            end.Answer(endpoint.Message(MessageType.Circuit, end.Peer) with { Subject = other.Peer });
+            end.Answer(new CircuitMessage(MessageType.Circuit, other.Peer));
         }
 
         await Circuit.RunAsync(link, call.Link).ConfigureAwait(false);
@@ -117,8 +116,8 @@ internal sealed class Switchboard(RpcEndpoint endpoint, Admission admission)
             line.Request = line.Request == request ? null : line.Request;
         }
 
-        ulong completedBy = admission.CompletedBy is { } rank ? MessageHeader.IdOf(WorkerNames.NameOf(rank)) : 0;
-        request.Link.Answer(endpoint.Message(MessageType.Calls, request.Link.Peer) with { Flags = calls, Subject = completedBy });
+        ulong completedBy = admission.CompletedBy is { } rank ? Envelope.IdOf(WorkerNames.NameOf(rank)) : 0;
+        request.Link.Answer(new Calls(calls, completedBy));
         request.End();
     }
 

@@ -2,7 +2,6 @@ using Dpwa.Averaging;
 using Dpwa.Model;
 using Dpwa.Policies;
 using Dpwa.Progress;
-using Dpwa.Protocol;
 
 namespace Dpwa.Replicas;
 
@@ -47,14 +46,16 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     public long Bytes => store.Bytes;
 
     /// <summary>
-    /// Called before a commit takes effect, for tests, with the peer's message, this worker's state and the next one, if any.
+    /// Called before a commit takes effect, for tests, with the peer's model, this worker's state and the next one, if any.
     /// </summary>
-    public Action<ExchangePlan, MessageHeader, Snapshot?, Snapshot?>? Committing { get; set; }
+    public Action<ExchangePlan, ModelInfo, Snapshot?, Snapshot?>? Committing { get; set; }
 
     /// <summary>Called with each snapshot that peers get, for tests.</summary>
     public Action<Snapshot>? Published { get; set; }
 
     public ParameterLayout Layout => store.Layout;
+
+    public ReplicaClock Clock => clock;
 
     /// <summary>Whether the next sync must be synchronous, as after a load. Read without the lock, it may lag by a step.</summary>
     public bool NeedsSync => Newest is null || _mayBeLoaded || _replacesModel;
@@ -89,23 +90,23 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// </summary>
     /// <param name="plan">The plan.</param>
     /// <param name="payload">The peer's parameters, which have arrived intact and finite.</param>
-    /// <param name="theirs">The peer's message.</param>
+    /// <param name="theirs">The description of the peer's model.</param>
     /// <param name="ledger">The ledger of the peer's model.</param>
     /// <param name="own">The snapshot for which the plan was made; null if a late worker has published none.</param>
     /// <param name="encounter">The context for the outlier filter.</param>
     public CommitResult Commit(
-        in ExchangePlan plan, IncomingPayload payload, in MessageHeader theirs, Ledger ledger, Snapshot? own, in Encounter encounter)
+        in ExchangePlan plan, IncomingPayload payload, in ModelInfo theirs, Ledger ledger, Snapshot? own, in Encounter encounter)
     {
         lock (_writer)
         {
             if (_isDisposed || own?.Sequence < _replacedAt || Newest is { IsMutable: true })
                 return new(CommitOutcome.Stale);
             if (plan.Action == ExchangeAction.Adopt)
-                return Adopt(plan, (Snapshot)payload.Memory, theirs, ledger, own, encounter);
+                return Adopt(plan, payload.Memory, theirs, ledger, own, encounter);
             if (plan.Action == ExchangeAction.Donate)
                 return Apply(plan, theirs, ledger, own, next: null, new(CommitOutcome.Applied));
             if (plan.Action == ExchangeAction.Merge)
-                return Merge(plan, (Snapshot)payload.Memory, theirs, ledger, own!, encounter);
+                return Merge(plan, payload.Memory, theirs, ledger, own!, encounter);
 
             using StreamingAverage? buffered = payload is StreamingAverage ? null : TryBeginAverage(own!, isInMemory: true);
             buffered?.Read(payload);
@@ -341,11 +342,11 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
     /// transfer would be overtaken too.
     /// </summary>
     private CommitResult Adopt(
-        in ExchangePlan plan, Snapshot model, in MessageHeader theirs, Ledger ledger, Snapshot? own, in Encounter encounter)
+        in ExchangePlan plan, Snapshot model, in ModelInfo theirs, Ledger ledger, Snapshot? own, in Encounter encounter)
     {
         if (Newest?.Ledger.Work > ledger.Work && !ledger.IsFull && !NeedsSameStartAs(theirs))
         {
-            clock.JoinLineage(theirs.Lineage, theirs);
+            clock.JoinLineage(theirs.Version.Lineage, theirs.Incarnation);
             return new(CommitOutcome.Stale);
         }
 
@@ -355,11 +356,11 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         return result.IsApplied ? Apply(plan, theirs, ledger, own, model, result) : result;
     }
 
-    private bool NeedsSameStartAs(in MessageHeader theirs) => Staleness.NeedSameStart(clock.Version, theirs.Version, policies.Options);
+    private bool NeedsSameStartAs(in ModelInfo theirs) => Staleness.NeedSameStart(clock.Version, theirs.Version, policies.Options);
 
     /// <summary>Checks a peer's model and averages it in place, so that the final merge needs no extra copy.</summary>
     private CommitResult Merge(
-        ExchangePlan plan, Snapshot mean, in MessageHeader theirs, Ledger ledger, Snapshot own, in Encounter encounter)
+        ExchangePlan plan, Snapshot mean, in ModelInfo theirs, Ledger ledger, Snapshot own, in Encounter encounter)
     {
         ModelDistance distance = policies.Outliers.CanJudge ? ModelDistance.Between(mean, own) : default;
         CommitResult result = ResultOf(policies.Outliers.JudgeFinal(distance, encounter), distance.Squared);
@@ -384,7 +385,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPol
         new(outcome, outcome == CommitOutcome.Applied ? 0 : policies.Outliers.TimesUsual(squared));
 
     private CommitResult Apply(
-        in ExchangePlan plan, in MessageHeader theirs, Ledger ledger, Snapshot? own, Snapshot? next, CommitResult result)
+        in ExchangePlan plan, in ModelInfo theirs, Ledger ledger, Snapshot? own, Snapshot? next, CommitResult result)
     {
         Committing?.Invoke(plan, theirs, own, next);
         clock.Apply(plan, own?.Version ?? default, theirs, ledger, plan.Action == ExchangeAction.Adopt && NeedsSameStartAs(theirs));

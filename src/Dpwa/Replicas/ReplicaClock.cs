@@ -1,7 +1,6 @@
 using Dpwa.Model;
 using Dpwa.Policies;
 using Dpwa.Progress;
-using Dpwa.Protocol;
 
 namespace Dpwa.Replicas;
 
@@ -34,12 +33,27 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     /// <inheritdoc cref="ModelHistory.Grace"/>
     public double Grace { get => Volatile.Read(ref _grace); set => Volatile.Write(ref _grace, value); }
 
-    /// <summary>Adds the version and the work of the shared state to a message.</summary>
-    public MessageHeader Stamp(in MessageHeader message)
+    /// <summary>The description of the shared state as it is now.</summary>
+    public ModelInfo Info
     {
-        lock (_lock)
-            return message with { Version = _version, Round = (ulong)_round, Work = _shared.Work, Grace = (float)Grace };
+        get
+        {
+            lock (_lock)
+                return new() { Version = _version, Round = (ulong)_round, Work = _shared.Work, Grace = (float)Grace };
+        }
     }
+
+    /// <summary>Returns the description of a snapshot at a time.</summary>
+    public ModelInfo InfoOf(Snapshot snapshot, TimeSpan now) => new()
+    {
+        Version = snapshot.Version,
+        Round = snapshot.Round,
+        Work = snapshot.Ledger.Work,
+        Grace = (float)Grace,
+        Sequence = snapshot.Sequence,
+        AgeMicroseconds = (ulong)Math.Max(0, (now - snapshot.PublishedAt).TotalMicroseconds),
+        Loss = snapshot.Loss,
+    };
 
     /// <summary>Copies the version and the ledger of the shared state to a snapshot.</summary>
     public void Stamp(Snapshot next)
@@ -172,10 +186,10 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     /// <summary>Updates the history after an exchange has changed the shared state.</summary>
     /// <param name="plan">The plan of the exchange.</param>
     /// <param name="own">The version that was sent to the peer.</param>
-    /// <param name="theirs">The peer's message.</param>
+    /// <param name="theirs">The description of the peer's model.</param>
     /// <param name="ledger">The ledger of the peer's model.</param>
     /// <param name="keepsSteps">true if the clock must not fall, because only the initial weights are replaced.</param>
-    public void Apply(in ExchangePlan plan, in ModelVersion own, in MessageHeader theirs, Ledger ledger, bool keepsSteps = false)
+    public void Apply(in ExchangePlan plan, in ModelVersion own, in ModelInfo theirs, Ledger ledger, bool keepsSteps = false)
     {
         lock (_lock)
         {
@@ -187,12 +201,12 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     }
 
     /// <summary>Updates the history after a pull has changed the live model.</summary>
-    public void Pulled(in ExchangePlan plan, in MessageHeader theirs, Ledger ledger)
+    public void Pulled(in ExchangePlan plan, in ModelInfo theirs, Ledger ledger)
     {
         lock (_lock)
         {
             if (plan.Action == ExchangeAction.Mix)
-                _version = _version with { Lineage = Joined(Math.Max(_version.Lineage, theirs.Lineage), theirs) };
+                _version = _version with { Lineage = Joined(Math.Max(_version.Lineage, theirs.Version.Lineage), theirs.Incarnation) };
             Move(_live, plan, _version, theirs, ledger);
         }
     }
@@ -201,7 +215,7 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     /// Updates the history after a one-way message has changed the shared state. Averaging the clock with a delayed one would slow it
     /// down, so each step of any worker adds 1 / <paramref name="workers"/> instead.
     /// </summary>
-    public void Received(in MessageHeader theirs, Ledger ledger, int workers)
+    public void Received(in ModelInfo theirs, Ledger ledger, int workers)
     {
         lock (_lock)
         {
@@ -210,8 +224,8 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             _version = _version with
             {
                 Clock = Math.Max(_version.Clock + gained / workers, theirs.Clock),
-                Lineage = Joined(Math.Max(_version.Lineage, theirs.Lineage), theirs),
-                Loads = theirs.Version.IsLoadedAfter(_version) ? theirs.Loads : _version.Loads,
+                Lineage = Joined(Math.Max(_version.Lineage, theirs.Version.Lineage), theirs.Incarnation),
+                Loads = theirs.Version.IsLoadedAfter(_version) ? theirs.Version.Loads : _version.Loads,
             };
         }
     }
@@ -230,10 +244,10 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     }
 
     /// <summary>Joins a lineage without an exchange. If that is 0, it starts the same new one as the peer.</summary>
-    public void JoinLineage(ushort lineage, in MessageHeader theirs)
+    public void JoinLineage(ushort lineage, ulong peerIncarnation)
     {
         lock (_lock)
-            _version = _version with { Lineage = Joined(lineage, theirs) };
+            _version = _version with { Lineage = Joined(lineage, peerIncarnation) };
     }
 
     /// <summary>Continues with the round of the peer whose model was copied before the first step.</summary>
@@ -247,20 +261,20 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
             target.Join(source);
     }
 
-    private void Move(Ledger target, in ExchangePlan plan, ModelVersion own, in MessageHeader theirs, Ledger ledger)
+    private void Move(Ledger target, in ExchangePlan plan, ModelVersion own, in ModelInfo theirs, Ledger ledger)
     {
         (ModelVersion now, ModelVersion peer, double a) = (_version, theirs.Version, plan.Factor);
         bool isReplaced = a == 1 && plan.Action != ExchangeAction.Mix;
 
         _version = plan.Action switch
         {
-            _ when isReplaced => peer with { Lineage = Joined(peer.Lineage, theirs) },
-            ExchangeAction.Donate => now with { Lineage = Joined(own.Lineage, theirs) },
+            _ when isReplaced => peer with { Lineage = Joined(peer.Lineage, theirs.Incarnation) },
+            ExchangeAction.Donate => now with { Lineage = Joined(own.Lineage, theirs.Incarnation) },
             ExchangeAction.Average => now with
             {
                 // Other exchanges may have lowered the clock since this one began.
                 Clock = Math.Clamp(now.Clock + a * (peer.Clock - own.Clock), 0, double.MaxValue),
-                Lineage = Joined(Math.Max(own.Lineage, peer.Lineage), theirs),
+                Lineage = Joined(Math.Max(own.Lineage, peer.Lineage), theirs.Incarnation),
                 Loads = peer.IsLoadedAfter(now) ? peer.Loads : now.Loads,
             },
             ExchangeAction.Mix => now with { Clock = a * peer.Clock + (1 - a) * now.Clock },
@@ -279,6 +293,6 @@ internal sealed class ReplicaClock(ulong incarnation, int counter)
     }
 
     /// <summary>Returns the lineage after an exchange. If there is none yet, both sides derive the same new one.</summary>
-    private ushort Joined(ushort lineage, in MessageHeader theirs) =>
-        lineage == 0 ? (ushort)(((incarnation + theirs.Incarnation) * 0x9E3779B97F4A7C15 >> 48) | 1) : lineage;
+    private ushort Joined(ushort lineage, ulong peerIncarnation) =>
+        lineage == 0 ? (ushort)(((incarnation + peerIncarnation) * 0x9E3779B97F4A7C15 >> 48) | 1) : lineage;
 }

@@ -2,7 +2,6 @@ using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Policies;
-using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Rpc;
 
@@ -75,7 +74,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ReplicaClock clock, Work
     }
 
     /// <summary>Reports an exchange whose transfer has completed.</summary>
-    public void Exchanged(in ExchangePlan plan, in MessageHeader own, in MessageHeader theirs, in CommitResult result)
+    public void Exchanged(in ExchangePlan plan, in ModelInfo own, in ModelInfo theirs, in CommitResult result)
     {
         if (result.Outcome is CommitOutcome.Stale or CommitOutcome.Unwritable)
         {
@@ -97,9 +96,9 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ReplicaClock clock, Work
     }
 
     /// <summary>Reports a state transfer, or an average with a model that started from different weights.</summary>
-    public void Met(ExchangeAction action, in MessageHeader own, in MessageHeader theirs)
+    public void Met(ExchangeAction action, in ModelInfo own, in ModelInfo theirs)
     {
-        bool hasOtherWeights = own.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
+        bool hasOtherWeights = own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
         if (action == ExchangeAction.Adopt)
             TookOver(own, theirs, hasOtherWeights);
         else if (hasOtherWeights && action != ExchangeAction.Donate)
@@ -107,7 +106,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ReplicaClock clock, Work
     }
 
     /// <summary>Explains why a fully received model was not averaged. The peer may have applied its side of the exchange.</summary>
-    public string WhyNotApplied(in MessageHeader theirs, in CommitResult result) => result.Outcome switch
+    public string WhyNotApplied(in ModelInfo theirs, in CommitResult result) => result.Outcome switch
     {
         CommitOutcome.Rejected =>
             $"the model of {endpoint.NameOf(theirs.Sender)} is an outlier, {Times(result.TimesUsual)} further from this worker's "
@@ -119,18 +118,19 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ReplicaClock clock, Work
     /// <summary>Formats a ratio for the log.</summary>
     public static string Times(double ratio) => ratio < 1e6 ? $"{ratio:0} times" : "millions of times";
 
-    private void TookOver(in MessageHeader own, in MessageHeader theirs, bool hasOtherWeights)
+    private void TookOver(in ModelInfo own, in ModelInfo theirs, bool hasOtherWeights)
     {
         string peer = endpoint.NameOf(theirs.Sender);
         lock (_lock)
             _transfer = (peer, clock.Round, own.Clock);
-        if (own.Lineage != 0 && own.Lineage == theirs.Lineage)
+        if (own.Version.Lineage != 0 && own.Version.Lineage == theirs.Version.Lineage)
             Log.WeightsWereStale(endpoint.Name, peer, theirs.Work - own.Work);
         else if (own.Clock >= Staleness.FewSteps)
             Log.WorkDiscarded(endpoint.Name, own.Work, peer, theirs.Work);
         else if (IsRejoining)
             Log.Rejoined(peer, theirs.Clock);
-        else if (hasOtherWeights && endpoint.Options.Bootstrap == BootstrapSource.First && (theirs.IsFromFirst || !own.IsFromFirst))
+        else if (hasOtherWeights && endpoint.Options.Bootstrap == BootstrapSource.First
+            && (theirs.Version.IsFromFirst || !own.Version.IsFromFirst))
             Log.StartsFromPeer(peer);
         else if (hasOtherWeights)
             Log.InitialWeightsDiscarded(endpoint.Name, peer, theirs.Clock);
@@ -138,7 +138,7 @@ internal sealed class DecisionLog(RpcEndpoint endpoint, ReplicaClock clock, Work
             Log.TookOver(peer, theirs.Clock);
     }
 
-    private void NoteVerdict(in MessageHeader theirs, in CommitResult result)
+    private void NoteVerdict(in ModelInfo theirs, in CommitResult result)
     {
         bool isRejected = result.Outcome == CommitOutcome.Rejected;
         PeerRecord? peer = endpoint.Peers.Record(theirs.Sender);

@@ -1,4 +1,4 @@
-using Dpwa.Protocol;
+using Dpwa.Model;
 using Dpwa.Rpc;
 
 namespace Dpwa.Reporting;
@@ -17,7 +17,7 @@ internal sealed class StepResults(RpcEndpoint endpoint)
     }
 
     /// <summary>Records a packet of one-way messages that has been applied. The bytes of a step's packets add up.</summary>
-    public void Received(in MessageHeader theirs, long bytes)
+    public void Received(in ModelInfo theirs, long bytes)
     {
         endpoint.Peers.Record(theirs.Sender)?.Received(bytes, time: TimeSpan.Zero);
         UpdateResult result = Of(theirs, factor: 0, endpoint.Now, bytes);
@@ -45,7 +45,7 @@ internal sealed class StepResults(RpcEndpoint endpoint)
     }
 
     /// <summary>Returns the result of an exchange that has begun at a time, and has changed the model.</summary>
-    public UpdateResult Of(in MessageHeader theirs, double factor, TimeSpan began, long bytes)
+    public UpdateResult Of(in ModelInfo theirs, double factor, TimeSpan began, long bytes)
     {
         TimeSpan transfer = endpoint.Now - began, age = TimeSpan.FromMicroseconds(Math.Min(theirs.AgeMicroseconds, 3.2e15)) + transfer;
         return new(UpdateOutcome.Averaged, endpoint.NameOf(theirs.Sender), factor, theirs.Clock, theirs.Loss, bytes, default)
@@ -56,7 +56,7 @@ internal sealed class StepResults(RpcEndpoint endpoint)
     }
 
     /// <summary>Returns the result of a step in which a peer's model was not averaged, although it has arrived.</summary>
-    public UpdateResult Rejection(in MessageHeader theirs, string reason) =>
+    public UpdateResult Rejection(in ModelInfo theirs, string reason) =>
         new(UpdateOutcome.Rejected, endpoint.NameOf(theirs.Sender), 0, theirs.Clock, theirs.Loss, 0, default) { Reason = reason };
 
     /// <summary>Returns the result of a step without an exchange.</summary>

@@ -1,7 +1,6 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
-using Dpwa.Progress;
 using Dpwa.Protocol;
 
 namespace Dpwa.Rpc;
@@ -45,12 +44,13 @@ internal sealed class Connections(RpcEndpoint endpoint)
     /// Sends a request, after this worker's earlier ones to that peer have ended. The caller disposes the response to end the call.
     /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    public async ValueTask<ResponseLease> AskAsync(PeerRecord peer, MessageHeader request, Ledger? ledger = null)
+    public async ValueTask<ResponseLease> AskAsync<T>(PeerRecord peer, T request)
+        where T : IMessage
     {
         await _requests.WaitForTurnAsync(peer.Id).ConfigureAwait(false);
         try
         {
-            return await AskOnAnyAsync(peer, request, ledger).ConfigureAwait(false) with { Turn = (_requests, peer.Id) };
+            return await AskOnAnyAsync(peer, request).ConfigureAwait(false) with { Turn = (_requests, peer.Id) };
         }
         catch
         {
@@ -63,12 +63,13 @@ internal sealed class Connections(RpcEndpoint endpoint)
     /// Sends a request on a new connection that no other call uses, and that does not count towards the limit. The caller aborts the
     /// connection and then disposes the response.
     /// </summary>
-    public async ValueTask<ResponseLease> AskExclusivelyAsync(PeerRecord peer, MessageHeader request)
+    public async ValueTask<ResponseLease> AskExclusivelyAsync<T>(PeerRecord peer, T request)
+        where T : IMessage
     {
         try
         {
             Link link = await ConnectAsync(peer, Purpose.Exclusive).ConfigureAwait(false);
-            ResponseLease response = await AskOnAsync(link, peer, request, ledger: null).ConfigureAwait(false);
+            ResponseLease response = await AskOnAsync(link, peer, request).ConfigureAwait(false);
             if (response.Link is null)
                 link.Abort();
             return response;
@@ -84,17 +85,18 @@ internal sealed class Connections(RpcEndpoint endpoint)
     /// Sends a request on an open connection or a new one, and falls back to the peer's incoming connection if that fails.
     /// </summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<ResponseLease> AskOnAnyAsync(PeerRecord peer, MessageHeader request, Ledger? ledger)
+    private async ValueTask<ResponseLease> AskOnAnyAsync<T>(PeerRecord peer, T request)
+        where T : IMessage
     {
         Link? open = Find(peer, isForExchange: request.Type is MessageType.Offer or MessageType.MapRequest);
         TimeSpan began = endpoint.Now, idle = began - (open?.LastUsed ?? default);
-        ResponseLease response = open is null ? default : await AskOnAsync(open, peer, request, ledger).ConfigureAwait(false);
+        ResponseLease response = open is null ? default : await AskOnAsync(open, peer, request).ConfigureAwait(false);
         if (open is null || (response.Link is null && WasStale(open, idle) && !endpoint.IsClosing))
         {
             try
             {
                 Link opened = await ConnectAsync(peer).ConfigureAwait(false);
-                response = await AskOnAsync(opened, peer, request, ledger).ConfigureAwait(false);
+                response = await AskOnAsync(opened, peer, request).ConfigureAwait(false);
             }
             catch (TransportException e)
             {
@@ -111,17 +113,19 @@ internal sealed class Connections(RpcEndpoint endpoint)
         if (response.Failure.Kind == FailureKind.TimedOut && theirs.LastUsed <= began + (endpoint.Now - began) / 2)
             return response;
         peer.IsUnreachable = true;
-        return await AskOnAsync(theirs, peer, request, ledger).ConfigureAwait(false);
+        return await AskOnAsync(theirs, peer, request).ConfigureAwait(false);
     }
 
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<ResponseLease> AskOnAsync(Link link, PeerRecord peer, MessageHeader request, Ledger? ledger)
+    private async ValueTask<ResponseLease> AskOnAsync<T>(Link link, PeerRecord peer, T request)
+        where T : IMessage
     {
         if (endpoint.IsClosing && !link.IsUsed)
             return new(null, new(FailureKind.Leaving, "the request was canceled"));
         TimeSpan asked = endpoint.Now;
-        await link.AskAsync(request, ledger).ConfigureAwait(false);
-        return ResponseOn(link, peer, request, asked);
+        Envelope envelope = endpoint.NewEnvelope(request.Type, request.Type.IsForAnyone() ? 0 : peer.Id);
+        await link.AskAsync(envelope, request).ConfigureAwait(false);
+        return ResponseOn(link, peer, envelope, asked);
     }
 
     /// <summary>
@@ -137,7 +141,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
     };
 
     /// <summary>Returns the validated response to a request, or the failure.</summary>
-    private ResponseLease ResponseOn(Link link, PeerRecord peer, in MessageHeader request, TimeSpan asked)
+    private ResponseLease ResponseOn(Link link, PeerRecord peer, in Envelope request, TimeSpan asked)
     {
         if (link.HasEnded)
             return new(null, link.Error?.Failure ?? new(FailureKind.Closed, $"{link.PeerName} closed the connection"));
@@ -150,7 +154,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
             return new(null, fault);
         }
 
-        link.Record = endpoint.MessageReceived(link.Theirs, link.Duplex.IsRelayed);
+        endpoint.MessageReceived(link);
         peer.Answered(endpoint.Now, endpoint.Now - asked, isOnOwnConnection: link.IsMine);
         return new(link, link.Theirs.Type == MessageType.Refusal ? MessageChecks.OfRefusal(link, link.Theirs.Reason) : default);
     }
@@ -215,7 +219,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
     private void Notified(Link link)
     {
         bool isExpected = endpoint.Misdirected(link.Theirs) is null && (link.Peer == 0 || link.Theirs.Sender == link.Peer);
-        if (isExpected && link.Theirs.Type == MessageType.Heartbeat)
+        if (isExpected && link.Theirs.Type != MessageType.Goodbye)
             Register(link);
         if (isExpected && link.Record is not null)
             endpoint.Owner?.Notified(link);
@@ -229,7 +233,7 @@ internal sealed class Connections(RpcEndpoint endpoint)
         // Otherwise, requests to two peers would share the connection.
         if (link.CarriesOwnRequests && link.Theirs.Sender != link.Peer)
             throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent a request under another worker's name"));
-        link.Record = endpoint.MessageReceived(link.Theirs, link.Duplex.IsRelayed);
+        endpoint.MessageReceived(link);
         Link? evicted;
         lock (_lock)
         {

@@ -1,8 +1,8 @@
-using Dpwa.Model;
+using Dpwa.Protocol;
 
 namespace Dpwa.Rpc;
 
-/// <summary>The memory with this worker's snapshots, which other workers on the same host can read.</summary>
+/// <summary>The memory with this worker's payloads, which other workers on the same host can read.</summary>
 internal interface ISharedMemory
 {
     /// <summary>The data that a peer needs to open it. It has the same length for all workers.</summary>
@@ -14,15 +14,15 @@ internal interface ISharedMemory
     IPeerMemory? TryOpen(ReadOnlySpan<byte> ticket, out string problem);
 }
 
-/// <summary>The memory with a peer's snapshots. Dispose it only after the last read.</summary>
+/// <summary>The memory with a peer's payloads. Dispose it only after the last read.</summary>
 internal interface IPeerMemory : IDisposable
 {
     /// <summary>
-    /// Returns the snapshot with this number; null if it is not there any more. The peer may overwrite it at any time, so a read is valid
+    /// Returns the payload with this number; null if it is not there any more. The peer may overwrite it at any time, so a read is valid
     /// only if it <see cref="IsIntact"/> afterwards.
     /// </summary>
-    IPayload? Snapshot(ulong sequence);
+    IPayload? Find(ulong sequence);
 
-    /// <summary>Returns true if the peer has not begun to overwrite the snapshot, so that all reads so far are valid.</summary>
+    /// <summary>Returns true if the peer has not begun to overwrite the payload, so that all reads so far are valid.</summary>
     bool IsIntact(ulong sequence);
 }

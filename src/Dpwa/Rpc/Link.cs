@@ -1,8 +1,6 @@
 using System.Buffers;
 using System.Runtime.CompilerServices;
-using Dpwa.Model;
 using Dpwa.Peers;
-using Dpwa.Progress;
 using Dpwa.Protocol;
 
 namespace Dpwa.Rpc;
@@ -12,23 +10,23 @@ namespace Dpwa.Rpc;
 /// that they agree on. If two requests collide, that of the side that has opened the connection wins.
 /// </summary>
 /// <remarks>
-/// One loop, <see cref="ServeAsync"/>, receives all headers. In a call of this worker, <list type="number">
+/// One loop, <see cref="ServeAsync"/>, receives all messages. In a call of this worker, <list type="number">
 /// <item><see cref="AskAsync"/> sends the request and waits;</item> <item><see cref="ServeAsync"/> receives the response,
-/// resumes the caller of <see cref="AskAsync"/>, and waits itself;</item> <item>the caller transfers the models
+/// resumes the caller of <see cref="AskAsync"/>, and waits itself;</item> <item>the caller transfers the payloads
 /// (<see cref="PayloadTransfer"/>) and calls <see cref="Release"/>;</item> <item><see cref="ServeAsync"/> receives the next
 /// message.</item> </list> Heartbeats are not calls. They are sent and received between calls.
 /// </remarks>
 internal sealed class Link : IDisposable
 {
-    private readonly byte[] _header = new byte[MessageHeader.Size];
+    private readonly byte[] _envelope = new byte[Envelope.Size];
     private readonly Lock _stateLock = new();
     private volatile LinkState _state;
-    private MessageHeader _theirs;
+    private Envelope _theirs;
     private PayloadTransfer? _transfer;
     private string? _busy;
     private bool _isRetired, _lingers;
     private volatile bool _isServed, _isAborted;
-    private byte[] _attachment = [];
+    private byte[] _content = [];
 
     // The heartbeat that is waiting for a call to end, and the number of ticks that a heartbeat has been unanswered, or −1.
     private (byte[] Message, bool ExpectsReply)? _notice;
@@ -86,9 +84,6 @@ internal sealed class Link : IDisposable
     public Failure Busy => new(
         FailureKind.Busy, _busy ??= $"{PeerName} is busy with another exchange or has finished training; this is normal");
 
-    /// <summary>The failure of a transfer for which this worker has no memory.</summary>
-    public Failure NoMemory => new(FailureKind.Busy, $"slow clients are using all the buffers needed for the model of {PeerName}");
-
     /// <summary>Whether this worker has opened the connection.</summary>
     public bool IsMine { get; }
 
@@ -98,14 +93,14 @@ internal sealed class Link : IDisposable
     /// </summary>
     public bool CarriesOwnRequests { get => IsMine || field; set; }
 
-    /// <summary>The peer's last message.</summary>
-    public ref readonly MessageHeader Theirs => ref _theirs;
+    /// <summary>The envelope of the peer's last message.</summary>
+    public ref readonly Envelope Theirs => ref _theirs;
 
-    /// <summary>The content of the attachment of the peer's last message.</summary>
-    public ReadOnlySpan<byte> TheirAttachment => _attachment.AsSpan(0, Math.Max(0, _theirs.AttachmentLength - MessageHeader.TrailerSize));
+    /// <summary>The stamp of the peer's last message, which is untrusted; see <see cref="IEndpointOwner.WriteStamp"/>.</summary>
+    public WireReader TheirStamp => new(_content.AsSpan(0, _theirs.StampLength));
 
-    /// <summary>The ledger of the model that the peer's last offer, acceptance or snapshot is about.</summary>
-    public Ledger TheirLedger => field ??= new();
+    /// <summary>The fields of the peer's last message. After you have read them, call <see cref="Valid"/>.</summary>
+    public WireReader TheirFields => new(_content.AsSpan(_theirs.StampLength.._theirs.ContentLength));
 
     /// <summary>
     /// Whether the other side is a worker that expects heartbeats: this worker connected to it, or it has sent a heartbeat
@@ -169,13 +164,16 @@ internal sealed class Link : IDisposable
     /// Sends a request, and waits. If the link then <see cref="HasAnswer"/>, the caller owns it until it calls <see cref="Release"/>.
     /// Otherwise, the peer is asking this worker, or the connection has ended. Only one request may be pending.
     /// </summary>
-    /// <param name="request">The request.</param>
-    /// <param name="ledger">The ledger of the offered model, if any.</param>
-    public ValueTask AskAsync(in MessageHeader request, Ledger? ledger)
+    public ValueTask AskAsync<T>(in Envelope envelope, in T request)
+        where T : IMessage
     {
-        if (_request.Length < Attachment.MaxMessageLength(ledger))
-            _request = new byte[Attachment.MaxMessageLength(ledger)];
-        _requestLength = Attachment.Write(_request, request, ledger);
+        using (var encoded = EncodedMessage.Of(envelope, Endpoint.Owner, request))
+        {
+            _requestLength = encoded.Bytes.Length;
+            if (_request.Length < _requestLength)
+                _request = new byte[_requestLength + _requestLength / 4];
+            encoded.Bytes.CopyTo(_request);
+        }
 
         // If two offers collide, one exchange is enough. Any other request is queued behind the peer's.
         _queuesIfBusy = request.Type != MessageType.Offer;
@@ -210,9 +208,9 @@ internal sealed class Link : IDisposable
     {
         try
         {
-            while (await ReceiveHeaderAsync().ConfigureAwait(false))
+            while (await ReceiveMessageAsync().ConfigureAwait(false))
             {
-                if (_theirs.Type is MessageType.Heartbeat or MessageType.Goodbye)
+                if (_theirs.Type.IsNotice())
                 {
                     ReceivedNotice(notified);
                 }
@@ -256,16 +254,30 @@ internal sealed class Link : IDisposable
             return _silentTicks < 0 ? 0 : ++_silentTicks;
     }
 
-    /// <summary>Answers the peer's request.</summary>
-    /// <param name="answer">The answer.</param>
-    /// <param name="ledger">The ledger of the model that it is about, or null.</param>
-    public void Answer(in MessageHeader answer, Ledger? ledger = null)
+    /// <summary>
+    /// Returns a message that has been read from <see cref="TheirFields"/>, unless a field was invalid or bytes are left.
+    /// </summary>
+    /// <exception cref="TransportException">The message is invalid, and the connection has been aborted.</exception>
+    public T Valid<T>(T message, in WireReader fields) =>
+        fields.IsComplete ? message : throw Abort(new(FailureKind.Protocol, $"{PeerName} sent an invalid {_theirs.Type} message"));
+
+    /// <summary>Answers the peer's request with a message that has no fields.</summary>
+    public void Answer(MessageType type) => Answer(new RawMessage(type));
+
+    /// <summary>Answers the peer's request. If there is a body, the caller then sends it with <see cref="Transfer"/>.</summary>
+    public void Answer<T>(in T answer, long bodyLength = 0, RefusalReason reason = default)
+        where T : IMessage
     {
         Watchdog.Restart();
-        byte[] bytes = ArrayPool<byte>.Shared.Rent(Attachment.MaxMessageLength(ledger));
-        Post(bytes.AsSpan(0, Attachment.Write(bytes, answer with { Request = _theirs.Request }, ledger)));
-        ArrayPool<byte>.Shared.Return(bytes);
-        _isDraining = answer.BodyLength > 0;
+        Envelope envelope = Endpoint.NewEnvelope(answer.Type, _theirs.Sender) with
+        {
+            Request = _theirs.Request,
+            BodyLength = (ulong)bodyLength,
+            Reason = reason,
+        };
+        using (var encoded = EncodedMessage.Of(envelope, Endpoint.Owner, answer))
+            Post(encoded.Bytes);
+        _isDraining = bodyLength > 0;
         if (!IsAskedInstead)
             return;
 
@@ -274,15 +286,16 @@ internal sealed class Link : IDisposable
         ResumeCaller();
     }
 
-    /// <summary>Answers the peer's request with a small body.</summary>
-    public async ValueTask AnswerAsync(MessageHeader answer, byte[] body)
+    /// <summary>Sends the whole answer to the peer's request, with a small body if there is one.</summary>
+    public async ValueTask AnswerAsync<T>(T answer, byte[]? body = null)
+        where T : IMessage
     {
-        Answer(answer with { BodyLength = (ulong)body.Length });
-        if (body.Length > 0)
+        Answer(answer, body?.Length ?? 0);
+        if (body is [_, ..])
             await Transfer.MoveAsync(new BytesPayload(body), incoming: null).ConfigureAwait(false);
     }
 
-    public void Refuse(RefusalReason reason) => Answer(Endpoint.Message(MessageType.Refusal, _theirs.Sender) with { Reason = reason });
+    public void Refuse(RefusalReason reason) => Answer(new RawMessage(MessageType.Refusal), reason: reason);
 
     /// <summary>Refuses the peer's request, as the whole of an answer.</summary>
     public ValueTask RefuseAsync(RefusalReason reason)
@@ -317,7 +330,7 @@ internal sealed class Link : IDisposable
         {
             // Closing first could reset the connection, and the peer would not learn that the model is saved.
             _lingers = TakesHeartbeats && record.Length > 0 && Endpoint.IsEnding;
-            Post(Attachment.Message(Endpoint.Message(MessageType.Goodbye, Peer), Record is null ? [] : record));
+            Post(Endpoint.Encode(new RawMessage(MessageType.Goodbye, Record is null ? [] : record), Peer));
             if (!_lingers)
                 Abort();
         }
@@ -340,6 +353,13 @@ internal sealed class Link : IDisposable
         Duplex.Abort();
     }
 
+    /// <summary>Ends the connection in the middle of a call, and returns the exception to throw.</summary>
+    public TransportException Abort(in Failure failure)
+    {
+        Abort();
+        return new(failure);
+    }
+
     public void Dispose()
     {
         Watchdog.Dispose();
@@ -349,38 +369,38 @@ internal sealed class Link : IDisposable
 
     /// <summary>Waits for the peer's next message, without a time limit. Returns false if the connection has ended.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<bool> ReceiveHeaderAsync()
+    private async ValueTask<bool> ReceiveMessageAsync()
     {
-        for (int have = 0; have < MessageHeader.Size;)
+        for (int have = 0; have < Envelope.Size;)
         {
             await Duplex.WhenReadableAsync().ConfigureAwait(false);
-            int count = (await Duplex.MoveAsync(default, _header.AsMemory(have)).ConfigureAwait(false)).Received;
+            int count = (await Duplex.MoveAsync(default, _envelope.AsMemory(have)).ConfigureAwait(false)).Received;
             if (count == 0 && (have > 0 || Watchdog.HasExpired || _state == LinkState.Asking))
                 throw Broken(isSilent: have == 0);
             if (count == 0)
                 return false;
-            if (have == 0 && count < MessageHeader.Size)
+            if (have == 0 && count < Envelope.Size)
                 Watchdog.Restart();
             have += count;
         }
 
-        _theirs = MessageChecks.Read(_header, Duplex);
+        _theirs = MessageChecks.ReadEnvelope(_envelope, Duplex);
         lock (_stateLock)
             (_silentTicks, _isDraining) = (-1, false);
 
-        int length = _theirs.AttachmentLength;
-        if (_attachment.Length < length)
-            _attachment = new byte[length + length / 4];
+        int length = _theirs.ContentWithChecksum;
+        if (_content.Length < length)
+            _content = new byte[length + length / 4];
         if (length > 0 && IsFree)
             Watchdog.Restart();
         for (int have = 0; have < length;)
         {
             await Duplex.WhenReadableAsync().ConfigureAwait(false);
-            int count = (await Duplex.MoveAsync(default, _attachment.AsMemory(have..length)).ConfigureAwait(false)).Received;
+            int count = (await Duplex.MoveAsync(default, _content.AsMemory(have..length)).ConfigureAwait(false)).Received;
             have += count > 0 ? count : throw Broken(isSilent: false);
         }
 
-        MessageChecks.ReadAttachment(this, _attachment.AsSpan(0, length));
+        MessageChecks.CheckContent(_content.AsSpan(0, length), Duplex);
         return true;
     }
 

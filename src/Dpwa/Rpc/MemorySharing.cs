@@ -1,5 +1,5 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Model;
+using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Protocol;
 
@@ -46,13 +46,13 @@ internal sealed class MemorySharing(RpcEndpoint endpoint)
             return;
         }
 
-        link.Answer(endpoint.Message(MessageType.Map, link.Peer));
+        link.Answer(MessageType.Map);
         await OpenAsync(link, endpoint.Memory).ConfigureAwait(false);
     }
 
     private async ValueTask<Failure> AskAsync(PeerRecord peer)
     {
-        MessageHeader request = endpoint.Message(MessageType.MapRequest, peer.Id);
+        var request = new RawMessage(MessageType.MapRequest);
         using ResponseLease answer = await endpoint.Connections.AskAsync(peer, request).ConfigureAwait(false);
         if (answer.Link is not { } link)
             return answer.Failure;
@@ -68,11 +68,10 @@ internal sealed class MemorySharing(RpcEndpoint endpoint)
     /// <summary>Opens the peer's memory. Both sides do this, and use shared memory only if both succeed.</summary>
     private static async ValueTask OpenAsync(Link link, ISharedMemory memory)
     {
-        using var mine = new BytesPayload(memory.Ticket);
-        using var theirs = IncomingPayload.Small(mine.Length);
-        Failure failure = await link.Transfer.MoveAsync(mine, theirs).ConfigureAwait(false);
+        byte[] theirs = new byte[memory.Ticket.Length];
+        Failure failure = await link.Transfer.MoveAsync(new BytesPayload(memory.Ticket), new BytesPayload(theirs)).ConfigureAwait(false);
         string problem = failure.Text;
-        IPeerMemory? opened = problem is null ? memory.TryOpen(theirs.AsSpan(), out problem) : null;
+        IPeerMemory? opened = problem is null ? memory.TryOpen(theirs, out problem) : null;
 
         // If both sides sent a request, they negotiate twice. Assign the memory now, so that it is disposed if the
         // connection ends.

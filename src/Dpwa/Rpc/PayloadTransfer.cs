@@ -1,7 +1,6 @@
 using System.Buffers;
 using System.IO.Hashing;
 using System.Runtime.CompilerServices;
-using Dpwa.Model;
 using Dpwa.Protocol;
 using static System.Buffers.Binary.BinaryPrimitives;
 
@@ -9,11 +8,11 @@ namespace Dpwa.Rpc;
 
 /// <summary>
 /// Transfers the payloads of a call: one payload, or one in each direction at the same time. Each is followed by
-/// its checksum. A model is averaged in the memory in which it arrives.
+/// its checksum. The receiver can process it in the memory in which it arrives.
 /// </summary>
 internal sealed class PayloadTransfer
 {
-    private const int ChecksumSize = MessageHeader.TrailerSize;
+    private const int ChecksumSize = Envelope.ChecksumSize;
 
     /// <summary>The maximum number of bytes that are received at a time.</summary>
     private const int Chunk = 256 * 1024;
@@ -28,8 +27,8 @@ internal sealed class PayloadTransfer
     private readonly XxHash3 _sent = new(), _received = new();
     private Link _link = null!;
     private IPayload? _outgoing;
-    private IncomingPayload? _incoming;
-    private ModelRange _range;
+    private IPayloadSink? _incoming;
+    private ByteRange _range;
     private long _sendAt, _receiveAt;
     private byte[]? _stableCopy;
     private ReadOnlyMemory<byte> _next;
@@ -43,7 +42,7 @@ internal sealed class PayloadTransfer
         return transfer;
     }
 
-    /// <summary>Ends the transfer. The pool outlives the worker, and must not keep its models in memory.</summary>
+    /// <summary>Ends the transfer. The pool outlives the worker, and must not keep its payloads in memory.</summary>
     public void End()
     {
         if (_stableCopy is not null)
@@ -64,11 +63,20 @@ internal sealed class PayloadTransfer
     /// <param name="outgoing">The payload to send; null to send nothing.</param>
     /// <param name="incoming">The memory to receive into, or null. Its range applies to both directions.</param>
     /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
-    public ValueTask<Failure> MoveAsync(IPayload? outgoing, IncomingPayload? incoming) =>
+    public ValueTask<Failure> MoveAsync(IPayload? outgoing, IPayloadSink? incoming) =>
         MoveAsync(outgoing, incoming, incoming?.Range ?? new(0, outgoing!.Length));
 
+    /// <summary>Receives a small payload.</summary>
+    /// <exception cref="TransportException">The connection has ended, or was aborted because the payload is damaged.</exception>
+    public async ValueTask<byte[]> ReceiveAsync(int length)
+    {
+        byte[] bytes = new byte[length];
+        Failure failure = await MoveAsync(outgoing: null, new BytesPayload(bytes)).ConfigureAwait(false);
+        return failure.Text is null ? bytes : throw _link.Abort(failure);
+    }
+
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<Failure> MoveAsync(IPayload? outgoing, IncomingPayload? incoming, ModelRange range)
+    private async ValueTask<Failure> MoveAsync(IPayload? outgoing, IPayloadSink? incoming, ByteRange range)
     {
         Begin(outgoing, incoming, range);
         while (!_next.IsEmpty || NextToReceive() is { IsEmpty: false })
@@ -82,46 +90,46 @@ internal sealed class PayloadTransfer
                 _next = NextToSend();
         }
 
-        if (outgoing is Snapshot)
+        if (outgoing is IPublishedPayload)
             _link.Endpoint.Sent(_link.Record, range.Length);
         return incoming is null ? default : Validate(incoming, IsIntact());
     }
 
     /// <summary>
-    /// Sends one model and receives another, through shared memory if the link has it. Both sides keep their snapshots leased until
+    /// Sends one payload and receives another, through shared memory if the link has it. Neither side may overwrite its payload until
     /// <see cref="ConfirmAsync"/> has ended.
     /// </summary>
-    /// <param name="outgoing">This worker's model.</param>
+    /// <param name="outgoing">This worker's payload.</param>
     /// <param name="incoming">The memory for the peer's.</param>
+    /// <param name="sequence">The number under which the peer has published that.</param>
     /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
-    public ValueTask<Failure> SwapAsync(Snapshot outgoing, IncomingPayload incoming) =>
-        _link.Memory is { } memory ? new(Read(memory, outgoing, incoming)) : MoveAsync(outgoing, incoming, incoming.Range);
+    public ValueTask<Failure> SwapAsync(IPublishedPayload outgoing, IPayloadSink incoming, ulong sequence) =>
+        _link.Memory is { } memory ? new(Read(memory, outgoing, incoming, sequence)) : MoveAsync(outgoing, incoming, incoming.Range);
 
-    /// <summary>Sends or receives a range of a model. With shared memory, a receipt tells the sender that it has been read.</summary>
+    /// <summary>Sends or receives a part of the payload with a number. With shared memory, a receipt says that it has been read.</summary>
     /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
-    public async ValueTask<Failure> CopyAsync(Snapshot? outgoing, IncomingPayload? incoming, ModelRange range)
+    public async ValueTask<Failure> CopyAsync(IPublishedPayload? outgoing, IPayloadSink? incoming, ByteRange range, ulong sequence)
     {
         if (_link.Memory is not { } memory)
             return await MoveAsync(outgoing, incoming, range).ConfigureAwait(false);
-        Failure failure = Read(memory, outgoing, incoming);
+        Failure failure = Read(memory, outgoing, incoming, sequence);
         await ConfirmAsync(isGood: failure.Text is null, changesPeer: false).ConfigureAwait(false);
         return failure;
     }
 
     /// <summary>
-    /// Reads the peer's snapshot from shared memory, while the peer reads this worker's. The receipts have the numbers of the snapshots
+    /// Reads the peer's payload from shared memory, while the peer reads this worker's. The receipts have the numbers of the payloads
     /// instead of checksums.
     /// </summary>
-    private Failure Read(IPeerMemory memory, Snapshot? outgoing, IncomingPayload? incoming)
+    private Failure Read(IPeerMemory memory, IPublishedPayload? outgoing, IPayloadSink? incoming, ulong wanted)
     {
-        ulong wanted = _link.Theirs.Sequence;
         (_outgoing, _incoming) = (outgoing, incoming);
         WriteUInt64LittleEndian(SentChecksum.Span, outgoing?.Sequence ?? 0);
         WriteUInt64LittleEndian(ReceivedChecksum.Span, wanted);
         if (incoming is null)
             return default;
 
-        if (memory.Snapshot(wanted) is { } theirs)
+        if (memory.Find(wanted) is { } theirs)
         {
             _link.Watchdog.Stop();
             incoming.Read(theirs);
@@ -166,7 +174,7 @@ internal sealed class PayloadTransfer
         }
     }
 
-    private void Begin(IPayload? outgoing, IncomingPayload? incoming, ModelRange range)
+    private void Begin(IPayload? outgoing, IPayloadSink? incoming, ByteRange range)
     {
         (_outgoing, _incoming, _trailerOffset, _hasSentAll) = (outgoing, incoming, 0, outgoing is null);
         (_range, _sendAt, _receiveAt) = (range, range.Start, range.Start);
@@ -184,7 +192,7 @@ internal sealed class PayloadTransfer
         {
             // Send chunks of the size that is received, so that a chunk is still in the cache when the peer's chunk arrives.
             Memory<byte> chunk = _outgoing!.Slice(_sendAt, Math.Min(_incoming is null ? OneWayChunk : Chunk, _range.End - _sendAt));
-            chunk = _outgoing is Snapshot { IsMutable: true } ? StableCopyOf(chunk) : chunk;
+            chunk = _outgoing is IPublishedPayload { IsMutable: true } ? StableCopyOf(chunk) : chunk;
             _sendAt += chunk.Length;
             _sent.Append(chunk.Span);
             return chunk;
@@ -217,13 +225,12 @@ internal sealed class PayloadTransfer
 
         _received.Append(NextToReceive().Span[..count]);
 
-        // A StreamingAverage averages here.
         _incoming!.ArrivedUntil(_receiveAt += count);
     }
 
     private bool IsIntact() => _received.GetCurrentHashAsUInt64() == ReadUInt64LittleEndian(ReceivedChecksum.Span);
 
-    private Failure Validate(IncomingPayload received, bool isIntact) =>
+    private Failure Validate(IPayloadSink received, bool isIntact) =>
         !isIntact ? new(FailureKind.Checksum, $"{_link.PeerName} sent data that was corrupted in transit")
         : !received.IsFinite ? new(FailureKind.NotFinite, $"{_link.PeerName} sent parameters with a NaN or an infinity")
         : default;

@@ -1,11 +1,10 @@
-using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Protocol;
 
 namespace Dpwa.Rpc;
 
-/// <summary>One end of the wire protocol: an identity, its peers and the connections to them. It knows nothing about averaging.</summary>
+/// <summary>One end of the wire protocol: an identity, its peers and the connections to them. It knows nothing about models.</summary>
 internal sealed class RpcEndpoint
 {
     private readonly long _start;
@@ -18,7 +17,7 @@ internal sealed class RpcEndpoint
     public RpcEndpoint(
         WorkerAddress self, DpwaOptions options, PeerList workers, Random random, ulong incarnation, IHost host, WorkerLog log)
     {
-        (Name, Id, Cluster, Incarnation) = (self.Name, MessageHeader.IdOf(self.Name), MessageHeader.IdOf(options.Cluster), incarnation);
+        (Name, Id, Cluster, Incarnation) = (self.Name, Envelope.IdOf(self.Name), Envelope.IdOf(options.Cluster), incarnation);
         (Options, Host, Log) = (options, host, log);
         _start = host.Time.GetTimestamp();
 
@@ -60,14 +59,14 @@ internal sealed class RpcEndpoint
     /// <summary>The time since the start of the worker.</summary>
     public TimeSpan Now => Host.Time.GetElapsedTime(_start);
 
-    /// <summary>The layout of the model; null until it is known.</summary>
-    public ParameterLayout? Layout { get; set; }
+    /// <summary>The size of the largest payload in bytes; 0 until it is known.</summary>
+    public long PayloadBytes { get; set; }
 
     /// <summary>The memory of the snapshots if peers on this host may read it; otherwise, null.</summary>
     public ISharedMemory? Memory { get; set; }
 
-    /// <summary>The maximum duration of an exchange with all peers that are tried. It depends on the size of the model.</summary>
-    public TimeSpan Deadline => Options.DeadlineFor(Layout?.PayloadLength ?? 0);
+    /// <summary>The maximum duration of an exchange with all peers that are tried. It depends on <see cref="PayloadBytes"/>.</summary>
+    public TimeSpan Deadline => Options.DeadlineFor(PayloadBytes);
 
     /// <summary>
     /// Whether a connection attempt has timed out, so that this worker now opens connections in the background before it
@@ -83,46 +82,38 @@ internal sealed class RpcEndpoint
 
     public bool IsClosing { get => _isClosing; set => _isClosing = value; }
 
-    /// <summary>The bytes of models that this worker has sent.</summary>
+    /// <summary>The bytes of published payloads that this worker has sent.</summary>
     public long BytesSent => Interlocked.Read(ref _bytesSent);
 
     /// <summary>Returns a number that differs between workers, their starts and the counts, and is repeatable in a simulation.</summary>
     public uint Nonce(ulong count) => (uint)((Incarnation + Id + count) * 0x9E3779B97F4A7C15 >> 32);
 
-    /// <summary>Creates a message of this worker.</summary>
+    /// <summary>Creates the envelope for a message of this worker, with a new request number.</summary>
     /// <param name="type">The type.</param>
-    /// <param name="to">The ID of the receiver.</param>
-    public MessageHeader Message(MessageType type, ulong to)
+    /// <param name="to">The ID of the receiver, or 0 for any.</param>
+    public Envelope NewEnvelope(MessageType type, ulong to) => new()
     {
-        var message = new MessageHeader
-        {
-            Type = type,
-            Cluster = Cluster,
-            Sender = Id,
-            Receiver = to,
-            HasDuplicateName = to != 0 && Peers.HasDuplicateName(to, Now),
-            Incarnation = Incarnation,
-            Request = Interlocked.Increment(ref _lastRequest),
-            Fingerprint = Layout?.Fingerprint ?? 0,
-        };
-        return Owner?.Stamp(message) ?? message;
-    }
-
-    /// <summary>Creates a message about a snapshot. Send the snapshot's ledger with it.</summary>
-    public MessageHeader Message(MessageType type, ulong to, Snapshot about) => Message(type, to) with
-    {
-        Version = about.Version,
-        Work = about.Ledger.Work,
-        Sequence = about.Sequence,
-        AgeMicroseconds = (ulong)Math.Max(0, (Now - about.PublishedAt).TotalMicroseconds),
-        Loss = about.Loss,
-        Round = about.Round,
+        Type = type,
+        Cluster = Cluster,
+        Sender = Id,
+        Receiver = to,
+        HasDuplicateName = to != 0 && Peers.HasDuplicateName(to, Now),
+        Incarnation = Incarnation,
+        Request = Interlocked.Increment(ref _lastRequest),
     };
+
+    /// <summary>Encodes a message of this worker that is not sent as part of a call.</summary>
+    public byte[] Encode<T>(in T message, ulong to)
+        where T : IMessage
+    {
+        using var encoded = EncodedMessage.Of(NewEnvelope(message.Type, to), Owner, message);
+        return encoded.Bytes.ToArray();
+    }
 
     /// <summary>Starts work in the background, and returns at its first wait. An exception of it is logged.</summary>
     public void Start(Func<Task> work) => Dispatcher.Run((this, work), static state => _ = state.Item1.GuardAsync(state.work));
 
-    /// <summary>Records that a model has been sent to a peer.</summary>
+    /// <summary>Records that a payload has been sent to a peer.</summary>
     public void Sent(PeerRecord? peer, long bytes)
     {
         Interlocked.Add(ref _bytesSent, bytes);
@@ -133,21 +124,24 @@ internal sealed class RpcEndpoint
     public ValueTask PauseAsync(TimeSpan time) => new Alarm(this).WaitAsync(time);
 
     /// <summary>Returns the refusal for a message of another cluster or for another receiver, which must change nothing; or null.</summary>
-    public RefusalReason? Misdirected(in MessageHeader message) =>
+    public RefusalReason? Misdirected(in Envelope message) =>
         message.Cluster != Cluster ? RefusalReason.OtherCluster
         : message.Receiver != 0 && message.Receiver != Id ? RefusalReason.WrongWorker
         : null;
 
     /// <summary>
-    /// Records a message of a peer. If two processes use the sender's name or, as the sender says, this worker's, that is
-    /// reported once. Returns the sender's record, if it is a peer.
+    /// Records the message that has just arrived on a link, and sets the link's <see cref="Link.Record"/>. If two processes use the
+    /// sender's name or, as the sender says, this worker's, that is reported once.
     /// </summary>
-    public PeerRecord? MessageReceived(in MessageHeader message, bool isRelayed = false)
+    public void MessageReceived(Link link)
     {
+        ref readonly Envelope message = ref link.Theirs;
+
         // Tools may have the certificate of a worker, but no incarnation.
-        PeerRecord? peer = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
+        PeerRecord? peer = link.Record = message.Incarnation == 0 ? null : Peers.Record(message.Sender);
         TimeSpan now = Now;
-        peer?.MessageReceived(now, message.Incarnation, message.Round, isRelayed);
+        peer?.MessageReceived(now, message.Incarnation, link.Duplex.IsRelayed);
+        Owner?.Heard(link);
         bool isOwnName = message.HasDuplicateName && message.Receiver == Id;
         if (isOwnName)
         {
@@ -157,7 +151,6 @@ internal sealed class RpcEndpoint
 
         if ((isOwnName ? Name : peer?.HasDuplicateName(now) is true ? NameOf(message.Sender) : null) is { } duplicate)
             Log.Once("duplicate", duplicate)?.TwoProcesses(duplicate);
-        return peer;
     }
 
     /// <summary>Returns the names that two processes use at the same time, as far as this worker knows.</summary>
@@ -191,7 +184,7 @@ internal sealed class RpcEndpoint
     public void AddPeer(WorkerAddress address)
     {
         if (Peers.Add(address))
-            Connections.Drop(MessageHeader.IdOf(address.Name));
+            Connections.Drop(Envelope.IdOf(address.Name));
     }
 
     /// <summary>Removes a worker. Returns true if it was known.</summary>
@@ -200,7 +193,7 @@ internal sealed class RpcEndpoint
         if (!Peers.Remove(name))
             return false;
 
-        Connections.Drop(MessageHeader.IdOf(name));
+        Connections.Drop(Envelope.IdOf(name));
         return true;
     }
 

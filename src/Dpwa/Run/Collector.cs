@@ -3,7 +3,6 @@ using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Policies;
-using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Reporting;
 using Dpwa.Rpc;
@@ -58,7 +57,7 @@ internal sealed class Collector(
 
     private async ValueTask CollectAsync(PeerRecord peer)
     {
-        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, MessageHeader.Final);
+        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, FetchPurpose.Merge);
         for (int attempt = 1; ; attempt++)
         {
             using DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);
@@ -82,7 +81,7 @@ internal sealed class Collector(
         using Snapshot? mean = replica.LeaseNewest();
         if (mean is null)
             return;
-        (MessageHeader own, MessageHeader theirs) = (endpoint.Message(MessageType.Snapshot, to: 0, mean), model.Header);
+        (ModelInfo own, ModelInfo theirs) = (replica.Clock.InfoOf(mean, endpoint.Now), model.Info);
         ExchangeAction action = Staleness.DecideInMerge(
             new(mean.Version, mean.Ledger), new(theirs.Version, model.Ledger), comparison.Pace, endpoint.Options);
         if (action == ExchangeAction.Donate)
@@ -108,10 +107,10 @@ internal sealed class Collector(
         (result.IsApplied ? _contributors : _outliers).Add(peer);
     }
 
-    private void Report(in CommitResult result, ExchangeAction action, in MessageHeader own, in MessageHeader theirs, string peer)
+    private void Report(in CommitResult result, ExchangeAction action, in ModelInfo own, in ModelInfo theirs, string peer)
     {
         WorkerLog log = endpoint.Log.Visible;
-        if (result.IsApplied && own.Loads != theirs.Loads)
+        if (result.IsApplied && own.Version.Loads != theirs.Version.Loads)
             log.Once("merged load")?.MergeMixesLoaded(own.Version.IsLoadedAfter(theirs.Version) ? endpoint.Name : peer);
         if (result.Outcome == CommitOutcome.Rejected)
             log.MergeRejects(peer, DecisionLog.Times(result.TimesUsual));

@@ -71,5 +71,5 @@ internal sealed class EndedRuns(string folder, string scope)
         }
     }
 
-    private string FileOf(string worker) => Path.Combine(folder, $"{MessageHeader.IdOf($"{scope}\n{worker}"):x16}");
+    private string FileOf(string worker) => Path.Combine(folder, $"{Envelope.IdOf($"{scope}\n{worker}"):x16}");
 }

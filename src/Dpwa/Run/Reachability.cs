@@ -1,6 +1,7 @@
 using Dpwa.Membership;
 using Dpwa.Peers;
 using Dpwa.Rpc;
+using Dpwa.StateTransfer;
 
 namespace Dpwa.Run;
 
@@ -49,8 +50,8 @@ internal static class Reachability
             {
                 try
                 {
-                    Response pong = await endpoint.Client.PingAsync(peer).ConfigureAwait(false);
-                    hasAccepted[index] = !pong.Failure.IsConnectFailure;
+                    (Failure failure, _) = await new Ping().SendAsync(endpoint, peer).ConfigureAwait(false);
+                    hasAccepted[index] = !failure.IsConnectFailure;
                 }
                 finally
                 {

@@ -1,7 +1,6 @@
 using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
-using Dpwa.Protocol;
 using Dpwa.Rpc;
 
 namespace Dpwa.Run;

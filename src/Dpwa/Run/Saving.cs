@@ -63,7 +63,7 @@ internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, Result
     {
         string name = Path.GetFileName(Path.TrimEndingDirectorySeparator(path));
         _uses[name] = _uses.GetValueOrDefault(name) + 1;
-        _save = (uint)MessageHeader.IdOf($"{_uses[name]} {name}");
+        _save = (uint)Envelope.IdOf($"{_uses[name]} {name}");
 
         // A higher rank has committed only if it has given up on this worker, and it keeps the role.
         RecordView record = Record;

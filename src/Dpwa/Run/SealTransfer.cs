@@ -1,5 +1,5 @@
+using Dpwa.Configuration;
 using Dpwa.Membership;
-using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Policies;
@@ -10,6 +10,21 @@ using Dpwa.Rpc;
 using Dpwa.StateTransfer;
 
 namespace Dpwa.Run;
+
+/// <summary>The response to a seal request. Its body is a <see cref="SealedModel"/>.</summary>
+/// <param name="Sequence">The number of the snapshot that holds the model.</param>
+internal readonly record struct SealMessage(ulong Sequence) : IMessage
+{
+    public MessageType Type => MessageType.Seal;
+
+    public static SealMessage Read(Link link)
+    {
+        WireReader fields = link.TheirFields;
+        return link.Valid(new SealMessage(fields.Fixed<ulong>()), fields);
+    }
+
+    public void Write(ref WireWriter writer) => writer.Fixed(Sequence);
+}
 
 /// <summary>
 /// Distributes the final model: serves this worker's sealed model to peers, and downloads one with a greater seal from any
@@ -48,7 +63,7 @@ internal sealed class SealTransfer(
     {
         Holding? held = _held;
         if (held is not null && TryGiveTurn(link.Peer, held.Model.Seal))
-            return link.AnswerAsync(endpoint.Message(MessageType.Seal, link.Peer) with { Sequence = held.Sequence }, held.Model.Encode());
+            return link.AnswerAsync(new SealMessage(held.Sequence), held.Model.Encode());
         link.Refuse(held is null ? RefusalReason.NotReady : RefusalReason.Busy);
         return default;
     }
@@ -111,20 +126,23 @@ internal sealed class SealTransfer(
 
     private async ValueTask<bool> FetchAsync(PeerRecord holder)
     {
-        Response answer =
-            await endpoint.Client.AskAsync(holder, endpoint.Message(MessageType.SealRequest, holder.Id)).ConfigureAwait(false);
-        using IncomingPayload? body = answer.Body;
-        if (answer.Failure.Kind == FailureKind.Busy)
+        long maxBytes = SealedModel.MaxBytes(Math.Max(endpoint.Peers.WorkerCount, WorkerNames.MaxWorkers));
+        (Failure failure, (ulong sequence, ulong incarnation, SealedModel? offered)) = await endpoint.Client.AskAsync(
+            holder,
+            new RawMessage(MessageType.SealRequest),
+            static (link, body) => (SealMessage.Read(link).Sequence, link.Theirs.Incarnation, SealedModel.TryDecode(body)),
+            maxBytes).ConfigureAwait(false);
+        if (failure.Kind == FailureKind.Busy)
             _attempts.Since = endpoint.Now;
-        if (body is null || SealedModel.TryDecode(body.AsSpan()) is not { } offered || offered.Seal != _attempts.Seal)
+        if (offered is null || offered.Seal != _attempts.Seal)
             return false;
 
         heartbeats.Publish(self => self with { Stage = RunStage.Fetching });
-        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, Flags: 0) { Sequence = answer.Header.Sequence };
+        var request = new DownloadRequest(DownloadRequest.ForFinalMerge, FetchPurpose.Read) { Sequence = sequence };
         using DownloadedModel model = await transfer.DownloadAsync(holder, request).ConfigureAwait(false);
 
         // A restarted peer numbers its snapshots from 1 again.
-        bool hasArrived = model.Body is not null && model.Header.Incarnation == answer.Header.Incarnation;
+        bool hasArrived = model.Body is not null && model.Info.Incarnation == incarnation;
         if (hasArrived && TryCommit(model, offered))
             Hold(offered);
         else
@@ -140,7 +158,7 @@ internal sealed class SealTransfer(
     /// </summary>
     private bool TryCommit(DownloadedModel model, SealedModel offered)
     {
-        Encounter encounter = comparison.EncounterWith(model.Header, [.. offered.Contributors.Select(MessageHeader.IdOf)]) with
+        Encounter encounter = comparison.EncounterWith(model.Info, [.. offered.Contributors.Select(Envelope.IdOf)]) with
         {
             IsAgreed = offered.Contributors.Count > 1 || offered.HasJudged(endpoint.Name),
             Majority = Math.Max(0, offered.Contributors.Count - (Held?.Contributors.Count ?? 1)),

@@ -11,6 +11,9 @@ namespace Dpwa.Run;
 internal sealed record SealedModel(
     Seal Seal, IReadOnlyList<string> Contributors, IReadOnlyList<string> Outliers, IReadOnlyList<string> Stale)
 {
+    /// <summary>Returns the maximum size of the encoding in bytes, for a number of workers.</summary>
+    public static long MaxBytes(int workers) => 4096 + 300L * workers;
+
     /// <summary>Returns true if the collector has seen the model of a worker; otherwise, false.</summary>
     public bool HasJudged(string worker) => Contributors.Concat(Outliers).Concat(Stale).Contains(worker);
 

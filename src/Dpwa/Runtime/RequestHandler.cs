@@ -1,9 +1,9 @@
-using System.Text;
 using Dpwa.Membership;
 using Dpwa.Protocol;
 using Dpwa.Rendezvous;
 using Dpwa.Replicas;
 using Dpwa.Rpc;
+using Dpwa.StateTransfer;
 
 namespace Dpwa.Runtime;
 
@@ -11,7 +11,7 @@ namespace Dpwa.Runtime;
 internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, AddressGossip? addresses)
     : IEndpointOwner
 {
-    private static readonly ulong Operator = MessageHeader.IdOf(WorkerAddress.Operator);
+    private static readonly ulong Operator = Envelope.IdOf(WorkerAddress.Operator);
 
     private readonly Admission? _admission = addresses is null || endpoint.Options.ClusterKey is null ? null : new(endpoint)
     {
@@ -25,10 +25,16 @@ internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats
     public ModelParts? Model { get => _model; set => _model = value; }
 
     /// <summary>Returns the body of the answer to a status request; null to refuse those.</summary>
-    public Func<MessageHeader, byte[]>? Status { get; set; }
+    public Func<StatusRequest, byte[]>? Status { get; set; }
 
     /// <inheritdoc/>
-    public MessageHeader Stamp(in MessageHeader message) => heartbeats.Stamp(clock.Stamp(message));
+    public void WriteStamp(ref WireWriter writer) => (heartbeats.Stamp with { Round = (ulong)clock.Round }).Write(ref writer);
+
+    /// <inheritdoc/>
+    public void Heard(Link link) => link.Record?.Reached(RunStamp.Of(link).Round, endpoint.Now);
+
+    /// <inheritdoc/>
+    public Failure? ExplainRefusal(Link link) => heartbeats.Stamp.Explain(RunStamp.Of(link), link.PeerName);
 
     /// <inheritdoc/>
     public void Notified(Link link) => heartbeats.Received(link);
@@ -36,70 +42,83 @@ internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats
     /// <inheritdoc/>
     public ValueTask AnswerAsync(Link link)
     {
-        (MessageHeader request, ModelParts? model) = (link.Theirs, _model);
-        if (RefusalFor(request, model) is { } reason)
+        ModelParts? model = _model;
+        if (RefusalFor(link, model) is { } reason)
             return link.RefuseAsync(reason);
-        return request.Type switch
+
+        return link.Theirs.Type switch
         {
             MessageType.Offer or MessageType.StreamRequest => model!.Method.AnswerAsync(link),
             MessageType.Fetch => AnswerFetchAsync(link, model!),
             MessageType.MapRequest => MemorySharing.AnswerAsync(endpoint, link),
-            MessageType.Ping when request.Flags == MessageHeader.Schedules => model!.Parts.Schedules.AnswerAsync(link),
+            MessageType.ScheduleRequest => model!.Parts.Schedules.AnswerAsync(link),
+            MessageType.SealRequest when model!.End is { } end => end.Seals.AnswerAsync(link),
+            MessageType.LayoutRequest => link.AnswerAsync(new RawMessage(MessageType.Layout), model!.Parts.Replica.Layout.Encode()),
             MessageType.Ping => AnswerPingAsync(link, model),
-            MessageType.LayoutRequest =>
-                link.AnswerAsync(endpoint.Message(MessageType.Layout, link.Peer), model!.Parts.Replica.Layout.Encode()),
+            MessageType.GreetingRequest => link.AnswerAsync(new Greeting(endpoint.Name, clock.Version.Clock)),
             MessageType.AddressRequest => addresses!.AnswerAsync(link),
             MessageType.RankRequest => _admission!.AnswerAsync(link),
-            MessageType.StatusRequest when request.Subject != 0 =>
-                LazyInitializer.EnsureInitialized(ref _forwarding, () => new(endpoint)).AnswerAsync(link),
-            MessageType.StatusRequest when Status is { } status =>
-                link.AnswerAsync(endpoint.Message(MessageType.Status, link.Peer), status(request)),
-            MessageType.SealRequest when model!.End is { } end => end.Seals.AnswerAsync(link),
+            MessageType.StatusRequest => AnswerStatusAsync(link),
             _ => link.RefuseAsync(RefusalReason.NotReady),
         };
     }
 
-    /// <summary>Returns the reason to refuse a request, or null.</summary>
-    private RefusalReason? RefusalFor(in MessageHeader request, ModelParts? model)
+    /// <summary>Returns the reason to refuse the request on a link, or null.</summary>
+    private RefusalReason? RefusalFor(Link link, ModelParts? model)
     {
-        bool isPeer = endpoint.Peers.Find(request.Sender) is not null;
-        if (request is { Type: MessageType.Ping, Flags: not MessageHeader.Schedules } or { Type: MessageType.StatusRequest })
+        (MessageType type, bool isPeer) = (link.Theirs.Type, endpoint.Peers.Find(link.Peer) is not null);
+        if (type is MessageType.Ping or MessageType.GreetingRequest or MessageType.StatusRequest)
             return null;
-        if (request.Type == MessageType.RankRequest)
+        if (type == MessageType.RankRequest)
             return _admission is null ? RefusalReason.Unsupported : null;
-        if (request.Sender == Operator && !isPeer)
+        if (link.Peer == Operator && !isPeer)
             return RefusalReason.Unsupported;
         if (endpoint.IsClosing)
             return RefusalReason.Leaving;
-        if (request.Type == MessageType.AddressRequest)
+        if (type == MessageType.AddressRequest)
             return addresses is null || !isPeer ? RefusalReason.Unsupported : null;
         if (model is null)
             return RefusalReason.NotReady;
-        if (request.Type == MessageType.LayoutRequest)
+        if (type == MessageType.LayoutRequest)
             return null;
-        if (heartbeats.Admit(request) is { } otherRun)
+        if (heartbeats.Admit(link) is { } otherRun)
             return otherRun;
-        if (request.Fingerprint != model.Parts.Replica.Layout.Fingerprint)
+        if (RunStamp.Of(link).Fingerprint != model.Parts.Replica.Layout.Fingerprint)
             return RefusalReason.OtherModel;
 
         // If workers find each other at run time, an unknown sender soon becomes a peer.
-        if (request.Type != MessageType.Fetch && !isPeer)
+        if (type != MessageType.Fetch && !isPeer)
             return endpoint.Options.Discovery is null ? RefusalReason.NotAPeer : RefusalReason.Busy;
-        bool wantsLastModel = request is { Type: MessageType.Fetch, Flags: MessageHeader.Final, Sequence: 0 };
-        return wantsLastModel && heartbeats.View.Self.Stage is not (RunStage.Finished or RunStage.Ready) ? RefusalReason.NotReady : null;
+        return null;
     }
 
-    private static ValueTask AnswerFetchAsync(Link link, ModelParts model)
+    private ValueTask AnswerFetchAsync(Link link, ModelParts model)
     {
-        if (link.Theirs.Flags == MessageHeader.Final)
+        var request = FetchRequest.Read(link);
+        if (request.Purpose == FetchPurpose.Merge)
+        {
+            if (request.Sequence == 0 && heartbeats.View.Self.Stage is not (RunStage.Finished or RunStage.Ready))
+                return link.RefuseAsync(RefusalReason.NotReady);
             model.End?.WasCollected = true;
-        return model.Parts.Server.AnswerAsync(link);
+        }
+
+        return model.Parts.Server.AnswerAsync(link, request);
     }
 
     private ValueTask AnswerPingAsync(Link link, ModelParts? model)
     {
-        if (link.Theirs.Flags == MessageHeader.Copy)
+        if (Ping.Read(link).EndsDownload)
             model?.Parts.Server.Frozen.Release(link.Peer);
-        return link.AnswerAsync(endpoint.Message(MessageType.Pong, link.Peer), Encoding.UTF8.GetBytes(endpoint.Name));
+        return link.AnswerAsync(new Pong(clock.Info));
+    }
+
+    private ValueTask AnswerStatusAsync(Link link)
+    {
+        var request = StatusRequest.Read(link);
+        if (request.Subject != 0)
+            return LazyInitializer.EnsureInitialized(ref _forwarding, () => new(endpoint)).AnswerAsync(link, request);
+        return Status is { } status
+            ? link.AnswerAsync(new RawMessage(MessageType.Status), status(request))
+            : link.RefuseAsync(RefusalReason.NotReady);
     }
 }

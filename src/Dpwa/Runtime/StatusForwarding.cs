@@ -1,4 +1,3 @@
-using Dpwa.Model;
 using Dpwa.Peers;
 using Dpwa.Protocol;
 using Dpwa.Rpc;
@@ -13,42 +12,36 @@ internal sealed class StatusForwarding(RpcEndpoint endpoint)
 
     private readonly List<ulong> _subjects = [];
 
-    public ValueTask AnswerAsync(Link link)
+    public ValueTask AnswerAsync(Link link, StatusRequest request)
     {
         Task forwarding = null!;
-        endpoint.Dispatcher.Run(link, asker => forwarding = ForwardAsync(asker));
+        endpoint.Dispatcher.Run(link, asker => forwarding = ForwardAsync(asker, request));
         return new(forwarding);
     }
 
-    private async Task ForwardAsync(Link link)
+    private async Task ForwardAsync(Link link, StatusRequest request)
     {
-        MessageHeader request = link.Theirs;
         if (link.CarriesOwnRequests || TryBegin(request) is not { } peer)
         {
             link.Refuse(RefusalReason.NotReady);
             return;
         }
 
-        MessageHeader forwarded = endpoint.Message(MessageType.StatusRequest, peer.Id) with
-        {
-            Sequence = request.Sequence,
-            Flags = request.Flags,
-        };
-        Response response = await endpoint.Client.AskAsync(peer, forwarded).ConfigureAwait(false);
+        (_, byte[]? status) = await endpoint.Client
+            .GetAsync(peer, request with { Subject = 0 }, StatusRequest.MaxBytes(endpoint.Options)).ConfigureAwait(false);
         lock (_subjects)
             _subjects.Remove(peer.Id);
 
         // The response has come on the thread of the peer's connection, which must not wait for a tool that reads slowly.
         await endpoint.PauseAsync(TimeSpan.Zero).ConfigureAwait(false);
-        using IncomingPayload? status = response.Body;
         if (status is null)
             link.Refuse(RefusalReason.NotReady);
         else
-            await link.AnswerAsync(endpoint.Message(MessageType.Status, link.Peer), status.AsSpan().ToArray()).ConfigureAwait(false);
+            await link.AnswerAsync(new RawMessage(MessageType.Status), status).ConfigureAwait(false);
     }
 
     /// <summary>Returns the peer to ask; null if this worker knows that it cannot reach it.</summary>
-    private PeerRecord? TryBegin(in MessageHeader request)
+    private PeerRecord? TryBegin(in StatusRequest request)
     {
         lock (_subjects)
         {

@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using Dpwa.Data;
-using Dpwa.Protocol;
+using Dpwa.Membership;
 using Dpwa.Run;
 
 namespace Dpwa.Runtime;

@@ -1,7 +1,5 @@
 using Dpwa.Membership;
-using Dpwa.Model;
 using Dpwa.Progress;
-using Dpwa.Protocol;
 using Dpwa.Rendezvous;
 using Dpwa.Replicas;
 using Dpwa.Rpc;
@@ -52,8 +50,11 @@ internal sealed class WorkerParts
     /// <summary>The parts that need the layout of the model; null until it is known.</summary>
     public ModelParts? Model => _handler.Model;
 
+    /// <summary>The layout of the model; null until it is known.</summary>
+    public ParameterLayout? Layout => Model?.Parts.Replica.Layout;
+
     /// <inheritdoc cref="RequestHandler.Status"/>
-    public Func<MessageHeader, byte[]>? Status { get => _handler.Status; set => _handler.Status = value; }
+    public Func<StatusRequest, byte[]>? Status { get => _handler.Status; set => _handler.Status = value; }
 
     /// <summary>Starts to send heartbeats, and to call the addresses of the token.</summary>
     public void Begin()
@@ -64,9 +65,9 @@ internal sealed class WorkerParts
     }
 
     /// <summary>Sets the live model, once, and the memory for its snapshots if other processes should read them.</summary>
-    public ModelParts Bind(IParameterSet model, ISnapshotMemory? memory)
+    public ModelParts Bind(IParameterSet model, ISlotMemory? memory)
     {
-        Endpoint.Layout = model.Layout;
+        (Endpoint.PayloadBytes, Heartbeats.Fingerprint) = (model.Layout.PayloadLength, model.Layout.Fingerprint);
         return _handler.Model = new(
             new(Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining) { Addresses = Addresses, ExchangeEnded = Waiter.Changed });
     }

@@ -1,6 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
-using System.Text;
-using Dpwa.Model;
+using Dpwa.Membership;
 using Dpwa.Peers;
 using Dpwa.Protocol;
 using Dpwa.Rendezvous;
@@ -21,7 +20,7 @@ internal interface IWorkerQuery : IDisposable
     Task<WorkerStatus> AskAsync(bool withSketch, CancellationToken ct = default);
 }
 
-/// <summary>The answer of a worker to a ping. The fingerprint is that of its model, or 0.</summary>
+/// <summary>The answer of a worker to a greeting. The fingerprint is that of its model, or 0.</summary>
 internal readonly record struct WorkerGreeting(string Name, double Clock, ulong Round, ulong Fingerprint);
 
 /// <summary>
@@ -45,7 +44,7 @@ internal sealed class WorkerQuery : IWorkerQuery
         _address = address;
         _self = new RpcEndpoint(
             new(identity, "", 0), options, new([address]), new Random(), incarnation: 0, host, new(NullLogger.Instance));
-        _worker = _self.Peers.Record(MessageHeader.IdOf(address.Name))!;
+        _worker = _self.Peers.Record(Envelope.IdOf(address.Name))!;
     }
 
     /// <summary>The name of a peer whose status the worker should fetch; null for its own.</summary>
@@ -54,15 +53,9 @@ internal sealed class WorkerQuery : IWorkerQuery
     /// <inheritdoc/>
     public async Task<WorkerStatus> AskAsync(bool withSketch, CancellationToken ct = default)
     {
-        MessageHeader request = _self.Message(MessageType.StatusRequest, _worker.Id) with
-        {
-            Sequence = _after,
-            Flags = withSketch ? MessageHeader.WithSketch : 0,
-            Subject = Subject is null ? 0 : MessageHeader.IdOf(Subject),
-        };
-        Response response = await AskAsync(request, ct).ConfigureAwait(false);
-        using IPayload body = response.Body!;
-        if (WorkerStatus.TryDecode(body.AsSpan()) is not { } status)
+        var request = new StatusRequest(_after, withSketch, Subject is null ? 0 : Envelope.IdOf(Subject));
+        byte[] body = await AskAsync(request, static (_, body) => body, StatusRequest.MaxBytes(_self.Options), ct).ConfigureAwait(false);
+        if (WorkerStatus.TryDecode(body) is not { } status)
             throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid status"));
 
         // A restarted worker counts its exchanges from 1 again.
@@ -78,26 +71,24 @@ internal sealed class WorkerQuery : IWorkerQuery
     /// details.</exception>
     public async Task<WorkerGreeting> GreetAsync(CancellationToken ct = default)
     {
-        // Address the ping to any worker, so that a different worker at this address also reports its name.
-        Response response = await AskAsync(_self.Message(MessageType.Ping, to: 0), ct).ConfigureAwait(false);
-        using IPayload body = response.Body!;
-        string name = UntrustedText.Printable(Encoding.UTF8.GetString(body.AsSpan()));
-        MessageHeader header = response.Header;
-        return header.Sender == _worker.Id
-            ? new(name, header.Clock, header.Round, header.Fingerprint)
+        (ulong sender, Greeting greeting, RunStamp stamp) = await AskAsync(
+            Greeting.Request, static (link, _) => (link.Theirs.Sender, Greeting.Read(link), RunStamp.Of(link)), maxBody: 0, ct)
+            .ConfigureAwait(false);
+        return sender == _worker.Id
+            ? new(greeting.Name, greeting.Clock, stamp.Round, stamp.Fingerprint)
             : throw new TransportException(new(FailureKind.WrongWorker,
-                $"a different worker is listening at the address of {_address}: {name}"));
+                $"a different worker is listening at the address of {_address}: {greeting.Name}"));
     }
 
     /// <summary>Sends a request for a rank to whoever listens at the address: a worker, a lobby or a relay.</summary>
     /// <exception cref="TransportException">No member of the run answers; the failure has the details.</exception>
     public async Task<RankAnswer> AskAsync(RankRequest request, CancellationToken ct = default)
     {
-        Response response = await AskAsync(request.In(_self.Message(MessageType.RankRequest, to: 0)), ct).ConfigureAwait(false);
-        using IPayload body = response.Body!;
-        RankAnswer answer = RankAnswer.TryDecode(body.AsSpan())
-            ?? throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid answer"));
-        return answer with { IsFromRelay = response.Header.Sender == Relay.Id };
+        (RankAnswer? answer, ulong sender) = await AskAsync(
+            request, static (link, _) => (RankAnswer.TryRead(link.TheirFields), link.Theirs.Sender), maxBody: 0, ct).ConfigureAwait(false);
+        return answer is not null
+            ? answer with { IsFromRelay = sender == Relay.Id }
+            : throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid answer"));
     }
 
     /// <inheritdoc/>
@@ -115,16 +106,17 @@ internal sealed class WorkerQuery : IWorkerQuery
     }
 
     [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
-    private async Task<Response> AskAsync(MessageHeader request, CancellationToken ct)
+    private async Task<T> AskAsync<TRequest, T>(TRequest request, Func<Link, byte[], T> read, long maxBody, CancellationToken ct)
+        where TRequest : IMessage
     {
         _self.IsClosing = false;
         using CancellationTokenRegistration hangUp = ct.Register(HangUp);
-        Response response = await _self.Client.AskAsync(_worker, request).ConfigureAwait(false);
+        Response<T> response = await _self.Client.AskAsync(_worker, request, read, maxBody).ConfigureAwait(false);
 
         // The response arrives on the connection's thread, which the caller must not block.
         await Task.Yield();
         if (response.IsSuccess)
-            return response;
+            return response.Value!;
         Failure failure =
             _worker.HasSaidGoodbye && response.Failure.IsAway ? new(FailureKind.Leaving, $"{_address} has shut down") : response.Failure;
         throw new TransportException(failure, response.Cause);

@@ -100,14 +100,14 @@ internal sealed class WorkerRuntime
     /// Creates memory for the snapshots that peers on this host can read. Returns null if it is not wanted, not useful or not
     /// available.
     /// </summary>
-    private ISnapshotMemory? ShareMemory(ParameterLayout layout)
+    private ISlotMemory? ShareMemory(ParameterLayout layout)
     {
         bool isRequired = _options.Transport == TransportChoice.SharedMemory;
         bool isUseful = _options.Transport != TransportChoice.Tcp && (_options.Discovery is not null || HasNeighbors());
         if (!MethodFactory.ReadsSharedMemory(_options, layout) || !(isRequired || isUseful))
             return null;
         string problem = "it requires memfd_create, which only Linux has";
-        SharedSnapshots? memory = Memfd.IsSupported ? SharedSnapshots.TryCreate(layout, out problem) : null;
+        SharedSlots? memory = Memfd.IsSupported ? SharedSlots.TryCreate(layout.PayloadLength, out problem) : null;
         if (memory is null && (isRequired || Memfd.IsSupported))
             Log.NotShared(problem);
         _endpoint.Memory = memory;
@@ -130,8 +130,8 @@ internal sealed class WorkerRuntime
             Clock = Clock,
             Round = Worker.Clock.Round,
             BytesSent = _endpoint.Upload.Bytes,
-            Fingerprint = _endpoint.Layout?.Fingerprint ?? 0,
-            Elements = _endpoint.Layout?.Elements ?? 0,
+            Fingerprint = Worker.Layout?.Fingerprint ?? 0,
+            Elements = Worker.Layout?.Elements ?? 0,
             SnapshotBytes = newest?.Length ?? 0,
             PublishedRound = newest is { IsMutable: true } ? Worker.Clock.Round : (long?)newest?.Round,
             DuplicateNames = _endpoint.DuplicateNames(),
@@ -168,10 +168,10 @@ internal sealed class WorkerRuntime
     /// Answers a status request. A sketch is included only during training, because the distance between a model in
     /// training and the final mean is meaningless.
     /// </summary>
-    private byte[] StatusFor(MessageHeader request)
+    private byte[] StatusFor(StatusRequest request)
     {
-        WorkerStatus status = Status(after: request.Sequence);
-        bool hasSketch = request.Flags == MessageHeader.WithSketch && Phase == WorkerPhase.Training;
+        WorkerStatus status = Status(after: request.After);
+        bool hasSketch = request.WithSketch && Phase == WorkerPhase.Training;
         using Snapshot? snapshot = hasSketch ? Worker.Model!.Parts.Replica.LeaseNewest() : null;
         return (snapshot is null ? status : status with { Sketch = _sketches.Of(snapshot) }).Encode();
     }
@@ -183,5 +183,5 @@ internal sealed class WorkerRuntime
             worker.Name != _self.Name && string.Equals(worker.Host, _self.Host, StringComparison.OrdinalIgnoreCase));
 
     private static int HashSeed(int seed, string name) =>
-        unchecked((int)(MessageHeader.IdOf(name) ^ ((ulong)(uint)seed * 0x9E3779B97F4A7C15)));
+        unchecked((int)(Envelope.IdOf(name) ^ ((ulong)(uint)seed * 0x9E3779B97F4A7C15)));
 }

@@ -68,13 +68,13 @@ internal static class IdentityFailures
     /// <summary>Returns the message that tells the other side its fault, in the name of this side if it has one.</summary>
     public static byte[] Message(IdentityFault fault, string? self = null)
     {
-        byte[] message = new byte[MessageHeader.Size];
-        new MessageHeader
+        byte[] message = new byte[Envelope.Size];
+        new Envelope
         {
             Type = MessageType.Refusal,
             Reason = RefusalReason.NotAuthenticated,
-            Flags = (uint)fault,
-            Sender = self is null ? 0 : MessageHeader.IdOf(self),
+            Fault = fault,
+            Sender = self is null ? 0 : Envelope.IdOf(self),
         }.Write(message);
         return message;
     }

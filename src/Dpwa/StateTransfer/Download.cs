@@ -10,11 +10,11 @@ using Dpwa.Rpc;
 namespace Dpwa.StateTransfer;
 
 /// <summary>The version of a peer's model that a download fetches.</summary>
-/// <param name="Purpose">The reason for the log, such as "to join the training".</param>
-/// <param name="Flags">The flags of the fetch.</param>
-internal sealed record DownloadRequest(string Purpose, uint Flags)
+/// <param name="Reason">The reason for the log, such as "to join the training".</param>
+/// <param name="Purpose">The use of the model.</param>
+internal sealed record DownloadRequest(string Reason, FetchPurpose Purpose)
 {
-    /// <summary>Purposes of a download, as the log shows them.</summary>
+    /// <summary>Reasons for a download, as the log shows them.</summary>
     public const string ToCatchUp = "to catch up", ForFinalMerge = "for the final merge";
 
     /// <summary>The number of the snapshot; 0 for the newest.</summary>
@@ -31,12 +31,11 @@ internal sealed record DownloadRequest(string Purpose, uint Flags)
 
 /// <summary>The result of a download.</summary>
 /// <param name="Failure">The failure, or <c>default</c> on success.</param>
-/// <param name="Header">The message that has brought the last fragment.</param>
+/// <param name="Info">The description of the model that came with the last fragment.</param>
 /// <param name="Body">The model; null after a failure.</param>
 /// <param name="Ledger">The work that it contains.</param>
 /// <param name="WorkMeanwhile">The steps that the peer's model has gained during the transfer.</param>
-internal sealed record DownloadedModel(
-    Failure Failure, MessageHeader Header, IncomingPayload? Body, Ledger Ledger, double WorkMeanwhile = 0)
+internal sealed record DownloadedModel(Failure Failure, ModelInfo Info, IncomingPayload? Body, Ledger Ledger, double WorkMeanwhile = 0)
     : IDisposable
 {
     public void Dispose() => Body?.Dispose();
@@ -56,7 +55,7 @@ internal sealed class Download(
     private static readonly TimeSpan ReportAfter = TimeSpan.FromSeconds(3), MaxReportPause = TimeSpan.FromMinutes(1);
 
     private readonly ParameterLayout _layout = replica.Layout;
-    private readonly ModelSink _sink = new(replica.TryRent, new());
+    private readonly SnapshotClient _client = new(endpoint, replica);
     private readonly TimeSpan _began = endpoint.Now;
     private TimeSpan _progressedAt, _reportedAt = endpoint.Now, _reportPause = ReportAfter;
     private double _nextBytes = FirstBytes;
@@ -67,25 +66,25 @@ internal sealed class Download(
     /// <summary>Returns the model or the failure. The caller disposes the result.</summary>
     public async ValueTask<DownloadedModel> RunAsync()
     {
-        ModelRange all = _layout.Whole, first = FragmentAt(0);
-        MessageHeader request = Request(wanted.Sequence, first == all ? default : Fragment.Of(first));
-        Response result = await FetchAsync(request, into: null).ConfigureAwait(false);
+        ByteRange all = _layout.Whole, first = FragmentAt(0);
+        var request = new FetchRequest(wanted.Purpose, wanted.Sequence, first == all ? default : first);
+        Fetched result = await FetchAsync(request, into: null).ConfigureAwait(false);
 
         // A stale worker that gives up trains on, and soon has too much work of its own to count as stale.
         if (result.Failure.Kind is FailureKind.Checksum or FailureKind.Broken && wanted.IsWanted())
             result = await FetchAsync(request, into: null).ConfigureAwait(false);
         if (result.Body is not { } body)
-            return new(result.Failure, default, null, _sink.Ledger);
+            return new(result.Failure, default, null, _client.Ledger);
 
-        ModelRange done = body.Range;
+        ByteRange done = body.Range;
         Progressed(result, done, all);
         while (done != all)
         {
-            ModelRange next = FragmentAt(done.End);
-            Response response = await FetchAsync(Request(result.Header.Sequence, Fragment.Of(next)), body).ConfigureAwait(false);
+            ByteRange next = FragmentAt(done.End);
+            Fetched response = await FetchAsync(new(wanted.Purpose, result.Info.Sequence, next), body).ConfigureAwait(false);
 
             // A restarted peer numbers its snapshots from 1 again.
-            bool isRestarted = response.IsSuccess && response.Header.Incarnation != result.Header.Incarnation;
+            bool isRestarted = response.Body is not null && response.Info.Incarnation != result.Info.Incarnation;
             Failure failure = isRestarted ? new(FailureKind.NotReady, "the peer has been restarted") : response.Failure;
             if (failure.Text is null)
             {
@@ -96,16 +95,16 @@ internal sealed class Download(
             if (done != all && !(await MayGoOnAsync(failure, done, all).ConfigureAwait(false)))
             {
                 body.Dispose();
-                return new(Explain(failure), default, null, _sink.Ledger);
+                return new(Explain(failure), default, null, _client.Ledger);
             }
         }
 
         // The ping lets the peer release the snapshot, and its response shows how stale the copy is.
-        Response pong = default;
-        if ((request.Fragment != default || wanted.Flags == MessageHeader.Copy) && !endpoint.IsClosing)
-            pong = await endpoint.Client.PingAsync(peer, MessageHeader.Copy).ConfigureAwait(false);
+        ModelInfo now = default;
+        if ((request.Fragment != default || wanted.Purpose == FetchPurpose.Copy) && !endpoint.IsClosing)
+            now = (await new Ping(EndsDownload: true).SendAsync(endpoint, peer).ConfigureAwait(false)).Value;
         body.Expect(all);
-        return new(default, result.Header, body, _sink.Ledger, Math.Max(0, pong.Header.Work - _sink.Ledger.Work));
+        return new(default, result.Info, body, _client.Ledger, Math.Max(0, now.Work - _client.Ledger.Work));
     }
 
     /// <summary>
@@ -119,31 +118,24 @@ internal sealed class Download(
         _ => last,
     };
 
-    private MessageHeader Request(ulong sequence, Fragment fragment) => endpoint.Message(MessageType.Fetch, peer.Id) with
-    {
-        Flags = wanted.Flags,
-        Sequence = sequence,
-        Fragment = fragment,
-    };
-
-    private void Progressed(in Response last, ModelRange done, ModelRange all)
+    private void Progressed(in Fetched last, ByteRange done, ByteRange all)
     {
         if (done != all)
-            wanted.Progressed?.Invoke(new(default, last.Header, last.Body, _sink.Ledger));
+            wanted.Progressed?.Invoke(new(default, last.Info, last.Body, _client.Ledger));
     }
 
-    private ModelRange FragmentAt(long start) =>
+    private ByteRange FragmentAt(long start) =>
         new(start, Math.Min(_layout.PayloadLength, start + ParameterLayout.Aligned(fixedFragment ?? (long)Math.Max(MinBytes, _nextBytes))));
 
     /// <summary>
     /// Fetches a fragment, and sizes the next one to take a heartbeat interval or eight round trips. A larger one would fill the queue of
     /// a slow link, so that heartbeats are lost. A failure halves the size, so that even a connection that keeps breaking makes progress.
     /// </summary>
-    private async ValueTask<Response> FetchAsync(MessageHeader request, IncomingPayload? into)
+    private async ValueTask<Fetched> FetchAsync(FetchRequest request, IncomingPayload? into)
     {
         TimeSpan asked = endpoint.Now;
-        Response response = await endpoint.Client.AskAsync(peer, request, _sink, into).ConfigureAwait(false);
-        if (!response.IsSuccess)
+        Fetched response = await _client.FetchAsync(peer, request, into).ConfigureAwait(false);
+        if (response.Body is null)
         {
             _nextBytes /= 2;
             return response;
@@ -151,12 +143,12 @@ internal sealed class Download(
 
         double seconds = Math.Max(heartbeats.Interval.TotalSeconds, 8 * peer.Estimate.RoundTrip.TotalSeconds);
         _progressedAt = endpoint.Now;
-        _nextBytes = response.Body!.Range.Length * Math.Min(MaxGrowth, seconds / (_progressedAt - asked).TotalSeconds);
+        _nextBytes = response.Body.Range.Length * Math.Min(MaxGrowth, seconds / (_progressedAt - asked).TotalSeconds);
         return response;
     }
 
     /// <summary>Reports the progress, or pauses after a failure. Returns false if the download is given up.</summary>
-    private async ValueTask<bool> MayGoOnAsync(Failure failure, ModelRange done, ModelRange all)
+    private async ValueTask<bool> MayGoOnAsync(Failure failure, ByteRange done, ByteRange all)
     {
         if (failure.Text is null)
         {
@@ -179,7 +171,7 @@ internal sealed class Download(
     private bool WaitsForOutage()
     {
         bool isSilent = heartbeats.MayBeInOutage(peer.Id);
-        bool hasOthers = isSilent && wanted.Flags == MessageHeader.Copy
+        bool hasOthers = isSilent && wanted.Purpose == FetchPurpose.Copy
             && heartbeats.View.Live.Any(other => other.Heartbeat > 0 && !heartbeats.MayBeInOutage(other.Id));
         _othersRespondSince = hasOthers ? _othersRespondSince ?? endpoint.Now : null;
         if (isSilent && !hasOthers && heartbeats.View.Silent.Any(silent => silent.Id == peer.Id))
@@ -192,13 +184,13 @@ internal sealed class Download(
         return isSilent && !(endpoint.Now > _othersRespondSince + 2 * endpoint.Options.Timeout);
     }
 
-    private void Report(ModelRange done, ModelRange all)
+    private void Report(ByteRange done, ByteRange all)
     {
         if (endpoint.Now < _reportedAt + _reportPause)
             return;
         (_reportedAt, _reportPause) = (endpoint.Now, _reportPause < MaxReportPause ? _reportPause + ReportAfter : _reportPause);
         double share = (double)done.Length / all.Length, left = (endpoint.Now - _began).TotalSeconds * (1 - share) / share;
         endpoint.Log.Visible.Downloading(
-            endpoint.NameOf(peer.Id), wanted.Purpose, Math.Floor(100 * share), all.Length / 1e6, Math.Ceiling(left));
+            endpoint.NameOf(peer.Id), wanted.Reason, Math.Floor(100 * share), all.Length / 1e6, Math.Ceiling(left));
     }
 }

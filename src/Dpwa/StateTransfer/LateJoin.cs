@@ -1,15 +1,15 @@
 using Dpwa.Membership;
+using Dpwa.Model;
 using Dpwa.Peers;
 using Dpwa.Policies;
-using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Reporting;
 using Dpwa.Rpc;
 
 namespace Dpwa.StateTransfer;
 
-/// <summary>Downloads a peer's model, and makes it the shared state. Returns the peer's last message, or the failure.</summary>
-internal delegate ValueTask<Response> CopyModel(PeerRecord peer, DownloadRequest request);
+/// <summary>Downloads a peer's model, and makes it the shared state. Returns its description, or the failure.</summary>
+internal delegate ValueTask<Response<ModelInfo>> CopyModel(PeerRecord peer, DownloadRequest request);
 
 /// <summary>Copies the model of a random peer to a worker that joins late, before its first step.</summary>
 internal sealed class LateJoin(
@@ -22,7 +22,7 @@ internal sealed class LateJoin(
     private TimeSpan _progressedAt;
 
     /// <summary>Returns true if the method catches up with a peer that is ahead without a copy, given the peer's state.</summary>
-    public Func<MessageHeader, bool> CatchesUpWith { get; init; } = static _ => false;
+    public Func<ModelInfo, bool> CatchesUpWith { get; init; } = static _ => false;
 
     /// <summary>
     /// Makes a peer's model the shared state, with its clock, round and ledger. Ends when it has arrived, when no peer has one that has
@@ -79,24 +79,24 @@ internal sealed class LateJoin(
 
     private async ValueTask<(Failure, BootstrapResult)> CopyAsync(PeerRecord peer, bool isOnlyIfNewer)
     {
-        MessageHeader own = clock.Stamp(default(MessageHeader));
+        ModelInfo own = clock.Info;
         if (isOnlyIfNewer)
         {
-            Response pong = await endpoint.Client.PingAsync(peer).ConfigureAwait(false);
-            if (!pong.IsSuccess)
-                return (pong.Failure, default);
-            if (!Staleness.IsWorthCopy(own.Clock, own.Work, pong.Header.Clock, pong.Header.Work) || CatchesUpWith(pong.Header))
+            (Failure failure, ModelInfo theirs) = await new Ping().SendAsync(endpoint, peer).ConfigureAwait(false);
+            if (failure.Text is not null)
+                return (failure, default);
+            if (!Staleness.IsWorthCopy(own.Clock, own.Work, theirs.Clock, theirs.Work) || CatchesUpWith(theirs))
                 return (new(FailureKind.NothingNewer, $"the model of {endpoint.Describe(peer.Id)} is not newer"), default);
         }
 
-        var request = new DownloadRequest("to join the run", MessageHeader.Copy) { Progressed = _ => _progressedAt = endpoint.Now };
-        Response copied = await copy(peer, request).ConfigureAwait(false);
+        var request = new DownloadRequest("to join the run", FetchPurpose.Copy) { Progressed = _ => _progressedAt = endpoint.Now };
+        Response<ModelInfo> copied = await copy(peer, request).ConfigureAwait(false);
         if (!copied.IsSuccess)
             return (copied.Failure, default);
-        MessageHeader source = copied.Header;
+        ModelInfo source = copied.Value;
         clock.JoinedLate((long)source.Round);
         decisions.Met(ExchangeAction.Adopt, own, source);
         await schedules.FetchAsync(peer.Id).ConfigureAwait(false);
-        return (default, new(endpoint.NameOf(peer.Id), source.Clock, (long)source.Round, endpoint.Layout!.PayloadLength, default, null));
+        return (default, new(endpoint.NameOf(peer.Id), source.Clock, (long)source.Round, endpoint.PayloadBytes, default, null));
     }
 }

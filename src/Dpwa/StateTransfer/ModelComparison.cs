@@ -2,7 +2,6 @@ using Dpwa.Membership;
 using Dpwa.Model;
 using Dpwa.Policies;
 using Dpwa.Progress;
-using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Rpc;
 
@@ -15,12 +14,12 @@ internal sealed class ModelComparison(RpcEndpoint endpoint, Heartbeats heartbeat
 
     /// <summary>Decides whether an exchange is an average or a state transfer, and in which direction.</summary>
     public ExchangeAction Decide(
-        in ModelVersion own, Ledger ownLedger, in MessageHeader theirs, Ledger theirLedger, bool allowsLag = false) =>
+        in ModelVersion own, Ledger ownLedger, in ModelInfo theirs, Ledger theirLedger, bool allowsLag = false) =>
         Staleness.Decide(
             new(own, ownLedger, clock.Grace), new(theirs.Version, theirLedger, theirs.Grace), Pace, endpoint.Options, allowsLag);
 
     /// <summary>Returns the outlier filter's context for a model that includes the models of <paramref name="peers"/>.</summary>
-    public Encounter EncounterWith(in MessageHeader theirs, params ReadOnlySpan<ulong> peers)
+    public Encounter EncounterWith(in ModelInfo theirs, params ReadOnlySpan<ulong> peers)
     {
         // Divide by the number of peers: a worker meets each one only that often, and other peers mix their models in
         // between.

@@ -2,7 +2,6 @@ using Dpwa.Membership;
 using Dpwa.Model;
 using Dpwa.Peers;
 using Dpwa.Policies;
-using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Rpc;
 
@@ -22,17 +21,17 @@ internal sealed class ModelTransfer(
     public ValueTask<DownloadedModel> DownloadAsync(PeerRecord peer, DownloadRequest request) =>
         new Download(endpoint, heartbeats, replica, FixedFragment, peer, request).RunAsync();
 
-    /// <summary>Downloads a peer's model, and makes it the shared state. Returns the peer's last message, or the failure.</summary>
-    public async ValueTask<Response> CopyAsync(PeerRecord peer, DownloadRequest request)
+    /// <summary>Downloads a peer's model, and makes it the shared state. Returns its description, or the failure.</summary>
+    public async ValueTask<Response<ModelInfo>> CopyAsync(PeerRecord peer, DownloadRequest request)
     {
         using DownloadedModel model = await DownloadAsync(peer, request).ConfigureAwait(false);
         return Adopt(model);
     }
 
     /// <summary>Replaces the shared state with a downloaded model, unless it is an outlier or has been overtaken.</summary>
-    public Response Adopt(DownloadedModel model)
+    public Response<ModelInfo> Adopt(DownloadedModel model)
     {
-        MessageHeader source = model.Header;
+        ModelInfo source = model.Info;
         if (model.Body is null)
             return new(model.Failure);
         if (source.Round > WorkerState.MaxRounds)
@@ -42,13 +41,14 @@ internal sealed class ModelTransfer(
         clock.Grace = model.WorkMeanwhile;
         return new(default, source);
 
-        Response Failed(FailureKind kind, string what) => new(new(kind, $"the model of {endpoint.Describe(source.Sender)} {what}"));
+        Response<ModelInfo> Failed(FailureKind kind, string what) =>
+            new(new(kind, $"the model of {endpoint.Describe(source.Sender)} {what}"));
     }
 
     /// <summary>Combines the shared state with a model that has arrived.</summary>
     public CommitResult Commit(DownloadedModel model, in ExchangePlan plan, in Encounter encounter)
     {
         using Snapshot? own = replica.LeaseNewest();
-        return replica.Commit(plan, model.Body!, model.Header, model.Ledger, own, encounter);
+        return replica.Commit(plan, model.Body!, model.Info, model.Ledger, own, encounter);
     }
 }

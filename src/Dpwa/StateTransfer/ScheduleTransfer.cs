@@ -1,5 +1,4 @@
 using System.Text;
-using Dpwa.Model;
 using Dpwa.Protocol;
 using Dpwa.Rpc;
 
@@ -11,7 +10,7 @@ namespace Dpwa.StateTransfer;
 /// </summary>
 internal sealed class ScheduleTransfer(RpcEndpoint endpoint)
 {
-    /// <summary>The maximum size of a state in UTF-8, which is that of any small body.</summary>
+    /// <summary>The maximum size of a state in UTF-8.</summary>
     private const int MaxBytes = 4096;
 
     private volatile string _own = "";
@@ -31,11 +30,9 @@ internal sealed class ScheduleTransfer(RpcEndpoint endpoint)
     {
         if (_own.Length == 0 || endpoint.Peers.Record(peer) is not { } record)
             return;
-        MessageHeader request = endpoint.Message(MessageType.Ping, peer) with { Flags = MessageHeader.Schedules };
-        Response pong = await endpoint.Client.AskAsync(record, request).ConfigureAwait(false);
-        using IncomingPayload? body = pong.Body;
-        if (body is not null)
-            Volatile.Write(ref _copied, _own = Encoding.UTF8.GetString(body.Slice(0, body.Length).Span));
+        var request = new RawMessage(MessageType.ScheduleRequest);
+        if ((await endpoint.Client.GetAsync(record, request, MaxBytes).ConfigureAwait(false)).Value is { } body)
+            Volatile.Write(ref _copied, _own = Encoding.UTF8.GetString(body));
     }
 
     /// <summary>Fetches in the background, while the training continues.</summary>
@@ -46,6 +43,6 @@ internal sealed class ScheduleTransfer(RpcEndpoint endpoint)
     }
 
     public ValueTask AnswerAsync(Link link) => _own is { Length: > 0 } state
-        ? link.AnswerAsync(endpoint.Message(MessageType.Pong, link.Peer), Encoding.UTF8.GetBytes(state))
+        ? link.AnswerAsync(new RawMessage(MessageType.Schedule), Encoding.UTF8.GetBytes(state))
         : link.RefuseAsync(RefusalReason.NotReady);
 }

@@ -21,10 +21,9 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
 
     public FrozenSnapshots Frozen { get; } = new(endpoint);
 
-    public async ValueTask AnswerAsync(Link link)
+    public async ValueTask AnswerAsync(Link link, FetchRequest request)
     {
-        MessageHeader request = link.Theirs;
-        using Snapshot? snapshot = TryBegin(request, out RefusalReason reason);
+        using Snapshot? snapshot = TryBegin(link.Peer, request, out RefusalReason reason);
         if (snapshot is null)
         {
             link.Refuse(reason);
@@ -35,18 +34,15 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
         {
             // This worker keeps training during a long copy. Without a common lineage, the peer would then have to copy the
             // model again.
-            if (request is { Flags: MessageHeader.Copy, Sequence: 0 } && link.Record is not null && clock.Version.Lineage == 0)
-                clock.JoinLineage(lineage: 0, request);
-            ModelRange range = request.Fragment.In(replica.Layout)!.Value;
+            if (request is { Purpose: FetchPurpose.Copy, Sequence: 0 } && link.Record is not null && clock.Version.Lineage == 0)
+                clock.JoinLineage(lineage: 0, link.Theirs.Incarnation);
+            ByteRange range = request.RangeIn(replica.Layout)!.Value;
             bool isMutable = snapshot.IsMutable;
-            MessageHeader answer = isMutable
-                ? endpoint.Message(MessageType.Snapshot, link.Peer) with { Sequence = snapshot.Sequence }
-                : endpoint.Message(MessageType.Snapshot, link.Peer, snapshot);
-            ushort lineage = answer.Lineage == 0 ? clock.Version.Lineage : answer.Lineage;
-            link.Answer(
-                answer with { BodyLength = (ulong)range.Length, Fragment = request.Fragment, Lineage = lineage },
-                isMutable ? clock.SharedLedger(new()) : snapshot.Ledger);
-            await link.Transfer.CopyAsync(snapshot, incoming: null, range).ConfigureAwait(false);
+            ModelInfo info = isMutable ? clock.Info with { Sequence = snapshot.Sequence } : clock.InfoOf(snapshot, endpoint.Now);
+            if (info.Version.Lineage == 0)
+                info = info with { Version = info.Version with { Lineage = clock.Version.Lineage } };
+            link.Answer(new SnapshotMessage(info, isMutable ? clock.SharedLedger(new()) : snapshot.Ledger), range.Length);
+            await link.Transfer.CopyAsync(snapshot, incoming: null, range, snapshot.Sequence).ConfigureAwait(false);
         }
         finally
         {
@@ -55,7 +51,7 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
         }
     }
 
-    private Snapshot? TryBegin(in MessageHeader request, out RefusalReason reason)
+    private Snapshot? TryBegin(ulong peer, in FetchRequest request, out RefusalReason reason)
     {
         using Snapshot? newest = replica.LeaseNewest(), frozen = Frozen.Lease(request.Sequence);
         lock (_lock)
@@ -65,8 +61,8 @@ internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, Repl
 
             // An anchor is sent with the current version, which no longer describes one that has been replaced.
             reason = wanted is null || (wanted.IsMutable && wanted != newest) ? RefusalReason.NotReady
-                : request.Fragment.In(replica.Layout) is null ? RefusalReason.Unsupported
-                : !MayServe(request.Sender, wanted.Sequence) || (isSeries && !Frozen.TryKeep(request.Sender, wanted)) ? RefusalReason.Busy
+                : request.RangeIn(replica.Layout) is null ? RefusalReason.Unsupported
+                : !MayServe(peer, wanted.Sequence) || (isSeries && !Frozen.TryKeep(peer, wanted)) ? RefusalReason.Busy
                 : RefusalReason.None;
             if (reason != RefusalReason.None)
                 return null;

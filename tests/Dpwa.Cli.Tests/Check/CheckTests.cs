@@ -4,6 +4,8 @@ using System.Text.Json;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Protocol;
+using Dpwa.Rendezvous;
+using Dpwa.Rpc;
 
 namespace Dpwa.Cli.Tests.Check;
 
@@ -24,7 +26,7 @@ public sealed class CheckTests : CommandTest
         up.UpdateSend([1, 2, 3], loss: 1);
         byte[] http = "HTTP/1.1 400 Bad Request\r\n"u8.ToArray().Concat(new byte[200]).ToArray();
         await using OneAnswer web = new(http), half = new(http[..20]), closes = new([]);
-        await using OneAnswer newer = new(Pong(clock: 1, version: 200)), broken = new(Pong(clock: double.NaN, version: null));
+        await using OneAnswer newer = new(Answer(clock: 1, version: 200)), broken = new(Answer(clock: double.NaN, version: null));
         int free = FreePorts.FindRange(IPAddress.Loopback, 2, new Random());
         (string Name, string Address, string State, string Advice)[] workers =
         [
@@ -108,10 +110,12 @@ public sealed class CheckTests : CommandTest
         Assert.Equal(["bad.yaml:2", "bad.yaml:3"], check.Error.All.Select(line => string.Join(':', line.Split(':')[..2])));
     }
 
-    private static byte[] Pong(double clock, byte? version)
+    private static byte[] Answer(double clock, byte? version)
     {
-        byte[] bytes = new byte[MessageHeader.Size];
-        new MessageHeader { Type = MessageType.Pong, Sender = MessageHeader.IdOf("broken"), Clock = clock }.Write(bytes);
+        var envelope =
+            new Envelope { Type = MessageType.Greeting, Cluster = Envelope.IdOf(""), Sender = Envelope.IdOf("broken"), Request = 1 };
+        using var encoded = EncodedMessage.Of(envelope, sender: null, new Greeting("broken", clock));
+        byte[] bytes = encoded.Bytes.ToArray();
         bytes[4] = version ?? bytes[4];
         return bytes;
     }

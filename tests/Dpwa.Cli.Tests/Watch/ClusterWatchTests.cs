@@ -1,5 +1,4 @@
 using Dpwa.Cli.Watch;
-using Dpwa.Monitoring;
 
 namespace Dpwa.Cli.Tests.Watch;
 

@@ -1,4 +1,5 @@
 using System.Text.RegularExpressions;
+using Dpwa.Protocol;
 using Mono.Cecil;
 
 namespace Dpwa.Tests.Architecture;

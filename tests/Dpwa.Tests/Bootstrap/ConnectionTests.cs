@@ -185,15 +185,14 @@ public class ConnectionTests
             return mine;
         }
 
-        // Reads only the header of the answer.
-        MessageHeader Ask(VirtualDuplex client, string name, MessageType type)
+        // Does not read the body of the answer.
+        WireMessage Ask(VirtualDuplex client, string name, MessageType type)
         {
             client.Post(Frames.Of(Frames.Request(type, name, fingerprint: ParameterLayout.Flat(length).Fingerprint)));
             mesh.Cluster.Run(VirtualMesh.Batch);
-            byte[] answer = new byte[MessageHeader.Size];
-            Assert.True(client.MoveAsync(default, answer).AsTask().IsCompleted);
-            Assert.Equal(HeaderFault.None, MessageHeader.TryRead(answer, out MessageHeader header));
-            return header;
+            Task<WireMessage> answer = Frames.ReadAsync(client);
+            Assert.True(answer.IsCompleted);
+            return answer.Result;
         }
     }
 

@@ -1,4 +1,5 @@
 using System.Text.RegularExpressions;
+using Dpwa.Rpc;
 using Dpwa.Tests.Shared;
 
 namespace Dpwa.Tests.Configuration;

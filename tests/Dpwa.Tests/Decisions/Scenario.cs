@@ -1,3 +1,4 @@
+using Dpwa.Rendezvous;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Simulation;

@@ -1,3 +1,4 @@
+using Dpwa.Methods.Pairwise;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Support;
 

@@ -48,7 +48,7 @@ public class MeterTests
     public void A_rejected_answer_is_counted_and_its_bytes_are_not()
     {
         using var mesh = VirtualMesh.Published([[1], [1]]);
-        mesh.Cluster.Faults = _ => new() { DamagedAt = MessageHeader.Size + 1 };
+        mesh.Cluster.Faults = _ => new() { DamagedAt = Envelope.Size + 1 };
         using var counts = new Counts();
         Assert.Equal(UpdateOutcome.Rejected, mesh.Step(0, [1]).Outcome);
         Assert.Equal(

@@ -23,9 +23,9 @@ public class LinkTests
     [Fact(Timeout = 60_000)]
     public async Task The_thread_of_one_connection_never_continues_the_call_on_another()
     {
-        MessageHeader offer = _worker.Message(MessageType.Offer, to: 0);
-        using Link a = LinkTo("a", Frames.Reply(offer, MessageType.Refusal, "a"));
-        using Link b = LinkTo("b", Frames.Reply(offer, MessageType.Accepted, "b"));
+        Envelope offer = _worker.NewEnvelope(MessageType.Offer, to: 0);
+        using Link a = LinkTo("a", MessageType.Refusal);
+        using Link b = LinkTo("b", MessageType.Acceptance);
         Thread ofA = ThreadOf(a), ofB = ThreadOf(b);
 
         Task<Thread> exchange = ExchangeAsync();
@@ -35,9 +35,9 @@ public class LinkTests
 
         async Task<Thread> ExchangeAsync()
         {
-            await a.AskAsync(offer, ledger: null).ConfigureAwait(false);
+            await a.AskAsync(offer, new RawMessage(MessageType.Offer)).ConfigureAwait(false);
             a.Release();
-            ValueTask response = b.AskAsync(offer, ledger: null);
+            ValueTask response = b.AskAsync(offer, new RawMessage(MessageType.Offer));
             ofB.Start();
             SpinWait.SpinUntil(() => b.HasAnswer && ofB.ThreadState.HasFlag(ThreadState.WaitSleepJoin));
             await response.ConfigureAwait(false);
@@ -65,6 +65,6 @@ public class LinkTests
     private static Thread ThreadOf(Link link) =>
         new(() => link.ServeAsync(static _ => default, static _ => { }).AsTask().Wait()) { IsBackground = true };
 
-    private Link LinkTo(string peer, MessageHeader response) =>
-        new(new RecordingDuplex(Frames.Of(response)), _worker, MessageHeader.IdOf(peer));
+    private Link LinkTo(string peer, MessageType response) =>
+        new(new RecordingDuplex(Frames.Of(Frames.Reply(default, response, peer))), _worker, Envelope.IdOf(peer));
 }

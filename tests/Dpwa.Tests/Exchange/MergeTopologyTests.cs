@@ -1,3 +1,4 @@
+using Dpwa.Methods.Streams;
 using Dpwa.Simulation;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;

@@ -20,7 +20,7 @@ public class MisdirectedMessageTests
         mesh.Cluster.After(TimeSpan.Zero, () => worker.Run(() => worker.Accept!(accepted)));
 
         // Incarnations that alternate are the sign of two processes with one name.
-        MessageHeader ping = Frames.Request(MessageType.Ping, "w2", cluster) with { Receiver = MessageHeader.IdOf(receiver) };
+        WireMessage ping = Frames.Request(MessageType.Ping, "w2", cluster) with { Receiver = Envelope.IdOf(receiver) };
         for (ulong i = 0; i < 10; i++)
             Send(ping with { Incarnation = 1 + i % 2, HasDuplicateName = true });
         Link link = Assert.Single(Inside.LinksOf(mesh.Workers[0]));
@@ -31,7 +31,7 @@ public class MisdirectedMessageTests
         Assert.Equal(before, Assert.Single(mesh.Workers[0].Peers));
         Assert.Equal(UpdateOutcome.Averaged, mesh.Step(0, [1]).Outcome);
 
-        void Send(MessageHeader message)
+        void Send(WireMessage message)
         {
             client.Post(Frames.Of(message));
             mesh.Cluster.Run(TimeSpan.FromMilliseconds(10));

@@ -15,13 +15,13 @@ public class SentenceTests
     private const string Peer = "w2 at virtual";
 
     /// <summary>The answer of the peer for each kind of failure, and how the reason must describe the problem and the remedy.</summary>
-    private static readonly Dictionary<FailureKind, (Func<MessageHeader, byte[]> Answer, string What, string Do)> Scenarios = new()
+    private static readonly Dictionary<FailureKind, (Func<WireMessage, byte[]> Answer, string What, string Do)> Scenarios = new()
     {
         [FailureKind.Closed] = (_ => [], "the connection", "check its log"),
         [FailureKind.Broken] = (request => Snapshot(request)[..^8], "in the middle of an exchange", "check its log and the network"),
         [FailureKind.TimedOut] = (_ => [], "did not respond", "raise 'timeout_ms'"),
         [FailureKind.Protocol] = (
-            _ => [.. Enumerable.Repeat((byte)'H', MessageHeader.Size)], "does not speak the Dpwa protocol", "same version of Dpwa"),
+            _ => [.. Enumerable.Repeat((byte)'H', Envelope.Size)], "does not speak the Dpwa protocol", "same version of Dpwa"),
         [FailureKind.Checksum] = (request => [.. Snapshot(request)[..^8], .. new byte[8]], "corrupted in transit", "test the memory"),
         [FailureKind.NotFinite] = (request => Snapshot(request, float.NaN), "a NaN or an infinity", "lower its learning rate"),
         [FailureKind.BadState] = (request => Snapshot(request, clock: -1), "reported the clock -1", "Check its loss"),
@@ -34,7 +34,7 @@ public class SentenceTests
         [FailureKind.Busy] = (Refusal(RefusalReason.Busy), "is busy", "is busy with another exchange"),
         [FailureKind.Leaving] = (Refusal(RefusalReason.Leaving), "is shutting down", "restart it"),
         [FailureKind.NotAuthenticated] = (
-            Refusal(RefusalReason.NotAuthenticated, (uint)IdentityFault.Expired), "has expired", "'dpwa cert --renew'"),
+            Refusal(RefusalReason.NotAuthenticated, IdentityFault.Expired), "has expired", "'dpwa cert --renew'"),
     };
 
     /// <summary>
@@ -54,7 +54,7 @@ public class SentenceTests
     public void Every_kind_of_failure(FailureKind kind)
     {
         Assert.True(Scenarios.ContainsKey(kind), $"{kind} is new: say what to do about it, and bring it about here");
-        (Func<MessageHeader, byte[]> answer, string what, string toDo) = Scenarios[kind];
+        (Func<WireMessage, byte[]> answer, string what, string toDo) = Scenarios[kind];
 
         // Only with a pull are the parameters a part of the first answer.
         bool hasPayload = kind is FailureKind.Broken or FailureKind.Checksum or FailureKind.NotFinite or FailureKind.BadState;
@@ -179,7 +179,7 @@ public class SentenceTests
     public void A_peer_that_is_gone_is_news_once_and_what_is_wrong_with_it_when_it_is_back_is_news_too()
     {
         var peer = new Dpwa.Peers.PeerRecord(1);
-        peer.MessageReceived(TimeSpan.Zero, incarnation: 1, round: 0);
+        peer.MessageReceived(TimeSpan.Zero, incarnation: 1);
         bool Fails(FailureKind kind) => peer.Failed(TimeSpan.Zero, new Failure(kind, "w2 failed"), TimeSpan.Zero, jitter: 0.5);
         Assert.Equal(
             [true, false, false, false],
@@ -199,7 +199,7 @@ public class SentenceTests
     }
 
     /// <summary>Runs a step until its exchange with a scripted peer has ended.</summary>
-    private static UpdateResult StepWith(Func<MessageHeader, byte[]> answer, string method = "ad-psgd", bool closes = false)
+    private static UpdateResult StepWith(Func<WireMessage, byte[]> answer, string method = "ad-psgd", bool closes = false)
     {
         using var mesh = VirtualMesh.Start(2, new() { Method = method });
         mesh.Cluster.Host(1)!.Accept = AnswerAsync;
@@ -212,9 +212,7 @@ public class SentenceTests
 
         async ValueTask AnswerAsync(IDuplex connection)
         {
-            byte[] question = new byte[MessageHeader.Size];
-            await connection.MoveAsync(default, question);
-            Assert.Equal(HeaderFault.None, MessageHeader.TryRead(question, out MessageHeader request));
+            WireMessage request = await Frames.ReadAsync(connection);
             if (request.Type == MessageType.Heartbeat)
                 return;
             connection.Post(answer(request));
@@ -223,9 +221,9 @@ public class SentenceTests
         }
     }
 
-    private static byte[] Snapshot(MessageHeader request, float value = 2, double clock = 1) =>
+    private static byte[] Snapshot(WireMessage request, float value = 2, double clock = 1) =>
         Frames.Of(Frames.Reply(request, MessageType.Snapshot, "w2") with { Clock = clock }, Frames.Payload(value));
 
-    private static Func<MessageHeader, byte[]> Refusal(RefusalReason reason, uint flags = 0) =>
-        request => Frames.Of(Frames.Reply(request, MessageType.Refusal, "w2") with { Reason = reason, Flags = flags });
+    private static Func<WireMessage, byte[]> Refusal(RefusalReason reason, IdentityFault fault = default) =>
+        request => Frames.Of(Frames.Reply(request, MessageType.Refusal, "w2") with { Reason = reason, Fault = fault });
 }

@@ -10,7 +10,7 @@ namespace Dpwa.Tests.Faults;
 public class EveryByteTests
 {
     /// <summary>More than a header, a ledger, the model, its checksum and a receipt.</summary>
-    private const int Bytes = MessageHeader.Size + 340;
+    private const int Bytes = WireMessage.ModelSize + 340;
 
     private static readonly ParameterLayout Layout = new(
         [new("weight", [16], ElementType.Float32, TensorRole.Parameter), new("mean", [5], ElementType.Float32, TensorRole.Statistic)]);
@@ -51,7 +51,7 @@ public class EveryByteTests
             Assert.False(scene.Exchange().SequenceEqual(models), $"{where}: the next exchange has failed, too");
         }
 
-        Assert.InRange(failures, 2 * MessageHeader.Size, 2 * Bytes);
+        Assert.InRange(failures, 2 * Envelope.Size, 2 * Bytes);
 
         // Only the eight bytes of each receipt can leave one side alone.
         Assert.InRange(oneSided, 0, 2 * 8);

@@ -1,3 +1,5 @@
+using Dpwa.StateTransfer;
+
 namespace Dpwa.Tests.Faults;
 
 /// <summary>The things that random clusters must really do, or their judges would have nothing to judge; see <see cref="Sweep"/>.</summary>

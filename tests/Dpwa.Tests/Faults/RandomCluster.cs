@@ -1,6 +1,5 @@
 using Dpwa.Monitoring;
 using Dpwa.Policies;
-using Dpwa.Rpc;
 using Dpwa.Simulation;
 using Dpwa.Tests.Faults.Judges;
 

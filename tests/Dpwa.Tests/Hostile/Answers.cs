@@ -1,3 +1,4 @@
+using Dpwa.Model;
 using Dpwa.Protocol;
 using Dpwa.Tests.Support;
 
@@ -13,30 +14,28 @@ internal static class Answers
     public static float[] Values => [.. Enumerable.Repeat(2f, Length)];
 
     /// <summary>Returns a model as it crosses in a swap: the payload and its checksum.</summary>
-    public static byte[] Model(float[] values) => Frames.Of(default, Frames.Payload(values))[MessageHeader.Size..];
+    public static byte[] Model(float[] values) => WireMessage.WithChecksum(Frames.Payload(values));
 
     /// <summary>Returns a valid response.</summary>
-    public static byte[] Good(in MessageHeader request) => Snapshot(request, header => header);
+    public static byte[] Good(in WireMessage request) => Snapshot(request, header => header);
 
     /// <summary>Returns a valid response with a changed header.</summary>
-    public static byte[] Snapshot(in MessageHeader request, Func<MessageHeader, MessageHeader> change) =>
+    public static byte[] Snapshot(in WireMessage request, Func<WireMessage, WireMessage> change) =>
         Snapshot(request, change, Frames.Payload(Values));
 
     /// <summary>Returns a changed header and this model. The header accepts an offer, or answers a fetch.</summary>
-    public static byte[] Snapshot(in MessageHeader request, Func<MessageHeader, MessageHeader> change, byte[] body)
+    public static byte[] Snapshot(in WireMessage request, Func<WireMessage, WireMessage> change, byte[] body)
     {
-        MessageHeader header = request.Type == MessageType.Offer
-            ? Frames.Reply(request, MessageType.Accepted, HostilePeer.Name)
+        WireMessage header = request.Type == MessageType.Offer
+            ? Frames.Reply(request, MessageType.Acceptance, HostilePeer.Name)
             : Frames.Reply(request, MessageType.Snapshot, HostilePeer.Name) with { BodyLength = (ulong)body.Length };
-        byte[] answer = Frames.Of(header, body);
-        change(header).Write(answer);
-        return answer;
+        return [.. change(header).Encode(), .. WireMessage.WithChecksum(body)];
     }
 
     /// <summary>
     /// Returns the first bytes of a valid response or, if the length is negative, all but the last bytes.
     /// </summary>
-    public static byte[] Part(in MessageHeader request, int length)
+    public static byte[] Part(in WireMessage request, int length)
     {
         byte[] good = Good(request);
         return length < 0 ? good[..^-length] : good[..length];

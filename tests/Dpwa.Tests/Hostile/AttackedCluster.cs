@@ -81,7 +81,7 @@ internal sealed class AttackedCluster : IDisposable
     }
 
     /// <summary>Returns a valid request of the liar, or of a worker that it poses as.</summary>
-    public MessageHeader Request(MessageType type, string sender = Liar) => Frames.Request(type, sender, fingerprint: Layout.Fingerprint);
+    public WireMessage Request(MessageType type, string sender = Liar) => Frames.Request(type, sender, fingerprint: Layout.Fingerprint);
 
     /// <summary>Runs a script on each connection that a worker opens to the liar, once all have trained for some steps.</summary>
     public void Serve(Func<ScriptedConnection, Task> script, int afterSteps = 0)
@@ -103,16 +103,16 @@ internal sealed class AttackedCluster : IDisposable
     });
 
     /// <summary>Repeats a request until it is accepted, and returns the answer. It wins against those of the worker.</summary>
-    public static async Task<MessageHeader> Ask(ScriptedConnection peer, MessageHeader request, byte[]? ledger = null)
+    public static async Task<WireMessage> Ask(ScriptedConnection peer, WireMessage request, byte[]? ledger = null)
     {
         while (true)
         {
-            peer.Send(Frames.With(ledger ?? [], request));
-            MessageHeader answer = await peer.Header();
+            peer.Send(Frames.With(ledger, request));
+            WireMessage answer = await peer.Header();
             while (answer.Type.IsRequest())
                 answer = await peer.Header();
             if (answer.BodyLength > 0)
-                await peer.Receive((int)answer.BodyLength + MessageHeader.TrailerSize);
+                await peer.Receive((int)answer.BodyLength + Envelope.ChecksumSize);
             if (answer.Type != MessageType.Refusal)
                 return answer;
             await peer.Pause(Step / 10);
@@ -124,7 +124,7 @@ internal sealed class AttackedCluster : IDisposable
     {
         peer.Send(Answers.Model([.. Enumerable.Repeat(value, Answers.Length)]));
         peer.Send(await peer.ReceiveModel());
-        await peer.Receive(MessageHeader.TrailerSize);
+        await peer.Receive(Envelope.ChecksumSize);
     }
 
     public void Dispose()

@@ -49,11 +49,12 @@ public class FaultyMemberTests
     {
         using var cluster = new AttackedCluster(new() { Discovery = new() { Gossip = 4 } });
         cluster.Train(5);
-        MessageHeader answer = default;
+        WireMessage answer = default;
         cluster.Serve(async peer =>
         {
             peer.Send(Frames.Of(Frames.Reply(await peer.Header(), MessageType.Refusal, Liar) with { Reason = RefusalReason.Busy }));
-            peer.Send(Frames.Of(cluster.Request(MessageType.StatusRequest) with { Incarnation = 0, Subject = MessageHeader.IdOf(Liar) }));
+            byte[] aboutLiar = [.. new byte[9], .. WireMessage.Bytes(Envelope.IdOf(Liar))];
+            peer.Send(Frames.With(aboutLiar, cluster.Request(MessageType.StatusRequest) with { Incarnation = 0 }));
             answer = await peer.Header();
         });
         cluster.KeepsAveraging();

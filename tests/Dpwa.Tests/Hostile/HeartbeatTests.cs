@@ -8,7 +8,7 @@ namespace Dpwa.Tests.Hostile;
 /// <summary>Tests heartbeats that must change nothing. Each carries a stop, which would end the run if it were believed.</summary>
 public class HeartbeatTests
 {
-    private static readonly MessageHeader Header = Frames.Request(MessageType.Heartbeat, HostilePeer.Name);
+    private static readonly WireMessage Header = Frames.Request(MessageType.Heartbeat, HostilePeer.Name);
 
     private static readonly byte[] Record = RecordFormat.Encode(
         new([(new WorkerEntry(HostilePeer.Name, 1) { Incarnation = 7, Heartbeat = 1 }, 0)], new(HostilePeer.Name, "done"), null));
@@ -17,11 +17,11 @@ public class HeartbeatTests
 
     [Theory]
     [InlineData(1)]
-    [InlineData(MessageHeader.Size)]
-    [InlineData(MessageHeader.Size + 3)]
+    [InlineData(Envelope.Size)]
+    [InlineData(Envelope.Size + 3)]
     public void A_heartbeat_in_two_parts_is_merged_and_gets_a_reply(int first)
     {
-        MessageHeader reply = default;
+        WireMessage reply = default;
         using LyingPeerScene scene = Attacked(async peer =>
         {
             peer.Send(Heartbeat.AsSpan(..first));
@@ -30,7 +30,7 @@ public class HeartbeatTests
             reply = await peer.AnyHeader();
         });
         Assert.True(scene.Worker.IsEnding);
-        Assert.Equal((MessageType.Heartbeat, MessageHeader.Reply), (reply.Type, reply.Flags));
+        Assert.Equal(MessageType.HeartbeatReply, reply.Type);
     }
 
     [Theory]
@@ -54,18 +54,18 @@ public class HeartbeatTests
     }
 
     [Theory]
-    [InlineData("too long", "which is too long")]
+    [InlineData("too long", "which is invalid")]
     [InlineData("with a rest", "invalid heartbeat")]
     [InlineData("too many entries", "invalid heartbeat")]
     [InlineData("no name", "invalid heartbeat")]
     [InlineData("with a body", "in a message that must not have one")]
-    [InlineData("attached to a request", "which is too long")]
+    [InlineData("attached to a request", "an invalid Ping message")]
     public void An_invalid_heartbeat_ends_its_connection_and_is_reported(string fault, string text)
     {
         (WorkerEntry, int)[] many = [.. Enumerable.Range(0, RecordFormat.MaxEntries + 1).Select(i => (new WorkerEntry($"w{i}", i), 0))];
         byte[] bytes = fault switch
         {
-            "too long" => Frames.With(new byte[Attachment.MaxBytes], Header),
+            "too long" => Frames.With(new byte[Envelope.MaxContent], Header),
             "with a rest" => Frames.With([.. Record, 0], Header),
             "too many entries" => Frames.With(RecordFormat.Encode(new(many, new("w1", "done"), null)), Header),
             "no name" => Frames.With(RecordFormat.Encode(new([], new("", "done"), null)), Header),
@@ -81,7 +81,7 @@ public class HeartbeatTests
     [InlineData("sender")]
     public void Heartbeats_of_a_stranger_change_nothing_and_keep_no_connection_open(string other)
     {
-        MessageHeader header = other switch
+        WireMessage header = other switch
         {
             "cluster" => Header with { Cluster = 1 },
             "receiver" => Header with { Receiver = 1 },
@@ -103,7 +103,7 @@ public class HeartbeatTests
 
     /// <summary>The longest names, numbers and texts must not make peers reject a record.</summary>
     [Fact]
-    public void The_largest_record_fits_into_an_attachment()
+    public void The_largest_record_fits_into_a_message()
     {
         int length = Enumerable.Range(1, 1000).Last(count => Dpwa.Configuration.TextRules.Name(new string('w', count)) is null);
         char letter = Dpwa.Configuration.TextRules.Name(new string('語', length)) is null ? '語' : 'w';
@@ -115,7 +115,7 @@ public class HeartbeatTests
         byte[] record = RecordFormat.Encode(
             new([.. Enumerable.Repeat((entry, 0), RecordFormat.MaxEntries)], new(entry.Name, text), new(seal, entry.Name, text, saves)));
         Assert.NotNull(RecordFormat.TryDecode(record));
-        Assert.InRange(record.Length + MessageHeader.TrailerSize, 1, Attachment.MaxBytes);
+        Assert.InRange(WireMessage.StampSize + record.Length, 1, Envelope.MaxContent);
     }
 
     /// <summary>Checks that the worker closes the connection, and trains on. Returns its report, if there is one.</summary>

@@ -1,4 +1,3 @@
-using System.Text;
 using Dpwa.Protocol;
 using Dpwa.Tests.Support;
 
@@ -16,13 +15,13 @@ public class HonestClientTests
         worker.Node.UpdateSend(worker.Values, loss: 0.25);
         worker.Values[0] = 5;
         worker.Node.UpdateWait(worker.Values, loss: 0.25);
-        (MessageHeader header, byte[] body) = await Ask(worker, Request(MessageType.Fetch) with { Request = 99 });
+        (WireMessage header, byte[] body) = await Ask(worker, Request(MessageType.Fetch) with { Request = 99 });
 
         Assert.Equal((MessageType.Snapshot, 99UL, 2d, 0.25), (header.Type, header.Request, header.Clock, header.Loss));
         Assert.Equal(
-            (MessageHeader.IdOf("w1"), MessageHeader.IdOf("client"), MessageHeader.IdOf("")),
+            (Envelope.IdOf("w1"), Envelope.IdOf("client"), Envelope.IdOf("")),
             (header.Sender, header.Receiver, header.Cluster));
-        Assert.Equal((Fingerprint, 0u), (header.Fingerprint, header.Flags));
+        Assert.Equal(Fingerprint, header.Fingerprint);
         Assert.NotEqual(0UL, header.Incarnation);
         Assert.Equal(Frames.Payload(worker.Values), body);
         await Eventually.NothingIsLeased(worker.Node);
@@ -34,14 +33,14 @@ public class HonestClientTests
         await using AttackedWorker worker = await AttackedWorker.Published();
         worker.Node.AddPeer(new WorkerAddress("client", "127.0.0.1", 1));
         using RawClient client = await RawClient.Connect(worker.Port);
-        MessageHeader answer = await client.Ask(Request(MessageType.Offer) with { Request = 99 });
-        Assert.Equal((MessageType.Accepted, 99UL, Fingerprint), (answer.Type, answer.Request, answer.Fingerprint));
+        WireMessage answer = await client.Ask(Request(MessageType.Offer) with { Request = 99 });
+        Assert.Equal((MessageType.Acceptance, 99UL, Fingerprint), (answer.Type, answer.Request, answer.Fingerprint));
 
         byte[] mine = Answers.Model(Answers.Values), theirs = Answers.Model(worker.Values);
         await client.Send(mine);
         Assert.Equal(theirs, await client.Exactly(theirs.Length));
-        await client.Send(theirs.AsMemory(^MessageHeader.TrailerSize));
-        Assert.Equal(mine[^MessageHeader.TrailerSize..], await client.Exactly(MessageHeader.TrailerSize));
+        await client.Send(theirs.AsMemory(^Envelope.ChecksumSize));
+        Assert.Equal(mine[^Envelope.ChecksumSize..], await client.Exactly(Envelope.ChecksumSize));
 
         await Eventually.Is(() => worker.Node.UpdateWait(worker.Values, 1).Outcome == UpdateOutcome.Averaged, "the worker has averaged");
         Assert.All(worker.Values, value => Assert.Equal(1.5f, value));
@@ -51,17 +50,17 @@ public class HonestClientTests
     public async Task A_layout_request_is_answered_with_the_layout()
     {
         await using AttackedWorker worker = await AttackedWorker.Published();
-        (MessageHeader header, byte[] body) = await Ask(worker, Request(MessageType.LayoutRequest));
+        (WireMessage header, byte[] body) = await Ask(worker, Request(MessageType.LayoutRequest));
         Assert.Equal(MessageType.Layout, header.Type);
         Assert.Equal($"parameters float32[{Answers.Length}]", System.Text.Encoding.UTF8.GetString(body));
     }
 
     [Fact]
-    public async Task A_ping_is_answered_with_the_name_before_anything_is_published()
+    public async Task A_greeting_has_the_name_before_anything_is_published()
     {
         await using var worker = new AttackedWorker();
-        (MessageHeader header, byte[] body) = await Ask(worker, Request(MessageType.Ping));
-        Assert.Equal((MessageType.Pong, "w1", 0UL), (header.Type, Encoding.UTF8.GetString(body), header.Fingerprint));
+        (WireMessage header, _) = await Ask(worker, Request(MessageType.GreetingRequest));
+        Assert.Equal((MessageType.Greeting, "w1", 0UL), (header.Type, new WireReader(header.Rest).Text(), header.Fingerprint));
     }
 
     [Theory]
@@ -81,7 +80,7 @@ public class HonestClientTests
     {
         await using AttackedWorker worker = await AttackedWorker.Published();
         using RawClient client = await RawClient.Connect(worker.Port);
-        MessageHeader request = Request((MessageType)type);
+        WireMessage request = Request((MessageType)type);
         await IsRefused(worker, request with { Fingerprint = 1 }, RefusalReason.OtherModel, client);
         await IsRefused(worker, request with { Cluster = 1 }, RefusalReason.OtherCluster, client);
         await IsRefused(worker, request with { Receiver = 1 }, RefusalReason.WrongWorker, client);
@@ -97,26 +96,26 @@ public class HonestClientTests
         await client.Send(Request(MessageType.Ping));
         Assert.Equal(MessageType.Pong, (await client.Receive()).Header.Type);
         await worker.DisposeAsync();
-        (MessageHeader header, _) = await client.Receive();
-        Assert.Equal((MessageType.Goodbye, MessageHeader.IdOf("w1")), (header.Type, header.Sender));
+        (WireMessage header, _) = await client.Receive();
+        Assert.Equal((MessageType.Goodbye, Envelope.IdOf("w1")), (header.Type, header.Sender));
         await client.UntilClosed();
     }
 
-    private static MessageHeader Request(MessageType type) => Frames.Request(type, "client", fingerprint: Fingerprint);
+    private static WireMessage Request(MessageType type) => Frames.Request(type, "client", fingerprint: Fingerprint);
 
-    private static async Task<(MessageHeader Header, byte[] Body)> Ask(AttackedWorker worker, MessageHeader request)
+    private static async Task<(WireMessage Header, byte[] Body)> Ask(AttackedWorker worker, WireMessage request)
     {
         using RawClient client = await RawClient.Connect(worker.Port);
         await client.Send(request);
         return await client.Receive();
     }
 
-    private static async Task IsRefused(AttackedWorker worker, MessageHeader request, RefusalReason reason, RawClient? client = null)
+    private static async Task IsRefused(AttackedWorker worker, WireMessage request, RefusalReason reason, RawClient? client = null)
     {
         using RawClient? own = client is null ? await RawClient.Connect(worker.Port) : null;
         client ??= own!;
         await client.Send(request);
-        MessageHeader header = (await client.Receive()).Header;
+        WireMessage header = (await client.Receive()).Header;
         Assert.Equal((MessageType.Refusal, reason, request.Request), (header.Type, header.Reason, header.Request));
     }
 }

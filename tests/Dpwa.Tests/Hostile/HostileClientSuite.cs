@@ -1,4 +1,5 @@
 using System.Text;
+using Dpwa.Methods.Pairwise;
 using Dpwa.Monitoring;
 using Dpwa.Protocol;
 using Dpwa.Tests.Shared;
@@ -13,7 +14,7 @@ public abstract class HostileClientSuite
 {
     private const int Large = 4_000_000;
     private static readonly ulong Fingerprint = ParameterLayout.Flat(Answers.Length).Fingerprint;
-    private static readonly MessageHeader OfferHeader = Frames.Request(MessageType.Offer, "client", fingerprint: Fingerprint);
+    private static readonly WireMessage OfferHeader = Frames.Request(MessageType.Offer, "client", fingerprint: Fingerprint);
     private static readonly byte[] Offer = Frames.Of(OfferHeader);
 
     private protected virtual Task<RawClient> Connect(AttackedWorker worker) => RawClient.Connect(worker.Port);
@@ -41,8 +42,7 @@ public abstract class HostileClientSuite
     [InlineData(ulong.MaxValue)]
     public Task A_request_that_announces_a_body_is_rejected(ulong length)
     {
-        byte[] request = new byte[MessageHeader.Size];
-        (OfferHeader with { BodyLength = length }).Write(request);
+        byte[] request = (OfferHeader with { BodyLength = length }).Encode();
         return IsRejected(client => client.Send(request), FailureKind.Protocol, "in a message that must not have one");
     }
 
@@ -57,7 +57,7 @@ public abstract class HostileClientSuite
     [Theory]
     [InlineData(0, false)]
     [InlineData(1, false)]
-    [InlineData(MessageHeader.Size - 1, false)]
+    [InlineData(Envelope.Size - 1, false)]
     [InlineData(30, true)]
     public async Task A_client_that_sends_no_complete_request_is_disconnected_after_the_timeout(int length, bool afterWholeOne)
     {
@@ -88,7 +88,7 @@ public abstract class HostileClientSuite
         worker.Node.AddPeer(new WorkerAddress("client", "127.0.0.1", 1));
         using RawClient client = await Connect(worker);
         ManualTimer timeout = await worker.Time.RunningTimerAsync();
-        Assert.Equal(MessageType.Accepted, (await client.Ask(OfferHeader)).Type);
+        Assert.Equal(MessageType.Acceptance, (await client.Ask(OfferHeader)).Type);
         await client.Send(Answers.Model(Answers.Values).AsMemory(0, 200));
         if (then == "resets")
             client.Reset();
@@ -120,7 +120,7 @@ public abstract class HostileClientSuite
         for (int i = 0; i < 20; i++)
         {
             using RawClient client = await Connect(worker);
-            await client.Send(new byte[MessageHeader.Size]);
+            await client.Send(new byte[Envelope.Size]);
             await client.UntilClosed();
         }
 
@@ -168,7 +168,7 @@ public abstract class HostileClientSuite
         using RawClient client = await Connect(worker);
         ManualTimer timeout = await worker.Time.RunningTimerAsync();
         await client.Send(Fetch(Large));
-        await client.Exactly(MessageHeader.Size);
+        await client.Exactly(Envelope.Size);
         for (int step = 0; step < 3; step++)
         {
             values[0]++;
@@ -205,7 +205,7 @@ public abstract class HostileClientSuite
         using RawClient client = await Connect(worker);
         ManualTimer timeout = await worker.Time.RunningTimerAsync();
         var flood = Task.Run(() => client.Flood(Frames.Of(Fetch(Answers.Length))));
-        await client.Exactly(MessageHeader.Size);
+        await client.Exactly(Envelope.Size);
         await worker.AveragesWithGoodPeer();
         await timeout.ExpireAsync();
         await flood;
@@ -213,7 +213,7 @@ public abstract class HostileClientSuite
     }
 
     /// <summary>Returns the request with which a late joiner copies the model. Every worker answers it, also for a stranger.</summary>
-    private static MessageHeader Fetch(int length) =>
+    private static WireMessage Fetch(int length) =>
         Frames.Request(MessageType.Fetch, "client", fingerprint: ParameterLayout.Flat(length).Fingerprint);
 
     private Task<AttackedWorker> Scene(float[]? values = null, Func<DpwaOptions, DpwaOptions>? change = null) =>

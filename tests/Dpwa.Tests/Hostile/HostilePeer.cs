@@ -1,6 +1,5 @@
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Protocol;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Hostile;
@@ -99,19 +98,15 @@ internal sealed class SilentPeer : IAsyncDisposable
 internal sealed class Visit(Socket socket, CancellationToken ended)
 {
     /// <summary>Reads one complete request.</summary>
-    public async Task<MessageHeader> Request()
+    public async Task<WireMessage> Request()
     {
-        byte[] bytes = new byte[MessageHeader.Size];
-        for (int have = 0; have < bytes.Length;)
+        await using var stream = new NetworkStream(socket);
+        return await WireMessage.ReadAsync(async count =>
         {
-            int count = await socket.ReceiveAsync(bytes.AsMemory(have), ended);
-            if (count == 0)
-                throw new IOException("the node closed the connection");
-            have += count;
-        }
-
-        Assert.Equal(HeaderFault.None, MessageHeader.TryRead(bytes, out MessageHeader header));
-        return header;
+            byte[] bytes = new byte[count];
+            await stream.ReadExactlyAsync(bytes, ended);
+            return bytes;
+        });
     }
 
     /// <summary>Waits for data, but does not read it.</summary>
@@ -123,7 +118,7 @@ internal sealed class Visit(Socket socket, CancellationToken ended)
             bytes = bytes[await socket.SendAsync(bytes, ended)..];
     }
 
-    public Task Send(MessageHeader header, byte[]? body = null) => Send(Frames.Of(header, body));
+    public Task Send(WireMessage header, byte[]? body = null) => Send(Frames.Of(header, body));
 
     /// <summary>Keeps the connection open and does nothing until the test is over.</summary>
     public Task Stall() => Task.Delay(Timeout.Infinite, ended);

@@ -1,3 +1,4 @@
+using Dpwa.Methods.Pairwise;
 using Dpwa.Protocol;
 using Dpwa.Tests.Support;
 
@@ -6,7 +7,7 @@ namespace Dpwa.Tests.Hostile;
 /// <summary>Tests lies against AD-PSGD, which also has receipts, and in which the peer may make the offer.</summary>
 public class LyingPeerInSwapTests() : LyingPeerSuite("ad-psgd")
 {
-    private static readonly MessageHeader Offer =
+    private static readonly WireMessage Offer =
         Frames.Request(MessageType.Offer, HostilePeer.Name, fingerprint: ParameterLayout.Flat(Answers.Length).Fingerprint);
 
     [Fact]
@@ -51,7 +52,7 @@ public class LyingPeerInSwapTests() : LyingPeerSuite("ad-psgd")
         scene.Attack(async peer =>
         {
             peer.Send(Frames.Of(Offer));
-            Assert.Equal(MessageType.Accepted, (await peer.Header()).Type);
+            Assert.Equal(MessageType.Acceptance, (await peer.Header()).Type);
             peer.Send(lie == "half a model" ? model[..200] : model);
             byte[] receipt = await peer.ReceiveModel();
             receipt[0] ^= (byte)(lie == "wrong receipt" ? 1 : 0);

@@ -16,7 +16,7 @@ public abstract class LyingPeerSuite(string method)
 
     [Theory]
     [InlineData(80)]
-    [InlineData(MessageHeader.Size + 17)]
+    [InlineData(WireMessage.ModelSize + 17)]
     [InlineData(-1)]
     public void A_damaged_answer_is_rejected(int place) => IsRejected(r =>
     {
@@ -54,8 +54,8 @@ public abstract class LyingPeerSuite(string method)
             r => Answers.Snapshot(r, h => other switch
             {
                 "request" => h with { Request = h.Request + 1 },
-                "sender" => h with { Sender = MessageHeader.IdOf("somebody") },
-                "cluster" => h with { Cluster = MessageHeader.IdOf("other") },
+                "sender" => h with { Sender = Envelope.IdOf("somebody") },
+                "cluster" => h with { Cluster = Envelope.IdOf("other") },
                 _ => h with { Fingerprint = 1 },
             }),
             kind,
@@ -64,7 +64,7 @@ public abstract class LyingPeerSuite(string method)
     [Theory]
     [InlineData((MessageType)99, 0, "unexpected")]
     [InlineData(MessageType.Layout, 10, "unexpected")]
-    [InlineData((MessageType)99, 10, "unexpected")]
+    [InlineData((MessageType)99, 10, "in a message that must not have one")]
     [InlineData(MessageType.Refusal, 5000, "in a message that must not have one")]
     public void An_answer_of_another_type_is_rejected(object type, int length, string text) =>
         IsRejected(r => Frames.Of(Frames.Reply(r, (MessageType)type, HostilePeer.Name), new byte[length]), FailureKind.Protocol, text);
@@ -87,18 +87,17 @@ public abstract class LyingPeerSuite(string method)
     [Theory]
     [InlineData("none", FailureKind.None, "")]
     [InlineData("damaged", FailureKind.Checksum, "corrupted in transit")]
-    [InlineData("shorter than a checksum", FailureKind.Checksum, "corrupted in transit")]
-    [InlineData("too long", FailureKind.Protocol, "which is too long")]
-    [InlineData("cut", FailureKind.Protocol, "invalid ledger")]
-    [InlineData("with a rest", FailureKind.Protocol, "invalid ledger")]
-    [InlineData("too many counters", FailureKind.Protocol, "invalid ledger")]
-    [InlineData("a cursor beyond its lane", FailureKind.Protocol, "invalid ledger")]
+    [InlineData("too long", FailureKind.Protocol, "which is invalid")]
+    [InlineData("cut", FailureKind.Protocol, "sent an invalid")]
+    [InlineData("with a rest", FailureKind.Protocol, "sent an invalid")]
+    [InlineData("too many counters", FailureKind.Protocol, "sent an invalid")]
+    [InlineData("a cursor beyond its lane", FailureKind.Protocol, "sent an invalid")]
     public void A_model_counts_only_with_a_valid_ledger(string fault, FailureKind kind, string text)
     {
-        byte[] good = FrameBytes.Body("offer").ToArray();
+        byte[] good = FrameBytes.Fields("offer")[WireMessage.InfoSize..].ToArray();
         byte[] ledger = fault switch
         {
-            "too long" => new byte[Attachment.MaxBytes],
+            "too long" => new byte[Envelope.MaxContent],
             "cut" => good[..^1],
             "with a rest" => [.. good, 0],
             "too many counters" => [33, .. new byte[34]],
@@ -107,11 +106,9 @@ public abstract class LyingPeerSuite(string method)
         };
         using var scene = new LyingPeerScene(Options, Always(request =>
         {
-            byte[] attached = Frames.Of(default, ledger)[MessageHeader.Size..];
-            attached = fault == "shorter than a checksum" ? attached[..5] : attached;
-            attached[1] ^= (byte)(fault == "damaged" ? 1 : 0);
-            byte[] answer = Answers.Snapshot(request, header => header with { AttachmentLength = (ushort)attached.Length });
-            return [.. answer[..MessageHeader.Size], .. attached, .. answer[MessageHeader.Size..]];
+            byte[] answer = Answers.Snapshot(request, header => header with { Rest = ledger });
+            answer[WireMessage.ModelSize] ^= (byte)(fault == "damaged" ? 1 : 0);
+            return answer;
         }));
         if (fault == "none")
             Assert.Equal(UpdateOutcome.Averaged, scene.Step().Outcome);
@@ -124,11 +121,11 @@ public abstract class LyingPeerSuite(string method)
     public void Another_version_of_the_protocol_is_named() => IsRejected(
         r => Frames.Changed(Answers.Good(r), bytes => bytes[4] = 1),
         FailureKind.Protocol,
-        $"uses protocol version 1, but this worker uses version {MessageHeader.CurrentVersion}");
+        $"uses protocol version 1, but this worker uses version {Envelope.CurrentVersion}");
 
     [Fact]
     public void A_web_server_is_not_taken_for_a_worker() => IsRejected(
-        _ => Encoding.ASCII.GetBytes("HTTP/1.1 400 Bad Request\r\n\r\n".PadRight(MessageHeader.Size)), FailureKind.Protocol,
+        _ => Encoding.ASCII.GetBytes("HTTP/1.1 400 Bad Request\r\n\r\n".PadRight(Envelope.Size)), FailureKind.Protocol,
             "does not speak the Dpwa protocol");
 
     /// <summary>
@@ -240,7 +237,7 @@ public abstract class LyingPeerSuite(string method)
     /// <summary>In the Python library dpwa, half a message blocked everyone.</summary>
     [Theory]
     [InlineData(1)]
-    [InlineData(MessageHeader.Size)]
+    [InlineData(WireMessage.ModelSize)]
     [InlineData(200)]
     [InlineData(-1)]
     public void A_peer_that_closes_in_the_middle_of_its_answer_is_rejected(int length)
@@ -252,7 +249,7 @@ public abstract class LyingPeerSuite(string method)
     [Theory]
     [InlineData(0, "did not respond within 1 s")]
     [InlineData(1, "did not finish the transfer")]
-    [InlineData(MessageHeader.Size, "did not finish the transfer")]
+    [InlineData(WireMessage.ModelSize, "did not finish the transfer")]
     [InlineData(200, "did not finish the transfer")]
     [InlineData(-1, "did not finish the transfer")]
     public void A_peer_that_stalls_costs_one_timeout(int length, string text) => TimesOut(text, async peer =>
@@ -274,8 +271,8 @@ public abstract class LyingPeerSuite(string method)
     /// <summary>The Python library dpwa removed a peer if a header arrived in two parts.</summary>
     [Theory]
     [InlineData(50)]
-    [InlineData(MessageHeader.Size)]
-    [InlineData(MessageHeader.Size + 13)]
+    [InlineData(WireMessage.ModelSize)]
+    [InlineData(WireMessage.ModelSize + 13)]
     public void An_answer_in_two_parts_is_averaged(int first)
     {
         using var scene = new LyingPeerScene(Options, async peer =>
@@ -307,13 +304,13 @@ public abstract class LyingPeerSuite(string method)
     }
 
     /// <summary>Returns a script that answers all requests in the same way.</summary>
-    private protected static Func<ScriptedConnection, Task> Always(Func<MessageHeader, byte[]> answer) => async peer =>
+    private protected static Func<ScriptedConnection, Task> Always(Func<WireMessage, byte[]> answer) => async peer =>
     {
         while (true)
             await peer.Answer(answer);
     };
 
-    private protected void IsRejected(Func<MessageHeader, byte[]> answer, FailureKind kind, string text = "", DpwaOptions? options = null)
+    private protected void IsRejected(Func<WireMessage, byte[]> answer, FailureKind kind, string text = "", DpwaOptions? options = null)
     {
         using var scene = new LyingPeerScene(options ?? Options, Always(answer));
         scene.Fails(UpdateOutcome.Rejected, kind, text);
@@ -333,6 +330,6 @@ public abstract class LyingPeerSuite(string method)
             FailureKind.OtherModel,
             text);
 
-    private static byte[] Refusal(in MessageHeader request, RefusalReason reason) =>
+    private static byte[] Refusal(in WireMessage request, RefusalReason reason) =>
         Frames.Of(Frames.Reply(request, MessageType.Refusal, HostilePeer.Name) with { Reason = reason });
 }

@@ -56,7 +56,7 @@ internal sealed class RawClient : IDisposable
 
     public Task Send(ReadOnlyMemory<byte> bytes) => _stream.WriteAsync(bytes).AsTask();
 
-    public Task Send(MessageHeader header, byte[]? body = null) => Send(Frames.Of(header, body));
+    public Task Send(WireMessage header, byte[]? body = null) => Send(Frames.Of(header, body));
 
     /// <summary>Sends to a node that may already have closed the connection.</summary>
     public async Task TrySend(ReadOnlyMemory<byte> bytes)
@@ -72,21 +72,18 @@ internal sealed class RawClient : IDisposable
     }
 
     /// <summary>Reads one complete message.</summary>
-    public async Task<(MessageHeader Header, byte[] Body)> Receive()
+    public async Task<(WireMessage Header, byte[] Body)> Receive()
     {
-        byte[] bytes = await Exactly(MessageHeader.Size);
-        Assert.Equal(HeaderFault.None, MessageHeader.TryRead(bytes, out MessageHeader header));
-        if (header.AttachmentLength > 0)
-            await Exactly(header.AttachmentLength);
+        WireMessage header = await WireMessage.ReadAsync(Exactly);
         if (header.BodyLength == 0)
             return (header, []);
         byte[] body = await Exactly((int)header.BodyLength);
-        Assert.Equal(System.IO.Hashing.XxHash3.HashToUInt64(body), BitConverter.ToUInt64(await Exactly(MessageHeader.TrailerSize)));
+        Assert.Equal(System.IO.Hashing.XxHash3.HashToUInt64(body), BitConverter.ToUInt64(await Exactly(Envelope.ChecksumSize)));
         return (header, body);
     }
 
     /// <summary>Sends a request and returns the header of the answer.</summary>
-    public async Task<MessageHeader> Ask(MessageHeader request)
+    public async Task<WireMessage> Ask(WireMessage request)
     {
         await Send(request);
         return (await Receive()).Header;

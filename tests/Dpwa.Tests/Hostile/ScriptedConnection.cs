@@ -1,6 +1,7 @@
 using Dpwa.Protocol;
 using Dpwa.Rpc;
 using Dpwa.Simulation;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Hostile;
 
@@ -28,25 +29,20 @@ internal sealed class ScriptedConnection(IDuplex duplex, VirtualCluster cluster)
     public void Send(ReadOnlySpan<byte> bytes) => duplex.Post(bytes);
 
     /// <summary>Reads the header of a request or of an answer. Heartbeats before it get no reply.</summary>
-    public async Task<MessageHeader> Header()
+    public async Task<WireMessage> Header()
     {
         while (true)
         {
-            if (await AnyHeader() is { Type: not MessageType.Heartbeat } header)
+            if (await AnyHeader() is { Type: not (MessageType.Heartbeat or MessageType.HeartbeatReply) } header)
                 return header;
         }
     }
 
-    /// <summary>Reads the header of the next message, and discards its attachment.</summary>
-    public async Task<MessageHeader> AnyHeader()
-    {
-        Assert.Equal(HeaderFault.None, MessageHeader.TryRead(await Receive(MessageHeader.Size), out MessageHeader header));
-        await Receive(header.AttachmentLength);
-        return header;
-    }
+    /// <summary>Reads the next message, without its body.</summary>
+    public Task<WireMessage> AnyHeader() => Frames.ReadAsync(duplex);
 
     /// <summary>Answers the next request. After an offer that it has accepted, it completes the swap.</summary>
-    public async Task Answer(Func<MessageHeader, byte[]> answerTo)
+    public async Task Answer(Func<WireMessage, byte[]> answerTo)
     {
         byte[] answer = answerTo(await Header());
         Send(answer);
@@ -56,14 +52,14 @@ internal sealed class ScriptedConnection(IDuplex duplex, VirtualCluster cluster)
     /// <summary>Completes the swap if an answer has started one.</summary>
     public async Task Confirm(byte[] answer)
     {
-        if (MessageHeader.TryRead(answer, out MessageHeader header) != HeaderFault.None || header.Type != MessageType.Accepted)
+        if (Envelope.TryRead(answer, out Envelope header) != EnvelopeFault.None || header.Type != MessageType.Acceptance)
             return;
         Send(await ReceiveModel());
-        await Receive(MessageHeader.TrailerSize);
+        await Receive(Envelope.ChecksumSize);
     }
 
     /// <summary>Reads the worker's model in a swap, and returns the receipt for it.</summary>
-    public async Task<byte[]> ReceiveModel() => (await Receive(ModelSize))[^MessageHeader.TrailerSize..];
+    public async Task<byte[]> ReceiveModel() => (await Receive(ModelSize))[^Envelope.ChecksumSize..];
 
     public async Task Pause(TimeSpan time) => await cluster.Events.Until(cluster.Now + time);
 
@@ -74,15 +70,5 @@ internal sealed class ScriptedConnection(IDuplex duplex, VirtualCluster cluster)
             await Receive(1);
     }
 
-    public async Task<byte[]> Receive(int count)
-    {
-        byte[] bytes = new byte[count];
-        for (int have = 0; have < count;)
-        {
-            int received = (await duplex.MoveAsync(default, bytes.AsMemory(have))).Received;
-            have += received > 0 ? received : throw new EndOfStreamException();
-        }
-
-        return bytes;
-    }
+    public Task<byte[]> Receive(int count) => Frames.ReceiveAsync(duplex, count);
 }

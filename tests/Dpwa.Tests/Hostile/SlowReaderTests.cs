@@ -23,7 +23,7 @@ public class SlowReaderTests
         {
             slow.Add(await RawClient.Connect(Pair.PortOf(worker.ListenEndPoint)));
             await slow[^1].Send(Frames.Request(MessageType.Fetch, "client", fingerprint: ParameterLayout.Flat(length).Fingerprint));
-            await slow[^1].Exactly(MessageHeader.Size);
+            await slow[^1].Exactly(Envelope.Size);
 
             // No client times out, so this would wait forever if they held all snapshots.
             model[0] += 1;

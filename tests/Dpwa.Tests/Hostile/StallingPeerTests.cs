@@ -1,3 +1,4 @@
+using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Protocol;
 using Dpwa.Tests.Support;
@@ -42,19 +43,21 @@ public class StallingPeerTests
         {
             while (true)
             {
-                MessageHeader offer = await peer.Header();
+                WireMessage offer = await peer.Header();
                 await PauseBefore("answer", peer);
-                peer.Send(Frames.Of(Frames.Reply(offer, MessageType.Accepted, Liar) with { Version = offer.Version }));
+                WireMessage acceptance = Frames.Reply(offer, MessageType.Acceptance, Liar);
+            peer.Send(Frames.Of(acceptance with { Clock = offer.Clock, Lineage = offer.Lineage, InitialWeights = offer.InitialWeights }));
                 await SwapSlowly(peer);
             }
         });
         cluster.Train(5);
         for (int worker = 0; worker < 3; worker++)
         {
-            MessageHeader offer = cluster.Request(MessageType.Offer);
+            WireMessage offer = cluster.Request(MessageType.Offer);
             cluster.Attack(worker, times: Always, script: async peer =>
             {
-                await Ask(peer, offer with { Version = Inside.StateOf(cluster.Workers[0])!.Newest!.Version });
+                ModelVersion same = Inside.StateOf(cluster.Workers[0])!.Newest!.Version;
+                await Ask(peer, offer with { Clock = same.Clock, Lineage = same.Lineage, InitialWeights = same.InitialWeights });
                 await SwapSlowly(peer, extra: TimeSpan.FromSeconds(1));
             });
         }
@@ -71,8 +74,8 @@ public class StallingPeerTests
             byte[] theirs = await peer.Receive(Answers.Model(Answers.Values).Length);
             peer.Send(theirs);
             await PauseBefore("receipt", peer);
-            peer.Send(theirs.AsSpan(^MessageHeader.TrailerSize..));
-            await peer.Receive(MessageHeader.TrailerSize);
+            peer.Send(theirs.AsSpan(^Envelope.ChecksumSize..));
+            await peer.Receive(Envelope.ChecksumSize);
         }
     }
 

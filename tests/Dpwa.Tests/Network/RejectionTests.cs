@@ -6,6 +6,7 @@ using Dpwa.Peers;
 using Dpwa.Protocol;
 using Dpwa.Rpc;
 using Dpwa.Security;
+using Dpwa.StateTransfer;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -77,10 +78,10 @@ public class RejectionTests
     {
         await using var server = Server.Start(Options, Identities.Member("w1"));
         using RawClient client = await RawClient.ConnectWithTls(server.Node.Port);
-        MessageHeader answer = await client.Ask(Frames.Request(MessageType.Ping, "w2"));
+        WireMessage answer = await client.Ask(Frames.Request(MessageType.Ping, "w2"));
         Assert.Equal(
-            (MessageType.Refusal, RefusalReason.NotAuthenticated, (uint)IdentityFault.NoCertificate, MessageHeader.IdOf("w1")),
-            (answer.Type, answer.Reason, answer.Flags, answer.Sender));
+            (MessageType.Refusal, RefusalReason.NotAuthenticated, IdentityFault.NoCertificate, Envelope.IdOf("w1")),
+            (answer.Type, answer.Reason, answer.Fault, answer.Sender));
         Assert.Equal(0, await client.UntilClosed());
         Assert.Matches(Found(IdentityFault.NoCertificate), (await server.Failure).Text);
     }
@@ -104,7 +105,7 @@ public class RejectionTests
     [InlineData(true)]
     public async Task Another_protocol_is_named(bool encrypts)
     {
-        byte[] http = Encoding.ASCII.GetBytes("GET / HTTP/1.1\r\nHost: w1\r\n\r\n".PadRight(MessageHeader.Size));
+        byte[] http = Encoding.ASCII.GetBytes("GET / HTTP/1.1\r\nHost: w1\r\n\r\n".PadRight(Envelope.Size));
         await using var server = Server.Start(Options, encrypts ? Identities.Member("w1") : null);
         using RawClient client = await RawClient.Connect(server.Node.Port);
         await client.Send(http);
@@ -206,8 +207,8 @@ public class RejectionTests
         try
         {
             IDuplex duplex = await host.ConnectAsync(peer);
-            using var link = new Link(duplex, Worker("w2", options, host), MessageHeader.IdOf(peer.Name));
-            Task asking = link.AskAsync(Frames.Request(MessageType.Ping, "w2"), ledger: null).AsTask();
+            using var link = new Link(duplex, Worker("w2", options, host), Envelope.IdOf(peer.Name));
+            Task asking = link.AskAsync(link.Endpoint.NewEnvelope(MessageType.Ping, to: 0), new Ping()).AsTask();
             await link.ServeAsync(_ => default, _ => { });
             await asking;
             Assert.False(link.HasAnswer);

@@ -36,7 +36,7 @@ public class DuplicateNameTests
         for (ulong life = 1; life < 20; life++)
         {
             foreach (ulong heard in (ulong[])[life, life + 1, life, life + 1])
-                peer.MessageReceived(TimeSpan.FromMinutes(2 * life), heard, round: 0);
+                peer.MessageReceived(TimeSpan.FromMinutes(2 * life), heard);
             Assert.False(peer.HasDuplicateName(TimeSpan.FromMinutes(2 * life)));
         }
     }
@@ -46,7 +46,7 @@ public class DuplicateNameTests
     {
         var peer = new PeerRecord(1);
         for (ulong i = 0; i < 10; i++)
-            peer.MessageReceived(TimeSpan.Zero, 1 + i % 2, round: 0);
+            peer.MessageReceived(TimeSpan.Zero, 1 + i % 2);
         Assert.True(peer.HasDuplicateName(TimeSpan.FromSeconds(10)));
         Assert.False(peer.HasDuplicateName(TimeSpan.FromSeconds(61)));
     }

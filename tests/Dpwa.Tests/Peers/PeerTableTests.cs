@@ -15,10 +15,10 @@ public class PeerTableTests
     private static PeerTable Table(int nodes, int seed = 1) =>
         new(
             new PeerList(Enumerable.Range(0, nodes).Select(i => new WorkerAddress($"w{i}", "host", 1 + i))),
-            MessageHeader.IdOf("w0"),
+            Envelope.IdOf("w0"),
             new Random(seed));
 
-    private static PeerRecord Record(PeerTable table, string name) => table.Record(MessageHeader.IdOf(name))!;
+    private static PeerRecord Record(PeerTable table, string name) => table.Record(Envelope.IdOf(name))!;
 
     private static PeerStatus Status(PeerRecord peer, TimeSpan now) => peer.StatusAs(new("w1", "host", 1), now);
 
@@ -38,7 +38,7 @@ public class PeerTableTests
         for (ulong life = 1; life <= 3; life++)
         {
             record.Failed(TimeSpan.Zero, new(FailureKind.Unreachable, "down"), TimeSpan.Zero, table.NextRandom());
-            record.MessageReceived(TimeSpan.Zero, life, round: 0);
+            record.MessageReceived(TimeSpan.Zero, life);
         }
 
         Assert.Equal((FailureKind.Unreachable, 3L), LastFailure());
@@ -55,7 +55,7 @@ public class PeerTableTests
     {
         long before = GC.GetAllocatedBytesForCurrentThread();
         var record = new PeerRecord(1);
-        record.MessageReceived(TimeSpan.Zero, incarnation: 1, round: 0);
+        record.MessageReceived(TimeSpan.Zero, incarnation: 1);
         record.Answered(TimeSpan.Zero, TimeSpan.Zero, isOnOwnConnection: true);
         record.Succeeded(TimeSpan.Zero);
         Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 1, 208);
@@ -95,15 +95,15 @@ public class PeerTableTests
         PeerRecord late = Record(table, "w1");
         for (int i = 0; i < 10; i++)
             late.Failed(TimeSpan.Zero, new(FailureKind.Unreachable, "not started"), TimeSpan.Zero, table.NextRandom());
-        late.MessageReceived(Seconds(1), incarnation: 5, round: 0);
+        late.MessageReceived(Seconds(1), incarnation: 5);
         Assert.NotNull(late.ScoreIfAvailable(Seconds(1)));
         Assert.Equal(1000, Status(late, Seconds(1)).Score);
 
         late.Failed(Seconds(2), TimedOut, Timeout, table.NextRandom());
-        late.MessageReceived(Seconds(2), incarnation: 5, round: 0);
+        late.MessageReceived(Seconds(2), incarnation: 5);
         Assert.Null(late.ScoreIfAvailable(Seconds(2)));
 
-        late.MessageReceived(Seconds(2), incarnation: 6, round: 0);
+        late.MessageReceived(Seconds(2), incarnation: 6);
         Assert.NotNull(late.ScoreIfAvailable(Seconds(2)));
     }
 

@@ -1,13 +1,28 @@
 using System.Collections.Immutable;
-using System.Text;
 using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Membership;
+using Dpwa.Methods.Pairwise;
+using Dpwa.Methods.Streams;
+using Dpwa.Model;
+using Dpwa.Policies;
 using Dpwa.Progress;
 using Dpwa.Protocol;
 using Dpwa.Rendezvous;
 using Dpwa.Run;
+using Dpwa.Runtime;
+using Dpwa.StateTransfer;
+using Dpwa.Tests.Support;
+using static Dpwa.Tests.Support.WireMessage;
 
 namespace Dpwa.Tests.Protocol;
+
+/// <summary>A message of the protocol's test vectors.</summary>
+/// <param name="Name">The name of its file.</param>
+/// <param name="Sender">Its envelope, its stamp and the description of its model.</param>
+/// <param name="Message">Its fields as the library has them.</param>
+/// <param name="Rest">The same without the description of the model, encoded by hand.</param>
+/// <param name="Body">Its body.</param>
+internal sealed record GoldenFrame(string Name, WireMessage Sender, IMessage Message, byte[]? Rest = null, byte[]? Body = null);
 
 /// <summary>
 /// One message of each type, with fixed fields. The bytes are in <c>tests/vectors</c>, and change only with the
@@ -22,11 +37,11 @@ internal static class GoldenFrames
     private static readonly RunTerms Terms = new(DataKind.Divided, LengthUnit.Epochs, Samples: 50_000, Length: 2);
     private static readonly Seal Sealed = new(Progress: 0.5, Contributors: 2, Collector: 0, Nonce: 0x61626364, EndsRun: false);
 
-    private static readonly MessageHeader Asking = new()
+    private static readonly WireMessage Asking = new()
     {
-        Cluster = MessageHeader.IdOf("demo"),
-        Sender = MessageHeader.IdOf("w1"),
-        Receiver = MessageHeader.IdOf("w2"),
+        Cluster = Envelope.IdOf("demo"),
+        Sender = Envelope.IdOf("w1"),
+        Receiver = Envelope.IdOf("w2"),
         Incarnation = 0x0102030405060708,
         Request = 42,
         Clock = 2.5,
@@ -38,7 +53,7 @@ internal static class GoldenFrames
         Run = new(0x51525355, Number: 1, RunStanding.Shared),
     };
 
-    private static readonly MessageHeader Answering = Asking with
+    private static readonly WireMessage Answering = Asking with
     {
         Sender = Asking.Receiver,
         Receiver = Asking.Sender,
@@ -49,68 +64,87 @@ internal static class GoldenFrames
         Work = 8,
     };
 
-    /// <summary>The file name, header and body of each message.</summary>
-    public static ImmutableArray<(string Name, MessageHeader Header, byte[] Body)> All { get; } =
+    /// <summary>Each message as the library has it, and with fields that are encoded by hand.</summary>
+    public static ImmutableArray<GoldenFrame> All { get; } =
     [
-        ("fetch", Asking with { Type = MessageType.Fetch }, []),
-        ("nothing-newer", Answering with { Type = MessageType.Refusal, Reason = RefusalReason.NothingNewer }, []),
-        ("snapshot", Answering with { Type = MessageType.Snapshot, Sequence = 4, AgeMicroseconds = 1500 }, SnapshotBody()),
-        ("refusal", Answering with { Type = MessageType.Refusal, Reason = RefusalReason.NotReady }, []),
-        (
+        new("fetch", Asking, new FetchRequest(FetchPurpose.Copy, 4, new(64, 192)), [2, .. Bytes(4L), .. Bytes(64L), .. Bytes(192L)]),
+        new("snapshot", Published, new SnapshotMessage(InfoOf(Published), LedgerOf("snapshot")), [2, 4, 4, 0], SnapshotBody()),
+        new("refusal", Answering with { Reason = RefusalReason.NotReady }, new RawMessage(MessageType.Refusal)),
+        new("nothing-newer", Answering with { Reason = RefusalReason.NothingNewer }, new RawMessage(MessageType.Refusal)),
+        new(
             "not-authenticated",
-            new MessageHeader
-            {
-                Type = MessageType.Refusal,
-                Reason = RefusalReason.NotAuthenticated,
-                Flags = (uint)IdentityFault.Expired,
-                Sender = Asking.Receiver,
-            },
-            []),
-        ("layout-request", Asking with { Type = MessageType.LayoutRequest }, []),
-        ("layout", Answering with { Type = MessageType.Layout }, Layout.Encode()),
-        ("heartbeat", Asking with { Type = MessageType.Heartbeat, Receiver = 0, Terms = Terms }, []),
-        ("goodbye", Asking with { Type = MessageType.Goodbye }, []),
-        ("ping", Asking with { Type = MessageType.Ping, Receiver = 0, Fingerprint = 0 }, []),
-        ("pong", Answering with { Type = MessageType.Pong }, Encoding.UTF8.GetBytes("w2")),
-        ("map-request", Asking with { Type = MessageType.MapRequest }, []),
-        ("map", Answering with { Type = MessageType.Map }, []),
-        ("offer", Asking with { Type = MessageType.Offer, Sequence = 7, Terms = Terms }, []),
-        ("accepted", Answering with { Type = MessageType.Accepted, Sequence = 4, Terms = Terms }, []),
-        (
-            "stream-request",
-            Asking with
-            {
-                Type = MessageType.StreamRequest,
-                Flags = MessageHeader.Subscribe,
-                HasSwitchedMethod = true,
-                Sequence = MessageHeader.IdOf("sparse"),
-            },
-            []),
-        ("stream", Answering with { Type = MessageType.Stream, HasSwitchedMethod = true }, []),
-        (
-            "status-request",
-            Asking with { Type = MessageType.StatusRequest, Receiver = 0, Fingerprint = 0, Sequence = 7, Flags = MessageHeader.WithSketch },
-            []),
-        ("status", Answering with { Type = MessageType.Status, Sequence = 7 }, StatusBody()),
-        ("seal-request", Asking with { Type = MessageType.SealRequest }, []),
-        ("seal", Answering with { Type = MessageType.Seal, Sequence = 4 },
-            new SealedModel(Sealed, ["w1", "w2"], ["w3"], ["w4"]).Encode()),
-        ("address-request", Asking with { Type = MessageType.AddressRequest, Sequence = 0x3132333435363738 }, []),
-        ("addresses", Answering with { Type = MessageType.Addresses }, []),
-        ("rank-request", new RankRequest(RankAction.Run, Rank: 2, Lease).In(Asking with { Type = MessageType.RankRequest }), []),
-        ("rank", Answering with { Type = MessageType.Rank },
-            new RankAnswer(RankVerdict.Granted, Rank: 2, Lease) { HasStarted = true, Held = [true, false, true] }.Encode()),
-        ("circuit-request", Asking with { Type = MessageType.CircuitRequest, Subject = MessageHeader.IdOf("w3") }, []),
-        ("circuit", Answering with { Type = MessageType.Circuit, Subject = MessageHeader.IdOf("w3") }, []),
-        ("calls-request", Asking with { Type = MessageType.CallsRequest, Flags = 2500 }, []),
-        ("calls", Answering with { Type = MessageType.Calls, Flags = 2 }, []),
+            new() { Reason = RefusalReason.NotAuthenticated, Fault = IdentityFault.Expired, Sender = Asking.Receiver },
+            new RawMessage(MessageType.Refusal)),
+        new("layout-request", Asking, new RawMessage(MessageType.LayoutRequest)),
+        new("layout", Answering, new RawMessage(MessageType.Layout), Body: Layout.Encode()),
+        Notice("heartbeat", MessageType.Heartbeat, Asking with { Receiver = 0, Terms = Terms }),
+        Notice("heartbeat-reply", MessageType.HeartbeatReply, Answering with { Receiver = 0, Terms = Terms }),
+        Notice("goodbye", MessageType.Goodbye, Asking),
+        new("ping", Asking, new Ping(EndsDownload: true), [1]),
+        new("pong", Answering, new Pong(InfoOf(Answering))),
+        new("map-request", Asking, new RawMessage(MessageType.MapRequest)),
+        new("map", Answering, new RawMessage(MessageType.Map)),
+        new("offer", Offered, new Offer(InfoOf(Offered), LedgerOf("offer")), LedgerBytes(3, 2)),
+        new(
+            "acceptance",
+            Published with { Action = 2, Terms = Terms },
+            new Acceptance(ExchangeAction.Donate, InfoOf(Published), LedgerOf("acceptance")),
+            LedgerBytes(4, 4)),
+        new("stream-request", Asking with { HasSwitchedMethod = true }, new StreamRequest("sparse", true), [6, .. "sparse"u8, 1]),
+        new("stream", Answering with { HasSwitchedMethod = true }, new RawMessage(MessageType.Stream)),
+        new("status-request", Asking, new StatusRequest(After: 7, WithSketch: true), [.. Bytes(7L), 1, .. Bytes(0L)]),
+        new("status", Answering, new RawMessage(MessageType.Status), Body: StatusBody()),
+        new("seal-request", Asking, new RawMessage(MessageType.SealRequest)),
+        new("seal", Answering, new SealMessage(4), Bytes(4L), new SealedModel(Sealed, ["w1", "w2"], ["w3"], ["w4"]).Encode()),
+        new("address-request", Asking, new AddressRequest(0x3132333435363738), Bytes(0x3132333435363738)),
+        new("addresses", Answering, new RawMessage(MessageType.Addresses)),
+        new("rank-request", Asking, new RankRequest(RankAction.Run, Rank: 2, Lease), [3, 3, .. Bytes(Lease)]),
+        new(
+            "rank",
+            Answering,
+            new RankAnswer(RankVerdict.Granted, Rank: 2, Lease) { HasStarted = true, Held = [true, false, true] },
+            [0, 2, .. Bytes(Lease), 1, 0, 3, 0b101]),
+        new("circuit-request", Asking, new CircuitMessage(MessageType.CircuitRequest, Third), Bytes(Third)),
+        new("circuit", Answering, new CircuitMessage(MessageType.Circuit, Third), Bytes(Third)),
+        new("calls-request", Asking, new CallsRequest(TimeSpan.FromMilliseconds(2500)), [0xC4, 0x13]),
+        new("calls", Answering, new Calls(Count: 2, CompletedBy: 0), [2, .. Bytes(0L)]),
+        new("greeting-request", Asking with { Receiver = 0, Fingerprint = 0 }, Greeting.Request),
+        new("greeting", Answering, new Greeting("w2", Clock: 4), [2, .. "w2"u8, .. Bytes(4.0)]),
+        new("schedule-request", Asking, new RawMessage(MessageType.ScheduleRequest)),
+        new("schedule", Answering, new RawMessage(MessageType.Schedule), Body: [.. "{}"u8]),
     ];
 
-    /// <summary>Returns the ledger that follows the header of a message, or null.</summary>
-    public static Ledger? LedgerOf(string name)
+    private static WireMessage Published => Answering with { Sequence = 4, AgeMicroseconds = 1500 };
+
+    private static WireMessage Offered => Asking with { Sequence = 7, Terms = Terms };
+
+    private static ulong Third => Envelope.IdOf("w3");
+
+    private static GoldenFrame Notice(string name, MessageType type, WireMessage sender) =>
+        new(name, sender, new RawMessage(type, RecordFormat.Encode(RecordOf(name))), RecordFormat.Encode(RecordOf(name)));
+
+    private static ModelInfo InfoOf(WireMessage sender) => new()
     {
-        if (name is not ("offer" or "accepted" or "snapshot"))
-            return null;
+        Version = new() { Clock = sender.Clock, InitialWeights = sender.InitialWeights },
+        Round = sender.Round,
+        Work = sender.Work,
+        Sequence = sender.Sequence,
+        AgeMicroseconds = sender.AgeMicroseconds,
+        Loss = sender.Loss,
+    };
+
+    /// <summary>Encodes the ledger of <see cref="LedgerOf"/> with a plan by hand, for the steps of w1 and w2.</summary>
+    private static byte[] LedgerBytes(byte first, byte second)
+    {
+        byte[] plan = [2, 1, 1, .. Bytes(50_000L), .. Bytes(2.0), 0xA0, 0x8D, 0x06, 50, 0x90, 0x03, .. Bytes(7L), 0, 0];
+        byte[] tallies = [.. Varint(50 * first), 0x80, 0x32, first, .. Bytes(2.25), 0, 0, 0];
+        return [2, first, second, .. plan, .. Varint(50 * first), .. Varint(50 * second), .. new byte[30], .. tallies];
+
+        static byte[] Varint(int value) => value < 0x80 ? [(byte)value] : [(byte)(value | 0x80), (byte)(value >> 7)];
+    }
+
+    private static Ledger LedgerOf(string name)
+    {
         var ledger = new Ledger();
         (ledger.Steps[0], ledger.Steps[1]) = name == "offer" ? (3u, 2u) : (4u, 4u);
         if (name == "snapshot")
@@ -121,19 +155,18 @@ internal static class GoldenFrames
         return ledger;
     }
 
-    /// <summary>Returns the record that follows the header of a message, or null.</summary>
-    public static RecordMessage? RecordOf(string name)
+    /// <summary>Returns the record in a heartbeat or a goodbye.</summary>
+    public static RecordMessage RecordOf(string name)
     {
         WorkerEntry w1 = new("w1", 0) { Incarnation = Asking.Incarnation, Heartbeat = 200, Steps = 3, Samples = 150 };
         WorkerEntry w2 = new("w2", 1) { Ranks = 4, Incarnation = Answering.Incarnation, Heartbeat = 198, Steps = 4, Samples = 200 };
         return name switch
         {
-            "heartbeat" => new([(w1, 0), (w2, 1)], null, null),
             "goodbye" => new(
                 [(w1 with { Stage = RunStage.Left, Reach = 1, Seal = Sealed, Saves = true }, 0)],
                 new("w2", "converged"),
                 new(Sealed, "w1", "/runs/model.dat", [0x71727374])),
-            _ => null,
+            _ => new([(w1, 0), (w2, 1)], null, null),
         };
     }
 

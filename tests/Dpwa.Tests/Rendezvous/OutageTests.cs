@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Dpwa.Launchers;
 using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.Rendezvous;

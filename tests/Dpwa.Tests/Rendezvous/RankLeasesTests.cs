@@ -1,3 +1,4 @@
+using Dpwa.Protocol;
 using Dpwa.Rendezvous;
 
 namespace Dpwa.Tests.Rendezvous;
@@ -93,12 +94,14 @@ public class RankLeasesTests
     public void An_answer_is_read_as_it_was_written_and_a_shortened_one_is_refused()
     {
         var answer = new RankAnswer(RankVerdict.Taken, 9, 77) { HasStarted = true, Held = [.. "10010010011".Select(bit => bit == '1')] };
-        byte[] bytes = answer.Encode();
+        byte[] bytes = new byte[64];
+        var writer = new WireWriter(bytes);
+        answer.Write(ref writer);
 
-        RankAnswer read = RankAnswer.TryDecode(bytes)!;
+        RankAnswer read = RankAnswer.TryRead(new(bytes.AsSpan(0, writer.Length)))!;
         Assert.Equal(answer, read with { Held = answer.Held });
         Assert.Equal(answer.Held, read.Held);
-        Assert.All(Enumerable.Range(0, bytes.Length), length => Assert.Null(RankAnswer.TryDecode(bytes.AsSpan(0, length))));
+        Assert.All(Enumerable.Range(0, writer.Length), length => Assert.Null(RankAnswer.TryRead(new(bytes.AsSpan(0, length)))));
     }
 
     private static RankLeases New(bool isNew) => new(workers: 3, TimeSpan.FromSeconds(Lifetime), isNew);

@@ -72,12 +72,12 @@ public sealed class RelaySocketTests : IAsyncDisposable
         await using var stranger = new SocketHost(
             _options, other is null ? null : new WorkerIdentity("w2", other.Certificate.TargetCertificate, Identities.Of("w2").Authority));
         using IDuplex duplex = await stranger.ConnectAsync(_address);
-        MessageHeader call = _relay.Endpoint.Message(MessageType.CircuitRequest, to: 0);
-        duplex.Post(Attachment.Message(call with { Sender = MessageHeader.IdOf("w2"), Subject = MessageHeader.IdOf("w1") }, []));
-        byte[] answer = new byte[MessageHeader.Size];
+        duplex.Post(
+            Frames.With(WireMessage.Bytes(Envelope.IdOf("w1")), Frames.Request(MessageType.CircuitRequest, "w2", _options.Cluster)));
+        byte[] answer = new byte[Envelope.Size];
         await duplex.MoveAsync(default, answer);
 
-        Failure failure = Assert.Throws<TransportException>(() => MessageChecks.Read(answer, duplex)).Failure;
+        Failure failure = Assert.Throws<TransportException>(() => MessageChecks.ReadEnvelope(answer, duplex)).Failure;
         Assert.Equal(FailureKind.NotAuthenticated, failure.Kind);
         Assert.Equal(0, _relay.Switchboard.BytesForwarded);
     }

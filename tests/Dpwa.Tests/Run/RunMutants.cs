@@ -3,6 +3,7 @@ using Dpwa.Methods.OneWay;
 using Dpwa.Peers;
 using Dpwa.Policies;
 using Dpwa.Progress;
+using Dpwa.Rendezvous;
 using Dpwa.Replicas;
 using Dpwa.Run;
 using Dpwa.Tests.Faults;

@@ -1,3 +1,5 @@
+using Dpwa.Rendezvous;
+
 namespace Dpwa.Tests.Run;
 
 internal enum RunFault

@@ -78,7 +78,7 @@ public class DisposeTests
     [ClassData<PairwiseMethods>]
     public void Disposing_completes_while_a_peer_is_stuck_in_every_phase(string method)
     {
-        foreach (int part in (int[])[0, MessageHeader.Size / 2, MessageHeader.Size, MessageHeader.Size + 200])
+        foreach (int part in (int[])[0, Envelope.Size / 2, WireMessage.ModelSize, WireMessage.ModelSize + 200])
         {
             float[][] models = [new float[100], new float[100]];
             using var mesh = VirtualMesh.Published(models, EveryMethod.Options(method));
@@ -99,7 +99,7 @@ public class DisposeTests
     [ClassData<OneWayMethods>]
     public void Disposing_completes_while_a_stream_is_stuck_in_every_phase(string method)
     {
-        foreach (int part in (int[])[0, MessageHeader.Size / 2, MessageHeader.Size, MessageHeader.Size + 4, MessageHeader.Size + 50])
+        foreach (int part in (int[])[0, Envelope.Size / 2, WireMessage.ModelSize, WireMessage.ModelSize + 4, WireMessage.ModelSize + 50])
         {
             float[][] models = [new float[100], new float[100]];
             using var mesh = VirtualMesh.Published(models, EveryMethod.Options(method));

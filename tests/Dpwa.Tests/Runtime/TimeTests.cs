@@ -93,11 +93,9 @@ public class TimeTests
 
         async ValueTask AnswerAsync(IDuplex connection)
         {
-            byte[] question = new byte[MessageHeader.Size];
-            await connection.MoveAsync(default, question);
-            Assert.Equal(HeaderFault.None, MessageHeader.TryRead(question, out MessageHeader request));
+            WireMessage request = await Frames.ReadAsync(connection);
             byte[] answer = Frames.Of(Frames.Reply(request, MessageType.Snapshot, "w2"), Frames.Payload(new float[Length]));
-            int sent = MessageHeader.Size;
+            int sent = WireMessage.ModelSize - 1;
             connection.Post(answer.AsSpan(0, sent));
             foreach (int piece in pieces)
             {

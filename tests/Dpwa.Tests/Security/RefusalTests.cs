@@ -103,10 +103,10 @@ public class RefusalTests
         await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
         using RawClient client = await RawClient.ConnectWithTls(server.Address.Port);
         Assert.Equal("CN=w1", client.ServerSubject);
-        MessageHeader answer = await client.Ask(Frames.Request((MessageType)asked, "w2"));
+        WireMessage answer = await client.Ask(Frames.Request((MessageType)asked, "w2"));
         Assert.Equal(
-            (MessageType.Refusal, RefusalReason.NotAuthenticated, (uint)IdentityFault.NoCertificate, MessageHeader.IdOf("w1")),
-            (answer.Type, answer.Reason, answer.Flags, answer.Sender));
+            (MessageType.Refusal, RefusalReason.NotAuthenticated, IdentityFault.NoCertificate, Envelope.IdOf("w1")),
+            (answer.Type, answer.Reason, answer.Fault, answer.Sender));
         Assert.Equal(0, await client.UntilClosed());
         Assert.Matches(Found(IdentityFault.NoCertificate), await server.OfClient());
     }
@@ -122,7 +122,8 @@ public class RefusalTests
             {
                 await visit.Send(
                     Frames.Of(
-                        new MessageHeader { Type = MessageType.Refusal, Reason = RefusalReason.NotAuthenticated, Flags = (uint)fault }));
+                        new WireMessage { Type =
+                            MessageType.Refusal, Reason = RefusalReason.NotAuthenticated, Fault = (IdentityFault)fault }));
                 await visit.UntilClosed();
             });
             await using var client = new TlsNode("w2", identity: null, 1);
@@ -140,9 +141,9 @@ public class RefusalTests
         await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
         (X509Certificate2 signed, X509Certificate2 member) = Identities.SignedByMember("w2");
         using RawClient client = await RawClient.ConnectWithTls(server.Address.Port, signed, member);
-        MessageHeader answer = await client.Ask(Frames.Request(MessageType.Fetch, "w2"));
+        WireMessage answer = await client.Ask(Frames.Request(MessageType.Fetch, "w2"));
         Assert.Equal((MessageType.Refusal, RefusalReason.NotAuthenticated), (answer.Type, answer.Reason));
-        Assert.Contains((IdentityFault)answer.Flags, new[] { IdentityFault.OtherAuthority, IdentityFault.OtherUse });
+        Assert.Contains(answer.Fault, new[] { IdentityFault.OtherAuthority, IdentityFault.OtherUse });
         Assert.Equal(0, await client.UntilClosed());
     }
 
@@ -170,8 +171,8 @@ public class RefusalTests
         server.Time.Skip(TimeSpan.FromDays(2));
         Assert.Equal(MessageType.Pong, (await before.Ask(Frames.Request(MessageType.Ping, "w2", request: 2))).Type);
         using RawClient after = await RawClient.Connect(server.Address.Port, w2);
-        MessageHeader answer = await after.Ask(Frames.Request(MessageType.Ping, "w2"));
-        Assert.Equal((MessageType.Refusal, (uint)IdentityFault.Expired), (answer.Type, answer.Flags));
+        WireMessage answer = await after.Ask(Frames.Request(MessageType.Ping, "w2"));
+        Assert.Equal((MessageType.Refusal, IdentityFault.Expired), (answer.Type, answer.Fault));
     }
 
     /// <summary>The name is checked in every message, even if the first ones were honest.</summary>
@@ -200,7 +201,8 @@ public class RefusalTests
         for (uint i = 0; i < 20; i++)
         {
             using RawClient client = await RawClient.Connect(server.Address.Port);
-            await client.Send(new MessageHeader { Type = MessageType.Refusal, Reason = RefusalReason.NotAuthenticated, Flags = 1000 + i });
+            await client.Send(
+                new WireMessage { Type = MessageType.Refusal, Reason = RefusalReason.NotAuthenticated, Fault = (IdentityFault)(100 + i) });
             await client.UntilClosed();
         }
 
@@ -239,7 +241,7 @@ public class RefusalTests
         await using var server = new TlsNode("w1", Identities.Member("w1"), 3);
         ulong model = ParameterLayout.Flat(100).Fingerprint;
         using RawClient client = await RawClient.Connect(server.Address.Port, Identities.Member(WorkerAddress.Operator));
-        MessageHeader answer = await client.Ask(Frames.Request((MessageType)asked, WorkerAddress.Operator, fingerprint: model));
+        WireMessage answer = await client.Ask(Frames.Request((MessageType)asked, WorkerAddress.Operator, fingerprint: model));
         Assert.Equal(
             ((MessageType)answered, (MessageType)answered == MessageType.Refusal ? RefusalReason.Unsupported : default),
             (answer.Type, answer.Reason));

@@ -1,7 +1,6 @@
 using System.Runtime.InteropServices;
 using System.Security.Authentication;
 using System.Text;
-using Dpwa.Security;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
 

@@ -27,7 +27,7 @@ public class HostTopologyTests
     public void Workers_that_come_at_run_time_are_neighbours_if_their_hosts_are_the_same()
     {
         WorkerAddress self = new("self", "a", 1);
-        var peers = new PeerTable(new PeerList([self]), MessageHeader.IdOf("self"), new Random(1));
+        var peers = new PeerTable(new PeerList([self]), Envelope.IdOf("self"), new Random(1));
         ulong exchange = 0;
         Assert.Null(Draw());
         for (int i = 0; i < 3; i++)

@@ -1,5 +1,4 @@
 using System.Runtime.InteropServices;
-using Dpwa.Model;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 
@@ -68,7 +67,7 @@ public class LearningTests
         // If a worker hangs, its live model does not change, but its shared state does.
         double mean = Enumerable
             .Range(0, Workers)
-            .Average(i => MemoryMarshal.Cast<byte, float>(cluster[i].Worker.Model!.Parts.Replica.Newest!.AsSpan())[0]);
+            .Average(i => MemoryMarshal.Cast<byte, float>(cluster[i].Worker.Model!.Parts.Replica.Newest!.Slice(0, 4).Span)[0]);
         return (Loss(mean), Enumerable.Range(slow, Workers - slow).Max(i => Loss(cluster.Model(i).Values()[0])));
 
         void Begin(int worker)

@@ -1,4 +1,4 @@
-using Dpwa.Monitoring;
+using Dpwa.Configuration;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Problems;

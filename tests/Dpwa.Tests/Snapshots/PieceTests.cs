@@ -1,5 +1,6 @@
 using CsCheck;
 using Dpwa.Model;
+using Dpwa.Protocol;
 
 namespace Dpwa.Tests.Snapshots;
 
@@ -18,7 +19,7 @@ public class PieceTests
             long[] covered = new long[lengths.Length];
             for (long start = 0, size = units * ParameterLayout.Alignment; start < layout.PayloadLength; start += size)
             {
-                var fragment = new ModelRange(start, Math.Min(start + size, layout.PayloadLength));
+                var fragment = new ByteRange(start, Math.Min(start + size, layout.PayloadLength));
                 foreach (Piece part in layout.PiecesOf(fragment).ToArray().Select(piece => piece.Within(fragment)))
                 {
                     Assert.Equal((covered[part.Index], layout.Offset(part.Index) + part.Start), (part.Start, part.Offset));

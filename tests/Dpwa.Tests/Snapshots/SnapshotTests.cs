@@ -1,6 +1,8 @@
 using System.IO.Hashing;
 using CsCheck;
 using Dpwa.Model;
+using Dpwa.Protocol;
+using Dpwa.Rpc;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Snapshots;
@@ -96,7 +98,7 @@ public class SnapshotTests
     public void New_memory_has_no_old_values_between_the_tensors()
     {
         Snapshot snapshot = new SnapshotStore(Layout, new UsedMemory()).TryWrite()!;
-        Assert.Equal(Layout.Tensors.Sum(tensor => tensor.ByteLength), snapshot.AsSpan().Count((byte)7));
+        Assert.Equal(Layout.Tensors.Sum(tensor => tensor.ByteLength), snapshot.Slice(0, snapshot.Length).Span.Count((byte)7));
     }
 
     private static byte[] Payload(Random random)
@@ -122,9 +124,9 @@ public class SnapshotTests
         }
     }
 
-    private sealed class UsedMemory : ISnapshotMemory
+    private sealed class UsedMemory : ISlotMemory
     {
-        public Snapshot TryCreate(int index) => new(Layout, (_, length) => Enumerable.Repeat((byte)7, length).ToArray());
+        public IPayload TryAllocate(int index) => new BytesPayload([.. Enumerable.Repeat((byte)7, (int)Layout.PayloadLength)]);
 
         public void Withdraw(int index)
         {

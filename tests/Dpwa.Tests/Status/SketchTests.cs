@@ -1,7 +1,6 @@
 using System.Runtime.InteropServices;
 using Dpwa.Cli.Watch;
 using Dpwa.Model;
-using Dpwa.Monitoring;
 using Dpwa.Tests.Protocol;
 using Dpwa.Tests.Support;
 
@@ -125,7 +124,7 @@ public class SketchTests
     private static float[] Sketch(float[] values)
     {
         Snapshot snapshot = LoneSnapshot.Of(ParameterLayout.Flat(values.Length));
-        MemoryMarshal.AsBytes(values.AsSpan()).CopyTo(snapshot.AsSpan());
+        MemoryMarshal.AsBytes(values.AsSpan()).CopyTo(snapshot.Slice(0, snapshot.Length).Span);
         return ParameterSketch.Of(snapshot);
     }
 }

@@ -2,7 +2,6 @@ using System.Net;
 using System.Text;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
-using Dpwa.Monitoring;
 using Dpwa.Network;
 using Dpwa.Protocol;
 using Dpwa.Rpc;

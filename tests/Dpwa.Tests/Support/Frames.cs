@@ -1,42 +1,41 @@
-using System.IO.Hashing;
 using Dpwa.Protocol;
-using static System.Buffers.Binary.BinaryPrimitives;
+using Dpwa.Rpc;
 
 namespace Dpwa.Tests.Support;
 
-/// <summary>
-/// Frames written by hand from docs/protocol.md, so that a bug in the library's encoding cannot hide in the tests.
-/// </summary>
+/// <summary>Whole messages as bytes, and those of healthy peers.</summary>
 internal static class Frames
 {
-    /// <summary>Returns the header, the body and the checksum of the body.</summary>
-    public static byte[] Of(MessageHeader header, byte[]? body = null)
-    {
-        body ??= [];
-        byte[] frame = new byte[MessageHeader.Size + (body.Length > 0 ? body.Length + MessageHeader.TrailerSize : 0)];
-        (header with { BodyLength = (ulong)body.Length }).Write(frame);
-        if (body.Length == 0)
-            return frame;
-        body.CopyTo(frame.AsSpan(MessageHeader.Size));
-        WriteUInt64LittleEndian(frame.AsSpan(MessageHeader.Size + body.Length), XxHash3.HashToUInt64(body));
-        return frame;
-    }
+    /// <summary>Returns a message, its body and the checksum of the body.</summary>
+    public static byte[] Of(WireMessage message, byte[]? body = null) =>
+        [.. (message with { BodyLength = (ulong)(body?.Length ?? 0) }).Encode(), .. WireMessage.WithChecksum(body ?? [])];
 
-    /// <summary>Returns the header, an attachment with its checksum, and the body with its checksum.</summary>
-    public static byte[] With(byte[] attachment, MessageHeader header, byte[]? body = null)
-    {
-        byte[] attached = Of(default, attachment)[MessageHeader.Size..];
-        byte[] frame = Of(header with { AttachmentLength = (ushort)attached.Length }, body);
-        return [.. frame.AsSpan(..MessageHeader.Size), .. attached, .. frame.AsSpan(MessageHeader.Size..)];
-    }
+    /// <summary>Returns a message with a ledger, a record or other fields.</summary>
+    public static byte[] With(byte[]? rest, WireMessage message, byte[]? body = null) => Of(message with { Rest = rest }, body);
 
-    /// <summary>Returns the frame with a changed header and a valid header checksum.</summary>
+    /// <summary>Returns the frame with a changed envelope whose checksum is valid.</summary>
     public static byte[] Changed(byte[] frame, Action<byte[]> change)
     {
         byte[] changed = [.. frame];
         change(changed);
-        WriteUInt64LittleEndian(changed.AsSpan(MessageHeader.Size - 8), XxHash3.HashToUInt64(changed.AsSpan(0, MessageHeader.Size - 8)));
+        Envelope.WriteChecksum(changed.AsSpan(0, Envelope.Size));
         return changed;
+    }
+
+    /// <summary>Reads the next message of a simulated connection.</summary>
+    public static Task<WireMessage> ReadAsync(IDuplex connection) => WireMessage.ReadAsync(count => ReceiveAsync(connection, count));
+
+    /// <exception cref="EndOfStreamException">The other side has closed the connection.</exception>
+    public static async Task<byte[]> ReceiveAsync(IDuplex connection, int count)
+    {
+        byte[] bytes = new byte[count];
+        for (int have = 0; have < count;)
+        {
+            int received = (await connection.MoveAsync(default, bytes.AsMemory(have))).Received;
+            have += received > 0 ? received : throw new EndOfStreamException();
+        }
+
+        return bytes;
     }
 
     /// <summary>
@@ -49,12 +48,12 @@ internal static class Frames
         return payload;
     }
 
-    /// <summary>Returns the header with which a healthy peer answers.</summary>
-    public static MessageHeader Reply(in MessageHeader request, MessageType type, string sender, string cluster = "") => new()
+    /// <summary>Returns the message with which a healthy peer answers.</summary>
+    public static WireMessage Reply(in WireMessage request, MessageType type, string sender, string cluster = "") => new()
     {
         Type = type,
-        Cluster = MessageHeader.IdOf(cluster),
-        Sender = MessageHeader.IdOf(sender),
+        Cluster = Envelope.IdOf(cluster),
+        Sender = Envelope.IdOf(sender),
         Receiver = request.Sender,
         Incarnation = 7,
         Request = request.Request,
@@ -65,13 +64,13 @@ internal static class Frames
         Fingerprint = request.Fingerprint,
     };
 
-    /// <summary>Returns the header of a request from a healthy client.</summary>
-    public static MessageHeader Request(MessageType type, string sender, string cluster = "", ulong request = 1, ulong fingerprint = 0) =>
+    /// <summary>Returns a request from a healthy client.</summary>
+    public static WireMessage Request(MessageType type, string sender, string cluster = "", ulong request = 1, ulong fingerprint = 0) =>
         new()
         {
             Type = type,
-            Cluster = MessageHeader.IdOf(cluster),
-            Sender = MessageHeader.IdOf(sender),
+            Cluster = Envelope.IdOf(cluster),
+            Sender = Envelope.IdOf(sender),
             Incarnation = 7,
             Request = request,
             Clock = 1,

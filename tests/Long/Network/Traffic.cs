@@ -1,4 +1,5 @@
 using System.Globalization;
+using Dpwa.Rpc;
 
 namespace Dpwa.Long.Tests.Network;
 

@@ -18,7 +18,7 @@ public class MemberChurnTests(ITestOutputHelper output)
     {
         public string Name { get; } = name;
 
-        public ulong Id { get; } = MessageHeader.IdOf(name);
+        public ulong Id { get; } = Envelope.IdOf(name);
 
         public TimeSpan NextLook { get; set; } = born;
 

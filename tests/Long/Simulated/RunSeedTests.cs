@@ -1,3 +1,4 @@
+using Dpwa.Rendezvous;
 using Dpwa.Tests.Run;
 
 namespace Dpwa.Long.Tests.Simulated;

@@ -1,3 +1,4 @@
+using Dpwa.Rendezvous;
 using Dpwa.Tests.Faults;
 
 namespace Dpwa.Long.Tests.Simulated;

@@ -1,4 +1,5 @@
 using System.Numerics.Tensors;
+using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Rpc;
 using Dpwa.Simulation.Network;
@@ -74,9 +75,9 @@ public class SlowLinkTests
         Array.ForEach(cluster.Workers, worker => cluster.Start(worker, steps: 200));
         cluster.Cluster.Run(100 * StepTime);
         RpcEndpoint asking = Inside.PartsOf(cluster[1].Dpwa).Endpoint;
-        Response? pong = null;
+        Response<ModelInfo>? pong = null;
 
-        asking.Start(async () => pong = await asking.Client.PingAsync(asking.Peers.Record(asking.Peers.Ids.Single())!));
+        asking.Start(async () => pong = await new Ping().SendAsync(asking, asking.Peers.Record(asking.Peers.Ids.Single())!));
         cluster.Cluster.Run(10 * StepTime);
 
         Assert.True(pong?.IsSuccess);

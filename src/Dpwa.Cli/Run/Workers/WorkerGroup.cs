@@ -1,4 +1,5 @@
 using Dpwa.Cli.Run.Processes;
+using Dpwa.Membership;
 using Dpwa.Run;
 
 namespace Dpwa.Cli.Run.Workers;

@@ -2,7 +2,6 @@ using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Policies;
-using Dpwa.Protocol;
 using Dpwa.Rpc;
 using Dpwa.StateTransfer;
 
@@ -15,7 +14,7 @@ namespace Dpwa.Methods.OneWay;
 /// </remarks>
 internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
 {
-    private static readonly Response Canceled = new(new(FailureKind.Leaving, "the download was canceled"));
+    private static readonly Response<ModelInfo> Canceled = new(new(FailureKind.Leaving, "the download was canceled"));
 
     private readonly Lock _lock = new();
     private readonly RpcEndpoint _endpoint = parts.Endpoint;
@@ -23,8 +22,8 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
     /// <summary>The request of the download in progress, or null.</summary>
     private volatile DownloadRequest? _current;
 
-    /// <summary>The source's message with the last fragment; null before the first.</summary>
-    private MessageHeader? _source;
+    /// <summary>The description that came with the last fragment; null before the first.</summary>
+    private ModelInfo? _source;
 
     private TimeSpan _notBefore;
     private bool _hasReplaced;
@@ -48,20 +47,20 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
     }
 
     /// <summary>Returns true if a packet fits the model that is being downloaded; otherwise, false.</summary>
-    public bool Admits(in MessageHeader theirs)
+    public bool Admits(in ModelInfo theirs)
     {
         double slack = Staleness.SlackOf(parts.Comparison.Pace, _endpoint.Options);
         lock (_lock)
         {
-            return _source is { } source && !source.InitialWeights.DifferFrom(theirs.InitialWeights)
-                && source.Loads == theirs.Loads && theirs.Work > source.Work - slack;
+            return _source is { } source && !source.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights)
+                && source.Version.Loads == theirs.Version.Loads && theirs.Work > source.Work - slack;
         }
     }
 
     /// <summary>Starts a download while the training continues, unless one is in progress or has just failed.</summary>
     public void Begin(PeerRecord peer)
     {
-        var request = new DownloadRequest(DownloadRequest.ToCatchUp, MessageHeader.Copy);
+        var request = new DownloadRequest(DownloadRequest.ToCatchUp, FetchPurpose.Copy);
         lock (_lock)
         {
             if (_current is not null || _endpoint.Now < _notBefore || HasTrainingEnded || !(runner.HasAnchor || IsModelLost))
@@ -71,13 +70,13 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
 
         _endpoint.Start(async () =>
         {
-            (MessageHeader own, TimeSpan began) = (parts.Clock.Stamp(default(MessageHeader)), _endpoint.Now);
-            Response copied = await RunAsync(peer, request).ConfigureAwait(false);
+            (ModelInfo own, TimeSpan began) = (parts.Clock.Info, _endpoint.Now);
+            Response<ModelInfo> copied = await RunAsync(peer, request).ConfigureAwait(false);
             string name = _endpoint.NameOf(peer.Id);
             if (copied.IsSuccess)
             {
-                parts.Results.Add(parts.Results.Of(copied.Header, factor: 1, began, parts.Replica.Layout.PayloadLength));
-                parts.Decisions.Met(ExchangeAction.Adopt, own, copied.Header);
+                parts.Results.Add(parts.Results.Of(copied.Value, factor: 1, began, parts.Replica.Layout.PayloadLength));
+                parts.Decisions.Met(ExchangeAction.Adopt, own, copied.Value);
                 parts.Schedules.BeginFetch(peer.Id);
             }
             else if (!copied.Failure.IsNormal)
@@ -88,7 +87,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
     }
 
     /// <summary>Downloads a peer's anchor before the first step; see <see cref="CopyModel"/>.</summary>
-    public ValueTask<Response> CopyAsync(PeerRecord peer, DownloadRequest request)
+    public ValueTask<Response<ModelInfo>> CopyAsync(PeerRecord peer, DownloadRequest request)
     {
         lock (_lock)
             Start(request);
@@ -116,7 +115,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
         parts.Replica.Clear();
     }
 
-    private async ValueTask<Response> RunAsync(PeerRecord peer, DownloadRequest request)
+    private async ValueTask<Response<ModelInfo>> RunAsync(PeerRecord peer, DownloadRequest request)
     {
         try
         {
@@ -144,24 +143,24 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner)
         {
             if (!IsCurrent(request))
                 return;
-            _source = part.Header;
-            runner.Adopt(((Snapshot)part.Body!.Memory).Lease(), part.Body.Range.End);
+            _source = part.Info;
+            runner.Adopt(part.Body!.Memory.Lease(), part.Body.Range.End);
         }
     }
 
-    private Response Complete(DownloadedModel model)
+    private Response<ModelInfo> Complete(DownloadedModel model)
     {
         if (model.Body is null)
             return new(model.Failure);
 
         // A forwarding peer may be as far behind as this worker.
-        MessageHeader own = parts.Clock.Stamp(default(MessageHeader));
-        bool isNewer = model.Header.Work > own.Work || own.InitialWeights.DifferFrom(model.Header.InitialWeights);
+        ModelInfo own = parts.Clock.Info;
+        bool isNewer = model.Info.Work > own.Work || own.Version.InitialWeights.DifferFrom(model.Info.Version.InitialWeights);
         if (own.Round > 0 && !isNewer && !IsModelLost)
-            return new(new(FailureKind.NothingNewer, $"the model of {_endpoint.Describe(model.Header.Sender)} is not newer"));
-        var anchor = (Snapshot)model.Body.Memory;
+            return new(new(FailureKind.NothingNewer, $"the model of {_endpoint.Describe(model.Info.Sender)} is not newer"));
+        Snapshot anchor = model.Body.Memory;
         anchor.IsMutable = true;
-        Response result = parts.Transfer.Adopt(model);
+        Response<ModelInfo> result = parts.Transfer.Adopt(model);
         if (!result.IsSuccess)
             return result;
         (_hasReplaced, IsModelLost) = (true, false);

@@ -57,7 +57,7 @@ internal sealed class OneWayHost : IMethod
 
         if (_mesh is not null || _parts.Endpoint.IsClosing)
             return;
-        var mesh = new StreamMesh(_parts.Endpoint, _parts.Contacts, MessageHeader.IdOf(_name), Receive) { Opened = RepeatLastLedger };
+        var mesh = new StreamMesh(_parts.Endpoint, _parts.Contacts, _name, Receive) { Opened = RepeatLastLedger };
         _runner.Connect(mesh.Neighbors);
         (_mesh = mesh).Start();
     }
@@ -277,11 +277,11 @@ internal sealed class OneWayHost : IMethod
     }
 
     /// <summary>A worker with the same initial weights that is not stale gets the peers' progress from their messages.</summary>
-    private bool CatchesUpWith(MessageHeader peer)
+    private bool CatchesUpWith(ModelInfo peer)
     {
-        MessageHeader own = _parts.Clock.Stamp(default(MessageHeader));
-        bool hasSameStart = !own.InitialWeights.DifferFrom(peer.InitialWeights);
-        bool isComparable = (own.InitialWeights == default) == (peer.InitialWeights == default);
+        ModelInfo own = _parts.Clock.Info;
+        bool hasSameStart = !own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights);
+        bool isComparable = (own.Version.InitialWeights == default) == (peer.Version.InitialWeights == default);
         return _requiresCommonModel && hasSameStart && isComparable
             && peer.Work - own.Work <= Staleness.SlackOf(_parts.Comparison.Pace, _parts.Endpoint.Options);
     }
@@ -292,12 +292,12 @@ internal sealed class OneWayHost : IMethod
         try
         {
             var messages = new WireReader(packet);
-            MessageHeader theirs = PacketFormat.ReadStatus(ref messages, ledger) with { Sender = origin };
+            ModelInfo theirs = PacketFormat.ReadStatus(ref messages, ledger) with { Sender = origin };
             if (!PacketFormat.HasValidMessages(messages, _runner.Blocks.Length))
                 return false;
             if (_download.IsActive)
                 return !_download.Admits(theirs) || !_runner.Receive(origin, messages).IsMalformed;
-            MessageHeader own = _parts.Policies.Stamp(_parts.Clock.Stamp(default(MessageHeader)), _parts.Clock.Round);
+            ModelInfo own = _parts.Policies.Annotate(_parts.Clock.Info, _parts.Clock.Round);
             if (_download.IsModelLost)
                 _download.Begin(neighbor);
             if (!_runner.HasAnchor || LoadIsolation.KeepsApart(own, theirs))
@@ -319,7 +319,7 @@ internal sealed class OneWayHost : IMethod
         }
     }
 
-    private ExchangeAction Decide(in MessageHeader own, in MessageHeader theirs, Ledger theirLedger)
+    private ExchangeAction Decide(in ModelInfo own, in ModelInfo theirs, Ledger theirLedger)
     {
         Ledger ledger = _parts.Clock.SharedLedger(Ledgers.Rent());
         ExchangeAction action = Staleness.DecideOneWay(
@@ -328,7 +328,7 @@ internal sealed class OneWayHost : IMethod
         return action;
     }
 
-    private void Note(in Reception reception, in MessageHeader own, in MessageHeader theirs, Ledger ledger, int bytes)
+    private void Note(in Reception reception, in ModelInfo own, in ModelInfo theirs, Ledger ledger, int bytes)
     {
         if (reception.IsApplied)
         {

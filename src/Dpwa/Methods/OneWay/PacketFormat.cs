@@ -18,30 +18,35 @@ internal static class PacketFormat
     /// <summary>Returns the maximum size of the part before the messages.</summary>
     public static int MaxStatusBytes(Ledger ledger) => 24 + LedgerFormat.MaxBytes(ledger);
 
-    public static void WriteStatus(ref WireWriter writer, in MessageHeader status, Ledger ledger)
+    public static void WriteStatus(ref WireWriter writer, in ModelInfo status, Ledger ledger)
     {
-        writer.Number((status.IsFromFirst ? FromFirstBit : 0) | (status.IsIsolated ? IsolatedBit : 0) | (status.HasJumped ? JumpedBit : 0));
-        writer.Fixed(status.Loads);
-        writer.Fixed(status.Lineage);
-        writer.Fixed(status.InitialWeights);
+        int bits =
+            (status.Version.IsFromFirst ? FromFirstBit : 0) | (status.IsIsolated ? IsolatedBit : 0) | (status.HasJumped ? JumpedBit : 0);
+        writer.Number(bits);
+        writer.Fixed(status.Version.Loads);
+        writer.Fixed(status.Version.Lineage);
+        writer.Fixed(status.Version.InitialWeights);
         writer.Fixed((float)status.Clock);
         writer.Fixed((float)status.Loss);
         LedgerFormat.Write(ref writer, ledger);
     }
 
-    /// <summary>Reads the part before the messages from untrusted bytes, into the fields of a header.</summary>
-    public static MessageHeader ReadStatus(ref WireReader reader, Ledger ledger)
+    /// <summary>Reads the part before the messages from untrusted bytes.</summary>
+    public static ModelInfo ReadStatus(ref WireReader reader, Ledger ledger)
     {
         long bits = reader.Number(FromFirstBit | IsolatedBit | JumpedBit);
-        var status = new MessageHeader
+        var status = new ModelInfo
         {
-            IsFromFirst = (bits & FromFirstBit) != 0,
             IsIsolated = (bits & IsolatedBit) != 0,
             HasJumped = (bits & JumpedBit) != 0,
-            Loads = reader.Fixed<byte>(),
-            Lineage = reader.Fixed<ushort>(),
-            InitialWeights = reader.Fixed<InitialWeights>(),
-            Clock = reader.Fixed<float>(),
+            Version = new()
+            {
+                IsFromFirst = (bits & FromFirstBit) != 0,
+                Loads = reader.Fixed<byte>(),
+                Lineage = reader.Fixed<ushort>(),
+                InitialWeights = reader.Fixed<InitialWeights>(),
+                Clock = reader.Fixed<float>(),
+            },
             Loss = reader.Fixed<float>(),
         };
         reader.Require(double.IsFinite(status.Clock) && status.Clock >= 0);

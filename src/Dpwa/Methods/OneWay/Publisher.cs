@@ -1,4 +1,5 @@
 using Dpwa.Methods.Streams;
+using Dpwa.Model;
 using Dpwa.Progress;
 using Dpwa.Protocol;
 
@@ -94,7 +95,7 @@ internal sealed class Publisher(MethodParts parts)
 
     private void Begin(Packet packet)
     {
-        MessageHeader status = parts.Policies.Stamp(parts.Clock.Stamp(default(MessageHeader)), parts.Clock.Round);
+        ModelInfo status = parts.Policies.Annotate(parts.Clock.Info, parts.Clock.Round);
         var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(parts.Clock.SharedLedger(_ledger))));
         PacketFormat.WriteStatus(ref writer, status with { Loss = parts.Live.Loss }, _ledger);
         (packet.Length, _overhead) = (writer.Length, Frame.HeaderSize + writer.Length);

@@ -1,7 +1,10 @@
 using System.Runtime.CompilerServices;
+using Dpwa.Membership;
 using Dpwa.Model;
+using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Policies;
+using Dpwa.Progress;
 using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Reporting;
@@ -18,6 +21,8 @@ internal sealed class AdPsgd(
     RpcEndpoint endpoint, Replica replica, ReplicaClock clock, WorkerPolicies policies, ModelComparison comparison,
     DecisionLog decisions, StepResults results, ScheduleTransfer schedules) : IExchange
 {
+    private static readonly Pool<Ledger> Ledgers = new(static () => new());
+
     private readonly MemorySharing _sharing = new(endpoint);
     private readonly ActiveExchanges _active = new(endpoint, policies);
 
@@ -26,8 +31,8 @@ internal sealed class AdPsgd(
 
     private static readonly Failure AlreadyExchanging = new(FailureKind.Busy, "the previous exchange with the peer is still in progress");
 
-    /// <summary>A test hook, called after each commit attempt with the peer's message and the snapshot that was sent.</summary>
-    public Action<MessageHeader, Snapshot, CommitOutcome>? Decided { get; set; }
+    /// <summary>A test hook, called after each commit attempt with the peer's model and the snapshot that was sent.</summary>
+    public Action<ModelInfo, Snapshot, CommitOutcome>? Decided { get; set; }
 
     /// <summary>Called after an exchange has changed the shared state.</summary>
     public Action? Applied { get; set; }
@@ -62,6 +67,7 @@ internal sealed class AdPsgd(
     {
         if (!_active.TryAsk(peer.Id))
             return AlreadyExchanging;
+        Ledger ledger = Ledgers.Rent();
 
         try
         {
@@ -71,16 +77,22 @@ internal sealed class AdPsgd(
             TimeSpan began = endpoint.Now;
             using Snapshot own = replica.LeaseNewest()
                 ?? throw new TransportException(new(FailureKind.Leaving, "this worker has shut down"));
-            MessageHeader offer = Offer(peer, own);
-            using ResponseLease answer = await endpoint.Connections.AskAsync(peer, offer, own.Ledger).ConfigureAwait(false);
+            var offer = new Offer(Describe(own, peer), own.Ledger);
+            using ResponseLease answer = await endpoint.Connections.AskAsync(peer, offer).ConfigureAwait(false);
             if (answer.Failure.Text is not null)
                 return answer.Failure;
-            _active.Accepted(answer.Link!);
-            return await SwapAsync(answer.Link!, PlanOfAnswer(answer.Link!), own, began, isOwn: true).ConfigureAwait(false);
+
+            Link link = answer.Link!;
+            var accepted = Acceptance.Read(link, ledger);
+            RunStamp.RequireModel(link, replica.Layout);
+            _active.Accepted(link);
+            return await SwapAsync(link, new(accepted.Counterpart), own, new(accepted.Model, ledger), began, isOwn: true)
+                .ConfigureAwait(false);
         }
         finally
         {
             _active.End(peer.Id, isOwn: true);
+            Ledgers.Return(ledger);
         }
     }
 
@@ -99,36 +111,39 @@ internal sealed class AdPsgd(
             return;
         }
 
+        Ledger ledger = Ledgers.Rent();
         try
         {
+            var offer = Offer.Read(link, ledger);
             using Snapshot? own = replica.LeaseNewest();
-            MessageHeader offer = own is null ? default : Offer(peer, own);
-            if (own is null || LoadIsolation.KeepsApart(offer, link.Theirs))
+            ModelInfo info = own is null ? default : Describe(own, peer);
+            if (own is null || LoadIsolation.KeepsApart(info, offer.Model))
             {
                 link.Refuse(own is null ? RefusalReason.Busy : RefusalReason.Isolated);
                 return;
             }
 
             // Only one side decides whether a model is stale, because the two may count different numbers of live workers.
-            ExchangeAction action = comparison.Decide(own.Version, own.Ledger, link.Theirs, link.TheirLedger);
+            ExchangeAction action = comparison.Decide(own.Version, own.Ledger, offer.Model, ledger);
             TimeSpan began = endpoint.Now;
-            link.Answer(offer with { Type = MessageType.Accepted, Flags = (uint)action }, own.Ledger);
-            await SwapAsync(link, new(action), own, began, isOwn: false).ConfigureAwait(false);
+            link.Answer(new Acceptance(action, info, own.Ledger));
+            await SwapAsync(link, new(action), own, offer, began, isOwn: false).ConfigureAwait(false);
         }
         finally
         {
             _active.End(peer.Id, isOwn: false);
+            Ledgers.Return(ledger);
         }
     }
 
     /// <summary>Carries out a planned swap; both sides run this. Each side commits only if both payloads have been confirmed.</summary>
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
-    private async ValueTask<Failure> SwapAsync(Link link, ExchangePlan plan, Snapshot own, TimeSpan began, bool isOwn)
+    private async ValueTask<Failure> SwapAsync(Link link, ExchangePlan plan, Snapshot own, Offer theirs, TimeSpan began, bool isOwn)
     {
-        using IncomingPayload theirs = MemoryFor(plan, own, link);
+        using IncomingPayload incoming = MemoryFor(plan, own, link);
 
         // If the connection breaks or times out, these calls throw, and the shared state is unchanged.
-        Failure failure = await link.Transfer.SwapAsync(own, theirs).ConfigureAwait(false);
+        Failure failure = await link.Transfer.SwapAsync(own, incoming, theirs.Model.Sequence).ConfigureAwait(false);
         link.Watchdog.Extend(2 * (endpoint.Now - began));
         bool isConfirmed = await link.Transfer.ConfirmAsync(isGood: failure.Text is null).ConfigureAwait(false);
         Swapped?.Invoke(link, endpoint.Now - began);
@@ -139,12 +154,12 @@ internal sealed class AdPsgd(
         if (!isConfirmed)
             return new(FailureKind.Checksum, $"{link.PeerName} could not use the parameters: they were corrupted in transit");
 
-        MessageHeader before = clock.Stamp(default(MessageHeader));
-        Encounter encounter = comparison.EncounterWith(link.Theirs, link.Peer);
-        CommitResult result = replica.Commit(plan, theirs, link.Theirs, link.TheirLedger, own, encounter);
-        Decided?.Invoke(link.Theirs, own, result.Outcome);
-        Note(link, plan, result, began, isOwn);
-        decisions.Exchanged(plan, before, link.Theirs, result);
+        ModelInfo before = clock.Info;
+        Encounter encounter = comparison.EncounterWith(theirs.Model, link.Peer);
+        CommitResult result = replica.Commit(plan, incoming, theirs.Model, theirs.Ledger, own, encounter);
+        Decided?.Invoke(theirs.Model, own, result.Outcome);
+        Note(link, theirs.Model, plan, result, began, isOwn);
+        decisions.Exchanged(plan, before, theirs.Model, result);
         if (result.IsApplied)
             Applied?.Invoke();
         return default;
@@ -160,15 +175,12 @@ internal sealed class AdPsgd(
         IncomingPayload? memory = _averagesOnArrival && plan.Action == ExchangeAction.Average
             ? replica.TryBeginAverage(own, isInMemory: link.Memory is not null)
             : replica.TryRent();
-        if (memory is null)
-            link.Abort();
-        return memory ?? throw new TransportException(link.NoMemory);
+        return memory ?? throw link.Abort(SnapshotClient.NoMemory(link));
     }
 
     /// <summary>Reports an exchange to the policies, and its result to the training thread.</summary>
-    private void Note(Link link, in ExchangePlan plan, in CommitResult result, TimeSpan began, bool isOwn)
+    private void Note(Link link, in ModelInfo theirs, in ExchangePlan plan, in CommitResult result, TimeSpan began, bool isOwn)
     {
-        ref readonly MessageHeader theirs = ref link.Theirs;
         if (result.Outcome is CommitOutcome.Rejected or CommitOutcome.AppliedToOutlier)
             policies.Disturbed();
         link.Record?.MetInRound = clock.Round;
@@ -196,23 +208,6 @@ internal sealed class AdPsgd(
             ? comparison.Pace.Workers * ((endpoint.Now - began) / step)
             : 0;
 
-    /// <summary>Returns this worker's side of the action in the peer's response.</summary>
-    /// <exception cref="TransportException">The action is invalid.</exception>
-    private static ExchangePlan PlanOfAnswer(Link link)
-    {
-        ExchangeAction? action = (ExchangeAction)link.Theirs.Flags switch
-        {
-            ExchangeAction.Average => ExchangeAction.Average,
-            ExchangeAction.Adopt => ExchangeAction.Donate,
-            ExchangeAction.Donate => ExchangeAction.Adopt,
-            _ => null,
-        };
-        if (action is not null)
-            return new(action.Value);
-        link.Abort();
-        throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} accepted a swap with an unknown action"));
-    }
-
-    private MessageHeader Offer(PeerRecord peer, Snapshot own) =>
-        policies.Stamp(endpoint.Message(MessageType.Offer, peer.Id, own) with { Rejects = peer.IsRejected }, clock.Round);
+    private ModelInfo Describe(Snapshot own, PeerRecord peer) =>
+        policies.Annotate(clock.InfoOf(own, endpoint.Now) with { Rejects = peer.IsRejected }, clock.Round);
 }

@@ -1,5 +1,4 @@
 using Dpwa.Peers;
-using Dpwa.Rpc;
 
 namespace Dpwa.Methods.Pairwise;
 

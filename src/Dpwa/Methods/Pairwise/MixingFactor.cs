@@ -1,5 +1,5 @@
+using Dpwa.Model;
 using Dpwa.Monitoring;
-using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Rpc;
 
@@ -19,15 +19,15 @@ internal sealed class MixingFactor(RpcEndpoint endpoint, ReplicaClock replicaClo
     /// Computes the mixing factor. Returns an error message, or null on success. It never throws, because an exception from
     /// a user's rule must not leave <c>UpdateWait</c> blocked.
     /// </summary>
-    public string? Compute(MessageHeader header, TimeSpan age, double loss, out double a)
+    public string? Compute(ModelInfo theirs, TimeSpan age, double loss, out double a)
     {
-        a = Configured(replicaClock.Version.Clock, header.Clock, loss, header.Loss);
+        a = Configured(replicaClock.Version.Clock, theirs.Clock, loss, theirs.Loss);
         string? problem = null;
         if (endpoint.Options.Rule is { } rule)
         {
             try
             {
-                a = rule.Factor(new(replicaClock.Version.Clock, header.Clock, loss, header.Loss, age, a));
+                a = rule.Factor(new(replicaClock.Version.Clock, theirs.Clock, loss, theirs.Loss, age, a));
                 problem = a is >= 0 and <= 1
                     ? null
                     : $"the rule {rule.GetType().Name} returned {a}; a mixing factor must be between 0 and 1";
@@ -56,9 +56,9 @@ internal sealed class MixingFactor(RpcEndpoint endpoint, ReplicaClock replicaClo
     }
 
     /// <summary>Returns a failure if a peer's loss cannot be used.</summary>
-    public Failure JudgeLossOf(MessageHeader header) => UsesLoss && !IsUsable(header.Loss)
+    public Failure JudgeLossOf(ModelInfo theirs) => UsesLoss && !IsUsable(theirs.Loss)
         ? new(FailureKind.BadState,
-            $"{endpoint.Describe(header.Sender)} reported the loss {header.Loss}, which must be finite and non-negative")
+            $"{endpoint.Describe(theirs.Sender)} reported the loss {theirs.Loss}, which must be finite and non-negative")
         : default;
 
     /// <summary>

@@ -3,10 +3,10 @@ using Dpwa.Model;
 using Dpwa.Peers;
 using Dpwa.Policies;
 using Dpwa.Progress;
-using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Reporting;
 using Dpwa.Rpc;
+using Dpwa.StateTransfer;
 
 namespace Dpwa.Methods.Pairwise;
 
@@ -20,18 +20,18 @@ internal sealed class PullMethod : IMethod, IExchange
     private readonly RpcEndpoint _endpoint;
     private readonly MemorySharing _sharing;
     private readonly MixingFactor _factor;
-    private readonly ModelSink _sink;
+    private readonly SnapshotClient _client;
     private readonly Ledger _own = new();
     private readonly Func<bool> _hasExchanged;
 
-    /// <summary>The peer's parameters, until the training thread takes them, and the message that has brought them.</summary>
+    /// <summary>The peer's parameters, until the training thread takes them, and their description.</summary>
     private IncomingPayload? _fetched;
-    private (MessageHeader Header, TimeSpan AskedAt) _response;
+    private (ModelInfo Info, TimeSpan AskedAt) _response;
 
     public PullMethod(MethodParts parts)
     {
         (_parts, _endpoint, _sharing, _factor) = (parts, parts.Endpoint, new(parts.Endpoint), new(parts.Endpoint, parts.Clock));
-        (_sink, Exchange) = (new(parts.Replica.TryRent, new()), new(parts.Endpoint, this, parts.Contacts, parts.ExchangeEnded));
+        (_client, Exchange) = (new(parts.Endpoint, parts.Replica), new(parts.Endpoint, this, parts.Contacts, parts.ExchangeEnded));
         _hasExchanged = () => !Exchange.IsUnderWay;
 
         // Each peer gets the snapshot of the step in which it asks.
@@ -64,9 +64,8 @@ internal sealed class PullMethod : IMethod, IExchange
         if (failure.Text is not null)
             return failure;
         TimeSpan asked = _endpoint.Now;
-        MessageHeader request = _endpoint.Message(MessageType.Fetch, peer.Id);
-        Response response = await _endpoint.Client.AskAsync(peer, request, _sink).ConfigureAwait(false);
-        failure = response.IsSuccess ? _factor.JudgeLossOf(response.Header) : response.Failure;
+        Fetched response = await _client.FetchAsync(peer, new()).ConfigureAwait(false);
+        failure = response.Body is not null ? _factor.JudgeLossOf(response.Info) : response.Failure;
         if (failure.Text is not null)
         {
             response.Body?.Dispose();
@@ -74,7 +73,7 @@ internal sealed class PullMethod : IMethod, IExchange
         }
 
         peer.Received(response.Body!.Length, _endpoint.Now - peer.AnsweredAt);
-        _response = (response.Header, asked);
+        _response = (response.Info, asked);
         Volatile.Write(ref _fetched, response.Body);
         return default;
     }
@@ -87,7 +86,7 @@ internal sealed class PullMethod : IMethod, IExchange
             return StepResults.Nothing(UpdateOutcome.Skipped, problem);
         UpdateResult earlier = _parts.Results.Take(StepResults.Nothing());
         using IncomingPayload? theirs = Interlocked.Exchange(ref _fetched, null);
-        return theirs is null ? earlier : Mix(theirs, _response.Header, loss);
+        return theirs is null ? earlier : Mix(theirs, _response.Info, loss);
     }
 
     public Task<BootstrapResult> JoinAsync(TimeSpan timeout, bool isOptional) => _parts.NewLateJoin().RunAsync(timeout, isOptional);
@@ -108,16 +107,17 @@ internal sealed class PullMethod : IMethod, IExchange
     public void Dispose() => Interlocked.Exchange(ref _fetched, null)?.Dispose();
 
     /// <summary>Averages the models. The clock becomes <c>c_i ← a·c_j + (1−a)·c_i</c>, where c_j is that of the peer's model.</summary>
-    private UpdateResult Mix(IncomingPayload model, in MessageHeader theirs, double loss)
+    private UpdateResult Mix(IncomingPayload model, in ModelInfo theirs, double loss)
     {
         UpdateResult result = _parts.Results.Of(theirs, factor: 0, _response.AskedAt, model.Length);
         if (_factor.Compute(theirs, result.Age, loss, out double a) is { } unusable)
             return _parts.Results.Rejection(theirs, $"the parameters of {result.Peer} are not averaged: {unusable}");
 
-        MessageHeader own = _parts.Clock.Stamp(default(MessageHeader));
-        ExchangeAction action = _parts.Comparison.Decide(own.Version, _parts.Clock.LiveLedger(_own), theirs, _sink.Ledger, allowsLag: true);
+        ModelInfo own = _parts.Clock.Info;
+        ExchangeAction action =
+            _parts.Comparison.Decide(own.Version, _parts.Clock.LiveLedger(_own), theirs, _client.Ledger, allowsLag: true);
         ExchangePlan plan = action == ExchangeAction.Average ? new(ExchangeAction.Mix) { Factor = a } : new(action);
-        _parts.Clock.Pulled(plan, theirs, _sink.Ledger);
+        _parts.Clock.Pulled(plan, theirs, _client.Ledger);
         _parts.Decisions.Met(plan.Action, own, theirs);
         _parts.Live.Mix(model, model.Range, plan.Factor);
         return result with { Factor = plan.Factor };

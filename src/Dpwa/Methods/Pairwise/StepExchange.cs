@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using Dpwa.Peers;
 using Dpwa.Rpc;
+using Dpwa.StateTransfer;
 
 namespace Dpwa.Methods.Pairwise;
 
@@ -58,7 +59,7 @@ internal sealed class StepExchange(RpcEndpoint endpoint, IExchange method, PeerC
         endpoint.Start(async () =>
         {
             TimeSpan began = endpoint.Now;
-            Failure failure = (await endpoint.Client.PingAsync(peer).ConfigureAwait(false)).Failure;
+            Failure failure = (await new Ping().SendAsync(endpoint, peer).ConfigureAwait(false)).Failure;
             lock (_lock)
                 _dialing.Remove(peer.Id);
             if (failure.Text is not null && !(peer.HasSaidGoodbye && failure.IsAway))

@@ -4,6 +4,26 @@ using Dpwa.Rpc;
 
 namespace Dpwa.Methods.Streams;
 
+/// <summary>Asks to turn a new connection into a stream of frames.</summary>
+/// <param name="Method">The name of the sender's method.</param>
+/// <param name="Subscribes">Whether the frames flow from the receiver of the request to its sender.</param>
+internal readonly record struct StreamRequest(string Method, bool Subscribes) : IMessage
+{
+    public MessageType Type => MessageType.StreamRequest;
+
+    public static StreamRequest Read(Link link)
+    {
+        WireReader fields = link.TheirFields;
+        return link.Valid(new StreamRequest(fields.Text(), fields.Flag()), fields);
+    }
+
+    public void Write(ref WireWriter writer)
+    {
+        writer.Text(Method);
+        writer.Flag(Subscribes);
+    }
+}
+
 /// <summary>Processes a packet. Returns false if it is malformed.</summary>
 /// <param name="origin">The worker that has written it.</param>
 /// <param name="neighbor">The worker that has delivered it: the same one, or one that forwards.</param>
@@ -17,9 +37,9 @@ internal delegate bool PacketHandler(ulong origin, PeerRecord neighbor, ReadOnly
 /// </remarks>
 /// <param name="endpoint">This worker.</param>
 /// <param name="contacts">Reports the failures.</param>
-/// <param name="method">The ID of the method, which the peers must share.</param>
+/// <param name="method">The name of the method, which the peers must share.</param>
 /// <param name="handle">Called with each packet, on the thread of its stream.</param>
-internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, ulong method, PacketHandler handle)
+internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, string method, PacketHandler handle)
 {
     /// <summary>The time between two attempts to open the missing streams, and between two updates of the routes.</summary>
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
@@ -65,14 +85,15 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, ul
     /// <summary>Answers a peer's stream request, and serves the stream until it ends.</summary>
     public async ValueTask AnswerAsync(Link link)
     {
-        if (link.Theirs.Sequence != method || link.Record is not { } peer)
+        var request = StreamRequest.Read(link);
+        if (request.Method != method || link.Record is not { } peer)
         {
             link.Refuse(RefusalReason.Unsupported);
             return;
         }
 
-        bool sends = link.Theirs.Flags == MessageHeader.Subscribe;
-        link.Answer(endpoint.Message(MessageType.Stream, link.Peer));
+        bool sends = request.Subscribes;
+        link.Answer(MessageType.Stream);
         contacts.Note(peer, failure: default, cost: default);
         lock (_lock)
         {
@@ -104,8 +125,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, ul
     private async Task DialAsync(PeerRecord peer, bool sends)
     {
         TimeSpan began = endpoint.Now;
-        MessageHeader request =
-            endpoint.Message(MessageType.StreamRequest, peer.Id) with { Sequence = method, Flags = sends ? 0 : MessageHeader.Subscribe };
+        var request = new StreamRequest(method, Subscribes: !sends);
         using ResponseLease response = await endpoint.Connections.AskExclusivelyAsync(peer, request).ConfigureAwait(false);
         lock (_lock)
             _notBefore[peer.Id] = endpoint.Now + Tick;

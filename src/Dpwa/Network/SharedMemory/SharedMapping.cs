@@ -1,15 +1,16 @@
 using System.Buffers;
 using System.IO.MemoryMappedFiles;
-using Dpwa.Model;
+using Dpwa.Protocol;
+using Dpwa.Rpc;
 using Microsoft.Win32.SafeHandles;
 
 namespace Dpwa.Network.SharedMemory;
 
 /// <summary>A shared file that is mapped into this process.</summary>
 /// <remarks>
-/// The first page holds the nonce that identifies the file and the sequence number of each snapshot (0 while it is
-/// invalid). It is followed by the snapshots. The garbage collector unmaps the
-/// file. Call <see cref="Dispose"/> only if no snapshot is in use.
+/// The first page holds the nonce that identifies the file and the sequence number of each payload (0 while it is
+/// invalid). It is followed by the payloads. The garbage collector unmaps the
+/// file. Call <see cref="Dispose"/> only if no payload is in use.
 /// </remarks>
 internal sealed unsafe class SharedMapping : IDisposable
 {
@@ -17,16 +18,16 @@ internal sealed unsafe class SharedMapping : IDisposable
 
     private readonly MemoryMappedViewAccessor _view;
     private readonly byte* _start;
-    private readonly ParameterLayout _layout;
+    private readonly long _slotBytes;
 
-    /// <summary>Maps a file that was created for this layout.</summary>
-    public SharedMapping(SafeFileHandle handle, ParameterLayout layout, MemoryMappedFileAccess access)
+    /// <summary>Maps a file that was created for this size of slots.</summary>
+    public SharedMapping(SafeFileHandle handle, long slotBytes, MemoryMappedFileAccess access)
     {
-        _layout = layout;
+        _slotBytes = slotBytes;
 
         // The mapping stays valid after the file is closed, so a reader keeps no descriptor open.
         using var file = MemoryMappedFile.CreateFromFile(
-            handle, mapName: null, LengthOf(layout), access, HandleInheritability.None, leaveOpen: true);
+            handle, mapName: null, LengthOf(slotBytes), access, HandleInheritability.None, leaveOpen: true);
         _view = file.CreateViewAccessor(0, 0, access);
 
         // AcquirePointer would keep the mapping until the process ends, unless it is disposed.
@@ -35,17 +36,17 @@ internal sealed unsafe class SharedMapping : IDisposable
 
     public ref ulong Nonce => ref ((ulong*)_start)[0];
 
-    /// <summary>Returns the length of the file. Only the snapshots that are used take memory.</summary>
-    public static long LengthOf(ParameterLayout layout) => OffsetOf(layout, SnapshotStore.Count);
+    /// <summary>Returns the length of the file. Only the payloads that are used take memory.</summary>
+    public static long LengthOf(long slotBytes) => OffsetOf(slotBytes, ISlotMemory.Count);
 
-    /// <summary>Returns the offset of a snapshot in the file.</summary>
-    public static long OffsetOf(ParameterLayout layout, int index) => Page + index * layout.PayloadLength;
+    /// <summary>Returns the offset of a payload in the file.</summary>
+    public static long OffsetOf(long slotBytes, int index) => Page + index * slotBytes;
 
-    /// <summary>Returns the sequence number of a snapshot.</summary>
+    /// <summary>Returns the sequence number of a payload.</summary>
     public ref ulong Sequence(int index) => ref ((ulong*)_start)[1 + index];
 
-    public Snapshot SnapshotAt(int index) =>
-        new(_layout, (offset, length) => new Part(this, _start + OffsetOf(_layout, index) + offset, length).Memory);
+    public IPayload Slot(int index) =>
+        new ChunkedPayload(_slotBytes, (offset, length) => new Part(this, _start + OffsetOf(_slotBytes, index) + offset, length).Memory);
 
     public void Dispose() => _view.Dispose();
 

@@ -1,29 +1,29 @@
 using System.IO.MemoryMappedFiles;
 using System.Runtime.Versioning;
-using Dpwa.Model;
+using Dpwa.Protocol;
 using Dpwa.Rpc;
 using Microsoft.Win32.SafeHandles;
 
 namespace Dpwa.Network.SharedMemory;
 
-/// <summary>Reads the snapshots of a peer on this host, see <see cref="SharedSnapshots"/>.</summary>
+/// <summary>Reads the payloads of a peer on this host, see <see cref="SharedSlots"/>.</summary>
 internal sealed class SharedPeer : IPeerMemory
 {
     /// <summary>The name of the anonymous file, as it appears in <c>/proc</c>.</summary>
     public const string FileName = "dpwa";
 
     private readonly SharedMapping _mapping;
-    private readonly Snapshot[] _snapshots;
+    private readonly IPayload[] _slots;
 
     private SharedPeer(SharedMapping mapping) =>
-        (_mapping, _snapshots) = (mapping, [.. Enumerable.Range(0, SnapshotStore.Count).Select(mapping.SnapshotAt)]);
+        (_mapping, _slots) = (mapping, [.. Enumerable.Range(0, ISlotMemory.Count).Select(mapping.Slot)]);
 
     /// <summary>Opens a peer's memory. Returns null if that is not possible.</summary>
     /// <param name="bytes">The encoded ticket; untrusted.</param>
-    /// <param name="layout">The layout of the model, which the peer shares.</param>
+    /// <param name="slotBytes">The size of a slot, which is the same for the peer.</param>
     /// <param name="problem">The reason for a failure.</param>
     [SupportedOSPlatform("linux")]
-    public static SharedPeer? TryOpen(ReadOnlySpan<byte> bytes, ParameterLayout layout, out string problem)
+    public static SharedPeer? TryOpen(ReadOnlySpan<byte> bytes, long slotBytes, out string problem)
     {
         problem = "the peer uses an unknown shared memory format";
         if (!SharedTicket.TryDecode(bytes, out SharedTicket ticket))
@@ -35,8 +35,8 @@ internal sealed class SharedPeer : IPeerMemory
             return null;
         try
         {
-            using SafeFileHandle file = Memfd.Open(ticket.Process, ticket.Descriptor, SharedMapping.LengthOf(layout));
-            var mapping = new SharedMapping(file, layout, MemoryMappedFileAccess.Read);
+            using SafeFileHandle file = Memfd.Open(ticket.Process, ticket.Descriptor, SharedMapping.LengthOf(slotBytes));
+            var mapping = new SharedMapping(file, slotBytes, MemoryMappedFileAccess.Read);
             if (mapping.Nonce == ticket.Nonce)
                 return new SharedPeer(mapping);
             mapping.Dispose();
@@ -50,10 +50,10 @@ internal sealed class SharedPeer : IPeerMemory
     }
 
     /// <inheritdoc/>
-    public IPayload? Snapshot(ulong sequence)
+    public IPayload? Find(ulong sequence)
     {
-        int index = Find(sequence);
-        return index < 0 ? null : _snapshots[index];
+        int index = IndexOf(sequence);
+        return index < 0 ? null : _slots[index];
     }
 
     /// <inheritdoc/>
@@ -62,15 +62,15 @@ internal sealed class SharedPeer : IPeerMemory
         // The number must be read after the values. A volatile read is only ordered before what follows it, so without the
         // barrier, ARM could read the number first, and miss that the values have changed since.
         Volatile.ReadBarrier();
-        return Find(sequence) >= 0;
+        return IndexOf(sequence) >= 0;
     }
 
     public void Dispose() => _mapping.Dispose();
 
-    /// <summary>Returns the index of the snapshot with a sequence number, or −1. Sequence numbers are never reused.</summary>
-    private int Find(ulong sequence)
+    /// <summary>Returns the index of the payload with a sequence number, or −1. Sequence numbers are never reused.</summary>
+    private int IndexOf(ulong sequence)
     {
-        for (int index = 0; index < _snapshots.Length; index++)
+        for (int index = 0; index < _slots.Length; index++)
         {
             if (sequence != 0 && Volatile.Read(ref _mapping.Sequence(index)) == sequence)
                 return index;

@@ -25,10 +25,13 @@ internal static class FrameBytes
         new TensorInfo("größe", [1], ElementType.BFloat16, TensorRole.Parameter),
     ]);
 
-    /// <summary>
-    /// Returns the body of a golden frame that has no attachment, or the content of the attachment of one without a body.
-    /// </summary>
-    public static ReadOnlySpan<byte> Body(string name) => Golden[name].AsSpan(MessageHeader.Size..^MessageHeader.TrailerSize);
+    /// <summary>Returns the fields of a golden frame, without the stamp.</summary>
+    public static ReadOnlySpan<byte> Fields(string name) =>
+        Golden[name].AsSpan(Envelope.Size)[EnvelopeOf(Golden[name]).StampLength..EnvelopeOf(Golden[name]).ContentLength];
+
+    /// <summary>Returns the body of a golden frame.</summary>
+    public static ReadOnlySpan<byte> Body(string name) =>
+        Golden[name].AsSpan((Envelope.Size + EnvelopeOf(Golden[name]).ContentWithChecksum)..^Envelope.ChecksumSize);
 
     /// <summary>
     /// Corrects the magic, the version, the lengths and the checksums of all frames from <paramref name="start"/> on.
@@ -36,15 +39,15 @@ internal static class FrameBytes
     /// </summary>
     public static byte[] Repair(byte[] bytes, int start, Random random)
     {
-        for (Span<byte> rest = bytes.AsSpan(Math.Min(start, bytes.Length)); rest.Length >= MessageHeader.Size && random.Next(32) != 0;)
+        for (Span<byte> rest = bytes.AsSpan(Math.Min(start, bytes.Length)); rest.Length >= Envelope.Size && random.Next(32) != 0;)
         {
-            MessageHeader header = MemoryMarshal.Read<MessageHeader>(rest[FieldsOffset..]);
-            int attachment = Math.Min(header.AttachmentLength, rest.Length - MessageHeader.Size);
-            int room = Math.Max(0, rest.Length - Attachment.Overhead - attachment);
+            Envelope header = EnvelopeOf(rest);
+            int content = Math.Min(header.ContentLength, Math.Max(0, rest.Length - Envelope.Size - Envelope.ChecksumSize));
+            int room = Math.Max(0, rest.Length - Envelope.Size - content - 2 * Envelope.ChecksumSize);
             if (random.Next(8) != 0)
-                header = header with { AttachmentLength = (ushort)attachment, BodyLength = Math.Min(header.BodyLength, (ulong)room) };
+                header = header with { ContentLength = (ushort)content, BodyLength = Math.Min(header.BodyLength, (ulong)room) };
             header.Write(rest);
-            rest = AfterChecksum(rest[MessageHeader.Size..], attachment - MessageHeader.TrailerSize);
+            rest = AfterChecksum(rest[Envelope.Size..], content);
             if (header.BodyLength > (ulong)room)
                 break;
             rest = AfterChecksum(rest, (int)header.BodyLength);
@@ -53,12 +56,14 @@ internal static class FrameBytes
         return bytes;
     }
 
+    private static Envelope EnvelopeOf(ReadOnlySpan<byte> frame) => MemoryMarshal.Read<Envelope>(frame[FieldsOffset..]);
+
     /// <summary>Writes the checksum behind some bytes, if there are any, and returns what follows it.</summary>
     private static Span<byte> AfterChecksum(Span<byte> bytes, int length)
     {
-        if (length <= 0 || length + MessageHeader.TrailerSize > bytes.Length)
+        if (length <= 0 || length + Envelope.ChecksumSize > bytes.Length)
             return bytes;
         WriteUInt64LittleEndian(bytes[length..], XxHash3.HashToUInt64(bytes[..length]));
-        return bytes[(length + MessageHeader.TrailerSize)..];
+        return bytes[(length + Envelope.ChecksumSize)..];
     }
 }

@@ -1,5 +1,5 @@
 using Dpwa.Configuration;
-using Dpwa.Peers;
+using Dpwa.Membership;
 
 namespace Dpwa.Fuzz.Targets.Joining;
 

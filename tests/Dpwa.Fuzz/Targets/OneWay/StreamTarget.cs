@@ -21,7 +21,7 @@ internal sealed class StreamTarget : FuzzTarget
 {
     private const byte UsesSparse = 0, UsesGoSgd = 1;
 
-    private static readonly ulong Third = MessageHeader.IdOf("w3");
+    private static readonly ulong Third = Envelope.IdOf("w3");
 
     /// <summary>Each tensor is one block.</summary>
     private static readonly ParameterLayout Layout = new(
@@ -109,8 +109,8 @@ internal sealed class StreamTarget : FuzzTarget
     /// <summary>Lets w2 open a stream to w1 and send the frames, while w1 takes steps that do not change its weights.</summary>
     private static void Attack(VirtualCluster cluster, WorkerAddress victim, ReadOnlyMemory<byte> frames)
     {
-        MessageHeader request = cluster[1].Worker.Endpoint.Message(MessageType.StreamRequest, MessageHeader.IdOf(victim.Name));
-        byte[] opening = Attachment.Message(request with { Request = 1, Sequence = MessageHeader.IdOf(nameof(Observed)) }, []);
+        byte[] opening =
+            cluster[1].Worker.Endpoint.Encode(new StreamRequest(nameof(Observed), Subscribes: false), Envelope.IdOf(victim.Name));
 
         // Only the machines of the other workers are needed.
         cluster[1].Worker.Close();
@@ -155,7 +155,7 @@ internal sealed class StreamTarget : FuzzTarget
     {
         byte[] packet = new byte[1024];
         var writer = new WireWriter(packet);
-        PacketFormat.WriteStatus(ref writer, new() { Clock = 1, Loss = 1 }, new Ledger());
+        PacketFormat.WriteStatus(ref writer, new() { Version = new() { Clock = 1 }, Loss = 1 }, new Ledger());
         int length = writer.Length;
         foreach ((int block, byte[] message) in messages.Index())
             length += PacketFormat.WriteMessage(packet.AsSpan(length), block, message);

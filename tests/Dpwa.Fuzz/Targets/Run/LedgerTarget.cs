@@ -10,12 +10,14 @@ namespace Dpwa.Fuzz.Targets.Run;
 /// </summary>
 internal sealed class LedgerTarget : FuzzTarget
 {
+    private const int ModelInfoSize = 60;
+
     public override string Name => "ledgers";
 
     public override IReadOnlyList<byte[]> Words { get; } = [.. RecordTarget.Numbers];
 
     /// <summary>A ledger without a plan, and one with a plan.</summary>
-    public override IEnumerable<byte[]> Seeds() => [[2, 3, 2, 0], FrameBytes.Body("offer").ToArray()];
+    public override IEnumerable<byte[]> Seeds() => [[2, 3, 2, 0], FrameBytes.Fields("offer")[ModelInfoSize..].ToArray()];
 
     public override bool Check(byte[] input)
     {

@@ -25,7 +25,7 @@ internal sealed class RecordTarget : FuzzTarget
         return bytes[..writer.Length];
     });
 
-    public override IEnumerable<byte[]> Seeds() => [FrameBytes.Body("heartbeat").ToArray(), FrameBytes.Body("goodbye").ToArray()];
+    public override IEnumerable<byte[]> Seeds() => [FrameBytes.Fields("heartbeat").ToArray(), FrameBytes.Fields("goodbye").ToArray()];
 
     public override bool Check(byte[] input)
     {
@@ -39,7 +39,7 @@ internal sealed class RecordTarget : FuzzTarget
         ForPeople.Check(summary.ToString(), lines: true, longest: 2000 + 4 * input.Length);
 
         byte[] own = RecordFormat.Encode(record.ToMessage());
-        Require(own.Length + MessageHeader.TrailerSize <= Attachment.MaxBytes, "a record is too long to be passed on");
+        Require(own.Length + byte.MaxValue <= Envelope.MaxContent, "a record is too long to be passed on");
         Require(RecordFormat.TryDecode(own) is not null, "peers reject this worker's record");
         return true;
     }

@@ -20,7 +20,7 @@ internal sealed class RunStateTarget : FuzzTarget
 
     /// <summary>The run's id and the lineage, a ledger, and a record.</summary>
     public override IEnumerable<byte[]> Seeds() => new LedgerTarget().Seeds()
-        .Select(ledger => (byte[])[1, 2, 3, 4, 5, 6, .. ledger, .. FrameBytes.Body("heartbeat")]);
+        .Select(ledger => (byte[])[1, 2, 3, 4, 5, 6, .. ledger, .. FrameBytes.Fields("heartbeat")]);
 
     public override bool Check(byte[] input)
     {

@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Protocol;
+using Dpwa.Rendezvous;
 using Dpwa.Rpc;
 
 namespace Dpwa.Fuzz.Targets.Sessions;
@@ -27,8 +28,8 @@ internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte>
         using IDuplex connection = duplex;
         var said = new List<byte>();
         byte[] received = new byte[1024];
-        ReadOnlyMemory<byte> say = begins ? Next(new() { Sender = MessageHeader.IdOf(Session.Name) }) : default;
-        const int trailer = MessageHeader.TrailerSize;
+        ReadOnlyMemory<byte> say = begins ? Next(new() { Sender = Envelope.IdOf(Session.Name) }) : default;
+        const int trailer = Envelope.ChecksumSize;
         int model = (int)FrameBytes.Layout.PayloadLength + trailer;
         for (int before = _questions; !settings.Closes || HasMore || !say.IsEmpty || (!begins && _questions == before);)
         {
@@ -40,7 +41,7 @@ internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte>
             while (TakeMessage(said) is { } message)
             {
                 // A heartbeat is no question. Answers to it would use the input up before the first exchange.
-                byte[] answer = message.Type == MessageType.Heartbeat && !begins ? [] : Next(message);
+                byte[] answer = message.Type is MessageType.Heartbeat or MessageType.HeartbeatReply && !begins ? [] : Next(message);
                 say = (byte[])[.. say.Span, .. answer];
             }
 
@@ -53,24 +54,24 @@ internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte>
     }
 
     /// <summary>Removes a message from what the worker has said, and returns it; null if there is none yet.</summary>
-    private MessageHeader? TakeMessage(List<byte> said)
+    private Envelope? TakeMessage(List<byte> said)
     {
         Span<byte> bytes = CollectionsMarshal.AsSpan(said);
         int at = bytes.IndexOf("DPWA"u8);
-        if (at < 0 || said.Count < at + MessageHeader.Size)
+        if (at < 0 || said.Count < at + Envelope.Size)
             return null;
-        FuzzTarget.Require(MessageHeader.TryRead(bytes[at..], out MessageHeader message) == HeaderFault.None, "the worker sent no message");
-        int end = at + MessageHeader.Size + message.AttachmentLength;
+        FuzzTarget.Require(Envelope.TryRead(bytes[at..], out Envelope message) == EnvelopeFault.None, "the worker sent no message");
+        int end = at + Envelope.Size + message.ContentWithChecksum;
         if (said.Count < end)
             return null;
         said.RemoveRange(0, end);
-        _questions += message.Type == MessageType.Heartbeat ? 0 : 1;
+        _questions += message.Type is MessageType.Heartbeat or MessageType.HeartbeatReply ? 0 : 1;
         Calls += message.Type is MessageType.Offer or MessageType.Fetch or MessageType.StreamRequest ? 1 : 0;
         return message;
     }
 
     /// <summary>Returns what the peer says next. Random changes would not find the numbers that must fit.</summary>
-    private byte[] Next(MessageHeader heard)
+    private byte[] Next(Envelope heard)
     {
         int end = _input.Length < 4 ? -1 : _input.Span[4..].IndexOf("DPWA"u8);
         byte[] next = _input[..(end < 0 ? _input.Length : end + 4)].ToArray();
@@ -78,18 +79,17 @@ internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte>
         return settings.Has(SessionSettings.Fits) ? Fitted(next, heard) : next;
     }
 
-    private byte[] Fitted(byte[] next, MessageHeader heard)
+    private byte[] Fitted(byte[] next, Envelope heard)
     {
-        if (next.Length < MessageHeader.Size || MessageHeader.TryRead(next, out MessageHeader header) != HeaderFault.None)
+        if (next.Length < Envelope.Size || Envelope.TryRead(next, out Envelope header) != EnvelopeFault.None)
             return next;
         (
             header with
             {
                 Request = heard.Request,
-                Sender = MessageHeader.IdOf(Session.Peer),
+                Sender = Envelope.IdOf(Session.Peer),
                 Receiver = heard.Sender,
-                Cluster = MessageHeader.IdOf(""),
-                Fingerprint = FrameBytes.Layout.Fingerprint,
+                Cluster = Envelope.IdOf(""),
             }
         ).Write(next);
         return next;

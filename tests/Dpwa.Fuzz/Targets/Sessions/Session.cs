@@ -66,6 +66,9 @@ internal sealed class Session
     {
         _cluster.Run(Rest);
         int before = _peer.Calls;
+
+        // A worker that changes its method in one step opens its streams in the next.
+        Step();
         Step();
 
         // A one-way method dials in the background, so its last back-off may have only just begun.

@@ -11,7 +11,7 @@ namespace Dpwa.Fuzz.Targets.Sessions;
 internal sealed class SessionTarget : FuzzTarget
 {
     private static readonly string[] Questions =
-        ["fetch", "heartbeat", "layout-request", "ping", "status-request", "seal-request", "stream-request"];
+        ["fetch", "heartbeat", "layout-request", "ping", "status-request", "seal-request", "stream-request", "greeting-request"];
 
     public override string Name => "sessions";
 
@@ -19,11 +19,11 @@ internal sealed class SessionTarget : FuzzTarget
 
     public override IEnumerable<byte[]> Seeds()
     {
-        byte[] model = FrameBytes.Golden["snapshot"][^((int)FrameBytes.Layout.PayloadLength + MessageHeader.TrailerSize)..];
+        byte[] model = FrameBytes.Golden["snapshot"][^((int)FrameBytes.Layout.PayloadLength + Envelope.ChecksumSize)..];
         for (byte first = SessionSettings.Fits; first < SessionSettings.Fits + 4; first++)
         {
             yield return [first, 0, .. Golden("snapshot", "refusal", "snapshot", "nothing-newer")];
-            yield return [first, 9, .. Golden("accepted"), .. model, .. Golden("refusal", "layout", "accepted"), .. model];
+            yield return [first, 9, .. Golden("acceptance"), .. model, .. Golden("refusal", "layout", "acceptance"), .. model];
             yield return [(byte)(first | SessionSettings.HasEnds), 0, .. Golden("snapshot", "pong", "heartbeat", "seal", "snapshot")];
             yield return [(byte)(first | SessionSettings.Asks), 0, .. Golden("offer"), .. model, .. Golden("snapshot", "offer"), .. model];
             yield return [first, 0, .. Golden("stream", "stream", "refusal")];

@@ -1,8 +1,6 @@
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Policies;
-using Dpwa.Protocol;
-using Dpwa.Replicas;
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 
@@ -15,11 +13,11 @@ internal sealed class DecisionJudge(Evidence evidence)
     private readonly Dictionary<(ulong Incarnation, ulong Peer), int> _inARow = [];
     private int _takeovers;
 
-    public void Committing(VirtualWorker node, in ExchangePlan plan, in MessageHeader theirs, Snapshot own)
+    public void Committing(VirtualWorker node, in ExchangePlan plan, in ModelInfo theirs, Snapshot own)
     {
         // At the start, the initial weights of the first worker win, although its peers may have taken a few more steps.
         bool isStart = evidence.Plan.Options.Bootstrap == BootstrapSource.First
-            && own.Version.InitialWeights.DifferFrom(theirs.InitialWeights) && Math.Abs(own.Version.Clock - theirs.Clock) < 15;
+            && own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights) && Math.Abs(own.Version.Clock - theirs.Clock) < 15;
         if (plan.Action == ExchangeAction.Donate && !isStart)
             Assert.True(own.Ledger.Work > theirs.Work, "a worker wants to replace a model that has more work");
         if (plan.Action != ExchangeAction.Adopt)
@@ -61,7 +59,7 @@ internal sealed class DecisionJudge(Evidence evidence)
         evidence.Count(Occurrence.LateJoin, result.HasModel);
     }
 
-    public void Decided(VirtualWorker node, in MessageHeader theirs, Snapshot own, CommitOutcome outcome)
+    public void Decided(VirtualWorker node, in ModelInfo theirs, Snapshot own, CommitOutcome outcome)
     {
         bool isRetired = outcome == CommitOutcome.Stale && node.Worker.Heartbeats.HasSwitchedMethod;
         evidence.Count(Occurrence.SwitchDuringSwap, node.Worker.Heartbeats.HasSwitchedMethod);

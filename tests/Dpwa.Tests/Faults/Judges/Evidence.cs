@@ -1,5 +1,4 @@
 using Dpwa.Model;
-using Dpwa.Protocol;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Faults.Judges;
@@ -36,7 +35,7 @@ internal sealed class Evidence(ClusterPlan plan, VirtualCluster cluster, ModelVa
 
     public double[] Of(VirtualWorker node, Snapshot snapshot) => Published[(node.Worker.Endpoint.Incarnation, snapshot.Sequence)];
 
-    public double[] Of(in MessageHeader theirs) => Published[(theirs.Incarnation, theirs.Sequence)];
+    public double[] Of(in ModelInfo theirs) => Published[(theirs.Incarnation, theirs.Sequence)];
 
     /// <summary>Records a snapshot that a worker publishes.</summary>
     public double[] Publish(VirtualWorker node, Snapshot snapshot)

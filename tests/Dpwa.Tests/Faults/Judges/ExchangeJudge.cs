@@ -1,7 +1,6 @@
 using Dpwa.Model;
 using Dpwa.Monitoring;
 using Dpwa.Policies;
-using Dpwa.Protocol;
 using Dpwa.Replicas;
 using Dpwa.Simulation;
 
@@ -15,7 +14,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
     /// <summary>The swaps that only one side has decided so far, by the snapshots that have crossed.</summary>
     private readonly Dictionary<(ulong Worker, ulong Own, ulong Peer, ulong Theirs), Side> _halves = [];
 
-    public void Committing(VirtualWorker node, in ExchangePlan plan, in MessageHeader theirs, Snapshot own, Snapshot? next)
+    public void Committing(VirtualWorker node, in ExchangePlan plan, in ModelInfo theirs, Snapshot own, Snapshot? next)
     {
         if (plan.Action == ExchangeAction.Merge)
             return;
@@ -30,7 +29,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
     }
 
     /// <summary>Notes the side of a swap that has arrived whole and was not applied.</summary>
-    public void Decided(VirtualWorker node, in MessageHeader theirs, Snapshot own, CommitOutcome outcome)
+    public void Decided(VirtualWorker node, in ModelInfo theirs, Snapshot own, CommitOutcome outcome)
     {
         if (!new CommitResult(outcome).IsApplied)
             Match(node, theirs, own, new(node.Host.Index, HasAveraged: false, [], [], []));
@@ -67,7 +66,7 @@ internal sealed class ExchangeJudge(Evidence evidence)
         _values.Rounding(i, ModelValues.Largest(side.Own[i], side.Before[i], side.After[i], theirs[i]));
 
     /// <summary>Finds the other side of a swap. If both have averaged, the sum of their states is conserved.</summary>
-    private void Match(VirtualWorker node, in MessageHeader theirs, Snapshot own, Side side)
+    private void Match(VirtualWorker node, in ModelInfo theirs, Snapshot own, Side side)
     {
         evidence.Active.Add(side.Worker);
         evidence.Count(Occurrence.Exchange);

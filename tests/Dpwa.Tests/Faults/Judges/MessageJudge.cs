@@ -1,4 +1,4 @@
-using Dpwa.Protocol;
+using Dpwa.Model;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Faults.Judges;
@@ -12,7 +12,7 @@ internal sealed class MessageJudge(ClusterPlan plan, VirtualCluster cluster)
     /// <summary>The messages by their content. A worker may send the same bytes more than once.</summary>
     private readonly Dictionary<(int Sender, int Block, string Bytes), List<Message>> _messages = [];
 
-    public void Sent(VirtualWorker sender, int block, byte[] bytes, in MessageHeader status)
+    public void Sent(VirtualWorker sender, int block, byte[] bytes, in ModelInfo status)
     {
         (int, int, string) key = (sender.Host.Index, block, Convert.ToBase64String(bytes));
         if (!_messages.TryGetValue(key, out List<Message>? same))
@@ -21,7 +21,7 @@ internal sealed class MessageJudge(ClusterPlan plan, VirtualCluster cluster)
     }
 
     /// <summary>Judges a message that reaches a method. The receiver's status is null while it downloads another model.</summary>
-    public void Received(VirtualWorker receiver, int sender, int block, byte[] bytes, MessageHeader? status, bool needsSameStart)
+    public void Received(VirtualWorker receiver, int sender, int block, byte[] bytes, ModelInfo? status, bool needsSameStart)
     {
         ulong self = receiver.Worker.Endpoint.Incarnation;
         Assert.True(
@@ -31,9 +31,9 @@ internal sealed class MessageJudge(ClusterPlan plan, VirtualCluster cluster)
         Assert.True(open.Count > 0, "a message has arrived twice");
         if (status is { } own)
         {
-            open.RemoveAll(message => message.Status.Loads != own.Loads && (message.Status.IsIsolated || own.IsIsolated));
+            open.RemoveAll(message => message.Status.Version.Loads != own.Version.Loads && (message.Status.IsIsolated || own.IsIsolated));
             Assert.True(open.Count > 0, "a message has crossed the isolation after a load");
-            open.RemoveAll(message => needsSameStart && message.Status.InitialWeights.DifferFrom(own.InitialWeights));
+            open.RemoveAll(message => needsSameStart && message.Status.Version.InitialWeights.DifferFrom(own.Version.InitialWeights));
             Assert.True(open.Count > 0, "a message was applied to a model with other initial weights");
         }
 
@@ -51,5 +51,5 @@ internal sealed class MessageJudge(ClusterPlan plan, VirtualCluster cluster)
         }
     }
 
-    private sealed record Message(MessageHeader Status, TimeSpan At, List<ulong> Receivers);
+    private sealed record Message(ModelInfo Status, TimeSpan At, List<ulong> Receivers);
 }

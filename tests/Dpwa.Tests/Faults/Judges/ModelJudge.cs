@@ -1,7 +1,6 @@
 using Dpwa.Methods.Pairwise;
 using Dpwa.Model;
 using Dpwa.Policies;
-using Dpwa.Protocol;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Faults.Judges;
@@ -52,7 +51,7 @@ internal sealed class ModelJudge(Evidence evidence, VirtualWorker node)
             _values.Same(Live, _values.Of(node.Model), .., "a model has changed without an exchange");
     }
 
-    public void Committing(in ExchangePlan plan, in MessageHeader theirs, Snapshot own, Snapshot? next)
+    public void Committing(in ExchangePlan plan, in ModelInfo theirs, Snapshot own, Snapshot? next)
     {
         _isCommitting = next is not null;
         if (plan.Action == ExchangeAction.Merge)

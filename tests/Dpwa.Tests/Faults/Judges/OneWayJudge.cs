@@ -2,7 +2,7 @@ using System.Runtime.CompilerServices;
 using Dpwa.Methods;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
-using Dpwa.Protocol;
+using Dpwa.Model;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Faults.Judges;
@@ -54,8 +54,8 @@ internal sealed class OneWayJudge : OneWayMethod
 
     private bool IsDownloading => DownloadOf(_host).IsActive;
 
-    private MessageHeader Status =>
-        _node.Worker.Model!.Parts.Policies.Stamp(_node.Worker.Clock.Stamp(default(MessageHeader)), _node.Worker.Clock.Round);
+    private ModelInfo Status =>
+        _node.Worker.Model!.Parts.Policies.Annotate(_node.Worker.Clock.Info, _node.Worker.Clock.Round);
 
     /// <summary>Calls an action with a worker's one-way method as soon as it has one.</summary>
     public static void WhenOneWay(IMethod method, Action<OneWayHost> then)

@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Faults.Judges;

@@ -12,13 +12,13 @@ public sealed partial class TicketTests : IDisposable
 {
     private static readonly ParameterLayout Layout = ParameterLayout.Flat(1000);
 
-    private readonly SharedSnapshots _memory;
+    private readonly SharedSlots _memory;
     private readonly SharedTicket _ticket;
 
     public TicketTests()
     {
         Assert.SkipUnless(Memfd.IsSupported, "Shared memory is Linux's.");
-        _memory = new SharedSnapshots(Layout);
+        _memory = new SharedSlots(Layout.PayloadLength);
         Assert.True(SharedTicket.TryDecode(_memory.Ticket, out _ticket));
     }
 
@@ -81,7 +81,7 @@ public sealed partial class TicketTests : IDisposable
         try
         {
             using SafeFileHandle file = File.OpenHandle(path, FileMode.Open, FileAccess.ReadWrite);
-            RandomAccess.SetLength(file, SharedMapping.LengthOf(Layout));
+            RandomAccess.SetLength(file, SharedMapping.LengthOf(Layout.PayloadLength));
             string problem = AssertNothingOpens((_ticket with { Descriptor = (int)file.DangerousGetHandle() }).Encode());
             Assert.Equal("the peer runs on another host, in another container, or as another user", problem);
         }
@@ -103,14 +103,14 @@ public sealed partial class TicketTests : IDisposable
     [Fact]
     public void The_memory_of_another_model_is_not_read()
     {
-        using var other = new SharedSnapshots(ParameterLayout.Flat(10_000));
+        using var other = new SharedSlots(ParameterLayout.Flat(10_000).PayloadLength);
         Assert.Equal("the memory does not belong to a worker of this user", AssertNothingOpens(other.Ticket));
     }
 
     [Fact]
     public void Memory_that_is_shared_cannot_be_truncated()
     {
-        long length = SharedMapping.LengthOf(Layout);
+        long length = SharedMapping.LengthOf(Layout.PayloadLength);
         using SafeFileHandle file = Memfd.Open(_ticket.Process, _ticket.Descriptor, length);
         Assert.ThrowsAny<Exception>(() => RandomAccess.SetLength(file, 0));
         Assert.Equal(length, RandomAccess.GetLength(file));
@@ -121,7 +121,7 @@ public sealed partial class TicketTests : IDisposable
     public void Memory_that_can_be_truncated_is_not_read()
     {
         using var file = new SafeFileHandle(MemfdCreate("dpwa", 0), ownsHandle: true);
-        RandomAccess.SetLength(file, SharedMapping.LengthOf(Layout));
+        RandomAccess.SetLength(file, SharedMapping.LengthOf(Layout.PayloadLength));
         File.SetUnixFileMode(file, UnixFileMode.UserRead | UnixFileMode.UserWrite);
         string problem = AssertNothingOpens((_ticket with { Descriptor = (int)file.DangerousGetHandle() }).Encode());
         Assert.Equal("the memory does not belong to a worker of this user", problem);
@@ -132,7 +132,7 @@ public sealed partial class TicketTests : IDisposable
     public void A_process_of_the_same_user_can_write_into_what_it_reads()
     {
         using SafeFileHandle file = Memfd.Open(
-            _ticket.Process, _ticket.Descriptor, SharedMapping.LengthOf(Layout));
+            _ticket.Process, _ticket.Descriptor, SharedMapping.LengthOf(Layout.PayloadLength));
         byte[] written = [1, 2, 3], read = new byte[3];
         RandomAccess.Write(file, written, 4096);
         Assert.Equal(3, RandomAccess.Read(file, read, 4096));

@@ -2,6 +2,7 @@ using System.Runtime.InteropServices;
 using System.Runtime.Versioning;
 using Dpwa.Model;
 using Dpwa.Network.SharedMemory;
+using Dpwa.Protocol;
 using Dpwa.Rpc;
 
 namespace Dpwa.Tests.Network.SharedMemory;
@@ -21,7 +22,7 @@ public sealed class TornReadTests : IDisposable
     public TornReadTests()
     {
         Assert.SkipUnless(Memfd.IsSupported, "Shared memory is Linux's.");
-        var memory = new SharedSnapshots(Layout);
+        var memory = new SharedSlots(Layout.PayloadLength);
         _store = new SnapshotStore(Layout, memory);
         _peer = memory.TryOpen(memory.Ticket, out string problem) ?? throw new InvalidOperationException(problem);
         Publish();
@@ -32,14 +33,14 @@ public sealed class TornReadTests : IDisposable
     {
         Publish();
         float[] copy = new float[Layout.Elements];
-        Read(_peer.Snapshot(2)!, .., copy);
+        Read(_peer.Find(2)!, .., copy);
         Assert.All(copy, value => Assert.Equal(2, value));
         Assert.True(_peer.IsIntact(2));
-        Assert.Null(_peer.Snapshot(3));
+        Assert.Null(_peer.Find(3));
     }
 
     [Fact]
-    public void Places_that_were_never_written_have_no_snapshot() => Assert.Null(_peer.Snapshot(0));
+    public void Places_that_were_never_written_have_no_snapshot() => Assert.Null(_peer.Find(0));
 
     [Fact]
     public void A_snapshot_is_gone_as_soon_as_the_peer_gets_its_memory_to_write()
@@ -48,7 +49,7 @@ public sealed class TornReadTests : IDisposable
         Assert.True(_peer.IsIntact(1));
         _store.TryWrite(_published);
         Assert.False(_peer.IsIntact(1));
-        Assert.Null(_peer.Snapshot(1));
+        Assert.Null(_peer.Find(1));
         Assert.True(_peer.IsIntact(2));
     }
 
@@ -93,7 +94,7 @@ public sealed class TornReadTests : IDisposable
                 bool isSlow = i % 2 == 0;
                 TestContext.Current.CancellationToken.ThrowIfCancellationRequested();
                 ulong sequence = Volatile.Read(ref _newest);
-                if (_peer.Snapshot(sequence) is not { } snapshot)
+                if (_peer.Find(sequence) is not { } snapshot)
                     continue;
                 Read(snapshot, ..Half, copy);
                 while (isSlow && Volatile.Read(ref _newest) < sequence + SnapshotStore.Count)

@@ -1,6 +1,6 @@
-using Dpwa.Progress;
+using Dpwa.Protocol;
 
-namespace Dpwa.Protocol;
+namespace Dpwa.Progress;
 
 /// <summary>Encodes and decodes a <see cref="Ledger"/>, for messages and checkpoints.</summary>
 internal static class LedgerFormat

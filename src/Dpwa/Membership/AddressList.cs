@@ -3,7 +3,7 @@ using System.Text;
 using Dpwa.Configuration;
 using Dpwa.Launchers;
 
-namespace Dpwa.Peers;
+namespace Dpwa.Membership;
 
 /// <summary>The addresses that a worker tells its peers, as text with a line <c>NAME HOST PORT</c> for each worker.</summary>
 internal static class AddressList

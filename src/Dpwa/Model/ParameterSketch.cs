@@ -1,8 +1,8 @@
 using System.Runtime.InteropServices;
 using System.Runtime.Intrinsics;
-using Dpwa.Model;
+using Dpwa.Rendezvous;
 
-namespace Dpwa.Monitoring;
+namespace Dpwa.Model;
 
 /// <summary>
 /// A linear projection of a model's parameters to <see cref="Length"/> numbers, the same on every worker:
@@ -25,7 +25,7 @@ internal static class ParameterSketch
     /// <summary>
     /// Returns the sketch of the parameters in a snapshot; empty if they are too large for it. Statistics are left out.
     /// </summary>
-    public static float[] Of(Snapshot snapshot)
+    public static float[] Of(ParameterBuffer snapshot)
     {
         float[] sums = new float[Length];
         ulong block = 0;

@@ -1,6 +1,4 @@
-using Dpwa.Model;
-
-namespace Dpwa.Monitoring;
+namespace Dpwa.Model;
 
 /// <summary>
 /// Keeps the last sketch. It is reused for the same snapshot, and for a newer one while computing sketches would take

@@ -1,7 +1,7 @@
-using Dpwa.Model;
+using Dpwa.Monitoring;
 using Microsoft.Extensions.Logging;
 
-namespace Dpwa.Monitoring;
+namespace Dpwa.Model;
 
 /// <summary>The warnings that every adapter logs at its start.</summary>
 internal static class SelectionWarnings

@@ -1,34 +1,34 @@
 using System.IO.MemoryMappedFiles;
 using System.Runtime.InteropServices;
 using System.Runtime.Versioning;
-using Dpwa.Model;
+using Dpwa.Protocol;
 using Dpwa.Rpc;
 using Microsoft.Win32.SafeHandles;
 
 namespace Dpwa.Network.SharedMemory;
 
 /// <summary>
-/// A worker's snapshots in memory that other processes of the same user on this host can read. The two agree on a snapshot over their
+/// A worker's payloads in memory that other processes of the same user on this host can read. The two agree on a payload over their
 /// connection, and the worker keeps it leased until the peer has confirmed. Only a peer that was paused until this worker has timed out
-/// can read a snapshot while it is overwritten. It notices, because the number of the snapshot has changed (a seqlock).
+/// can read a payload while it is overwritten. It notices, because the number of the payload has changed (a seqlock).
 /// </summary>
 [SupportedOSPlatform("linux")]
-internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
+internal sealed class SharedSlots : ISlotMemory, ISharedMemory
 {
-    private readonly ParameterLayout _layout;
+    private readonly long _slotBytes;
     private readonly SafeFileHandle _file;
     private readonly SharedMapping _mapping;
 
     /// <exception cref="IOException">The system does not provide the memory. The message says why.</exception>
-    public SharedSnapshots(ParameterLayout layout)
+    public SharedSlots(long slotBytes)
     {
-        _layout = layout;
-        _file = Memfd.Create(SharedPeer.FileName, SharedMapping.LengthOf(layout));
+        _slotBytes = slotBytes;
+        _file = Memfd.Create(SharedPeer.FileName, SharedMapping.LengthOf(slotBytes));
         try
         {
-            // Without memory for one model, the worker could never publish.
-            Memfd.Reserve(_file, 0, SharedMapping.OffsetOf(layout, 1));
-            _mapping = new SharedMapping(_file, layout, MemoryMappedFileAccess.ReadWrite);
+            // Without memory for one payload, the worker could never publish.
+            Memfd.Reserve(_file, 0, SharedMapping.OffsetOf(slotBytes, 1));
+            _mapping = new SharedMapping(_file, slotBytes, MemoryMappedFileAccess.ReadWrite);
         }
         catch
         {
@@ -46,14 +46,14 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
     public byte[] Ticket { get; }
 
     /// <summary>Creates the memory. Returns null if the system does not provide it.</summary>
-    /// <param name="layout">The layout of the model.</param>
+    /// <param name="slotBytes">The size of a slot.</param>
     /// <param name="problem">The reason for a failure.</param>
-    public static SharedSnapshots? TryCreate(ParameterLayout layout, out string problem)
+    public static SharedSlots? TryCreate(long slotBytes, out string problem)
     {
         problem = "";
         try
         {
-            return new SharedSnapshots(layout);
+            return new SharedSlots(slotBytes);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or EntryPointNotFoundException or DllNotFoundException)
         {
@@ -63,15 +63,15 @@ internal sealed class SharedSnapshots : ISnapshotMemory, ISharedMemory
     }
 
     /// <inheritdoc/>
-    public IPeerMemory? TryOpen(ReadOnlySpan<byte> ticket, out string problem) => SharedPeer.TryOpen(ticket, _layout, out problem);
+    public IPeerMemory? TryOpen(ReadOnlySpan<byte> ticket, out string problem) => SharedPeer.TryOpen(ticket, _slotBytes, out problem);
 
     /// <inheritdoc/>
-    public Snapshot? TryCreate(int index)
+    public IPayload? TryAllocate(int index)
     {
         try
         {
-            Memfd.Reserve(_file, SharedMapping.OffsetOf(_layout, index), _layout.PayloadLength);
-            return _mapping.SnapshotAt(index);
+            Memfd.Reserve(_file, SharedMapping.OffsetOf(_slotBytes, index), _slotBytes);
+            return _mapping.Slot(index);
         }
         catch (IOException)
         {

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 
-namespace Dpwa.Protocol;
+namespace Dpwa.Membership;
 
 /// <summary>
 /// The precedence of a worker's <see cref="RunId"/>. When two workers meet, the higher standing wins. The values are part
