@@ -2,8 +2,8 @@ using System.Net;
 using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
 using BenchmarkDotNet.Attributes;
-using Dpwa.Methods.Pairwise;
-using Dpwa.Runtime;
+using Dpwa.Hosting;
+using Dpwa.Methods.AdPsgd;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Benchmarks;

@@ -1,6 +1,6 @@
 using System.IO.Hashing;
 using BenchmarkDotNet.Attributes;
-using Dpwa.Protocol;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Benchmarks;
 

@@ -1,7 +1,7 @@
 using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
 using BenchmarkDotNet.Attributes;
-using Dpwa.Averaging;
+using Dpwa.Tensors.Averaging;
 
 namespace Dpwa.Benchmarks;
 

@@ -1,7 +1,7 @@
 using System.Runtime.InteropServices;
-using Dpwa.Averaging;
-using Dpwa.Model;
-using Dpwa.Protocol;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors.Averaging;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Benchmarks;
 

@@ -1,6 +1,6 @@
 using BenchmarkDotNet.Attributes;
-using Dpwa.Peers;
-using Dpwa.Protocol;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Benchmarks;
 

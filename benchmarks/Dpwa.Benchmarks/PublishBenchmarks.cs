@@ -1,6 +1,7 @@
 using BenchmarkDotNet.Attributes;
-using Dpwa.Averaging;
-using Dpwa.Model;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
+using Dpwa.Tensors.Averaging;
 
 namespace Dpwa.Benchmarks;
 

@@ -1,6 +1,7 @@
 using System.IO.Hashing;
 using BenchmarkDotNet.Attributes;
-using Dpwa.Model;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
 
 namespace Dpwa.Benchmarks;
 

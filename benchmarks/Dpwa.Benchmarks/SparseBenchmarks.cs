@@ -1,9 +1,10 @@
 using System.Runtime.CompilerServices;
 using BenchmarkDotNet.Attributes;
+using Dpwa.Hosting;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
-using Dpwa.Model;
-using Dpwa.Runtime;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Benchmarks;

@@ -1,4 +1,3 @@
-using Dpwa.Data;
 using Dpwa.Simulation.Training;
 using TorchSharp;
 using static TorchSharp.torch;

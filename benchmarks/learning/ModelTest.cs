@@ -1,4 +1,4 @@
-using Dpwa.Protocol;
+using Dpwa.Transport.Wire;
 using TorchSharp;
 using static TorchSharp.torch;
 

@@ -1,6 +1,5 @@
 using System.Globalization;
-using Dpwa.Data;
-using Dpwa.Rendezvous;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Runs;
 using Dpwa.Simulation.Training;

@@ -13,7 +13,6 @@
 // Exit codes: 0 trained; 1 failed; 2 invalid option, configuration or text, or port in use; 130 stopped by Ctrl-C or
 // SIGTERM.
 using Dpwa;
-using Dpwa.Data;
 using Dpwa.Examples.CharGpt;
 using Dpwa.Examples.CharGpt.Cluster;
 using Dpwa.Examples.CharGpt.Model;

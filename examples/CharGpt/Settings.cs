@@ -1,6 +1,6 @@
 using System.Globalization;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Examples.CharGpt.Model;
-using Dpwa.Rendezvous;
 
 namespace Dpwa.Examples.CharGpt;
 

@@ -18,7 +18,6 @@
 // Exit codes: 0 trained; 1 failed; 2 invalid option, configuration, data file or checkpoint, or port in use;
 // 130 stopped by Ctrl-C or SIGTERM. In that case the current batch is completed and the summary is printed.
 using Dpwa;
-using Dpwa.Data;
 using Dpwa.Examples.Cifar10;
 using Dpwa.Examples.Vision.Data;
 using Dpwa.Examples.Vision.Models;

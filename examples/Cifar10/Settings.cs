@@ -1,8 +1,7 @@
 using System.Text.RegularExpressions;
-using Dpwa.Data;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Examples.Vision;
 using Dpwa.Examples.Vision.Data;
-using Dpwa.Rendezvous;
 using Microsoft.Extensions.Logging;
 using TorchSharp;
 

@@ -16,7 +16,6 @@
 //
 // Exit codes: 0 trained; 1 failed; 2 invalid option, configuration or file, or port in use.
 using Dpwa;
-using Dpwa.Data;
 using Dpwa.Examples.Digits;
 
 return CommandLine.Run(args, settings =>

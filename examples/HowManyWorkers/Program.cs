@@ -7,7 +7,6 @@
 // Up to 4 workers, and MNIST or CIFAR-10:
 //   dotnet run -c Release --project examples/HowManyWorkers -- 4 DIRECTORY
 using Dpwa;
-using Dpwa.Data;
 using Dpwa.Examples.Vision.Data;
 using Dpwa.Examples.Vision.Models;
 using Dpwa.Examples.Vision.Training;

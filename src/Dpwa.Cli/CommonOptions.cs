@@ -1,8 +1,8 @@
 using System.CommandLine;
 using System.Globalization;
 using Dpwa.Cli.Run;
+using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
-using Dpwa.Launchers;
 
 namespace Dpwa.Cli;
 

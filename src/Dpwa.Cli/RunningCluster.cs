@@ -1,6 +1,6 @@
 using System.Net.Sockets;
 using Dpwa.Cli.Run;
-using Dpwa.Launchers;
+using Dpwa.Cluster.Discovery;
 
 namespace Dpwa.Cli;
 

@@ -1,5 +1,5 @@
 using System.Text;
-using Dpwa.Checkpoints;
+using Dpwa.Run.Checkpoints;
 
 namespace Dpwa.Cli;
 

@@ -1,4 +1,5 @@
-using Dpwa.Model;
+using Dpwa.Tensors.Selection;
+using Dpwa.Tensors.Staging;
 
 namespace Dpwa.Native;
 

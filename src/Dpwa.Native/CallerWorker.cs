@@ -1,5 +1,4 @@
-using Dpwa.Data;
-using Dpwa.Launchers;
+using Dpwa.Cluster.Launchers;
 
 namespace Dpwa.Native;
 

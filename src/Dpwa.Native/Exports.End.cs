@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using System.Runtime.InteropServices;
-using Dpwa.Run;
+using Dpwa.Run.Ending;
 
 namespace Dpwa.Native;
 

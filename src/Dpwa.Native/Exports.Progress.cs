@@ -1,8 +1,8 @@
 using System.Runtime.InteropServices;
-using Dpwa.Data;
+using Dpwa.Cluster.Membership;
 using Dpwa.Monitoring;
-using Dpwa.Progress;
-using Dpwa.Run;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Training;
 
 namespace Dpwa.Native;
 

@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Dpwa.Progress;
+using Dpwa.Run.Progress;
 
 namespace Dpwa.Native;
 

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
-using Dpwa.Membership;
-using Dpwa.Run;
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Training;
 
 namespace Dpwa.Native;
 

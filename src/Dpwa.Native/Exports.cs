@@ -1,9 +1,8 @@
 using System.Runtime.InteropServices;
 using System.Text;
-using Dpwa.Data;
-using Dpwa.Model;
-using Dpwa.Network;
-using Dpwa.Replicas;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors.Selection;
+using Dpwa.Transport.Sockets;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Native;

@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
-using Dpwa.Model;
-using Dpwa.Replicas;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors.Selection;
 
 namespace Dpwa.Native;
 

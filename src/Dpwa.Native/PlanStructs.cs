@@ -1,6 +1,6 @@
-using Dpwa.Membership;
-using Dpwa.Progress;
-using Dpwa.Rendezvous;
+using Dpwa.Cluster.Membership;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Run.Progress;
 
 namespace Dpwa.Native;
 

@@ -1,4 +1,4 @@
-using Dpwa.Replicas;
+using Dpwa.Run.Replicas;
 
 namespace Dpwa.Native;
 

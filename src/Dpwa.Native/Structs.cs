@@ -1,6 +1,6 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Launchers;
-using Dpwa.Model;
+using Dpwa.Cluster.Launchers;
+using Dpwa.Tensors.Selection;
 
 namespace Dpwa.Native;
 

@@ -1,6 +1,6 @@
 using System.Threading.Tasks.Sources;
-using Dpwa.Rpc;
 using Dpwa.Simulation.Network;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Simulation;
 

@@ -1,6 +1,6 @@
 using System.Net;
 using System.Runtime.CompilerServices;
-using Dpwa.Rpc;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Simulation;
 

@@ -1,6 +1,5 @@
-using Dpwa.Data;
-using Dpwa.Rpc;
-using Dpwa.Runtime;
+using Dpwa.Hosting;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Simulation;
 

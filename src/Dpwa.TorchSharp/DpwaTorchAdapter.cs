@@ -1,7 +1,6 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Data;
-using Dpwa.Model;
 using Dpwa.Monitoring;
+using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

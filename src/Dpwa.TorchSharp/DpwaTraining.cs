@@ -1,5 +1,6 @@
-using Dpwa.Launchers;
-using Dpwa.Progress;
+using Dpwa.Cluster.Launchers;
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Progress;
 using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Loading;
 using TorchSharp;

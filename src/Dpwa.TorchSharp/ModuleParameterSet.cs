@@ -1,5 +1,5 @@
-using Dpwa.Model;
 using Dpwa.Monitoring;
+using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
 using Microsoft.Extensions.Logging;
 using TorchSharp.Modules;

@@ -1,5 +1,5 @@
-using Dpwa.Checkpoints;
-using Dpwa.Replicas;
+using Dpwa.Run.Checkpoints;
+using Dpwa.Run.Replicas;
 using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Checkpoints;
 using TorchSharp.Modules;

@@ -4,7 +4,7 @@ using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using System.Runtime.Loader;
 using System.Runtime.Versioning;
-using Dpwa.Network.SharedMemory;
+using Dpwa.Transport.SharedMemory;
 using Microsoft.Win32.SafeHandles;
 
 namespace Dpwa.TorchSharp;

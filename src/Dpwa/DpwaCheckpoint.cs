@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
-using Dpwa.Checkpoints;
-using Dpwa.Replicas;
+using Dpwa.Run.Checkpoints;
+using Dpwa.Run.Replicas;
 
 namespace Dpwa;
 

@@ -1,4 +1,5 @@
-using Dpwa.Rendezvous;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Transport.Security;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 

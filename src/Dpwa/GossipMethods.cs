@@ -1,6 +1,5 @@
 using System.Collections.Immutable;
 using Dpwa.Methods;
-using Dpwa.Methods.Pairwise;
 
 namespace Dpwa;
 

@@ -1,4 +1,4 @@
-using Dpwa.Peers;
+using Dpwa.Transport.Peers;
 
 namespace Dpwa;
 

@@ -1,4 +1,4 @@
-using Dpwa.Run;
+using Dpwa.Run.Ending;
 
 namespace Dpwa;
 

@@ -1,8 +1,8 @@
 using System.Collections.Immutable;
 using System.IO.Hashing;
 using System.Text;
-using Dpwa.Model;
-using Dpwa.Protocol;
+using Dpwa.Tensors;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa;
 

@@ -1,7 +1,7 @@
 using System.Reflection;
 using System.Runtime.InteropServices;
 using Dpwa.Monitoring;
-using Dpwa.Threading;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa;
 

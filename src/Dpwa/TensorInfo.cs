@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Dpwa.Tensors.Staging;
 
 namespace Dpwa;
 
@@ -38,7 +39,7 @@ public sealed record TensorInfo(string Name, ImmutableArray<long> Shape, Element
     internal bool IsNeverNegative => Role != TensorRole.Parameter && Name.EndsWith("running_var", StringComparison.Ordinal);
 
     /// <summary>The way in which a device adds a change to the tensor.</summary>
-    internal Model.TransferAction Addition => IsNeverNegative ? Model.TransferAction.AddToVariance : Model.TransferAction.Add;
+    internal TransferAction Addition => IsNeverNegative ? TransferAction.AddToVariance : TransferAction.Add;
 
     /// <inheritdoc/>
     public bool Equals(TensorInfo? other) =>

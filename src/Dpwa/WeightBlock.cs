@@ -1,7 +1,7 @@
 using System.Numerics.Tensors;
 using Dpwa.Methods.OneWay;
-using Dpwa.Model;
-using Dpwa.Policies;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
 
 namespace Dpwa;
 

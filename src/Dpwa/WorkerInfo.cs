@@ -1,6 +1,7 @@
+using Dpwa.Cluster.Discovery;
+using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
-using Dpwa.Data;
-using Dpwa.Launchers;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa;
 

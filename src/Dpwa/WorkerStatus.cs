@@ -1,7 +1,7 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using Dpwa.Configuration;
 using Dpwa.Monitoring;
-using Dpwa.Protocol;
 
 namespace Dpwa;
 

@@ -1,6 +1,6 @@
 using System.Net;
-using Dpwa.Rpc;
 using Dpwa.Tests.Shared;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Monitoring.Tests;
 

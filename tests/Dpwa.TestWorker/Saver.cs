@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Runtime.InteropServices;
-using Dpwa.Checkpoints;
-using Dpwa.Model;
+using Dpwa.Run.Checkpoints;
+using Dpwa.Tensors;
 
 namespace Dpwa.TestWorker;
 

@@ -1,6 +1,5 @@
-using Dpwa.Data;
-using Dpwa.Protocol;
 using Dpwa.TorchSharp;
+using Dpwa.Transport.Wire;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

@@ -1,6 +1,6 @@
 using System.Globalization;
-using Dpwa.Rendezvous;
-using Dpwa.Rpc;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Benchmarks.Learning.Transformer;
 

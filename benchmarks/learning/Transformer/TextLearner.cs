@@ -1,6 +1,6 @@
 using Dpwa.Examples.CharGpt.Model;
 using Dpwa.Examples.CharGpt.Text;
-using Dpwa.Progress;
+using Dpwa.Run.Progress;
 using Dpwa.TorchSharp;
 using TorchSharp;
 using static TorchSharp.torch;

@@ -1,4 +1,4 @@
-using Dpwa.Launchers;
+using Dpwa.Cluster.Launchers;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

@@ -1,6 +1,5 @@
 using System.Diagnostics;
 using System.Text.Json;
-using Dpwa.Data;
 using Dpwa.Examples.CharGpt.Model;
 using Dpwa.Examples.CharGpt.Text;
 using Dpwa.Examples.CharGpt.Training;

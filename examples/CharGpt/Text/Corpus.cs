@@ -1,5 +1,4 @@
 using System.Reflection;
-using Dpwa.Data;
 
 namespace Dpwa.Examples.CharGpt.Text;
 

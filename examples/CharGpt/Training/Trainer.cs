@@ -1,4 +1,3 @@
-using Dpwa.Data;
 using Dpwa.Examples.CharGpt.Model;
 using Dpwa.Examples.CharGpt.Text;
 using Dpwa.Examples.Vision.Training;

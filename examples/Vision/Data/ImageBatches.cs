@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Dpwa.Rendezvous;
+using Dpwa.Cluster.Rendezvous;
 using TorchSharp;
 
 namespace Dpwa.Examples.Vision.Data;

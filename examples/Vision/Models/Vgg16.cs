@@ -1,4 +1,4 @@
-using Dpwa.Rpc;
+using Dpwa.Transport.Rpc;
 using TorchSharp;
 using static TorchSharp.torch;
 using static TorchSharp.torch.nn;

@@ -3,10 +3,10 @@ using System.Net.Sockets;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
+using Dpwa.Hosting;
 using Dpwa.Monitoring;
-using Dpwa.Network;
-using Dpwa.Rpc;
-using Dpwa.Runtime;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Check;
 

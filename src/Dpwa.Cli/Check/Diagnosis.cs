@@ -1,7 +1,7 @@
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
-using Dpwa.Rpc;
-using Dpwa.Security;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Security;
 
 namespace Dpwa.Cli.Check;
 

@@ -6,7 +6,7 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
-using Dpwa.Runtime;
+using Dpwa.Hosting;
 using Spectre.Console;
 using static Dpwa.Cli.CommonOptions;
 

@@ -2,9 +2,10 @@ using System.CommandLine;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
-using Dpwa.Launchers;
-using Dpwa.Security;
+using Dpwa.Transport.Security;
+using Dpwa.Transport.Sockets;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;

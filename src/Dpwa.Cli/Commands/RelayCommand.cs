@@ -5,10 +5,10 @@ using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Watch;
-using Dpwa.Launchers;
-using Dpwa.Network;
-using Dpwa.Rendezvous;
-using Dpwa.Security;
+using Dpwa.Cluster.Launchers;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Transport.Security;
+using Dpwa.Transport.Sockets;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;

@@ -4,8 +4,8 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Workers;
-using Dpwa.Launchers;
-using Dpwa.Security;
+using Dpwa.Cluster.Launchers;
+using Dpwa.Cluster.Rendezvous;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;

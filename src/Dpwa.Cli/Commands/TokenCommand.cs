@@ -1,6 +1,6 @@
 using System.CommandLine;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
-using Dpwa.Security;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;

@@ -1,6 +1,6 @@
 using System.Diagnostics;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
-using Dpwa.Rendezvous;
 
 namespace Dpwa.Cli.Join;
 

@@ -1,7 +1,7 @@
 using System.Net;
 using System.Text.Json.Nodes;
-using Dpwa.Launchers;
-using Dpwa.Security;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Join;
 

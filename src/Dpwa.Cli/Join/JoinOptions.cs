@@ -2,8 +2,8 @@ using System.CommandLine;
 using System.CommandLine.Parsing;
 using System.Net;
 using Dpwa.Cli.Run;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
-using Dpwa.Security;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Join;

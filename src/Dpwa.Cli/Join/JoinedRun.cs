@@ -2,13 +2,12 @@ using System.Text;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Watch;
+using Dpwa.Cluster.Discovery;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
-using Dpwa.Membership;
-using Dpwa.Network;
-using Dpwa.Rendezvous;
-using Dpwa.Rpc;
-using Dpwa.Runtime;
-using Dpwa.Security;
+using Dpwa.Hosting;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Join;
 

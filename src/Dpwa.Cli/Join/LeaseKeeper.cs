@@ -1,8 +1,8 @@
 using System.Collections.Concurrent;
 using System.Collections.Immutable;
 using System.Diagnostics;
-using Dpwa.Rendezvous;
-using Dpwa.Runtime;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Hosting;
 
 namespace Dpwa.Cli.Join;
 

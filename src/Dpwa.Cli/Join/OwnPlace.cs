@@ -1,7 +1,8 @@
 using System.Net;
 using Dpwa.Cli.Run.Machine;
+using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
-using Dpwa.Launchers;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Join;
 

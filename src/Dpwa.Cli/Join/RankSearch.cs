@@ -1,8 +1,8 @@
 using System.Diagnostics;
 using System.Security.Cryptography;
+using Dpwa.Cluster.Launchers;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Configuration;
-using Dpwa.Launchers;
-using Dpwa.Rendezvous;
 
 namespace Dpwa.Cli.Join;
 

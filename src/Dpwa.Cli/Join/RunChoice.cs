@@ -1,4 +1,4 @@
-using Dpwa.Security;
+using Dpwa.Cluster.Rendezvous;
 
 namespace Dpwa.Cli.Join;
 

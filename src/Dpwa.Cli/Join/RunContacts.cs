@@ -1,7 +1,7 @@
 using Dpwa.Cli.Watch;
-using Dpwa.Rendezvous;
-using Dpwa.Rpc;
-using Dpwa.Runtime;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Hosting;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Cli.Join;
 

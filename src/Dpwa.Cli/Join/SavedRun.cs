@@ -1,7 +1,7 @@
 using System.Text.Json;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
-using Dpwa.Security;
+using Dpwa.Transport.Security;
 
 namespace Dpwa.Cli.Join;
 

@@ -1,5 +1,6 @@
 using Dpwa.Cli.Run.Processes;
-using Dpwa.Security;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Transport.Security;
 
 namespace Dpwa.Cli.Join;
 

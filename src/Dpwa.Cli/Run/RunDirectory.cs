@@ -1,6 +1,6 @@
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
-using Dpwa.Run;
+using Dpwa.Hosting;
 
 namespace Dpwa.Cli.Run;
 

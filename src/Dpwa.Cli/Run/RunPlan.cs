@@ -3,10 +3,10 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
+using Dpwa.Cluster.Launchers;
 using Dpwa.Configuration;
-using Dpwa.Launchers;
-using Dpwa.Network;
-using Dpwa.Security;
+using Dpwa.Transport.Security;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Run;
 

@@ -2,7 +2,7 @@ using System.Text.Json;
 using System.Text.Json.Serialization;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Processes;
-using Dpwa.Membership;
+using Dpwa.Cluster.Membership;
 
 namespace Dpwa.Cli.Run;
 

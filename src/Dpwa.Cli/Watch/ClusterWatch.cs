@@ -1,6 +1,6 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Configuration;
-using Dpwa.Runtime;
+using Dpwa.Hosting;
 
 namespace Dpwa.Cli.Watch;
 

@@ -1,5 +1,5 @@
 using Dpwa.Cli.Output;
-using Dpwa.Policies;
+using Dpwa.Run.Policies;
 
 namespace Dpwa.Cli.Watch;
 

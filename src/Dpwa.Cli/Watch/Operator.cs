@@ -1,7 +1,7 @@
-using Dpwa.Network;
-using Dpwa.Rpc;
-using Dpwa.Runtime;
-using Dpwa.Security;
+using Dpwa.Hosting;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Security;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Watch;
 

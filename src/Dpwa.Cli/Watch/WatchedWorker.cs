@@ -1,6 +1,6 @@
 using System.Net.Sockets;
-using Dpwa.Rpc;
-using Dpwa.Runtime;
+using Dpwa.Hosting;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Cli.Watch;
 

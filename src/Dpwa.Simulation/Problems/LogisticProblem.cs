@@ -1,5 +1,3 @@
-using Dpwa.Data;
-
 namespace Dpwa.Simulation.Problems;
 
 /// <summary>

@@ -1,5 +1,5 @@
-using Dpwa.Averaging;
 using Dpwa.Simulation.Network;
+using Dpwa.Tensors.Averaging;
 
 namespace Dpwa.Simulation.Training;
 

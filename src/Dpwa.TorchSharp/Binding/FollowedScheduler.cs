@@ -1,5 +1,5 @@
 using System.Reflection;
-using Dpwa.Progress;
+using Dpwa.Run.Progress;
 using static TorchSharp.torch.optim;
 using static TorchSharp.torch.optim.lr_scheduler;
 

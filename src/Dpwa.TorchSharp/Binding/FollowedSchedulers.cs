@@ -1,4 +1,4 @@
-using Dpwa.Progress;
+using Dpwa.Run.Progress;
 using static TorchSharp.torch.optim;
 using static TorchSharp.torch.optim.lr_scheduler;
 

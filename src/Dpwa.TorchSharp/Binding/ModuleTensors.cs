@@ -1,4 +1,4 @@
-using Dpwa.Model;
+using Dpwa.Tensors.Selection;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

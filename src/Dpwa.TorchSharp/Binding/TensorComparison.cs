@@ -1,5 +1,5 @@
-using Dpwa.Membership;
-using Dpwa.Model;
+using Dpwa.Cluster.Membership;
+using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Loading;
 using TorchSharp;
 using static TorchSharp.torch;

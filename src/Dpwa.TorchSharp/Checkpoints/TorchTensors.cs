@@ -1,5 +1,5 @@
 using System.Buffers.Binary;
-using Dpwa.Checkpoints;
+using Dpwa.Run.Checkpoints;
 using Dpwa.TorchSharp.Binding;
 using TorchSharp;
 using static TorchSharp.torch;

@@ -1,7 +1,6 @@
 using System.Reflection;
-using Dpwa.Data;
-using Dpwa.Membership;
-using Dpwa.Progress;
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Progress;
 using TorchSharp.Modules;
 using TorchSharp.Utils;
 using static TorchSharp.torch;

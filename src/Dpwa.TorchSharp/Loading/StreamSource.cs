@@ -1,7 +1,6 @@
-using Dpwa.Data;
-using Dpwa.Membership;
-using Dpwa.Progress;
-using Dpwa.Run;
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Training;
 
 namespace Dpwa.TorchSharp.Loading;
 

@@ -1,4 +1,4 @@
-using Dpwa.Rendezvous;
+using Dpwa.Cluster.Rendezvous;
 
 namespace Dpwa.Configuration;
 

@@ -1,6 +1,5 @@
 using System.Net;
 using System.Text;
-using Dpwa.Protocol;
 
 namespace Dpwa.Configuration;
 

@@ -1,6 +1,6 @@
 using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
-using Dpwa.Model;
+using Dpwa.Tensors;
 
 namespace Dpwa.Methods;
 

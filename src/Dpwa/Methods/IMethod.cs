@@ -1,20 +1,19 @@
-using Dpwa.Protocol;
-using Dpwa.Rpc;
+using Dpwa.Run.Ending;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods;
 
 /// <summary>A gossip method, as the rest of the worker sees it. A method owns its state and its messages.</summary>
 /// <remarks>The training thread calls the members that read or change the live model. Any thread may call the others.</remarks>
-internal interface IMethod : IDisposable
+internal interface IMethod : IPeerUpdates, IDisposable
 {
     /// <summary>Whether the next <see cref="BeginStep"/> reads the model.</summary>
     bool SendReadsModel => true;
 
     /// <summary>Whether the next <see cref="EndStepAsync"/> may read the model.</summary>
     bool WaitReadsModel => true;
-
-    /// <summary>Whether a transfer that may change the shared state is in progress.</summary>
-    bool IsExchanging => false;
 
     /// <summary>Starts a training step, and counts it with <see cref="StepSchedule.Begin"/>.</summary>
     void BeginStep(double loss);
@@ -25,7 +24,7 @@ internal interface IMethod : IDisposable
     /// </summary>
     ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel);
 
-    /// <summary>Copies the model of a peer before the first step; see <see cref="StateTransfer.LateJoin.RunAsync"/>.</summary>
+    /// <summary>Copies the model of a peer before the first step; see <see cref="LateJoin.RunAsync"/>.</summary>
     Task<BootstrapResult> JoinAsync(TimeSpan timeout, bool isOptional);
 
     /// <summary>Replaces the live model with the one that <see cref="JoinAsync"/> has copied.</summary>
@@ -38,12 +37,6 @@ internal interface IMethod : IDisposable
 
     /// <summary>Makes the live model the shared state for the final merge. Returns null if readers hold every snapshot for now.</summary>
     LastModel? TryFinish();
-
-    /// <summary>
-    /// Starts or stops taking the peers' updates. After it has stopped, the shared state is final as soon as <see cref="IsExchanging"/> is
-    /// false.
-    /// </summary>
-    void Accept(bool accepts);
 
     /// <summary>Answers an offer or a stream request.</summary>
     ValueTask AnswerAsync(Link link) => link.RefuseAsync(RefusalReason.Unsupported);

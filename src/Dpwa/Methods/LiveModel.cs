@@ -1,10 +1,11 @@
-using Dpwa.Averaging;
-using Dpwa.Model;
 using Dpwa.Monitoring;
-using Dpwa.Policies;
-using Dpwa.Protocol;
-using Dpwa.Replicas;
-using Dpwa.Rpc;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
+using Dpwa.Tensors.Averaging;
+using Dpwa.Tensors.Staging;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods;
 

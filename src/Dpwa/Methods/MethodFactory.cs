@@ -1,5 +1,7 @@
+using Dpwa.Methods.AdPsgd;
+using Dpwa.Methods.Auto;
 using Dpwa.Methods.OneWay;
-using Dpwa.Methods.Pairwise;
+using Dpwa.Methods.Pull;
 using Dpwa.Methods.Sparse;
 
 namespace Dpwa.Methods;

@@ -1,10 +1,10 @@
-using Dpwa.Membership;
-using Dpwa.Model;
-using Dpwa.Policies;
-using Dpwa.Replicas;
-using Dpwa.Reporting;
-using Dpwa.Rpc;
-using Dpwa.StateTransfer;
+using Dpwa.Cluster.Discovery;
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Methods;
 
@@ -16,7 +16,7 @@ internal sealed class MethodParts
     {
         (Endpoint, Heartbeats, Clock, Policies) = (endpoint, heartbeats, clock, new(endpoint.Options, model.Layout));
         Replica = new(new(model.Layout, memory), clock, Policies, () => endpoint.Now);
-        (Results, Decisions) = (new(endpoint), new(endpoint, clock, Policies) { IsRejoining = isRejoining });
+        (Results, Decisions) = (new(endpoint), new(endpoint, () => clock.Round, Policies) { IsRejoining = isRejoining });
         Live = new(endpoint, Replica, Policies, model);
         (Steps, Contacts) = (new(endpoint, clock, Policies), new(endpoint, model.Layout, clock, Results));
         Comparison = new(endpoint, heartbeats, clock, Policies);

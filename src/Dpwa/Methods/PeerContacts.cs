@@ -1,9 +1,9 @@
+using Dpwa.Configuration;
 using Dpwa.Monitoring;
-using Dpwa.Peers;
-using Dpwa.Protocol;
-using Dpwa.Replicas;
-using Dpwa.Reporting;
-using Dpwa.Rpc;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods;
 

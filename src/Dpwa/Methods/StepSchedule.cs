@@ -1,6 +1,6 @@
-using Dpwa.Policies;
-using Dpwa.Replicas;
-using Dpwa.Rpc;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Methods;
 

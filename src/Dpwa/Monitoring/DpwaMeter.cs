@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using System.Diagnostics.Metrics;
 using System.Reflection;
-using Dpwa.Policies;
+using Dpwa.Run.Policies;
 
 namespace Dpwa.Monitoring;
 

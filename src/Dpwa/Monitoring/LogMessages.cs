@@ -1,4 +1,4 @@
-using Dpwa.Membership;
+using Dpwa.Cluster.Membership;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Monitoring;

@@ -3,9 +3,9 @@ using System.Net.Sockets;
 using System.Text.Json;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Protocol;
-using Dpwa.Rendezvous;
-using Dpwa.Rpc;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cli.Tests.Check;
 

@@ -3,8 +3,8 @@ using System.Net.Sockets;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Network;
-using Dpwa.Runtime;
+using Dpwa.Hosting;
+using Dpwa.Transport.Sockets;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Cli.Tests.Check;

@@ -3,7 +3,7 @@ using Dpwa.Cli.Commands;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Cli.Tests.Watch;
 using Dpwa.Cli.Watch;
-using Dpwa.Runtime;
+using Dpwa.Hosting;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Cli.Tests.Check;

@@ -1,7 +1,7 @@
 using System.Net;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Security;
+using Dpwa.Cluster.Rendezvous;
 
 namespace Dpwa.Cli.Tests.Run;
 

@@ -1,7 +1,7 @@
 using System.Net.Sockets;
 using Dpwa.Cli.Watch;
-using Dpwa.Rpc;
-using Dpwa.Runtime;
+using Dpwa.Hosting;
+using Dpwa.Transport.Rpc;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Cli.Tests.Watch;

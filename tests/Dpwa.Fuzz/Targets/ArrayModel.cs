@@ -1,4 +1,4 @@
-using Dpwa.Model;
+using Dpwa.Tensors;
 
 namespace Dpwa.Fuzz.Targets;
 

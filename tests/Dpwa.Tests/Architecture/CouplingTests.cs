@@ -13,16 +13,17 @@ public sealed partial class CouplingTests : IDisposable
 
     /// <summary>The order of the folders already forbids cycles between them.</summary>
     [Theory]
-    [InlineData("Progress")]
-    [InlineData("Membership")]
-    [InlineData("Rendezvous")]
-    [InlineData("StateTransfer")]
+    [InlineData("Transport.Streams")]
+    [InlineData("Cluster.Membership")]
+    [InlineData("Cluster.Rendezvous")]
+    [InlineData("Run.Progress")]
+    [InlineData("Run.StateTransfer")]
+    [InlineData("Run.Training")]
+    [InlineData("Run.Ending")]
     [InlineData("Methods")]
-    [InlineData("Methods.Pairwise")]
-    [InlineData("Methods.Streams")]
+    [InlineData("Methods.AdPsgd")]
     [InlineData("Methods.OneWay")]
     [InlineData("Methods.Sparse")]
-    [InlineData("Run")]
     public void The_files_of_a_folder_have_no_cycles(string folder)
     {
         Dictionary<string, HashSet<string>> uses = UsesIn(folder);

@@ -1,5 +1,5 @@
 using System.Text.RegularExpressions;
-using Dpwa.Protocol;
+using Dpwa.Transport.Wire;
 using Mono.Cecil;
 
 namespace Dpwa.Tests.Architecture;

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 using CsCheck;
-using Dpwa.Averaging;
+using Dpwa.Tensors.Averaging;
 
 namespace Dpwa.Tests.Averaging;
 

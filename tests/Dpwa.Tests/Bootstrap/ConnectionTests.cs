@@ -1,9 +1,9 @@
 using System.Runtime.InteropServices;
 using Dpwa.Monitoring;
-using Dpwa.Protocol;
-using Dpwa.Replicas;
+using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Bootstrap;
 

@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Dpwa.Model;
+using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Bootstrap;

@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using Dpwa.Checkpoints;
+using Dpwa.Run.Checkpoints;
 
 namespace Dpwa.Tests.Checkpoints;
 

@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 using System.Text;
-using Dpwa.Checkpoints;
+using Dpwa.Run.Checkpoints;
 
 namespace Dpwa.Tests.Checkpoints;
 

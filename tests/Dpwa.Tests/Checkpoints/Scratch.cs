@@ -1,4 +1,4 @@
-using Dpwa.Checkpoints;
+using Dpwa.Run.Checkpoints;
 
 namespace Dpwa.Tests.Checkpoints;
 

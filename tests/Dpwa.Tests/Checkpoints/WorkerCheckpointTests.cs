@@ -1,5 +1,5 @@
-using Dpwa.Checkpoints;
-using Dpwa.Replicas;
+using Dpwa.Run.Checkpoints;
+using Dpwa.Run.Replicas;
 
 namespace Dpwa.Tests.Checkpoints;
 

@@ -1,6 +1,6 @@
 using System.Text.RegularExpressions;
-using Dpwa.Rpc;
 using Dpwa.Tests.Shared;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Tests.Configuration;
 

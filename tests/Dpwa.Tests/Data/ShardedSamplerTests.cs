@@ -1,5 +1,4 @@
 using CsCheck;
-using Dpwa.Data;
 
 namespace Dpwa.Tests.Data;
 

@@ -1,4 +1,4 @@
-using Dpwa.Rendezvous;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Simulation;

@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Dpwa.Model;
+using Dpwa.Tensors;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Decisions;

@@ -1,4 +1,3 @@
-using Dpwa.Methods.Pairwise;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Support;
 

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
-using Dpwa.Model;
 using Dpwa.Simulation;
+using Dpwa.Tensors.Staging;
 
 namespace Dpwa.Tests.Devices;
 

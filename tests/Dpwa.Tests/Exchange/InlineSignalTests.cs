@@ -1,6 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
-using Dpwa.Rpc;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Tests.Exchange;
 

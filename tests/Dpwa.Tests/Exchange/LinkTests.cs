@@ -1,7 +1,7 @@
-using Dpwa.Network;
-using Dpwa.Protocol;
-using Dpwa.Rpc;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Sockets;
+using Dpwa.Transport.Wire;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Dpwa.Tests.Exchange;

@@ -1,7 +1,7 @@
-using Dpwa.Methods.Streams;
 using Dpwa.Simulation;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Streams;
 
 namespace Dpwa.Tests.Exchange;
 

@@ -1,7 +1,7 @@
-using Dpwa.Protocol;
-using Dpwa.Rpc;
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Exchange;
 

@@ -1,8 +1,9 @@
-using Dpwa.Model;
 using Dpwa.Monitoring;
-using Dpwa.Protocol;
-using Dpwa.Rpc;
+using Dpwa.Run.Replicas;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Exchange;
 
@@ -178,7 +179,7 @@ public class SentenceTests
     [Fact]
     public void A_peer_that_is_gone_is_news_once_and_what_is_wrong_with_it_when_it_is_back_is_news_too()
     {
-        var peer = new Dpwa.Peers.PeerRecord(1);
+        var peer = new PeerRecord(1);
         peer.MessageReceived(TimeSpan.Zero, incarnation: 1);
         bool Fails(FailureKind kind) => peer.Failed(TimeSpan.Zero, new Failure(kind, "w2 failed"), TimeSpan.Zero, jitter: 0.5);
         Assert.Equal(

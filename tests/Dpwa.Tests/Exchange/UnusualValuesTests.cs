@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using Dpwa.Averaging;
+using Dpwa.Tensors.Averaging;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Exchange;

@@ -1,5 +1,5 @@
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Methods;
-using Dpwa.Rendezvous;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Support;

@@ -1,8 +1,8 @@
 using Dpwa.Monitoring;
-using Dpwa.Protocol;
 using Dpwa.Simulation;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Faults;
 

@@ -1,6 +1,7 @@
 using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
-using Dpwa.Model;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Faults;

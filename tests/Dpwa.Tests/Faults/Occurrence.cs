@@ -1,4 +1,4 @@
-using Dpwa.StateTransfer;
+using Dpwa.Run.StateTransfer;
 
 namespace Dpwa.Tests.Faults;
 

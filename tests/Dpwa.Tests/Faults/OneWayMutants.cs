@@ -1,10 +1,11 @@
-using Dpwa.Membership;
+using Dpwa.Cluster.Membership;
 using Dpwa.Methods;
+using Dpwa.Methods.Auto;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
-using Dpwa.Methods.Streams;
-using Dpwa.Policies;
-using Dpwa.Replicas;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport.Streams;
 using Mono.Cecil;
 using Mono.Cecil.Cil;
 using static Dpwa.Tests.Faults.Mutants;

@@ -1,5 +1,5 @@
 using Dpwa.Monitoring;
-using Dpwa.Policies;
+using Dpwa.Run.Policies;
 using Dpwa.Simulation;
 using Dpwa.Tests.Faults.Judges;
 

@@ -1,8 +1,9 @@
 using Dpwa.Methods;
-using Dpwa.Methods.Pairwise;
+using Dpwa.Methods.AdPsgd;
+using Dpwa.Methods.Auto;
 using Dpwa.Monitoring;
-using Dpwa.Policies;
-using Dpwa.Progress;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
 using Dpwa.Simulation;
 using Dpwa.Tests.Faults.Judges;
 

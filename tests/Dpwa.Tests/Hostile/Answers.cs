@@ -1,6 +1,6 @@
-using Dpwa.Model;
-using Dpwa.Protocol;
+using Dpwa.Run.Replicas;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Hostile;
 

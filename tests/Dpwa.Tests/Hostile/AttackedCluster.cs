@@ -1,7 +1,7 @@
-using Dpwa.Protocol;
 using Dpwa.Simulation;
 using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Hostile;
 

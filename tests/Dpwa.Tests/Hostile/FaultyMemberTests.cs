@@ -1,6 +1,6 @@
 using Dpwa.Monitoring;
-using Dpwa.Protocol;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 using static Dpwa.Tests.Hostile.AttackedCluster;
 
 namespace Dpwa.Tests.Hostile;

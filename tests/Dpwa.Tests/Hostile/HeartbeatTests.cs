@@ -1,7 +1,7 @@
-using Dpwa.Membership;
+using Dpwa.Cluster.Membership;
 using Dpwa.Monitoring;
-using Dpwa.Protocol;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Hostile;
 

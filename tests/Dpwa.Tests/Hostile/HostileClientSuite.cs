@@ -1,9 +1,9 @@
 using System.Text;
-using Dpwa.Methods.Pairwise;
+using Dpwa.Methods.AdPsgd;
 using Dpwa.Monitoring;
-using Dpwa.Protocol;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Hostile;
 

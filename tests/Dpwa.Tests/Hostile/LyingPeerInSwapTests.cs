@@ -1,6 +1,6 @@
-using Dpwa.Methods.Pairwise;
-using Dpwa.Protocol;
+using Dpwa.Methods.AdPsgd;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Hostile;
 

@@ -1,8 +1,8 @@
 using System.Text;
 using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Monitoring;
-using Dpwa.Protocol;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Hostile;
 

@@ -4,9 +4,9 @@ using System.Net.Security;
 using System.Net.Sockets;
 using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
-using Dpwa.Protocol;
-using Dpwa.Security;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Security;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Hostile;
 

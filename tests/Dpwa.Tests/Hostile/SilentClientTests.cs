@@ -1,7 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Protocol;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Hostile;
 

@@ -1,6 +1,6 @@
-using Dpwa.Protocol;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Hostile;
 

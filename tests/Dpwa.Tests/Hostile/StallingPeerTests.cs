@@ -1,7 +1,7 @@
-using Dpwa.Model;
 using Dpwa.Monitoring;
-using Dpwa.Protocol;
+using Dpwa.Run.Progress;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 using static Dpwa.Tests.Hostile.AttackedCluster;
 
 namespace Dpwa.Tests.Hostile;

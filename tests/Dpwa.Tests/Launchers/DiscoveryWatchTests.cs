@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using System.Net;
-using Dpwa.Launchers;
+using Dpwa.Cluster.Discovery;
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 using Microsoft.Extensions.Time.Testing;

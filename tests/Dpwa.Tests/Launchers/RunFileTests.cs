@@ -1,4 +1,4 @@
-using Dpwa.Launchers;
+using Dpwa.Cluster.Launchers;
 
 namespace Dpwa.Tests.Launchers;
 

@@ -1,4 +1,3 @@
-using Dpwa.Data;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Launchers;

@@ -1,8 +1,8 @@
 using System.Net;
-using Dpwa.Network;
-using Dpwa.Rpc;
-using Dpwa.Security;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Security;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Tests.Network;
 

@@ -1,9 +1,9 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
-using Dpwa.Network;
-using Dpwa.Rpc;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Tests.Network;
 

@@ -2,9 +2,9 @@ using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Network;
-using Dpwa.Rpc;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Tests.Network;
 

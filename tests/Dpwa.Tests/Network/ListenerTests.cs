@@ -1,7 +1,7 @@
 using System.Net;
 using Dpwa.Cli.Run.Machine;
-using Dpwa.Network;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Tests.Network;
 

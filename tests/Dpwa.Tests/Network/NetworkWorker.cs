@@ -1,12 +1,12 @@
-using Dpwa.Methods.Pairwise;
-using Dpwa.Network;
-using Dpwa.Peers;
-using Dpwa.Protocol;
-using Dpwa.Rpc;
-using Dpwa.Runtime;
-using Dpwa.Security;
+using Dpwa.Hosting;
+using Dpwa.Methods.AdPsgd;
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Security;
+using Dpwa.Transport.Sockets;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Network;
 

@@ -1,14 +1,14 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
-using Dpwa.Network;
-using Dpwa.Peers;
-using Dpwa.Protocol;
-using Dpwa.Rpc;
-using Dpwa.Security;
-using Dpwa.StateTransfer;
+using Dpwa.Run.StateTransfer;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Security;
+using Dpwa.Transport.Sockets;
+using Dpwa.Transport.Wire;
 using Microsoft.Extensions.Logging.Abstractions;
 using static Dpwa.Tests.Support.IdentityPatterns;
 

@@ -1,9 +1,9 @@
 using System.Net;
 using System.Net.Sockets;
 using Dpwa.Monitoring;
-using Dpwa.Network;
-using Dpwa.Rpc;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Sockets;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Dpwa.Tests.Network;

@@ -1,5 +1,6 @@
-using Dpwa.Peers;
-using Dpwa.Protocol;
+using Dpwa.Methods;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Peers;
 

@@ -1,5 +1,5 @@
-using Dpwa.Averaging;
-using Dpwa.Policies;
+using Dpwa.Run.Policies;
+using Dpwa.Tensors.Averaging;
 
 namespace Dpwa.Tests.Policies;
 

@@ -1,5 +1,5 @@
-using Dpwa.Data;
-using Dpwa.Progress;
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Progress;
 using Dpwa.Tests.Decisions;
 
 namespace Dpwa.Tests.Progress;

@@ -1,4 +1,4 @@
-using Dpwa.Progress;
+using Dpwa.Run.Progress;
 
 namespace Dpwa.Tests.Progress;
 

@@ -1,12 +1,12 @@
 using System.Runtime.CompilerServices;
 using System.Text.RegularExpressions;
+using Dpwa.Cluster.Membership;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Fuzz.Targets.Frames;
-using Dpwa.Membership;
-using Dpwa.Methods.Streams;
-using Dpwa.Progress;
-using Dpwa.Protocol;
-using Dpwa.Rpc;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Streams;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Protocol;
 
@@ -59,8 +59,8 @@ public class GoldenFrameTests
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RunStanding>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<DataKind>().Select(v => (int)v));
         Assert.Equal([0, 1, 2], Enum.GetValues<Fate>().Select(v => (int)v));
-        Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<Dpwa.Rendezvous.RankAction>().Select(v => (int)v));
-        Assert.Equal([0, 1, 2, 3], Enum.GetValues<Dpwa.Rendezvous.RankVerdict>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RankAction>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2, 3], Enum.GetValues<RankVerdict>().Select(v => (int)v));
         Assert.Equal([0, 1], Enum.GetValues<LengthUnit>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14], Enum.GetValues<RefusalReason>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4, 5, 6, 7, 8, 9], Enum.GetValues<IdentityFault>().Select(v => (int)v));

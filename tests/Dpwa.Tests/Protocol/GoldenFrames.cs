@@ -1,17 +1,17 @@
 using System.Collections.Immutable;
+using Dpwa.Cluster.Discovery;
+using Dpwa.Cluster.Membership;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Fuzz.Targets.Frames;
-using Dpwa.Membership;
-using Dpwa.Methods.Pairwise;
-using Dpwa.Methods.Streams;
-using Dpwa.Model;
-using Dpwa.Policies;
-using Dpwa.Progress;
-using Dpwa.Protocol;
-using Dpwa.Rendezvous;
-using Dpwa.Run;
-using Dpwa.Runtime;
-using Dpwa.StateTransfer;
+using Dpwa.Hosting;
+using Dpwa.Methods.AdPsgd;
+using Dpwa.Methods.OneWay;
+using Dpwa.Run.Ending;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Run.StateTransfer;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 using static Dpwa.Tests.Support.WireMessage;
 
 namespace Dpwa.Tests.Protocol;

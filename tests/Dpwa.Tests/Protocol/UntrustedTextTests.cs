@@ -1,5 +1,4 @@
 using Dpwa.Configuration;
-using Dpwa.Protocol;
 
 namespace Dpwa.Tests.Protocol;
 

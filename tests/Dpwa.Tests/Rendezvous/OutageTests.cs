@@ -1,8 +1,8 @@
 using System.Runtime.InteropServices;
-using Dpwa.Launchers;
+using Dpwa.Cluster.Launchers;
+using Dpwa.Cluster.Membership;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Monitoring;
-using Dpwa.Progress;
-using Dpwa.Rendezvous;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Simulation;

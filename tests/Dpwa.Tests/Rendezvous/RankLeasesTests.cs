@@ -1,5 +1,5 @@
-using Dpwa.Protocol;
-using Dpwa.Rendezvous;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Rendezvous;
 

@@ -1,12 +1,12 @@
 using System.Net.Sockets;
-using Dpwa.Network;
-using Dpwa.Protocol;
-using Dpwa.Rendezvous;
-using Dpwa.Rpc;
-using Dpwa.Security;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Tests.Network;
 using Dpwa.Tests.Security;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Security;
+using Dpwa.Transport.Sockets;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Rendezvous;
 

@@ -1,5 +1,5 @@
 using Dpwa.Monitoring;
-using Dpwa.StateTransfer;
+using Dpwa.Run.StateTransfer;
 
 namespace Dpwa.Tests.Run;
 

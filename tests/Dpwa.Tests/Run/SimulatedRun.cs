@@ -1,6 +1,6 @@
-using Dpwa.Membership;
-using Dpwa.Progress;
-using Dpwa.Replicas;
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests.Simulation;

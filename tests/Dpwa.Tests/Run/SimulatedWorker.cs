@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
-using Dpwa.Progress;
-using Dpwa.Replicas;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 

@@ -1,8 +1,8 @@
 using System.Net;
 using System.Net.Sockets;
 using Dpwa.Cli.Run.Machine;
-using Dpwa.Protocol;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Runtime;
 

@@ -1,6 +1,6 @@
 using Dpwa.Cli.Commands;
-using Dpwa.Security;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Security;
 
 namespace Dpwa.Tests.Security;
 

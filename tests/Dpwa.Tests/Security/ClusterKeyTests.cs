@@ -1,6 +1,6 @@
-using Dpwa.Security;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Security;
 using static Dpwa.Tests.Support.IdentityPatterns;
 
 namespace Dpwa.Tests.Security;

@@ -1,10 +1,10 @@
 using System.Globalization;
 using System.Security.Cryptography.X509Certificates;
 using Dpwa.Monitoring;
-using Dpwa.Protocol;
-using Dpwa.Security;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Security;
+using Dpwa.Transport.Wire;
 using static Dpwa.Tests.Support.IdentityPatterns;
 
 namespace Dpwa.Tests.Security;

@@ -1,8 +1,8 @@
 using Dpwa.Monitoring;
-using Dpwa.Network;
-using Dpwa.Security;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Security;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Tests.Security;
 

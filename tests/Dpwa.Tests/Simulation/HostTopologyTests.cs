@@ -1,7 +1,8 @@
-using Dpwa.Peers;
-using Dpwa.Protocol;
+using Dpwa.Methods;
 using Dpwa.Simulation.Network;
 using Dpwa.Simulation.Runs;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Simulation;
 

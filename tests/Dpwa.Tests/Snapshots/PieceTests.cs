@@ -1,6 +1,7 @@
 using CsCheck;
-using Dpwa.Model;
-using Dpwa.Protocol;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Snapshots;
 

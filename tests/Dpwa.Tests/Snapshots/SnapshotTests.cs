@@ -1,9 +1,9 @@
 using System.IO.Hashing;
 using CsCheck;
-using Dpwa.Model;
-using Dpwa.Protocol;
-using Dpwa.Rpc;
+using Dpwa.Run.Replicas;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Snapshots;
 

@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using Dpwa.Cli.Watch;
-using Dpwa.Model;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
 using Dpwa.Tests.Protocol;
 using Dpwa.Tests.Support;
 

@@ -2,12 +2,12 @@ using System.Net;
 using System.Text;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Watch;
-using Dpwa.Network;
-using Dpwa.Protocol;
-using Dpwa.Rpc;
-using Dpwa.Runtime;
+using Dpwa.Hosting;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Sockets;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Status;
 

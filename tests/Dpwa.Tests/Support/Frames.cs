@@ -1,5 +1,5 @@
-using Dpwa.Protocol;
-using Dpwa.Rpc;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Support;
 

@@ -1,6 +1,6 @@
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
-using Dpwa.Security;
+using Dpwa.Transport.Security;
 
 namespace Dpwa.Tests.Support;
 

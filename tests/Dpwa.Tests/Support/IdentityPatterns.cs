@@ -1,5 +1,5 @@
 using System.Text.RegularExpressions;
-using Dpwa.Security;
+using Dpwa.Transport.Security;
 
 namespace Dpwa.Tests.Support;
 

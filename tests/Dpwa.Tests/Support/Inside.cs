@@ -1,12 +1,12 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Membership;
-using Dpwa.Methods;
-using Dpwa.Methods.Pairwise;
-using Dpwa.Model;
-using Dpwa.Policies;
-using Dpwa.Replicas;
-using Dpwa.Rpc;
-using Dpwa.Runtime;
+using Dpwa.Cluster.Membership;
+using Dpwa.Hosting;
+using Dpwa.Methods.AdPsgd;
+using Dpwa.Methods.Auto;
+using Dpwa.Methods.Pull;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Tests.Support;
 

@@ -1,4 +1,4 @@
-using Dpwa.Model;
+using Dpwa.Run.Replicas;
 
 namespace Dpwa.Tests.Support;
 

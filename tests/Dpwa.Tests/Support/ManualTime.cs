@@ -1,5 +1,5 @@
 using System.Collections.Concurrent;
-using Dpwa.Rpc;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Tests.Support;
 

@@ -1,4 +1,4 @@
-using Dpwa.Rpc;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Tests.Support;
 

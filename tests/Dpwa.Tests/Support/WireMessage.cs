@@ -1,9 +1,8 @@
 using System.IO.Hashing;
 using System.Runtime.InteropServices;
-using Dpwa.Membership;
-using Dpwa.Model;
-using Dpwa.Progress;
-using Dpwa.Protocol;
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Progress;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Support;
 

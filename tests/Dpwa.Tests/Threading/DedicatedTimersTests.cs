@@ -1,5 +1,5 @@
 using Dpwa.Tests.Support;
-using Dpwa.Threading;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Tests.Threading;
 

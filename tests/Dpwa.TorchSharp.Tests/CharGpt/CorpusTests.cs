@@ -1,4 +1,3 @@
-using Dpwa.Data;
 using Dpwa.Examples.CharGpt;
 using Dpwa.Examples.CharGpt.Text;
 using TorchSharp;

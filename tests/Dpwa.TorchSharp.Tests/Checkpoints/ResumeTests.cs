@@ -1,5 +1,5 @@
 using System.Reflection;
-using Dpwa.Replicas;
+using Dpwa.Run.Replicas;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;

@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using Dpwa.Checkpoints;
+using Dpwa.Run.Checkpoints;
 using Dpwa.Simulation;
 using TorchSharp;
 using TorchSharp.Modules;

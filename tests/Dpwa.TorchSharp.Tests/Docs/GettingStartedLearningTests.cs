@@ -1,4 +1,3 @@
-using Dpwa.Data;
 using Dpwa.Simulation;
 using TorchSharp;
 using TorchSharp.Modules;

@@ -1,6 +1,5 @@
 using System.Diagnostics;
 using System.IO.Compression;
-using Dpwa.Data;
 using Dpwa.Simulation.Training;
 using Microsoft.Extensions.Logging;
 using TorchSharp;

@@ -1,4 +1,3 @@
-using Dpwa.Data;
 using Dpwa.Examples.Vision;
 using Dpwa.Examples.Vision.Data;
 using Dpwa.Examples.Vision.Models;

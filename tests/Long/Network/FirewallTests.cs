@@ -1,7 +1,7 @@
 using System.Text.Json;
 using Dpwa.Cli.Tests.EndToEnd;
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Rpc;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Long.Tests.Network;
 

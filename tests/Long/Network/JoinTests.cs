@@ -1,5 +1,5 @@
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Security;
+using Dpwa.Cluster.Rendezvous;
 using static Dpwa.Long.Tests.Network.Users;
 
 namespace Dpwa.Long.Tests.Network;

@@ -1,5 +1,5 @@
 using System.Globalization;
-using Dpwa.Rpc;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Long.Tests.Network;
 

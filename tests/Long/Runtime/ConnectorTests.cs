@@ -1,7 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Network;
-using Dpwa.Rpc;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Long.Tests.Runtime;
 

@@ -1,6 +1,6 @@
-using Dpwa.Security;
 using Dpwa.Tests.Hostile;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Security;
 
 namespace Dpwa.Long.Tests.Runtime;
 

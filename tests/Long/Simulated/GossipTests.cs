@@ -1,4 +1,4 @@
-using Dpwa.Methods.Pairwise;
+using Dpwa.Methods.AdPsgd;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Network;
 using Dpwa.Tests;

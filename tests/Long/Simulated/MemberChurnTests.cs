@@ -1,5 +1,5 @@
-using Dpwa.Launchers;
-using Dpwa.Protocol;
+using Dpwa.Cluster.Discovery;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Long.Tests.Simulated;
 

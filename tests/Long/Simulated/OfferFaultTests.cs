@@ -1,4 +1,4 @@
-using Dpwa.Runtime;
+using Dpwa.Hosting;
 using Dpwa.Simulation;
 using Dpwa.Tests;
 using Dpwa.Tests.Simulation;

@@ -1,4 +1,4 @@
-using Dpwa.Rendezvous;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Tests.Faults;
 
 namespace Dpwa.Long.Tests.Simulated;

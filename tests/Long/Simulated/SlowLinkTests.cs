@@ -1,11 +1,11 @@
 using System.Numerics.Tensors;
-using Dpwa.Model;
 using Dpwa.Monitoring;
-using Dpwa.Rpc;
+using Dpwa.Run.Progress;
+using Dpwa.Run.StateTransfer;
 using Dpwa.Simulation.Network;
-using Dpwa.StateTransfer;
 using Dpwa.Tests.Devices;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.Rpc;
 using static Dpwa.Tests.Devices.DeviceCluster;
 
 namespace Dpwa.Long.Tests.Simulated;

@@ -1,5 +1,5 @@
 using System.Net;
-using Dpwa.Runtime;
+using Dpwa.Hosting;
 
 namespace Dpwa.Cli.Run.Machine;
 

@@ -1,5 +1,5 @@
-using Dpwa.Rpc;
-using Dpwa.Runtime;
+using Dpwa.Hosting;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Cli.Run.Machine;
 

@@ -1,6 +1,6 @@
 using Dpwa.Cli.Run.Processes;
-using Dpwa.Membership;
-using Dpwa.Run;
+using Dpwa.Cluster.Membership;
+using Dpwa.Hosting;
 
 namespace Dpwa.Cli.Run.Workers;
 

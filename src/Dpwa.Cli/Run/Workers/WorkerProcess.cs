@@ -4,7 +4,7 @@ using System.Text;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
-using Dpwa.Run;
+using Dpwa.Hosting;
 
 namespace Dpwa.Cli.Run.Workers;
 

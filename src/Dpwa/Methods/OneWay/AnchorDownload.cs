@@ -1,9 +1,10 @@
-using Dpwa.Model;
 using Dpwa.Monitoring;
-using Dpwa.Peers;
-using Dpwa.Policies;
-using Dpwa.Rpc;
-using Dpwa.StateTransfer;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Methods.OneWay;
 

@@ -1,6 +1,7 @@
 using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
-using Dpwa.Model;
+using Dpwa.Tensors;
+using Dpwa.Tensors.Staging;
 
 namespace Dpwa.Methods.OneWay;
 

@@ -1,4 +1,5 @@
-using Dpwa.Model;
+using Dpwa.Tensors;
+using Dpwa.Tensors.Staging;
 
 namespace Dpwa.Methods.OneWay;
 

@@ -1,12 +1,12 @@
 using System.Numerics.Tensors;
 using System.Runtime.ExceptionServices;
-using Dpwa.Averaging;
-using Dpwa.Methods.Streams;
-using Dpwa.Model;
 using Dpwa.Monitoring;
-using Dpwa.Policies;
-using Dpwa.Protocol;
-using Dpwa.Reporting;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
+using Dpwa.Tensors.Averaging;
+using Dpwa.Transport.Streams;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
 

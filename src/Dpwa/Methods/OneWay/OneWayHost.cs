@@ -1,13 +1,11 @@
-using Dpwa.Methods.Streams;
-using Dpwa.Model;
 using Dpwa.Monitoring;
-using Dpwa.Peers;
-using Dpwa.Policies;
-using Dpwa.Progress;
-using Dpwa.Protocol;
-using Dpwa.Replicas;
-using Dpwa.Reporting;
-using Dpwa.Rpc;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors.Staging;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
 

@@ -1,6 +1,5 @@
-using Dpwa.Model;
-using Dpwa.Progress;
-using Dpwa.Protocol;
+using Dpwa.Run.Progress;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
 

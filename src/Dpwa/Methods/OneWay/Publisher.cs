@@ -1,7 +1,6 @@
-using Dpwa.Methods.Streams;
-using Dpwa.Model;
-using Dpwa.Progress;
-using Dpwa.Protocol;
+using Dpwa.Run.Progress;
+using Dpwa.Transport.Streams;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
 

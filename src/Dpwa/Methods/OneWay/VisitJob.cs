@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
-using Dpwa.Averaging;
-using Dpwa.Model;
+using Dpwa.Tensors;
+using Dpwa.Tensors.Staging;
 
 namespace Dpwa.Methods.OneWay;
 

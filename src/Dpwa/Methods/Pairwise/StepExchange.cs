@@ -1,8 +1,8 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
-using Dpwa.Peers;
-using Dpwa.Rpc;
-using Dpwa.StateTransfer;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Methods.Pairwise;
 

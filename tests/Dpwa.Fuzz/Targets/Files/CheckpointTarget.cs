@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
-using Dpwa.Checkpoints;
-using Dpwa.Replicas;
+using Dpwa.Run.Checkpoints;
+using Dpwa.Run.Replicas;
 
 namespace Dpwa.Fuzz.Targets.Files;
 

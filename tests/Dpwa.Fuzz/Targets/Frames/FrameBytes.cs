@@ -1,6 +1,6 @@
 using System.IO.Hashing;
 using System.Runtime.InteropServices;
-using Dpwa.Protocol;
+using Dpwa.Transport.Wire;
 using static System.Buffers.Binary.BinaryPrimitives;
 
 namespace Dpwa.Fuzz.Targets.Frames;

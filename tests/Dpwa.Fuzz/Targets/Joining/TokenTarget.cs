@@ -1,7 +1,7 @@
 using System.Buffers.Text;
 using System.IO.Hashing;
 using System.Text;
-using Dpwa.Security;
+using Dpwa.Cluster.Rendezvous;
 
 namespace Dpwa.Fuzz.Targets.Joining;
 

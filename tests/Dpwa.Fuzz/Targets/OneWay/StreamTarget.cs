@@ -3,12 +3,13 @@ using Dpwa.Fuzz.Targets.Run;
 using Dpwa.Methods;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
-using Dpwa.Methods.Streams;
-using Dpwa.Model;
-using Dpwa.Progress;
-using Dpwa.Protocol;
-using Dpwa.Rpc;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
+using Dpwa.Tensors;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Streams;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Fuzz.Targets.OneWay;
 

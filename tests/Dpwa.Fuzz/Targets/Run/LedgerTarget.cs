@@ -1,6 +1,7 @@
+using Dpwa.Cluster.Membership;
 using Dpwa.Fuzz.Targets.Frames;
-using Dpwa.Progress;
-using Dpwa.Protocol;
+using Dpwa.Run.Progress;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Fuzz.Targets.Run;
 

@@ -1,7 +1,7 @@
+using Dpwa.Cluster.Membership;
 using Dpwa.Fuzz.Targets.Frames;
-using Dpwa.Membership;
-using Dpwa.Protocol;
-using Dpwa.Run;
+using Dpwa.Run.Ending;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Fuzz.Targets.Run;
 

@@ -1,7 +1,7 @@
 using Dpwa.Fuzz.Targets.Frames;
-using Dpwa.Replicas;
-using Dpwa.Run;
-using Dpwa.Runtime;
+using Dpwa.Hosting;
+using Dpwa.Run.Checkpoints;
+using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
 
 namespace Dpwa.Fuzz.Targets.Run;

@@ -1,5 +1,6 @@
+using Dpwa.Cluster.Membership;
 using Dpwa.Fuzz.Targets.Frames;
-using Dpwa.Run;
+using Dpwa.Run.Ending;
 
 namespace Dpwa.Fuzz.Targets.Run;
 
@@ -18,7 +19,7 @@ internal sealed class SealTarget : FuzzTarget
             return false;
         foreach (string name in NamesIn(model))
             ForPeople.Check(name);
-        Require(model.Seal > default(Membership.Seal), "a seal is not greater than none");
+        Require(model.Seal > default(Seal), "a seal is not greater than none");
         Require(
             SealedModel.TryDecode(model.Encode()) is { } again && again.Seal == model.Seal && NamesIn(again).SequenceEqual(NamesIn(model)),
             "a seal changes when it is passed on");

@@ -1,8 +1,8 @@
 using System.Runtime.InteropServices;
+using Dpwa.Cluster.Rendezvous;
 using Dpwa.Fuzz.Targets.Frames;
-using Dpwa.Protocol;
-using Dpwa.Rendezvous;
-using Dpwa.Rpc;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Fuzz.Targets.Sessions;
 

@@ -1,7 +1,7 @@
 using Dpwa.Fuzz.Targets.Frames;
-using Dpwa.Model;
-using Dpwa.Runtime;
+using Dpwa.Hosting;
 using Dpwa.Simulation;
+using Dpwa.Tensors;
 using static Dpwa.Fuzz.FuzzTarget;
 
 namespace Dpwa.Fuzz.Targets.Sessions;

@@ -1,5 +1,5 @@
 using Dpwa.Fuzz.Targets.Frames;
-using Dpwa.Protocol;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Fuzz.Targets.Sessions;
 

@@ -1,6 +1,7 @@
-using Dpwa.Model;
 using Dpwa.Monitoring;
-using Dpwa.Policies;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
 using Dpwa.Tests.Support;
 

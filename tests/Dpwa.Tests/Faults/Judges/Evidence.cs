@@ -1,4 +1,5 @@
-using Dpwa.Model;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Faults.Judges;

@@ -1,7 +1,7 @@
-using Dpwa.Model;
 using Dpwa.Monitoring;
-using Dpwa.Policies;
-using Dpwa.Replicas;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Faults.Judges;

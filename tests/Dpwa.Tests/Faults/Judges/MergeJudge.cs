@@ -1,5 +1,5 @@
 using Dpwa.Monitoring;
-using Dpwa.Policies;
+using Dpwa.Run.Policies;
 
 namespace Dpwa.Tests.Faults.Judges;
 

@@ -1,4 +1,4 @@
-using Dpwa.Model;
+using Dpwa.Run.Progress;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Faults.Judges;

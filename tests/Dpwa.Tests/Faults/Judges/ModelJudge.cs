@@ -1,6 +1,7 @@
-using Dpwa.Methods.Pairwise;
-using Dpwa.Model;
-using Dpwa.Policies;
+using Dpwa.Methods.Pull;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Faults.Judges;

@@ -1,8 +1,9 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Methods;
+using Dpwa.Methods.Auto;
 using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Sparse;
-using Dpwa.Model;
+using Dpwa.Run.Progress;
 using Dpwa.Simulation;
 
 namespace Dpwa.Tests.Faults.Judges;

@@ -3,8 +3,8 @@ using System.Globalization;
 using System.Net;
 using System.Runtime.Versioning;
 using Dpwa.Cli.Run.Machine;
-using Dpwa.Network.SharedMemory;
 using Dpwa.Tests.Support;
+using Dpwa.Transport.SharedMemory;
 
 namespace Dpwa.Tests.Network.SharedMemory;
 

@@ -1,7 +1,7 @@
 using System.Runtime.InteropServices;
 using System.Runtime.Versioning;
-using Dpwa.Network.SharedMemory;
-using Dpwa.Rpc;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.SharedMemory;
 using Microsoft.Win32.SafeHandles;
 
 namespace Dpwa.Tests.Network.SharedMemory;

@@ -1,9 +1,10 @@
 using System.Runtime.InteropServices;
 using System.Runtime.Versioning;
-using Dpwa.Model;
-using Dpwa.Network.SharedMemory;
-using Dpwa.Protocol;
-using Dpwa.Rpc;
+using Dpwa.Run.Replicas;
+using Dpwa.Tensors;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.SharedMemory;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Network.SharedMemory;
 

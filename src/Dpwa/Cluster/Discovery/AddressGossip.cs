@@ -1,0 +1,240 @@
+using System.IO.Hashing;
+using Dpwa.Cluster.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Cluster.Discovery;
+
+/// <summary>Offers an exchange of address lists, which the receiver refuses if its own list has the same hash.</summary>
+internal readonly record struct AddressRequest(ulong ListHash) : IMessage
+{
+    public MessageType Type => MessageType.AddressRequest;
+
+    public static AddressRequest Read(Link link)
+    {
+        WireReader fields = link.TheirFields;
+        return link.Valid(new AddressRequest(fields.Fixed<ulong>()), fields);
+    }
+
+    public void Write(ref WireWriter writer) => writer.Fixed(ListHash);
+}
+
+/// <summary>
+/// Discovers workers by gossip: periodically exchanges this worker's address list with a connected peer.
+/// </summary>
+/// <remarks>
+/// A worker without a connection keeps trying to open one, because it may be behind NAT, where no peer can connect to it.
+/// This class provides only addresses. Liveness is tracked by <see cref="Heartbeats"/>.
+/// </remarks>
+internal sealed class AddressGossip(RpcEndpoint endpoint)
+{
+    /// <summary>The pause between list exchanges: after a new address, while ranks are unassigned, and otherwise.</summary>
+    private static readonly TimeSpan MinPause = TimeSpan.FromMilliseconds(100), PauseWhileFree = 5 * MinPause, MaxPause = 20 * MinPause;
+
+    /// <summary>The time after which a worker warns that it has found no peer.</summary>
+    private static readonly TimeSpan LongSearch = TimeSpan.FromSeconds(30);
+
+    private readonly Lock _lock = new();
+    private readonly HashSet<ulong> _asking = [];
+    private readonly Dictionary<ulong, TimeSpan> _askedAt = [];
+
+    /// <summary>
+    /// The addresses that workers have announced. Configured addresses are not gossiped, because they may be local tunnels.
+    /// </summary>
+    private readonly SortedDictionary<ulong, WorkerAddress> _announced = [];
+    private byte[] _list = [];
+    private TimeSpan _pause = MinPause;
+    private Failure _lastFailure = new(FailureKind.Unreachable, "no other worker has joined");
+    private bool _hasMet, _hasFailed;
+    private int _seedsStarting = endpoint.Options.Discovery!.Seeds.Count;
+
+    /// <summary>Whether the first attempts to reach a peer or a seed are still in progress.</summary>
+    public bool IsStarting
+    {
+        get
+        {
+            lock (_lock)
+                return !_hasMet && (_seedsStarting > 0 || (!_hasFailed && _asking.Count > 0));
+        }
+    }
+
+    /// <summary>The last failure to reach a peer; null once this worker has met one.</summary>
+    private Failure? FailureToMeet
+    {
+        get
+        {
+            lock (_lock)
+                return _hasMet ? null : _lastFailure;
+        }
+    }
+
+    /// <summary>Starts to gossip, until the worker shuts down.</summary>
+    /// <param name="self">This worker, with the port that peers use.</param>
+    public void Begin(WorkerAddress self)
+    {
+        // Many addresses are those of machines behind NAT, and no step should wait for them.
+        endpoint.ConnectsAhead = true;
+        Announce([self]);
+        endpoint.Start(RunAsync);
+    }
+
+    /// <summary>Records the addresses of workers, and passes them on from now on.</summary>
+    public void Announce(IReadOnlyList<WorkerAddress> addresses)
+    {
+        if (addresses.Count == 0)
+            return;
+        lock (_lock)
+        {
+            int before = _announced.Count;
+            foreach (WorkerAddress worker in addresses)
+                _announced[Envelope.IdOf(worker.Name)] = worker;
+            endpoint.Peers.Learn(addresses);
+            (_list, _pause) = (AddressList.Encode(_announced.Values), _announced.Count > before ? MinPause : _pause);
+        }
+    }
+
+    /// <summary>
+    /// Answers a peer's list exchange. The peer's list is merged first, so that workers that join together learn of each
+    /// other.
+    /// </summary>
+    public async ValueTask AnswerAsync(Link link)
+    {
+        Volatile.Write(ref _hasMet, true);
+        if (AddressRequest.Read(link).ListHash == XxHash3.HashToUInt64(_list))
+        {
+            link.Refuse(RefusalReason.NothingNewer);
+            return;
+        }
+
+        link.Answer(MessageType.Addresses);
+        await ReceiveListAsync(link).ConfigureAwait(false);
+        await SendListAsync(link).ConfigureAwait(false);
+    }
+
+    /// <summary>Exchanges lists with a peer, or with a relay, which has an endpoint of its own. Returns the failure, if any.</summary>
+    public async ValueTask<Failure> SwapAsync(RpcEndpoint from, PeerRecord peer)
+    {
+        try
+        {
+            var request = new AddressRequest(XxHash3.HashToUInt64(_list));
+            using ResponseLease answer = await from.Connections.AskAsync(peer, request).ConfigureAwait(false);
+            if (answer.Failure.Kind is not (FailureKind.None or FailureKind.NothingNewer))
+                return answer.Failure;
+            if (answer.Failure.Text is null)
+            {
+                await SendListAsync(answer.Link!).ConfigureAwait(false);
+                await ReceiveListAsync(answer.Link!).ConfigureAwait(false);
+            }
+
+            Volatile.Write(ref _hasMet, true);
+            return default;
+        }
+        catch (Exception e)
+        {
+            return (e as TransportException)?.Failure ?? endpoint.Unexpected(e);
+        }
+    }
+
+    /// <summary>Records the end of the first attempt to reach a seed.</summary>
+    public void SeedWasTried(in Failure failure)
+    {
+        lock (_lock)
+            (_seedsStarting, _lastFailure) = (_seedsStarting - 1, failure.Text is null ? _lastFailure : failure);
+    }
+
+    private async Task RunAsync()
+    {
+        while (!endpoint.IsClosing)
+        {
+            foreach (PeerRecord peer in ChoosePeers())
+                endpoint.Start(() => AskAsync(peer));
+            if (FailureToMeet is { } failure && endpoint.Now > LongSearch && endpoint.Peers.Count > 0)
+                endpoint.Log.Visible.Once("no members")?.DiscoveryFailed("gossip", $"{failure.Text}. It will keep trying");
+            await endpoint.PauseAsync(NextPause()).ConfigureAwait(false);
+        }
+    }
+
+    private TimeSpan NextPause()
+    {
+        lock (_lock)
+        {
+            TimeSpan pause = _pause, longest = _announced.Count == endpoint.Peers.WorkerCount ? MaxPause : PauseWhileFree;
+            _pause = 2 * pause < longest ? 2 * pause : longest;
+            return pause;
+        }
+    }
+
+    /// <summary>
+    /// Returns one random connected peer. If none is connected, returns several peers to try, previously reachable ones
+    /// first.
+    /// </summary>
+    private PeerRecord[] ChoosePeers()
+    {
+        lock (_lock)
+        {
+            ulong[] connected = [.. endpoint.Peers.Ids.Where(endpoint.Connections.IsConnected)];
+            IEnumerable<ulong> candidates = connected.Length > 0
+                ? [connected[endpoint.Peers.NextRandom(connected.Length)]]
+                : endpoint.Peers.Ids.Where(id => endpoint.Peers.AddressesOf(id).Length > 0);
+            PeerRecord[] chosen =
+            [
+                .. candidates.Except(_asking).Select(id => endpoint.Peers.Record(id)).OfType<PeerRecord>()
+                    .OrderByDescending(peer => peer.HasAccepted)
+                    .ThenBy(peer => _askedAt.GetValueOrDefault(peer.Id, TimeSpan.MinValue))
+                    .Take(Connections.MaxConnecting - _asking.Count),
+            ];
+            foreach (PeerRecord peer in chosen)
+            {
+                _asking.Add(peer.Id);
+                _askedAt[peer.Id] = endpoint.Now;
+            }
+
+            return chosen;
+        }
+    }
+
+    private async Task AskAsync(PeerRecord peer)
+    {
+        Failure failure = await SwapAsync(endpoint, peer).ConfigureAwait(false);
+        lock (_lock)
+        {
+            _asking.Remove(peer.Id);
+            if (failure.Text is not null)
+                (_lastFailure, _hasFailed) = (failure, _hasFailed || _asking.Count == 0);
+        }
+    }
+
+    private async ValueTask SendListAsync(Link link)
+    {
+        byte[] list = _list;
+        await link.Transfer.MoveAsync(new BytesPayload(BitConverter.GetBytes(list.Length)), incoming: null).ConfigureAwait(false);
+        await link.Transfer.MoveAsync(new BytesPayload(list), incoming: null).ConfigureAwait(false);
+    }
+
+    /// <exception cref="TransportException">The connection has ended, or the list is invalid.</exception>
+    private async ValueTask ReceiveListAsync(Link link)
+    {
+        int workers = endpoint.Options.Discovery!.Gossip!.Value;
+        int length = BitConverter.ToInt32(await link.Transfer.ReceiveAsync(sizeof(int)).ConfigureAwait(false));
+        if (length <= 0 || length > AddressList.MaxBytes(workers)
+            || AddressList.TryDecode(await link.Transfer.ReceiveAsync(length).ConfigureAwait(false), workers) is not { } addresses)
+            throw link.Abort(new(FailureKind.Protocol, $"{link.PeerName} sent an address list that is invalid for {workers} workers"));
+        lock (_lock)
+            Announce([.. addresses.Where(worker => IsNews(worker, from: link.Peer))]);
+    }
+
+    /// <summary>
+    /// Returns true if an address should be accepted. A known address is replaced only by its own worker, or if it is
+    /// unreachable.
+    /// </summary>
+    private bool IsNews(WorkerAddress worker, ulong from)
+    {
+        ulong id = Envelope.IdOf(worker.Name);
+        if (endpoint.Peers.Record(id) is not { } peer)
+            return false;
+        return !_announced.TryGetValue(id, out WorkerAddress? known)
+            || (known.Address != worker.Address && (id == from || (peer.IsUnreachable && !endpoint.Connections.IsConnected(id))));
+    }
+}

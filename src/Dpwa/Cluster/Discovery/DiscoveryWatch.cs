@@ -1,0 +1,183 @@
+using System.Diagnostics.CodeAnalysis;
+using System.IO.Hashing;
+using System.Numerics;
+using System.Runtime.InteropServices;
+using Dpwa.Transport.Sockets;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Cluster.Discovery;
+
+/// <summary>Polls the discovery source, and updates the worker's peers when the list changes.</summary>
+internal sealed class DiscoveryWatch : IAsyncDisposable
+{
+    /// <summary>The maximum time between two reads of the list.</summary>
+    public static readonly TimeSpan MaxInterval = TimeSpan.FromMinutes(1);
+
+    private const int FewWorkers = 64;
+
+    private static readonly TimeSpan MinInterval = TimeSpan.FromSeconds(1);
+
+    /// <summary>The time after which a warning is logged if workers are still missing.</summary>
+    private static readonly TimeSpan DiscoveryTimeout = TimeSpan.FromSeconds(30);
+
+    private static readonly TimeSpan LeaveTimeout = TimeSpan.FromSeconds(2);
+
+    private readonly CancellationTokenSource _stop = new();
+    private readonly Dictionary<string, WorkerAddress> _known = new(StringComparer.Ordinal);
+    private readonly IDiscovery _list;
+    private readonly WorkerAddress _self;
+    private readonly Action<WorkerAddress> _add;
+    private readonly Action<string> _remove;
+    private readonly Action<string> _warn;
+    private readonly TimeProvider _time;
+    private readonly Random _random = new();
+    private readonly TaskCompletionSource _firstRead = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource _over = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly NameReservation? _name;
+    private readonly int _workers;
+
+    /// <param name="list">The list.</param>
+    /// <param name="self">The worker, with the port that it listens on.</param>
+    /// <param name="workers">The expected number of workers; 0 if unknown.</param>
+    /// <param name="add">Adds a peer or changes its address.</param>
+    /// <param name="remove">Removes a peer.</param>
+    /// <param name="warn">Reports a problem with the list, once until the list works again.</param>
+    /// <param name="time">The clock.</param>
+    public DiscoveryWatch(
+        IDiscovery list, WorkerAddress self, int workers, Action<WorkerAddress> add, Action<string> remove,
+        Action<string> warn, TimeProvider time)
+    {
+        (_list, _self, _workers, _add, _remove, _warn) = (list, self, workers, add, remove, warn);
+        _time = DedicatedTimers.For(time);
+        _name = (list as FolderDiscovery)?.UseName(self.Name);
+        DedicatedThreads.Start(Run);
+    }
+
+    /// <summary>
+    /// A task that completes when the list has been read for the first time. Until then, no peer is known.
+    /// </summary>
+    public Task FirstRead => _firstRead.Task;
+
+    /// <summary>
+    /// Returns true if two workers are peers. In a large cluster, each has about 64 to 128: enough to keep the cluster
+    /// connected when many workers fail at once, and few enough to track. They are chosen by a hash of both names, so
+    /// both sides agree without communication.
+    /// </summary>
+    /// <param name="a">The ID of one worker's name.</param>
+    /// <param name="b">The ID of the other worker's name.</param>
+    /// <param name="found">The number of workers in the cluster.</param>
+    public static bool ArePeers(ulong a, ulong b, int found)
+    {
+        const uint peers = 128;
+        uint size = BitOperations.RoundUpToPowerOf2((uint)found);
+        if (size <= peers)
+            return true;
+        ulong pair = a ^ b;
+        return (XxHash3.HashToUInt64(MemoryMarshal.AsBytes(new ReadOnlySpan<ulong>(in pair))) & (size - 1)) < peers;
+    }
+
+    /// <summary>
+    /// Returns the time until the next read of the list. It grows with the cluster, because a single worker matters
+    /// less in a large one. It is random, so that workers that started together do not read at the same time and some
+    /// of them soon notice a new worker.
+    /// </summary>
+    public static TimeSpan Interval(int found, Random random) =>
+        (0.5 + random.NextDouble())
+        * TimeSpan.FromMilliseconds(Math.Clamp(found * 5, MinInterval.TotalMilliseconds, MaxInterval.TotalMilliseconds / 2));
+
+    /// <summary>Removes this worker from the list. Does not wait for a file server that does not respond.</summary>
+    public ValueTask DisposeAsync()
+    {
+        _stop.Cancel();
+        DedicatedTimers.Instance.CompleteAfter(LeaveTimeout, _over);
+        return new(_over.Task);
+    }
+
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
+    private void Run()
+    {
+        long start = _time.GetTimestamp();
+        bool hasWarned = false, hasWarnedOfDuplicate = false, haveMet = false;
+        while (!_stop.IsCancellationRequested)
+        {
+            int found = _known.Count;
+            string? problem = null;
+            try
+            {
+                if (_list.Join(_self) is { } duplicate && !hasWarnedOfDuplicate)
+                {
+                    _warn(duplicate);
+                    hasWarnedOfDuplicate = true;
+                }
+
+                found = Refresh();
+                _firstRead.TrySetResult();
+
+                // After all workers have been seen once, a missing one is normal: it has finished or is restarting.
+                haveMet |= found >= Math.Max(_workers, 2);
+                if (!haveMet && _time.GetElapsedTime(start) > DiscoveryTimeout)
+                    problem =
+                        $"{(_workers == 0 ? "no other worker was" : $"only {found} of {_workers} workers were")} found within "
+                            + $"{DiscoveryTimeout.TotalSeconds:0} s. Check that all workers have started and can access it";
+            }
+            catch (Exception e)
+            {
+                // Keep the known peers: an unreadable list does not mean that they are gone.
+                problem = e.Message;
+            }
+
+            if (problem is not null && !hasWarned && !_stop.IsCancellationRequested)
+                _warn(problem);
+            hasWarned = problem is not null;
+
+            // Poll a folder faster at the start. It is cheap, and in a short run, workers must find each other before the
+            // final merge.
+            bool isStarting = !haveMet && _list is FolderDiscovery && _workers is > 1 and <= FewWorkers && problem is null;
+            TimeSpan pause = Interval(found, _random) / (isStarting ? 10 : 1);
+            Task.Delay(pause, _time, _stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing).GetAwaiter().GetResult();
+        }
+
+        // Release any caller that is still waiting for the first read.
+        _firstRead.TrySetResult();
+        Leave();
+        _over.TrySetResult();
+    }
+
+    /// <summary>Reads the list and updates the peers. Returns the number of workers.</summary>
+    private int Refresh()
+    {
+        IReadOnlyList<WorkerAddress> found = _list.ReadAsync(_stop.Token).GetAwaiter().GetResult();
+        ulong id = Envelope.IdOf(_self.Name);
+        Use([.. found.Where(worker => worker.Name != _self.Name && ArePeers(Envelope.IdOf(worker.Name), id, found.Count))]);
+        return found.Count;
+    }
+
+    private void Use(IReadOnlyList<WorkerAddress> peers)
+    {
+        foreach (string gone in _known.Keys.Except(peers.Select(peer => peer.Name)).ToArray())
+        {
+            _known.Remove(gone);
+            _remove(gone);
+        }
+
+        foreach (WorkerAddress peer in peers.Where(peer => !_known.TryGetValue(peer.Name, out WorkerAddress? known) || known != peer))
+        {
+            _known[peer.Name] = peer;
+            _add(peer);
+        }
+    }
+
+    private void Leave()
+    {
+        try
+        {
+            // Release the name first, because the last worker can only remove an empty folder.
+            _name?.Dispose();
+            _list.Leave(_self);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            // The other workers will notice the outdated entry.
+        }
+    }
+}

@@ -1,0 +1,103 @@
+using Dpwa.Cluster.Discovery;
+using Dpwa.Configuration;
+
+namespace Dpwa.Cluster.Launchers;
+
+/// <summary>
+/// A file with the configuration of a run that a launcher has started. <c>dpwa status</c> and similar commands need it
+/// to find the workers.
+/// </summary>
+internal sealed class RunFile : IDisposable
+{
+    /// <summary>
+    /// The name of the folder for the run's shared files, inside the folder where the run was started.
+    /// </summary>
+    public const string Folder = ".dpwa";
+
+    private readonly string _path;
+
+    private readonly string? _meeting;
+
+    private RunFile(string path, string? meeting) => (_path, _meeting) = (path, meeting);
+
+    /// <summary>Writes the file. Training does not need it, so a full or read-only disk is not an error.</summary>
+    /// <returns>The file, which is deleted on disposal; null if it could not be written.</returns>
+    public static RunFile? TryWrite(string? path, DpwaOptions options)
+    {
+        if (path is null)
+            return null;
+        try
+        {
+            // If the workers find each other at run time, the first one writes the file. The others would write the
+            // same.
+            Directory.CreateDirectory(Path.GetDirectoryName(path)!);
+            if (options.Discovery is null or { Gossip: not null } || !File.Exists(path))
+                Write(path, options);
+            return new(path, options.Discovery?.Folder);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            return null;
+        }
+    }
+
+    /// <summary>Writes the options with absolute paths, because the file is in another folder.</summary>
+    /// <exception cref="IOException">The file cannot be written.</exception>
+    public static void Write(string path, DpwaOptions options)
+    {
+        File.WriteAllText(path, Settings.Write(options with
+        {
+            // With discovery, tools get the current workers from the discovery source. With gossip, they ask those with a
+            // known port.
+            Workers = options.Discovery is null or { Gossip: not null } ? [.. options.Workers.Where(worker => worker.Port > 0)] : [],
+            Discovery = options.Discovery is { Folder: { } folder } discovery
+                ? discovery with { Folder = Path.GetFullPath(folder) }
+                : options.Discovery,
+            ClusterKey = options.ClusterKey is { File: { } file } ? new(FullPath(file)) : options.ClusterKey,
+            Tls = options.Tls is { } tls ? new(FullPath(tls.Authority), FullPath(tls.Certificate), FullPath(tls.Key)) : null,
+        }));
+
+        string FullPath(string file) => Path.GetFullPath(options.Locate(file));
+    }
+
+    /// <summary>Returns the path of the newest run's file in a folder, or null if no run is left or the file is invalid.</summary>
+    public static string? Newest(string folder)
+    {
+        try
+        {
+            var runs = new DirectoryInfo(Path.Combine(folder, Folder));
+            FileInfo[] files = runs.Exists ? runs.GetFiles("*.yaml") : [];
+            return files.OrderByDescending(file => file.LastWriteTimeUtc).FirstOrDefault(file => !IsOver(file)) is { } newest
+                ? Path.Combine(folder, Folder, newest.Name)
+                : null;
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException or DpwaConfigurationException)
+        {
+            return null;
+        }
+    }
+
+    /// <summary>Deletes the file, unless other workers are still running.</summary>
+    public void Dispose()
+    {
+        try
+        {
+            if (!Directory.Exists(_meeting))
+                File.Delete(_path);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            // A leftover file is harmless, because Newest prefers the next run's file.
+        }
+    }
+
+    /// <summary>Returns true if the workers were killed: those that meet in a folder update their files there while they run.</summary>
+    private static bool IsOver(FileInfo run)
+    {
+        if (DpwaOptions.Load(run.FullName).Discovery is not { Folder: { } folder })
+            return false;
+        FileInfo[] workers = Directory.Exists(folder) ? new DirectoryInfo(folder).GetFiles() : [];
+        return workers.Append(run).Max(file => file.LastWriteTimeUtc)
+            < TimeProvider.System.GetUtcNow().UtcDateTime - FolderDiscovery.Lifetime;
+    }
+}

@@ -1,0 +1,440 @@
+using Dpwa.Monitoring;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Cluster.Membership;
+
+/// <summary>Gossips the <see cref="RunRecord"/>, and rejects peers that belong to a different run.</summary>
+/// <remarks>
+/// In each tick, the record is sent to a few connected peers, which reply with theirs. Important changes are sent to all of
+/// them immediately. A heartbeat is not a request, so it never collides with an exchange.
+/// </remarks>
+internal sealed class Heartbeats
+{
+    /// <summary>The number of ticks per timeout, and the number of connections that get a heartbeat in each tick.</summary>
+    private const int TicksPerTimeout = 5, Fanout = 2;
+
+    /// <summary>
+    /// In a larger cluster without a plan, nothing depends on the record before the end, so it is not gossiped until then.
+    /// </summary>
+    private const int ManyWorkers = 32;
+
+    /// <summary>The pause after sending an important change, per entry of the record, so that a burst of changes is batched.</summary>
+    private static readonly TimeSpan PausePerEntry = TimeSpan.FromMilliseconds(1);
+
+    private readonly Lock _lock = new();
+    private readonly RpcEndpoint _endpoint;
+    private readonly HeartbeatRoutes _routes;
+    private readonly Alarm _alarm;
+    private readonly int _rank;
+    private RunRecord _record;
+    private RecordView? _view;
+    private RunId _id;
+    private RunTerms _terms;
+    private int _expected;
+    private bool _isStarted, _isClosed, _hasNews, _hasFinished, _awaitsSilent;
+    private volatile bool _hasSwitchedMethod;
+
+    /// <summary>The last heartbeat of the previous run, for peers that are still waiting for that run to end.</summary>
+    private (RunId Run, byte[] Message)? _farewell;
+
+    /// <param name="endpoint">This worker.</param>
+    /// <param name="rank">Its rank.</param>
+    /// <param name="number">The number of the run in this process; 0 for the first.</param>
+    /// <param name="isReturning">true if the worker has been restarted.</param>
+    public Heartbeats(RpcEndpoint endpoint, int rank, byte number, bool isReturning)
+    {
+        (_endpoint, _rank, _alarm, _routes) = (endpoint, rank, new(endpoint), new(endpoint, Announce));
+        (_record, _id) = (NewRecord(), NewId(number) with { Standing = isReturning ? RunStanding.Returning : RunStanding.Drawn });
+    }
+
+    /// <summary>Occurs on any thread when the record has changed.</summary>
+    public event Action? Changed;
+
+    /// <summary>The record as it is now.</summary>
+    public RecordView View
+    {
+        get
+        {
+            lock (_lock)
+                return _view ??= _record.ToView(_awaitsSilent);
+        }
+    }
+
+    public RunId Id
+    {
+        get
+        {
+            lock (_lock)
+                return _id;
+        }
+    }
+
+    /// <summary>The number of live workers, including this one. Without heartbeats, all configured ones count.</summary>
+    public int LiveWorkers => Volatile.Read(ref _isStarted) ? View.Live.Length + 1 : _endpoint.Peers.WorkerCount;
+
+    /// <summary>The number of workers that are known to train, including this one. Without heartbeats, all configured ones count.</summary>
+    public int Trainers => Volatile.Read(ref _isStarted) ? View.Trainers : _endpoint.Peers.WorkerCount;
+
+    /// <summary>The time from one tick to the next.</summary>
+    public TimeSpan Interval => _endpoint.Options.Timeout / TicksPerTimeout;
+
+    /// <summary>Whether any worker of this run has switched its method. Every message carries this flag, and it is never cleared.</summary>
+    public bool HasSwitchedMethod => _hasSwitchedMethod;
+
+    /// <summary>The fingerprint of the model's layout; 0 until that is known.</summary>
+    public ulong Fingerprint { get; set; }
+
+    /// <summary>The stamp of this worker's messages, without its round.</summary>
+    public RunStamp Stamp
+    {
+        get
+        {
+            lock (_lock)
+                return new(_id, _terms, Fingerprint, _hasSwitchedMethod);
+        }
+    }
+
+    /// <summary>Starts to gossip, unless the cluster is large.</summary>
+    public void StartIfSmall()
+    {
+        if (_endpoint.Peers.WorkerCount <= ManyWorkers)
+            Start();
+    }
+
+    /// <summary>Sets whether the <see cref="View"/> counts silent peers as live, so that an outage does not split the run.</summary>
+    public void AwaitSilent(bool awaits)
+    {
+        lock (_lock)
+            (_awaitsSilent, _view) = (awaits, null);
+    }
+
+    /// <inheritdoc cref="RunRecord.MayBeInOutage"/>
+    public bool MayBeInOutage(ulong peer)
+    {
+        lock (_lock)
+            return _record.MayBeInOutage(peer);
+    }
+
+    /// <summary>Sets <see cref="HasSwitchedMethod"/>.</summary>
+    public void SwitchMethod() => _hasSwitchedMethod = true;
+
+    /// <summary>Sets the terms of the program's plan.</summary>
+    public void Declare(in RunTerms terms, long ownSamples)
+    {
+        lock (_lock)
+            _terms = terms;
+        Publish(self => self with { OwnSamples = ownSamples });
+    }
+
+    /// <summary>Continues the run of a checkpoint.</summary>
+    public void Restore(uint id, IEnumerable<WorkerEntry> counts)
+    {
+        lock (_lock)
+        {
+            if (id != 0)
+                _id = _id with { Value = id, Standing = RunStanding.Restored };
+            foreach (WorkerEntry entry in counts)
+                _record.Restore(entry);
+            _view = null;
+        }
+    }
+
+    /// <inheritdoc cref="RunRecord.AwaitRestored"/>
+    public void AwaitRestored()
+    {
+        lock (_lock)
+        {
+            _record.AwaitRestored();
+            _view = null;
+        }
+    }
+
+    /// <summary>Counts a step of this worker.</summary>
+    public void CountStep(long samples)
+    {
+        lock (_lock)
+            _record.CountStep(samples);
+    }
+
+    /// <summary>
+    /// Returns the record with this worker's current step counts. <see cref="View"/> includes them only after the next
+    /// tick.
+    /// </summary>
+    public RecordView ViewWithCounts()
+    {
+        lock (_lock)
+            return _view = _record.ToView(_awaitsSilent);
+    }
+
+    /// <summary>Changes this worker's entry, and tells the peers if it differs.</summary>
+    public void Publish(Func<WorkerEntry, WorkerEntry> change) => Update(record =>
+    {
+        WorkerEntry before = record.Self, after = change(before);
+        if (after == before || _isClosed)
+            return false;
+        _hasFinished |= before.Stage == RunStage.Training && after.Stage != RunStage.Training;
+        record.Publish(after);
+        _id = after.Seal.Exists ? _id with { Standing = RunStanding.Sealed } : _id;
+        return true;
+    });
+
+    public void Publish(StopRequest stop) => Update(record => record.Merge(stop));
+
+    public void Publish(SavedResult saved) => Update(record => record.Merge(saved));
+
+    /// <summary>Leaves the run permanently, and returns the encoded record for the goodbye message.</summary>
+    public byte[] Close()
+    {
+        lock (_lock)
+        {
+            _isClosed = true;
+            return Leave();
+        }
+    }
+
+    /// <summary>Leaves a run that has ended, and begins the next one of this process. The terms stay until others are declared.</summary>
+    public void BeginNextRun()
+    {
+        byte[] last;
+        lock (_lock)
+        {
+            if (_isClosed)
+                return;
+            last = _endpoint.Encode(new RawMessage(MessageType.HeartbeatReply, Leave()), to: 0);
+            (_farewell, _id, _record, _view) = ((_id, last), NewId(_id.NextNumber), NewRecord(), null);
+            ExpectPeers();
+        }
+
+        foreach (Link link in _routes.Open())
+            link.Notify(last, expectsReply: false);
+    }
+
+    /// <summary>
+    /// Returns the reason to reject the sender of a link's last message, or null if it belongs to this run. In that case, the run IDs
+    /// are merged.
+    /// </summary>
+    public RefusalReason? Admit(Link link)
+    {
+        (Envelope message, RunStamp theirs) = (link.Theirs, RunStamp.Of(link));
+        lock (_lock)
+        {
+            RunId? id = _id.Meet(theirs.Run, _record.Knows(message.Sender, message.Incarnation));
+            RefusalReason? refusal =
+                id is null ? RefusalReason.OtherRun
+                : Fingerprint != 0 && theirs.Fingerprint != 0 && Fingerprint != theirs.Fingerprint ? RefusalReason.OtherModel
+                : _terms.ConflictWith(theirs.Terms) ? RefusalReason.OtherTerms
+                : null;
+            _id = refusal is null ? id!.Value : _id;
+            if (refusal is null && theirs.HasSwitchedMethod)
+                SwitchMethod();
+            if (refusal is null && _isStarted && _record.Restarted(message.Sender, message.Incarnation))
+                _view = null;
+
+            // Wait for a peer that is still in the previous trial of a sweep. Otherwise, it would never catch up with this
+            // worker.
+            if (theirs.Run.Number != 0 && theirs.Run.NextNumber == _id.Number && message.Type != MessageType.Goodbye)
+                _record.IsComing(message.Sender);
+            if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms)
+            {
+                _record.Exclude(message.Sender);
+                _view = null;
+            }
+
+            return refusal;
+        }
+    }
+
+    /// <summary>
+    /// Merges the record in the heartbeat or goodbye that has just arrived on a link, and replies if the peer expects it.
+    /// </summary>
+    /// <exception cref="TransportException">The record is invalid.</exception>
+    public void Received(Link link)
+    {
+        RefusalReason? refusal;
+        RunRecord record;
+
+        // The training thread may start the next run at any time, and this message must not be merged into that run's
+        // record.
+        lock (_lock)
+            (refusal, record) = (Admit(link), _record);
+        if (refusal is null && !link.TheirFields.Rest.IsEmpty)
+        {
+            RecordMessage theirs = RecordFormat.TryDecode(link.TheirFields.Rest)
+                ?? throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent an invalid heartbeat"));
+            Start();
+            lock (_lock)
+                (_hasNews, _view) = (_hasNews | record.Merge(theirs), null);
+        }
+
+        if (refusal is not null)
+            Report(link, refusal.Value);
+        if (link.Theirs.Type == MessageType.Heartbeat)
+            link.Notify(refusal is null ? Encode(MessageType.HeartbeatReply) : ReplyToStranger(RunStamp.Of(link)), expectsReply: false);
+        if (Volatile.Read(ref _hasNews))
+            _alarm.Ring();
+        Changed?.Invoke();
+    }
+
+    /// <summary>Wakes the heartbeat loop, so that it ends when the worker shuts down.</summary>
+    public void Wake() => _alarm.Ring();
+
+    private byte[] Leave()
+    {
+        _record.Publish(_record.Self with { Stage = RunStage.Left });
+        _view = null;
+        return _isStarted ? RecordFormat.Encode(_record.ToMessage()) : [];
+    }
+
+    private void Start()
+    {
+        lock (_lock)
+        {
+            if (_isStarted)
+                return;
+            _isStarted = true;
+            ExpectPeers();
+        }
+
+        _endpoint.Start(RunAsync);
+    }
+
+    private async Task RunAsync()
+    {
+        for (TimeSpan nextTick = _endpoint.Now + Interval; !_endpoint.IsClosing;)
+        {
+            await _alarm.WaitAsync(nextTick - _endpoint.Now).ConfigureAwait(false);
+            bool isTick = _endpoint.Now >= nextTick;
+            if (isTick)
+                nextTick = _endpoint.Now + Interval;
+            if (!_endpoint.IsClosing && Beat(isTick) is var sent and > 0)
+                await _endpoint.PauseAsync(sent * PausePerEntry).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>
+    /// Sends the heartbeats that are due. Returns the number of entries if they carried an important change; otherwise, 0.
+    /// </summary>
+    private int Beat(bool isTick)
+    {
+        Link[] links = _routes.Open();
+        byte[] message;
+        int entries;
+        HashSet<ulong> heard;
+        long tick;
+        bool hasNews, hasFinished;
+        lock (_lock)
+        {
+            bool wasStalled = _record.Self.IsStalled;
+            if (isTick)
+                _record.Tick();
+            _hasNews |= _record.Self.IsStalled != wasStalled;
+            ExpectNewPeers();
+            foreach (Link link in links.Where(link => link.IsTransferring))
+                _record.HeardDirectly(link.Peer, link.Record?.Incarnation ?? 0);
+            _record.Judge(EvidenceOf, IsUnanswered());
+            RecordMessage record = _record.ToMessage();
+            (hasNews, _hasNews, _view, entries) = (_hasNews, false, null, record.Entries.Count);
+            message = links.Length > 0 && (hasNews || isTick) ? Encode(MessageType.Heartbeat, record) : [];
+            (tick, heard, hasFinished, _hasFinished) = (_record.Ticks, _record.RecentlyHeard(), _hasFinished, false);
+        }
+
+        Link[] due = hasNews ? links : isTick ? _routes.Next(links, Fanout, quietSince: _endpoint.Now - Interval / 2) : [];
+        foreach (Link link in due)
+            link.Notify(message, expectsReply: true);
+        if (isTick)
+            _routes.CloseSilent(links, FailureDetector.Timeout / 2);
+        if (hasFinished)
+            _routes.RetryAll();
+        _routes.Dial(tick, heard, needsAny: links.Length < Fanout);
+        Changed?.Invoke();
+        return hasNews ? entries : 0;
+    }
+
+    private Evidence EvidenceOf(WorkerEntry entry)
+    {
+        (PeerRecord? peer, IRelays? relays, TimeSpan now) = (_endpoint.Peers.Record(entry.Id), _endpoint.Dialer.Relays, _endpoint.Now);
+
+        // A peer also closes connections that it no longer needs, so an earlier end means nothing.
+        TimeSpan recently = now - (FailureDetector.Dead + FailureDetector.Usual) * Interval;
+        bool isDirect = peer is { WasMetDirectly: true } && peer.Incarnation >= entry.Incarnation;
+        return new(
+            HasHungUp: peer is null || peer.HungUpAt > recently || relays?.EndedBy is not null,
+            OpenTicks: isDirect ? long.MaxValue : (long?)((now - relays?.ReachableSince) / Interval));
+    }
+
+    /// <summary>A relay counts only after the time that its workers need to meet.</summary>
+    private bool IsUnanswered() =>
+        _endpoint.Dialer.Relays is { HasMetWorker: false } relays
+        && !(_endpoint.Now - relays.ReachableSince > FailureDetector.Dead * Interval);
+
+    /// <summary>Sends the record on a connection that has just been opened.</summary>
+    private void Announce(Link link) => link.Notify(Encode(MessageType.Heartbeat), expectsReply: true);
+
+    private byte[] ReplyToStranger(in RunStamp theirs)
+    {
+        lock (_lock)
+        {
+            if (_farewell is var (run, last) && run.Meet(theirs.Run, isKnown: false) is not null)
+                return last;
+        }
+
+        // The stamp is enough for the peer to see why it was rejected.
+        return _endpoint.Encode(new RawMessage(MessageType.HeartbeatReply), to: 0);
+    }
+
+    /// <summary>Encodes the record under the lock, so that it is of the same run as the stamp.</summary>
+    private byte[] Encode(MessageType type, RecordMessage? record = null)
+    {
+        lock (_lock)
+            return _endpoint.Encode(new RawMessage(type, RecordFormat.Encode(record ?? _record.ToMessage())), to: 0);
+    }
+
+    /// <summary>Logs a rejected peer. A peer with a different model is reported elsewhere, with the tensor that differs.</summary>
+    private void Report(Link link, RefusalReason refusal)
+    {
+        Failure failure = MessageChecks.OfRefusal(link, refusal);
+        if (refusal != RefusalReason.OtherModel && !failure.IsNormal)
+            _endpoint.Log.Visible.Once("other run", failure.Text)?.PeerIsInOtherRun(failure.Sentence);
+    }
+
+    private void Update(Func<RunRecord, bool> change)
+    {
+        lock (_lock)
+        {
+            if (!change(_record))
+                return;
+            (_hasNews, _view) = (true, null);
+            ExpectNewPeers();
+        }
+
+        Start();
+        _alarm.Ring();
+        Changed?.Invoke();
+    }
+
+    /// <summary>Assumes that newly discovered peers are alive. Otherwise, a short run could end without waiting for them.</summary>
+    private void ExpectNewPeers()
+    {
+        if (_isStarted && _endpoint.Peers.WorkerCount != _expected)
+            ExpectPeers();
+    }
+
+    private void ExpectPeers()
+    {
+        _expected = _endpoint.Peers.WorkerCount;
+        foreach ((int rank, string name) in _endpoint.Peers.Names.Take(RecordFormat.MaxEntries).Index())
+            _record.Expect(name, rank);
+        _view = null;
+    }
+
+    private RunRecord NewRecord() => new(
+        new(_endpoint.Name, _rank) { Incarnation = _endpoint.Incarnation, Ranks = _endpoint.Options.Ranks }, () => _endpoint.Upload.Bytes,
+        _endpoint.Options.Policies.StallDetection)
+    {
+        OutageTicks = (long)Math.Ceiling(_endpoint.Options.OutageTimeout / Interval),
+    };
+
+    private RunId NewId(byte number) => new(_endpoint.Nonce(number) | 1, number, RunStanding.Drawn);
+}

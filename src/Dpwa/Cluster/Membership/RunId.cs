@@ -1,0 +1,63 @@
+using System.Runtime.InteropServices;
+
+namespace Dpwa.Cluster.Membership;
+
+/// <summary>
+/// The precedence of a worker's <see cref="RunId"/>. When two workers meet, the higher standing wins. The values are part
+/// of the protocol.
+/// </summary>
+internal enum RunStanding : byte
+{
+    /// <summary>The worker was restarted and has lost its run ID. It joins whichever run it finds, even one that has ended.</summary>
+    Returning,
+
+    /// <summary>The worker has generated a random ID and has not met a peer yet.</summary>
+    Drawn,
+
+    /// <summary>Several workers have agreed on the ID.</summary>
+    Shared,
+
+    /// <summary>The ID comes from a checkpoint.</summary>
+    Restored,
+
+    /// <summary>The run has its final model.</summary>
+    Sealed,
+}
+
+/// <summary>
+/// Distinguishes runs that use the same cluster name and addresses, such as the trials of a sweep. Every message carries
+/// it.
+/// </summary>
+/// <param name="Value">A random number, on which the workers agree when they meet; 0 for a tool.</param>
+/// <param name="Number">
+/// The position among the runs of one process, such as the folds of a cross-validation, from 1; 0 if a new process has met no peer.
+/// </param>
+/// <param name="Standing">The precedence of the ID.</param>
+[StructLayout(LayoutKind.Sequential, Pack = 1)]
+internal readonly record struct RunId(uint Value, byte Number, RunStanding Standing)
+{
+    /// <summary>The number of the next run in the same process.</summary>
+    public byte NextNumber => (byte)(Math.Max(1, (int)Number) % byte.MaxValue + 1);
+
+    /// <summary>Returns true if the two workers are in different runs of their programs; otherwise, false.</summary>
+    public bool HasOtherNumberThan(in RunId peer) => Number != 0 && peer.Number != 0 && Number != peer.Number;
+
+    /// <summary>Returns this worker's ID after it has met a peer; null if the two belong to different runs.</summary>
+    /// <param name="peer">The peer's ID.</param>
+    /// <param name="isKnown">Whether the peer's process is in this worker's record. Its ID may not have converged yet.</param>
+    public RunId? Meet(in RunId peer, bool isKnown)
+    {
+        if (peer.Value == 0)
+            return this;
+
+        // A fresh start never joins a run that has ended, and checkpoints of two experiments are never averaged.
+        (RunStanding weaker, RunStanding firmer) = Standing < peer.Standing ? (Standing, peer.Standing) : (peer.Standing, Standing);
+        bool areFixed = firmer == RunStanding.Sealed ? weaker != RunStanding.Returning && !isKnown : weaker == RunStanding.Restored;
+        if (HasOtherNumberThan(peer) || (areFixed && Value != peer.Value))
+            return null;
+
+        uint value = (Standing, peer.Value).CompareTo((peer.Standing, Value)) >= 0 ? Value : peer.Value;
+        RunStanding standing = Standing == RunStanding.Sealed || firmer == RunStanding.Restored ? firmer : RunStanding.Shared;
+        return new(value, Math.Max((byte)1, Math.Max(Number, peer.Number)), standing);
+    }
+}

@@ -1,0 +1,287 @@
+namespace Dpwa.Cluster.Membership;
+
+/// <summary>The transport's observations of a peer that has timed out.</summary>
+/// <param name="HasHungUp">Whether its machine has closed its connections, around its last sign of life or later.</param>
+/// <param name="OpenTicks">For how many ticks there has been a route that does not depend on other workers; null if there is none.</param>
+internal readonly record struct Evidence(bool HasHungUp, long? OpenTicks);
+
+/// <summary>
+/// The gossiped record of a run: an entry for each worker, the explicit stop, and the saved result. It is a state-based CRDT, so records
+/// can be merged in any order. It has no lock and does no I/O.
+/// </summary>
+/// <remarks>
+/// A large cluster keeps only the <see cref="RecordFormat.MaxEntries"/> entries that matter most for the final merge. All
+/// workers order the entries in the same way, so they keep the same ones and elect the same collector and saver.
+/// </remarks>
+/// <param name="self">This worker's first entry.</param>
+/// <param name="bytesSent">Returns the bytes that this worker has sent since its start.</param>
+/// <param name="detectsStalls">false never to report that this worker's loop has stalled.</param>
+internal sealed class RunRecord(WorkerEntry self, Func<long>? bytesSent = null, bool detectsStalls = true)
+{
+    private readonly FailureDetector _detector = new();
+    private readonly StallDetector _stall = new();
+    private readonly Dictionary<ulong, WorkerEntry> _peers = [];
+
+    /// <summary>The missing peers without a route, as of the last <see cref="Judge"/>.</summary>
+    private readonly HashSet<ulong> _cutOff = [];
+
+    /// <summary>Whether no address of the token has led anywhere at the last <see cref="Judge"/>.</summary>
+    private bool _isUnanswered;
+
+    /// <summary>This worker's counts from before its last restart, and since.</summary>
+    private (long Steps, long Samples) _before, _own;
+    private readonly long _sentBefore = bytesSent?.Invoke() ?? 0;
+    private WorkerEntry _self = self with { Heartbeat = 1 };
+
+    public WorkerEntry Self => _self with { Steps = _before.Steps + _own.Steps, Samples = _before.Samples + _own.Samples };
+
+    public long Ticks => _detector.Ticks;
+
+    /// <summary>The number of ticks for which a silent peer may only be unreachable.</summary>
+    public long OutageTicks { get; init; }
+
+    public StopRequest? Stop { get; private set; }
+
+    public SavedResult? Saved { get; private set; }
+
+    /// <summary>
+    /// Assumes that a peer is alive for one failure timeout, so that this worker does not end the run before hearing from
+    /// it.
+    /// </summary>
+    public void Expect(string name, int rank)
+    {
+        var entry = new WorkerEntry(name, rank);
+        if (entry.Id != _self.Id && _peers.Count < RecordFormat.MaxEntries - 1 && _peers.TryAdd(entry.Id, entry))
+            _detector.Heard(entry.Id);
+    }
+
+    /// <summary>Takes the counts of a worker from a checkpoint.</summary>
+    public void Restore(WorkerEntry saved)
+    {
+        if (saved.Id == _self.Id)
+            CarryOver(saved);
+        else if (_peers.GetValueOrDefault(saved.Id) is null or { Heartbeat: 0 })
+            _peers[saved.Id] = saved with { Heartbeat = 0, Stage = RunStage.Training, Seal = default };
+    }
+
+    /// <summary>Counts the workers of a checkpoint as just heard, so that the end of the run waits for them as in an outage.</summary>
+    public void AwaitRestored()
+    {
+        foreach (WorkerEntry peer in _peers.Values.Where(peer => peer is { Heartbeat: 0, Steps: > 0 }).ToArray())
+        {
+            _peers[peer.Id] = peer with { Heartbeat = 1 };
+            _detector.Heard(peer.Id);
+        }
+    }
+
+    public void Tick()
+    {
+        _detector.Tick();
+        _stall.Tick(_peers.Values.Select(peer => peer.Steps).DefaultIfEmpty().Average());
+        Publish(_self);
+    }
+
+    /// <summary>Decides the fate of the peers that have timed out. Silence counts only while there is a route to the peer.</summary>
+    /// <param name="evidenceOf">Returns what is known about a peer.</param>
+    /// <param name="isUnanswered">true if the worker has a token, and no address of it leads anywhere.</param>
+    public void Judge(Func<WorkerEntry, Evidence> evidenceOf, bool isUnanswered)
+    {
+        _isUnanswered = isUnanswered && OutageTicks > 0;
+        _cutOff.Clear();
+        foreach (WorkerEntry peer in _peers.Values.Where(IsMissing))
+        {
+            (bool hasHungUp, long? open) = evidenceOf(peer);
+            long missing = _detector.TicksMissing(peer.Id)!.Value;
+
+            // A peer that has exited during a long silence may have finished the run first.
+            if (hasHungUp)
+                _detector.Settle(peer.Id, missing < 2 * FailureDetector.Dead ? Fate.Exited : Fate.Lost);
+            else if (Math.Min(open ?? 0, missing) >= OutageTicks)
+                _detector.Settle(peer.Id, Fate.Lost);
+            else if (open is null)
+                _cutOff.Add(peer.Id);
+        }
+    }
+
+    /// <summary>Returns true if a peer has been quiet for longer than usual, but may still return; otherwise, false.</summary>
+    public bool MayBeInOutage(ulong id) =>
+        OutageTicks > 0 && _peers.GetValueOrDefault(id) is { Heartbeat: > 0 } peer
+        && (IsLive(peer) ? _detector.SilenceOf(id) > FailureDetector.Usual : IsSilent(peer));
+
+    /// <summary>Replaces this worker's entry.</summary>
+    public void Publish(WorkerEntry entry) => _self = entry with
+    {
+        Heartbeat = _self.Heartbeat + 1,
+        BytesSent = (bytesSent?.Invoke() ?? 0) - _sentBefore,
+        IsStalled = detectsStalls && _stall.IsStalled,
+    };
+
+    /// <summary>Counts a step of this worker. The next heartbeat tells the peers.</summary>
+    public void CountStep(long samples)
+    {
+        _own = (_own.Steps + 1, _own.Samples + samples);
+        _stall.Stepped();
+    }
+
+    /// <summary>Counts a running transfer as a sign of life, because it blocks the heartbeats on its connection.</summary>
+    public void HeardDirectly(ulong peer, ulong incarnation)
+    {
+        if (Knows(peer, incarnation))
+            _detector.Heard(peer);
+    }
+
+    /// <summary>
+    /// Marks a restarted peer as training before its first heartbeat arrives. Returns true if the incarnation is new.
+    /// </summary>
+    public bool Restarted(ulong peer, ulong incarnation)
+    {
+        if (_peers.GetValueOrDefault(peer) is not { } old || incarnation <= old.Incarnation)
+            return false;
+        _peers[peer] = old with { Stage = RunStage.Training, Seal = default, Saves = false, HasStoppedWaiting = false };
+        _detector.Heard(peer);
+        return true;
+    }
+
+    /// <summary>Records a sign of life of an expected peer that has not reached this run yet.</summary>
+    public void IsComing(ulong peer)
+    {
+        if (_peers.GetValueOrDefault(peer) is { Heartbeat: 0 })
+            _detector.Heard(peer);
+    }
+
+    /// <summary>Stops waiting for a peer that trains another model or has other terms.</summary>
+    public void Exclude(ulong peer) => _detector.Forget(peer);
+
+    /// <summary>Returns true if the record has an entry for this incarnation of a peer; otherwise, false.</summary>
+    public bool Knows(ulong peer, ulong incarnation) => _peers.GetValueOrDefault(peer)?.Incarnation == incarnation;
+
+    /// <summary>Returns the peers that need no connection, because their heartbeats arrive through others. A collector needs one.</summary>
+    public HashSet<ulong> RecentlyHeard() =>
+    [
+        .. _peers.Values
+            .Where(peer => peer is { Heartbeat: > 0, Stage: not RunStage.Collecting })
+            .Select(peer => peer.Id)
+            .Where(peer => _detector.SilenceOf(peer) <= FailureDetector.Usual),
+    ];
+
+    /// <summary>
+    /// Merges a peer's record. Returns true if it contains a change that should be forwarded immediately; otherwise, false.
+    /// </summary>
+    public bool Merge(RecordMessage theirs)
+    {
+        bool isNews = Merge(theirs.Stop) | Merge(theirs.Saved);
+        foreach ((WorkerEntry entry, int silence) in theirs.Entries)
+            isNews |= entry.Id == _self.Id ? ContinueAfter(entry) : Merge(entry, silence);
+        Trim();
+        return isNews;
+    }
+
+    /// <summary>Merges a stop request. All workers resolve a conflict in the same way. Returns true if the record changed.</summary>
+    public bool Merge(StopRequest? stop)
+    {
+        bool wins = stop is not null && (Stop is null || string.CompareOrdinal(stop.Worker, Stop.Worker) < 0);
+        Stop = wins ? stop : Stop;
+        return wins;
+    }
+
+    /// <summary>Merges a saved result, unless a better model is known to be saved. Returns true if the record changed.</summary>
+    public bool Merge(SavedResult? saved)
+    {
+        SavedResult? before = Saved;
+        Saved = saved is null ? before : before?.Join(saved) ?? saved;
+        return !ReferenceEquals(Saved, before);
+    }
+
+    /// <summary>Returns the record for a heartbeat. It includes the dead, whose counts the summary needs.</summary>
+    public RecordMessage ToMessage() => new(
+        [(Self, 0), .. _peers.Values.Where(peer => peer.Heartbeat > 0).Select(peer => (peer, SilenceToTell(peer.Id)))], Stop, Saved);
+
+    /// <param name="awaitsSilent">true to count silent peers as live, as the end of a run does.</param>
+    public RecordView ToView(bool awaitsSilent = false)
+    {
+        WorkerEntry[] live = [.. _peers.Values.Where(Counts)], gone = [.. _peers.Values.Where(peer => !Counts(peer))];
+        return new(Self, live, gone, Stop, Saved)
+        {
+            Silent = Array.FindAll(awaitsSilent ? live : gone, IsSilent),
+            CutOff = CutOff(),
+            Lost = Array.FindAll(gone, peer => peer.Stage != RunStage.Left && _detector.FateOf(peer.Id) == Fate.Lost),
+        };
+
+        bool Counts(WorkerEntry peer) => IsLive(peer) || (awaitsSilent && IsSilent(peer));
+    }
+
+    /// <summary>A worker that has met nobody, and cannot ask, does not know whether it is alone in the run.</summary>
+    private WorkerEntry[] CutOff() =>
+        _isUnanswered && _peers.Values.All(peer => peer.Heartbeat == 0) ? [.. _peers.Values]
+        : _cutOff.Count == 0 ? []
+        : [.. _peers.Values.Where(peer => _cutOff.Contains(peer.Id) && IsMissing(peer))];
+
+    private bool IsLive(WorkerEntry peer) => peer.Stage != RunStage.Left && _detector.IsAlive(peer.Id);
+
+    private bool IsMissing(WorkerEntry peer) =>
+        peer is { Heartbeat: > 0, Stage: not RunStage.Left } && _detector.TicksMissing(peer.Id) is not null;
+
+    private bool IsSilent(WorkerEntry peer) =>
+        IsMissing(peer) && (!_cutOff.Contains(peer.Id) || _detector.TicksMissing(peer.Id) < OutageTicks);
+
+    private int SilenceToTell(ulong peer) => _detector.SilenceOf(peer) + (int)_detector.FateOf(peer);
+
+    private bool Merge(WorkerEntry entry, int silence)
+    {
+        // Only workers with a route to a peer can judge it, and the others take their word.
+        WorkerEntry? known = _peers.GetValueOrDefault(entry.Id);
+        if (silence > FailureDetector.Dead && entry.Heartbeat >= known?.Heartbeat)
+            _detector.Settle(entry.Id, (Fate)(silence - FailureDetector.Dead));
+        if (entry.Heartbeat <= (known?.Heartbeat ?? 0))
+            return false;
+        _peers[entry.Id] = entry;
+
+        // An evicted entry can return by gossip. It must keep its age, or a dead worker would appear alive forever.
+        bool isFresh = known is not null && silence < FailureDetector.Dead;
+        _detector.Heard(entry.Id, isFresh ? 0 : silence + 1);
+        return known is null
+            ? entry.Stage != RunStage.Training && _peers.Count < RecordFormat.MaxEntries
+            : (known.Stage, known.Seal, known.Saves, known.HasStoppedWaiting, known.IsStalled)
+                != (entry.Stage, entry.Seal, entry.Saves, entry.HasStoppedWaiting, entry.IsStalled);
+    }
+
+    /// <summary>After a restart, continues from the heartbeat number and the counts of the previous process.</summary>
+    private bool ContinueAfter(WorkerEntry old)
+    {
+        if (old.Incarnation == _self.Incarnation)
+            return false;
+        CarryOver(old);
+        bool isHidden = old.Heartbeat >= _self.Heartbeat, isFirst = _self.Heartbeat < old.Heartbeat - FailureDetector.Timeout;
+        if (isHidden)
+            _self = _self with { Heartbeat = old.Heartbeat + 1 };
+
+        // Two live processes with the same name keep outbidding each other, so only a large jump is forwarded immediately.
+        return isFirst;
+    }
+
+    private void CarryOver(WorkerEntry old)
+    {
+        // Newer entries may already include this process's counts, which must not be added twice.
+        if (old.Incarnation < _self.Incarnation || _before == default)
+            _before = (Math.Max(_before.Steps, old.Steps), Math.Max(_before.Samples, old.Samples));
+    }
+
+    private void Trim()
+    {
+        int excess = _peers.Count - (RecordFormat.MaxEntries - 1);
+        if (excess <= 0)
+            return;
+        foreach (WorkerEntry dropped in _peers.Values.OrderBy(Importance).Take(excess).ToArray())
+        {
+            _peers.Remove(dropped.Id);
+            _detector.Forget(dropped.Id);
+        }
+    }
+
+    /// <summary>The saver matters most, then the workers that are furthest behind, then those that would be elected.</summary>
+    private (bool, bool, bool, int, int, int, ulong) Importance(WorkerEntry peer) =>
+        (IsLive(peer), peer.Heartbeat > 0, peer.Saves || peer.Stage == RunStage.Collecting || IsFirstHolder(peer),
+            -(int)peer.Stage, peer.Stage == RunStage.Ready ? peer.Reach : 0, -peer.Rank, peer.Id);
+
+    private static bool IsFirstHolder(WorkerEntry peer) => peer.Seal.Exists && peer.Seal.Collector == peer.Rank;
+}

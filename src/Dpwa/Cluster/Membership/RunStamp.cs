@@ -1,0 +1,55 @@
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Cluster.Membership;
+
+/// <summary>The stamp on every message of a worker, by which peers recognize workers of other runs. A tool or a relay sends none.</summary>
+/// <param name="Run">The run that the worker belongs to.</param>
+/// <param name="Terms">The terms of its plan.</param>
+/// <param name="Fingerprint">The fingerprint of its model's layout; 0 until that is known.</param>
+/// <param name="HasSwitchedMethod">Whether its run has left AD-PSGD for sparse gossip, or has started with that.</param>
+/// <param name="Round">The number of steps that it has started, from which peers estimate its speed.</param>
+internal readonly record struct RunStamp(RunId Run, RunTerms Terms, ulong Fingerprint, bool HasSwitchedMethod, ulong Round = 0)
+{
+    /// <summary>Returns the stamp of the last message on a link; <c>default</c> if it has no valid one.</summary>
+    public static RunStamp Of(Link link)
+    {
+        WireReader reader = link.TheirStamp;
+        RunStamp stamp = new(reader.Fixed<RunId>(), reader.Fixed<RunTerms>(), reader.Fixed<ulong>(), reader.Flag(), reader.Fixed<ulong>());
+        return reader.IsComplete && stamp.Run.Standing <= RunStanding.Sealed ? stamp : default;
+    }
+
+    public void Write(ref WireWriter writer)
+    {
+        writer.Fixed(Run);
+        writer.Fixed(Terms);
+        writer.Fixed(Fingerprint);
+        writer.Flag(HasSwitchedMethod);
+        writer.Fixed(Round);
+    }
+
+    /// <summary>Explains why a peer is not in this worker's run. Between the runs of a sweep, that is normal for a while.</summary>
+    public Failure Explain(in RunStamp theirs, string peer)
+    {
+        if (Run.HasOtherNumberThan(theirs.Run))
+        {
+            return (sbyte)(theirs.Run.Number - Run.Number) > 0
+                ? new(FailureKind.Leaving, $"{peer} has finished this run and is training the next model in its program")
+                : new(FailureKind.NotReady, $"{peer} is still training an earlier model in its program");
+        }
+
+        if (theirs.Run.Standing == RunStanding.Sealed || Run.Standing == RunStanding.Sealed)
+            return new(FailureKind.NotReady, $"{peer} and this worker belong to different runs, one of which has ended");
+        return Terms.ConflictWith(theirs.Terms)
+            ? new(FailureKind.OtherRun, $"{peer} {Terms.DifferenceOf(theirs.Terms)}. Use the same settings in every worker")
+            : new(FailureKind.OtherRun, $"{peer} has resumed a different run. Load checkpoints from the same run in every worker");
+    }
+
+    /// <summary>Ends a call whose response comes from a peer with another model, before its parameters are read.</summary>
+    /// <exception cref="TransportException">The fingerprints differ, and the connection has been aborted.</exception>
+    public static void RequireModel(Link link, ParameterLayout layout)
+    {
+        if (Of(link).Fingerprint != layout.Fingerprint)
+            throw link.Abort(MessageChecks.OfRefusal(link, RefusalReason.OtherModel));
+    }
+}

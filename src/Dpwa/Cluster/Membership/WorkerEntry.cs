@@ -1,0 +1,164 @@
+using Dpwa.Cluster.Launchers;
+using Dpwa.Run.Ending;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Cluster.Membership;
+
+/// <summary>The stages that a worker goes through in a run. The values are part of the protocol.</summary>
+internal enum RunStage : byte
+{
+    Training,
+
+    /// <summary>The worker has taken its last step, and keeps averaging with those that still train.</summary>
+    Finished,
+
+    /// <summary>No worker is training any more, and this worker's model no longer changes.</summary>
+    Ready,
+
+    /// <summary>The worker downloads the models of its peers, and averages them.</summary>
+    Collecting,
+
+    /// <summary>The worker downloads a sealed model.</summary>
+    Fetching,
+
+    /// <summary>The worker holds a sealed model, and waits until the others do.</summary>
+    Sealed,
+
+    /// <summary>The worker knows which worker saves the model, and would replace it if it failed.</summary>
+    Agreed,
+
+    /// <summary><c>FinalMerge</c> has returned to the worker's program.</summary>
+    Returned,
+
+    /// <summary>The worker has shut down, or has begun another run.</summary>
+    Left,
+}
+
+/// <summary>
+/// Identifies a final model. Seals are ordered, and the model with the greater seal wins. <c>default</c> means no model,
+/// and is the least.
+/// </summary>
+/// <param name="Progress">The part of the plan that the model contains; without a plan, its steps.</param>
+/// <param name="Contributors">The number of workers whose models are in it.</param>
+/// <param name="Collector">The rank of the worker that has computed it. The lower one wins.</param>
+/// <param name="Nonce">A number that breaks ties.</param>
+/// <param name="EndsRun">Whether the plan is complete or was stopped, so that training on would add nothing.</param>
+internal readonly record struct Seal(double Progress, int Contributors, int Collector, uint Nonce, bool EndsRun) : IComparable<Seal>
+{
+    public bool Exists => Contributors > 0;
+
+    public static bool operator >(Seal one, Seal other) => one.CompareTo(other) > 0;
+
+    public static bool operator <(Seal one, Seal other) => one.CompareTo(other) < 0;
+
+    public static bool operator >=(Seal one, Seal other) => one.CompareTo(other) >= 0;
+
+    public static bool operator <=(Seal one, Seal other) => one.CompareTo(other) <= 0;
+
+    public int CompareTo(Seal other) =>
+        (Progress, Contributors, -Collector, Nonce).CompareTo((other.Progress, other.Contributors, -other.Collector, other.Nonce));
+}
+
+/// <summary>A hash of those parts of something that were equal in two local reads. <c>default</c> means that none were.</summary>
+/// <param name="Parts">A hash of the names and types of these parts.</param>
+/// <param name="Values">A hash of their values.</param>
+internal readonly record struct StableHash(uint Parts, uint Values)
+{
+    /// <summary>Returns true if another worker has hashed the same parts, and their values differ; otherwise, false.</summary>
+    public bool Contradicts(StableHash other) => Parts != 0 && Parts == other.Parts && Values != other.Values;
+}
+
+/// <summary>Hashes by which workers compare their data and the tensors that they do not average. 0 is unknown.</summary>
+/// <param name="FirstBatches">The inputs of the first steps, which should differ.</param>
+/// <param name="Order">The order of the samples that the workers divide, which should be equal.</param>
+/// <param name="Content">A few of these samples, which should be equal.</param>
+/// <param name="Frozen">The tensors that are neither trained nor averaged, which should be equal.</param>
+internal readonly record struct DataHashes(uint FirstBatches, uint Order, StableHash Content = default, StableHash Frozen = default)
+{
+    /// <summary>Returns true if another worker is known to divide other samples, or to have another order; otherwise, false.</summary>
+    public bool DividesOtherDataThan(in DataHashes other) =>
+        (Order != 0 && other.Order != 0 && Order != other.Order) || Content.Contradicts(other.Content);
+}
+
+/// <summary>One worker's entry in the record. Only that worker writes it, and the copy with the greater heartbeat wins.</summary>
+/// <param name="Name">The worker's name.</param>
+/// <param name="Rank">Its rank.</param>
+internal sealed record WorkerEntry(string Name, int Rank)
+{
+    public ulong Id { get; } = Envelope.IdOf(Name);
+
+    /// <summary>The size of the worker; see <see cref="DpwaOptions.Ranks"/>.</summary>
+    public int Ranks { get; init; } = 1;
+
+    /// <summary>The process that has written the entry.</summary>
+    public ulong Incarnation { get; init; }
+
+    /// <summary>
+    /// A counter that increases with each tick and each change; 0 for a worker that has not sent a heartbeat in this run.
+    /// </summary>
+    public long Heartbeat { get; init; }
+
+    public RunStage Stage { get; init; }
+
+    /// <summary>The number of peers that the worker had met directly when it became <see cref="RunStage.Ready"/>.</summary>
+    public int Reach { get; init; }
+
+    /// <summary>The seal of the model that the worker holds.</summary>
+    public Seal Seal { get; init; }
+
+    /// <summary>
+    /// Whether the worker's wait for peers that are still training has timed out. This ends the wait for all workers.
+    /// </summary>
+    public bool HasStoppedWaiting { get; init; }
+
+    /// <summary>Whether the worker has taken no step for a while, although its peers have. It is then not the main worker.</summary>
+    public bool IsStalled { get; init; }
+
+    /// <summary>Whether the worker has taken on the saving of its sealed model.</summary>
+    public bool Saves { get; init; }
+
+    /// <summary>The steps that the worker has taken in this run, including those before a restart.</summary>
+    public long Steps { get; init; }
+
+    /// <summary>The samples of these steps, as far as a plan has counted them.</summary>
+    public long Samples { get; init; }
+
+    /// <summary>With per-worker data sets, the number of samples in all of the worker's epochs; otherwise, 0.</summary>
+    public long OwnSamples { get; init; }
+
+    /// <summary>The bytes that the worker's current process has sent in this run.</summary>
+    public long BytesSent { get; init; }
+
+    public DataHashes Data { get; init; }
+
+    /// <summary>Whether the entry comes from the worker or from a checkpoint. Otherwise, the worker is only expected.</summary>
+    public bool IsHeardOf => Heartbeat > 0 || Steps > 0;
+
+    /// <summary>Returns true if this worker sorts before another, by rank and then by name; otherwise, false.</summary>
+    public bool Precedes(WorkerEntry other) => Rank != other.Rank ? Rank < other.Rank : string.CompareOrdinal(Name, other.Name) < 0;
+}
+
+/// <summary>An explicit end of the run.</summary>
+/// <param name="Worker">The worker that has asked for it.</param>
+/// <param name="Reason">The reason that its program has given.</param>
+internal sealed record StopRequest(string Worker, string Reason);
+
+/// <summary>The confirmed saves of a final model.</summary>
+/// <param name="Seal">The model.</param>
+/// <param name="Worker">The worker that has saved it to <paramref name="Path"/>.</param>
+/// <param name="Path">The first file or folder, on that worker's machine; empty if its program has not told it.</param>
+/// <param name="Saves">The keys of the saves whose write has returned, in descending order.</param>
+internal sealed record SavedResult(Seal Seal, string Worker, string Path, uint[] Saves)
+{
+    /// <summary>The number of saves that are remembered. A save that is forgotten is repeated by the next worker.</summary>
+    public const int MaxSaves = 64;
+
+    /// <summary>Returns the result that includes the saves of another, or this instance if those add nothing.</summary>
+    public SavedResult Join(SavedResult other)
+    {
+        if (other.Seal.CompareTo(Seal) is not 0 and var order)
+            return order > 0 ? other : this;
+        uint[] saves = [.. Saves.Union(other.Saves).OrderDescending().Take(MaxSaves)];
+        return saves.SequenceEqual(Saves) ? this : (Path.Length == 0 ? other : this) with { Saves = saves };
+    }
+}

@@ -1,0 +1,61 @@
+using Dpwa.Configuration;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Cluster.Rendezvous;
+
+/// <summary>Answers the requests for ranks, in a worker, a lobby or a relay.</summary>
+/// <param name="endpoint">This side.</param>
+/// <param name="isNew">true if the run has just been created.</param>
+internal sealed class Admission(RpcEndpoint endpoint, bool isNew = false)
+{
+    /// <summary>The time after which a lease expires, and the time between two renewals.</summary>
+    public static readonly TimeSpan LeaseTime = TimeSpan.FromSeconds(6), RenewEvery = TimeSpan.FromSeconds(1);
+
+    private readonly Lock _lock = new();
+    private readonly RankLeases _leases = new(endpoint.Peers.WorkerCount, LeaseTime, isNew);
+
+    /// <inheritdoc cref="RankAnswer.IsGathering"/>
+    public bool IsGathering { get; init; }
+
+    /// <summary>Returns the names of the workers that are known to run, whoever has admitted them.</summary>
+    public Func<IEnumerable<string>> Running { get; set; } = static () => [];
+
+    /// <summary>The rank that has reported the run as complete; null until then.</summary>
+    public int? CompletedBy
+    {
+        get
+        {
+            lock (_lock)
+                return _leases.CompletedBy;
+        }
+
+        set
+        {
+            lock (_lock)
+                _leases.CompletedBy = value;
+        }
+    }
+
+    /// <summary>Occurs on any thread before a machine's report that the run is complete is answered.</summary>
+    public event Action<int>? Completed;
+
+    public ValueTask AnswerAsync(Link link)
+    {
+        if (RankRequest.TryRead(link, endpoint.Peers.WorkerCount) is not { } request)
+            return link.RefuseAsync(RefusalReason.Unsupported);
+        HashSet<int?> running = [.. Running().Select(name => WorkerNames.IndexOf(name, endpoint.Peers.WorkerCount))];
+        RankAnswer answer;
+        bool wasComplete;
+        lock (_lock)
+        {
+            wasComplete = _leases.CompletedBy is not null;
+            answer = _leases.Answer(request, endpoint.Now, endpoint.Host.Time.GetUtcNow(), rank => running.Contains(rank));
+        }
+
+        if (request.Action == RankAction.Complete && !wasComplete)
+            Completed?.Invoke(request.Rank!.Value);
+        answer = answer with { HasStarted = answer.HasStarted || running.Count > 0, IsGathering = IsGathering };
+        return link.AnswerAsync(answer);
+    }
+}

@@ -1,0 +1,88 @@
+using System.Buffers.Text;
+using System.IO.Hashing;
+using System.Security.Cryptography;
+using System.Text;
+using Dpwa.Configuration;
+using Dpwa.Transport.Security;
+using static System.Buffers.Binary.BinaryPrimitives;
+
+namespace Dpwa.Cluster.Rendezvous;
+
+/// <summary>
+/// The token that invites a machine to a run: <c>dpwa1-</c> followed by the fields in base64url. It contains the cluster
+/// key, so <see cref="ToString"/> does not reveal it.
+/// </summary>
+/// <param name="key">The cluster key.</param>
+/// <param name="workers">The world size.</param>
+/// <param name="addresses">The addresses at which relays or workers accept connections, now or later. They have no names.</param>
+internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAddress> addresses)
+{
+    public const string Prefix = "dpwa1-";
+
+    /// <summary>The maximum number of addresses.</summary>
+    public const int MaxAddresses = 8;
+
+    // Layout: the key; the world size as u16; the addresses as text, separated by spaces; a CRC-32 of all of these.
+    private const int KeyBytes = 16, AddressOffset = KeyBytes + sizeof(ushort), MaxLength = 3000;
+
+    /// <summary>The cluster key in hexadecimal, as a key file has it.</summary>
+    public string Key => Convert.ToHexStringLower(key);
+
+    public int Workers => workers;
+
+    public IReadOnlyList<WorkerAddress> Addresses => addresses;
+
+    public string Cluster => ClusterOf(Key);
+
+    /// <summary>Returns the name of the cluster for a key in hexadecimal. It does not reveal the key.</summary>
+    public static string ClusterOf(string key) => $"training-{Convert.ToHexStringLower(SHA256.HashData(Convert.FromHexString(key)), 0, 6)}";
+
+    /// <summary>Returns a random key, in hexadecimal.</summary>
+    public static string NewKey() => RandomNumberGenerator.GetHexString(2 * KeyBytes, lowercase: true);
+
+    /// <summary>Returns the token for a hexadecimal key, or null if the key does not have the format of <see cref="NewKey"/>.</summary>
+    public static JoinToken? Of(string key, int workers, params IEnumerable<WorkerAddress> addresses) =>
+        key.Length == 2 * KeyBytes && key.All(char.IsAsciiHexDigit)
+            ? new(Convert.FromHexString(key), workers, [.. addresses.Select(Nameless).Distinct().Take(MaxAddresses)])
+            : null;
+
+    /// <summary>Reads an untrusted token. White space is ignored, because mail and chat programs break long lines.</summary>
+    /// <exception cref="DpwaConfigurationException">The text is no token, or a damaged one. The message does not repeat it.</exception>
+    public static JoinToken Parse(string text)
+    {
+        text = string.Concat(text.Where(c => !char.IsWhiteSpace(c)));
+        if (!text.StartsWith(Prefix, StringComparison.Ordinal))
+            throw SecretFile.Wrong(null, $"This is not a token: tokens start with '{Prefix}'. Get one from 'dpwa token' or 'dpwa invite'.");
+        return TryDecode(text.AsSpan(Prefix.Length))
+            ?? throw SecretFile.Wrong(
+                null, "The token is damaged: part of it is missing or was changed. Copy the whole token again.");
+    }
+
+    /// <summary>Returns the token as text.</summary>
+    public string Encode()
+    {
+        string text = string.Join(' ', addresses.Select(address => address.Address));
+        byte[] bytes = [.. key, 0, 0, .. Encoding.UTF8.GetBytes(text)];
+        WriteUInt16LittleEndian(bytes.AsSpan(KeyBytes), (ushort)workers);
+        return Prefix + Base64Url.EncodeToString([.. bytes, .. Crc32.Hash(bytes)]);
+    }
+
+    /// <summary>Returns a description without the secret.</summary>
+    public override string ToString() => $"a token of {Cluster}";
+
+    private static WorkerAddress Nameless(WorkerAddress address) => new("", address.Host, address.Port);
+
+    private static JoinToken? TryDecode(ReadOnlySpan<char> text)
+    {
+        if (text.Length > MaxLength || !Base64Url.IsValid(text, out int length) || length <= AddressOffset + sizeof(uint))
+            return null;
+        byte[] all = Base64Url.DecodeFromChars(text), bytes = all[..^sizeof(uint)];
+        if (!Crc32.Hash(bytes).SequenceEqual(all.AsSpan(^sizeof(uint))))
+            return null;
+        int count = ReadUInt16LittleEndian(bytes.AsSpan(KeyBytes));
+        HostAndPort?[] found = [.. Encoding.UTF8.GetString(bytes.AsSpan(AddressOffset)).Split(' ').Select(HostAndPort.TryParse)];
+        return count is > 0 and <= WorkerNames.MaxWorkers && found.Length <= MaxAddresses && found.All(address => address?.Port is not null)
+            ? new(bytes[..KeyBytes], count, [.. found.Select(address => address!.Anyone)])
+            : null;
+    }
+}

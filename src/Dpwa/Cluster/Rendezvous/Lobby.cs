@@ -1,0 +1,48 @@
+using Dpwa.Configuration;
+using Dpwa.Monitoring;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Cluster.Rendezvous;
+
+/// <summary>
+/// A peer without a model that assigns ranks. It answers at an address of the token until the worker of that machine takes over.
+/// </summary>
+internal class Lobby : IEndpointOwner
+{
+    /// <summary>The name in the certificate of a lobby.</summary>
+    public const string Name = "lobby";
+
+    /// <summary>Creates a lobby. The caller then lets the endpoint accept connections.</summary>
+    /// <param name="options">The run's options.</param>
+    /// <param name="host">The network.</param>
+    /// <param name="isNew">true if the run has just been created.</param>
+    /// <param name="isGathering">true if the machines should wait for each other.</param>
+    public Lobby(DpwaOptions options, IHost host, bool isNew, bool isGathering)
+        : this(Name, options, host, isNew, isGathering)
+    {
+    }
+
+    protected Lobby(string name, DpwaOptions options, IHost host, bool isNew = false, bool isGathering = false)
+    {
+        ulong incarnation = (ulong)host.Time.GetUtcNow().UtcTicks;
+        var random = new Random((int)incarnation);
+        Endpoint = new(new(name, "", 0), options, new(WorkerNames.AllWorkers(options)), random, incarnation, host, WorkerLog.Of(options))
+        {
+            Owner = this,
+        };
+        Admission = new(Endpoint, isNew) { IsGathering = isGathering };
+    }
+
+    public RpcEndpoint Endpoint { get; }
+
+    public Admission Admission { get; }
+
+    /// <inheritdoc/>
+    public virtual ValueTask AnswerAsync(Link link) => link.Theirs.Type switch
+    {
+        MessageType.GreetingRequest => link.AnswerAsync(new Greeting(Endpoint.Name)),
+        MessageType.RankRequest => Admission.AnswerAsync(link),
+        _ => link.RefuseAsync(RefusalReason.NotReady),
+    };
+}

@@ -1,0 +1,79 @@
+namespace Dpwa.Cluster.Rendezvous;
+
+/// <summary>
+/// Assigns ranks to machines. A machine holds a rank for as long as its launcher renews the lease, also while its program loads or
+/// restarts. This is a state machine without locks, clocks or I/O.
+/// </summary>
+/// <remarks>
+/// Several relays and workers may assign ranks, and none of them stores anything: the renewals rebuild the table. A lease starts with the
+/// time at which it was granted, and the greater one wins, so all of them resolve a conflict in the same way.
+/// </remarks>
+/// <param name="workers">The world size.</param>
+/// <param name="lifetime">The time without a renewal after which a lease expires.</param>
+/// <param name="isNew">true if the run has just been created, so that no machine can hold a lease.</param>
+internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
+{
+    private readonly (ulong Lease, TimeSpan RenewedAt)[] _ranks = new (ulong, TimeSpan)[workers];
+    private TimeSpan? _askedAt;
+
+    /// <summary>
+    /// The time of the first request, and of the first after a long silence. Leases do not expire while this side may be the one that
+    /// is unreachable.
+    /// </summary>
+    private TimeSpan _firstAt, _reachableSince;
+
+    /// <summary>Whether a machine has started its workers.</summary>
+    public bool HasStarted { get; private set; }
+
+    /// <summary>The rank that has reported the run as complete; null until then.</summary>
+    public int? CompletedBy { get; set; }
+
+    /// <summary>Decides a request.</summary>
+    /// <param name="request">The request.</param>
+    /// <param name="now">The time on a steady clock.</param>
+    /// <param name="date">The date, which orders the leases.</param>
+    /// <param name="isRunning">Returns true if the worker of a rank is known to run, whoever has admitted it.</param>
+    public RankAnswer Answer(RankRequest request, TimeSpan now, DateTimeOffset date, Func<int, bool> isRunning)
+    {
+        _firstAt = _askedAt is null ? now : _firstAt;
+        (_reachableSince, _askedAt) = (now - _askedAt < lifetime ? _reachableSince : now, now);
+        HasStarted |= request.Action == RankAction.Run;
+        CompletedBy ??= request.Action == RankAction.Complete ? request.Rank : null;
+        RankAnswer answer = CompletedBy is not null ? new(RankVerdict.Completed) : request.Action switch
+        {
+            RankAction.Probe => new(RankVerdict.NotYet),
+            RankAction.Acquire => Acquire(request, now, date, isRunning),
+            _ => Renew(request.Rank!.Value, request.Lease, now),
+        };
+        return answer with { HasStarted = HasStarted, Held = [.. Enumerable.Range(0, workers).Select(rank => IsHeld(rank, now))] };
+    }
+
+    private bool IsHeld(int rank, TimeSpan now) => _ranks[rank].Lease != 0 && now < _ranks[rank].RenewedAt + lifetime;
+
+    private RankAnswer Renew(int rank, ulong lease, TimeSpan now)
+    {
+        if (_ranks[rank].Lease > lease && IsHeld(rank, now))
+            return new(RankVerdict.Taken);
+        _ranks[rank] = (lease, now);
+        return new(RankVerdict.Granted, rank, lease);
+    }
+
+    /// <summary>Prefers a rank that was never used, and then the one that has been free longest: a holder may still return.</summary>
+    private RankAnswer Acquire(RankRequest request, TimeSpan now, DateTimeOffset date, Func<int, bool> isRunning)
+    {
+        int earlier = Array.FindIndex(_ranks, held => held.Lease != 0 && (uint)held.Lease == (uint)request.Lease);
+        if (earlier >= 0)
+            return Renew(earlier, _ranks[earlier].Lease, now);
+
+        IEnumerable<int> wanted = request.Rank is { } only ? [only] : Enumerable.Range(0, workers);
+        int[] free = [.. wanted.Where(rank => !IsHeld(rank, now) && !isRunning(rank))];
+        if (free is [])
+            return new(RankVerdict.Taken);
+        int chosen = free.MinBy(rank => (_ranks[rank].Lease != 0, _ranks[rank].RenewedAt));
+        bool isUnused = _ranks[chosen].Lease == 0;
+        if (now < (isUnused ? _firstAt : _reachableSince) + lifetime && !(isUnused && isNew))
+            return new(RankVerdict.NotYet);
+        ulong time = Math.Max((ulong)date.ToUnixTimeSeconds(), (_ranks[chosen].Lease >> 32) + 1);
+        return Renew(chosen, time << 32 | (uint)request.Lease, now);
+    }
+}

@@ -1,0 +1,125 @@
+using Dpwa.Cluster.Discovery;
+using Dpwa.Cluster.Membership;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Run.Replicas;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Hosting;
+
+/// <summary>Passes the messages of peers and tools to the parts of a worker. It never waits for training, nor training for it.</summary>
+internal sealed class RequestHandler(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, AddressGossip? addresses)
+    : IEndpointOwner
+{
+    private static readonly ulong Operator = Envelope.IdOf(WorkerAddress.Operator);
+
+    private readonly Admission? _admission = addresses is null || endpoint.Options.ClusterKey is null ? null : new(endpoint)
+    {
+        Running = () => heartbeats.View.Live.Where(peer => peer.Heartbeat > 0).Select(peer => peer.Name).Append(endpoint.Name),
+    };
+
+    private volatile ModelParts? _model;
+    private StatusForwarding? _forwarding;
+
+    /// <summary>The parts that need the layout of the model; null until it is known.</summary>
+    public ModelParts? Model { get => _model; set => _model = value; }
+
+    /// <summary>Returns the body of the answer to a status request; null to refuse those.</summary>
+    public Func<StatusRequest, byte[]>? Status { get; set; }
+
+    /// <inheritdoc/>
+    public void WriteStamp(ref WireWriter writer) => (heartbeats.Stamp with { Round = (ulong)clock.Round }).Write(ref writer);
+
+    /// <inheritdoc/>
+    public void Heard(Link link) => link.Record?.Reached(RunStamp.Of(link).Round, endpoint.Now);
+
+    /// <inheritdoc/>
+    public Failure? ExplainRefusal(Link link) => heartbeats.Stamp.Explain(RunStamp.Of(link), link.PeerName);
+
+    /// <inheritdoc/>
+    public void Notified(Link link) => heartbeats.Received(link);
+
+    /// <inheritdoc/>
+    public ValueTask AnswerAsync(Link link)
+    {
+        ModelParts? model = _model;
+        if (RefusalFor(link, model) is { } reason)
+            return link.RefuseAsync(reason);
+
+        return link.Theirs.Type switch
+        {
+            MessageType.Offer or MessageType.StreamRequest => model!.Method.AnswerAsync(link),
+            MessageType.Fetch => AnswerFetchAsync(link, model!),
+            MessageType.MapRequest => MemorySharing.AnswerAsync(endpoint, link),
+            MessageType.ScheduleRequest => model!.Parts.Schedules.AnswerAsync(link),
+            MessageType.SealRequest when model!.End is { } end => end.Seals.AnswerAsync(link),
+            MessageType.LayoutRequest => link.AnswerAsync(new RawMessage(MessageType.Layout), model!.Parts.Replica.Layout.Encode()),
+            MessageType.Ping => AnswerPingAsync(link, model),
+            MessageType.GreetingRequest => link.AnswerAsync(new Greeting(endpoint.Name, clock.Version.Clock)),
+            MessageType.AddressRequest => addresses!.AnswerAsync(link),
+            MessageType.RankRequest => _admission!.AnswerAsync(link),
+            MessageType.StatusRequest => AnswerStatusAsync(link),
+            _ => link.RefuseAsync(RefusalReason.NotReady),
+        };
+    }
+
+    /// <summary>Returns the reason to refuse the request on a link, or null.</summary>
+    private RefusalReason? RefusalFor(Link link, ModelParts? model)
+    {
+        (MessageType type, bool isPeer) = (link.Theirs.Type, endpoint.Peers.Find(link.Peer) is not null);
+        if (type is MessageType.Ping or MessageType.GreetingRequest or MessageType.StatusRequest)
+            return null;
+        if (type == MessageType.RankRequest)
+            return _admission is null ? RefusalReason.Unsupported : null;
+        if (link.Peer == Operator && !isPeer)
+            return RefusalReason.Unsupported;
+        if (endpoint.IsClosing)
+            return RefusalReason.Leaving;
+        if (type == MessageType.AddressRequest)
+            return addresses is null || !isPeer ? RefusalReason.Unsupported : null;
+        if (model is null)
+            return RefusalReason.NotReady;
+        if (type == MessageType.LayoutRequest)
+            return null;
+        if (heartbeats.Admit(link) is { } otherRun)
+            return otherRun;
+        if (RunStamp.Of(link).Fingerprint != model.Parts.Replica.Layout.Fingerprint)
+            return RefusalReason.OtherModel;
+
+        // If workers find each other at run time, an unknown sender soon becomes a peer.
+        if (type != MessageType.Fetch && !isPeer)
+            return endpoint.Options.Discovery is null ? RefusalReason.NotAPeer : RefusalReason.Busy;
+        return null;
+    }
+
+    private ValueTask AnswerFetchAsync(Link link, ModelParts model)
+    {
+        var request = FetchRequest.Read(link);
+        if (request.Purpose == FetchPurpose.Merge)
+        {
+            if (request.Sequence == 0 && heartbeats.View.Self.Stage is not (RunStage.Finished or RunStage.Ready))
+                return link.RefuseAsync(RefusalReason.NotReady);
+            model.End?.WasCollected = true;
+        }
+
+        return model.Parts.Server.AnswerAsync(link, request);
+    }
+
+    private ValueTask AnswerPingAsync(Link link, ModelParts? model)
+    {
+        if (Ping.Read(link).EndsDownload)
+            model?.Parts.Server.Frozen.Release(link.Peer);
+        return link.AnswerAsync(new Pong(clock.Info));
+    }
+
+    private ValueTask AnswerStatusAsync(Link link)
+    {
+        var request = StatusRequest.Read(link);
+        if (request.Subject != 0)
+            return LazyInitializer.EnsureInitialized(ref _forwarding, () => new(endpoint)).AnswerAsync(link, request);
+        return Status is { } status
+            ? link.AnswerAsync(new RawMessage(MessageType.Status), status(request))
+            : link.RefuseAsync(RefusalReason.NotReady);
+    }
+}

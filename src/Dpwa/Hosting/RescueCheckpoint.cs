@@ -1,0 +1,74 @@
+using Dpwa.Monitoring;
+using Dpwa.Run.Checkpoints;
+using Dpwa.Run.Replicas;
+
+namespace Dpwa.Hosting;
+
+/// <summary>
+/// Keeps the work of a worker that is cut off from its peers at the end of a run. With a token, the next start continues from it without
+/// the program's help. The training is over by then, so it needs no state of the optimizer.
+/// </summary>
+internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
+{
+    private readonly DpwaOptions _options = worker.Endpoint.Options;
+
+    /// <summary>The path; null if the worker has no folder. A later run of the same program has a file of its own.</summary>
+    private string? File
+    {
+        get
+        {
+            string cluster = _options.HasToken ? _options.Cluster : "dpwa", name = Uri.EscapeDataString(worker.Endpoint.Name);
+            string number = worker.Heartbeats.Id.Number > 1 ? $"-{worker.Heartbeats.Id.Number}" : "";
+            return worker.Start.RescueFolder is { } folder ? Path.Combine(folder, $"{cluster}-{name}{number}.safetensors") : null;
+        }
+    }
+
+    /// <summary>Saves the model and its ledger, and returns the error for the program.</summary>
+    public DpwaCutOffException Save(string[] peers)
+    {
+        worker.Start.Launcher?.Mark(worker.Endpoint.Name, WorkerMark.CutOff);
+        string remedy = _options.HasToken
+            ? "Bring that machine back, and run the same command again. To finish with this worker's model alone, add --wait 0."
+            : "Restore the connection, and resume from that file. To let cut-off workers finish alone, set 'outage_timeout_ms: 0'.";
+        return new($"This worker cannot complete the run, because it has lost its only route to {string.Join(", ", peers.Take(8))}: "
+            + $"the relay or the worker that connected them does not respond. {TrySave()} {remedy}");
+    }
+
+    /// <summary>Continues from the checkpoint of this run, if there is one. Call it before the first step.</summary>
+    public void Restore()
+    {
+        if (!_options.HasToken || !Path.Exists(File))
+            return;
+        try
+        {
+            using var file = new CheckpointFile(File);
+            WorkerState state = WorkerTexts.Read(file);
+            model.Load();
+            file.Load([.. LiveTensor.Of(model)]);
+            model.Store();
+            RunCheckpoint.Import(state, worker.Clock, worker.Heartbeats);
+            worker.Heartbeats.AwaitRestored();
+            worker.Endpoint.Log.Visible.ResumesAfterCutOff(Path.GetFullPath(File));
+        }
+        catch (DpwaCheckpointException e)
+        {
+            worker.Endpoint.Log.Visible.CannotResumeAfterCutOff(e.Message);
+        }
+    }
+
+    private string TrySave()
+    {
+        if (File is not { } path)
+            return "Its model was not saved.";
+        try
+        {
+            model.Load();
+            CheckpointFile.Write(path, LiveTensor.Of(model), WorkerTexts.Of(RunCheckpoint.Export(worker.Clock, worker.Heartbeats)), null);
+            return $"Its model is saved in {Path.GetFullPath(path)}.";
+        }
+        catch (DpwaCheckpointException e)
+        {
+            return $"Its model could not be saved: {e.Message}";
+        }
+    }
+}

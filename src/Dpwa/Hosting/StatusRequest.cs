@@ -1,0 +1,29 @@
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Hosting;
+
+/// <summary>Requests a <see cref="WorkerStatus"/>.</summary>
+/// <param name="After">The number of the last exchange that the sender already has.</param>
+/// <param name="WithSketch">Whether the status should include a sketch of the parameters.</param>
+/// <param name="Subject">The ID of a peer whose status the receiver should fetch; 0 for its own.</param>
+internal readonly record struct StatusRequest(ulong After = 0, bool WithSketch = false, ulong Subject = 0) : IMessage
+{
+    public MessageType Type => MessageType.StatusRequest;
+
+    /// <summary>Returns the maximum size of a status in a cluster, in bytes.</summary>
+    public static long MaxBytes(DpwaOptions options) => WorkerStatus.MaxBytes(options.Discovery?.Gossip ?? options.Workers.Count);
+
+    public static StatusRequest Read(Link link)
+    {
+        WireReader fields = link.TheirFields;
+        return link.Valid(new StatusRequest(fields.Fixed<ulong>(), fields.Flag(), fields.Fixed<ulong>()), fields);
+    }
+
+    public void Write(ref WireWriter writer)
+    {
+        writer.Fixed(After);
+        writer.Flag(WithSketch);
+        writer.Fixed(Subject);
+    }
+}

@@ -1,0 +1,129 @@
+using Dpwa.Methods;
+using Dpwa.Run.Ending;
+using Dpwa.Run.Progress;
+
+namespace Dpwa.Hosting;
+
+/// <summary>
+/// Implements the calls of the training loop, for real and simulated workers. Methods that wait return null when their
+/// <c>limit</c> expires, and the next call continues the wait.
+/// </summary>
+/// <param name="worker">The worker, whose model is known.</param>
+internal sealed class StepCoordinator(WorkerParts worker) : IDisposable
+{
+    private readonly IMethod _method = worker.Model!.Method;
+    private readonly MethodParts _parts = worker.Model.Parts;
+    private Task<BootstrapResult>? _join;
+    private bool _isWaiting;
+
+    /// <summary>The hash of the weights when the program last set them before the first step; 0 if it has not said so.</summary>
+    private uint _created;
+
+    private bool _hasBegun;
+
+    public MergeCoordinator Merge { get; } = new(worker, worker.Model);
+
+    /// <summary>Whether this worker has begun a step.</summary>
+    public bool HasTrained { get; private set; }
+
+    /// <summary>Whether the next <see cref="UpdateSend"/> reads the model.</summary>
+    public bool SendReadsModel => !_hasBegun || _method.SendReadsModel;
+
+    /// <summary>Whether the next <see cref="UpdateWaitAsync"/> may read the model.</summary>
+    public bool WaitReadsModel => _method.WaitReadsModel;
+
+    /// <summary>Whether <see cref="WeightsLoaded"/> reads the model.</summary>
+    public bool WeightsLoadedReadsModel => !_hasBegun;
+
+    /// <summary>Starts a step.</summary>
+    public void UpdateSend(double loss)
+    {
+        Begin(hasStepped: false);
+        Merge.Resume();
+        worker.Watch.Begin();
+        worker.Watch.Check();
+        (_parts.Live.Loss, HasTrained) = (loss, true);
+        _parts.Server.Frozen.ReleaseExpired(worker.Heartbeats);
+        _method.BeginStep(loss);
+    }
+
+    /// <inheritdoc cref="IMethod.EndStepAsync"/>
+    public async ValueTask<UpdateResult?> UpdateWaitAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel = true)
+    {
+        Begin(hasStepped: true);
+        if (!_isWaiting)
+            worker.Loop.Trained(loss);
+        (_parts.Live.Loss, _isWaiting) = (loss, true);
+        UpdateResult? result = await _method.EndStepAsync(loss, wait, limit, hasModel).ConfigureAwait(false);
+        _isWaiting = result is null;
+        return result;
+    }
+
+    /// <summary>Copies the model of a peer that is already training; see <see cref="IMethod.JoinAsync"/>.</summary>
+    public async ValueTask<BootstrapResult?> JoinAsync(TimeSpan longest, bool isOptional, WaitUntil wait, TimeSpan limit)
+    {
+        if (_join is null)
+        {
+            Begin(hasStepped: false);
+            var joined = new TaskCompletionSource<BootstrapResult>();
+            _join = joined.Task;
+            worker.Endpoint.Start(async () =>
+            {
+                try
+                {
+                    joined.SetResult(await _method.JoinAsync(longest, isOptional).ConfigureAwait(false));
+                }
+                finally
+                {
+                    joined.TrySetResult(new(null, 0, 0, 0, default, "an internal error ended the transfer"));
+                    worker.Waiter.Changed();
+                }
+            });
+        }
+
+        if (!await wait(() => _join.IsCompleted, limit).ConfigureAwait(false))
+            return null;
+        (BootstrapResult result, _join) = (await _join.ConfigureAwait(false), null);
+        if (result.HasModel)
+            _method.TakeJoinedModel();
+        return result;
+    }
+
+    /// <inheritdoc cref="MergeCoordinator.MergeAsync"/>
+    public ValueTask<MergeResult?> MergeAsync(EndRequest request, WaitUntil wait, TimeSpan limit)
+    {
+        Begin(hasStepped: true);
+        return Merge.MergeAsync(request, wait, limit);
+    }
+
+    /// <summary>Records that the program has set the weights; see <see cref="DpwaConnection.WeightsLoaded"/>.</summary>
+    public void WeightsLoaded()
+    {
+        if (_hasBegun)
+            _method.WeightsLoaded();
+        else
+            _created = _parts.Live.Hash();
+    }
+
+    /// <summary>Frees the snapshots.</summary>
+    public void Dispose()
+    {
+        _method.Dispose();
+        _parts.Server.Frozen.Release(static _ => true);
+        _parts.Replica.Dispose();
+    }
+
+    /// <summary>
+    /// Records the hash of the initial weights, once. If a step has already changed them, the hash from creation is used.
+    /// </summary>
+    private void Begin(bool hasStepped)
+    {
+        if (_hasBegun)
+            return;
+        _hasBegun = true;
+        if (worker.Clock.Round > 0)
+            return;
+        uint first = hasStepped ? _created : _parts.Live.Hash();
+        worker.Clock.Begin(new InitialWeights(_created == 0 ? first : _created, first), isFirstWorker: worker.Start.Shard.Rank == 0);
+    }
+}

@@ -1,0 +1,80 @@
+using System.Collections.Concurrent;
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Training;
+
+namespace Dpwa.Hosting;
+
+/// <summary>The circumstances in which a worker starts.</summary>
+internal sealed record WorkerStart
+{
+    public DataShard Shard { get; init; }
+
+    /// <inheritdoc cref="RunId.Number"/>
+    public byte RunNumber { get; init; }
+
+    /// <summary>Whether a launcher has restarted the process, or the process has left a run without a final merge.</summary>
+    public bool IsReturning { get; init; }
+
+    /// <summary>Whether this process left a run without a final merge and is now rejoining it.</summary>
+    public bool IsRejoining { get; init; }
+
+    /// <summary>The markers of runs that have ended, or null.</summary>
+    public EndedRuns? EndedRuns { get; init; }
+
+    /// <summary>The files that <c>dpwa run</c> reads, or null.</summary>
+    public LauncherFiles? Launcher { get; init; }
+
+    /// <summary>The folder for the checkpoint of a worker that is cut off; null to write none.</summary>
+    public string? RescueFolder { get; init; }
+}
+
+/// <summary>
+/// Remembers how the earlier runs of this process ended. After a final merge, the next connection starts a new run, such as
+/// the next fold of a cross-validation, even if peers are still in the previous one. Without a final merge, as after an
+/// exception, it rejoins the previous run.
+/// </summary>
+/// <param name="isRestarted">Whether a launcher has restarted the process.</param>
+/// <param name="endedRuns">Returns the markers of runs that have ended.</param>
+internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions, EndedRuns?>? endedRuns = null)
+{
+    private static readonly string[] RestartCounts = ["DPWA_RESTART_COUNT", "SLURM_RESTART_COUNT", "TORCHELASTIC_RESTART_COUNT"];
+
+    /// <summary>For each worker that has trained, the number of its next run, and whether that is the same one.</summary>
+    private readonly ConcurrentDictionary<(string Cluster, string Worker), (byte Number, bool IsRejoining)> _next = new();
+
+    public static TrainingSeries OfThisProcess { get; } = new(
+        RestartCounts.Any(name => Environment.GetEnvironmentVariable(name) is not (null or "" or "0")), EndedRuns.OfThisUser)
+    {
+        RescueFolder = ".",
+    };
+
+    /// <inheritdoc cref="WorkerStart.RescueFolder"/>
+    public string? RescueFolder { get; init; }
+
+    /// <summary>Returns how a new connection begins. The first one of a process joins a run with any number.</summary>
+    public WorkerStart Next(DpwaOptions options, WorkerAddress self, DataShard shard)
+    {
+        // A token belongs to one run, so a machine that arrives at its very end does not begin another one.
+        bool isFirst = !_next.TryGetValue(Key(options, self), out (byte Number, bool IsRejoining) next);
+        return new()
+        {
+            Shard = shard,
+            RunNumber = next.Number,
+            IsRejoining = next.IsRejoining,
+            IsReturning = next.IsRejoining || (isFirst && (isRestarted || options.HasToken)),
+            EndedRuns = endedRuns?.Invoke(options),
+            Launcher = this == OfThisProcess ? LauncherFiles.OfThisProcess : null,
+            RescueFolder = RescueFolder,
+        };
+    }
+
+    /// <summary>Records that a worker's connection has been closed.</summary>
+    public void Closed(DpwaOptions options, WorkerAddress self, RunId run, bool hasMerged)
+    {
+        // Without a fixed port or discovery, there is no way to tell whether the next connection is the same worker.
+        if (self.Port != 0 || options.Discovery is not null)
+            _next[Key(options, self)] = hasMerged ? (run.NextNumber, false) : (run.Number, true);
+    }
+
+    private static (string, string) Key(DpwaOptions options, WorkerAddress self) => (options.Cluster, $"{self} {options.Discovery}");
+}

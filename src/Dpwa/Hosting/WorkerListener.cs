@@ -1,0 +1,117 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Net;
+using System.Net.Sockets;
+using Dpwa.Monitoring;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Sockets;
+
+namespace Dpwa.Hosting;
+
+/// <summary>Opens the listener of a worker.</summary>
+internal static class WorkerListener
+{
+    /// <summary>
+    /// How long a worker waits for its host name. Name servers may return an old answer for half a minute.
+    /// </summary>
+    public static readonly TimeSpan OwnNameTimeout = TimeSpan.FromSeconds(60);
+
+    private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
+
+    /// <summary>
+    /// Listens on the worker's address, and returns those on which it does. Waits if its host name cannot be resolved or does not
+    /// resolve to this machine yet.
+    /// </summary>
+    /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
+    public static IReadOnlyList<EndPoint> Open(
+        INetwork network, WorkerAddress self, DpwaOptions options, WorkerLog log, Func<IDuplex, ValueTask> accepted)
+    {
+        (self, TimeProvider time) = (OnOwnPort(self), DedicatedTimers.For(options.TimeProvider));
+        long start = time.GetTimestamp();
+        for (bool isFirst = true; ; isFirst = false)
+        {
+            try
+            {
+                return Explained(() => network.Listen(self, accepted), network, self, options);
+            }
+            catch (DpwaBindException e) when (MayPass(self, e) && time.GetElapsedTime(start) < OwnNameTimeout)
+            {
+                if (isFirst)
+                    log.Visible.WaitingForOwnName(e.Message, OwnNameTimeout.TotalSeconds);
+            }
+
+            Task.Delay(Pause, time).GetAwaiter().GetResult();
+        }
+    }
+
+    /// <summary>Tests whether a worker can listen on its address. Dispose the result to free the address.</summary>
+    /// <exception cref="DpwaBindException">The worker cannot listen now.</exception>
+    public static IDisposable Try(IHost host, WorkerAddress self, DpwaOptions options) =>
+        Explained(() => SocketListener.Listen(OnOwnPort(self), OpenSockets.Close), host, OnOwnPort(self), options);
+
+    /// <summary>
+    /// Warns if other machines can connect without encryption: in the log, or on the standard error stream if there is
+    /// none.
+    /// </summary>
+    public static void WarnIfOpen(DpwaOptions options, EndPoint listening, WorkerLog log)
+    {
+        bool isOpen = listening is IPEndPoint { Address: var address } && !IPAddress.IsLoopback(address);
+        if (isOpen && options is { Tls: null, ClusterKey: null })
+            log.Visible.OpenToAll(listening.ToString()!);
+    }
+
+    private static WorkerAddress OnOwnPort(WorkerAddress self) => self with { Port = self.ListenPort ?? self.Port };
+
+    /// <summary>Listens. If another worker uses the port, the message says which.</summary>
+    private static T Explained<T>(Func<T> listen, IHost host, WorkerAddress self, DpwaOptions options)
+    {
+        try
+        {
+            return listen();
+        }
+        catch (DpwaBindException e) when (ErrorOf(e) == SocketError.AddressAlreadyInUse && FindHolder(host, self, options) is { } holder)
+        {
+            throw new DpwaBindException($"{e.Message}. The port is used by {holder}", e.InnerException);
+        }
+    }
+
+    /// <summary>Whether the problem may be temporary because it comes from the name server.</summary>
+    public static bool MayPass(WorkerAddress self, DpwaBindException problem) =>
+        !IPAddress.TryParse(self.Listen ?? self.Host, out _)
+        && ErrorOf(problem)
+            is SocketError.HostNotFound
+                or SocketError.TryAgain
+                or SocketError.NoData
+                or SocketError.NoRecovery
+                or SocketError.AddressNotAvailable;
+
+    private static SocketError? ErrorOf(DpwaBindException problem) => (problem.InnerException as SocketException)?.SocketErrorCode;
+
+    /// <summary>Asks the program on the worker's port for its name. Returns null if it is not a worker.</summary>
+    private static string? FindHolder(IHost host, WorkerAddress self, DpwaOptions options)
+    {
+        using var late = new CancellationTokenSource(options.Timeout, DedicatedTimers.For(options.TimeProvider));
+        try
+        {
+            using var query = new WorkerQuery(host, identity: self.Name, self with { Host = self.Listen ?? self.Host }, options);
+
+            // The answer comes on the thread pool, which the program may keep busy.
+            query.GreetAsync(late.Token).WaitAsync(late.Token).GetAwaiter().GetResult();
+            return $"another worker named '{self.Name}'";
+        }
+        catch (TransportException e)
+        {
+            return e.Failure.Kind switch
+            {
+                FailureKind.OtherCluster => "a worker of a different cluster",
+                FailureKind.WrongWorker => "another worker",
+                FailureKind.NotAuthenticated => "a worker with a different key or certificate",
+                _ => null,
+            };
+        }
+        catch (OperationCanceledException)
+        {
+            return null;
+        }
+    }
+}

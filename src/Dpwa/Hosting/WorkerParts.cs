@@ -1,0 +1,86 @@
+using Dpwa.Cluster.Discovery;
+using Dpwa.Cluster.Membership;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Run.Training;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Hosting;
+
+/// <summary>
+/// Wires the parts of a worker, on sockets and in the simulator. Each part gets what it needs, and none gets this object.
+/// </summary>
+internal sealed class WorkerParts
+{
+    private readonly RequestHandler _handler;
+    private readonly Seeds? _seeds;
+
+    /// <summary>Creates the parts. The caller then lets the endpoint accept connections, and calls <see cref="Begin"/>.</summary>
+    public WorkerParts(RpcEndpoint endpoint, WorkerStart start, IWaiter waiter)
+    {
+        (Endpoint, Start, Waiter) = (endpoint, start, waiter);
+        int counter = (int)((start.Shard.WorldSize > 1 ? (ulong)start.Shard.Rank : endpoint.Id) % Ledger.Counters);
+        Clock = new(endpoint.Incarnation, counter);
+        Heartbeats = new(endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning);
+        Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint);
+        Watch = new(endpoint, Heartbeats, start.EndedRuns);
+        Loop = new(endpoint, Heartbeats, Clock, Watch, start.Shard);
+        endpoint.Dialer.Relays = _seeds = endpoint.Options.HasToken ? new Seeds(endpoint, Addresses!, Heartbeats) : null;
+        endpoint.Owner = _handler = new(endpoint, Heartbeats, Clock, Addresses);
+    }
+
+    public RpcEndpoint Endpoint { get; }
+
+    public WorkerStart Start { get; }
+
+    /// <summary>Lets the training thread wait for the other parts.</summary>
+    public IWaiter Waiter { get; }
+
+    public ReplicaClock Clock { get; }
+
+    public Heartbeats Heartbeats { get; }
+
+    /// <summary>Discovers the addresses of peers by gossip, or null if the options use another discovery method.</summary>
+    public AddressGossip? Addresses { get; }
+
+    public RunWatch Watch { get; }
+
+    public TrainingLoop Loop { get; }
+
+    /// <summary>The parts that need the layout of the model; null until it is known.</summary>
+    public ModelParts? Model => _handler.Model;
+
+    /// <summary>The layout of the model; null until it is known.</summary>
+    public ParameterLayout? Layout => Model?.Parts.Replica.Layout;
+
+    /// <inheritdoc cref="RequestHandler.Status"/>
+    public Func<StatusRequest, byte[]>? Status { get => _handler.Status; set => _handler.Status = value; }
+
+    /// <summary>Starts to send heartbeats, and to call the addresses of the token.</summary>
+    public void Begin()
+    {
+        Heartbeats.StartIfSmall();
+        _seeds?.Start();
+        Start.Launcher?.Mark(Endpoint.Name, WorkerMark.Joined);
+    }
+
+    /// <summary>Sets the live model, once, and the memory for its snapshots if other processes should read them.</summary>
+    public ModelParts Bind(IParameterSet model, ISlotMemory? memory)
+    {
+        (Endpoint.PayloadBytes, Heartbeats.Fingerprint) = (model.Layout.PayloadLength, model.Layout.Fingerprint);
+        return _handler.Model = new(
+            new(Endpoint, Heartbeats, Clock, model, memory, Start.IsRejoining) { Addresses = Addresses, ExchangeEnded = Waiter.Changed });
+    }
+
+    /// <summary>Shuts down, and ends what is still in progress.</summary>
+    public void Close()
+    {
+        Model?.Method.Close();
+        if (!Endpoint.TryClose(Heartbeats.Close()))
+            Endpoint.Connections.AbortBusy();
+        Heartbeats.Wake();
+        Model?.End?.Wake();
+        Waiter.Changed();
+    }
+}

@@ -1,0 +1,124 @@
+using System.Diagnostics.CodeAnalysis;
+using Dpwa.Cluster.Membership;
+using Dpwa.Cluster.Rendezvous;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+using Microsoft.Extensions.Logging.Abstractions;
+
+namespace Dpwa.Hosting;
+
+/// <summary>Asks a worker for its status repeatedly, one request at a time.</summary>
+internal interface IWorkerQuery : IDisposable
+{
+    /// <summary>
+    /// Returns the status, without the exchanges of earlier answers, and if wanted with a sketch of the parameters, which the worker
+    /// renews only from time to time.
+    /// </summary>
+    /// <exception cref="TransportException">No worker answers, or a different one does; the failure has the
+    /// details.</exception>
+    Task<WorkerStatus> AskAsync(bool withSketch, CancellationToken ct = default);
+}
+
+/// <summary>The answer of a worker to a greeting. The fingerprint is that of its model, or 0.</summary>
+internal readonly record struct WorkerGreeting(string Name, double Clock, ulong Round, ulong Fingerprint);
+
+/// <summary>
+/// A client that queries a worker on behalf of a tool, such as <c>dpwa status</c>. It keeps one connection, and reconnects
+/// after a failure or cancellation.
+/// </summary>
+internal sealed class WorkerQuery : IWorkerQuery
+{
+    private readonly WorkerAddress _address;
+    private readonly RpcEndpoint _self;
+    private readonly PeerRecord _worker;
+    private ulong _incarnation;
+    private ulong _after;
+
+    /// <param name="host">Opens connections, with an identity if the cluster uses encryption.</param>
+    /// <param name="identity">The name in that identity, or empty if there is none.</param>
+    /// <param name="address">The worker.</param>
+    /// <param name="options">The cluster.</param>
+    public WorkerQuery(IHost host, string identity, WorkerAddress address, DpwaOptions options)
+    {
+        _address = address;
+        _self = new RpcEndpoint(
+            new(identity, "", 0), options, new([address]), new Random(), incarnation: 0, host, new(NullLogger.Instance));
+        _worker = _self.Peers.Record(Envelope.IdOf(address.Name))!;
+    }
+
+    /// <summary>The name of a peer whose status the worker should fetch; null for its own.</summary>
+    public string? Subject { get; init; }
+
+    /// <inheritdoc/>
+    public async Task<WorkerStatus> AskAsync(bool withSketch, CancellationToken ct = default)
+    {
+        var request = new StatusRequest(_after, withSketch, Subject is null ? 0 : Envelope.IdOf(Subject));
+        byte[] body = await AskAsync(request, static (_, body) => body, StatusRequest.MaxBytes(_self.Options), ct).ConfigureAwait(false);
+        if (WorkerStatus.TryDecode(body) is not { } status)
+            throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid status"));
+
+        // A restarted worker counts its exchanges from 1 again.
+        if (status.Incarnation != _incarnation)
+            (_incarnation, _after) = (status.Incarnation, 0);
+        if (status.Exchanges.Count > 0)
+            _after = (ulong)Math.Max(0, status.Exchanges[^1].Number);
+        return status;
+    }
+
+    /// <summary>Asks the worker for its name and state.</summary>
+    /// <exception cref="TransportException">No worker answers, or a different one does; the failure has the
+    /// details.</exception>
+    public async Task<WorkerGreeting> GreetAsync(CancellationToken ct = default)
+    {
+        (ulong sender, Greeting greeting, RunStamp stamp) = await AskAsync(
+            Greeting.Request, static (link, _) => (link.Theirs.Sender, Greeting.Read(link), RunStamp.Of(link)), maxBody: 0, ct)
+            .ConfigureAwait(false);
+        return sender == _worker.Id
+            ? new(greeting.Name, greeting.Clock, stamp.Round, stamp.Fingerprint)
+            : throw new TransportException(new(FailureKind.WrongWorker,
+                $"a different worker is listening at the address of {_address}: {greeting.Name}"));
+    }
+
+    /// <summary>Sends a request for a rank to whoever listens at the address: a worker, a lobby or a relay.</summary>
+    /// <exception cref="TransportException">No member of the run answers; the failure has the details.</exception>
+    public async Task<RankAnswer> AskAsync(RankRequest request, CancellationToken ct = default)
+    {
+        (RankAnswer? answer, ulong sender) = await AskAsync(
+            request, static (link, _) => (RankAnswer.TryRead(link.TheirFields), link.Theirs.Sender), maxBody: 0, ct).ConfigureAwait(false);
+        return answer is not null
+            ? answer with { IsFromRelay = sender == Relay.Id }
+            : throw new TransportException(new(FailureKind.Protocol, $"{_address} sent an invalid answer"));
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        HangUp();
+        _self.Connections.Drop(_worker.Id);
+    }
+
+    /// <summary>Aborts the current request without retrying it on another connection.</summary>
+    private void HangUp()
+    {
+        _self.IsClosing = true;
+        _self.Connections.AbortBusy();
+    }
+
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator does not run this.")]
+    private async Task<T> AskAsync<TRequest, T>(TRequest request, Func<Link, byte[], T> read, long maxBody, CancellationToken ct)
+        where TRequest : IMessage
+    {
+        _self.IsClosing = false;
+        using CancellationTokenRegistration hangUp = ct.Register(HangUp);
+        Response<T> response = await _self.Client.AskAsync(_worker, request, read, maxBody).ConfigureAwait(false);
+
+        // The response arrives on the connection's thread, which the caller must not block.
+        await Task.Yield();
+        if (response.IsSuccess)
+            return response.Value!;
+        Failure failure =
+            _worker.HasSaidGoodbye && response.Failure.IsAway ? new(FailureKind.Leaving, $"{_address} has shut down") : response.Failure;
+        throw new TransportException(failure, response.Cause);
+    }
+}

@@ -1,0 +1,187 @@
+using System.Net;
+using Dpwa.Configuration;
+using Dpwa.Methods;
+using Dpwa.Monitoring;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.SharedMemory;
+using Dpwa.Transport.Sockets;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Hosting;
+
+/// <summary>Runs the parts of a worker on a network, and reports its status.</summary>
+internal sealed class WorkerRuntime
+{
+    /// <summary>How long running exchanges may take to finish when the worker shuts down.</summary>
+    private static readonly TimeSpan TimeToFinish = TimeSpan.FromMilliseconds(200);
+
+    private readonly WorkerAddress _self;
+    private readonly DpwaOptions _options;
+    private readonly INetwork _network;
+    private readonly SketchCache _sketches;
+    private readonly DateTimeOffset _started;
+    private readonly IDisposable _observed;
+    private readonly RpcEndpoint _endpoint;
+
+    /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
+    public WorkerRuntime(WorkerAddress self, DpwaOptions options, INetwork network, WorkerStart start, IWaiter waiter)
+    {
+        (_self, _options, _network) = (self, options, network);
+        _started = options.TimeProvider.GetUtcNow();
+        Random random = options.Seed is { } seed ? new Random(HashSeed(seed, self.Name)) : new Random();
+        _endpoint = new(
+            self, options, new(WorkerNames.AllWorkers(options)), random, (ulong)_started.UtcTicks, network, WorkerLog.Of(options));
+        Worker = new(_endpoint, start, waiter);
+        _sketches = new SketchCache(options.TimeProvider);
+        StepHistory = new StepHistory(options.TimeProvider);
+        Worker.Status = StatusFor;
+        EndPoints = WorkerListener.Open(network, self, options, Log, _endpoint.Connections.AcceptedAsync);
+        Log.Listening(self.Name, string.Join(" and ", EndPoints));
+        Worker.Addresses?.Begin(self.Port == 0 ? self with { Port = ((IPEndPoint)EndPoints[0]).Port } : self);
+        Worker.Begin();
+        _observed = DpwaMeter.Observe(() => Status(after: ulong.MaxValue));
+    }
+
+    public WorkerParts Worker { get; }
+
+    /// <summary>The calls of the training loop; null until the layout of the model is known.</summary>
+    public StepCoordinator? Steps { get; private set; }
+
+    /// <summary>Lets the training thread wait for the worker.</summary>
+    public IWaiter Waiter => Worker.Waiter;
+
+    /// <summary>The addresses on which the worker listens.</summary>
+    public IReadOnlyList<EndPoint> EndPoints { get; }
+
+    public WorkerLog Log => _endpoint.Log;
+
+    /// <summary>The results of the steps.</summary>
+    public StepHistory StepHistory { get; }
+
+    public double Clock => Worker.Clock.Version.Clock;
+
+    public IReadOnlyList<PeerStatus> Peers
+    {
+        get
+        {
+            HashSet<string> live = [.. Worker.Heartbeats.View.Live.Where(peer => peer.Heartbeat > 0).Select(peer => peer.Name)];
+            return [.. _endpoint.Peers.Statuses(_endpoint.Now).Select(peer => peer with { IsAlive = live.Contains(peer.Name) })];
+        }
+    }
+
+    private WorkerPhase Phase =>
+        _endpoint.IsEnding ? Steps!.Merge.IsActive ? WorkerPhase.Merging : WorkerPhase.Merged
+        : Steps is { HasTrained: true } ? WorkerPhase.Training
+        : WorkerPhase.Starting;
+
+    /// <summary>Whether the worker has made a step, or has taken a clock from a peer or a checkpoint.</summary>
+    public bool HasBegun => Worker.Clock.Round != 0 || Clock != 0;
+
+    /// <summary>Throws if it is too late to restore a state.</summary>
+    /// <exception cref="InvalidOperationException">Training has started, also if that was in an earlier run or by a peer.
+    /// </exception>
+    public void ThrowIfBegun()
+    {
+        if (HasBegun)
+            throw new InvalidOperationException(
+                $"Training has already started (round {Worker.Clock.Round}, clock {Clock:0.###}). Restore a state before the first "
+                    + "UpdateSend of a new connection, and before you copy the model of a peer.");
+    }
+
+    /// <summary>Sets the live model, once its layout is known.</summary>
+    public void Bind(IParameterSet parameters)
+    {
+        Worker.Bind(parameters, ShareMemory(parameters.Layout));
+        Steps = new(Worker);
+    }
+
+    /// <summary>
+    /// Creates memory for the snapshots that peers on this host can read. Returns null if it is not wanted, not useful or not
+    /// available.
+    /// </summary>
+    private ISlotMemory? ShareMemory(ParameterLayout layout)
+    {
+        bool isRequired = _options.Transport == TransportChoice.SharedMemory;
+        bool isUseful = _options.Transport != TransportChoice.Tcp && (_options.Discovery is not null || HasNeighbors());
+        if (!MethodFactory.ReadsSharedMemory(_options, layout) || !(isRequired || isUseful))
+            return null;
+        string problem = "it requires memfd_create, which only Linux has";
+        SharedSlots? memory = Memfd.IsSupported ? SharedSlots.TryCreate(layout.PayloadLength, out problem) : null;
+        if (memory is null && (isRequired || Memfd.IsSupported))
+            Log.NotShared(problem);
+        _endpoint.Memory = memory;
+        return memory;
+    }
+
+    /// <summary>Returns the status, without a sketch and without the exchanges that the caller already has.</summary>
+    public WorkerStatus Status(ulong after)
+    {
+        using Snapshot? newest = Worker.Model?.Parts.Replica.LeaseNewest();
+        var status = new WorkerStatus
+        {
+            Name = _self.Name,
+            Version = DpwaMeter.Version,
+            Incarnation = _endpoint.Incarnation,
+            Process = Environment.ProcessId,
+            Started = _started,
+            Now = _options.TimeProvider.GetUtcNow(),
+            Phase = Phase,
+            Clock = Clock,
+            Round = Worker.Clock.Round,
+            BytesSent = _endpoint.Upload.Bytes,
+            Fingerprint = Worker.Layout?.Fingerprint ?? 0,
+            Elements = Worker.Layout?.Elements ?? 0,
+            SnapshotBytes = newest?.Length ?? 0,
+            PublishedRound = newest is { IsMutable: true } ? Worker.Clock.Round : (long?)newest?.Round,
+            DuplicateNames = _endpoint.DuplicateNames(),
+            Peers = Peers,
+            Decisions = Worker.Model is { } model ? model.Method.Describe(model.Parts.Decisions.Status()) : new(),
+            Progress = Worker.Loop.Progress,
+            SecondsLeft = Worker.Loop.TimeLeft?.TotalSeconds,
+            AdamFactor = Worker.Loop.AdamFactor,
+            RunLoss = Worker.Loop.RecentLoss,
+            RunSamples = Worker.Loop.Samples,
+            IsMain = Worker.Heartbeats.View.IsMain,
+        };
+        return StepHistory.Complete(status, after);
+    }
+
+    /// <summary>Tells the peers that the worker shuts down, and ends its connections.</summary>
+    public async ValueTask CloseAsync(WaitUntil wait, WaitForTask finish)
+    {
+        Steps?.Merge.Close();
+        byte[] record = Worker.Heartbeats.Close();
+        _observed.Dispose();
+        Worker.Model?.Method.Close();
+
+        // Let running calls finish, so that peers see a clean shutdown instead of a failure.
+        long start = Waiter.Time.GetTimestamp();
+        while (!_endpoint.TryClose(record) && Waiter.Time.GetElapsedTime(start) < TimeToFinish)
+            await wait(static () => false, TimeToFinish / 40).ConfigureAwait(false);
+        Worker.Close();
+        await finish(_network.DisposeAsync()).ConfigureAwait(false);
+        Log.Closed(_self.Name);
+    }
+
+    /// <summary>
+    /// Answers a status request. A sketch is included only during training, because the distance between a model in
+    /// training and the final mean is meaningless.
+    /// </summary>
+    private byte[] StatusFor(StatusRequest request)
+    {
+        WorkerStatus status = Status(after: request.After);
+        bool hasSketch = request.WithSketch && Phase == WorkerPhase.Training;
+        using Snapshot? snapshot = hasSketch ? Worker.Model!.Parts.Replica.LeaseNewest() : null;
+        return (snapshot is null ? status : status with { Sketch = _sketches.Of(snapshot) }).Encode();
+    }
+
+    /// <summary>Whether another worker runs on the same host, according to the configuration.</summary>
+    private bool HasNeighbors() =>
+        OwnAddress.IsLoopback(_self.Host)
+        || _options.Workers.Any(worker =>
+            worker.Name != _self.Name && string.Equals(worker.Host, _self.Host, StringComparison.OrdinalIgnoreCase));
+
+    private static int HashSeed(int seed, string name) =>
+        unchecked((int)(Envelope.IdOf(name) ^ ((ulong)(uint)seed * 0x9E3779B97F4A7C15)));
+}

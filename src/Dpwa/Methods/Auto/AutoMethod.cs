@@ -1,0 +1,200 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Methods.AdPsgd;
+using Dpwa.Methods.OneWay;
+using Dpwa.Monitoring;
+using Dpwa.Run.Progress;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Methods.Auto;
+
+/// <summary>Runs AD-PSGD while that can average the whole model within a step, and then sparse gossip for the rest of the run.</summary>
+/// <remarks>
+/// Any worker can decide to switch. It sets a flag that every message carries, and each worker follows at its next step. A worker that has
+/// finished training no longer switches.
+/// </remarks>
+internal sealed class AutoMethod : IMethod
+{
+    /// <summary>A download before the first step is slow if it takes longer than this, and than several of the source's steps.</summary>
+    private static readonly TimeSpan SlowDownload = TimeSpan.FromSeconds(1);
+
+    private readonly Lock _lock = new();
+    private readonly MethodParts _parts;
+    private readonly Func<OneWayHost> _createSparse;
+    private readonly SlowSwapDetector _detector;
+
+    private readonly List<(Link Link, TimeSpan Since)> _swaps = [];
+
+    private volatile OneWayHost? _sparse;
+    private TimeSpan _watchedAt;
+    private string _reason = "the run has switched to it";
+
+    /// <param name="parts">The parts of the worker.</param>
+    /// <param name="createSparse">Creates sparse gossip.</param>
+    /// <param name="reason">The reason to start with sparse gossip, or null.</param>
+    public AutoMethod(MethodParts parts, Func<OneWayHost> createSparse, string? reason)
+    {
+        (_parts, _createSparse, _detector) = (parts, createSparse, new(parts.Replica.Layout.PayloadLength));
+        AdPsgd = new(parts);
+        AdPsgd.Swaps.Retired = () => parts.Heartbeats.HasSwitchedMethod;
+        AdPsgd.Swaps.Swapped = (link, duration) => Observe(link, duration, isComplete: true);
+        if (reason is not null)
+            Decide(reason);
+    }
+
+    public AdPsgdMethod AdPsgd { get; }
+
+    /// <summary>The method that runs now.</summary>
+    public IMethod Current => (IMethod?)_sparse ?? AdPsgd;
+
+    public bool SendReadsModel => Current.SendReadsModel;
+
+    public bool WaitReadsModel => Current.WaitReadsModel;
+
+    public bool IsExchanging => AdPsgd.IsExchanging;
+
+    public void BeginStep(double loss)
+    {
+        if (_sparse is null && _parts.Replica.Newest is null)
+            Follow();
+        Current.BeginStep(loss);
+    }
+
+    public async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
+    {
+        UpdateResult? result = await Current.EndStepAsync(loss, wait, limit, hasModel).ConfigureAwait(false);
+        AdPsgd.Swaps.ListTransfers(_swaps);
+        if (_sparse is { } sparse)
+        {
+            AbortSwaps(sparse);
+            return result;
+        }
+
+        Watch();
+        if (hasModel && _parts.Heartbeats.HasSwitchedMethod && _parts.Replica.Newest is not null)
+        {
+            // The live model gets the last swaps. A later one would change the version, but not the weights.
+            _parts.Replica.DiscardSwaps();
+            _parts.Live.Sync();
+            Follow();
+        }
+
+        return result;
+    }
+
+    /// <summary>Copies a peer's snapshot, unless the run switches meanwhile. Then the copy would be stale when it arrives.</summary>
+    public async Task<BootstrapResult> JoinAsync(TimeSpan timeout, bool isOptional)
+    {
+        BootstrapResult result = default;
+        if (!_parts.Heartbeats.HasSwitchedMethod)
+            result = await _parts.NewLateJoin(CopyUnlessSlowAsync).RunAsync(timeout, isOptional).ConfigureAwait(false);
+        return result.HasModel || Follow() is not { } sparse ? result : await sparse.JoinAsync(timeout, isOptional).ConfigureAwait(false);
+    }
+
+    public void TakeJoinedModel() => Current.TakeJoinedModel();
+
+    public void WeightsLoaded() => Current.WeightsLoaded();
+
+    public LastModel? TryFinish()
+    {
+        AdPsgd.Swaps.ListTransfers(_swaps);
+        if (_sparse is not null)
+            _swaps.ForEach(static swap => swap.Link.Abort());
+        return Current.TryFinish();
+    }
+
+    public void Accept(bool accepts) => Current.Accept(accepts);
+
+    public ValueTask AnswerAsync(Link link) =>
+        link.Theirs.Type == MessageType.Offer ? AdPsgd.AnswerAsync(link)
+        : _sparse is { } sparse ? sparse.AnswerAsync(link)
+        : link.RefuseAsync(_parts.Heartbeats.HasSwitchedMethod ? RefusalReason.Busy : RefusalReason.Unsupported);
+
+    public WorkerDecisions Describe(WorkerDecisions decisions) => Current.Describe(decisions);
+
+    public void Close() => Current.Close();
+
+    public void Dispose() => Current.Dispose();
+
+    private void Decide(string reason)
+    {
+        if (_parts.Heartbeats.HasSwitchedMethod)
+            return;
+        _reason = reason;
+        _parts.Heartbeats.SwitchMethod();
+    }
+
+    /// <summary>Switches to sparse gossip if the run has. Returns that method, or null.</summary>
+    private OneWayHost? Follow()
+    {
+        if (_sparse is not null || !_parts.Heartbeats.HasSwitchedMethod)
+            return _sparse;
+        WorkerLog log = _parts.Endpoint.Log.Visible;
+        if (_parts.Endpoint.Peers.Count > 0 || _parts.Endpoint.Options.Discovery is not null)
+            log.MethodSwitched(_reason);
+        if (_parts.Policies.IsNonIid)
+            log.SparseWithNonIid("they seem to be");
+        else if (_parts.Heartbeats.Stamp.Terms.Data == DataKind.Own && _parts.Endpoint.Peers.Count > 0)
+            log.SparseWithNonIid("they may be, because each worker has its own data set");
+        return _sparse = _createSparse();
+    }
+
+    /// <summary>Gives the detector the progress of the swaps since the last step, and follows its decision.</summary>
+    private void Watch()
+    {
+        foreach ((Link link, TimeSpan since) in _swaps)
+        {
+            if (since <= _watchedAt && link.ReceivedAt > _watchedAt)
+                Observe(link, _parts.Endpoint.Now - since, isComplete: false);
+        }
+
+        _watchedAt = _parts.Endpoint.Now;
+        string? reason;
+        lock (_lock)
+        {
+            _detector.Copied(AdPsgd.CopyTime, _parts.Policies.Step);
+            reason = _detector.Reason;
+        }
+
+        if (reason is not null && !Array.Exists(_parts.Heartbeats.View.Live, static peer => peer.Stage != RunStage.Training))
+            Decide(reason);
+    }
+
+    private void Observe(Link link, TimeSpan duration, bool isComplete)
+    {
+        TimeSpan roundTrips = 2 * (link.Record?.Estimate.RoundTrip ?? default), step = _parts.Policies.Step;
+        lock (_lock)
+            _detector.Swapped(link.Peer, duration - roundTrips, isComplete, step, _parts.Endpoint.Now);
+    }
+
+    /// <summary>
+    /// Ends the last swaps, which would keep the link full for a long time. Only the side that has asked reports a broken swap, and not
+    /// once it has switched, which its stream shows.
+    /// </summary>
+    private void AbortSwaps(OneWayHost sparse)
+    {
+        foreach ((Link link, _) in _swaps)
+        {
+            if (link.HasAnswer || sparse.IsConnected(link.Peer))
+                link.Abort();
+        }
+    }
+
+    private ValueTask<Response<ModelInfo>> CopyUnlessSlowAsync(PeerRecord peer, DownloadRequest request)
+    {
+        TimeSpan began = _parts.Endpoint.Now;
+        return _parts.Heartbeats.HasSwitchedMethod
+            ? new(new Response<ModelInfo>(new(FailureKind.NothingNewer, "the run has switched its method")))
+            : _parts.Transfer.CopyAsync(peer, request with { IsWanted = IsWanted });
+
+        bool IsWanted()
+        {
+            TimeSpan elapsed = _parts.Endpoint.Now - began;
+            if (elapsed > SlowDownload && elapsed > 4 * peer.Estimate.Step)
+                Decide("downloading the model takes several training steps");
+            return !_parts.Heartbeats.HasSwitchedMethod;
+        }
+    }
+}

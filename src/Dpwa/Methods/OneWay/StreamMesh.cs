@@ -1,0 +1,233 @@
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Streams;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Methods.OneWay;
+
+/// <summary>Asks to turn a new connection into a stream of frames.</summary>
+/// <param name="Method">The name of the sender's method.</param>
+/// <param name="Subscribes">Whether the frames flow from the receiver of the request to its sender.</param>
+internal readonly record struct StreamRequest(string Method, bool Subscribes) : IMessage
+{
+    public MessageType Type => MessageType.StreamRequest;
+
+    public static StreamRequest Read(Link link)
+    {
+        WireReader fields = link.TheirFields;
+        return link.Valid(new StreamRequest(fields.Text(), fields.Flag()), fields);
+    }
+
+    public void Write(ref WireWriter writer)
+    {
+        writer.Text(Method);
+        writer.Flag(Subscribes);
+    }
+}
+
+/// <summary>Processes a packet. Returns false if it is malformed.</summary>
+/// <param name="origin">The worker that has written it.</param>
+/// <param name="neighbor">The worker that has delivered it: the same one, or one that forwards.</param>
+/// <param name="packet">The packet.</param>
+internal delegate bool PacketHandler(ulong origin, PeerRecord neighbor, ReadOnlySpan<byte> packet);
+
+/// <summary>Keeps a stream of frames open to and from every peer that can be reached, for one run.</summary>
+/// <remarks>
+/// Each direction has its own connection, so that neither waits for the other, or for a download. A worker opens the streams on which it
+/// sends. If a peer does not do the same, perhaps because this worker is behind NAT, this worker opens that direction too.
+/// </remarks>
+/// <param name="endpoint">This worker.</param>
+/// <param name="contacts">Reports the failures.</param>
+/// <param name="method">The name of the method, which the peers must share.</param>
+/// <param name="handle">Called with each packet, on the thread of its stream.</param>
+internal sealed class StreamMesh(RpcEndpoint endpoint, PeerContacts contacts, string method, PacketHandler handle)
+{
+    /// <summary>The time between two attempts to open the missing streams, and between two updates of the routes.</summary>
+    private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
+
+    private readonly Lock _lock = new();
+    private readonly Alarm _alarm = new(endpoint);
+    private readonly List<Link> _links = [];
+
+    /// <summary>The time before which each peer is not dialed again; the maximum during an attempt.</summary>
+    private readonly Dictionary<ulong, TimeSpan> _notBefore = [];
+
+    private volatile bool _isClosed;
+
+    public Neighbors Neighbors { get; } = new(endpoint);
+
+    public SequenceTracker Sequences { get; } = new();
+
+    /// <summary>Called when a stream to a peer has opened.</summary>
+    public Action? Opened { get; init; }
+
+    /// <summary>Starts to open streams.</summary>
+    public void Start() => endpoint.Start(async () =>
+    {
+        while (!_isClosed && !endpoint.IsClosing)
+        {
+            foreach (ulong id in endpoint.Peers.Ids.Take(GossipMethods.MaxOneWayWorkers))
+                DialIfMissing(id);
+            Abort(link => endpoint.Peers.Find(link.Peer) is null);
+            Neighbors.UpdateRoutes();
+            await _alarm.WaitAsync(Tick).ConfigureAwait(false);
+        }
+    });
+
+    /// <summary>Ends all streams.</summary>
+    public void Close()
+    {
+        _isClosed = true;
+        Abort(static _ => true);
+        Neighbors.RetireAll();
+        _alarm.Ring();
+    }
+
+    /// <summary>Answers a peer's stream request, and serves the stream until it ends.</summary>
+    public async ValueTask AnswerAsync(Link link)
+    {
+        var request = StreamRequest.Read(link);
+        if (request.Method != method || link.Record is not { } peer)
+        {
+            link.Refuse(RefusalReason.Unsupported);
+            return;
+        }
+
+        bool sends = request.Subscribes;
+        link.Answer(MessageType.Stream);
+        contacts.Note(peer, failure: default, cost: default);
+        lock (_lock)
+        {
+            if (_notBefore.GetValueOrDefault(peer.Id) != TimeSpan.MaxValue)
+                _notBefore.Remove(peer.Id);
+        }
+
+        if (!sends)
+            _alarm.Ring();
+        await ServeAsync(link, peer, sends).ConfigureAwait(false);
+    }
+
+    private void DialIfMissing(ulong id)
+    {
+        (TimeSpan? sendsSince, bool receives) = Neighbors.StateOf(id);
+        bool isMissing = sendsSince is null || (!receives && endpoint.Now >= sendsSince + Tick);
+        if (!isMissing || endpoint.Peers.Find(id) is not { HasAddress: true } || endpoint.Peers.Record(id) is not { } peer)
+            return;
+        lock (_lock)
+        {
+            if (endpoint.Now < _notBefore.GetValueOrDefault(id) || peer.ScoreIfAvailable(endpoint.Now) is null)
+                return;
+            _notBefore[id] = TimeSpan.MaxValue;
+        }
+
+        endpoint.Start(() => DialAsync(peer, sends: sendsSince is null));
+    }
+
+    private async Task DialAsync(PeerRecord peer, bool sends)
+    {
+        TimeSpan began = endpoint.Now;
+        var request = new StreamRequest(method, Subscribes: !sends);
+        using ResponseLease response = await endpoint.Connections.AskExclusivelyAsync(peer, request).ConfigureAwait(false);
+        lock (_lock)
+            _notBefore[peer.Id] = endpoint.Now + Tick;
+        if (response.Failure.Text is null)
+        {
+            contacts.Note(peer, failure: default, cost: default);
+            await ServeAsync(response.Link!, peer, sends).ConfigureAwait(false);
+            return;
+        }
+
+        response.Link?.Abort();
+        Failure failure = response.Failure.Kind == FailureKind.OtherModel
+            ? await contacts.ExplainAsync(peer, response.Failure).ConfigureAwait(false)
+            : contacts.Explain(peer, response.Failure);
+
+        // A peer that sends to this worker is healthy, although it cannot be reached, and will open the other stream too.
+        if (!_isClosed && !endpoint.IsClosing && !Neighbors.StateOf(peer.Id).Receives)
+            contacts.Ended(peer, failure, cost: endpoint.Now - began);
+    }
+
+    private async Task ServeAsync(Link link, PeerRecord peer, bool sends)
+    {
+        link.Watchdog.EndCall();
+        lock (_lock)
+            _links.Add(link);
+        try
+        {
+            if (!_isClosed)
+                await (sends ? SendAsync(link, peer) : ReceiveAsync(link, peer)).ConfigureAwait(false);
+        }
+        finally
+        {
+            link.Abort();
+            lock (_lock)
+                _links.Remove(link);
+        }
+    }
+
+    private async Task SendAsync(Link link, PeerRecord peer)
+    {
+        FrameSender sender = Neighbors.BeginSending(peer, link.Duplex);
+        try
+        {
+            Opened?.Invoke();
+            await sender.RunAsync().ConfigureAwait(false);
+        }
+        finally
+        {
+            Neighbors.EndSending(peer.Id, sender);
+        }
+    }
+
+    private async Task ReceiveAsync(Link link, PeerRecord peer)
+    {
+        Neighbors.CountReceiver(peer.Id, 1);
+        try
+        {
+            var receiver = new FrameReceiver(endpoint, link.Duplex, (kind, content) => Handle(peer, kind, content));
+            if (!await receiver.RunAsync().ConfigureAwait(false))
+                contacts.Note(peer, new(FailureKind.Checksum, $"{link.PeerName} sent data that was corrupted in transit"), cost: default);
+        }
+        finally
+        {
+            Neighbors.CountReceiver(peer.Id, -1);
+        }
+    }
+
+    /// <summary>
+    /// Delivers a frame. The receipt of a forwarded one waits for the backlog, so that its origin follows this worker's upload.
+    /// </summary>
+    private TimeSpan Handle(PeerRecord neighbor, FrameKind kind, ReadOnlySpan<byte> content)
+    {
+        TimeSpan backlog = kind == FrameKind.Broadcast ? Neighbors.Forward(neighbor.Id, content) : TimeSpan.Zero;
+        if (!TryDeliver(neighbor, kind, content))
+            contacts.Note(neighbor, new(FailureKind.Protocol, $"{endpoint.Describe(neighbor.Id)} sent a malformed message"), cost: default);
+        return backlog;
+    }
+
+    private bool TryDeliver(PeerRecord neighbor, FrameKind kind, ReadOnlySpan<byte> content)
+    {
+        if (kind == FrameKind.Routes && Routes.TryDecode(content) is { } routes)
+        {
+            Neighbors.Learn(neighbor.Id, routes);
+            return true;
+        }
+
+        if (kind is not (FrameKind.Broadcast or FrameKind.Forwarded))
+            return kind == FrameKind.Direct ? handle(neighbor.Id, neighbor, content) : kind == FrameKind.KeepAlive;
+        var reader = new WireReader(content);
+        (ulong origin, ushort sequence) = (kind == FrameKind.Forwarded ? reader.Fixed<ulong>() : neighbor.Id, reader.Fixed<ushort>());
+        if (reader.HasFailed)
+            return false;
+        bool isWanted = endpoint.Peers.Record(origin) is not null && Sequences.IsNew(origin, sequence);
+        return !isWanted || handle(origin, neighbor, reader.Rest);
+    }
+
+    private void Abort(Predicate<Link> isOver)
+    {
+        List<Link> over;
+        lock (_lock)
+            over = _links.FindAll(isOver);
+        over.ForEach(static link => link.Abort());
+    }
+}

@@ -1,0 +1,91 @@
+using Dpwa.Monitoring;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Methods.Pull;
+
+/// <summary>
+/// Computes the factor with which a peer's parameters are averaged, from clocks and losses (<c>interpolation</c> and
+/// <c>divergence_threshold</c>), or with the user's <see cref="GossipRule"/>. Reports an invalid factor and an unusable loss
+/// once.
+/// </summary>
+internal sealed class MixingFactor(RpcEndpoint endpoint, ReplicaClock replicaClock)
+{
+    /// <summary>Whether losses are used, so that invalid ones matter.</summary>
+    private bool UsesLoss => endpoint.Options.Interpolation == "loss" || endpoint.Options.DivergenceThreshold > 0;
+
+    /// <summary>
+    /// Computes the mixing factor. Returns an error message, or null on success. It never throws, because an exception from
+    /// a user's rule must not leave <c>UpdateWait</c> blocked.
+    /// </summary>
+    public string? Compute(ModelInfo theirs, TimeSpan age, double loss, out double a)
+    {
+        a = Configured(replicaClock.Version.Clock, theirs.Clock, loss, theirs.Loss);
+        string? problem = null;
+        if (endpoint.Options.Rule is { } rule)
+        {
+            try
+            {
+                a = rule.Factor(new(replicaClock.Version.Clock, theirs.Clock, loss, theirs.Loss, age, a));
+                problem = a is >= 0 and <= 1
+                    ? null
+                    : $"the rule {rule.GetType().Name} returned {a}; a mixing factor must be between 0 and 1";
+            }
+            catch (Exception e)
+            {
+                problem = $"the rule {rule.GetType().Name} failed: {e.Message}";
+            }
+        }
+
+        if (problem is null)
+            return null;
+        endpoint.Log.Once("factor")?.FactorFailed(problem);
+        return problem;
+    }
+
+    /// <summary>Returns why this worker's loss cannot be used, or null.</summary>
+    public string? ProblemOf(double loss)
+    {
+        if (!UsesLoss || IsUsable(loss))
+            return null;
+        string user = endpoint.Options.Interpolation == "loss" ? "interpolation 'loss'" : "divergence_threshold";
+        string problem = $"the loss is {loss}, but {user} needs a finite, non-negative number, so this step has no exchange";
+        endpoint.Log.Once("loss")?.FactorFailed(problem);
+        return problem;
+    }
+
+    /// <summary>Returns a failure if a peer's loss cannot be used.</summary>
+    public Failure JudgeLossOf(ModelInfo theirs) => UsesLoss && !IsUsable(theirs.Loss)
+        ? new(FailureKind.BadState,
+            $"{endpoint.Describe(theirs.Sender)} reported the loss {theirs.Loss}, which must be finite and non-negative")
+        : default;
+
+    /// <summary>
+    /// Returns the factor of the original's three methods: constant, <c>c_j / (c_i + c_j)</c> or <c>l_i / (l_i + l_j)</c>. While
+    /// this worker's loss is below the divergence threshold t, it is multiplied by <c>l_i / t</c>.
+    /// </summary>
+    private double Configured(double clock, double peerClock, double loss, double peerLoss)
+    {
+        double factor = endpoint.Options.Interpolation switch
+        {
+            "clock" => Share(peerClock, clock),
+            "loss" => Share(loss, peerLoss),
+            _ => endpoint.Options.ConstantValue,
+        };
+        double threshold = endpoint.Options.DivergenceThreshold;
+        return threshold > 0 && loss < threshold ? factor * (loss / threshold) : factor;
+    }
+
+    /// <summary>Returns <c>part / (part + other)</c>, or ½ if that is undefined (0/0).</summary>
+    private static double Share(double part, double other)
+    {
+        if (part == 0 && other == 0)
+            return 0.5;
+
+        // Halved before adding, because the sum of two finite numbers may overflow.
+        return part / 2 / (part / 2 + other / 2);
+    }
+
+    private static bool IsUsable(double loss) => double.IsFinite(loss) && loss >= 0;
+}

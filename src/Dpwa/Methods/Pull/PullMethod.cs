@@ -1,0 +1,124 @@
+using System.Runtime.CompilerServices;
+using Dpwa.Methods.Pairwise;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Run.StateTransfer;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Methods.Pull;
+
+/// <summary>
+/// The method of the original dpwa library (arXiv 1611.04581): each step publishes a copy of the model, downloads a peer's, waits for it,
+/// and averages it into the model. The peer is unchanged. As in the original, the snapshot of a paused peer can be used repeatedly.
+/// </summary>
+internal sealed class PullMethod : IMethod, IExchange
+{
+    private readonly MethodParts _parts;
+    private readonly RpcEndpoint _endpoint;
+    private readonly MemorySharing _sharing;
+    private readonly MixingFactor _factor;
+    private readonly SnapshotClient _client;
+    private readonly Ledger _own = new();
+    private readonly Func<bool> _hasExchanged;
+
+    /// <summary>The peer's parameters, until the training thread takes them, and their description.</summary>
+    private IncomingPayload? _fetched;
+    private (ModelInfo Info, TimeSpan AskedAt) _response;
+
+    public PullMethod(MethodParts parts)
+    {
+        (_parts, _endpoint, _sharing, _factor) = (parts, parts.Endpoint, new(parts.Endpoint), new(parts.Endpoint, parts.Clock));
+        (_client, Exchange) = (new(parts.Endpoint, parts.Replica), new(parts.Endpoint, this, parts.Contacts, parts.ExchangeEnded));
+        _hasExchanged = () => !Exchange.IsUnderWay;
+
+        // Each peer gets the snapshot of the step in which it asks.
+        parts.Server.MaxVersions = int.MaxValue;
+    }
+
+    public StepExchange Exchange { get; }
+
+    public bool SendReadsModel => _parts.Steps.ExchangesNext;
+
+    public bool IsExchanging => Exchange.IsUnderWay;
+
+    public bool IsFree => Volatile.Read(ref _fetched) is null;
+
+    public void BeginStep(double loss)
+    {
+        bool isUsable = _factor.ProblemOf(loss) is null, publishes = _parts.Steps.ExchangesNext, exchanges = _parts.Steps.Begin();
+
+        // Without a valid loss, send the largest one, so that peers give these parameters almost no weight.
+        if (publishes)
+            _parts.Live.PublishCopy(isUsable ? loss : _parts.Replica.Newest?.Loss ?? double.MaxValue);
+        if (exchanges && isUsable)
+            Exchange.Begin();
+    }
+
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    public async ValueTask<Failure> ExchangeAsync(PeerRecord peer)
+    {
+        Failure failure = await _sharing.AgreeAsync(peer).ConfigureAwait(false);
+        if (failure.Text is not null)
+            return failure;
+        TimeSpan asked = _endpoint.Now;
+        Fetched response = await _client.FetchAsync(peer, new()).ConfigureAwait(false);
+        failure = response.Body is not null ? _factor.JudgeLossOf(response.Info) : response.Failure;
+        if (failure.Text is not null)
+        {
+            response.Body?.Dispose();
+            return failure;
+        }
+
+        peer.Received(response.Body!.Length, _endpoint.Now - peer.AnsweredAt);
+        _response = (response.Info, asked);
+        Volatile.Write(ref _fetched, response.Body);
+        return default;
+    }
+
+    public async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit, bool hasModel)
+    {
+        if (!await wait(_hasExchanged, limit).ConfigureAwait(false))
+            return null;
+        if (_factor.ProblemOf(loss) is { } problem)
+            return StepResults.Nothing(UpdateOutcome.Skipped, problem);
+        UpdateResult earlier = _parts.Results.Take(StepResults.Nothing());
+        using IncomingPayload? theirs = Interlocked.Exchange(ref _fetched, null);
+        return theirs is null ? earlier : Mix(theirs, _response.Info, loss);
+    }
+
+    public Task<BootstrapResult> JoinAsync(TimeSpan timeout, bool isOptional) => _parts.NewLateJoin().RunAsync(timeout, isOptional);
+
+    public void TakeJoinedModel() => _parts.Live.Sync();
+
+    public LastModel? TryFinish()
+    {
+        SyncResult result = _parts.Live.PublishCopy(_parts.Live.Loss);
+        return !result.IsFinite ? LastModel.NotFinite : result.IsPublished ? LastModel.Frozen : null;
+    }
+
+    /// <summary>Drops the parameters of a last pull, which the final model supersedes.</summary>
+    public void Accept(bool accepts) => Dispose();
+
+    public WorkerDecisions Describe(WorkerDecisions decisions) => decisions with { Method = GossipMethods.Pull };
+
+    public void Dispose() => Interlocked.Exchange(ref _fetched, null)?.Dispose();
+
+    /// <summary>Averages the models. The clock becomes <c>c_i ← a·c_j + (1−a)·c_i</c>, where c_j is that of the peer's model.</summary>
+    private UpdateResult Mix(IncomingPayload model, in ModelInfo theirs, double loss)
+    {
+        UpdateResult result = _parts.Results.Of(theirs, factor: 0, _response.AskedAt, model.Length);
+        if (_factor.Compute(theirs, result.Age, loss, out double a) is { } unusable)
+            return _parts.Results.Rejection(theirs, $"the parameters of {result.Peer} are not averaged: {unusable}");
+
+        ModelInfo own = _parts.Clock.Info;
+        ExchangeAction action =
+            _parts.Comparison.Decide(own.Version, _parts.Clock.LiveLedger(_own), theirs, _client.Ledger, allowsLag: true);
+        ExchangePlan plan = action == ExchangeAction.Average ? new(ExchangeAction.Mix) { Factor = a } : new(action);
+        _parts.Clock.Pulled(plan, theirs, _client.Ledger);
+        _parts.Decisions.Met(plan.Action, own, theirs);
+        _parts.Live.Mix(model, model.Range, plan.Factor);
+        return result with { Factor = plan.Factor };
+    }
+}

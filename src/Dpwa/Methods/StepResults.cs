@@ -1,0 +1,65 @@
+using Dpwa.Run.Progress;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Methods;
+
+/// <summary>The result of the next <c>UpdateWait</c>: the last exchange that has changed the model, or else the last failure.</summary>
+internal sealed class StepResults(RpcEndpoint endpoint)
+{
+    private readonly Lock _lock = new();
+    private UpdateResult? _result;
+
+    /// <summary>Records an exchange.</summary>
+    public void Add(in UpdateResult result)
+    {
+        lock (_lock)
+            _result = _result is { Outcome: UpdateOutcome.Averaged } && result.Outcome != UpdateOutcome.Averaged ? _result : result;
+    }
+
+    /// <summary>Records a packet of one-way messages that has been applied. The bytes of a step's packets add up.</summary>
+    public void Received(in ModelInfo theirs, long bytes)
+    {
+        endpoint.Peers.Record(theirs.Sender)?.Received(bytes, time: TimeSpan.Zero);
+        UpdateResult result = Of(theirs, factor: 0, endpoint.Now, bytes);
+        lock (_lock)
+            _result = result with { Bytes = bytes + (_result?.Bytes ?? 0) };
+    }
+
+    /// <summary>Records the failure of this worker's last request.</summary>
+    public void Failed(string? peer, in Failure failure, bool hasNeverMet = false)
+    {
+        // A peer that has never been reached may not have started yet, which is not a failure.
+        bool hasNotStarted = hasNeverMet && failure.Kind == FailureKind.Unreachable;
+        Add(Nothing(hasNotStarted ? UpdateOutcome.NoPeer : failure.Outcome, failure.Sentence) with { Peer = peer });
+    }
+
+    /// <summary>Returns the result of the step and clears it.</summary>
+    /// <param name="otherwise">The result if nothing has been recorded.</param>
+    public UpdateResult Take(in UpdateResult otherwise)
+    {
+        lock (_lock)
+        {
+            (UpdateResult result, _result) = (_result ?? otherwise, null);
+            return result;
+        }
+    }
+
+    /// <summary>Returns the result of an exchange that has begun at a time, and has changed the model.</summary>
+    public UpdateResult Of(in ModelInfo theirs, double factor, TimeSpan began, long bytes)
+    {
+        TimeSpan transfer = endpoint.Now - began, age = TimeSpan.FromMicroseconds(Math.Min(theirs.AgeMicroseconds, 3.2e15)) + transfer;
+        return new(UpdateOutcome.Averaged, endpoint.NameOf(theirs.Sender), factor, theirs.Clock, theirs.Loss, bytes, default)
+        {
+            Age = age,
+            Transfer = transfer,
+        };
+    }
+
+    /// <summary>Returns the result of a step in which a peer's model was not averaged, although it has arrived.</summary>
+    public UpdateResult Rejection(in ModelInfo theirs, string reason) =>
+        new(UpdateOutcome.Rejected, endpoint.NameOf(theirs.Sender), 0, theirs.Clock, theirs.Loss, 0, default) { Reason = reason };
+
+    /// <summary>Returns the result of a step without an exchange.</summary>
+    public static UpdateResult Nothing(UpdateOutcome outcome = UpdateOutcome.Skipped, string? reason = null) =>
+        new(outcome, null, 0, 0, 0, 0, default) { Reason = reason };
+}

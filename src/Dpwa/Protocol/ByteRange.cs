@@ -1,9 +1,0 @@
-namespace Dpwa.Protocol;
-
-/// <summary>The bytes of a payload that a transfer covers: a fragment, or all of it.</summary>
-/// <param name="Start">The offset of the first byte.</param>
-/// <param name="End">The offset after the last byte.</param>
-internal readonly record struct ByteRange(long Start, long End)
-{
-    public long Length => End - Start;
-}

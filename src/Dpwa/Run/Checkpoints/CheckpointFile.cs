@@ -1,0 +1,269 @@
+using System.Buffers.Binary;
+using System.Collections.Immutable;
+using System.Security.Cryptography;
+using Dpwa.Configuration;
+
+namespace Dpwa.Run.Checkpoints;
+
+/// <summary>
+/// A checkpoint: the length of its header as a u64 (little-endian), the <see cref="CheckpointHeader"/>, and the elements
+/// of the tensors. Writing and reading need little more memory than the header.
+/// </summary>
+internal sealed class CheckpointFile : IDisposable
+{
+    /// <summary>The prefix of names that belong to the library.</summary>
+    public const string Reserved = "dpwa.";
+
+    /// <summary>The maximum length of the header in bytes, as in other readers of the format.</summary>
+    private const int MaxHeader = 100_000_000;
+
+    private const int MaxProblems = 10;
+
+    private readonly string _path;
+    private readonly FileStream _file;
+    private readonly Dictionary<string, long> _offsets = new(StringComparer.Ordinal);
+    private readonly List<string> _problems = [];
+
+    /// <summary>Opens a file and verifies its whole content.</summary>
+    /// <exception cref="DpwaCheckpointException">The file does not exist, cannot be read, is damaged or incomplete, or
+    /// is not a checkpoint of this library.</exception>
+    public CheckpointFile(string path)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(path);
+        _path = path;
+        try
+        {
+            _file = new FileStream(path, FileMode.Open, FileAccess.Read, FileShare.Read, bufferSize: 0, FileOptions.SequentialScan);
+        }
+        catch (Exception e) when (e is FileNotFoundException or DirectoryNotFoundException)
+        {
+            throw new DpwaCheckpointException($"The checkpoint '{path}' does not exist.", e);
+        }
+        catch (Exception e) when (IsOfTheSystem(e))
+        {
+            throw Unreadable(e);
+        }
+
+        try
+        {
+            CheckpointHeader header = Verify();
+            Texts = header.Texts;
+            long offset = _file.Length - header.Tensors.Sum(tensor => tensor.ByteLength);
+            foreach (StoredTensor tensor in header.Tensors)
+            {
+                _offsets.Add(tensor.Name, offset);
+                offset += tensor.ByteLength;
+            }
+
+            Tensors = header.Tensors[..^1];
+        }
+        catch (Exception e)
+        {
+            _file.Dispose();
+            if (e is FormatException)
+                throw new DpwaCheckpointException($"The checkpoint '{path}' {UntrustedText.Printable(e.Message)}.", e);
+            if (IsOfTheSystem(e))
+                throw Unreadable(e);
+            throw;
+        }
+    }
+
+    public ImmutableArray<StoredTensor> Tensors { get; }
+
+    /// <summary>The metadata in the file, including the library's own keys.</summary>
+    public IReadOnlyDictionary<string, string> Texts { get; }
+
+    /// <summary>The user's metadata.</summary>
+    public IReadOnlyDictionary<string, string> Notes =>
+        Texts.Where(text => !text.Key.StartsWith(Reserved, StringComparison.Ordinal)).ToDictionary(StringComparer.Ordinal);
+
+    /// <summary>
+    /// Writes a file. It replaces an earlier one only when it is complete and on the disk.
+    /// </summary>
+    /// <param name="path">The path. Missing folders are created.</param>
+    /// <param name="tensors">The tensors.</param>
+    /// <param name="texts">The library's metadata.</param>
+    /// <param name="notes">The user's metadata.</param>
+    /// <exception cref="ArgumentException">A name is reserved or used twice, or the file could not be read back.</exception>
+    /// <exception cref="DpwaCheckpointException">The file cannot be written. An earlier one is unchanged.</exception>
+    public static void Write(
+        string path,
+        IEnumerable<LiveTensor> tensors,
+        IEnumerable<KeyValuePair<string, string>> texts,
+        IReadOnlyDictionary<string, string>? notes = null)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(path);
+        if (notes?.Keys.FirstOrDefault(name => name.StartsWith(Reserved, StringComparison.Ordinal)) is { } reserved)
+            throw new ArgumentException($"The metadata key '{reserved}' is invalid: the prefix '{Reserved}' is reserved.", nameof(notes));
+
+        // Larger elements first, so that all are aligned, as some readers that map the file require.
+        LiveTensor[] ordered = [.. tensors.OrderByDescending(tensor => tensor.Stored.ElementSize)];
+        var header = new CheckpointHeader(
+            [.. ordered.Select(tensor => tensor.Stored), CheckpointHeader.Digest],
+            texts.Concat(notes ?? new Dictionary<string, string>()).ToDictionary(StringComparer.Ordinal));
+        byte[] json = header.Encode();
+        ThrowIfUnreadable(path, header, json);
+
+        DurableFile? file = null;
+        try
+        {
+            using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
+            using (file = new DurableFile(path))
+            {
+                long written = 0;
+                Put(BitConverter.GetBytes((long)json.Length));
+                Put(json);
+                foreach (LiveTensor tensor in ordered)
+                {
+                    written = 0;
+                    tensor.Save(Put);
+                    if (written != tensor.Stored.ByteLength)
+                    {
+                        throw new InvalidOperationException(
+                            $"Tensor {tensor.Stored} has {tensor.Stored.ByteLength} bytes, but {written} were written.");
+                    }
+                }
+
+                file.Stream.Write(hash.GetHashAndReset());
+                file.Commit();
+
+                void Put(Span<byte> bytes)
+                {
+                    hash.AppendData(bytes);
+                    file.Stream.Write(bytes);
+                    written += bytes.Length;
+                }
+            }
+        }
+        catch (Exception e) when (IsOfTheSystem(e))
+        {
+            throw new DpwaCheckpointException(
+                file is { IsInPlace: true }
+                    ? $"The checkpoint '{path}' has been written, but may be lost after a power failure: {e.Message}"
+                    : $"The checkpoint '{path}' could not be written: {e.Message.TrimEnd('.')}. Any previous checkpoint at this path is "
+                        + "unchanged.",
+                e,
+                isTransient: true);
+        }
+    }
+
+    /// <summary>Adds a reason to reject the file, as the end of a sentence.</summary>
+    public void Refuse(string problem) => _problems.Add(problem);
+
+    /// <summary>
+    /// Loads all of these tensors, or changes nothing if there is any reason to reject the file.
+    /// </summary>
+    /// <param name="tensors">The tensors.</param>
+    /// <param name="skipsReserved">true to ignore other tensors if they are the library's.</param>
+    /// <exception cref="DpwaCheckpointException">The file does not fit; the message lists the reasons. Or the disk has
+    /// failed since the file was verified.</exception>
+    public void Load(IReadOnlyCollection<LiveTensor> tensors, bool skipsReserved = false)
+    {
+        var left = Tensors.ToDictionary(tensor => tensor.Name, StringComparer.Ordinal);
+        foreach (StoredTensor expected in tensors.Select(tensor => tensor.Stored))
+        {
+            if (!left.Remove(expected.Name, out StoredTensor? stored))
+                Refuse($"missing tensor '{expected.Name}' (expected {expected.Form})");
+            else if (stored != expected)
+                Refuse($"tensor '{expected.Name}' is {stored.Form}, expected {expected.Form}");
+        }
+
+        foreach (StoredTensor tensor in left.Values)
+        {
+            if (!skipsReserved || !tensor.Name.StartsWith(Reserved, StringComparison.Ordinal))
+                Refuse($"unexpected tensor {tensor}");
+        }
+
+        if (_problems.Count > 0)
+        {
+            string more = _problems.Count > MaxProblems ? $"; and {_problems.Count - MaxProblems} more" : "";
+            string problems = string.Join("; ", _problems.Take(MaxProblems).Select(UntrustedText.Printable));
+            throw new DpwaCheckpointException($"The checkpoint '{_path}' cannot be loaded: {problems}{more}. Nothing was changed.");
+        }
+
+        foreach (LiveTensor tensor in tensors)
+        {
+            _file.Position = _offsets[tensor.Stored.Name];
+            tensor.Load(Fill);
+        }
+    }
+
+    /// <summary>Reads the first elements of a tensor.</summary>
+    public void ReadStart(StoredTensor tensor, Span<byte> destination)
+    {
+        _file.Position = _offsets[tensor.Name];
+        Fill(destination);
+    }
+
+    public void Dispose() => _file.Dispose();
+
+    /// <summary>Throws if the header could not be read back, so that an unreadable file never replaces a good one.</summary>
+    private static void ThrowIfUnreadable(string path, CheckpointHeader header, byte[] json)
+    {
+        try
+        {
+            var back = CheckpointHeader.Parse(json, header.Tensors.Sum(tensor => tensor.ByteLength));
+            if (json.Length > MaxHeader)
+                throw new FormatException($"has {json.Length:N0} bytes of tensor names and metadata, but the limit is {MaxHeader:N0}");
+            if (!back.Tensors.SequenceEqual(header.Tensors)
+                || header.Texts.Any(text => back.Texts.GetValueOrDefault(text.Key) != text.Value))
+                throw new FormatException("has a tensor name or metadata that is not valid Unicode");
+        }
+        catch (FormatException e)
+        {
+            throw new ArgumentException($"Cannot save the checkpoint '{path}': it {e.Message}.", e);
+        }
+    }
+
+    private CheckpointHeader Verify()
+    {
+        Span<byte> start = stackalloc byte[sizeof(ulong)];
+        if (_file.Length < start.Length)
+            throw new FormatException($"is incomplete: it has {_file.Length} bytes");
+        _file.ReadExactly(start);
+        ulong length = BinaryPrimitives.ReadUInt64LittleEndian(start);
+        if (length > MaxHeader)
+            throw new FormatException(
+                $"has a header of {length} bytes, more than the maximum of {MaxHeader}: it is corrupted, or not a safetensors file");
+        long dataLength = _file.Length - start.Length - (long)length;
+        if (dataLength < 0)
+            throw new FormatException($"is incomplete: its header has {length} bytes, but the file contains {_file.Length - start.Length}");
+        byte[] json = new byte[length];
+        _file.ReadExactly(json);
+        var header = CheckpointHeader.Parse(json, dataLength);
+
+        using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
+        hash.AppendData(start);
+        hash.AppendData(json);
+        byte[] chunk = new byte[(int)Math.Min(1 << 20, dataLength)];
+        for (long left = dataLength - SHA256.HashSizeInBytes; left > 0; left -= chunk.Length)
+        {
+            Span<byte> next = chunk.AsSpan(0, (int)Math.Min(chunk.Length, left));
+            _file.ReadExactly(next);
+            hash.AppendData(next);
+        }
+
+        Span<byte> stored = stackalloc byte[SHA256.HashSizeInBytes];
+        _file.ReadExactly(stored);
+        return hash.GetHashAndReset().AsSpan().SequenceEqual(stored)
+            ? header
+            : throw new FormatException("is corrupted: its SHA-256 checksum does not match its content");
+    }
+
+    private void Fill(Span<byte> elements)
+    {
+        try
+        {
+            _file.ReadExactly(elements);
+        }
+        catch (IOException e)
+        {
+            throw Unreadable(e);
+        }
+    }
+
+    private static bool IsOfTheSystem(Exception e) => e is IOException or UnauthorizedAccessException or NotSupportedException;
+
+    private DpwaCheckpointException Unreadable(Exception e) =>
+        new($"The checkpoint '{_path}' could not be read: {e.Message}", e, isTransient: true);
+}

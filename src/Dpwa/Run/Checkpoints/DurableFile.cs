@@ -1,0 +1,152 @@
+using System.Runtime.InteropServices;
+using System.Text;
+using Microsoft.Win32.SafeHandles;
+
+namespace Dpwa.Run.Checkpoints;
+
+/// <summary>
+/// A file that is written completely or not at all, even if the process is killed or the power fails. It is written
+/// under another name in the same folder, flushed to the disk and renamed. Then the folder is flushed too, because the
+/// rename could be lost otherwise.
+/// </summary>
+internal sealed partial class DurableFile : IDisposable
+{
+    private const string Unfinished = ".saving";
+
+    private readonly string _path, _folder, _temporary;
+    private readonly FileStream _file;
+    private bool _isOpen = true;
+
+    /// <summary>Starts a file, and deletes unfinished ones of killed processes.</summary>
+    /// <param name="path">The path of the file. A symbolic link stays, and the file that it names is written.</param>
+    /// <param name="mode">The permissions; null for those of the earlier file, or the usual ones.</param>
+    /// <exception cref="IOException">The file cannot be created.</exception>
+    /// <exception cref="UnauthorizedAccessException">The file must not be created.</exception>
+    public DurableFile(string path, UnixFileMode? mode = null)
+    {
+        _path = TargetOf(Path.GetFullPath(path));
+        _folder = Path.GetDirectoryName(_path) ?? throw new IOException("the path is a folder, not a file");
+        Directory.CreateDirectory(_folder);
+        RemoveUnfinished(Path.GetFileName(_path));
+
+        // A unique name, because two processes that save to the same path by mistake must not write into the same file.
+        _temporary = $"{_path}.{Path.GetRandomFileName()}{Unfinished}";
+        var options = new FileStreamOptions { Mode = FileMode.CreateNew, Access = FileAccess.Write, Share = FileShare.None };
+
+        // Keep the permissions of an earlier file, so that nobody else can read the new one.
+        if (!OperatingSystem.IsWindows() && (mode is not null || File.Exists(_path)))
+            options.UnixCreateMode = mode ?? File.GetUnixFileMode(_path);
+        _file = new FileStream(_temporary, options);
+    }
+
+    /// <summary>The stream to write to.</summary>
+    public Stream Stream => _file;
+
+    /// <summary>Whether the file has replaced an earlier one.</summary>
+    public bool IsInPlace { get; private set; }
+
+    /// <summary>Completes the file and replaces an earlier one.</summary>
+    public void Commit()
+    {
+        _file.Flush(flushToDisk: true);
+        _file.Dispose();
+        File.Move(_temporary, _path, overwrite: true);
+        _isOpen = false;
+        IsInPlace = true;
+        if (!OperatingSystem.IsWindows())
+            FlushFolder();
+    }
+
+    /// <summary>Without a <see cref="Commit"/>, deletes the new file.</summary>
+    public void Dispose()
+    {
+        if (!_isOpen)
+            return;
+        _isOpen = false;
+        try
+        {
+            _file.Dispose();
+        }
+        catch (IOException)
+        {
+            // Flushing the buffer failed too. The handle is closed anyway.
+        }
+
+        try
+        {
+            File.Delete(_temporary);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            // The disk may be gone. The first failure has been reported, and the next save deletes the file.
+        }
+    }
+
+    /// <summary>Follows symbolic links, also to a file that does not exist yet. A rename would replace the link itself.</summary>
+    private static string TargetOf(string path)
+    {
+        const int maxLinks = 40;
+        for (int links = 0; new FileInfo(path).LinkTarget is { } target; links++)
+        {
+            if (links == maxLinks)
+                throw new IOException("the path contains a symbolic link loop");
+            path = WithRealFolder(Path.Combine(Path.GetDirectoryName(path)!, target));
+        }
+
+        return path;
+    }
+
+    /// <summary>Resolves the folder with realpath. .NET removes ".." textually, which is wrong after a symbolic link.</summary>
+    private static string WithRealFolder(string path)
+    {
+        const int maxPathLength = 4096;
+        byte[] real = new byte[maxPathLength];
+        return OperatingSystem.IsWindows() || RealPath(Path.GetDirectoryName(path) ?? path, real) == 0
+            ? Path.GetFullPath(path)
+            : Path.Combine(Encoding.UTF8.GetString(real, 0, Array.IndexOf(real, (byte)0)), Path.GetFileName(path));
+    }
+
+    private void RemoveUnfinished(string name)
+    {
+        // Compare the length too: "w1.best.….saving" starts like a file of "w1".
+        int length = name.Length + 1 + Path.GetRandomFileName().Length + Unfinished.Length;
+        foreach (string left in Directory.EnumerateFiles(_folder, "*" + Unfinished))
+        {
+            if (Path.GetFileName(left) is not { } found || found.Length != length
+                || !found.StartsWith(name + ".", StringComparison.Ordinal))
+                continue;
+            try
+            {
+                // A process that is still saving has locked the file; a killed one has not.
+                new FileStream(left, FileMode.Open, FileAccess.Write, FileShare.None, bufferSize: 1, FileOptions.DeleteOnClose).Dispose();
+            }
+            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+            {
+                // The file is locked, gone or belongs to another user. It does no harm.
+            }
+        }
+    }
+
+    private void FlushFolder()
+    {
+        // .NET cannot open folders.
+        using var folder = new SafeFileHandle(Open(_folder, 0), ownsHandle: true);
+        if (folder.IsInvalid || FSync(folder) != 0)
+        {
+            // Some network file systems do not support fsync for folders, and persist renames themselves.
+            const int invalid = 22;
+            int error = Marshal.GetLastPInvokeError();
+            if (error != invalid)
+                throw new IOException($"the folder cannot be flushed to the disk: {Marshal.GetPInvokeErrorMessage(error)}");
+        }
+    }
+
+    [LibraryImport("libc", EntryPoint = "open", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
+    private static partial int Open(string path, int flags);
+
+    [LibraryImport("libc", EntryPoint = "realpath", StringMarshalling = StringMarshalling.Utf8)]
+    private static partial nint RealPath(string path, [Out] byte[] resolved);
+
+    [LibraryImport("libc", EntryPoint = "fsync", SetLastError = true)]
+    private static partial int FSync(SafeFileHandle file);
+}

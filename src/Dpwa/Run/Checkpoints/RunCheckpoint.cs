@@ -1,0 +1,60 @@
+using System.Buffers.Text;
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Run.Checkpoints;
+
+/// <summary>The state of a run in a checkpoint: its ID and method, the model's lineage and ledger, and the counts of the workers.</summary>
+internal static class RunCheckpoint
+{
+    /// <summary>Returns the state that belongs to the live model.</summary>
+    public static WorkerState Export(ReplicaClock clock, Heartbeats heartbeats)
+    {
+        (RunId id, Ledger ledger) = (heartbeats.Id, clock.LiveLedger(new()));
+        (WorkerEntry, int)[] counts =
+        [
+            .. heartbeats.ViewWithCounts().All.Where(entry => entry.Steps > 0).Take(RecordFormat.MaxEntries)
+                .Select(entry => (CountsOf(entry), 0)),
+        ];
+
+        // Save the run ID only if peers share it and the run has not ended. Training on from a final model is a new run.
+        bool continues = id.Standing is RunStanding.Shared or RunStanding.Restored;
+        byte[] record = RecordFormat.Encode(new(counts, null, null)), bytes = new byte[8 + LedgerFormat.MaxBytes(ledger)];
+        var writer = new WireWriter(bytes);
+        writer.Fixed(continues ? id.Value : 0);
+        writer.Fixed(continues ? clock.Version.Lineage : default);
+        writer.Number(continues && heartbeats.HasSwitchedMethod ? 1 : 0);
+        LedgerFormat.Write(ref writer, ledger);
+        return new(clock.Version.Clock, clock.Round, Convert.ToBase64String([.. bytes.AsSpan(0, writer.Length), .. record]));
+    }
+
+    /// <summary>Returns the reason why a state is invalid, or null.</summary>
+    public static string? ProblemOf(WorkerState state) =>
+        state.Problem() ?? (state.Run.Length > 0 && TryDecode(state.Run) is null ? "its run state is corrupted" : null);
+
+    /// <summary>Continues from a valid state.</summary>
+    public static void Import(WorkerState state, ReplicaClock clock, Heartbeats heartbeats)
+    {
+        Contents? saved = TryDecode(state.Run);
+        clock.Restore(state, saved?.Lineage ?? 0, saved?.Ledger);
+        heartbeats.Restore(saved?.Id ?? 0, saved?.Record.Entries.Select(item => item.Entry) ?? []);
+        if (saved is { HasSwitchedMethod: true })
+            heartbeats.SwitchMethod();
+    }
+
+    private static WorkerEntry CountsOf(WorkerEntry entry) =>
+        new(entry.Name, entry.Rank) { Ranks = entry.Ranks, Steps = entry.Steps, Samples = entry.Samples, OwnSamples = entry.OwnSamples };
+
+    private static Contents? TryDecode(string text)
+    {
+        var reader = new WireReader(Base64.IsValid(text) ? Convert.FromBase64String(text) : []);
+        (uint id, ushort lineage, Ledger ledger) = (reader.Fixed<uint>(), reader.Fixed<ushort>(), new Ledger());
+        bool hasSwitchedMethod = reader.Number(max: 1) == 1;
+        LedgerFormat.Read(ref reader, ledger);
+        return RecordFormat.TryDecode(reader.Rest) is { } record ? new(id, lineage, hasSwitchedMethod, ledger, record) : null;
+    }
+
+    private sealed record Contents(uint Id, ushort Lineage, bool HasSwitchedMethod, Ledger Ledger, RecordMessage Record);
+}

@@ -1,0 +1,71 @@
+using System.Collections.Immutable;
+
+namespace Dpwa.Run.Checkpoints;
+
+/// <summary>The element types of the safetensors format, with its names. All are little-endian.</summary>
+internal enum StoredType
+{
+    BOOL,
+    U8,
+    I8,
+    U16,
+    I16,
+    U32,
+    I32,
+    U64,
+    I64,
+    F16,
+    BF16,
+    F32,
+    F64,
+}
+
+/// <summary>The description of a tensor in a checkpoint. The elements are stored row-major.</summary>
+internal sealed record StoredTensor(string Name, StoredType Type, ImmutableArray<long> Shape)
+{
+    public int ElementSize => Type switch
+    {
+        StoredType.BOOL or StoredType.U8 or StoredType.I8 => 1,
+        StoredType.U16 or StoredType.I16 or StoredType.F16 or StoredType.BF16 => 2,
+        StoredType.U32 or StoredType.I32 or StoredType.F32 => 4,
+        _ => 8,
+    };
+
+    /// <exception cref="OverflowException">The size exceeds the range of a 64-bit number.</exception>
+    public long ByteLength => Shape.Aggregate((long)ElementSize, (product, dimension) => checked(product * dimension));
+
+    public bool Equals(StoredTensor? other) => other is not null && ToString() == other.ToString();
+
+    public override int GetHashCode() => Name.GetHashCode(StringComparison.Ordinal);
+
+    /// <summary>Returns a description, for example <c>conv1.weight F32[64,3,3,3]</c>.</summary>
+    public override string ToString() => $"{Name} {Form}";
+
+    /// <summary>The type and shape, for example <c>F32[64,3,3,3]</c>.</summary>
+    public string Form => $"{Type}[{string.Join(',', Shape)}]";
+}
+
+/// <summary>Writes the elements of a tensor to a file, or replaces them with those of a file.</summary>
+internal delegate void CopyElements(Span<byte> elements);
+
+/// <summary>A tensor of the running program that is saved to a checkpoint and loaded from it.</summary>
+/// <param name="Stored">The description in the file.</param>
+/// <param name="Save">Passes all elements to the function, in order and in any number of pieces.</param>
+/// <param name="Load">Passes buffers for all elements to the function to fill, in the same way.</param>
+internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save, Action<CopyElements> Load)
+{
+    /// <summary>Returns the tensors of a parameter set, after its <see cref="IParameterSet.Load()"/>.</summary>
+    public static IEnumerable<LiveTensor> Of(IParameterSet parameters) => parameters.Layout.Tensors.Select((tensor, i) =>
+    {
+        StoredType type = tensor.Type switch
+        {
+            ElementType.Float16 => StoredType.F16,
+            ElementType.BFloat16 => StoredType.BF16,
+            ElementType.Float64 => StoredType.F64,
+            _ => StoredType.F32,
+        };
+
+        void Copy(CopyElements copy) => copy(parameters.Segment(i));
+        return new LiveTensor(new(tensor.Name, type, tensor.Shape), Copy, Copy);
+    });
+}

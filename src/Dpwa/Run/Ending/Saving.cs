@@ -1,0 +1,166 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Run.Ending;
+
+/// <summary>
+/// This worker's part in saving the final model. For each save that the program asks for, the elected worker writes and then confirms
+/// it. The others wait for that confirmation, so the next one steps in if the first fails, dies or exits.
+/// </summary>
+/// <remarks>
+/// Workers recognize a save by its file name and by how often they have used that name, because their folders may differ and a program
+/// may do some saves on one worker only.
+/// </remarks>
+/// <param name="endpoint">This worker.</param>
+/// <param name="heartbeats">The record.</param>
+/// <param name="file">Chooses the path.</param>
+/// <param name="block">Blocks the caller until a condition holds. Returns false if it does not within a limit.</param>
+internal sealed class Saving(RpcEndpoint endpoint, Heartbeats heartbeats, ResultFile file, Func<Func<bool>, TimeSpan, bool> block)
+{
+    /// <summary>How long a worker waits for the saver, whose program may evaluate or upload the model before it saves.</summary>
+    private static readonly TimeSpan MaxWait = TimeSpan.FromMinutes(10);
+
+    private readonly Dictionary<string, int> _uses = new(StringComparer.Ordinal);
+
+    /// <summary>The savers that have kept this worker waiting too long.</summary>
+    private readonly HashSet<string> _late = new(StringComparer.Ordinal);
+    private RecordView _record = heartbeats.View;
+    private (string Saver, TimeSpan Until) _wait;
+    private TimeSpan _stepsInAt;
+    private uint _save;
+    private volatile SavedResult? _own;
+    private volatile bool _isOver;
+
+    /// <summary>Occurs when a save is known to be done.</summary>
+    public event Action? Confirmed;
+
+    /// <summary>Whether this worker is the one that saves.</summary>
+    public bool Saves => Record.Self.Saves;
+
+    /// <summary>Whether this worker must write the current save.</summary>
+    public bool IsDue => Saves && !IsConfirmed(Record);
+
+    /// <summary>The worker that has saved and the path, or else the worker that is to save.</summary>
+    public (string Worker, string? Path) Saver
+    {
+        get
+        {
+            RecordView record = Record;
+            SavedResult? saved = _own ?? (record.Saved?.Seal >= record.Self.Seal ? record.Saved : null);
+            return saved is null ? (SaverElection.SaverIn(record).Name, null) : (saved.Worker, saved.Path.Length == 0 ? null : saved.Path);
+        }
+    }
+
+    private bool IsOver => _isOver || endpoint.IsClosing;
+
+    /// <summary>The record of this run. The worker's may belong to the next one by now.</summary>
+    private RecordView Record => _isOver ? _record : heartbeats.View;
+
+    /// <summary>Begins a save.</summary>
+    public void Begin(string path)
+    {
+        string name = Path.GetFileName(Path.TrimEndingDirectorySeparator(path));
+        _uses[name] = _uses.GetValueOrDefault(name) + 1;
+        _save = (uint)Envelope.IdOf($"{_uses[name]} {name}");
+
+        // A higher rank has committed only if it has given up on this worker, and it keeps the role.
+        RecordView record = Record;
+        if (Saves && record.Live.Any(peer => peer.Saves && peer.Seal == record.Self.Seal && record.Self.Precedes(peer)))
+            Fail();
+        _wait = (SaverIn(Record).Name, endpoint.Now + MaxWait);
+
+        // Workers reach a save at about the same time, and must hear of each other before one of them steps in.
+        _stepsInAt = endpoint.Now + heartbeats.Interval;
+    }
+
+    /// <summary>
+    /// Waits until the current save is confirmed or <see cref="IsDue"/>. Returns false if <paramref name="limit"/> expires first.
+    /// </summary>
+    public bool TryAwaitTurn(TimeSpan limit)
+    {
+        if (IsOver || Saves)
+            return true;
+        while (!IsDecided())
+        {
+            heartbeats.Publish(self => self with { Stage = RunStage.Agreed });
+            var left = TimeSpan.FromTicks(Math.Max(0, (_wait.Until - endpoint.Now).Ticks));
+            bool isLast = limit < TimeSpan.Zero || left <= limit;
+            if (block(IsDecided, isLast ? left : limit))
+                break;
+            if (!isLast)
+                return false;
+            GiveUpOnSaver();
+        }
+
+        if (!IsOver)
+            EndWait();
+        return true;
+    }
+
+    /// <inheritdoc cref="ResultFile.TemporaryFor"/>
+    public string TemporaryFor(string path) => file.TemporaryFor(path);
+
+    /// <summary>Confirms the current save, and returns where the model is.</summary>
+    /// <param name="path">The file or folder of the final model; empty if the program does not tell it.</param>
+    /// <param name="written">The file or folder to move there; null if the model has been written in place.</param>
+    public string Confirm(string path, string? written)
+    {
+        string chosen = written is null ? path : file.Claim(path, written), shown = written is null ? path : Path.GetFullPath(chosen);
+        if (chosen != path)
+            endpoint.Log.Visible.SavesBeside(path, chosen);
+        else if (endpoint.Peers.Count > 0 && written is not null)
+            endpoint.Log.Visible.SavesTo(shown);
+
+        WorkerEntry self = Record.Self;
+        var saved = new SavedResult(self.Seal, self.Name, shown, [_save]);
+        _own = _own?.Join(saved) ?? saved;
+        if (!_isOver)
+            heartbeats.Publish(saved);
+        Confirmed?.Invoke();
+        return chosen;
+    }
+
+    /// <summary>Lets the next worker step in, because this one has failed to write.</summary>
+    public void Fail()
+    {
+        if (!_isOver)
+            heartbeats.Publish(self => self with { Stage = RunStage.Returned, Saves = false });
+    }
+
+    /// <summary>Ends this worker's part, because it shuts down or trains on. That confirms nothing.</summary>
+    public void End() => (_record, _isOver) = (Record, true);
+
+    private bool IsConfirmed(RecordView record) =>
+        record.Saved is { } saved && saved.Seal >= record.Self.Seal && saved.Saves.Contains(_save);
+
+    private bool IsDecided()
+    {
+        RecordView record = Record;
+        return IsOver || IsConfirmed(record)
+            || (SaverIn(record) == record.Self && (record.Live.Length == 0 || endpoint.Now >= _stepsInAt));
+    }
+
+    private WorkerEntry SaverIn(RecordView record) =>
+        SaverElection.SaverIn(record with { Live = [.. record.Live.Where(peer => !_late.Contains(peer.Name))] });
+
+    /// <summary>Ends the wait for a saver. One that has stepped in meanwhile gets a wait of its own.</summary>
+    private void GiveUpOnSaver()
+    {
+        if (SaverIn(heartbeats.View).Name == _wait.Saver && _late.Add(_wait.Saver))
+            endpoint.Log.Visible.SaverIsLate(_wait.Saver, MaxWait.TotalMinutes);
+        _wait = (SaverIn(heartbeats.View).Name, endpoint.Now + MaxWait);
+    }
+
+    private void EndWait()
+    {
+        RecordView record = heartbeats.View;
+        bool isConfirmed = IsConfirmed(record);
+        heartbeats.Publish(self => self with { Stage = RunStage.Returned, Saves = !isConfirmed });
+        if (isConfirmed)
+            Confirmed?.Invoke();
+        else
+            endpoint.Log.Visible.StepsInAsSaver();
+    }
+}

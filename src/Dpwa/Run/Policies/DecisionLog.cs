@@ -1,0 +1,181 @@
+using Dpwa.Monitoring;
+using Dpwa.Run.Progress;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Run.Policies;
+
+/// <summary>
+/// Reports the decisions of the policies, in the log when they change and in the status. Do not hold a lock when you call
+/// it, because the user's logger may be slow.
+/// </summary>
+internal sealed class DecisionLog(RpcEndpoint endpoint, Func<long> currentRound, WorkerPolicies policies)
+{
+    private readonly Lock _lock = new();
+    private Toggle _nonIid, _waits, _staging;
+    private bool _isIsolated;
+    private int _timesRejected;
+    private (string? Peer, long Round, double Steps) _transfer;
+
+    /// <summary>Whether this worker has loaded weights, and has not warned since that a peer has not.</summary>
+    private bool _hasLoaded;
+
+    /// <summary>Whether this process left a run without a final merge, and is now rejoining it.</summary>
+    public bool IsRejoining { get; init; }
+
+    /// <summary>Whether the last step has only queued its transfers on the device.</summary>
+    public bool StagesAsynchronously { get; set; }
+
+    private WorkerLog Log => endpoint.Log.Visible;
+
+    /// <summary>Returns the current decisions.</summary>
+    public WorkerDecisions Status()
+    {
+        (PolicyState state, string[] rejected) = (policies.StateIn(currentRound()), endpoint.Peers.Rejected());
+        lock (_lock)
+        {
+            return new()
+            {
+                RejectedPeers = [.. rejected.Order(StringComparer.Ordinal)],
+                StateTransferSource = _transfer.Peer,
+                StateTransferRound = _transfer.Round,
+                DiscardedSteps = _transfer.Steps,
+                IsNonIid = state.IsNonIid,
+                WaitsForExchanges = state.Waits,
+                IsIsolated = state.IsIsolated,
+                StagesAsynchronously = StagesAsynchronously,
+            };
+        }
+    }
+
+    /// <summary>Logs the decisions that have changed since the last step.</summary>
+    public void Stepped()
+    {
+        long round = currentRound();
+        PolicyState state = policies.StateIn(round);
+        bool isNonIid = state.IsNonIid;
+        if (_nonIid.Changes(isNonIid, round))
+            Log.DataDistribution(
+                isNonIid ? "The workers' data seem to be non-IID, because their updates consistently point in different "
+                    + "directions" : "The workers' data no longer appear to be "
+                    + "non-IID");
+        if (_waits.Changes(state.Waits, round))
+            endpoint.Log.Switched(_waits.Verb, "waiting for short exchanges", "wait_for_exchange");
+        if (_staging.Changes(StagesAsynchronously, round))
+            endpoint.Log.Switched(_staging.Verb, "copying its model from the device in the background", "async_staging");
+        (bool wasIsolated, _isIsolated) = (_isIsolated, state.IsIsolated);
+        _hasLoaded |= _isIsolated;
+        if (_isIsolated && !wasIsolated)
+            Log.Sometimes("isolated")?.Isolated(LoadIsolation.Steps);
+        if (state.IsUndone)
+            Log.Once("undone")?.AveragingIsUndone();
+    }
+
+    /// <summary>Reports an exchange whose transfer has completed.</summary>
+    public void Exchanged(in ExchangePlan plan, in ModelInfo own, in ModelInfo theirs, in CommitResult result)
+    {
+        if (result.Outcome is CommitOutcome.Stale or CommitOutcome.Unwritable)
+        {
+            endpoint.OneSided(theirs.Sender, WhyNotApplied(theirs, result));
+            return;
+        }
+
+        NoteVerdict(theirs, result);
+        if (!result.IsApplied)
+            return;
+        Met(plan.Action, own, theirs);
+        if (plan.Action != ExchangeAction.Average)
+            return;
+        if (own.Version.IsLoadedAfter(theirs.Version) && _hasLoaded)
+        {
+            _hasLoaded = false;
+            Log.Sometimes("loaded alone")?.LoadedAlone(endpoint.NameOf(theirs.Sender));
+        }
+    }
+
+    /// <summary>Reports a state transfer, or an average with a model that started from different weights.</summary>
+    public void Met(ExchangeAction action, in ModelInfo own, in ModelInfo theirs)
+    {
+        bool hasOtherWeights = own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
+        if (action == ExchangeAction.Adopt)
+            TookOver(own, theirs, hasOtherWeights);
+        else if (hasOtherWeights && action != ExchangeAction.Donate)
+            Log.Once("initial weights")?.DifferentInitialWeights(endpoint.NameOf(theirs.Sender));
+    }
+
+    /// <summary>Explains why a fully received model was not averaged. The peer may have applied its side of the exchange.</summary>
+    public string WhyNotApplied(in ModelInfo theirs, in CommitResult result) => result.Outcome switch
+    {
+        CommitOutcome.Rejected =>
+            $"the model of {endpoint.NameOf(theirs.Sender)} is an outlier, {Times(result.TimesUsual)} further from this worker's "
+            + "model than usual",
+        CommitOutcome.Stale => "this worker's model was replaced or overtook the peer's during the exchange",
+        _ => "the average could not be written, because all snapshots are in use or a value was not finite",
+    };
+
+    /// <summary>Formats a ratio for the log.</summary>
+    public static string Times(double ratio) => ratio < 1e6 ? $"{ratio:0} times" : "millions of times";
+
+    private void TookOver(in ModelInfo own, in ModelInfo theirs, bool hasOtherWeights)
+    {
+        string peer = endpoint.NameOf(theirs.Sender);
+        lock (_lock)
+            _transfer = (peer, currentRound(), own.Clock);
+        if (own.Version.Lineage != 0 && own.Version.Lineage == theirs.Version.Lineage)
+            Log.WeightsWereStale(endpoint.Name, peer, theirs.Work - own.Work);
+        else if (own.Clock >= Staleness.FewSteps)
+            Log.WorkDiscarded(endpoint.Name, own.Work, peer, theirs.Work);
+        else if (IsRejoining)
+            Log.Rejoined(peer, theirs.Clock);
+        else if (hasOtherWeights && endpoint.Options.Bootstrap == BootstrapSource.First
+            && (theirs.Version.IsFromFirst || !own.Version.IsFromFirst))
+            Log.StartsFromPeer(peer);
+        else if (hasOtherWeights)
+            Log.InitialWeightsDiscarded(endpoint.Name, peer, theirs.Clock);
+        else
+            Log.TookOver(peer, theirs.Clock);
+    }
+
+    private void NoteVerdict(in ModelInfo theirs, in CommitResult result)
+    {
+        bool isRejected = result.Outcome == CommitOutcome.Rejected;
+        PeerRecord? peer = endpoint.Peers.Record(theirs.Sender);
+        bool isNews = peer is not null && peer.IsRejected != isRejected;
+        peer?.IsRejected = isRejected;
+
+        _timesRejected = theirs.Rejects ? _timesRejected + 1 : 0;
+        if (_timesRejected == 2 * OutlierFilter.MaxRejections)
+            Log.Sometimes("own outlier")?.OwnModelIsRejected(_timesRejected);
+        if (isRejected)
+            DpwaMeter.OutlierRejected(endpoint.Name);
+        if (!isNews)
+            return;
+        string name = endpoint.NameOf(theirs.Sender);
+        if (isRejected)
+            Log.Sometimes("rejected", name)?.PeerRejected(WhyNotApplied(theirs, result));
+        else if (result.Outcome == CommitOutcome.Tolerated)
+            Log.Sometimes("tolerated", name)?.OutlierTolerated(name, Times(result.TimesUsual));
+        else
+            Log.Sometimes("accepted", name)?.PeerAccepted(name);
+    }
+
+    /// <summary>The logged state of a decision. One that keeps changing is logged more and more rarely.</summary>
+    private struct Toggle
+    {
+        private long _quietUntil, _pause;
+
+        public bool IsOn { get; private set; }
+
+        public readonly string Verb => IsOn ? "starts" : "stops";
+
+        /// <summary>Returns true if the decision has changed and should be logged now; otherwise, false.</summary>
+        public bool Changes(bool isOn, long round)
+        {
+            if (isOn == IsOn || round < _quietUntil)
+                return false;
+            _pause = Math.Max(200, 2 * _pause);
+            (IsOn, _quietUntil) = (isOn, round + _pause);
+            return true;
+        }
+    }
+}

@@ -1,0 +1,20 @@
+namespace Dpwa.Run.Policies;
+
+/// <summary>Measures how long this worker's steps take.</summary>
+internal sealed class StepTimer
+{
+    private TimeSpan? _last;
+
+    /// <summary>The mean duration of the last steps; zero before the second.</summary>
+    public TimeSpan Step { get; private set; }
+
+    /// <summary>The overhead that is acceptable in each step: 5 % of its duration.</summary>
+    public TimeSpan Budget => 0.05 * Step;
+
+    /// <summary>Records the start of a step.</summary>
+    public void Stepped(TimeSpan now) => (_last, Step) = (now, _last is { } last ? Smooth(Step, now - last) : Step);
+
+    /// <summary>Updates a running mean. A pause, such as an evaluation between two steps, counts only a little.</summary>
+    public static TimeSpan Smooth(TimeSpan mean, TimeSpan time) =>
+        mean == TimeSpan.Zero ? time : mean + 0.1 * ((time < 4 * mean ? time : 4 * mean) - mean);
+}

@@ -1,0 +1,84 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Run.Progress;
+
+/// <summary>Encodes and decodes a <see cref="Ledger"/>, for messages and checkpoints.</summary>
+internal static class LedgerFormat
+{
+    public static int MaxBytes(Ledger ledger) =>
+        128 + 5 * Ledger.Counters + 32 * ledger.Tallies.Length + 8 * (ledger.Cursors.Length + ledger.Plan.Shards);
+
+    public static void Write(ref WireWriter writer, Ledger ledger)
+    {
+        ReadOnlySpan<uint> steps = ledger.Steps[..(ledger.Steps.LastIndexOfAnyExcept(0u) + 1)];
+        writer.Number(steps.Length);
+        foreach (uint count in steps)
+            writer.Number(count);
+
+        TrainingPlan plan = ledger.Plan;
+        writer.Number(plan.WorldSize);
+        if (!plan.Exists)
+            return;
+        writer.Fixed(plan.Terms);
+        writer.Number(plan.Total);
+        writer.Number(plan.Batch);
+        writer.Number(plan.Chunk);
+        writer.Fixed(plan.Seed);
+        writer.Number(plan.IsSharded ? 1 : 0);
+        writer.Number(ledger.Founder);
+        foreach (long cursor in ledger.Cursors)
+            writer.Number(cursor);
+        foreach (long length in ledger.Stream is { } stream ? stream.Lengths : [])
+            writer.Number(length - StreamLengths.Unknown);
+        foreach (Tally tally in ledger.Tallies[..steps.Length])
+            Write(ref writer, tally);
+    }
+
+    /// <summary>Replaces a ledger with untrusted bytes. If the reader fails, the ledger is consistent but meaningless.</summary>
+    public static void Read(ref WireReader reader, Ledger ledger)
+    {
+        ledger.Steps.Clear();
+        ledger.Tallies.Clear();
+        int counters = (int)reader.Number(Ledger.Counters);
+        foreach (ref uint count in ledger.Steps[..counters])
+            count = (uint)reader.Number(uint.MaxValue);
+
+        int worldSize = (int)reader.Number(TrainingPlan.MaxWorldSize);
+        TrainingPlan plan = worldSize == 0 ? default : new(
+            reader.Fixed<RunTerms>(), reader.Number(TrainingPlan.MaxSamples), worldSize, (int)reader.Number(int.MaxValue),
+            reader.Number(TrainingPlan.MaxChunk), reader.Fixed<long>())
+        {
+            IsSharded = reader.Number(1) == 1,
+        };
+        if (worldSize == 0 || !reader.Require(plan is { Exists: true, IsValid: true }))
+        {
+            ledger.Begin(default, founder: 0);
+            return;
+        }
+
+        ledger.Begin(plan, founder: (int)reader.Number(int.MaxValue));
+        for (int lane = 0; lane < plan.Lanes; lane++)
+            ledger.Cursors[lane] = reader.Number(plan.LengthOf(lane));
+        for (int shard = 0; plan.IsStream && shard < plan.Shards; shard++)
+            ledger.Stream!.Add(shard, reader.Number(TrainingPlan.MaxSamples) + StreamLengths.Unknown);
+        foreach (ref Tally tally in ledger.Tallies[..counters])
+            tally = ReadTally(ref reader);
+    }
+
+    private static void Write(ref WireWriter writer, in Tally tally)
+    {
+        foreach (long count in (ReadOnlySpan<long>)[tally.Samples, tally.Tokens, tally.LossSteps])
+            writer.Number(Math.Min(count, Tally.MaxCount));
+        if (tally.LossSteps > 0)
+            writer.Fixed(tally.LossSum);
+    }
+
+    private static Tally ReadTally(ref WireReader reader)
+    {
+        (long samples, long tokens) = (reader.Number(Tally.MaxCount), reader.Number(Tally.MaxCount));
+        long steps = reader.Number(Tally.MaxCount);
+        double sum = steps > 0 ? reader.Fixed<double>() : 0;
+        return reader.Require(Math.Abs(sum) <= Tally.MaxLoss * Tally.MaxCount) ? new(samples, tokens, steps, sum) : default;
+    }
+}

@@ -1,0 +1,109 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Cluster.Rendezvous;
+
+namespace Dpwa.Run.Progress;
+
+/// <summary>
+/// The training loop that a worker's program requests. The worker creates a plan from it, unless its model already has one.
+/// </summary>
+/// <param name="Data">How the workers get their data.</param>
+/// <param name="Unit">The unit of <paramref name="Length"/>.</param>
+/// <param name="Length">The number of epochs, or of steps per worker.</param>
+/// <param name="Samples">The size of the data set that this worker sees; 0 if it is not known.</param>
+/// <param name="Batch">The number of samples in one step of this worker, including gradient accumulation.</param>
+internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length, long Samples, int Batch)
+{
+    /// <summary>
+    /// The minimum number of steps in a chunk, so that peers learn that a chunk has been started before it is finished.
+    /// </summary>
+    private const int MinChunkSteps = 8;
+
+    /// <summary>
+    /// A data set whose size has changed by at most this fraction counts as the same one, with a few samples added or removed.
+    /// </summary>
+    private const double SlightChange = 0.1;
+
+    /// <summary>The seed of the sample order. The seed of the worker that creates the plan applies to all.</summary>
+    public long Seed { get; init; }
+
+    /// <summary>The number of steps for which batches are drawn ahead, as by a loader that prefetches.</summary>
+    public int Prefetch { get; init; }
+
+    /// <summary>The steps per worker in a checkpoint that has no ledger.</summary>
+    public double StepsDone { get; init; }
+
+    /// <summary>The number of shards into which a stream can be split without reading it.</summary>
+    public int Shards { get; init; }
+
+    public RunTerms Terms => new(Data, Unit, Data is DataKind.Divided or DataKind.Stream ? Samples : 0, Length);
+
+    /// <summary>The number of samples in all epochs of the data set.</summary>
+    public long SamplesOfAllEpochs => (long)Math.Min(
+        Math.Ceiling(Length * Samples), Data == DataKind.Own ? TrainingPlan.WholeShare : TrainingPlan.MaxSamples);
+
+    /// <summary>
+    /// Creates a plan with these terms in a ledger. Work that the model already contains is carried over where possible.
+    /// </summary>
+    /// <param name="ledger">The ledger, without a plan or with one of other terms.</param>
+    /// <param name="rank">The founder's rank.</param>
+    /// <param name="worldSize">The founder's world size.</param>
+    /// <param name="exchangeEvery">The number of steps from one exchange to the next.</param>
+    /// <param name="clock">The mean number of steps so far.</param>
+    public void Found(Ledger ledger, int rank, int worldSize, int exchangeEvery, double clock)
+    {
+        TrainingPlan old = ledger.Plan;
+        bool isExtended = old.Terms.Data == Data && old.Terms.Samples == Terms.Samples;
+        long chunk = Math.Min(TrainingPlan.MaxChunk / Batch, Math.Max(MinChunkSteps, Math.Max(exchangeEvery, 4L * Prefetch))) * Batch;
+        TrainingPlan plan = isExtended ? old : new(Terms, 0, Math.Min(worldSize, TrainingPlan.MaxWorldSize), Batch, chunk, Seed);
+        double steps = old.Exists ? 0 : Math.Floor(Math.Max(StepsDone, clock));
+        double done = !old.Exists ? steps * plan.WorldSize * Batch : isExtended ? DoneWithSameData(ledger) : DoneWithOtherData(ledger);
+
+        // Work without a ledger has read the beginning of the whole stream, which is no beginning of its shards.
+        bool canShard = Data == DataKind.Stream && done == 0 && worldSize > 1 && worldSize <= Math.Min(Shards, TrainingPlan.MaxShards);
+        plan = plan with { Terms = Terms, Total = TotalOf(plan), IsSharded = isExtended ? old.IsSharded : canShard };
+
+        long[] before = ledger.Cursors.ToArray(), lengths = isExtended ? ledger.Stream?.Lengths.ToArray() ?? [] : [];
+        ledger.Begin(plan, rank);
+        if (lengths.Length > 0)
+        {
+            before.CopyTo(ledger.Cursors);
+            ledger.Stream!.Join(lengths);
+            return;
+        }
+
+        for (int lane = 0; lane < plan.Lanes; lane++)
+        {
+            ledger.Cursors[lane] =
+                Data != DataKind.Own ? plan.CursorAfter(lane, (long)Math.Min(done, plan.Total))
+                : Length == 0 ? TrainingPlan.WholeShare
+                : isExtended ? ShareOf(before[lane] * old.Terms.Length / Length)
+                : ShareOf(TrainingPlan.WholeShare * steps * Batch / SamplesOfAllEpochs);
+        }
+
+        static long ShareOf(double cursor) => (long)Math.Min(cursor, TrainingPlan.WholeShare);
+    }
+
+    private double DoneWithSameData(Ledger old) => Data == DataKind.Divided ? old.FirstUnread(shard: 0) ?? old.Total : old.Samples;
+
+    /// <summary>
+    /// Keeps the epochs that are done if the size of the data has changed only slightly. A complete run stays complete only if the
+    /// new plan is longer, because the same length with other data is the next run, such as the next fold of a cross-validation.
+    /// </summary>
+    private double DoneWithOtherData(Ledger old)
+    {
+        RunTerms was = old.Plan.Terms;
+        bool isSimilar = was.Data == Data && was.Samples > 0 && Math.Abs(Samples - was.Samples) <= SlightChange * was.Samples;
+        return !isSimilar || (old.IsFull && Length <= was.Length) ? 0
+            : Unit == LengthUnit.Epochs ? Math.Floor((double)old.Samples * Samples / was.Samples)
+            : old.Samples;
+    }
+
+    private long TotalOf(in TrainingPlan plan) => (long)Math.Min(TrainingPlan.MaxSamples, (Data, Unit) switch
+    {
+        (DataKind.Own, _) => plan.WorldSize * TrainingPlan.WholeShare,
+        (_, LengthUnit.Steps) => Math.Ceiling(Length) * plan.WorldSize * plan.Batch,
+        (DataKind.Stream, _) when Samples == 0 && Length > 0 => TrainingPlan.MaxSamples,
+        (DataKind.Divided or DataKind.Stream, _) => SamplesOfAllEpochs,
+        _ => (double)SamplesOfAllEpochs * plan.WorldSize,
+    });
+}

@@ -1,0 +1,70 @@
+using Dpwa.Cluster.Membership;
+
+namespace Dpwa.Run.Progress;
+
+/// <summary>
+/// The lengths of a stream's shards, as far as workers have reached their ends, and the number of samples that the plan takes from each.
+/// </summary>
+internal sealed class StreamLengths
+{
+    /// <summary>The length of a shard whose end no worker has reached.</summary>
+    public const long Unknown = -1;
+
+    private long[] _lengths = [], _limits = [];
+    private TrainingPlan _plan;
+
+    /// <summary>The number of samples in one pass over each shard, or <see cref="Unknown"/>.</summary>
+    public ReadOnlySpan<long> Lengths => _lengths;
+
+    /// <summary>The number of samples in one pass over the whole stream; null until all lengths are known.</summary>
+    public long? Sum { get; private set; }
+
+    /// <summary>The number of samples of the plan.</summary>
+    public long Total { get; private set; }
+
+    /// <summary>Returns the number of samples that the plan takes from a shard, counted through all passes.</summary>
+    public long LimitOf(int shard) => _limits[shard];
+
+    /// <summary>Starts a plan with no lengths known.</summary>
+    public void Begin(in TrainingPlan plan)
+    {
+        _plan = plan;
+        if (_lengths.Length != plan.Shards)
+            (_lengths, _limits) = (new long[plan.Shards], new long[plan.Shards]);
+        Array.Fill(_lengths, Unknown);
+        Update();
+    }
+
+    /// <summary>Records the length of a shard. If workers disagree, the greatest length wins.</summary>
+    public void Add(int shard, long length)
+    {
+        _lengths[shard] = Math.Max(_lengths[shard], length);
+        Update();
+    }
+
+    /// <summary>Adds the lengths that are known for the same shards.</summary>
+    public void Join(ReadOnlySpan<long> lengths)
+    {
+        for (int shard = 0; shard < _lengths.Length; shard++)
+            _lengths[shard] = Math.Max(_lengths[shard], lengths[shard]);
+        Update();
+    }
+
+    private void Update()
+    {
+        bool isInEpochs = _plan.Terms.Unit == LengthUnit.Epochs;
+        Sum = _lengths.AsSpan().Contains(Unknown) ? null : _lengths.Sum();
+        Total = Sum == 0 ? 0 : isInEpochs && Sum is { } all ? InAllEpochs(all) : _plan.Total;
+        for (int shard = 0; shard < _lengths.Length; shard++)
+        {
+            // No second pass begins before the plan is known to need it, so that a plan of one pass reads every sample.
+            long length = _lengths[shard];
+            _limits[shard] = length == Unknown ? Total
+                : Sum is > 0 and { } sum ? (long)(((Int128)Total * length + sum - 1) / sum)
+                : isInEpochs ? InAllEpochs(length)
+                : length;
+        }
+    }
+
+    private long InAllEpochs(long length) => (long)Math.Min(TrainingPlan.MaxSamples, Math.Ceiling(_plan.Terms.Length * length));
+}

@@ -1,0 +1,25 @@
+namespace Dpwa.Run.Progress;
+
+/// <summary>Sums over the steps of one worker or of all, from which a log shows the whole run.</summary>
+/// <param name="Samples">The samples of the steps.</param>
+/// <param name="Tokens">The tokens that the program has counted in them.</param>
+/// <param name="LossSteps">The number of steps that had a finite loss.</param>
+/// <param name="LossSum">The sum of these losses.</param>
+internal readonly record struct Tally(long Samples, long Tokens, long LossSteps, double LossSum)
+{
+    /// <summary>The limit of the counts, below which the sum over all workers is exact in a double.</summary>
+    public const long MaxCount = 1L << 48;
+
+    /// <summary>A larger loss would leave the sum too coarse for the losses after it.</summary>
+    public const double MaxLoss = 1e12;
+
+    public static Tally operator +(in Tally one, in Tally other) => new(
+        one.Samples + other.Samples, one.Tokens + other.Tokens, one.LossSteps + other.LossSteps, one.LossSum + other.LossSum);
+
+    /// <summary>Returns the tally of one step.</summary>
+    public static Tally Of(long samples, long tokens, double loss) =>
+        double.IsFinite(loss) ? new(samples, tokens, 1, Math.Clamp(loss, -MaxLoss, MaxLoss)) : new(samples, tokens, 0, 0);
+
+    /// <summary>Returns true if this tally of a worker includes more of its steps than another; otherwise, false.</summary>
+    public bool IsLaterThan(in Tally other) => Samples + Tokens + LossSteps > other.Samples + other.Tokens + other.LossSteps;
+}

@@ -1,0 +1,98 @@
+using Dpwa.Cluster.Membership;
+
+namespace Dpwa.Run.Progress;
+
+/// <summary>
+/// The samples that a run trains on. They are numbered through all epochs and cut into <i>chunks</i>, which are assigned to
+/// the ranks round-robin. Each rank's chunks are spread over several <i>lanes</i>, so that other workers can read some of
+/// them while the owner reads others. <c>default</c> means no plan.
+/// </summary>
+/// <param name="Terms">The terms of the run.</param>
+/// <param name="Total">
+/// The number of samples of all epochs. With per-worker data sets, <see cref="WholeShare"/> for each rank. For epochs of a stream, it is an
+/// estimate, or <see cref="MaxSamples"/> without one; see <see cref="Ledger.Total"/>.
+/// </param>
+/// <param name="WorldSize">
+/// The world size of the <i>founder</i>, the worker that created the plan. Checkpoints keep it, so a run can resume with
+/// any world size.
+/// </param>
+/// <param name="Batch">The number of samples in a step of the founder.</param>
+/// <param name="Chunk">The number of samples in a chunk, a multiple of <paramref name="Batch"/>.</param>
+/// <param name="Seed">The founder's seed of the order of the samples.</param>
+internal readonly record struct TrainingPlan(RunTerms Terms, long Total, int WorldSize, int Batch, long Chunk, long Seed)
+{
+    /// <summary>
+    /// The lane length for per-worker data sets. Each rank has one lane, whose cursor is the fraction of its data in fixed
+    /// point.
+    /// </summary>
+    public const long WholeShare = 1L << 40;
+
+    /// <summary>The limits of the world size, and of the shards, each of which can have <see cref="MaxSamples"/>.</summary>
+    public const int MaxWorldSize = 4096, MaxShards = 1024;
+
+    /// <summary>The limit of <see cref="Total"/> and <see cref="Chunk"/>, below which no product overflows.</summary>
+    public const long MaxSamples = 1L << 52, MaxChunk = 1L << 40;
+
+    /// <summary>Large clusters get fewer lanes per rank, because each exchange carries the ledger.</summary>
+    private const int MaxLanesPerRank = 16, ManyLanes = 1024;
+
+    /// <summary>Whether each rank's lanes lie in one of the stream's own shards, whose samples are numbered separately.</summary>
+    public bool IsSharded { get; init; }
+
+    public bool Exists => Terms.Data != DataKind.None;
+
+    public bool IsStream => Terms.Data == DataKind.Stream;
+
+    public int Shards => IsSharded ? WorldSize : 1;
+
+    public int Lanes => LanesPerRank * WorldSize;
+
+    /// <summary>Whether the numbers of a plan from a peer or a file can be used.</summary>
+    public bool IsValid =>
+        Enum.IsDefined(Terms.Data) && Enum.IsDefined(Terms.Unit) && double.IsFinite(Terms.Length) && Terms.Length >= 0
+        && Terms.Samples is >= 0 and <= MaxSamples && (IsStream || (!IsSharded && Terms.Samples > 0 == (Terms.Data == DataKind.Divided)))
+        && WorldSize is > 0 and <= MaxWorldSize && Shards <= MaxShards
+        && Batch > 0 && Chunk is > 0 and <= MaxChunk && Chunk % Batch == 0
+        && Total is >= 0 and <= MaxSamples && (Terms.Data != DataKind.Own || Total == WorldSize * WholeShare);
+
+    private int LanesPerRank => Terms.Data == DataKind.Own ? 1 : Math.Clamp(ManyLanes / Math.Max(1, WorldSize), 1, MaxLanesPerRank);
+
+    /// <summary>The number of samples in a row, which has one chunk for each rank that reads the shard.</summary>
+    private long Row => WorldSize / Shards * Chunk;
+
+    /// <summary>Returns the rank that owns a lane.</summary>
+    public int OwnerOf(int lane) => lane % WorldSize;
+
+    public int ShardOf(int lane) => lane % Shards;
+
+    /// <summary>Returns the number of the row that a cursor is in.</summary>
+    public long RowOf(int lane, long cursor) => cursor / Chunk * LanesPerRank + lane / WorldSize;
+
+    /// <summary>Returns the number of samples in a lane. For a stream, this is only a bound; see <see cref="Ledger.LengthOf"/>.</summary>
+    public long LengthOf(int lane) => Terms.Data == DataKind.Own ? WholeShare : CursorAfter(lane, IsStream ? MaxSamples : Total);
+
+    /// <summary>Returns the cursor of a lane in a model that has read the first samples of its shard in order.</summary>
+    public long CursorAfter(int lane, long samples)
+    {
+        (long rows, long rest) = Math.DivRem(samples, Row);
+        (int firstRow, long width) = (lane / WorldSize, WidthOf(rows));
+        long whole = (rows - firstRow + LanesPerRank - 1) / LanesPerRank * Chunk;
+        return whole + (rows % LanesPerRank == firstRow ? Math.Clamp(rest - ColumnOf(lane) * width, 0, width) : 0);
+    }
+
+    /// <summary>Returns the number of the sample at a cursor, counted through all epochs.</summary>
+    public long PositionOf(int lane, long cursor)
+    {
+        long row = RowOf(lane, cursor);
+        return row * Row + ColumnOf(lane) * WidthOf(row) + cursor % Chunk;
+    }
+
+    private int ColumnOf(int lane) => OwnerOf(lane) / Shards;
+
+    /// <summary>Returns the size of the chunks in a row. The last row is divided evenly, so that equal workers end together.</summary>
+    private long WidthOf(long row)
+    {
+        long step = (long)WorldSize * Batch;
+        return IsStream || row < Total / Row ? Chunk : (Total % Row + step - 1) / step * Batch;
+    }
+}

@@ -1,0 +1,72 @@
+using Dpwa.Tensors;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Run.Replicas;
+
+/// <summary>A peer's parameters while they are being received. Each piece is checked while it is in the CPU cache.</summary>
+/// <param name="memory">The memory that they fill. This object takes over its lease.</param>
+internal class IncomingPayload(Snapshot memory) : IPayloadSink, IDisposable
+{
+    /// <summary>The number of pieces of <see cref="Range"/> that have been used.</summary>
+    private int _used;
+
+    private int _held;
+
+    /// <inheritdoc/>
+    public long Length => memory.Length;
+
+    /// <summary>The memory that the parameters fill: a snapshot that is not published.</summary>
+    public Snapshot Memory => memory;
+
+    /// <summary>The part that arrives. The rest of the memory is undefined.</summary>
+    public ByteRange Range { get; private set; }
+
+    /// <summary>Whether all values that have arrived are finite.</summary>
+    public bool IsFinite { get; private set; }
+
+    /// <summary>Prepares for the next body, or for another part of it.</summary>
+    public IncomingPayload Expect(ByteRange range)
+    {
+        (Range, IsFinite, _used, _held) = (range, true, 0, 1);
+        return this;
+    }
+
+    /// <summary>Processes the pieces that are complete, now that the memory is filled up to an offset.</summary>
+    public void ArrivedUntil(long offset)
+    {
+        ReadOnlySpan<Piece> pieces = memory.Layout.PiecesOf(Range);
+        for (; IsFinite && _used < pieces.Length && pieces[_used].Within(Range) is var piece && piece.End <= offset; _used++)
+            IsFinite = Use(piece);
+    }
+
+    /// <summary>Takes the parameters from memory instead of a connection.</summary>
+    public void Read(IPayload source)
+    {
+        foreach (Piece piece in memory.Layout.PiecesOf(Range))
+            IsFinite &= Read(piece.Within(Range), piece.Within(Range).In(source));
+        FiniteCopy.Fence();
+    }
+
+    /// <inheritdoc/>
+    public Memory<byte> Slice(long offset, long length) => memory.Slice(offset, length);
+
+    /// <summary>Releases the memory for the next body.</summary>
+    public void Dispose()
+    {
+        if (Interlocked.Exchange(ref _held, 0) == 1)
+            Release();
+        GC.SuppressFinalize(this);
+    }
+
+    /// <summary>Ends the leases of the body.</summary>
+    private protected virtual void Release() => memory.Dispose();
+
+    /// <summary>Uses a piece that has arrived, while it is in the cache. Returns true if its values are finite.</summary>
+    private protected virtual bool Use(Piece piece) => FiniteCopy.IsFinite(piece.In(this), piece.Tensor.Type);
+
+    /// <summary>Takes a piece from memory. Returns true if its values are finite.</summary>
+    /// <param name="piece">The piece.</param>
+    /// <param name="source">Its values, which another process may change meanwhile.</param>
+    private protected virtual bool Read(Piece piece, ReadOnlySpan<byte> source) =>
+        FiniteCopy.Copy(source, piece.In(this), piece.Tensor.Type);
+}

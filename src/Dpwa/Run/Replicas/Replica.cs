@@ -1,0 +1,446 @@
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Tensors;
+using Dpwa.Tensors.Averaging;
+
+namespace Dpwa.Run.Replicas;
+
+/// <summary>
+/// Holds the <i>shared state</i>: the parameters that peers average with, kept separate from the live model as a series of
+/// immutable snapshots. Exchanges change it through <see cref="Commit"/>, and training through <see cref="Sync"/> or
+/// <see cref="PublishRead"/>. A one-way method instead keeps one snapshot as its anchor, and changes it in place until the end.
+/// </summary>
+/// <param name="store">The memory of the snapshots.</param>
+/// <param name="clock">The worker's clock.</param>
+/// <param name="policies">The worker's policies.</param>
+/// <param name="now">Returns the worker's time.</param>
+internal sealed class Replica(SnapshotStore store, ReplicaClock clock, WorkerPolicies policies, Func<TimeSpan> now) : IDisposable
+{
+    /// <summary>
+    /// _writer is held while the next snapshot is written. _publishing is taken after it, only to publish the snapshot.
+    /// </summary>
+    private readonly Lock _writer = new(), _publishing = new();
+    private readonly List<StreamingAverage> _averages = [];
+    private ulong _lastSequence;
+
+    /// <summary>The snapshot that the live model was last synced with; null if the next sync publishes or replaces the model.</summary>
+    private volatile Snapshot? _synced;
+
+    /// <summary>The sequence number of the last snapshot that replaced the model, in a state transfer or a load.</summary>
+    private ulong _replacedAt;
+
+    // Flags for the next sync.
+    private bool _replacesModel, _mayBeLoaded, _isMerging;
+    private bool _isDisposed;
+
+    /// <summary>The current shared state, or null before the first sync and after disposal.</summary>
+    public Snapshot? Newest { get; private set; }
+
+    /// <summary>Whether exchanges have changed the shared state since the last <see cref="Sync"/>.</summary>
+    public bool HasRemoteUpdates => Newest != _synced;
+
+    /// <summary>Whether the live model waits for the result of the final merge. Only the training thread changes this.</summary>
+    public bool IsMerging => _isMerging;
+
+    /// <summary>The size of the memory of all snapshots.</summary>
+    public long Bytes => store.Bytes;
+
+    /// <summary>
+    /// Called before a commit takes effect, for tests, with the peer's model, this worker's state and the next one, if any.
+    /// </summary>
+    public Action<ExchangePlan, ModelInfo, Snapshot?, Snapshot?>? Committing { get; set; }
+
+    /// <summary>Called with each snapshot that peers get, for tests.</summary>
+    public Action<Snapshot>? Published { get; set; }
+
+    public ParameterLayout Layout => store.Layout;
+
+    public ReplicaClock Clock => clock;
+
+    /// <summary>Whether the next sync must be synchronous, as after a load. Read without the lock, it may lag by a step.</summary>
+    public bool NeedsSync => Newest is null || _mayBeLoaded || _replacesModel;
+
+    /// <summary>Leases the current shared state. Returns null if there is none.</summary>
+    public Snapshot? LeaseNewest()
+    {
+        lock (_publishing)
+            return Newest?.Lease();
+    }
+
+    /// <summary>Returns memory for a peer's parameters; null if readers hold every snapshot.</summary>
+    public IncomingPayload? TryRent()
+    {
+        lock (_writer)
+            return TryWrite()?.Lease().Incoming.Expect(Layout.Whole);
+    }
+
+    /// <summary>
+    /// Returns a payload that averages a peer's snapshot with <paramref name="own"/> while it arrives; null if readers hold every snapshot.
+    /// A snapshot in shared memory is added to the newest state at once, which saves a pass if the training thread has published since.
+    /// </summary>
+    public StreamingAverage? TryBeginAverage(Snapshot own, bool isInMemory)
+    {
+        lock (_writer)
+            return TryWrite() is { } next ? AverageIn(next).Begin(own, isInMemory ? Newest ?? own : own, factor: null) : null;
+    }
+
+    /// <summary>
+    /// Applies an exchange atomically: <c>next ← newest + a·(theirs − own)</c>. This is the only way for a peer's model to
+    /// enter the shared state, so all checks are here.
+    /// </summary>
+    /// <param name="plan">The plan.</param>
+    /// <param name="payload">The peer's parameters, which have arrived intact and finite.</param>
+    /// <param name="theirs">The description of the peer's model.</param>
+    /// <param name="ledger">The ledger of the peer's model.</param>
+    /// <param name="own">The snapshot for which the plan was made; null if a late worker has published none.</param>
+    /// <param name="encounter">The context for the outlier filter.</param>
+    public CommitResult Commit(
+        in ExchangePlan plan, IncomingPayload payload, in ModelInfo theirs, Ledger ledger, Snapshot? own, in Encounter encounter)
+    {
+        lock (_writer)
+        {
+            if (_isDisposed || own?.Sequence < _replacedAt || Newest is { IsMutable: true })
+                return new(CommitOutcome.Stale);
+            if (plan.Action == ExchangeAction.Adopt)
+                return Adopt(plan, payload.Memory, theirs, ledger, own, encounter);
+            if (plan.Action == ExchangeAction.Donate)
+                return Apply(plan, theirs, ledger, own, next: null, new(CommitOutcome.Applied));
+            if (plan.Action == ExchangeAction.Merge)
+                return Merge(plan, payload.Memory, theirs, ledger, own!, encounter);
+
+            using StreamingAverage? buffered = payload is StreamingAverage ? null : TryBeginAverage(own!, isInMemory: true);
+            buffered?.Read(payload);
+            if ((buffered ?? payload as StreamingAverage) is not { IsFinite: true } average)
+                return new(CommitOutcome.Unwritable);
+
+            CommitResult result = Judge(average, encounter);
+            if (!result.IsApplied)
+                return result;
+            return average.TryComplete(Newest!)
+                ? Apply(plan, theirs, ledger, own, average.Result, result)
+                : new(CommitOutcome.Unwritable);
+        }
+    }
+
+    /// <summary>
+    /// Applies the updates from exchanges to the live model, <c>x ← x + (newest − synced)</c>, and publishes the result with a loss. If
+    /// readers hold every snapshot, a later call publishes it. A model that is not finite is restored, unless that is turned off.
+    /// </summary>
+    public SyncResult Sync(IParameterSet model, double loss)
+    {
+        lock (_writer)
+        {
+            double moved = _mayBeLoaded && _synced is { } synced ? ModelDistance.Between(model, synced).Squared : double.NaN;
+            _mayBeLoaded &= moved != 0 && !policies.Outliers.IsSmallChange(moved);
+            SyncResult result = Newest is null || _mayBeLoaded ? PublishCopy(model, loss)
+                : _replacesModel ? new(IsPublished: false, IsFinite: true)
+                : AddRemoteUpdates(model, loss);
+            if (Newest is null || !(result.IsFinite ? _replacesModel : policies.Options.Policies.NanRecovery))
+                return result;
+
+            // A lost step stays in the ledger. Its batch may have caused the NaN, and would otherwise be retried forever.
+            clock.Synced(isReplaced: result.IsFinite);
+            ModelUpdate.Mix(model, Layout.Whole, Newest, a: 1);
+            MarkSynced();
+            return result with { HasChanged = true, IsStep = false };
+        }
+    }
+
+    /// <summary>
+    /// Publishes the progress in a copy of the live model from a device, <c>newest ← x + (newest − synced)</c>. Returns false if it is not
+    /// finite. If the next sync replaces the model, or readers hold every snapshot, the progress stays in the model.
+    /// </summary>
+    /// <param name="read">The copy, which is overwritten.</param>
+    /// <param name="corrected">The result of <see cref="WriteCorrection"/> if the copy includes that correction; or null.</param>
+    /// <param name="ledger">The work that it contains, which is overwritten too.</param>
+    /// <param name="loss">The loss that is sent with it.</param>
+    public bool PublishRead(IParameterSet read, Snapshot? corrected, Ledger ledger, double loss)
+    {
+        lock (_writer)
+        {
+            _synced = Newest is null || _replacesModel ? _synced : corrected ?? _synced;
+            using Snapshot? copy = NeedsSync ? null : TryWrite()?.Lease();
+            if (copy is null || (HasRemoteUpdates ? TryWrite() : copy) is not { } next)
+                return true;
+            if (!ModelUpdate.Publish(read, copy) || (next != copy && !ModelUpdate.Sync(read, Newest!, _synced!, next, out _)))
+                return false;
+            clock.Shared(ledger);
+            Publish(next, loss);
+            _synced = copy;
+            return true;
+        }
+    }
+
+    /// <summary>Writes <c>newest − synced</c> for a device, and leases the newest snapshot. Returns null if there are no updates.</summary>
+    public Snapshot? WriteCorrection(IParameterSet correction)
+    {
+        lock (_writer)
+        {
+            if (NeedsSync || !HasRemoteUpdates)
+                return null;
+            foreach (Piece piece in Layout.Pieces)
+                Mixing.Subtract(piece.In(correction), piece.In(Newest!), piece.In(_synced!), piece.Tensor.Type);
+            return Newest!.Lease();
+        }
+    }
+
+    /// <summary>Publishes the live model as it is. In the original's pull, this is all that changes the shared state.</summary>
+    public SyncResult PublishCopy(IParameterSet model, double loss)
+    {
+        lock (_writer)
+        {
+            if (TryWrite() is not { } next)
+                return new(IsPublished: false, IsFinite: true);
+            if (!ModelUpdate.Publish(model, next))
+                return new(IsPublished: false, IsFinite: false);
+            if (_mayBeLoaded)
+            {
+                clock.Load();
+                policies.Loaded(clock.Round);
+                _replacedAt = _lastSequence + 1;
+            }
+
+            clock.Shared();
+            Publish(next, loss);
+
+            MarkSynced();
+            return new(IsPublished: true, IsFinite: true);
+        }
+    }
+
+    /// <summary>
+    /// Publishes the live model as the anchor of a one-way method, which discards the swaps in progress. Returns the leased anchor,
+    /// or null if the model is not finite or readers hold every snapshot.
+    /// </summary>
+    public Snapshot? TryPublishAnchor(IParameterSet model, double loss, out bool isFinite)
+    {
+        lock (_writer)
+        {
+            (bool isPublished, isFinite, _, _) = PublishCopy(model, loss);
+            if (!isPublished)
+                return null;
+            (_replacedAt, Newest!.IsMutable) = (Newest.Sequence, true);
+            return Newest.Lease();
+        }
+    }
+
+    /// <summary>
+    /// Gives the anchor the current version and ledger. If <paramref name="isFinal"/> is true, it is immutable from now on.
+    /// </summary>
+    public void StampAnchor(Snapshot anchor, bool isFinal)
+    {
+        lock (_writer)
+        {
+            clock.Stamp(anchor);
+            anchor.IsMutable = !isFinal;
+        }
+    }
+
+    /// <summary>Makes the swaps in progress stale, so that they change nothing.</summary>
+    public void DiscardSwaps()
+    {
+        lock (_writer)
+            _replacedAt = _lastSequence + 1;
+    }
+
+    /// <summary>Discards the shared state, so that its memory can hold the next one.</summary>
+    public void Clear()
+    {
+        lock (_writer)
+        {
+            lock (_publishing)
+                (Newest, _synced, _replacesModel) = (null, null, false);
+            _replacedAt = _lastSequence + 1;
+        }
+    }
+
+    /// <summary>
+    /// Records the usual distance between the workers' models where no swap measures it, for the checks of the final merge.
+    /// </summary>
+    public void RecordDistance(in ModelDistance distance)
+    {
+        lock (_writer)
+            policies.Outliers.Judge(distance, new(Peer: 0));
+    }
+
+    /// <inheritdoc cref="OutlierFilter.IsSmallChange"/>
+    public bool IsSmallChange(double squared)
+    {
+        lock (_writer)
+            return policies.Outliers.IsSmallChange(squared);
+    }
+
+    /// <summary>
+    /// Records that the program has loaded weights. Unless they have hardly changed, the next sync publishes them as they are.
+    /// </summary>
+    public void WeightsLoaded()
+    {
+        lock (_writer)
+            _mayBeLoaded = Newest is not null && !_isMerging;
+    }
+
+    /// <summary>
+    /// Publishes the live model unchanged for the final merge if the program has modified it slightly since the last step,
+    /// as a constraint or a mask does. Small pending updates from exchanges are dropped, because they would violate the
+    /// constraint. Returns false if a normal sync is needed instead.
+    /// </summary>
+    public bool TryPublishConstrained(IParameterSet model, double loss)
+    {
+        lock (_writer)
+        {
+            if (NeedsSync)
+                return false;
+
+            // A larger change may be a jump, which a normal sync detects.
+            double changed = ModelDistance.Between(model, _synced!).Squared;
+            bool isConstrained = changed > 0 && policies.Outliers.IsSmallChange(changed)
+                && policies.Outliers.IsSmallChange(ModelDistance.Between(Newest!, _synced!).Squared);
+            if (!isConstrained || !PublishCopy(model, loss).IsPublished)
+                return false;
+            _replacedAt = Newest!.Sequence;
+            return true;
+        }
+    }
+
+    /// <summary>
+    /// Enters the final merge: only the merge changes the shared state from now on, and the next sync replaces the live
+    /// model with it.
+    /// </summary>
+    public void BeginMerge()
+    {
+        lock (_writer)
+            (_isMerging, _replacesModel, _mayBeLoaded, _synced) = (true, true, false, null);
+    }
+
+    /// <summary>Records that a snapshot has replaced the live model. Returns false if there is a newer one, which needs a sync.</summary>
+    public bool TryEndMerge(Snapshot taken)
+    {
+        lock (_writer)
+        {
+            if (Newest != taken)
+                return false;
+            clock.Synced(isReplaced: true);
+            MarkSynced();
+            return true;
+        }
+    }
+
+    /// <summary>Frees the memory. An exchange that is still running changes nothing any more.</summary>
+    public void Dispose()
+    {
+        lock (_writer)
+        {
+            lock (_publishing)
+                (Newest, _synced, _isDisposed) = (null, null, true);
+            store.Dispose();
+        }
+    }
+
+    /// <summary>
+    /// Publishes a peer's model in place as the shared state. If this worker's model has overtaken it during the transfer,
+    /// the worker only joins the peer's lineage, so that the two average from now on. On a slow network, any further state
+    /// transfer would be overtaken too.
+    /// </summary>
+    private CommitResult Adopt(
+        in ExchangePlan plan, Snapshot model, in ModelInfo theirs, Ledger ledger, Snapshot? own, in Encounter encounter)
+    {
+        if (Newest?.Ledger.Work > ledger.Work && !ledger.IsFull && !NeedsSameStartAs(theirs))
+        {
+            clock.JoinLineage(theirs.Version.Lineage, theirs.Incarnation);
+            return new(CommitOutcome.Stale);
+        }
+
+        CommitResult result = default;
+        if (policies.Outliers.CanJudge && Newest is not null && ModelDistance.Between(model, Newest) is var distance)
+            result = ResultOf(policies.Outliers.JudgeStateTransfer(distance, encounter), distance.Squared);
+        return result.IsApplied ? Apply(plan, theirs, ledger, own, model, result) : result;
+    }
+
+    private bool NeedsSameStartAs(in ModelInfo theirs) => Staleness.NeedSameStart(clock.Version, theirs.Version, policies.Options);
+
+    /// <summary>Checks a peer's model and averages it in place, so that the final merge needs no extra copy.</summary>
+    private CommitResult Merge(
+        ExchangePlan plan, Snapshot mean, in ModelInfo theirs, Ledger ledger, Snapshot own, in Encounter encounter)
+    {
+        ModelDistance distance = policies.Outliers.CanJudge ? ModelDistance.Between(mean, own) : default;
+        CommitResult result = ResultOf(policies.Outliers.JudgeFinal(distance, encounter), distance.Squared);
+        if (!result.IsApplied)
+            return result;
+        using StreamingAverage average = AverageIn(mean).Begin(own, basis: own, plan.Factor);
+        plan = result.Outcome == CommitOutcome.AppliedToOutlier ? plan with { Factor = 1 } : plan;
+        if (plan.Factor < 1)
+            average.ArrivedUntil(Layout.PayloadLength);
+        return average.IsFinite && average.TryComplete(own)
+            ? Apply(plan, theirs, ledger, own, mean, result)
+            : new(CommitOutcome.Rejected, double.PositiveInfinity);
+    }
+
+    private CommitResult Judge(StreamingAverage average, in Encounter encounter)
+    {
+        bool isUsual = policies.Outliers.TryAccept(average.SquaredDistance, encounter.Peer, encounter.HasJumped);
+        return ResultOf(isUsual ? CommitOutcome.Applied : policies.Outliers.Judge(average.Measure(), encounter), average.SquaredDistance);
+    }
+
+    private CommitResult ResultOf(CommitOutcome outcome, double squared) =>
+        new(outcome, outcome == CommitOutcome.Applied ? 0 : policies.Outliers.TimesUsual(squared));
+
+    private CommitResult Apply(
+        in ExchangePlan plan, in ModelInfo theirs, Ledger ledger, Snapshot? own, Snapshot? next, CommitResult result)
+    {
+        Committing?.Invoke(plan, theirs, own, next);
+        clock.Apply(plan, own?.Version ?? default, theirs, ledger, plan.Action == ExchangeAction.Adopt && NeedsSameStartAs(theirs));
+        if (next is null)
+            return result;
+        Publish(next, Newest?.Loss ?? theirs.Loss);
+        if (plan.Action == ExchangeAction.Adopt)
+            (_replacesModel, _replacedAt) = (true, next.Sequence);
+        return result;
+    }
+
+    private SyncResult AddRemoteUpdates(IParameterSet model, double loss)
+    {
+        Snapshot? next = TryWrite();
+        bool isFinite = ModelUpdate.Sync(model, Newest!, _synced!, next, out bool hasChanged);
+        clock.Synced(isReplaced: false);
+        if (isFinite && next is not null)
+        {
+            clock.Shared();
+            Publish(next, loss);
+        }
+
+        MarkSynced();
+        return new(isFinite && next is not null, isFinite, hasChanged, IsStep: true);
+    }
+
+    /// <summary>Records that the live model contains the newest snapshot.</summary>
+    private void MarkSynced() => (_synced, _replacesModel, _mayBeLoaded, _isMerging) = (Newest, false, false, false);
+
+    private Snapshot? TryWrite() => store.TryWrite(Newest, _synced);
+
+    private void Publish(Snapshot next, double loss)
+    {
+        (next.Sequence, next.Loss, next.PublishedAt) = (++_lastSequence, loss, now());
+        clock.Stamp(next);
+
+        // A peer may read the shared memory as soon as the snapshot can be leased.
+        lock (_publishing)
+        {
+            Newest = next;
+            store.Published(next);
+        }
+
+        Published?.Invoke(next);
+    }
+
+    private StreamingAverage AverageIn(Snapshot next)
+    {
+        foreach (StreamingAverage average in _averages)
+        {
+            if (average.Result == next)
+                return average;
+        }
+
+        _averages.Add(new(next));
+        return _averages[^1];
+    }
+}

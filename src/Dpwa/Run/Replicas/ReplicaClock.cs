@@ -1,0 +1,297 @@
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+
+namespace Dpwa.Run.Replicas;
+
+/// <summary>
+/// The history of a worker's model: its version, and the ledgers of the live model and of the shared state. Each method
+/// mirrors one way in which the weights can change.
+/// </summary>
+/// <param name="incarnation">The worker's incarnation.</param>
+/// <param name="counter">The index of its step counter in a ledger.</param>
+internal sealed class ReplicaClock(ulong incarnation, int counter)
+{
+    private readonly Lock _lock = new();
+    private readonly Ledger _live = new(), _shared = new();
+    private ModelVersion _version;
+    private long _round;
+    private double _grace;
+
+    public ModelVersion Version
+    {
+        get
+        {
+            lock (_lock)
+                return _version;
+        }
+    }
+
+    /// <summary>The number of steps that have started.</summary>
+    public long Round => Volatile.Read(ref _round);
+
+    /// <inheritdoc cref="ModelHistory.Grace"/>
+    public double Grace { get => Volatile.Read(ref _grace); set => Volatile.Write(ref _grace, value); }
+
+    /// <summary>The description of the shared state as it is now.</summary>
+    public ModelInfo Info
+    {
+        get
+        {
+            lock (_lock)
+                return new() { Version = _version, Round = (ulong)_round, Work = _shared.Work, Grace = (float)Grace };
+        }
+    }
+
+    /// <summary>Returns the description of a snapshot at a time.</summary>
+    public ModelInfo InfoOf(Snapshot snapshot, TimeSpan now) => new()
+    {
+        Version = snapshot.Version,
+        Round = snapshot.Round,
+        Work = snapshot.Ledger.Work,
+        Grace = (float)Grace,
+        Sequence = snapshot.Sequence,
+        AgeMicroseconds = (ulong)Math.Max(0, (now - snapshot.PublishedAt).TotalMicroseconds),
+        Loss = snapshot.Loss,
+    };
+
+    /// <summary>Copies the version and the ledger of the shared state to a snapshot.</summary>
+    public void Stamp(Snapshot next)
+    {
+        lock (_lock)
+        {
+            (next.Version, next.Round) = (_version, (ulong)_round);
+            next.Ledger.CopyFrom(_shared);
+        }
+    }
+
+    /// <summary>Copies the ledger of the live model into another one, and returns that.</summary>
+    public Ledger LiveLedger(Ledger copy)
+    {
+        lock (_lock)
+            copy.CopyFrom(_live);
+        return copy;
+    }
+
+    /// <summary>Copies the ledger of the shared state into another one, and returns that.</summary>
+    public Ledger SharedLedger(Ledger copy)
+    {
+        lock (_lock)
+            copy.CopyFrom(_shared);
+        return copy;
+    }
+
+    /// <summary>Records the weights that the training starts from.</summary>
+    public void Begin(InitialWeights weights, bool isFirstWorker)
+    {
+        lock (_lock)
+            _version = _version with { InitialWeights = weights, IsFromFirst = isFirstWorker };
+    }
+
+    /// <summary>Continues from a checkpoint. Without a ledger, its steps count as this worker's.</summary>
+    public void Restore(WorkerState state, ushort lineage, Ledger? ledger)
+    {
+        lock (_lock)
+        {
+            (_version, _round) = (new() { Clock = state.Clock, Lineage = lineage }, state.Round);
+            _live.CopyFrom(ledger ?? new());
+            if (ledger is null)
+                _live.Steps[counter] = (uint)Math.Min(state.Clock, int.MaxValue);
+            _shared.CopyFrom(_live);
+        }
+    }
+
+    /// <summary>Creates a plan from a request, unless the live model already has one with the same terms.</summary>
+    public void EnsurePlan(PlanRequest request, int rank, int worldSize, int exchangeEvery)
+    {
+        lock (_lock)
+        {
+            if (_live.Plan.Terms != request.Terms)
+                request.Found(_live, rank, worldSize, exchangeEvery, _version.Clock);
+        }
+    }
+
+    /// <summary>Counts the start of a step.</summary>
+    public void Step()
+    {
+        lock (_lock)
+            (_version, _round) = (_version with { Clock = _version.Clock + 1 }, _round + 1);
+    }
+
+    /// <summary>Counts a step that has changed the live model. Returns the part of the plan that its batches have added.</summary>
+    public double Trained(List<DrawnBatch> batches, in Tally tally)
+    {
+        lock (_lock)
+        {
+            double before = _live.Coverage;
+            _live.Steps[counter]++;
+            if (_live.Plan.Exists)
+                _live.Tallies[counter] += tally;
+            foreach (DrawnBatch batch in batches)
+                batch.AddTo(_live);
+            return _live.Coverage - before;
+        }
+    }
+
+    /// <summary>Records the length of a shard of the stream, unless the live model has switched to another plan.</summary>
+    public void ShardEnded(in TrainingPlan plan, int shard, long length)
+    {
+        lock (_lock)
+        {
+            if (_live.Plan == plan)
+                _live.Stream!.Add(shard, length);
+        }
+    }
+
+    /// <summary>Counts weights that the program has loaded.</summary>
+    public void Load()
+    {
+        lock (_lock)
+            _version = _version with { Loads = (byte)(_version.Loads + 1) };
+    }
+
+    /// <summary>
+    /// Records that the live model has received the updates from exchanges, or has been replaced with the shared state.
+    /// </summary>
+    public void Synced(bool isReplaced)
+    {
+        lock (_lock)
+            Combine(_live, _shared, isReplaced);
+    }
+
+    /// <summary>Records that the live model becomes the shared state.</summary>
+    public void Shared()
+    {
+        lock (_lock)
+            _shared.CopyFrom(_live);
+    }
+
+    /// <summary>Records that the live model gets a correction from an earlier shared state.</summary>
+    public void Corrected(Ledger shared)
+    {
+        lock (_lock)
+            _live.Join(shared);
+    }
+
+    /// <summary>Records that the progress of an earlier live model has been published. This modifies <paramref name="live"/>.</summary>
+    public void Shared(Ledger live)
+    {
+        lock (_lock)
+        {
+            live.Join(_shared);
+            _shared.CopyFrom(live);
+        }
+    }
+
+    /// <summary>Updates the history after an exchange has changed the shared state.</summary>
+    /// <param name="plan">The plan of the exchange.</param>
+    /// <param name="own">The version that was sent to the peer.</param>
+    /// <param name="theirs">The description of the peer's model.</param>
+    /// <param name="ledger">The ledger of the peer's model.</param>
+    /// <param name="keepsSteps">true if the clock must not fall, because only the initial weights are replaced.</param>
+    public void Apply(in ExchangePlan plan, in ModelVersion own, in ModelInfo theirs, Ledger ledger, bool keepsSteps = false)
+    {
+        lock (_lock)
+        {
+            double clock = _version.Clock;
+            Move(_shared, plan, own, theirs, ledger);
+            if (keepsSteps)
+                _version = _version with { Clock = Math.Max(_version.Clock, clock) };
+        }
+    }
+
+    /// <summary>Updates the history after a pull has changed the live model.</summary>
+    public void Pulled(in ExchangePlan plan, in ModelInfo theirs, Ledger ledger)
+    {
+        lock (_lock)
+        {
+            if (plan.Action == ExchangeAction.Mix)
+                _version = _version with { Lineage = Joined(Math.Max(_version.Lineage, theirs.Version.Lineage), theirs.Incarnation) };
+            Move(_live, plan, _version, theirs, ledger);
+        }
+    }
+
+    /// <summary>
+    /// Updates the history after a one-way message has changed the shared state. Averaging the clock with a delayed one would slow it
+    /// down, so each step of any worker adds 1 / <paramref name="workers"/> instead.
+    /// </summary>
+    public void Received(in ModelInfo theirs, Ledger ledger, int workers)
+    {
+        lock (_lock)
+        {
+            double gained = ledger.WorkMissingIn(_shared);
+            _shared.Join(ledger);
+            _version = _version with
+            {
+                Clock = Math.Max(_version.Clock + gained / workers, theirs.Clock),
+                Lineage = Joined(Math.Max(_version.Lineage, theirs.Version.Lineage), theirs.Incarnation),
+                Loads = theirs.Version.IsLoadedAfter(_version) ? theirs.Version.Loads : _version.Loads,
+            };
+        }
+    }
+
+    /// <summary>Ends a step of a one-way method, after which the live model and the shared state contain the same work.</summary>
+    /// <param name="workers">The number of workers whose steps count; see <see cref="Received"/>.</param>
+    /// <param name="isIncomplete">See <see cref="ModelVersion.IsIncomplete"/>.</param>
+    public void Stepped(int workers, bool isIncomplete)
+    {
+        lock (_lock)
+        {
+            _live.Join(_shared);
+            _shared.CopyFrom(_live);
+            _version = _version with { Clock = Math.Max(0, _version.Clock - 1 + 1.0 / workers), IsIncomplete = isIncomplete };
+        }
+    }
+
+    /// <summary>Joins a lineage without an exchange. If that is 0, it starts the same new one as the peer.</summary>
+    public void JoinLineage(ushort lineage, ulong peerIncarnation)
+    {
+        lock (_lock)
+            _version = _version with { Lineage = Joined(lineage, peerIncarnation) };
+    }
+
+    /// <summary>Continues with the round of the peer whose model was copied before the first step.</summary>
+    public void JoinedLate(long round) => Volatile.Write(ref _round, round);
+
+    private static void Combine(Ledger target, Ledger source, bool isReplaced)
+    {
+        if (isReplaced)
+            target.CopyFrom(source);
+        else
+            target.Join(source);
+    }
+
+    private void Move(Ledger target, in ExchangePlan plan, ModelVersion own, in ModelInfo theirs, Ledger ledger)
+    {
+        (ModelVersion now, ModelVersion peer, double a) = (_version, theirs.Version, plan.Factor);
+        bool isReplaced = a == 1 && plan.Action != ExchangeAction.Mix;
+
+        _version = plan.Action switch
+        {
+            _ when isReplaced => peer with { Lineage = Joined(peer.Lineage, theirs.Incarnation) },
+            ExchangeAction.Donate => now with { Lineage = Joined(own.Lineage, theirs.Incarnation) },
+            ExchangeAction.Average => now with
+            {
+                // Other exchanges may have lowered the clock since this one began.
+                Clock = Math.Clamp(now.Clock + a * (peer.Clock - own.Clock), 0, double.MaxValue),
+                Lineage = Joined(Math.Max(own.Lineage, peer.Lineage), theirs.Incarnation),
+                Loads = peer.IsLoadedAfter(now) ? peer.Loads : now.Loads,
+            },
+            ExchangeAction.Mix => now with { Clock = a * peer.Clock + (1 - a) * now.Clock },
+            _ => now,
+        };
+        if (a == 0)
+            return;
+
+        // A rejected model gets no credit for its peer's steps, because the peer takes none for its steps. Otherwise, an
+        // outlier would get ahead of the healthy workers, until they replaced their models with it as stale.
+        if (plan.Action == ExchangeAction.Average && theirs.Rejects)
+            target.JoinSamples(ledger);
+        else
+            Combine(target, ledger, isReplaced);
+        Grace = 0;
+    }
+
+    /// <summary>Returns the lineage after an exchange. If there is none yet, both sides derive the same new one.</summary>
+    private ushort Joined(ushort lineage, ulong peerIncarnation) =>
+        lineage == 0 ? (ushort)(((incarnation + peerIncarnation) * 0x9E3779B97F4A7C15 >> 48) | 1) : lineage;
+}

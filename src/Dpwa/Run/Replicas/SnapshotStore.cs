@@ -1,0 +1,76 @@
+using System.Runtime.InteropServices;
+using Dpwa.Tensors;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Run.Replicas;
+
+/// <summary>
+/// A worker's snapshots: the published one, the next one, and more if others are still in use, for example by an exchange, a slow reader
+/// or a late worker. Only one thread at a time may call it.
+/// </summary>
+internal sealed class SnapshotStore(ParameterLayout layout, ISlotMemory? memory = null) : IDisposable
+{
+    /// <summary>The maximum number of snapshots. Only slow readers can hold so many.</summary>
+    internal const int Count = ISlotMemory.Count;
+
+    private readonly List<Snapshot> _snapshots = [];
+    private bool _isClosed;
+
+    public ParameterLayout Layout => layout;
+
+    /// <summary>The size of the memory that has been allocated.</summary>
+    public long Bytes => _snapshots.Count * layout.PayloadLength;
+
+    /// <summary>Returns a snapshot to overwrite, or null if readers hold all. Lease or publish it before the next call.</summary>
+    /// <param name="kept">The snapshots that the caller still needs.</param>
+    public Snapshot? TryWrite(params ReadOnlySpan<Snapshot?> kept)
+    {
+        for (int i = 0; i < Count && !_isClosed && (i < _snapshots.Count || TryAdd()); i++)
+        {
+            if (_snapshots[i].IsLeased || kept.Contains(_snapshots[i]))
+                continue;
+            memory?.Withdraw(i);
+            _snapshots[i].IsMutable = false;
+            return _snapshots[i];
+        }
+
+        return null;
+    }
+
+    /// <summary>Lets other processes read a snapshot that has been written.</summary>
+    public void Published(Snapshot snapshot) => memory?.Publish(_snapshots.IndexOf(snapshot), snapshot.Sequence);
+
+    /// <summary>Frees the memory, after which no lease may be taken. If one is still held, that is left to the garbage collector.</summary>
+    public void Dispose()
+    {
+        _isClosed = true;
+        memory?.Dispose();
+        if (_snapshots.Exists(snapshot => snapshot.IsLeased))
+            return;
+        _snapshots.ForEach(snapshot => snapshot.Free());
+        memory?.Free();
+    }
+
+    /// <summary>Returns memory that is pinned, so that sockets can access it directly, and aligned like the tensors in it.</summary>
+    private static Memory<byte> Allocate(int length)
+    {
+        byte[] array = GC.AllocateUninitializedArray<byte>(length + ParameterLayout.Alignment, pinned: true);
+        nint address = Marshal.UnsafeAddrOfPinnedArrayElement(array, 0);
+        return array.AsMemory((int)(-address & (ParameterLayout.Alignment - 1)), length);
+    }
+
+    private bool TryAdd()
+    {
+        IPayload? slot = memory?.TryAllocate(_snapshots.Count);
+        if (memory is not null && slot is null)
+            return false;
+        var snapshot = new Snapshot(layout, (offset, length) => slot?.Slice(offset, length) ?? Allocate(length));
+
+        // The padding between tensors is sent too, and must not reveal old memory.
+        foreach (Piece piece in layout.Pieces.Where(piece => piece.End % ParameterLayout.Alignment != 0))
+            snapshot.Slice(piece.End, ParameterLayout.Aligned(piece.End) - piece.End).Span.Clear();
+        _snapshots.Add(snapshot);
+        return true;
+    }
+}

@@ -1,0 +1,63 @@
+using Dpwa.Run.Progress;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Run.StateTransfer;
+
+/// <summary>The use of a model that is fetched. The values are part of the protocol.</summary>
+internal enum FetchPurpose
+{
+    /// <summary>A pull, or the download of a sealed model.</summary>
+    Read,
+
+    /// <summary>The collector wants the worker's last model, which no exchange changes any more.</summary>
+    Merge,
+
+    /// <summary>The sender replaces its model with this one.</summary>
+    Copy,
+}
+
+/// <summary>Requests a snapshot, or a fragment of one.</summary>
+/// <param name="Purpose">The use of the model.</param>
+/// <param name="Sequence">The number of the snapshot; 0 for the newest.</param>
+/// <param name="Fragment">The bytes to send, which start and end at multiples of the tensors' alignment; <c>default</c> for all.</param>
+internal readonly record struct FetchRequest(FetchPurpose Purpose = default, ulong Sequence = 0, ByteRange Fragment = default) : IMessage
+{
+    public MessageType Type => MessageType.Fetch;
+
+    public static FetchRequest Read(Link link)
+    {
+        WireReader fields = link.TheirFields;
+        var purpose = (FetchPurpose)fields.Number((long)FetchPurpose.Copy);
+        return link.Valid(new FetchRequest(purpose, fields.Fixed<ulong>(), fields.Fixed<ByteRange>()), fields);
+    }
+
+    public void Write(ref WireWriter writer)
+    {
+        writer.Number((long)Purpose);
+        writer.Fixed(Sequence);
+        writer.Fixed(Fragment);
+    }
+
+    /// <summary>Returns the bytes to send; null if the fragment is not valid for a layout.</summary>
+    public ByteRange? RangeIn(ParameterLayout layout) =>
+        Fragment == default ? layout.Whole
+        : Fragment.Start >= 0 && Fragment.Start < Fragment.End && Fragment.End <= layout.PayloadLength
+            && (Fragment.Start | Fragment.End) % ParameterLayout.Alignment == 0 ? Fragment
+        : null;
+}
+
+/// <summary>The response to a <see cref="FetchRequest"/>. Its body is the requested part of the model.</summary>
+internal readonly record struct SnapshotMessage(ModelInfo Model, Ledger Ledger) : IMessage
+{
+    public MessageType Type => MessageType.Snapshot;
+
+    /// <summary>Reads the response on a link, and overwrites a ledger with the model's.</summary>
+    public static SnapshotMessage Read(Link link, Ledger ledger)
+    {
+        WireReader fields = link.TheirFields;
+        return link.Valid(new SnapshotMessage(ModelInfo.Read(link, ref fields, ledger), ledger), fields);
+    }
+
+    public void Write(ref WireWriter writer) => Model.Write(ref writer, Ledger);
+}

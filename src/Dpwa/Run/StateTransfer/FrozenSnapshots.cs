@@ -1,0 +1,89 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Run.StateTransfer;
+
+/// <summary>Pins the snapshots that peers download in fragments, so that all are of one version, even after a reconnection.</summary>
+internal sealed class FrozenSnapshots(RpcEndpoint endpoint)
+{
+    /// <summary>The limits of the versions, each of which is a copy of the model, and of the clients, which can use any name.</summary>
+    private const int MaxVersions = 2, MaxPeers = 64;
+
+    private readonly Lock _lock = new();
+    private readonly List<Kept> _kept = [];
+
+    /// <summary>Leases a snapshot that is kept. Returns null if there is none with this number.</summary>
+    public Snapshot? Lease(ulong sequence)
+    {
+        lock (_lock)
+            return sequence == 0 ? null : Find(sequence)?.Snapshot.Lease();
+    }
+
+    /// <summary>Returns true if a peer has asked for a fragment within the time that one may take, and wants more.</summary>
+    public bool IsDownloading(ulong peer)
+    {
+        lock (_lock)
+            return _kept.Exists(kept => kept.Peer == peer && !IsOlder(kept, endpoint.Deadline));
+    }
+
+    /// <summary>Keeps a snapshot for a peer's next request. Returns false if others are fetching too many versions.</summary>
+    public bool TryKeep(ulong peer, Snapshot snapshot)
+    {
+        lock (_lock)
+        {
+            // Evict stalled downloads and unknown clients first, so that they cannot block peers.
+            if (IsFull(peer, snapshot))
+                Release(kept => IsOlder(kept, 2 * endpoint.Options.Timeout) || (IsMember(peer) && !IsMember(kept.Peer)));
+            if (IsFull(peer, snapshot))
+                return false;
+            Release(peer);
+            _kept.Add(new(peer, snapshot.Lease(), endpoint.Now));
+            return true;
+        }
+    }
+
+    /// <summary>Releases the snapshot of a peer that needs it no more.</summary>
+    public void Release(ulong peer) => Release(kept => kept.Peer == peer);
+
+    /// <summary>Releases abandoned snapshots after two deadlines: one for a fragment, and one for the peer's retries.</summary>
+    /// <param name="heartbeats">Tells which peers may return from an outage. Their snapshots are kept.</param>
+    public void ReleaseExpired(Heartbeats heartbeats)
+    {
+        if (_kept.Count == 0)
+            return;
+        lock (_lock)
+        {
+            for (int i = 0; i < _kept.Count; i++)
+            {
+                if (IsOlder(_kept[i], endpoint.Deadline) && heartbeats.MayBeInOutage(_kept[i].Peer))
+                    _kept[i] = _kept[i] with { AskedAt = endpoint.Now - endpoint.Deadline };
+            }
+        }
+
+        Release(kept => IsOlder(kept, 2 * endpoint.Deadline));
+    }
+
+    public void Release(Predicate<Kept> isOver)
+    {
+        lock (_lock)
+        {
+            foreach (Kept kept in _kept.FindAll(isOver).Where(_kept.Remove))
+                kept.Snapshot.Dispose();
+        }
+    }
+
+    private Kept? Find(ulong sequence) => _kept.Find(kept => kept.Snapshot.Sequence == sequence);
+
+    private bool IsOlder(Kept kept, TimeSpan age) => kept.AskedAt < endpoint.Now - age;
+
+    private bool IsMember(ulong peer) => endpoint.Peers.Find(peer) is not null;
+
+    private bool IsFull(ulong peer, Snapshot snapshot)
+    {
+        Snapshot[] wanted = [snapshot, .. _kept.Where(kept => kept.Peer != peer).Select(kept => kept.Snapshot)];
+        return wanted.Length > MaxPeers || wanted.Distinct().Count() > MaxVersions;
+    }
+
+    internal sealed record Kept(ulong Peer, Snapshot Snapshot, TimeSpan AskedAt);
+}

@@ -1,0 +1,31 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Run.StateTransfer;
+
+/// <summary>Collects the inputs about a peer's model for <see cref="Staleness"/> and the <see cref="OutlierFilter"/>.</summary>
+internal sealed class ModelComparison(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, WorkerPolicies policies)
+{
+    public ClusterPace Pace => new(heartbeats.LiveWorkers, policies.Step);
+
+    /// <summary>Decides whether an exchange is an average or a state transfer, and in which direction.</summary>
+    public ExchangeAction Decide(
+        in ModelVersion own, Ledger ownLedger, in ModelInfo theirs, Ledger theirLedger, bool allowsLag = false) =>
+        Staleness.Decide(
+            new(own, ownLedger, clock.Grace), new(theirs.Version, theirLedger, theirs.Grace), Pace, endpoint.Options, allowsLag);
+
+    /// <summary>Returns the outlier filter's context for a model that includes the models of <paramref name="peers"/>.</summary>
+    public Encounter EncounterWith(in ModelInfo theirs, params ReadOnlySpan<ulong> peers)
+    {
+        // Divide by the number of peers: a worker meets each one only that often, and other peers mix their models in
+        // between.
+        (double own, long round) = (clock.Version.Clock, clock.Round);
+        double apart = Math.Abs(theirs.Clock - own);
+        foreach (ulong peer in peers)
+            apart = Math.Max(apart, (round - (endpoint.Peers.Record(peer)?.MetInRound ?? round)) / Math.Max(1.0, endpoint.Peers.Count));
+        return new(theirs.Sender, apart, theirs.Clock / Math.Max(1, own), policies.HasJumped) { PeerHasJumped = theirs.HasJumped };
+    }
+}

@@ -1,0 +1,54 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Policies;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Run.StateTransfer;
+
+/// <summary>
+/// Downloads and commits a peer's whole model: for a late join, for a stale model, and in the final merge. The model passes
+/// through <see cref="Replica.Commit"/> like any exchange, and reaches the live model with the next sync.
+/// </summary>
+internal sealed class ModelTransfer(
+    RpcEndpoint endpoint, Heartbeats heartbeats, Replica replica, ReplicaClock clock, ModelComparison comparison)
+{
+    /// <summary>The size of each fragment in bytes in tests, whose models are tiny; otherwise, null.</summary>
+    public uint? FixedFragment { get; set; }
+
+    /// <summary>Downloads a peer's model. The caller disposes the result.</summary>
+    public ValueTask<DownloadedModel> DownloadAsync(PeerRecord peer, DownloadRequest request) =>
+        new Download(endpoint, heartbeats, replica, FixedFragment, peer, request).RunAsync();
+
+    /// <summary>Downloads a peer's model, and makes it the shared state. Returns its description, or the failure.</summary>
+    public async ValueTask<Response<ModelInfo>> CopyAsync(PeerRecord peer, DownloadRequest request)
+    {
+        using DownloadedModel model = await DownloadAsync(peer, request).ConfigureAwait(false);
+        return Adopt(model);
+    }
+
+    /// <summary>Replaces the shared state with a downloaded model, unless it is an outlier or has been overtaken.</summary>
+    public Response<ModelInfo> Adopt(DownloadedModel model)
+    {
+        ModelInfo source = model.Info;
+        if (model.Body is null)
+            return new(model.Failure);
+        if (source.Round > WorkerState.MaxRounds)
+            return Failed(FailureKind.BadState, $"has the invalid step count {source.Round:N0}");
+        if (!Commit(model, new(ExchangeAction.Adopt), comparison.EncounterWith(source, source.Sender)).IsApplied)
+            return Failed(FailureKind.NothingNewer, "is not newer");
+        clock.Grace = model.WorkMeanwhile;
+        return new(default, source);
+
+        Response<ModelInfo> Failed(FailureKind kind, string what) =>
+            new(new(kind, $"the model of {endpoint.Describe(source.Sender)} {what}"));
+    }
+
+    /// <summary>Combines the shared state with a model that has arrived.</summary>
+    public CommitResult Commit(DownloadedModel model, in ExchangePlan plan, in Encounter encounter)
+    {
+        using Snapshot? own = replica.LeaseNewest();
+        return replica.Commit(plan, model.Body!, model.Info, model.Ledger, own, encounter);
+    }
+}

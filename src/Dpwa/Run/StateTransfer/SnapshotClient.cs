@@ -1,0 +1,76 @@
+using System.Runtime.CompilerServices;
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Run.StateTransfer;
+
+/// <summary>The result of a fetch.</summary>
+/// <param name="Failure">The failure, or <c>default</c> on success.</param>
+/// <param name="Info">The description of the model.</param>
+/// <param name="Body">The parameters, leased and checked; null after a failure.</param>
+internal readonly record struct Fetched(Failure Failure, ModelInfo Info = default, IncomingPayload? Body = null);
+
+/// <summary>Fetches a peer's snapshot, or a fragment of it, into a spare snapshot of this worker. It makes one call at a time.</summary>
+internal sealed class SnapshotClient(RpcEndpoint endpoint, Replica replica)
+{
+    private readonly Ledger _announced = new();
+
+    /// <summary>The ledger of the last model that has begun to arrive.</summary>
+    public Ledger Ledger { get; } = new();
+
+    /// <summary>Sends a request. The caller disposes the body.</summary>
+    /// <param name="peer">The peer.</param>
+    /// <param name="request">The request.</param>
+    /// <param name="into">For later fragments of a model, the body of the first one. The caller still owns it after a failure.</param>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    public async ValueTask<Fetched> FetchAsync(PeerRecord peer, FetchRequest request, IncomingPayload? into = null)
+    {
+        using ResponseLease response = await endpoint.Connections.AskAsync(peer, request).ConfigureAwait(false);
+        if (response.Failure.Text is not null)
+            return new(response.Failure);
+
+        (Link link, ByteRange range) = (response.Link!, request.RangeIn(replica.Layout)!.Value);
+        IncomingPayload? body = null;
+        Failure failure;
+        try
+        {
+            ModelInfo info = Accept(link, request, range);
+            body = (into ?? replica.TryRent())?.Expect(range) ?? throw link.Abort(NoMemory(link));
+            failure = await link.Transfer.CopyAsync(outgoing: null, body, range, info.Sequence).ConfigureAwait(false);
+            if (failure.Text is null)
+                return new(default, info, body);
+        }
+        catch (TransportException e)
+        {
+            failure = e.Failure;
+        }
+
+        if (into is null)
+            body?.Dispose();
+        return new(failure);
+    }
+
+    /// <summary>Returns the failure of a transfer for which this worker has no spare snapshot.</summary>
+    public static Failure NoMemory(Link link) =>
+        new(FailureKind.Busy, $"slow clients are using all the buffers needed for the model of {link.PeerName}");
+
+    /// <summary>Reads a response, and returns the description of its model if the body may be received.</summary>
+    /// <exception cref="TransportException">It may not, and the connection has been aborted.</exception>
+    private ModelInfo Accept(Link link, in FetchRequest request, ByteRange range)
+    {
+        ModelInfo info = SnapshotMessage.Read(link, _announced).Model;
+        RunStamp.RequireModel(link, replica.Layout);
+        if (request.Sequence != 0 && request.Sequence != info.Sequence)
+            throw link.Abort(new(FailureKind.Protocol, $"{link.PeerName} sent different parameters than were requested"));
+        if (link.Theirs.BodyLength is var length && length != (ulong)range.Length)
+            throw link.Abort(
+                new(FailureKind.Protocol, $"{link.PeerName} announced a body of {length:N0} bytes; expected {range.Length:N0}"));
+
+        Ledger.CopyFrom(_announced);
+        return info;
+    }
+}

@@ -1,0 +1,81 @@
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Run.StateTransfer;
+
+/// <summary>Answers fetches: sends the newest snapshot, or the one that a request names, whole or as a fragment.</summary>
+/// <param name="endpoint">This worker.</param>
+/// <param name="replica">The shared state.</param>
+/// <param name="clock">Its history.</param>
+internal sealed class SnapshotServer(RpcEndpoint endpoint, Replica replica, ReplicaClock clock)
+{
+    private readonly Lock _lock = new();
+
+    /// <summary>The numbers of the snapshots that are being sent, one for each receiver.</summary>
+    private readonly List<ulong> _serving = [];
+
+    /// <summary>The number of versions that are sent at a time. Slow receivers must not hold the memory that exchanges need.</summary>
+    public int MaxVersions { get; set; } = 2;
+
+    public FrozenSnapshots Frozen { get; } = new(endpoint);
+
+    public async ValueTask AnswerAsync(Link link, FetchRequest request)
+    {
+        using Snapshot? snapshot = TryBegin(link.Peer, request, out RefusalReason reason);
+        if (snapshot is null)
+        {
+            link.Refuse(reason);
+            return;
+        }
+
+        try
+        {
+            // This worker keeps training during a long copy. Without a common lineage, the peer would then have to copy the
+            // model again.
+            if (request is { Purpose: FetchPurpose.Copy, Sequence: 0 } && link.Record is not null && clock.Version.Lineage == 0)
+                clock.JoinLineage(lineage: 0, link.Theirs.Incarnation);
+            ByteRange range = request.RangeIn(replica.Layout)!.Value;
+            bool isMutable = snapshot.IsMutable;
+            ModelInfo info = isMutable ? clock.Info with { Sequence = snapshot.Sequence } : clock.InfoOf(snapshot, endpoint.Now);
+            if (info.Version.Lineage == 0)
+                info = info with { Version = info.Version with { Lineage = clock.Version.Lineage } };
+            link.Answer(new SnapshotMessage(info, isMutable ? clock.SharedLedger(new()) : snapshot.Ledger), range.Length);
+            await link.Transfer.CopyAsync(snapshot, incoming: null, range, snapshot.Sequence).ConfigureAwait(false);
+        }
+        finally
+        {
+            lock (_lock)
+                _serving.Remove(snapshot.Sequence);
+        }
+    }
+
+    private Snapshot? TryBegin(ulong peer, in FetchRequest request, out RefusalReason reason)
+    {
+        using Snapshot? newest = replica.LeaseNewest(), frozen = Frozen.Lease(request.Sequence);
+        lock (_lock)
+        {
+            Snapshot? wanted = request.Sequence == 0 || request.Sequence == newest?.Sequence ? newest : frozen;
+            bool isSeries = request.Fragment != default;
+
+            // An anchor is sent with the current version, which no longer describes one that has been replaced.
+            reason = wanted is null || (wanted.IsMutable && wanted != newest) ? RefusalReason.NotReady
+                : request.RangeIn(replica.Layout) is null ? RefusalReason.Unsupported
+                : !MayServe(peer, wanted.Sequence) || (isSeries && !Frozen.TryKeep(peer, wanted)) ? RefusalReason.Busy
+                : RefusalReason.None;
+            if (reason != RefusalReason.None)
+                return null;
+            _serving.Add(wanted!.Sequence);
+            return wanted.Lease();
+        }
+    }
+
+    /// <summary>
+    /// Returns true if another download may start. Unknown clients get only half of the slots, so that they cannot block
+    /// peers.
+    /// </summary>
+    private bool MayServe(ulong sender, ulong snapshot) =>
+        _serving.Count < endpoint.Options.MaxServes / (endpoint.Peers.Find(sender) is null ? 2.0 : 1)
+        && (_serving.Count < MaxVersions || _serving.Contains(snapshot) || _serving.Distinct().Count() < MaxVersions);
+}

@@ -1,0 +1,109 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Run.Training;
+
+/// <summary>Tells a worker that trains whether its run has ended, and warns before it trains on alone.</summary>
+/// <param name="endpoint">This worker.</param>
+/// <param name="heartbeats">The record.</param>
+/// <param name="notes">The markers of runs that have ended, or null.</param>
+internal sealed class RunWatch(RpcEndpoint endpoint, Heartbeats heartbeats, EndedRuns? notes)
+{
+    private RecordView? _checked;
+    private bool _hasBegun, _isAlone;
+
+    /// <summary>The time at which to warn if no peer has appeared since the start; null if no warning is pending.</summary>
+    private TimeSpan? _warnsAt;
+
+    /// <summary>The worker that has saved the model of a run that ended while this one was away; null if there is none.</summary>
+    public string? EndedBy { get => field ?? EndedByAtRelay; private set; }
+
+    /// <summary>Whether the run was stopped, or has its final model. A worker that leaves or finishes early does not end it.</summary>
+    public bool IsEnding
+    {
+        get
+        {
+            RecordView record = heartbeats.View;
+            bool isSealed = record.Saved is { Seal.EndsRun: true } || Array.Exists(record.Live, static peer => peer.Seal.EndsRun);
+            return record.Self.Stage < RunStage.Returned && (record.Stop is not null || isSealed || EndedBy is not null);
+        }
+    }
+
+    /// <summary>A relay learns only that a program has ended, which says nothing about a later run of this process.</summary>
+    private string? EndedByAtRelay =>
+        endpoint.Dialer.Relays?.EndedBy is { } worker && heartbeats.Id.Number <= 1 && !heartbeats.View.HasCompany ? worker : null;
+
+    /// <summary>
+    /// Checks once whether a restarted worker's run has already ended. Call it after the worker has tried to reach its
+    /// peers.
+    /// </summary>
+    public void Begin()
+    {
+        if (_hasBegun)
+            return;
+        _hasBegun = true;
+        RunId id = heartbeats.Id;
+        string? saver = notes?.Take(endpoint.Name, id.Standing == RunStanding.Returning ? null : id.Value);
+        bool hasPeers = endpoint.Peers.Count > 0 || endpoint.Options.Discovery is not null;
+        bool isResuming = id.Standing is RunStanding.Returning or RunStanding.Restored;
+        if (!hasPeers || !isResuming || endpoint.Peers.CountMet(static _ => false) > 0)
+            return;
+        if (saver is null && EndedBy is null)
+        {
+            // When all workers resume together, the first one is always alone for a moment. That is no reason for a warning.
+            endpoint.Log.Visible.NoPeerYet();
+            (_isAlone, _warnsAt) = (true, endpoint.Now + PeerRecord.TimeToStart);
+        }
+
+        FoundNobody(saver);
+    }
+
+    /// <summary>Reports what has changed in the record since the last step.</summary>
+    public void Check()
+    {
+        RecordView record = heartbeats.View;
+        if (ReferenceEquals(record, _checked))
+            return;
+        if (record.Stop is { } stop && _checked?.Stop is null && stop.Worker != endpoint.Name)
+            endpoint.Log.Visible.RunWasStopped(stop.Worker, stop.Reason);
+        if (record is { IsMain: true, IsFirstTrainer: false } && _checked is not { IsMain: true })
+            endpoint.Log.Visible.Sometimes("main")?.StandsInAsMain();
+        _checked = record;
+        DataCheck.Compare(record, endpoint.Log.Visible);
+
+        if (_isAlone && record.HasCompany)
+        {
+            (_isAlone, _warnsAt) = (false, null);
+            endpoint.Log.Visible.Sometimes("not alone")?.NoLongerAlone();
+        }
+
+        if (record.Live.Length > 0 || IsEnding)
+            return;
+
+        // Ignore peers that shut down cleanly: they have been logged, and would have announced any final model.
+        bool hasLostPeers = Array.Exists(record.Gone, static peer => peer is { Heartbeat: > 0, Stage: not RunStage.Left });
+        if (hasLostPeers || _isAlone)
+            FoundNobody(notes?.Take(endpoint.Name, heartbeats.Id.Value));
+    }
+
+    /// <summary>Forgets the end of the last run.</summary>
+    public void BeginNextRun() => (EndedBy, _isAlone, _warnsAt) = (null, false, null);
+
+    private void FoundNobody(string? saver)
+    {
+        saver ??= EndedBy;
+        if (saver is not null)
+        {
+            endpoint.Log.Visible.RunHasEnded(saver);
+        }
+        else if (!_isAlone || endpoint.Now >= _warnsAt)
+        {
+            _warnsAt = null;
+            endpoint.Log.Visible.Sometimes("alone")?.TrainsOnAlone();
+        }
+
+        (EndedBy, _isAlone) = (saver, true);
+    }
+}

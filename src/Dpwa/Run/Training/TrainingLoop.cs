@@ -1,0 +1,248 @@
+using Dpwa.Cluster.Membership;
+using Dpwa.Run.Progress;
+using Dpwa.Run.Replicas;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Run.Training;
+
+/// <summary>
+/// Drives a training loop by the ledger of the live model. A batch is <i>drawn</i>, perhaps long before its step by a loader that
+/// prefetches. It is <i>consumed</i> when the program trains on it, and enters the ledger at the end of that step. Only the training thread
+/// calls the methods.
+/// </summary>
+internal sealed class TrainingLoop(RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaClock clock, RunWatch watch, DataShard shard)
+{
+    /// <summary>The number of batches without a step at which the loop throws. No gradient accumulation uses this many.</summary>
+    private const int MaxWithoutStep = 10_000;
+
+    /// <summary>The number of steps, of all workers together, over which the status averages the loss.</summary>
+    private const int LossWindow = 32;
+
+    /// <summary>The progress stays below this value while the length of a stream is not known.</summary>
+    private const double MinProgress = 1e-6;
+
+    private readonly List<DrawnBatch> _drawn = [];
+    private readonly List<DrawnBatch> _consumed = [];
+    private readonly Ledger _ledger = new();
+
+    /// <summary>
+    /// The ledger including pending batches, and the state that it was computed for. It is cached for long passes without
+    /// steps.
+    /// </summary>
+    private readonly Ledger _ahead = new();
+    private (TrainingPlan Plan, long Work, long Samples)? _aheadOf;
+    private readonly RemainingTime _remaining = new();
+    private readonly AdamRamp _adam = new();
+    private SampleSelector? _selector;
+    private SchedulePosition _position = new();
+    private double? _ownGain;
+    private int _withoutStep;
+    private long _tokens;
+    private RunMetrics _windowStart;
+
+    /// <summary>The last values for the status, which other threads read.</summary>
+    private double _recentLoss = double.NaN;
+    private long _samples;
+
+    /// <summary>The training that the program has asked for; null if it has no plan.</summary>
+    public PlanRequest? Request { get; private set; }
+
+    /// <summary>The position of the schedule, from 0 to 1; null without a plan.</summary>
+    public double? Progress => Request is null ? null : _position.Value;
+
+    /// <summary>The estimated time until the plan is complete; null if it is not known.</summary>
+    public TimeSpan? TimeLeft => Request is null || _position.Value < MinProgress ? null : _remaining.Value;
+
+    /// <summary>The position and the totals of the run, as of the last step; zeros without a plan.</summary>
+    public RunMetrics Metrics { get; private set; }
+
+    /// <summary>The mean loss of the last steps of all workers; null if it is not known.</summary>
+    public double? RecentLoss => double.IsFinite(_recentLoss) ? _recentLoss : null;
+
+    /// <summary>The samples that all workers have trained on; null if the plan counts only steps.</summary>
+    public long? Samples => Request is null or { Data: DataKind.Counted, Batch: 1 } ? null : _samples;
+
+    /// <summary>The number of epochs of the plan, or 0 if it is not known.</summary>
+    public double PlannedEpochs => Request switch
+    {
+        null => 0,
+        { Unit: LengthUnit.Epochs } => Request.Length,
+        _ => (_ledger.Stream?.Sum ?? Request.Samples) is > 0 and var samples ? (double)_ledger.Total / samples : 0,
+    };
+
+    /// <inheritdoc cref="AdamRamp.Factor"/>
+    public double AdamFactor => _adam.Factor;
+
+    /// <summary>The plan, as of the last call of <see cref="Continues"/>.</summary>
+    public TrainingPlan Plan => _ledger.Plan;
+
+    /// <summary>
+    /// The number of steps per worker at the founder's batch size. With per-worker data sets, the number of this worker's
+    /// steps. It is 0 for epochs of a stream that has no declared length.
+    /// </summary>
+    public long PlannedSteps => !Plan.Exists || HasNoLength ? 0 : (long)Math.Ceiling(Request!.Data == DataKind.Own
+        ? (double)Request.SamplesOfAllEpochs / Request.Batch
+        : (double)Plan.Total / Plan.WorldSize / Plan.Batch);
+
+    /// <summary>Whether the model contains all samples that can still be read, as of the last step.</summary>
+    public bool IsComplete { get; private set; }
+
+    /// <summary>Whether this worker has peers but no rank, because it was discovered at run time without one.</summary>
+    private bool HasNoRank => shard.WorldSize <= 1 && !IsAlone;
+
+    private bool HasNoLength => Request is { Data: DataKind.Stream, Unit: LengthUnit.Epochs, Samples: 0 };
+
+    private bool IsAlone => endpoint.Peers.Count == 0 && endpoint.Options.Discovery is null;
+
+    /// <summary>Declares the program's plan. From now on, peers with other terms are refused.</summary>
+    public void Begin(PlanRequest request)
+    {
+        // Per-worker data sets are tracked by rank, so without a rank, samples can only be counted.
+        request = request.Data == DataKind.Own && HasNoRank ? request with { Data = DataKind.Counted } : request;
+        (Request, _selector, _position) = (request, new(request, HasNoRank ? -1 : shard.Rank, endpoint.Id), new());
+        (IsComplete, _withoutStep, Metrics) = (false, 0, default);
+        Discard(includingConsumed: true);
+        heartbeats.Declare(request.Terms, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : 0);
+    }
+
+    /// <summary>Returns true if the loop takes another step: samples are left, and the run has not ended.</summary>
+    /// <exception cref="InvalidOperationException">The loop makes no steps, so it would never end.</exception>
+    public bool Continues()
+    {
+        watch.Check();
+        Refresh();
+        if (IsComplete || watch.IsEnding)
+            return false;
+        return ++_withoutStep < MaxWithoutStep ? true : throw new InvalidOperationException(
+            $"The loop has yielded {MaxWithoutStep:N0} batches without a step, so it would never end. Call UpdateSend and UpdateWait (in "
+                + "Python: step) for each optimizer step.");
+    }
+
+    /// <summary>Returns the samples of the next batch. It never waits.</summary>
+    public DrawnBatch Draw(int count)
+    {
+        ReadLedger();
+        if (_aheadOf != (_ledger.Plan, _ledger.Work, _ledger.Samples))
+        {
+            _aheadOf = (_ledger.Plan, _ledger.Work, _ledger.Samples);
+            _ahead.CopyFrom(_ledger);
+            foreach (DrawnBatch pending in _consumed.Concat(_drawn))
+                pending.AddTo(_ahead);
+        }
+
+        DrawnBatch batch = _selector!.Draw(_ahead, count, IsAlone);
+        batch.AddTo(_ahead);
+        _drawn.Add(batch);
+        return batch;
+    }
+
+    /// <summary>Returns the samples of the next batch, for a reader that must know what it can forget.</summary>
+    public DrawnBatch DrawInOrder(int count)
+    {
+        DrawnBatch batch = Draw(count);
+        return batch with { FirstUnread = _selector!.FirstUnread(_ledger, batch.Shard) };
+    }
+
+    /// <summary>Takes back the last batch, because its shard of the stream has ended after <paramref name="length"/> samples.</summary>
+    public void ShardEnded(long length)
+    {
+        DrawnBatch last = _drawn is [.., { Plan.IsStream: true } batch] ? batch
+            : throw new InvalidOperationException("No batch has been drawn from a stream.");
+        _drawn.RemoveAt(_drawn.Count - 1);
+        clock.ShardEnded(last.Plan, last.Shard, length);
+        _aheadOf = null;
+    }
+
+    /// <summary>Counts tokens of the current step.</summary>
+    public void AddTokens(long count) => _tokens += count;
+
+    /// <summary>Records that the current step trains on the oldest batch that has been drawn, if there is one.</summary>
+    public void Consume()
+    {
+        if (_drawn.Count == 0)
+            return;
+        _consumed.Add(_drawn[0]);
+        _drawn.RemoveAt(0);
+    }
+
+    /// <summary>Forgets the batches that no step will train on, so that their samples are drawn again.</summary>
+    /// <param name="includingConsumed">true to forget those of the current step too, as after a pass that only evaluates.</param>
+    public void Discard(bool includingConsumed)
+    {
+        _drawn.Clear();
+        _aheadOf = null;
+        if (includingConsumed)
+            _consumed.Clear();
+    }
+
+    /// <summary>Enters a step into the ledger, before the model is shared.</summary>
+    public void Trained(double loss)
+    {
+        long samples = _consumed.Count == 0 ? 0 : _consumed.Sum(batch => batch.Count);
+        _ownGain = clock.Trained(_consumed, Tally.Of(samples, _tokens, loss));
+        heartbeats.CountStep(samples);
+        _adam.Stepped(Progress, clock.Version.Clock, heartbeats.Trainers);
+        _consumed.Clear();
+        (_withoutStep, _tokens, _aheadOf) = (0, 0, null);
+    }
+
+    /// <summary>Updates the progress from the ledger.</summary>
+    public void Refresh()
+    {
+        if (Request is null)
+            return;
+        ReadLedger();
+        double coverage = Request.Data == DataKind.Own ? CoverageOfSlowest() : _ledger.Coverage;
+        IsComplete = Request.Data == DataKind.Own ? coverage >= 1 : _ledger.IsFull;
+        if (_ownGain is { } own && Request.Data != DataKind.Own)
+            _position.Stepped(coverage, own);
+        else
+            _position.Reach(coverage);
+        _ownGain = null;
+        _remaining.Reached(_position.Value, endpoint.Now);
+        UpdateMetrics();
+    }
+
+    private void UpdateMetrics()
+    {
+        Tally tally = _ledger.Tally;
+        double step = HasNoLength ? (double)_ledger.Samples / Plan.WorldSize / Plan.Batch : _position.Value * PlannedSteps;
+        Metrics = new()
+        {
+            Step = Math.Max(Metrics.Step, step),
+            Epoch = HasNoLength && _ledger.Stream!.Sum is null ? 0 : _position.Value * PlannedEpochs,
+            Samples = _samples = tally.Samples,
+            Tokens = tally.Tokens,
+            LossSteps = tally.LossSteps,
+            LossSum = tally.LossSum,
+        };
+        if (Math.Abs(tally.LossSteps - _windowStart.LossSteps) >= LossWindow)
+            (_recentLoss, _windowStart) = (Metrics.LossSince(_windowStart), Metrics);
+        else if (_windowStart.LossSteps == 0)
+            _recentLoss = Metrics.LossSince(default);
+    }
+
+    /// <summary>Reads the live ledger. A model from a checkpoint or a peer may first need a plan with this program's terms.</summary>
+    private void ReadLedger()
+    {
+        clock.EnsurePlan(Request!, shard.Rank, HasNoRank ? endpoint.Peers.WorkerCount : shard.WorldSize, endpoint.Options.ExchangeEvery);
+        clock.LiveLedger(_ledger);
+    }
+
+    /// <summary>Returns the progress with per-worker data sets: that of the slowest worker that is still training.</summary>
+    private double CoverageOfSlowest()
+    {
+        RecordView record = heartbeats.ViewWithCounts();
+        double own = shard.Rank < Plan.WorldSize ? InLedger(shard.Rank) : Reported(record.Self);
+
+        // Also use the count that a peer reports, so that the loop ends even if no exchange with it succeeds.
+        return record.Live.Where(peer => peer.Stage == RunStage.Training)
+            .Select(peer => Math.Max(InLedger(peer.Rank), Reported(peer)))
+            .Append(own)
+            .Min();
+
+        double InLedger(int rank) => rank < Plan.WorldSize ? (double)_ledger.Cursors[rank] / TrainingPlan.WholeShare : 0;
+
+        static double Reported(WorkerEntry worker) => worker.OwnSamples == 0 ? 0 : Math.Min(1, (double)worker.Samples / worker.OwnSamples);
+    }
+}

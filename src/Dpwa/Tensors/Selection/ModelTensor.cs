@@ -1,0 +1,148 @@
+namespace Dpwa.Tensors.Selection;
+
+/// <summary>The kind of a tensor in its framework.</summary>
+internal enum TensorKind
+{
+    Parameter,
+    FrozenParameter,
+    Buffer,
+
+    /// <summary>A buffer that the caller knows to be a running statistic, whatever its name.</summary>
+    Statistic,
+
+    /// <summary>A moving average of a parameter or of a running statistic.</summary>
+    MovingAverage,
+
+    /// <summary>A tensor that an optimizer trains, but that is no part of the model.</summary>
+    Foreign,
+}
+
+/// <summary>A tensor as an adapter lists it for the <see cref="TensorSelector"/>.</summary>
+/// <param name="Name">The name, as in PyTorch's <c>named_parameters()</c> and <c>named_buffers()</c>.</param>
+/// <param name="Kind">The kind of the tensor in its framework.</param>
+/// <param name="Type">PyTorch's name of the element type, such as <c>float32</c>.</param>
+/// <param name="Shape">The dimensions.</param>
+/// <param name="Strides">The distances between neighbors in each dimension, in elements.</param>
+/// <param name="Address">The address of the first element; 0 if it is unknown.</param>
+internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, long[] Shape, long[] Strides, nint Address)
+{
+    private static readonly string[] Counting = ["bool", "uint8", "int8", "uint16", "int16", "uint32", "int32", "uint64", "int64"];
+
+    /// <summary>Whether one of the adapter's optimizers trains the tensor.</summary>
+    public bool HasOptimizer { get; init; }
+
+    /// <summary>A <see cref="Problem"/> that only the framework can see, such as "is sparse".</summary>
+    public string? FrameworkProblem { get; init; }
+
+    private ElementType? Element => Type switch
+    {
+        "float32" => ElementType.Float32,
+        "float64" => ElementType.Float64,
+        "float16" => ElementType.Float16,
+        "bfloat16" => ElementType.BFloat16,
+        _ => null,
+    };
+
+    public long Elements => Shape.Aggregate(1L, (product, dimension) => checked(product * dimension));
+
+    /// <summary>Whether the tensor can be averaged. Integer and Boolean tensors (counters, masks) and empty tensors cannot.</summary>
+    public bool HasMean => !Counting.Contains(Type) && Elements != 0;
+
+    /// <summary>
+    /// true for running means and variances, which describe the data of all workers. Frameworks and models give them the same names,
+    /// and some models register them as frozen parameters.
+    /// </summary>
+    public bool IsStatistic =>
+        Kind == TensorKind.Statistic
+        || (Kind is TensorKind.Buffer or TensorKind.FrozenParameter
+            && Name[(Name.LastIndexOf('.') + 1)..] is "running_mean" or "running_var");
+
+    public bool IsFrozen => Kind == TensorKind.FrozenParameter && !IsStatistic;
+
+    /// <summary>Whether to warn if this buffer is not averaged. BatchNorm's <c>num_batches_tracked</c> needs no warning.</summary>
+    public bool IsNotableBuffer =>
+        Kind == TensorKind.Buffer && Elements != 0 && !Name.EndsWith("num_batches_tracked", StringComparison.Ordinal);
+
+    /// <summary>
+    /// The reason why the tensor cannot be exchanged, as the end of a sentence; null if it can.
+    /// </summary>
+    public string? Problem =>
+        FrameworkProblem is not null ? FrameworkProblem
+        : Element is null ? $"has elements of type {Type}, which Dpwa cannot exchange"
+        : Shape.Zip(Strides).Any(d => d.First > 1 && d.Second == 0) ? "is expanded: several of its elements share the same memory location"
+        : null;
+
+    /// <summary>Returns the description for the layout, before large tensors are split.</summary>
+    public TensorInfo Describe(TensorRole role) => new(Name, [.. Shape], Element!.Value, role);
+
+    /// <summary>Throws if the tensor cannot be exchanged.</summary>
+    /// <exception cref="ArgumentException">The message names the tensor and says why.</exception>
+    public void ThrowIfUnusable()
+    {
+        if (Problem is { } problem)
+            throw new ArgumentException($"Tensor '{Name}' {problem}. Change it, or exclude it.");
+    }
+
+    /// <summary>
+    /// Returns the tensors whose memory is not that of an earlier tensor and does not lie within another one, so that
+    /// tied weights and views are averaged once.
+    /// </summary>
+    /// <param name="tensors">The tensors.</param>
+    /// <param name="skipsOverlapping">true to leave out one of two tensors that overlap in part, instead of
+    /// throwing.</param>
+    /// <exception cref="ArgumentException">Two tensors overlap in part.</exception>
+    public static IReadOnlyList<ModelTensor> WithoutRepeats(IReadOnlyList<ModelTensor> tensors, bool skipsOverlapping = false)
+    {
+        Region?[] regions = [.. tensors.Select(Region.Of)];
+        bool[] repeated = new bool[tensors.Count];
+        for (int i = 0; i < tensors.Count; i++)
+        {
+            // Of two tensors with the same memory, the earlier one stays.
+            for (int j = 0; j < tensors.Count && !repeated[i]; j++)
+                repeated[i] =
+                    i != j && regions[i] is { } inner && regions[j] is { } outer && outer.Covers(inner) && (j < i || !inner.Covers(outer));
+        }
+
+        List<int> kept = [.. Enumerable.Range(0, tensors.Count).Where(i => !repeated[i])];
+        List<int> byStart = [.. kept.Where(i => regions[i] is not null).OrderBy(i => regions[i]!.Start)];
+        foreach ((int a, int b) in byStart.Zip(byStart.Skip(1)))
+        {
+            if (regions[b]!.Start >= regions[a]!.End)
+                continue;
+            if (!skipsOverlapping)
+            {
+                throw new ArgumentException(
+                    $"Tensors '{tensors[a].Name}' and '{tensors[b].Name}' overlap in memory, so that part would be averaged twice. "
+                        + "Make them separate tensors, or exclude one of them.");
+            }
+
+            kept.Remove(b);
+        }
+
+        return [.. kept.Select(i => tensors[i])];
+    }
+
+    /// <summary>
+    /// A range of memory, from the first byte to one past the last. It is dense if every byte in between belongs to the
+    /// tensor. Torch has no negative strides.
+    /// </summary>
+    private sealed record Region(nint Start, nint End, bool IsDense, ModelTensor Tensor)
+    {
+        public static Region? Of(ModelTensor tensor)
+        {
+            if (tensor.Address == 0)
+                return null;
+            long elements = 1 + tensor.Shape.Zip(tensor.Strides).Sum(d => (d.First - 1) * d.Second);
+            nint end = tensor.Address + checked((nint)(elements * tensor.Element!.Value.Size()));
+            return new(tensor.Address, end, elements == tensor.Elements, tensor);
+        }
+
+        public bool Covers(Region other) =>
+            (IsDense && Start <= other.Start && other.End <= End)
+            || (
+                Start == other.Start
+                && Tensor.Type == other.Tensor.Type
+                && Tensor.Shape.AsSpan().SequenceEqual(other.Tensor.Shape)
+                && Tensor.Strides.AsSpan().SequenceEqual(other.Tensor.Strides));
+    }
+}

@@ -1,0 +1,17 @@
+using Dpwa.Monitoring;
+using Microsoft.Extensions.Logging;
+
+namespace Dpwa.Tensors.Selection;
+
+/// <summary>The warnings that every adapter logs at its start.</summary>
+internal static class SelectionWarnings
+{
+    /// <summary>Warns about tensors that the user may expect to be averaged but that are not.</summary>
+    public static void WarnOf(this ILogger log, TensorSelection selection)
+    {
+        if (selection.OwnBuffers.Count > 0)
+            log.OwnBuffers(NameFilter.List(selection.OwnBuffers, most: 5), selection.OwnBuffers[0]);
+        if (selection.TrainedAsCopies.Count > 0)
+            log.OptimizerTrainsCopies(NameFilter.List(selection.TrainedAsCopies, most: 5));
+    }
+}

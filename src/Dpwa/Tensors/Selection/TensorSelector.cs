@@ -1,0 +1,71 @@
+namespace Dpwa.Tensors.Selection;
+
+/// <summary>
+/// Decides which tensors of a model are exchanged, and in which role. Adapters only list their tensors, so workers of all frameworks
+/// get the same layout for the same model.
+/// </summary>
+/// <param name="filter">The user's patterns.</param>
+/// <param name="includesFrozen">true to exchange frozen parameters too.</param>
+internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
+{
+    /// <summary>Selects tensors, in the order of the list. Memory that several tensors share is selected once.</summary>
+    /// <exception cref="DpwaConfigurationException">A pattern matches nothing, or nothing is selected.</exception>
+    /// <exception cref="ArgumentException">A selected tensor cannot be exchanged, or two of them overlap in part.</exception>
+    public TensorSelection Select(IReadOnlyList<ModelTensor> tensors)
+    {
+        ModelTensor[] candidates = [.. tensors.Where(t => RoleOf(t) is not null && (includesFrozen || !t.IsFrozen))];
+        if (candidates.Length == 0)
+        {
+            throw new DpwaConfigurationException([new(null, 0, 0, "The model has no parameters to exchange: there are none, or all are "
+                + "frozen. (The constructor of a TorchSharp module must call RegisterComponents() at its end.)")]);
+        }
+
+        ModelTensor[] ownBuffers = [.. tensors.Where(t => t.IsNotableBuffer && RoleOf(t) is null)];
+        ModelTensor[] frozen = [.. tensors.Where(t => !includesFrozen && t.IsFrozen)];
+        filter.ThrowIfUseless(NamesOf(candidates), NamesOf(ownBuffers), NamesOf(frozen));
+        ModelTensor[] accepted = [.. candidates.Where(t => filter.Accepts(t.Name))];
+        Array.ForEach(accepted, t => t.ThrowIfUnusable());
+        SelectedTensor[] model = [.. ModelTensor.WithoutRepeats(accepted).Select(t => new SelectedTensor(t, t.Describe(RoleOf(t)!.Value)))];
+
+        ModelTensor[] trained = [.. model.Select(s => s.Tensor).Where(t => t.Kind == TensorKind.Parameter)];
+        HashSet<nint> addresses = [.. model.Select(s => s.Tensor.Address).Where(address => address != 0)];
+        return new()
+        {
+            Model = model,
+            Frozen = [.. frozen.Where(t => t.HasMean && filter.Accepts(t.Name) && !addresses.Contains(t.Address))],
+            OwnBuffers = [.. NamesOf(ownBuffers).Where(filter.Accepts)],
+            TrainedAsCopies = TrainedAsCopies(trained, tensors),
+        };
+    }
+
+    /// <summary>
+    /// Returns the exchangeable tensors of a model that has changed, including frozen ones. Unusable tensors are skipped
+    /// instead of causing an exception, because training must continue.
+    /// </summary>
+    public IReadOnlyList<ModelTensor> Usable(IEnumerable<ModelTensor> tensors) => ModelTensor.WithoutRepeats(
+        [.. tensors.Where(t => RoleOf(t) is not null && filter.Accepts(t.Name) && t.Problem is null)], skipsOverlapping: true);
+
+    /// <summary>
+    /// Detects master weights: returns the parameters that no optimizer trains, if an optimizer trains tensors of matching
+    /// size outside the model, individually or flattened. Either condition alone is normal, as with a loss that has
+    /// parameters, or an optimizer that the adapter was not given.
+    /// </summary>
+    private static string[] TrainedAsCopies(ModelTensor[] trained, IReadOnlyList<ModelTensor> all)
+    {
+        long[] foreign = [.. all.Where(t => t.Kind == TensorKind.Foreign).Select(t => t.Elements)];
+        ModelTensor[] orphans = [.. trained.Where(t => !t.HasOptimizer)];
+        bool areAll = foreign.Length > 0 && (orphans.Length == trained.Length || foreign.Sum() >= orphans.Sum(t => t.Elements));
+        return NamesOf(orphans.Where(t => areAll || foreign.Contains(t.Elements)));
+    }
+
+    private static string[] NamesOf(IEnumerable<ModelTensor> tensors) => [.. tensors.Select(t => t.Name)];
+
+    /// <summary>Returns a tensor's role in averaging, or null if it stays local, such as a mask, a memory bank or a counter.</summary>
+    private TensorRole? RoleOf(ModelTensor tensor) =>
+        !tensor.HasMean || tensor.Kind == TensorKind.Foreign ? null
+        : tensor.Kind == TensorKind.MovingAverage ? TensorRole.MovingAverage
+        : tensor.IsStatistic ? TensorRole.Statistic
+        : tensor.Kind != TensorKind.Buffer ? TensorRole.Parameter
+        : filter.Names(tensor.Name) ? TensorRole.Statistic
+        : null;
+}

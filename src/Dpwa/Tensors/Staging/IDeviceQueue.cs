@@ -1,0 +1,59 @@
+namespace Dpwa.Tensors.Staging;
+
+/// <summary>
+/// A model on an asynchronous device, such as a GPU: the training thread queues transfers after a step and continues
+/// without waiting. If an <see cref="IParameterSet"/> implements this, <see cref="IParameterSet.Synchronize"/> also waits
+/// for those transfers.
+/// </summary>
+internal interface IDeviceQueue
+{
+    /// <summary>The number of host buffers.</summary>
+    const int Buffers = 4;
+
+    /// <summary>Whether the current model can be staged in this way, as of the last <see cref="IParameterSet.Synchronize"/>.</summary>
+    bool CanQueue { get; }
+
+    /// <summary>The size of each buffer. Once the device has been able to queue, the buffers never change.</summary>
+    int BufferBytes { get; }
+
+    /// <summary>
+    /// Called with a ticket when its transfers and all earlier ones have completed. Never call it on the training thread.
+    /// </summary>
+    Action<long>? Arrived { get; set; }
+
+    /// <summary>Returns a host buffer. Any thread may call it.</summary>
+    Span<byte> Buffer(int index);
+
+    /// <summary>Queues transfers in their order. Returns false, and queues none, if that is not possible for the current model.</summary>
+    /// <param name="transfers">The changes from one buffer are adjacent. All reads have one buffer, and reach it after them.</param>
+    /// <param name="ticket">A number that rises with each call.</param>
+    bool TryQueue(ReadOnlySpan<DeviceTransfer> transfers, long ticket);
+}
+
+/// <summary>The operation that a device applies to a range. The values are part of the C interface.</summary>
+internal enum TransferAction
+{
+    /// <summary>Copies it into the buffer.</summary>
+    Read,
+
+    /// <summary>Adds the values in the buffer to it.</summary>
+    Add,
+
+    /// <summary>Like <see cref="Add"/>, but never reduces a value by more than half, so that a variance stays positive.</summary>
+    AddToVariance,
+
+    /// <summary>
+    /// Applies the <see cref="IndexUpdate"/>s in the buffer, whose indices are distinct and count from the start of the range. The length
+    /// of the range is their size in bytes.
+    /// </summary>
+    Update,
+}
+
+/// <summary>A range of the model and its location in a host buffer.</summary>
+internal readonly record struct DeviceTransfer(TransferAction Action, TensorRange Range, int Buffer, int Offset);
+
+/// <summary>A change of one element: <c>x[Index] ← Scale · x[Index] + Offset</c>. The layout is part of the C interface.</summary>
+internal readonly record struct IndexUpdate(int Index, float Scale, float Offset)
+{
+    public const int Size = 12;
+}

@@ -1,0 +1,191 @@
+namespace Dpwa.Tensors.Staging;
+
+/// <summary>A method's transfers in one step on a device: changes of the live model, and reads of it. Jobs are reused.</summary>
+internal interface IDeviceJob
+{
+    /// <summary>Fills the job's host buffers.</summary>
+    void Prepare();
+
+    /// <summary>Returns the transfers, when the training thread queues the job.</summary>
+    ReadOnlySpan<DeviceTransfer> Begin();
+
+    /// <summary>Processes the reads, which have arrived.</summary>
+    void Complete();
+
+    /// <summary>Forgets a prepared job. If <paramref name="isLost"/> is true, the model must get its changes in another way.</summary>
+    void Drop(bool isLost);
+}
+
+/// <summary>Stages a model on a device without blocking the training thread, which only queues a job that is ready.</summary>
+/// <remarks>
+/// The thread that reports the completion of a job processes it, and prepares it again. A step that finds no job ready loses nothing,
+/// because the next job includes it.
+/// </remarks>
+/// <param name="device">The device of the model.</param>
+/// <param name="synchronize">Waits until the device has finished the step and all queued transfers.</param>
+internal sealed class StagingQueue(IDeviceQueue device, Action synchronize)
+{
+    /// <summary>_work is held while a job is processed. _lock is taken after it, and is the only lock that a step takes.</summary>
+    private readonly Lock _work = new(), _lock = new();
+
+    // Each job is in one of these, except while it is processed.
+    private readonly Queue<IDeviceJob> _idle = [], _ready = [];
+    private readonly Queue<(IDeviceJob Job, long Ticket)> _queued = [];
+
+    /// <summary>The jobs that the device has not accepted.</summary>
+    private readonly HashSet<IDeviceJob> _lost = [];
+
+    private Action? _deferred;
+    private long _ticket;
+    private volatile bool _isRunning;
+
+    public IDeviceQueue Device => device;
+
+    /// <summary>Whether jobs are being prepared.</summary>
+    public bool IsRunning => _isRunning;
+
+    /// <summary>Whether the last step found no job ready, so that its progress has not been read.</summary>
+    public bool HasSkippedStep { get; private set; }
+
+    /// <summary>Replaces the jobs, which take turns, with those of another method. Call <see cref="Discard"/> first.</summary>
+    public void Use(params IDeviceJob[] jobs)
+    {
+        _idle.Clear();
+        Array.ForEach(jobs, _idle.Enqueue);
+        device.Arrived = Arrived;
+    }
+
+    /// <summary>Prepares the first jobs, if the device can queue them and none is lost. Returns <see cref="IsRunning"/>.</summary>
+    public bool TryStart()
+    {
+        if (_isRunning || _lost.Count > 0 || !device.CanQueue)
+            return _isRunning;
+        lock (_work)
+        {
+            while (_idle.TryDequeue(out IDeviceJob? job))
+                Prepare(job);
+            return _isRunning = true;
+        }
+    }
+
+    /// <summary>Queues the next job, if one is ready. Returns false if the device refuses it.</summary>
+    public bool TryQueue()
+    {
+        (IDeviceJob? job, long ticket, bool isQueued) = (null, ++_ticket, false);
+        lock (_lock)
+        {
+            if (HasSkippedStep = !_ready.TryDequeue(out job))
+                return true;
+            _queued.Enqueue((job!, ticket));
+        }
+
+        try
+        {
+            return isQueued = device.TryQueue(job!.Begin(), ticket);
+        }
+        finally
+        {
+            // No later job may complete this one, so the next step pauses.
+            if (!isQueued && _lost.Add(job!))
+                _isRunning = false;
+        }
+    }
+
+    /// <summary>Runs an action as soon as a job is ready again. Returns false instead if there is nothing to wait for.</summary>
+    public bool TryDefer(Action action)
+    {
+        lock (_lock)
+            return (_deferred = _isRunning && _ready.Count == 0 ? action : null) is not null;
+    }
+
+    /// <summary>Prepares a job once more if it is ready, so that it includes the latest changes.</summary>
+    public void Refresh(IDeviceJob job)
+    {
+        lock (_work)
+        {
+            if (_isRunning && TakeReady(only: job) is not null)
+                Prepare(job);
+        }
+
+        RunDeferred();
+    }
+
+    /// <summary>After a pause, runs the jobs that are ready.</summary>
+    public void Flush()
+    {
+        if (_ready.Count == 0)
+            return;
+        while (_ready.Count > 0 && TryQueue())
+        {
+        }
+
+        Pause();
+        Discard(isLost: true);
+    }
+
+    /// <summary>After a pause, drops the jobs that are ready; see <see cref="IDeviceJob.Drop"/>.</summary>
+    public void Discard(bool isLost)
+    {
+        lock (_work)
+        {
+            for (HasSkippedStep = false; TakeReady() is { } job; _idle.Enqueue(job))
+                job.Drop(isLost);
+        }
+    }
+
+    /// <summary>Waits for the device, processes the jobs that were queued, and stops preparing them.</summary>
+    public void Pause()
+    {
+        synchronize();
+        lock (_lock)
+            (_isRunning, _deferred) = (false, null);
+        Arrived(long.MaxValue);
+    }
+
+    private void Arrived(long ticket)
+    {
+        lock (_work)
+        {
+            while (TakeQueued(ticket) is { } job)
+            {
+                if (ticket == long.MaxValue && _lost.Remove(job))
+                    job.Drop(isLost: true);
+                else
+                    job.Complete();
+                if (_isRunning)
+                    Prepare(job);
+                else
+                    _idle.Enqueue(job);
+            }
+        }
+
+        RunDeferred();
+    }
+
+    private void Prepare(IDeviceJob job)
+    {
+        job.Prepare();
+        lock (_lock)
+            _ready.Enqueue(job);
+    }
+
+    private IDeviceJob? TakeReady(IDeviceJob? only = null)
+    {
+        lock (_lock)
+            return _ready.TryPeek(out IDeviceJob? job) && (only ?? job) == job ? _ready.Dequeue() : null;
+    }
+
+    private IDeviceJob? TakeQueued(long ticket)
+    {
+        lock (_lock)
+            return _queued.Count > 0 && _queued.Peek().Ticket <= ticket ? _queued.Dequeue().Job : null;
+    }
+
+    private void RunDeferred()
+    {
+        Action? action;
+        lock (_lock)
+            (action, _deferred) = _ready.Count > 0 ? (_deferred, null) : (default(Action), _deferred);
+        action?.Invoke();
+    }
+}

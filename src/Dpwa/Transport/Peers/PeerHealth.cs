@@ -1,0 +1,144 @@
+namespace Dpwa.Transport.Peers;
+
+/// <summary>
+/// The failures of a peer. Its flow-control score is from 10 to 1000: +10 for a success, −100 for a failure, and every
+/// 30 s, half of the difference to the maximum is restored. After a failure it is not asked for a while (exponential back-off with
+/// jitter), but it is never dropped.
+/// </summary>
+internal sealed class PeerHealth
+{
+    public const double MaxScore = 1000;
+    public static readonly TimeSpan MaxBackOff = TimeSpan.FromSeconds(30);
+
+    private const double MinScore = 10;
+    private const double Reward = 10;
+    private const double Penalty = 100;
+    private static readonly TimeSpan ScoreHalfLife = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan FirstBackOff = TimeSpan.FromMilliseconds(100);
+
+    /// <summary>The time from which a failed attempt counts as a stall.</summary>
+    private static readonly TimeSpan Stall = TimeSpan.FromMilliseconds(500);
+
+    /// <summary>
+    /// The number of times that an earlier incarnation must reappear before two processes are assumed to use the same
+    /// name. One late message from a process that has ended is possible, but not several.
+    /// </summary>
+    private const int MinReturnsOfDuplicate = 3;
+    public static readonly TimeSpan DuplicateNameMemory = TimeSpan.FromMinutes(1);
+
+    private double _score = MaxScore;
+    private TimeSpan _scoredAt;
+    private TimeSpan _retryAt = TimeSpan.MinValue;
+
+    /// <summary>The end of the back-off after a failure that stalled this worker. Only a restart of the peer shortens it.</summary>
+    private TimeSpan? _stalledUntil;
+    private int _backOffs;
+    private uint _kindsReported;
+    private ulong _formerIncarnation;
+    private int _returns;
+    private TimeSpan _returnedAt;
+
+    /// <summary>Whether the peer has shut down.</summary>
+    public bool Left { get; private set; }
+
+    /// <summary>The last failure; none if the peer has succeeded since.</summary>
+    public Failure LastFailure { get; private set; }
+
+    public long Failures { get; private set; }
+
+    /// <summary>
+    /// The number of failed attempts since the last success. The back-off has its own counter, which is reset whenever the
+    /// peer sends a message.
+    /// </summary>
+    public long FailuresInARow { get; private set; }
+
+    /// <summary>The number of bad payloads: damaged, not finite or against the protocol.</summary>
+    public long BadPayloads { get; private set; }
+
+    public double Score(TimeSpan now) =>
+        _score == MaxScore ? MaxScore : MaxScore - (MaxScore - _score) * Math.Pow(2, -((now - _scoredAt) / ScoreHalfLife));
+
+    public bool IsAvailable(TimeSpan now) => now >= _retryAt;
+
+    /// <summary>Whether two processes with this peer's name have recently sent messages to this worker.</summary>
+    public bool HasDuplicateName(TimeSpan now) => _returns >= MinReturnsOfDuplicate && now < _returnedAt + DuplicateNameMemory;
+
+    /// <summary>Records a successful exchange.</summary>
+    public void Succeeded(TimeSpan now)
+    {
+        (_score, _scoredAt) = (Math.Min(MaxScore, Score(now) + Reward), now);
+        (LastFailure, FailuresInARow, _kindsReported) = (default, 0, 0);
+        EndBackOff();
+    }
+
+    /// <summary>
+    /// Records a failed attempt, and how long it took. Returns true if it is the first failure of its kind since the last success,
+    /// which should be logged; otherwise, false.
+    /// </summary>
+    public bool Failed(TimeSpan now, in Failure failure, TimeSpan cost, double jitter, bool mayBeStarting = false)
+    {
+        uint kind = 1u << (int)(mayBeStarting ? FailureKind.NotReady : failure.IsAway ? FailureKind.Unreachable : failure.Kind);
+        bool isFirstOfKind = (_kindsReported & kind) == 0;
+        _kindsReported |= kind;
+        (_score, _scoredAt) = (Math.Max(MinScore, Score(now) - Penalty), now);
+        LastFailure = failure;
+        Failures += failure.IsNormal ? 0 : 1;
+        BadPayloads += failure.IsBadPayload ? 1 : 0;
+        FailuresInARow++;
+
+        // A fast failure costs little, so it is retried soon. After a timeout, the peer is skipped for at least as long
+        // again.
+        TimeSpan first = cost > FirstBackOff ? cost : FirstBackOff, max = cost > MaxBackOff ? cost : MaxBackOff;
+        TimeSpan next = first * Math.Pow(2, Math.Min(_backOffs++, 10));
+        BackOff(now, next < max ? next : max, jitter);
+        if (cost > Stall && !failure.IsConnectFailure)
+            _stalledUntil = _retryAt;
+        return isFirstOfKind;
+    }
+
+    /// <summary>
+    /// Records that the peer has shut down. It is asked again when it sends a message, or after the longest back-off.
+    /// </summary>
+    public void SaidGoodbye(TimeSpan now, double jitter)
+    {
+        Left = true;
+        BackOff(now, MaxBackOff, jitter);
+    }
+
+    /// <summary>Records that a message came from another incarnation of the peer than the one before.</summary>
+    public void Restarted(TimeSpan now, ulong before, ulong incarnation)
+    {
+        if (incarnation == _formerIncarnation)
+            (_returns, _returnedAt) = (now < _returnedAt + DuplicateNameMemory ? _returns + 1 : 1, now);
+        _formerIncarnation = before;
+    }
+
+    /// <summary>Records a message of the peer. If it was restarted, its score and its back-off are reset.</summary>
+    public void MessageReceived(TimeSpan now, bool isRenewed)
+    {
+        bool wasAway =
+            Left
+            || LastFailure.Kind
+                is FailureKind.Unreachable
+                    or FailureKind.Closed
+                    or FailureKind.Broken
+                    or FailureKind.Leaving
+                    or FailureKind.NoRoute
+                    or FailureKind.NotReady;
+        if (isRenewed)
+            (_score, _scoredAt) = (MaxScore, now);
+        if (isRenewed || (wasAway && _stalledUntil is null))
+            EndBackOff();
+        else if (wasAway)
+            (Left, _retryAt) = (false, _stalledUntil!.Value);
+    }
+
+    /// <summary>Starts a back-off with ±25 % jitter. It never shortens a back-off that is already running.</summary>
+    private void BackOff(TimeSpan now, TimeSpan delay, double jitter)
+    {
+        TimeSpan next = now + delay * (0.75 + 0.5 * jitter);
+        _retryAt = next > _retryAt ? next : _retryAt;
+    }
+
+    private void EndBackOff() => (Left, _retryAt, _backOffs, _stalledUntil) = (false, TimeSpan.MinValue, 0, null);
+}

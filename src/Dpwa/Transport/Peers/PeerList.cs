@@ -1,0 +1,51 @@
+using System.Collections.Immutable;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Transport.Peers;
+
+/// <summary>An immutable list of the workers of a cluster, which all workers in a process can share.</summary>
+internal sealed class PeerList
+{
+    private readonly Dictionary<ulong, int> _indexById;
+    private readonly Lazy<ILookup<string, int>> _byHost;
+    private readonly Lazy<ImmutableArray<string>> _names;
+
+    /// <summary>Creates a list of workers, in the order of the configuration.</summary>
+    /// <exception cref="ArgumentException">Two workers have the same name.</exception>
+    public PeerList(IEnumerable<WorkerAddress> workers)
+    {
+        Workers = [.. workers];
+        Ids = [.. Workers.Select(n => Envelope.IdOf(n.Name))];
+        _indexById = Ids.Select((id, index) => KeyValuePair.Create(id, index)).ToDictionary();
+        _names = new(() => [.. Workers.Select(worker => worker.Name)]);
+        _byHost = new(() => Enumerable.Range(0, Workers.Length).ToLookup(index => Workers[index].Host, StringComparer.Ordinal));
+    }
+
+    /// <summary>The workers.</summary>
+    public ImmutableArray<WorkerAddress> Workers { get; }
+
+    /// <summary>The names of the workers, at the same indices.</summary>
+    public ImmutableArray<string> Names => _names.Value;
+
+    /// <summary>The IDs of the workers, at the same indices.</summary>
+    public ImmutableArray<ulong> Ids { get; }
+
+    public WorkerAddress? Find(ulong id) => _indexById.TryGetValue(id, out int index) ? Workers[index] : null;
+
+    /// <summary>Returns the index of a worker, or −1.</summary>
+    public int IndexOf(ulong id) => _indexById.TryGetValue(id, out int index) ? index : -1;
+
+    /// <summary>Returns the index of the worker with a name, or −1.</summary>
+    public int IndexOf(string name) => IndexOf(Envelope.IdOf(name));
+
+    /// <summary>Returns the indices of all workers on the same machine as a given worker, including that worker.</summary>
+    public IEnumerable<int> OnMachineOf(int index) => _byHost.Value[Workers[index].Host];
+
+    /// <summary>Returns the list with one more worker, or with a changed address.</summary>
+    public PeerList With(WorkerAddress worker) => IndexOf(worker.Name) is var index and >= 0
+        ? new(Workers.SetItem(index, worker))
+        : new(Workers.Add(worker));
+
+    /// <summary>Returns the list without a worker.</summary>
+    public PeerList Without(string name) => new(Workers.Where(n => n.Name != name));
+}

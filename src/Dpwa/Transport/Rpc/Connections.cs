@@ -1,0 +1,419 @@
+using System.Runtime.CompilerServices;
+using Dpwa.Monitoring;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Transport.Rpc;
+
+/// <summary>
+/// Manages the connections to peers. Requests can use a connection in either direction, so a peer behind a firewall can
+/// take part through the connections that it opens.
+/// </summary>
+internal sealed class Connections(RpcEndpoint endpoint)
+{
+    /// <summary>The maximum number of connections that are opened in the background. Each blocks a thread.</summary>
+    public const int MaxConnecting = 16;
+
+    private readonly Lock _lock = new();
+    private readonly ConnectionLimits _limits = new(endpoint);
+    private readonly RequestQueue _requests = new(endpoint);
+
+    // For each peer, the outgoing connection, and the incoming connection on which it last sent a request.
+    private readonly Dictionary<ulong, Link> _mine = [], _theirs = [];
+    private Func<Link, ValueTask>? _answer;
+    private Action<Link>? _notified;
+
+    private enum Purpose
+    {
+        Call,
+        Spare,
+        Exclusive,
+    }
+
+    /// <summary>Whether one exchange serves both workers, so that they need only one connection.</summary>
+    public bool ExchangesAreMutual { get; set; }
+
+    /// <summary>Returns the peers of the kept connections, the newest first.</summary>
+    public PeerRecord[] Kept()
+    {
+        lock (_lock)
+            return [.. _limits.Kept.Select(link => link.Record).OfType<PeerRecord>()];
+    }
+
+    /// <summary>
+    /// Sends a request, after this worker's earlier ones to that peer have ended. The caller disposes the response to end the call.
+    /// </summary>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    public async ValueTask<ResponseLease> AskAsync<T>(PeerRecord peer, T request)
+        where T : IMessage
+    {
+        await _requests.WaitForTurnAsync(peer.Id).ConfigureAwait(false);
+        try
+        {
+            return await AskOnAnyAsync(peer, request).ConfigureAwait(false) with { Turn = (_requests, peer.Id) };
+        }
+        catch
+        {
+            _requests.EndTurn(peer.Id);
+            throw;
+        }
+    }
+
+    /// <summary>
+    /// Sends a request on a new connection that no other call uses, and that does not count towards the limit. The caller aborts the
+    /// connection and then disposes the response.
+    /// </summary>
+    public async ValueTask<ResponseLease> AskExclusivelyAsync<T>(PeerRecord peer, T request)
+        where T : IMessage
+    {
+        try
+        {
+            Link link = await ConnectAsync(peer, Purpose.Exclusive).ConfigureAwait(false);
+            ResponseLease response = await AskOnAsync(link, peer, request).ConfigureAwait(false);
+            if (response.Link is null)
+                link.Abort();
+            return response;
+        }
+        catch (TransportException e)
+        {
+            peer.IsUnreachable = true;
+            return new(null, e.Failure, e.InnerException);
+        }
+    }
+
+    /// <summary>
+    /// Sends a request on an open connection or a new one, and falls back to the peer's incoming connection if that fails.
+    /// </summary>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    private async ValueTask<ResponseLease> AskOnAnyAsync<T>(PeerRecord peer, T request)
+        where T : IMessage
+    {
+        Link? open = Find(peer, isForExchange: request.Type is MessageType.Offer or MessageType.MapRequest);
+        TimeSpan began = endpoint.Now, idle = began - (open?.LastUsed ?? default);
+        ResponseLease response = open is null ? default : await AskOnAsync(open, peer, request).ConfigureAwait(false);
+        if (open is null || (response.Link is null && WasStale(open, idle) && !endpoint.IsClosing))
+        {
+            try
+            {
+                Link opened = await ConnectAsync(peer).ConfigureAwait(false);
+                response = await AskOnAsync(opened, peer, request).ConfigureAwait(false);
+            }
+            catch (TransportException e)
+            {
+                (response, peer.IsUnreachable) = (new(null, e.Failure, e.InnerException), true);
+            }
+        }
+
+        bool hasFailed = response is { Link: null, Failure.IsNormal: false } && !endpoint.IsClosing;
+        if (!hasFailed || Find(_theirs, peer.Id) is not { } theirs || theirs == open)
+            return response;
+
+        // If the incoming connection has been silent too, the peer is stalled, and retrying there would only double the
+        // wait.
+        if (response.Failure.Kind == FailureKind.TimedOut && theirs.LastUsed <= began + (endpoint.Now - began) / 2)
+            return response;
+        peer.IsUnreachable = true;
+        return await AskOnAsync(theirs, peer, request).ConfigureAwait(false);
+    }
+
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    private async ValueTask<ResponseLease> AskOnAsync<T>(Link link, PeerRecord peer, T request)
+        where T : IMessage
+    {
+        if (endpoint.IsClosing && !link.IsUsed)
+            return new(null, new(FailureKind.Leaving, "the request was canceled"));
+        TimeSpan asked = endpoint.Now;
+        Envelope envelope = endpoint.NewEnvelope(request.Type, request.Type.IsForAnyone() ? 0 : peer.Id);
+        await link.AskAsync(envelope, request).ConfigureAwait(false);
+        return ResponseOn(link, peer, envelope, asked);
+    }
+
+    /// <summary>
+    /// Returns true if a request has failed because its connection was stale: the peer was restarted, or a firewall has dropped the state
+    /// of the idle connection.
+    /// </summary>
+    private bool WasStale(Link link, TimeSpan idle) => link.HasEnded && link.Error?.Failure.Kind switch
+    {
+        null => true,
+        FailureKind.Broken or FailureKind.Closed => link.IsUsed,
+        FailureKind.TimedOut => link.IsUsed && idle >= endpoint.Options.Timeout,
+        _ => false,
+    };
+
+    /// <summary>Returns the validated response to a request, or the failure.</summary>
+    private ResponseLease ResponseOn(Link link, PeerRecord peer, in Envelope request, TimeSpan asked)
+    {
+        if (link.HasEnded)
+            return new(null, link.Error?.Failure ?? new(FailureKind.Closed, $"{link.PeerName} closed the connection"));
+        if (!link.HasAnswer)
+            return new(null, link.Busy);
+        if (MessageChecks.OfAnswer(link, request) is { Text: not null } fault)
+        {
+            link.Abort();
+            link.Release();
+            return new(null, fault);
+        }
+
+        endpoint.MessageReceived(link);
+        peer.Answered(endpoint.Now, endpoint.Now - asked, isOnOwnConnection: link.IsMine);
+        return new(link, link.Theirs.Type == MessageType.Refusal ? MessageChecks.OfRefusal(link, link.Theirs.Reason) : default);
+    }
+
+    /// <summary>
+    /// Returns an open connection for a request to a peer, or null if this worker should open one. Simultaneous requests on
+    /// one connection collide, so pulls prefer their own. Swaps can share one.
+    /// </summary>
+    public Link? Find(PeerRecord peer, bool isForExchange = true)
+    {
+        if (Find(_mine, peer.Id) is { } mine)
+            return mine;
+        if (Find(_theirs, peer.Id) is not { } theirs)
+            return null;
+        bool isEnough = (isForExchange && ExchangesAreMutual) || (endpoint.AvoidsConnecting && !peer.HasAccepted);
+
+        return peer.IsUnreachable || isEnough ? theirs : null;
+    }
+
+    /// <summary>Returns true if a connection to a peer is open, whichever side has opened it; otherwise, false.</summary>
+    public bool IsConnected(ulong peer) => (Find(_mine, peer) ?? Find(_theirs, peer)) is not null;
+
+    /// <summary>Opens a connection without a request, so that no call has to wait for it. Returns null if that fails.</summary>
+    public async ValueTask<Link?> TryOpenAsync(PeerRecord peer)
+    {
+        try
+        {
+            Link link = await ConnectAsync(peer, Purpose.Spare).ConfigureAwait(false);
+            return link.HasEnded ? null : link;
+        }
+        catch (TransportException)
+        {
+            return null;
+        }
+    }
+
+    /// <summary>Serves a connection that a peer has opened.</summary>
+    public async ValueTask AcceptedAsync(IDuplex duplex)
+    {
+        var link = new Link(duplex, endpoint);
+        Link? evicted;
+        lock (_lock)
+            evicted = _limits.Accepted(link);
+        evicted?.Abort();
+        if (evicted != link)
+            await link.ServeAsync(_answer ??= AnswerAsync, _notified ??= Notified).ConfigureAwait(false);
+        Ended(link);
+    }
+
+    /// <summary>Answers a request. From now on, this worker can ask the peer on the same connection, too.</summary>
+    private ValueTask AnswerAsync(Link link)
+    {
+        if (endpoint.Misdirected(link.Theirs) is { } reason)
+            return link.RefuseAsync(reason);
+        Register(link);
+        return endpoint.Owner?.AnswerAsync(link) ?? link.RefuseAsync(RefusalReason.Unsupported);
+    }
+
+    /// <summary>
+    /// Dispatches a peer's heartbeat or goodbye. One from an unknown sender closes the connection without an explanation.
+    /// </summary>
+    private void Notified(Link link)
+    {
+        bool isExpected = endpoint.Misdirected(link.Theirs) is null && (link.Peer == 0 || link.Theirs.Sender == link.Peer);
+        if (isExpected && link.Theirs.Type != MessageType.Goodbye)
+            Register(link);
+        if (isExpected && link.Record is not null)
+            endpoint.Owner?.Notified(link);
+        else
+            link.Abort();
+    }
+
+    /// <summary>Records the sender of a request or a heartbeat as the peer of its connection.</summary>
+    private void Register(Link link)
+    {
+        // Otherwise, requests to two peers would share the connection.
+        if (link.CarriesOwnRequests && link.Theirs.Sender != link.Peer)
+            throw new TransportException(new(FailureKind.Protocol, $"{link.PeerName} sent a request under another worker's name"));
+        endpoint.MessageReceived(link);
+        Link? evicted;
+        lock (_lock)
+        {
+            link.Peer = link.Theirs.Sender;
+            if (link is { Record: not null, IsMine: false, Theirs.Type: not MessageType.StreamRequest })
+                (_theirs[link.Peer], link.CarriesOwnRequests) = (link, true);
+            evicted = _limits.Used(link);
+        }
+
+        if (evicted == link)
+            link.Abort();
+        else
+            evicted?.Retire();
+    }
+
+    /// <summary>
+    /// Tells the peers that this worker shuts down, and ends the connections. Returns false if a call is still in progress; call it again
+    /// then.
+    /// </summary>
+    public bool TryClose(byte[] record)
+    {
+        bool areClosed = true;
+        foreach (Link link in All())
+            areClosed &= link.TrySayGoodbye(record);
+        return areClosed;
+    }
+
+    /// <summary>Aborts the connections with a call in progress.</summary>
+    public void AbortBusy()
+    {
+        foreach (Link link in All().Where(link => !link.IsFree))
+            link.Abort();
+    }
+
+    /// <summary>
+    /// Closes the outgoing connection after a swap if it is unlikely to be reused, to free a thread on both sides. With
+    /// a pull, the peer may still need it for the opposite direction.
+    /// </summary>
+    public void Finished(PeerRecord peer)
+    {
+        if (ExchangesAreMutual && _limits.RarelyMeetsAgain && Find(_mine, peer.Id) is { } link)
+            link.Retire();
+    }
+
+    /// <summary>Ends the connections to a peer that has been removed or has moved.</summary>
+    public void Drop(ulong peer)
+    {
+        Find(_mine, peer)?.Abort();
+        Find(_theirs, peer)?.Abort();
+    }
+
+    /// <summary>Exempts a connection from the limits, because it no longer carries requests.</summary>
+    public void Detach(Link link)
+    {
+        lock (_lock)
+            _limits.Remove(link);
+    }
+
+    public Link[] All()
+    {
+        lock (_lock)
+            return _limits.All;
+    }
+
+    private Link? Find(Dictionary<ulong, Link> links, ulong peer)
+    {
+        lock (_lock)
+            return links.GetValueOrDefault(peer) is { HasEnded: false } link ? link : null;
+    }
+
+    /// <summary>Opens a connection, and resumes the caller on that connection's thread.</summary>
+    /// <exception cref="TransportException">The peer cannot be reached.</exception>
+    private ValueTask<Link> ConnectAsync(PeerRecord peer, Purpose purpose = Purpose.Call)
+    {
+        WorkerAddress[] addresses = endpoint.Peers.AddressesOf(peer.Id);
+        if (addresses.Length == 0)
+            throw new TransportException(new(FailureKind.Unreachable, $"the address of {endpoint.NameOf(peer.Id)} is not known"));
+        var opened = new TaskCompletionSource<Link>();
+        endpoint.Dispatcher.BeforeWait();
+        endpoint.Host.Run(async () =>
+        {
+            Link link;
+            try
+            {
+                endpoint.Dispatcher.WaitUntilDispatched();
+                link = new Link(await endpoint.Dialer.ConnectAsync(peer, addresses).ConfigureAwait(false), endpoint, peer.Id);
+            }
+            catch (Exception e)
+            {
+                // The caller waits for the connection, so every exception must reach it.
+                using (endpoint.Dispatcher.Continue())
+                    opened.SetException(e as TransportException ?? new(endpoint.Unexpected(e)));
+                return;
+            }
+
+            link.Record = purpose == Purpose.Spare ? peer : null;
+            if (purpose != Purpose.Exclusive)
+                Keep(link, isSpare: purpose == Purpose.Spare);
+            using (endpoint.Dispatcher.Continue())
+                opened.SetResult(link);
+            await link.ServeAsync(_answer ??= AnswerAsync, _notified ??= Notified).ConfigureAwait(false);
+            Ended(link);
+        });
+        return new(opened.Task);
+    }
+
+    /// <summary>Keeps a new connection for later calls. A spare one is closed if another was opened in the meantime.</summary>
+    private void Keep(Link link, bool isSpare)
+    {
+        Link? evicted, redundant;
+        lock (_lock)
+        {
+            redundant = Find(_mine, link.Peer) is { } other ? isSpare ? link : other : null;
+            if (redundant != link)
+                _mine[link.Peer] = link;
+            evicted = redundant == link ? null : _limits.Opened(link);
+        }
+
+        evicted?.Retire();
+        redundant?.Retire();
+    }
+
+    private void Ended(Link link)
+    {
+        link.Dispose();
+        lock (_lock)
+        {
+            _limits.Remove(link);
+            Dictionary<ulong, Link> links = link.IsMine ? _mine : _theirs;
+            if (links.GetValueOrDefault(link.Peer) == link)
+                links.Remove(link.Peer);
+        }
+
+        if (link is { Record: { } peer, WasClosedByPeer: { } wasClosed, Duplex.IsRelayed: false })
+            NoteEnd(peer, link, wasClosed);
+        Failure failure = link.Error?.Failure ?? default;
+        if (!link.IsFailureKnown && (failure.IsBadPayload || failure.Kind is FailureKind.TimedOut or FailureKind.NotAuthenticated))
+            Rejected(link, failure);
+        if (failure.Kind == FailureKind.Leaving && link.Theirs.Sender == link.Peer && endpoint.Misdirected(link.Theirs) is null)
+            SaidGoodbye(link);
+    }
+
+    /// <summary>A process that exits hangs up out of the blue. After a silence, the peer has rather timed out, as in an outage.</summary>
+    private void NoteEnd(PeerRecord peer, Link link, bool wasClosedByPeer)
+    {
+        TimeSpan recently = endpoint.Now - 0.8 * endpoint.Options.Timeout;
+        if (!wasClosedByPeer)
+            peer.HungUpAt = TimeSpan.MinValue;
+        else if (peer.HeardAt > recently || link.ReceivedAt > recently)
+            peer.HungUpAt = endpoint.Now;
+    }
+
+    /// <summary>Reports a client that misbehaves. Each one is counted, but only the first of its kind is logged.</summary>
+    private void Rejected(Link link, in Failure failure)
+    {
+        DpwaMeter.ClientRejected(endpoint.Name, failure.Kind.ToString());
+        string client = endpoint.Peers.Find(link.Peer)?.Name ?? "a client";
+        endpoint.Log.Once("rejected", $"{failure.Kind} {failure.Identity}")?.ClientRejected(client, failure.Kind, failure.Text);
+    }
+
+    private void SaidGoodbye(Link link)
+    {
+        if (endpoint.Peers.Record(link.Peer)?.SaidGoodbye(endpoint.Now, link.Theirs.Incarnation, endpoint.Peers.NextRandom()) is true)
+            endpoint.Log.PeerLeft(endpoint.NameOf(link.Peer));
+    }
+}
+
+/// <summary>The response of a peer. Its holder owns the connection for the transfer that follows.</summary>
+/// <param name="Link">The connection; null if there is no response.</param>
+/// <param name="Failure">The refusal or the failure, or <c>default</c> if the peer has accepted.</param>
+/// <param name="Cause">The underlying exception, if any.</param>
+internal readonly record struct ResponseLease(Link? Link, Failure Failure, Exception? Cause = null) : IDisposable
+{
+    /// <summary>The queue in which the next request to the peer waits for the end of this call.</summary>
+    public (RequestQueue? Queue, ulong Peer) Turn { get; init; }
+
+    /// <summary>Ends the call.</summary>
+    public void Dispose()
+    {
+        Link?.Release();
+        Turn.Queue?.EndTurn(Turn.Peer);
+    }
+}

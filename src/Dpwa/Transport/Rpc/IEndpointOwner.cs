@@ -1,0 +1,28 @@
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Transport.Rpc;
+
+/// <summary>The worker behind an endpoint. A tool has none.</summary>
+internal interface IEndpointOwner
+{
+    /// <summary>Answers the request that has just arrived on a link.</summary>
+    ValueTask AnswerAsync(Link link);
+
+    /// <summary>Records the heartbeat or goodbye that has just arrived on a link.</summary>
+    void Notified(Link link)
+    {
+    }
+
+    /// <summary>Writes the <i>stamp</i>: up to 255 bytes about the owner that every message carries, like the metadata of gRPC.</summary>
+    void WriteStamp(ref WireWriter writer)
+    {
+    }
+
+    /// <summary>Called with every message of a peer, before it is answered or returned.</summary>
+    void Heard(Link link)
+    {
+    }
+
+    /// <summary>Explains the refusal that has just arrived on a link if the two stamps do; otherwise, returns null.</summary>
+    Failure? ExplainRefusal(Link link) => null;
+}

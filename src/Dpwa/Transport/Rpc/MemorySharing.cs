@@ -1,0 +1,86 @@
+using System.Runtime.CompilerServices;
+using Dpwa.Monitoring;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Transport.Rpc;
+
+/// <summary>
+/// Negotiates shared memory with a peer, once on each connection. The two are on one host if each can open the other's memory.
+/// </summary>
+internal sealed class MemorySharing(RpcEndpoint endpoint)
+{
+    /// <summary>
+    /// Negotiates with a peer, unless that is already done. Returns a failure if the peer does not answer, or if the options
+    /// demand shared memory and there is none.
+    /// </summary>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    public async ValueTask<Failure> AgreeAsync(PeerRecord peer)
+    {
+        string? problem = "it is not enabled on this worker";
+        if (endpoint.Memory is not null)
+        {
+            Link? link = endpoint.Connections.Find(peer);
+            if (link is null or { Memory: null, WhyNoMemory: null })
+            {
+                Failure failure = await AskAsync(peer).ConfigureAwait(false);
+                if (failure.Text is not null)
+                    return failure;
+                link = endpoint.Connections.Find(peer);
+            }
+
+            problem = link?.WhyNoMemory;
+        }
+
+        return problem is null || endpoint.Options.Transport != TransportChoice.SharedMemory
+            ? default
+            : new(FailureKind.NotShared, $"{endpoint.Describe(peer.Id)} and this worker cannot use shared memory: {problem}");
+    }
+
+    /// <summary>Answers a peer's request for shared memory.</summary>
+    public static async ValueTask AnswerAsync(RpcEndpoint endpoint, Link link)
+    {
+        if (endpoint.Memory is null)
+        {
+            link.Refuse(RefusalReason.NotShared);
+            return;
+        }
+
+        link.Answer(MessageType.Map);
+        await OpenAsync(link, endpoint.Memory).ConfigureAwait(false);
+    }
+
+    private async ValueTask<Failure> AskAsync(PeerRecord peer)
+    {
+        var request = new RawMessage(MessageType.MapRequest);
+        using ResponseLease answer = await endpoint.Connections.AskAsync(peer, request).ConfigureAwait(false);
+        if (answer.Link is not { } link)
+            return answer.Failure;
+        if (answer.Failure.Text is null)
+            await OpenAsync(link, endpoint.Memory!).ConfigureAwait(false);
+        else if (link.Theirs.Reason is RefusalReason.NotShared or RefusalReason.Unsupported)
+            link.WhyNoMemory = "it is not enabled on the peer";
+
+        // Any other refusal also applies to the exchange that follows, and is reported there.
+        return default;
+    }
+
+    /// <summary>Opens the peer's memory. Both sides do this, and use shared memory only if both succeed.</summary>
+    private static async ValueTask OpenAsync(Link link, ISharedMemory memory)
+    {
+        byte[] theirs = new byte[memory.Ticket.Length];
+        Failure failure = await link.Transfer.MoveAsync(new BytesPayload(memory.Ticket), new BytesPayload(theirs)).ConfigureAwait(false);
+        string problem = failure.Text;
+        IPeerMemory? opened = problem is null ? memory.TryOpen(theirs, out problem) : null;
+
+        // If both sides sent a request, they negotiate twice. Assign the memory now, so that it is disposed if the
+        // connection ends.
+        link.Memory?.Dispose();
+        link.Memory = opened;
+        bool canPeer = await link.Transfer.ConfirmAsync(opened is not null, changesPeer: false).ConfigureAwait(false);
+        if (opened is not null && canPeer)
+            return;
+        opened?.Dispose();
+        (link.Memory, link.WhyNoMemory) = (null, opened is null ? problem : "the peer cannot open this worker's memory");
+    }
+}

@@ -1,0 +1,237 @@
+using System.Buffers;
+using System.IO.Hashing;
+using System.Runtime.CompilerServices;
+using Dpwa.Transport.Wire;
+using static System.Buffers.Binary.BinaryPrimitives;
+
+namespace Dpwa.Transport.Rpc;
+
+/// <summary>
+/// Transfers the payloads of a call: one payload, or one in each direction at the same time. Each is followed by
+/// its checksum. The receiver can process it in the memory in which it arrives.
+/// </summary>
+internal sealed class PayloadTransfer
+{
+    private const int ChecksumSize = Envelope.ChecksumSize;
+
+    /// <summary>The maximum number of bytes that are received at a time.</summary>
+    private const int Chunk = 256 * 1024;
+
+    /// <summary>Fits into the second-level cache, so that a chunk is hashed just before it is sent.</summary>
+    private const int OneWayChunk = 1024 * 1024;
+
+    // Few connections transfer at a time, so they share these objects.
+    private static readonly Pool<PayloadTransfer> Free = new(static () => new());
+
+    private readonly byte[] _trailers = new byte[4 * ChecksumSize];
+    private readonly XxHash3 _sent = new(), _received = new();
+    private Link _link = null!;
+    private IPayload? _outgoing;
+    private IPayloadSink? _incoming;
+    private ByteRange _range;
+    private long _sendAt, _receiveAt;
+    private byte[]? _stableCopy;
+    private ReadOnlyMemory<byte> _next;
+    private bool _hasSentAll;
+    private int _trailerOffset;
+
+    public static PayloadTransfer Begin(Link link)
+    {
+        PayloadTransfer transfer = Free.Rent();
+        transfer._link = link;
+        return transfer;
+    }
+
+    /// <summary>Ends the transfer. The pool outlives the worker, and must not keep its payloads in memory.</summary>
+    public void End()
+    {
+        if (_stableCopy is not null)
+            ArrayPool<byte>.Shared.Return(_stableCopy);
+        (_link, _outgoing, _incoming, _next, _stableCopy) = (null!, null, null, default, null);
+        Free.Return(this);
+    }
+
+    private Memory<byte> SentChecksum => _trailers.AsMemory(0, ChecksumSize);
+
+    private Memory<byte> ReceivedChecksum => _trailers.AsMemory(ChecksumSize, ChecksumSize);
+
+    private Memory<byte> MyReceipt => _trailers.AsMemory(2 * ChecksumSize, ChecksumSize);
+
+    private Memory<byte> TheirReceipt => _trailers.AsMemory(3 * ChecksumSize, ChecksumSize);
+
+    /// <summary>Sends one payload and receives another. Returns a failure if the received one is damaged or not finite.</summary>
+    /// <param name="outgoing">The payload to send; null to send nothing.</param>
+    /// <param name="incoming">The memory to receive into, or null. Its range applies to both directions.</param>
+    /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
+    public ValueTask<Failure> MoveAsync(IPayload? outgoing, IPayloadSink? incoming) =>
+        MoveAsync(outgoing, incoming, incoming?.Range ?? new(0, outgoing!.Length));
+
+    /// <summary>Receives a small payload.</summary>
+    /// <exception cref="TransportException">The connection has ended, or was aborted because the payload is damaged.</exception>
+    public async ValueTask<byte[]> ReceiveAsync(int length)
+    {
+        byte[] bytes = new byte[length];
+        Failure failure = await MoveAsync(outgoing: null, new BytesPayload(bytes)).ConfigureAwait(false);
+        return failure.Text is null ? bytes : throw _link.Abort(failure);
+    }
+
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    private async ValueTask<Failure> MoveAsync(IPayload? outgoing, IPayloadSink? incoming, ByteRange range)
+    {
+        Begin(outgoing, incoming, range);
+        while (!_next.IsEmpty || NextToReceive() is { IsEmpty: false })
+        {
+            ReadOnlyMemory<byte> allowed = await _link.Endpoint.Upload.AllowAsync(_next).ConfigureAwait(false);
+            Moved moved = _link.Checked(await _link.Duplex.MoveAsync(allowed, NextToReceive()).ConfigureAwait(false));
+            if (moved.Received > 0)
+                Arrived(moved.Received);
+            _next = _next[moved.Sent..];
+            if (_next.IsEmpty)
+                _next = NextToSend();
+        }
+
+        if (outgoing is IPublishedPayload)
+            _link.Endpoint.Sent(_link.Record, range.Length);
+        return incoming is null ? default : Validate(incoming, IsIntact());
+    }
+
+    /// <summary>
+    /// Sends one payload and receives another, through shared memory if the link has it. Neither side may overwrite its payload until
+    /// <see cref="ConfirmAsync"/> has ended.
+    /// </summary>
+    /// <param name="outgoing">This worker's payload.</param>
+    /// <param name="incoming">The memory for the peer's.</param>
+    /// <param name="sequence">The number under which the peer has published that.</param>
+    /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
+    public ValueTask<Failure> SwapAsync(IPublishedPayload outgoing, IPayloadSink incoming, ulong sequence) =>
+        _link.Memory is { } memory ? new(Read(memory, outgoing, incoming, sequence)) : MoveAsync(outgoing, incoming, incoming.Range);
+
+    /// <summary>Sends or receives a part of the payload with a number. With shared memory, a receipt says that it has been read.</summary>
+    /// <exception cref="TransportException">The connection has ended during the transfer.</exception>
+    public async ValueTask<Failure> CopyAsync(IPublishedPayload? outgoing, IPayloadSink? incoming, ByteRange range, ulong sequence)
+    {
+        if (_link.Memory is not { } memory)
+            return await MoveAsync(outgoing, incoming, range).ConfigureAwait(false);
+        Failure failure = Read(memory, outgoing, incoming, sequence);
+        await ConfirmAsync(isGood: failure.Text is null, changesPeer: false).ConfigureAwait(false);
+        return failure;
+    }
+
+    /// <summary>
+    /// Reads the peer's payload from shared memory, while the peer reads this worker's. The receipts have the numbers of the payloads
+    /// instead of checksums.
+    /// </summary>
+    private Failure Read(IPeerMemory memory, IPublishedPayload? outgoing, IPayloadSink? incoming, ulong wanted)
+    {
+        (_outgoing, _incoming) = (outgoing, incoming);
+        WriteUInt64LittleEndian(SentChecksum.Span, outgoing?.Sequence ?? 0);
+        WriteUInt64LittleEndian(ReceivedChecksum.Span, wanted);
+        if (incoming is null)
+            return default;
+
+        if (memory.Find(wanted) is { } theirs)
+        {
+            _link.Watchdog.Stop();
+            incoming.Read(theirs);
+            _link.Watchdog.Restart();
+        }
+
+        return Validate(incoming, memory.IsIntact(wanted));
+    }
+
+    /// <summary>
+    /// Exchanges receipts. Returns true if the peer could use this worker's payload. If a receipt is lost, one side may
+    /// commit without the other, which no protocol can rule out (the two generals' problem).
+    /// </summary>
+    /// <param name="isGood">Whether this worker can use the received payload.</param>
+    /// <param name="changesPeer">Whether a model depends on the receipts, so that a missing one is reported.</param>
+    /// <exception cref="TransportException">The receipt is missing or damaged, so the peer's outcome is unknown.</exception>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    public async ValueTask<bool> ConfirmAsync(bool isGood, bool changesPeer = true)
+    {
+        // Each side repeats the checksum of the received payload, or its complement if the payload is unusable.
+        ulong received = ReadUInt64LittleEndian(ReceivedChecksum.Span);
+        WriteUInt64LittleEndian(MyReceipt.Span, isGood ? received : ~received);
+        Memory<byte> send = _incoming is null ? default : MyReceipt, receive = _outgoing is null ? default : TheirReceipt;
+        try
+        {
+            while (!send.IsEmpty || !receive.IsEmpty)
+            {
+                Moved moved = _link.Checked(await _link.Duplex.MoveAsync(send, receive).ConfigureAwait(false));
+                (send, receive) = (send[moved.Sent..], receive[moved.Received..]);
+            }
+
+            ulong sent = ReadUInt64LittleEndian(SentChecksum.Span), receipt = ReadUInt64LittleEndian(TheirReceipt.Span);
+            if (_outgoing is not null && receipt != sent && receipt != ~sent)
+                throw new TransportException(new(FailureKind.Checksum,
+                    $"{_link.PeerName} sent an acknowledgment that was corrupted in transit"));
+            return _outgoing is null || receipt == sent;
+        }
+        catch (TransportException e) when (changesPeer && isGood && send.IsEmpty)
+        {
+            _link.Endpoint.OneSided(_link.Peer, e.Failure.Text);
+            throw;
+        }
+    }
+
+    private void Begin(IPayload? outgoing, IPayloadSink? incoming, ByteRange range)
+    {
+        (_outgoing, _incoming, _trailerOffset, _hasSentAll) = (outgoing, incoming, 0, outgoing is null);
+        (_range, _sendAt, _receiveAt) = (range, range.Start, range.Start);
+        _received.Reset();
+        _sent.Reset();
+        _next = NextToSend();
+    }
+
+    /// <summary>Returns the next chunk, then the checksum, then nothing.</summary>
+    private ReadOnlyMemory<byte> NextToSend()
+    {
+        if (_hasSentAll)
+            return default;
+        if (_sendAt < _range.End)
+        {
+            // Send chunks of the size that is received, so that a chunk is still in the cache when the peer's chunk arrives.
+            Memory<byte> chunk = _outgoing!.Slice(_sendAt, Math.Min(_incoming is null ? OneWayChunk : Chunk, _range.End - _sendAt));
+            chunk = _outgoing is IPublishedPayload { IsMutable: true } ? StableCopyOf(chunk) : chunk;
+            _sendAt += chunk.Length;
+            _sent.Append(chunk.Span);
+            return chunk;
+        }
+
+        _hasSentAll = true;
+        WriteUInt64LittleEndian(SentChecksum.Span, _sent.GetCurrentHashAsUInt64());
+        return SentChecksum;
+    }
+
+    /// <summary>Copies a chunk that may change, so that its checksum matches the bytes that are sent.</summary>
+    private Memory<byte> StableCopyOf(Memory<byte> chunk)
+    {
+        chunk.CopyTo(_stableCopy ??= ArrayPool<byte>.Shared.Rent(OneWayChunk));
+        return _stableCopy.AsMemory(0, chunk.Length);
+    }
+
+    private Memory<byte> NextToReceive() =>
+        _incoming is null ? default
+        : _receiveAt < _range.End ? _incoming.Slice(_receiveAt, Math.Min(Chunk, _range.End - _receiveAt))
+        : ReceivedChecksum[_trailerOffset..];
+
+    private void Arrived(int count)
+    {
+        if (_receiveAt == _range.End)
+        {
+            _trailerOffset += count;
+            return;
+        }
+
+        _received.Append(NextToReceive().Span[..count]);
+
+        _incoming!.ArrivedUntil(_receiveAt += count);
+    }
+
+    private bool IsIntact() => _received.GetCurrentHashAsUInt64() == ReadUInt64LittleEndian(ReceivedChecksum.Span);
+
+    private Failure Validate(IPayloadSink received, bool isIntact) =>
+        !isIntact ? new(FailureKind.Checksum, $"{_link.PeerName} sent data that was corrupted in transit")
+        : !received.IsFinite ? new(FailureKind.NotFinite, $"{_link.PeerName} sent parameters with a NaN or an infinity")
+        : default;
+}

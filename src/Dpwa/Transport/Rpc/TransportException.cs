@@ -1,0 +1,7 @@
+namespace Dpwa.Transport.Rpc;
+
+/// <summary>The exception that is thrown when a connection ended or could not be opened.</summary>
+internal sealed class TransportException(Failure failure, Exception? inner = null) : Exception(failure.Text, inner)
+{
+    public Failure Failure => failure;
+}

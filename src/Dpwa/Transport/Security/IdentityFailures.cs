@@ -1,0 +1,89 @@
+using Dpwa.Configuration;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Transport.Security;
+
+/// <summary>
+/// Describes authentication failures: those that this side finds, and those that the other side reports.
+/// </summary>
+internal static class IdentityFailures
+{
+    private const string SameForAll =
+        "All workers need the same 'cluster_key' and 'cluster', or certificates from the same authority ('tls')";
+
+    /// <summary>
+    /// Returns the failure for a fault of the other side. The detail is the name in its certificate, or the end of its validity.
+    /// </summary>
+    public static Failure Found(string remote, IdentityFault fault, string detail = "") =>
+        Of(
+            fault,
+            fault switch
+            {
+                IdentityFault.NoCertificate => $"{remote} sent no certificate. {SameForAll}",
+                IdentityFault.OtherAuthority => $"{remote} has a certificate from a different authority. {SameForAll}",
+                IdentityFault.Expired =>
+                    $"{remote} has an expired certificate ({detail}). Renew it with 'dpwa cert --renew'. If it should still be valid, "
+                        + "check the clocks of both machines",
+                IdentityFault.NotYetValid =>
+                    $"{remote} has a certificate that is not valid yet ({detail}). Check the clocks of both machines",
+                IdentityFault.OtherName =>
+                    $"{remote} has the certificate of '{UntrustedText.Printable(detail)}'. A different worker is listening at that "
+                        + "address, or it was given the wrong certificate files",
+                IdentityFault.OtherUse =>
+                    $"{remote} has a certificate that is not a worker certificate ({detail}). Create one with 'dpwa cert'",
+                IdentityFault.OtherSender =>
+                    $"{remote} has the certificate of '{UntrustedText.Printable(detail)}' but sent a message under a different name",
+                IdentityFault.NotEncrypted => $"{remote} does not use encryption, but this worker requires it. {SameForAll}",
+                IdentityFault.Encrypted => $"{remote} uses encryption, but this worker has neither 'tls' nor 'cluster_key'. {SameForAll}",
+                _ => $"{remote} cannot be authenticated. {SameForAll}",
+            });
+
+    /// <summary>Returns the failure for a fault of this side that the other side reports.</summary>
+    public static Failure Told(string remote, IdentityFault fault) =>
+        Of(
+            fault,
+            fault switch
+            {
+                IdentityFault.NoCertificate => $"{remote} rejected the connection because it received no certificate. {SameForAll}",
+                IdentityFault.OtherAuthority =>
+                    $"{remote} rejected the local certificate because it is from a different authority. {SameForAll}",
+                IdentityFault.Expired =>
+                    $"{remote} rejected the local certificate because it has expired. Renew it with 'dpwa cert --renew'. If it should "
+                        + "still be valid, check the clocks of both machines",
+                IdentityFault.NotYetValid =>
+                    $"{remote} rejected the local certificate because it is not valid yet. Check the clocks of both machines",
+                IdentityFault.OtherName =>
+                    $"{remote} rejected the local certificate because it expected a different worker. Compare the addresses in the "
+                        + "configurations",
+                IdentityFault.OtherUse =>
+                    $"{remote} rejected the local certificate because it is not a worker certificate. Create one with 'dpwa cert'",
+                IdentityFault.OtherSender =>
+                    $"{remote} rejected the connection because the sender of a message did not match the certificate",
+                IdentityFault.NotEncrypted =>
+                    $"{remote} requires encryption, but the local configuration has neither 'tls' nor 'cluster_key'. {SameForAll}",
+                IdentityFault.Encrypted =>
+                    $"{remote} has neither 'tls' nor 'cluster_key', but the local configuration requires encryption. {SameForAll}",
+                _ => $"{remote} rejected the connection for an unknown reason. {SameForAll}",
+            });
+
+    /// <summary>Returns the message that tells the other side its fault, in the name of this side if it has one.</summary>
+    public static byte[] Message(IdentityFault fault, string? self = null)
+    {
+        byte[] message = new byte[Envelope.Size];
+        new Envelope
+        {
+            Type = MessageType.Refusal,
+            Reason = RefusalReason.NotAuthenticated,
+            Fault = fault,
+            Sender = self is null ? 0 : Envelope.IdOf(self),
+        }.Write(message);
+        return message;
+    }
+
+    /// <summary>
+    /// Creates the failure. The other side may report any number. All undefined ones count as the same, because each
+    /// kind of failure is logged once.
+    /// </summary>
+    private static Failure Of(IdentityFault fault, string text) =>
+        new(FailureKind.NotAuthenticated, text) { Identity = Enum.IsDefined(fault) ? fault : IdentityFault.None };
+}

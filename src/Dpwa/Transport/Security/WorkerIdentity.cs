@@ -1,0 +1,157 @@
+using System.Net.Security;
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
+
+namespace Dpwa.Transport.Security;
+
+/// <summary>
+/// The identity of a process: its name in a certificate of the cluster's authority, and the private key.
+/// </summary>
+internal sealed class WorkerIdentity
+{
+    internal WorkerIdentity(string name, X509Certificate2 certificate, X509Certificate2 authority)
+    {
+        (Name, Authority) = (name, authority);
+
+        // Windows does not accept a key that exists only in memory.
+        X509Certificate2 usable = OperatingSystem.IsWindows()
+            ? X509CertificateLoader.LoadPkcs12(certificate.Export(X509ContentType.Pfx), password: null)
+            : certificate;
+        Certificate = SslStreamCertificateContext.Create(usable, additionalCertificates: null, offline: true);
+    }
+
+    /// <summary>The name.</summary>
+    public string Name { get; }
+
+    /// <summary>The time until which peers accept the identity: certificate and authority are valid.</summary>
+    public DateTimeOffset ValidUntil
+    {
+        get
+        {
+            (DateTime own, DateTime authority) = (Certificates.Until(Certificate.TargetCertificate), Certificates.Until(Authority));
+            return new(own < authority ? own : authority);
+        }
+    }
+
+    /// <summary>The certificate with its key, prepared for many connections.</summary>
+    internal SslStreamCertificateContext Certificate { get; }
+
+    /// <summary>The authority whose certificates are trusted.</summary>
+    internal X509Certificate2 Authority { get; }
+
+    /// <summary>
+    /// Loads a worker's identity from <c>tls</c> or <c>cluster_key</c>. Null if the options have neither.
+    /// </summary>
+    /// <exception cref="DpwaConfigurationException">The options, a certificate or a key are invalid.</exception>
+    public static WorkerIdentity? Load(DpwaOptions options, string name)
+    {
+        ArgumentNullException.ThrowIfNull(options);
+        ArgumentNullException.ThrowIfNull(name);
+        if (options is { Tls: null, ClusterKey: null })
+            return null;
+        options.Validate();
+        ThrowWithoutTls13(options);
+        return options.ClusterKey is { } key
+            ? ClusterKey.Load(options, key).Mint(options.Cluster, name)
+            : FromFiles(options, options.Tls!, name, expected: name);
+    }
+
+    /// <summary>
+    /// Loads the identity of a tool that queries the workers. With <c>tls</c>, it is the operator's certificate, or
+    /// that of any worker whose key is on this machine.
+    /// </summary>
+    /// <exception cref="DpwaConfigurationException">The options, a certificate or a key are invalid, or there is none
+    /// on this machine.</exception>
+    public static WorkerIdentity? LoadOperator(DpwaOptions options)
+    {
+        ArgumentNullException.ThrowIfNull(options);
+        if (options.Tls is not { } tls)
+            return Load(options, WorkerAddress.Operator);
+        options.Validate();
+        ThrowWithoutTls13(options);
+        foreach (string name in options.Workers.Select(worker => worker.Name).Prepend(WorkerAddress.Operator))
+        {
+            if (File.Exists(Path(options, tls.Certificate, name)) && File.Exists(Path(options, tls.Key, name)))
+                return FromFiles(options, tls, name, expected: null);
+        }
+
+        string looked = Path(options, tls.Key, WorkerAddress.Operator);
+        throw SecretFile.Wrong(
+            options.Source,
+            $"tls: this machine has no certificate and key for the operator or for a worker (looked for {looked} first); copy them from "
+                + "the folder that 'dpwa cert' created");
+    }
+
+    /// <summary>Returns the name.</summary>
+    public override string ToString() => Name;
+
+    /// <summary>Throws if this system lacks TLS 1.3, because every connection would otherwise fail with an obscure error.</summary>
+    private static void ThrowWithoutTls13(DpwaOptions options)
+    {
+        const int server2022 = 20348;
+        if (OperatingSystem.IsMacOS() || (OperatingSystem.IsWindows() && !OperatingSystem.IsWindowsVersionAtLeast(10, 0, server2022)))
+            throw SecretFile.Wrong(
+                options.Source,
+                $"{(options.Tls is null ? "cluster_key" : "tls")}: encryption requires TLS 1.3, which .NET supports only on Linux "
+                    + "(including WSL), Windows 11 and Windows Server 2022 or later; run the workers there, or remove this key and use a "
+                    + "trusted network, such as a VPN"
+            );
+    }
+
+    private static WorkerIdentity FromFiles(DpwaOptions options, TlsOptions tls, string name, string? expected)
+    {
+        string authorityPath = Path(options, tls.Authority, name);
+        string certificatePath = Path(options, tls.Certificate, name);
+        string keyPath = Path(options, tls.Key, name);
+        X509Certificate2 authority = Parse(authorityPath, () =>
+            X509Certificate2.CreateFromPem(SecretFile.ReadPublic(authorityPath, "the certificate of the cluster's authority")));
+        string pem = SecretFile.ReadPublic(certificatePath, $"the certificate of {name}");
+        string key = SecretFile.ReadSecret(keyPath, $"the private key of {name}");
+        X509Certificate2 certificate = Parse(keyPath, () => X509Certificate2.CreateFromPem(pem, key));
+        string called = Certificates.NameOf(certificate)
+            ?? throw SecretFile.Wrong(
+                certificatePath, "this is not a worker certificate: its subject must be the worker's name (CN) and nothing else");
+        if (expected is not null && called != expected)
+            throw SecretFile.Wrong(
+                certificatePath, $"this is the certificate of '{UntrustedName(called)}', but this worker is '{expected}'");
+        ThrowUnlessSigned(certificate, authority, certificatePath, authorityPath, options.TimeProvider.GetUtcNow());
+        return new(called, certificate, authority);
+    }
+
+    /// <summary>
+    /// Throws if peers would reject the certificate, so that the error appears at once and on the right machine.
+    /// </summary>
+    private static void ThrowUnlessSigned(
+        X509Certificate2 certificate, X509Certificate2 authority, string path, string authorityPath, DateTimeOffset now)
+    {
+        using var chain = new X509Chain { ChainPolicy = Certificates.Policy(authority, now) };
+        if (chain.Build(certificate))
+            return;
+        bool isLate = now.UtcDateTime > Certificates.Until(certificate) || now.UtcDateTime > Certificates.Until(authority);
+        throw SecretFile.Wrong(
+            path,
+            chain.ChainStatus.Any(s => s.Status == X509ChainStatusFlags.NotTimeValid)
+            && chain.ChainStatus.All(s => s.Status == X509ChainStatusFlags.NotTimeValid)
+                ? $"this certificate is valid from {Certificates.From(certificate):u} to {Certificates.Until(certificate):u}, its "
+                    + $"authority until {Certificates.Until(authority):u}, and it is {now:u} now: "
+                    + $"{(isLate ? "renew it with 'dpwa cert --renew'" : "check the clock of this machine")}"
+                : $"this certificate was not signed by the authority {authorityPath}; use files from the same 'dpwa cert' folder");
+    }
+
+    private static string UntrustedName(string name) => string.Concat(name.Take(255).Select(c => char.IsControl(c) ? ' ' : c));
+
+    private static X509Certificate2 Parse(string path, Func<X509Certificate2> read)
+    {
+        try
+        {
+            return read();
+        }
+        catch (Exception e) when (e is CryptographicException or ArgumentException)
+        {
+            throw SecretFile.Wrong(path, $"this is not a valid PEM file from 'dpwa cert': {e.Message}");
+        }
+    }
+
+    private static string Path(DpwaOptions options, string pattern, string name) =>
+        options.Locate(pattern.Replace("{name}", name, StringComparison.Ordinal));
+}

@@ -1,0 +1,262 @@
+using System.Buffers.Binary;
+using System.Net;
+using System.Net.Sockets;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Transport.Sockets;
+
+/// <summary>
+/// A connected socket whose sends and receives never block. Waiting is a separate call, so that one
+/// thread can move both directions, and an idle connection needs no thread.
+/// </summary>
+internal sealed class NonBlockingSocket : IDisposable
+{
+    private const int TcpProtocol = 6;
+    private const int TcpCongestion = 13;
+
+    /// <summary>The number of bytes that a rejected peer may still send: the rest of a handshake, and a request.</summary>
+    private const int LingerBytes = 64 * 1024;
+
+    /// <summary>The time that a rejected peer has to read the reason, and to close the connection.</summary>
+    private static readonly TimeSpan LingerTime = TimeSpan.FromSeconds(1);
+
+    /// <summary>How long a thread waits for data before it hands the socket to <see cref="IdleSockets"/>.</summary>
+    private static readonly TimeSpan MaxPollTime = TimeSpan.FromSeconds(2);
+
+    /// <summary>
+    /// Held by the thread that starts or resumes this connection, until its call stack has unwound. Otherwise, an await
+    /// could complete synchronously, and a client that does not read would block the accept thread, or the continuation
+    /// would run on the thread pool.
+    /// </summary>
+    private readonly Lock _running = new();
+    private readonly Socket _socket;
+    private readonly List<Socket> _readable = new(1), _writable = new(1);
+    private readonly InlineSignal _arrival;
+    private CancellationTokenRegistration _end;
+    private volatile bool _isAborted, _isDisposed;
+
+    /// <param name="socket">The socket, which is disposed with this object.</param>
+    /// <param name="isAccepted">Whether a client has opened the connection.</param>
+    public NonBlockingSocket(Socket socket, bool isAccepted)
+    {
+        (_socket, IsPending, Source) = (socket, isAccepted, SourceOf(socket.RemoteEndPoint));
+        _arrival = new InlineSignal(() => IdleSockets.Add(this));
+        socket.Blocking = false;
+
+        // Messages are either short or long. Waiting to combine small packets would only add latency.
+        Set(SocketOptionLevel.Tcp, SocketOptionName.NoDelay, 1);
+        KeepAlive();
+        if (OperatingSystem.IsLinux() && IsWithinHost())
+            SendUnpaced();
+    }
+
+    public Socket Socket => _socket;
+
+    /// <summary>Whether the client has not been answered yet. It may be part of a flood, so no thread blocks for its data.</summary>
+    public bool IsPending { get; private set; }
+
+    /// <inheritdoc cref="IDuplex.Source"/>
+    public ulong Source { get; }
+
+    /// <summary>Counts this socket from when it is aborted until it is disposed; or null.</summary>
+    public AbortedSockets? Aborted { get; init; }
+
+    /// <summary>Runs the continuations while the connection <see cref="IsPending"/>; or null.</summary>
+    public HandshakeThreads? Handshakes { get; init; }
+
+    public bool IsAborted => _isAborted;
+
+    public bool IsDisposed => _isDisposed;
+
+    /// <summary>Ends the connection when its host shuts down.</summary>
+    public void EndWith(CancellationToken host) => _end = host.Register(Abort);
+
+    /// <summary>Marks the client as answered, so that it may occupy a thread from now on.</summary>
+    public void Establish()
+    {
+        IsPending = false;
+        HandshakeThreads.Leave();
+    }
+
+    /// <summary>Sends as many bytes as fit into the socket's buffer. Returns false if the connection has ended.</summary>
+    public bool TrySend(ReadOnlySpan<byte> bytes, out int sent)
+    {
+        sent = 0;
+        try
+        {
+            sent = _socket.Send(bytes, SocketFlags.None, out SocketError error);
+            return error is SocketError.Success or SocketError.WouldBlock;
+        }
+        catch (ObjectDisposedException)
+        {
+            return false;
+        }
+    }
+
+    /// <summary>Receives the available bytes. Returns false if the connection has ended.</summary>
+    public bool TryReceive(Span<byte> bytes, out int received, SocketFlags flags = SocketFlags.None)
+    {
+        received = 0;
+        try
+        {
+            received = _socket.Receive(bytes, flags, out SocketError error);
+            return received > 0 || error == SocketError.WouldBlock;
+        }
+        catch (ObjectDisposedException)
+        {
+            return false;
+        }
+    }
+
+    /// <summary>Blocks the thread until something can be sent or received. It may also return earlier.</summary>
+    public void Wait(bool sends, bool receives)
+    {
+        HandshakeThreads.Leave();
+        if (!sends || !receives)
+        {
+            _socket.Poll(MaxPollTime, sends ? SelectMode.SelectWrite : SelectMode.SelectRead);
+            return;
+        }
+
+        _readable.Clear();
+        _writable.Clear();
+        _readable.Add(_socket);
+        _writable.Add(_socket);
+        Socket.Select(_readable, _writable, null, MaxPollTime);
+    }
+
+    /// <summary>
+    /// Waits until data has arrived, or the connection has ended. After two seconds it no longer blocks the thread, and
+    /// continues on another one.
+    /// </summary>
+    public ValueTask WhenReadableAsync() =>
+        !IsPending && (_socket.Poll(MaxPollTime, SelectMode.SelectRead) || _isAborted) ? default : _arrival.WaitAsync();
+
+    /// <summary>Starts to serve this connection on the calling thread, until it has to wait for data.</summary>
+    public void Run(Action begin)
+    {
+        lock (_running)
+            begin();
+    }
+
+    /// <summary>Runs the continuation that waits for data, on another thread.</summary>
+    public void Continue()
+    {
+        if (IsPending && Handshakes is not null)
+            Handshakes.Start(Resume);
+        else
+            DedicatedThreads.Start(Resume);
+
+        void Resume()
+        {
+            lock (_running)
+                _arrival.Resume();
+        }
+    }
+
+    /// <summary>
+    /// Ends sending, and waits a moment for the peer to close the connection. Closing it while data arrives would discard the last bytes
+    /// sent.
+    /// </summary>
+    public void Linger()
+    {
+        HandshakeThreads.Leave();
+        Shutdown(SocketShutdown.Send);
+        Span<byte> ignored = stackalloc byte[1024];
+        for (int left = LingerBytes; left > 0 && !_isAborted && _socket.Poll(LingerTime, SelectMode.SelectRead);)
+        {
+            if (!TryReceive(ignored, out int count))
+                return;
+            left -= count;
+        }
+    }
+
+    /// <summary>Ends the connection, and everything that waits for it. May be called on any thread.</summary>
+    public void Abort()
+    {
+        _isAborted = true;
+        Aborted?.Add(this);
+        Shutdown(SocketShutdown.Both);
+
+        // Not every system wakes waiting threads when this side ends the connection.
+        IdleSockets.Wake();
+    }
+
+    public void Dispose()
+    {
+        _end.Dispose();
+        OpenSockets.Close(_socket);
+        _isDisposed = true;
+        Aborted?.Remove(this);
+    }
+
+    /// <summary>Returns a key for the remote machine: its IPv4 address, or the /64 prefix of its IPv6 address.</summary>
+    internal static ulong SourceOf(EndPoint? remote)
+    {
+        IPAddress address = (remote as IPEndPoint)?.Address.MapToIPv6() ?? IPAddress.IPv6None;
+        return BinaryPrimitives.ReadUInt64BigEndian(address.GetAddressBytes().AsSpan(address.IsIPv4MappedToIPv6 ? sizeof(ulong) : 0));
+    }
+
+    private void Shutdown(SocketShutdown how)
+    {
+        try
+        {
+            _socket.Shutdown(how);
+        }
+        catch (Exception e) when (e is SocketException or ObjectDisposedException)
+        {
+            // It has already ended.
+        }
+    }
+
+    private bool IsWithinHost() =>
+        _socket.RemoteEndPoint is IPEndPoint there
+        && _socket.LocalEndPoint is IPEndPoint here
+        && (IPAddress.IsLoopback(there.Address) || there.Address.Equals(here.Address));
+
+    /// <summary>
+    /// Enables keep-alive packets, because firewalls forget connections that are idle for minutes, and a machine
+    /// without power does not close its connections. After 30 s without traffic, the system sends a packet every 10 s,
+    /// and ends the connection after 3 without an answer.
+    /// </summary>
+    private void KeepAlive()
+    {
+        const int idleSeconds = 30, intervalSeconds = 10, probes = 3;
+        Set(SocketOptionLevel.Socket, SocketOptionName.KeepAlive, 1);
+        Set(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveTime, idleSeconds);
+        Set(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveInterval, intervalSeconds);
+        Set(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveRetryCount, probes);
+    }
+
+    /// <summary>
+    /// Sets an option if the system supports it. Windows Server 2016, for example, lacks some, and connections work without them.
+    /// </summary>
+    private void Set(SocketOptionLevel level, SocketOptionName name, int value)
+    {
+        try
+        {
+            _socket.SetSocketOption(level, name, value);
+        }
+        catch (SocketException)
+        {
+            // Not essential.
+        }
+    }
+
+    /// <summary>
+    /// Selects the congestion control Reno for connections within a host. Many systems use BBR, which limits the speed
+    /// to what it has measured. Within a host it measures only how busy the cores are, and its timers cost a fifth of
+    /// the throughput. Every Linux system supports Reno.
+    /// </summary>
+    private void SendUnpaced()
+    {
+        try
+        {
+            _socket.SetRawSocketOption(TcpProtocol, TcpCongestion, "reno"u8);
+        }
+        catch (SocketException)
+        {
+            // Not essential.
+        }
+    }
+}

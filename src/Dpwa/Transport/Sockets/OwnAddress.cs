@@ -1,0 +1,45 @@
+using System.Net;
+using System.Net.NetworkInformation;
+using System.Net.Sockets;
+
+namespace Dpwa.Transport.Sockets;
+
+/// <summary>The address at which other machines reach this one.</summary>
+internal static class OwnAddress
+{
+    /// <summary>
+    /// Returns the address that the machine's host name resolves to. If that is a loopback address, as on Debian,
+    /// returns the address of the network interface with a gateway; without a network, 127.0.0.1.
+    /// </summary>
+    public static string Find() => (OfName() ?? OfInterfaces() ?? IPAddress.Loopback).ToString();
+
+    /// <summary>Returns true if a host means the machine on which it is used; otherwise, false.</summary>
+    public static bool IsLoopback(string host) =>
+        string.Equals(host, "localhost", StringComparison.OrdinalIgnoreCase)
+        || (IPAddress.TryParse(host, out IPAddress? address) && IPAddress.IsLoopback(address));
+
+    private static IPAddress? OfName()
+    {
+        try
+        {
+            return Dns.GetHostAddresses(Environment.MachineName).Where(IsReachable).OrderBy(address => address.AddressFamily)
+                .FirstOrDefault();
+        }
+        catch (SocketException)
+        {
+            // The host name cannot be resolved; use the network interfaces.
+            return null;
+        }
+    }
+
+    // Interfaces with a gateway come first: the bridges of Docker and virtual machines have an address, but no gateway.
+    private static IPAddress? OfInterfaces() => NetworkInterface.GetAllNetworkInterfaces()
+        .Where(card => card.OperationalStatus == OperationalStatus.Up)
+        .Select(card => card.GetIPProperties())
+        .OrderBy(card => card.GatewayAddresses.Count == 0)
+        .SelectMany(card => card.UnicastAddresses.Select(unicast => unicast.Address).Where(IsReachable)
+            .OrderBy(address => address.AddressFamily))
+        .FirstOrDefault();
+
+    private static bool IsReachable(IPAddress address) => !IPAddress.IsLoopback(address) && !address.IsIPv6LinkLocal;
+}

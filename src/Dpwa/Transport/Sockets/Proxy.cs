@@ -1,0 +1,110 @@
+using System.Net;
+using System.Net.Sockets;
+using System.Text;
+using Dpwa.Configuration;
+
+namespace Dpwa.Transport.Sockets;
+
+/// <summary>
+/// A proxy from <c>HTTPS_PROXY</c> or <c>ALL_PROXY</c>, which opens a tunnel with HTTP's CONNECT (RFC 9110, 9.3.6) or SOCKS 5 (RFC 1928).
+/// </summary>
+/// <remarks>.NET has both only inside <c>HttpClient</c>, which does not give up its socket.</remarks>
+internal sealed class Proxy(string variable, Uri url)
+{
+    private const int MaxResponseBytes = 8 * 1024, SocksPort = 1080;
+    private const byte Socks = 5, NoAuthentication = 0, Password = 2, ConnectCommand = 1, IPv4 = 1, Name = 3, IPv6 = 4;
+
+    public WorkerAddress Address => new("", url.IdnHost, url.Port > 0 ? url.Port : SocksPort);
+
+    private string[] Credentials => [.. url.UserInfo.Split(':', 2).Append("").Take(2).Select(Uri.UnescapeDataString)];
+
+    /// <summary>Returns the proxy for an address; null for none. As with curl, a variable in lower case takes precedence.</summary>
+    /// <param name="target">The address.</param>
+    /// <param name="environment">Returns the value of an environment variable.</param>
+    public static Proxy? For(WorkerAddress target, Func<string, string?> environment)
+    {
+        string? variable = Find("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY");
+        string[] exceptions = (Find("no_proxy", "NO_PROXY") is { } list ? environment(list)! : "")
+            .Split([',', ' '], StringSplitOptions.RemoveEmptyEntries);
+        if (variable is null || OwnAddress.IsLoopback(target.Host) || exceptions.Any(pattern => Matches(pattern, target)))
+            return null;
+        string text = environment(variable)!.Trim();
+        return Uri.TryCreate(text.Contains("://", StringComparison.Ordinal) ? text : $"http://{text}", UriKind.Absolute, out Uri? url)
+            ? new(variable, url)
+            : null;
+
+        string? Find(params string[] names) => Array.Find(names, name => !string.IsNullOrWhiteSpace(environment(name)));
+    }
+
+    /// <summary>Turns a connection to the proxy into a tunnel, blocking the thread. The proxy resolves the name of the target.</summary>
+    /// <exception cref="IOException">The proxy refuses, or has closed the connection.</exception>
+    public void Open(Socket socket, WorkerAddress target)
+    {
+        using var stream = new NetworkStream(socket, ownsSocket: false);
+        if (url.Scheme is "http")
+            OpenHttp(stream, target);
+        else if (url.Scheme is "socks5" or "socks5h")
+            OpenSocks(stream, target);
+        else
+            throw new IOException($"Dpwa supports proxies with http://, socks5:// and socks5h://, but not with {url.Scheme}://");
+    }
+
+    /// <summary>Returns a description without the password.</summary>
+    public override string ToString() => $"the proxy {Address} ({variable})";
+
+    /// <summary>Matches <c>*</c>, a network such as <c>10.0.0.0/8</c>, an address with or without a port, or a domain.</summary>
+    private static bool Matches(string pattern, WorkerAddress target)
+    {
+        if (IPNetwork.TryParse(pattern, out IPNetwork network))
+            return IPAddress.TryParse(target.Host, out IPAddress? address) && network.Contains(address);
+        string suffix = $".{pattern.TrimStart('*').TrimStart('.')}";
+        return pattern is "*" || new[] { target.Host, target.Address }.Any(text =>
+            $".{text}".EndsWith(suffix, StringComparison.OrdinalIgnoreCase));
+    }
+
+    private static byte[] Read(Stream stream, int count)
+    {
+        byte[] bytes = new byte[count];
+        return stream.ReadAtLeast(bytes, count, throwOnEndOfStream: false) == count
+            ? bytes
+            : throw new IOException("it closed the connection");
+    }
+
+    private static byte[] Counted(string text) => [(byte)Encoding.UTF8.GetByteCount(text), .. Encoding.UTF8.GetBytes(text)];
+
+    private void OpenHttp(Stream stream, WorkerAddress target)
+    {
+        string authorization = url.UserInfo is "" ? ""
+            : $"Proxy-Authorization: Basic {Convert.ToBase64String(Encoding.UTF8.GetBytes(string.Join(':', Credentials)))}\r\n";
+        stream.Write(Encoding.UTF8.GetBytes($"CONNECT {target.Address} HTTP/1.1\r\nHost: {target.Address}\r\n{authorization}\r\n"));
+
+        // Byte by byte, because whatever follows the response belongs to the tunnel.
+        var response = new StringBuilder();
+        while (response is not [.., '\r', '\n', '\r', '\n'] && response.Length < MaxResponseBytes)
+            response.Append((char)Read(stream, 1)[0]);
+        string status = response.ToString().Split('\r')[0];
+        if (status.Split(' ') is not [_, ['2', _, _], ..])
+            throw new IOException($"it answered '{UntrustedText.Printable(status)}'");
+    }
+
+    private void OpenSocks(Stream stream, WorkerAddress target)
+    {
+        stream.Write(url.UserInfo is "" ? [Socks, 1, NoAuthentication] : [Socks, 2, NoAuthentication, Password]);
+        byte[] choice = Read(stream, 2);
+        if (choice is [Socks, Password])
+            stream.Write([1, .. Credentials.SelectMany(Counted)]);
+        if (choice is not [Socks, NoAuthentication] && (choice is not [Socks, Password] || Read(stream, 2) is not [_, 0]))
+            throw new IOException("it did not accept the user name and password");
+
+        byte[] host = IPAddress.TryParse(target.Host, out IPAddress? address)
+            ? [address.AddressFamily == AddressFamily.InterNetwork ? IPv4 : IPv6, .. address.GetAddressBytes()]
+            : [Name, .. Counted(target.Host)];
+        stream.Write([Socks, ConnectCommand, 0, .. host, (byte)(target.Port >> 8), (byte)target.Port]);
+        byte[] reply = Read(stream, 4);
+        if (reply[1] != 0)
+            throw new IOException($"it answered with the SOCKS error {reply[1]}");
+
+        // The address and the port of the proxy's own connection.
+        Read(stream, sizeof(ushort) + reply[3] switch { IPv4 => 4, IPv6 => 16, _ => Read(stream, 1)[0] });
+    }
+}

@@ -1,0 +1,60 @@
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Security;
+
+namespace Dpwa.Transport.Sockets;
+
+/// <summary>
+/// An unencrypted connection. It moves both directions on one thread: it sends and receives without blocking, and waits only if neither
+/// makes progress.
+/// </summary>
+internal sealed class TcpDuplex(NonBlockingSocket socket, string remote) : IDuplex
+{
+    private bool _hasReceived;
+
+    public string Remote => remote;
+
+    public string? Identity => null;
+
+    public ulong Source => socket.Source;
+
+    public void Post(ReadOnlySpan<byte> message)
+    {
+        socket.Establish();
+        if (!socket.TrySend(message, out int sent) || sent < message.Length)
+            Abort();
+    }
+
+    public ValueTask WhenReadableAsync() => socket.WhenReadableAsync();
+
+    public ValueTask<Moved> MoveAsync(ReadOnlyMemory<byte> send, Memory<byte> receive)
+    {
+        while (true)
+        {
+            int sent = 0, received = 0;
+            if (!send.IsEmpty && !socket.TrySend(send.Span, out sent))
+                return default;
+            if (!receive.IsEmpty && !socket.TryReceive(receive.Span, out received))
+                return default;
+            if (received > 0 && !_hasReceived)
+                ThrowIfEncrypted(receive.Span[0]);
+            if (sent > 0 || received > 0)
+                return new(new Moved(sent, received));
+            socket.Wait(!send.IsEmpty, !receive.IsEmpty);
+        }
+    }
+
+    public void Abort() => socket.Abort();
+
+    public void Dispose() => socket.Dispose();
+
+    /// <summary>Tells a peer that encrypts that this worker does not, because otherwise neither side would know why it fails.</summary>
+    private void ThrowIfEncrypted(byte first)
+    {
+        _hasReceived = true;
+        if (first != TlsHandshake.FirstByte)
+            return;
+        socket.TrySend(IdentityFailures.Message(IdentityFault.Encrypted), out _);
+        socket.Linger();
+        throw new TransportException(IdentityFailures.Found(remote, IdentityFault.Encrypted));
+    }
+}

@@ -1,0 +1,66 @@
+using System.Buffers;
+using System.IO.Hashing;
+using static System.Buffers.Binary.BinaryPrimitives;
+
+namespace Dpwa.Transport.Streams;
+
+/// <summary>The content of a frame. The values are part of the protocol.</summary>
+internal enum FrameKind
+{
+    /// <summary>Nothing: the stream is idle, but alive.</summary>
+    KeepAlive,
+
+    /// <summary>The sender's <see cref="Routes"/>.</summary>
+    Routes,
+
+    /// <summary>A packet for the receiver only.</summary>
+    Direct,
+
+    /// <summary>A sequence number and a packet for all workers.</summary>
+    Broadcast,
+
+    /// <summary>The ID of another worker, and the content of its <see cref="Broadcast"/>.</summary>
+    Forwarded,
+}
+
+/// <summary>
+/// The unit of a stream, in pooled memory: u32 with the length of the content and the kind, u32 checksum, and the content. A stream is
+/// checked once when it opens, so a frame needs no message header.
+/// </summary>
+internal readonly record struct Frame(byte[] Buffer, int Length, TimeSpan QueuedAt) : IDisposable
+{
+    public const int HeaderSize = 8, MaxContent = 1 << 20;
+
+    /// <summary>The bytes that a receiver returns: while a frame arrives slowly, and when it has been processed.</summary>
+    public const byte Progress = 0, Receipt = 1;
+
+    private const int KindBits = 3;
+
+    /// <summary>Creates a frame whose content has two parts.</summary>
+    public static Frame Of(FrameKind kind, ReadOnlySpan<byte> head, ReadOnlySpan<byte> body, TimeSpan now)
+    {
+        int length = head.Length + body.Length, prefix = length << KindBits | (int)kind;
+        byte[] buffer = ArrayPool<byte>.Shared.Rent(HeaderSize + length);
+        head.CopyTo(buffer.AsSpan(HeaderSize));
+        body.CopyTo(buffer.AsSpan(HeaderSize + head.Length));
+        WriteInt32LittleEndian(buffer, prefix);
+        WriteUInt32LittleEndian(buffer.AsSpan(4), ChecksumOf(buffer.AsSpan(HeaderSize, length), prefix));
+        return new(buffer, HeaderSize + length, now);
+    }
+
+    /// <summary>Reads a header from untrusted bytes. Returns false if it is invalid.</summary>
+    public static bool TryReadHeader(ReadOnlySpan<byte> header, out FrameKind kind, out int length)
+    {
+        uint prefix = ReadUInt32LittleEndian(header);
+        (kind, length) = ((FrameKind)(prefix % (1 << KindBits)), (int)(prefix >> KindBits));
+        return kind <= FrameKind.Forwarded && length <= MaxContent;
+    }
+
+    /// <summary>Returns true if the content matches the checksum in its header; otherwise, false.</summary>
+    public static bool IsIntact(ReadOnlySpan<byte> header, ReadOnlySpan<byte> content) =>
+        ReadUInt32LittleEndian(header[4..]) == ChecksumOf(content, ReadInt32LittleEndian(header));
+
+    public void Dispose() => ArrayPool<byte>.Shared.Return(Buffer);
+
+    private static uint ChecksumOf(ReadOnlySpan<byte> content, int prefix) => (uint)XxHash3.HashToUInt64(content, seed: prefix);
+}

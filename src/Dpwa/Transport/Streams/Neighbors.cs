@@ -1,0 +1,201 @@
+using System.Runtime.InteropServices;
+using Dpwa.Transport.Peers;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Transport.Streams;
+
+/// <summary>The peers that this worker has streams to or from. It queues packets for them, and routes and paces the broadcasts.</summary>
+internal sealed class Neighbors(RpcEndpoint endpoint)
+{
+    /// <summary>The number of intervals between two packets for which a frame may wait, and the least time.</summary>
+    private const int MaxWaitingIntervals = 8;
+
+    private static readonly TimeSpan MinPatience = TimeSpan.FromMilliseconds(250);
+
+    private readonly Lock _lock = new();
+
+    /// <summary>Sorted, so that every choice among them is repeatable.</summary>
+    private readonly SortedList<ulong, Neighbor> _all = [];
+
+    private TimeSpan _patience = endpoint.Options.Timeout;
+    private ushort _sequence = (ushort)endpoint.Nonce(count: 0);
+    private volatile int _sources;
+
+    /// <summary>The number of workers whose broadcasts reach this one, directly or through a neighbor.</summary>
+    public int Sources => _sources;
+
+    /// <summary>Returns since when there is a stream to a peer, or null, and whether there is one from it.</summary>
+    public (TimeSpan? SendsSince, bool Receives) StateOf(ulong peer)
+    {
+        lock (_lock)
+            return _all.TryGetValue(peer, out Neighbor? neighbor) ? (neighbor.Sender?.Since, neighbor.Receivers > 0) : default;
+    }
+
+    /// <summary>Creates the sender for a new stream. If both workers have opened one, the older one ends.</summary>
+    public FrameSender BeginSending(PeerRecord peer, IDuplex duplex)
+    {
+        lock (_lock)
+        {
+            Neighbor neighbor = Get(peer.Id);
+            neighbor.Sender?.Retire();
+            (neighbor.Sender, neighbor.Told) = (new(endpoint, duplex, peer, neighbor.Outbox), null);
+
+            // The receipt of this first frame gives the round-trip time.
+            Tell(neighbor, Routes.None);
+            return neighbor.Sender;
+        }
+    }
+
+    public void EndSending(ulong peer, FrameSender sender)
+    {
+        lock (_lock)
+        {
+            if (_all[peer].Sender != sender)
+                return;
+            _all[peer].Sender = null;
+            _all[peer].Outbox.Clear();
+        }
+    }
+
+    /// <summary>Ends the senders, including those that wait for a frame.</summary>
+    public void RetireAll()
+    {
+        lock (_lock)
+        {
+            foreach (Neighbor neighbor in _all.Values)
+                neighbor.Sender?.Retire();
+        }
+    }
+
+    /// <summary>Counts a stream from a peer that begins (1) or ends (−1).</summary>
+    public void CountReceiver(ulong peer, int change)
+    {
+        lock (_lock)
+        {
+            Neighbor neighbor = Get(peer);
+            neighbor.Receivers += change;
+            if (neighbor.Receivers == (change > 0 ? 1 : 0))
+                (_sources, neighbor.Routes) = (_sources + change, Routes.None);
+        }
+    }
+
+    /// <summary>Records the routes that a neighbor has sent.</summary>
+    public void Learn(ulong peer, Routes routes)
+    {
+        lock (_lock)
+            Get(peer).Routes = routes;
+    }
+
+    /// <summary>Asks the first neighbor that can to forward each worker that this one does not hear, and tells all what it hears.</summary>
+    public void UpdateRoutes()
+    {
+        lock (_lock)
+        {
+            ulong[] heard = [.. _all.Where(peer => peer.Value.Receivers > 0).Select(peer => peer.Key).Take(GossipMethods.MaxOneWayWorkers)];
+            HashSet<ulong> routed = [.. heard, endpoint.Id];
+            foreach (Neighbor neighbor in _all.Values.Where(neighbor => neighbor.Sender is not null))
+                Tell(neighbor, new(heard, [.. neighbor.Routes.Heard.Where(id => endpoint.Peers.Find(id) is not null && routed.Add(id))]));
+            _sources = routed.Count - 1;
+        }
+    }
+
+    /// <summary>Queues a packet for all neighbors.</summary>
+    public void Broadcast(ReadOnlySpan<byte> packet)
+    {
+        lock (_lock)
+        {
+            ReadOnlySpan<byte> sequence = [(byte)++_sequence, (byte)(_sequence >> 8)];
+            for (int i = 0; i < _all.Count; i++)
+                Queue(_all.GetValueAtIndex(i), FrameKind.Broadcast, sequence, packet);
+        }
+    }
+
+    /// <summary>Queues a packet for one neighbor.</summary>
+    public void Send(ulong peer, ReadOnlySpan<byte> packet)
+    {
+        lock (_lock)
+            Queue(Get(peer), FrameKind.Direct, [], packet);
+    }
+
+    /// <summary>
+    /// Queues a neighbor's broadcast for those that have asked for it. Returns the time that most of them will need for their backlog.
+    /// </summary>
+    public TimeSpan Forward(ulong origin, ReadOnlySpan<byte> broadcast)
+    {
+        lock (_lock)
+        {
+            Span<double> backlogs = stackalloc double[_all.Count];
+            int count = 0;
+            for (int i = 0; i < _all.Count; i++)
+            {
+                Neighbor neighbor = _all.GetValueAtIndex(i);
+                if (neighbor.Sender is null || !neighbor.Routes.Wanted.Contains(origin))
+                    continue;
+                Queue(neighbor, FrameKind.Forwarded, MemoryMarshal.AsBytes(new ReadOnlySpan<ulong>(in origin)), broadcast);
+                backlogs[count++] = neighbor.Outbox.Backlog(endpoint.Now);
+            }
+
+            backlogs[..count].Sort();
+            return TimeSpan.FromSeconds(count == 0 ? 0 : Math.Min(backlogs[(count - 1) / 2], endpoint.Options.Timeout.TotalSeconds));
+        }
+    }
+
+    /// <summary>
+    /// Returns the size of the next packet in bytes: the median over the neighbors, so that a single slow one does not slow the others
+    /// down, but two equal sites follow the link between them.
+    /// </summary>
+    /// <param name="interval">The expected time until the packet after that.</param>
+    public double Budget(TimeSpan interval)
+    {
+        lock (_lock)
+        {
+            _patience = MaxWaitingIntervals * interval > MinPatience ? MaxWaitingIntervals * interval : MinPatience;
+            Span<double> budgets = stackalloc double[_all.Count];
+            int count = 0;
+            for (int i = 0; i < _all.Count; i++)
+            {
+                // This worker's packets share a stream with those that it forwards.
+                if (_all.GetValueAtIndex(i) is { Sender: not null } neighbor)
+                    budgets[count++] = neighbor.Outbox.Budget(endpoint.Now, interval) / (1 + neighbor.Routes.Wanted.Length);
+            }
+
+            budgets[..count].Sort();
+            return count == 0 ? 0 : budgets[count / 2];
+        }
+    }
+
+    private Neighbor Get(ulong peer) => _all.TryGetValue(peer, out Neighbor? neighbor) ? neighbor : _all[peer] = new();
+
+    private void Queue(Neighbor neighbor, FrameKind kind, ReadOnlySpan<byte> head, ReadOnlySpan<byte> body)
+    {
+        if (neighbor.Sender is null)
+            return;
+        neighbor.Outbox.Add(Frame.Of(kind, head, body, endpoint.Now), _patience);
+        neighbor.Sender.Wake();
+    }
+
+    private void Tell(Neighbor neighbor, Routes routes)
+    {
+        if (routes.IsSameAs(neighbor.Told))
+            return;
+        neighbor.Told = routes;
+        neighbor.Outbox.SetRoutes(Frame.Of(FrameKind.Routes, routes.Encode(), [], endpoint.Now));
+        neighbor.Sender!.Wake();
+    }
+
+    private sealed class Neighbor
+    {
+        public Outbox Outbox { get; } = new();
+
+        public FrameSender? Sender { get; set; }
+
+        /// <summary>The number of streams from the peer. There are two for a moment if both workers have opened one.</summary>
+        public int Receivers { get; set; }
+
+        /// <summary>The routes that the peer has sent.</summary>
+        public Routes Routes { get; set; } = Routes.None;
+
+        /// <summary>The routes that the current stream has sent to the peer.</summary>
+        public Routes? Told { get; set; }
+    }
+}
